@@ -21,7 +21,9 @@ fn main() {
         .method(method("leave", "Leave", "LeaveRequest", "LeaveReply").build())
         .method(method("permit", "Permit", "PermitRequest", "Permits").build())
         // An `Update` that is encoded already.
-        .method(method("assign", "Assign", "AssignRequest", "crate::publish::Encoded").server_streaming().build())
+        .method(
+            method("assign", "Assign", "AssignRequest", "remuda_decide::publish::Encoded").server_streaming().build(),
+        )
         .method(method("report", "Report", "Report", "ReportEnd").client_streaming().build())
         .method(method("orders", "Orders", "OrdersRequest", "Order").server_streaming().build())
         .method(method("session", "Session", "Frame", "Frame").client_streaming().server_streaming().build())

@@ -9,22 +9,21 @@ use std::time::{Duration, Instant};
 
 use remuda_api::event::EventKind;
 use remuda_api::link::Report;
+use remuda_decide::change::{self, Changed, Unchanged};
+use remuda_decide::permits::Permits;
+use remuda_decide::publish::{Encoded, Ledger};
+use remuda_decide::state::State;
+use remuda_decide::{persist, report, resume};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::change::{self, Changed};
 use crate::clock::{self, Clock};
+use crate::link;
 use crate::liveness::{self, Liveness};
 use crate::orders::Orders;
-use crate::permits::Permits;
 use crate::pki::Ca;
-use crate::publish::{Encoded, Ledger};
-use crate::state::State;
 use crate::store::{Store, StoreError};
 use crate::streams::Streams;
 use crate::vault::Vault;
-use crate::{link, persist, report, resume};
-
-pub use crate::change::ChangeError;
 
 /// Reports waiting to be written: more than this and agents wait for us.
 const REPORTS_BACKLOG: usize = 1_024;
@@ -54,6 +53,25 @@ pub struct Fleet {
     pub liveness: Liveness,
     pub streams: Streams,
     pub orders: Orders,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ChangeError<E> {
+    #[error("refused")]
+    Refused(E),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("the change was given up half-way by a fault of ours, and nothing was changed: {0}")]
+    Fault(String),
+}
+
+impl<E> From<Unchanged<E>> for ChangeError<E> {
+    fn from(why: Unchanged<E>) -> Self {
+        match why {
+            Unchanged::Refused(why) => ChangeError::Refused(why),
+            Unchanged::Unwritable(error) => ChangeError::Store(error.into()),
+        }
+    }
 }
 
 impl Fleet {
@@ -101,7 +119,7 @@ impl Fleet {
         self.clock.now_ms()
     }
 
-    /// Those of `containers` that a host may run for their time from now on ([`crate::permits`]).
+    /// Those of `containers` that a host may run for their time from now on ([`remuda_decide::permits`]).
     pub fn permit(&self, node_id: u32, containers: &[String]) -> Vec<String> {
         self.permits.give(node_id, containers, || self.state(), self.now_ms())
     }
@@ -259,8 +277,8 @@ mod tests {
     use remuda_api::resource::HostState;
 
     use super::*;
-    use crate::report::{self, Standing};
-    use crate::state::{Loss, Node};
+    use remuda_decide::report::{self, Standing};
+    use remuda_decide::state::{Loss, Node};
 
     fn restarted(loss: Loss) -> State {
         let mut state = State { revision: 7, ..State::default() };

@@ -16,19 +16,19 @@ use remuda_api::link::{
     Permits, RenewRequest, Report, ReportEnd,
 };
 use remuda_api::resource::HostState;
+use remuda_decide::join::{self, JoinError};
+use remuda_decide::publish::Encoded;
+use remuda_decide::state::State;
+use remuda_decide::{health, report};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::clock::rfc3339;
 use crate::fleet::{ChangeError, Fleet};
-use crate::join::{self, JoinError};
 use crate::pki::token::{self, TokenError};
 use crate::pki::verifier::Peer;
 use crate::pki::{NodeCertificate, PkiError};
-use crate::publish::Encoded;
-use crate::state::State;
-use crate::{health, report};
 
 mod stubs {
     include!(concat!(env!("OUT_DIR"), "/remuda.v1.AgentLink.rs"));

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use remuda_api::event::EventKind;
 use remuda_api::link::Report;
+use remuda_decide::detector::{self, Alarm, Detector};
+use remuda_decide::reconcile;
+use remuda_decide::report::{self, Standing};
+use remuda_decide::state::State;
 use tokio::task::JoinHandle;
 
-use crate::detector::{self, Alarm, Detector};
 use crate::fleet::Fleet;
-use crate::reconcile;
-use crate::report::{self, Standing};
-use crate::state::State;
 use crate::watchdog::Watchdog;
 
 pub struct Liveness {
@@ -160,8 +160,8 @@ mod tests {
 
     use super::*;
     use crate::pki::Ca;
-    use crate::state::{Live, Node};
     use crate::store::redb::RedbStore;
+    use remuda_decide::state::{Live, Node};
 
     #[test]
     fn a_host_that_has_tried_every_step_is_ready_also_while_something_ends_or_fails_there() {

@@ -11,6 +11,8 @@ use anyhow::{Context, anyhow, bail};
 use ipnetwork::Ipv4Network;
 use rand::RngCore;
 use remuda_api::event::EventKind;
+use remuda_decide::state::{ApiKey, FleetRecord, State, Token};
+use remuda_decide::{alloc, detector};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -19,11 +21,10 @@ use crate::clock::now_ms;
 use crate::fleet::{ChangeError, Fleet};
 use crate::pki::{self, Ca, token};
 use crate::prefix6::{self, Ipv6Prefix};
-use crate::state::{ApiKey, FleetRecord, State, Token};
 use crate::store::redb::RedbStore;
 use crate::vault::{KEY_FILE, Vault};
 use crate::watchdog::Watchdog;
-use crate::{alloc, detector, http, link, listen};
+use crate::{http, link, listen};
 
 /// The first admin key, in the data directory.
 pub const ADMIN_KEY_FILE: &str = "admin.key";

@@ -9,6 +9,8 @@ pub mod redb;
 use std::path::PathBuf;
 
 use futures::future::BoxFuture;
+use remuda_decide::persist::RecordError;
+pub use remuda_decide::persist::{Loaded, Write};
 use tokio::sync::broadcast;
 
 /// Version of keys and values; a store of a newer one is refused, an older one migrated on opening.
@@ -25,19 +27,6 @@ pub trait Store: Send + Sync + 'static {
     fn watch(&self) -> broadcast::Receiver<Committed>;
     /// Lets go of the store, whoever still holds a reference: what comes later is refused, another may open it.
     fn close(&self) -> BoxFuture<'_, ()>;
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Write {
-    Put(String, Vec<u8>),
-    Delete(String),
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Loaded {
-    pub revision: u64,
-    /// Sorted by key.
-    pub records: Vec<(String, Vec<u8>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +51,6 @@ pub enum StoreError {
     Full(PathBuf),
     #[error("{}: {why}", path.display())]
     Io { path: PathBuf, why: String },
-    #[error("record `{key}` cannot be read: {why}: restore the store from a backup")]
-    Record { key: String, why: String },
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }

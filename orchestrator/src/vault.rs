@@ -9,12 +9,12 @@ use remuda_api::assignment;
 use remuda_api::blob::{BlobKind, Content};
 use remuda_api::resource::FieldError;
 use remuda_api::spec::StackSpec;
+use remuda_decide::blobs::{self, Offered};
+use remuda_decide::state::{Blob, State};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::{hkdf, hmac};
 
-use crate::blobs::{self, Offered};
 use crate::pki::{self, PkiError};
-use crate::state::{Blob, State};
 
 /// In the data directory.
 pub const KEY_FILE: &str = "secrets.key";
@@ -140,6 +140,9 @@ fn parse(text: &str) -> Option<[u8; KEY_BYTES]> {
     let bytes: Vec<u8> = digits.chunks(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect();
     (digits.len() == 2 * KEY_BYTES).then_some(bytes)?.try_into().ok()
 }
+
+#[cfg(test)]
+mod declared;
 
 #[cfg(test)]
 mod tests {

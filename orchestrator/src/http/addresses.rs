@@ -8,13 +8,13 @@ use axum::response::Response;
 use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{Address, AddressAdd, FieldError, Problem};
+use remuda_decide::accept::address;
 
 use super::Refusal;
 use super::once::{Answer, Once};
 use super::page::{Paged, Place, page};
 use super::problem::Body;
 use super::query::Query;
-use crate::accept::address;
 use crate::fleet::Fleet;
 
 /// External addresses, sorted.

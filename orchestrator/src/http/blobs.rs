@@ -7,15 +7,15 @@ use axum::response::Response;
 use http::StatusCode;
 use remuda_api::blob::{Blob, BlobCreate, BlobKind, Content};
 use remuda_api::event::EventKind;
+use remuda_decide::blobs::{self, BLOBS_MAX};
+use remuda_decide::state;
 
 use super::Refusal;
 use super::auth::Caller;
 use super::once::{Answer, Once};
 use super::page::{Place, page};
 use super::query::Query;
-use crate::blobs::{self, BLOBS_MAX};
 use crate::fleet::Fleet;
-use crate::state;
 
 pub(super) fn list(kind: BlobKind, fleet: &Fleet, query: Query) -> Result<Response, Refusal> {
     let (state, query) = (fleet.state(), query.only(&["limit", "after"])?);

@@ -11,6 +11,7 @@ use remuda_api::dns::DnsMember;
 use remuda_api::event::EventKind;
 use remuda_api::link::{DnsOrder, FrameKind, OrderKind};
 use remuda_api::resource::{Container, ContainerState, DnsAnswer, Health, Problem};
+use remuda_decide::{declare, reconcile, revisions, state, view};
 
 use super::Refusal;
 use super::once::{Answer, Once};
@@ -19,7 +20,6 @@ use super::query::Query;
 use super::stacks::applied;
 use crate::fleet::Fleet;
 use crate::orders::Session;
-use crate::{declare, reconcile, revisions, state, view};
 
 /// More than any answer is.
 const ANSWER_MAX_BYTES: usize = 1 << 20;

@@ -9,13 +9,13 @@ use axum::response::sse::{Event as Message, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::{Stream, StreamExt, stream};
 use remuda_api::resource::Event;
+use remuda_decide::state;
 use tokio::sync::watch;
 
 use super::Refusal;
 use super::page::{Paged, Place, page};
 use super::query::{Query, wrong};
 use crate::fleet::Fleet;
-use crate::state;
 
 /// A sign of life for proxies and for clients that wait.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);

@@ -10,15 +10,15 @@ use axum::response::Response;
 use http::StatusCode;
 use remuda_api::link::{ExecOrder, FrameKind, OrderKind, Resize};
 use remuda_api::spec::{RuntimeKind, StackSpec};
+use remuda_decide::accept::privileges;
+use remuda_decide::state;
 
 use super::Refusal;
 use super::auth::Caller;
 use super::containers::ask;
 use super::query::Query;
-use crate::accept::privileges;
 use crate::fleet::Fleet;
 use crate::orders::Session;
-use crate::state;
 
 const STDIN: u8 = 0;
 const STDOUT: u8 = 1;

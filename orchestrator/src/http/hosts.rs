@@ -9,6 +9,7 @@ use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::link::{LeaveOrder, OrderKind};
 use remuda_api::resource::{Availability, FieldError, Host, HostPatch, HostState, Problem};
+use remuda_decide::{reconcile, state, view};
 
 use super::Refusal;
 use super::page::{Paged, Place, page};
@@ -16,7 +17,6 @@ use super::problem::Body;
 use super::query::Query;
 use super::tag::{IfMatch, Known, Tag};
 use crate::fleet::Fleet;
-use crate::{reconcile, state, view};
 
 /// A removal does not wait longer for the removed host.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::names;
 use remuda_api::resource::{ApiKey, FieldError, KeyCreate, KeyCreated, Problem};
+use remuda_decide::state;
 
 use super::Refusal;
 use super::auth::Caller;
@@ -19,7 +20,6 @@ use super::query::Query;
 use crate::clock::rfc3339;
 use crate::fleet::Fleet;
 use crate::pki::token;
-use crate::state;
 
 /// API keys of one fleet.
 const KEYS_MAX: usize = 1_000;

@@ -12,6 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, header};
+use remuda_decide::state::{Answered, State};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -19,7 +20,6 @@ use super::auth::Caller;
 use super::{Refusal, problem};
 use crate::fleet::Fleet;
 use crate::pki::hex;
-use crate::state::{Answered, State};
 
 pub const HEADER: &str = "idempotency-key";
 /// On an answer that was given before.

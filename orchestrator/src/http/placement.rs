@@ -6,10 +6,10 @@ use axum::Json;
 use axum::extract::{Path, State};
 use remuda_api::placement::Why;
 use remuda_api::resource::Problem;
+use remuda_decide::why;
 
 use super::{Refusal, containers, services};
 use crate::fleet::Fleet;
-use crate::why;
 
 /// Why a container is on its host: filters and scores of that decision; or why it waits, and what would place it.
 #[utoipa::path(get, path = "/v1/containers/{name}/why", tag = "containers", operation_id = "explain_container",

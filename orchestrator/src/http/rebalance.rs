@@ -6,12 +6,12 @@ use axum::extract::State;
 use http::StatusCode;
 use remuda_api::placement::{Rebalance, Rebalanced};
 use remuda_api::resource::Problem;
+use remuda_decide::rebalance;
 
 use super::Refusal;
 use super::once::{Answer, Once};
 use super::problem::Body;
 use crate::fleet::Fleet;
-use crate::rebalance;
 
 /// Moves as few containers as make hosts even again, each once another one serves in its place.
 #[utoipa::path(post, path = "/v1/rebalance", tag = "containers", operation_id = "rebalance",

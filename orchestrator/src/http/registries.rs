@@ -8,14 +8,14 @@ use axum::response::Response;
 use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{FieldError, Problem, Registry, RegistryLogin};
+use remuda_decide::accept::registry;
+use remuda_decide::state;
 
 use super::Refusal;
 use super::page::{Paged, Place, page};
 use super::problem::Body;
 use super::query::Query;
-use crate::accept::registry;
 use crate::fleet::Fleet;
-use crate::state;
 
 /// Registries of one fleet: a bound on what every host is told.
 const REGISTRIES_MAX: usize = 100;

@@ -9,6 +9,9 @@ use remuda_api::apply::StackApplied;
 use remuda_api::event::EventKind;
 use remuda_api::resource::Problem;
 use remuda_api::update::{Revision, RolloutOrder};
+use remuda_decide::declare::Declared;
+use remuda_decide::state::{self, Service};
+use remuda_decide::{accept, reconcile, revisions, view};
 
 use super::Refusal;
 use super::auth::Caller;
@@ -17,10 +20,7 @@ use super::problem::Body;
 use super::services::find;
 use super::stacks::applied;
 use super::tag::{IfMatch, Known, Tag};
-use crate::declare::Declared;
 use crate::fleet::Fleet;
-use crate::state::{self, Service};
-use crate::{accept, reconcile, revisions, view};
 
 /// The specs that a service has and had, newest first.
 #[utoipa::path(get, path = "/v1/services/{stack}/{service}/revisions", tag = "services", operation_id = "list_revisions",

@@ -17,6 +17,7 @@ use remuda_api::resource::Problem;
 use remuda_api::see::{
     Answers, AskedName, Begin, Dial, Drop, Flow, FlowFilter, Hop, Question, Trace, TraceVerdict, Traffic,
 };
+use remuda_decide::state;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,7 +26,6 @@ use super::query::Query;
 use super::{Refusal, containers};
 use crate::fleet::Fleet;
 use crate::orders::Session;
-use crate::state;
 
 /// Hosts that one packet may visit: its ingress, four owners of a slot at most, and the way back.
 const HOSTS_MAX: usize = 6;

@@ -10,6 +10,7 @@ use remuda_api::apply::StackApplied;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{Problem, Scale, Service, ServiceState};
 use remuda_api::spec::ServiceSpec;
+use remuda_decide::{accept, declare, revisions, state, view};
 
 use super::Refusal;
 use super::once::{Answer, Once};
@@ -19,7 +20,6 @@ use super::query::Query;
 use super::stacks::applied;
 use super::tag::{IfMatch, Known, Tag};
 use crate::fleet::Fleet;
-use crate::{accept, declare, revisions, state, view};
 
 /// Services, of one stack or of all, by stack and name.
 #[utoipa::path(get, path = "/v1/services", tag = "services", operation_id = "list_services",

@@ -10,6 +10,8 @@ use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::event::EventKind;
 use remuda_api::resource::{Problem, ServiceState, Stack};
 use remuda_api::spec::StackSpec;
+use remuda_decide::blobs::{self, Offered};
+use remuda_decide::{accept, declare, difference, revisions, state, view};
 
 use super::Refusal;
 use super::auth::Caller;
@@ -17,9 +19,7 @@ use super::page::{Paged, Place, page};
 use super::problem::Body;
 use super::query::Query;
 use super::tag::{IfMatch, Known, Tag};
-use crate::blobs::{self, Offered};
 use crate::fleet::Fleet;
-use crate::{accept, declare, difference, revisions, state, view};
 
 /// Stacks by name.
 #[utoipa::path(get, path = "/v1/stacks", tag = "stacks", operation_id = "list_stacks",

@@ -10,6 +10,7 @@ use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::link::PROTOCOL_VERSION;
 use remuda_api::resource::{FieldError, Problem, TokenCreate, TokenCreated, Version};
+use remuda_decide::state::{Loss, Token};
 use serde::Serialize;
 
 use super::Refusal;
@@ -20,7 +21,6 @@ use crate::clock::rfc3339;
 use crate::fleet::Fleet;
 use crate::pki::token;
 use crate::server::join_command;
-use crate::state::{Loss, Token};
 
 /// The wire format and map layout this release's agents have (`abi/`).
 const WIRE_FORMAT: u32 = 1;

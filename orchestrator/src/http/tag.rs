@@ -9,12 +9,12 @@ use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
 use remuda_api::resource::EnvironmentSettings;
+use remuda_decide::state::{Node, Service, State};
+use remuda_decide::view;
 use serde::Serialize;
 
 use super::Refusal;
 use crate::pki::token::digest_of;
-use crate::state::{Node, Service, State};
-use crate::view;
 
 /// Digits of a digest that stands for a whole content: two that differ have the same one in 2^64 tries.
 const DIGEST_DIGITS: usize = 16;

@@ -11,6 +11,7 @@ use remuda_api::event::EventKind;
 use remuda_api::link::{FrameKind, OrderKind, RemoveVolumeOrder};
 use remuda_api::resource::{FieldError, HostState, Problem, Volume, VolumeCreate};
 use remuda_api::spec::{StackSpec, VolumeSpec};
+use remuda_decide::{accept, state, volumes};
 
 use super::Refusal;
 use super::auth::Caller;
@@ -20,7 +21,6 @@ use super::problem::Body;
 use super::query::Query;
 use crate::fleet::Fleet;
 use crate::orders::Session;
-use crate::{accept, state, volumes};
 
 /// Containers named in a refusal; the rest is counted.
 const SHOWN_MAX: usize = 5;

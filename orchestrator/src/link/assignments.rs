@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use remuda_decide::publish::Encoded;
+use remuda_decide::state::State;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 use tonic::Status;
 
 use crate::fleet::Fleet;
-use crate::publish::Encoded;
-use crate::state::State;
 
 /// Hosts that are sent everything at the same time: of a large fleet that is megabytes for each, and all of them come at
 /// once when the server was restarted.

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rand::RngCore;
+use remuda_decide::state::{State, Token};
 use sha2::{Digest, Sha256};
 
 use super::hex;
-use crate::state::{State, Token};
 
 const PREFIX: &str = "remuda1";
 const KEY_PREFIX: &str = "remuda_key_";

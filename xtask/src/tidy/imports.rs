@@ -19,7 +19,7 @@ enum Rule {
     Own(&'static [&'static str], &'static [&'static str]),
 }
 
-const CRATES: [Crate; 11] = [
+const CRATES: [Crate; 12] = [
     Crate { directory: "abi", rule: Rule::Only(&[]) },
     Crate { directory: "ring", rule: Rule::Only(&[]) },
     Crate { directory: "ebpf", rule: Rule::Only(&["remuda-abi", "aya-ebpf", "network-types"]) },
@@ -37,9 +37,13 @@ const CRATES: [Crate; 11] = [
         directory: "agent",
         rule: Rule::Own(&["remuda-api", "remuda-abi", "remuda-ebpf", "remuda-ring", "remuda-dns"], &[]),
     },
+    Crate { directory: "orchestrator", rule: Rule::Own(&["remuda-api", "remuda-decide"], &["aya"]) },
     Crate {
-        directory: "orchestrator",
-        rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-ring", "remuda-place"], &["aya"]),
+        directory: "decide",
+        rule: Rule::Own(
+            &["remuda-api", "remuda-ring", "remuda-place"],
+            &["tokio", "tonic", "aya", "redb", "rand", "nix", "libc"],
+        ),
     },
     Crate {
         directory: "cli",
@@ -96,15 +100,8 @@ const MODULES: [Module; 5] = [
         instead: "an answer is computed from the view alone",
     },
     Module {
-        paths: &[
-            "orchestrator/src/accept",
-            "orchestrator/src/alloc",
-            "orchestrator/src/detector",
-            "orchestrator/src/place",
-            "orchestrator/src/rollout",
-            "place/src/",
-        ],
-        never: &["tokio", "redb", "crate::store", "super::store", "Instant::now", "SystemTime::now", "rand"],
+        paths: &["decide/src/", "place/src/"],
+        never: &["tokio", "redb", "std::fs", "Instant::now", "SystemTime::now", "rand"],
         instead: "deciding code is pure: the caller reads the store and the clock and passes what it found",
     },
     Module {
@@ -272,8 +269,8 @@ mod tests {
 
     #[test]
     fn a_module_inside_a_group_is_found_on_its_own_line() {
-        let text = "use crate::{\n    state::State,\n    store::{self, Store},\n};\n";
-        let source = Source::new("orchestrator/src/place.rs".into(), text);
+        let text = "use crate::{\n    action::Action,\n    plan::{self, Plan},\n};\n";
+        let source = Source::new("agent/src/kernel/rings.rs".into(), text);
         assert_eq!(uses(&source).iter().map(|finding| finding.line).collect::<Vec<_>>(), [3]);
     }
 

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use futures::StreamExt;
 use remuda_api::resource::ContainerState;
+use remuda_decide::state::{Container, Service, State};
 use tokio::task::JoinSet;
 
 use super::reader::{Options, Out, Reader};
 use crate::fleet::Fleet;
-use crate::state::{Container, Service, State};
 
 /// Logs that are read to their end at the same time.
 const AT_ONCE: usize = 16;
@@ -37,7 +37,7 @@ impl Scope {
     fn containers(&self, state: &State) -> Vec<Arc<Container>> {
         let all = self.services(state).flat_map(|service| state.containers_of(service.id));
         let mut begun: Vec<_> = all.filter(|container| has_begun(container)).cloned().collect();
-        begun.sort_by_key(|container| (container.service_id, crate::reconcile::number(container)));
+        begun.sort_by_key(|container| (container.service_id, remuda_decide::reconcile::number(container)));
         begun
     }
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use axum::body::Bytes;
 use remuda_api::link::{FrameKind, LogsOrder, OrderKind};
 use remuda_api::moment::rfc3339;
+use remuda_decide::state::Container;
 use tokio::sync::mpsc;
 
 use super::lines::{Line, Lines};
 use crate::fleet::Fleet;
 use crate::orders::Session;
-use crate::state::Container;
 
 /// A log that ended while its container is there is opened again after this, doubling up to the longest.
 const RETRY_FIRST: Duration = Duration::from_millis(250);

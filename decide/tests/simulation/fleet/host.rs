@@ -1,0 +1,231 @@
+//! One host and its agent: does what its assignment says, and says what it did, both later.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use remuda_api::assignment::{Assignment, Container};
+use remuda_api::link::{ContainerStatus, Report};
+use remuda_api::resource::HostState;
+use remuda_decide::report::Standing;
+use remuda_decide::state::Loss;
+
+use super::unit::{NEVER_MS, Next, Phase, Unit};
+use crate::random::Random;
+
+/// From the last contact to the detector's verdicts, about.
+const SUSPECT_MS: u64 = 1_900;
+const DEAD_MS: u64 = 4_800;
+const CONTROL_LOST_MS: u64 = 30_000;
+
+/// What keeps a host from the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// The machine is off, and with it all that ran.
+    Off,
+    /// Everything runs on; other hosts hear it, or do not.
+    CutOff { is_heard: bool },
+}
+
+#[derive(Debug)]
+pub struct Host {
+    pub name: String,
+    pub node_id: u32,
+    /// And when it is over.
+    pub trouble: Option<(Trouble, u64)>,
+    pub silent_since_ms: u64,
+    /// Of its losses: too many went at once.
+    pub is_held: bool,
+    /// Of what goes either way, at most.
+    pub delay_ms: u64,
+    /// How far its wall clock is ahead.
+    pub clock_ahead_ms: u64,
+    /// On its disk.
+    pub held: Option<Assignment>,
+    pub units: BTreeMap<String, Unit>,
+    /// The last generation whose every step is done.
+    reached: u64,
+    pub stream: Option<Stream>,
+    /// It tries to connect then.
+    pub dials_ms: u64,
+}
+
+/// A connection, and what it was used for.
+#[derive(Debug, Default)]
+pub struct Stream {
+    /// It takes what the server says then.
+    pub takes_ms: Option<u64>,
+    /// The server knows what it holds: the next one is a delta.
+    pub is_fed: bool,
+    said: Option<(u64, BTreeMap<String, ContainerStatus>)>,
+    under_way: VecDeque<(u64, Report)>,
+}
+
+impl Host {
+    pub fn new(name: String, node_id: u32, now_ms: u64) -> Host {
+        Host {
+            name,
+            node_id,
+            trouble: None,
+            silent_since_ms: now_ms,
+            is_held: false,
+            delay_ms: 50,
+            clock_ahead_ms: 0,
+            held: None,
+            units: BTreeMap::new(),
+            reached: 0,
+            stream: None,
+            dials_ms: now_ms,
+        }
+    }
+
+    pub fn is_off(&self) -> bool {
+        matches!(self.trouble, Some((Trouble::Off, _)))
+    }
+
+    pub fn fall(&mut self, trouble: Trouble, now_ms: u64, until_ms: u64) {
+        self.hang_up(now_ms, until_ms);
+        self.trouble = Some((trouble, until_ms));
+        if trouble == Trouble::Off {
+            self.reached = 0;
+            let alive = self.units.values_mut().filter(|unit| unit.is_alive() || unit.phase == Phase::Starting);
+            alive.for_each(|unit| unit.crash(now_ms));
+        }
+    }
+
+    /// The connection is gone with all that was under way.
+    pub fn hang_up(&mut self, now_ms: u64, dials_ms: u64) {
+        if self.stream.take().is_some() {
+            self.silent_since_ms = now_ms;
+        }
+        self.dials_ms = dials_ms;
+    }
+
+    /// What the detector says of a host that is silent; None = nothing new.
+    pub fn standing(&self, state: HostState, loss: Loss, now_ms: u64) -> Option<Standing> {
+        let silent_ms = now_ms.saturating_sub(self.silent_since_ms);
+        if self.stream.is_some() || silent_ms < SUSPECT_MS {
+            return None;
+        }
+        let is_heard = self.trouble.is_none_or(|(trouble, _)| trouble == Trouble::CutOff { is_heard: true });
+        let lost = if self.is_held { Loss::Held } else { Loss::Lost };
+        let next = match () {
+            () if is_heard && silent_ms < DEAD_MS => return None,
+            () if is_heard && silent_ms < CONTROL_LOST_MS => (HostState::ControlLost, loss),
+            () if is_heard => (HostState::ControlLost, Loss::Lost),
+            () if silent_ms < DEAD_MS => (HostState::Suspect, loss),
+            () => (HostState::Dead, if loss == Loss::None { lost } else { loss }),
+        };
+        let reason = || format!("silent for {} s", silent_ms / 1_000);
+        (next != (state, loss)).then(|| Standing { state: next.0, loss: next.1, reason: reason() })
+    }
+
+    /// When something about it changes although nobody says anything.
+    pub fn due_ms(&self, now_ms: u64) -> u64 {
+        let trouble_ms = self.trouble.map_or(NEVER_MS, |(_, until_ms)| until_ms);
+        let units_ms = self.units.values().map(|unit| unit.due_ms(now_ms)).min().unwrap_or(NEVER_MS);
+        let units_ms = if self.is_off() { NEVER_MS } else { units_ms };
+        let stream_ms = match &self.stream {
+            Some(stream) => {
+                let report_ms = stream.under_way.front().map_or(NEVER_MS, |(at_ms, _)| *at_ms);
+                report_ms.min(stream.takes_ms.unwrap_or(NEVER_MS))
+            }
+            None => {
+                let verdicts = [SUSPECT_MS, DEAD_MS, CONTROL_LOST_MS].map(|ms| self.silent_since_ms + ms);
+                let verdict_ms = verdicts.into_iter().find(|at_ms| *at_ms > now_ms).unwrap_or(NEVER_MS);
+                if self.trouble.is_some() { verdict_ms } else { verdict_ms.min(self.dials_ms) }
+            }
+        };
+        trouble_ms.min(units_ms).min(stream_ms)
+    }
+
+    fn told(&self, name: &str) -> Option<&Container> {
+        let held = self.held.as_ref()?;
+        held.containers.binary_search_by(|told| told.name.as_str().cmp(name)).ok().map(|at| &held.containers[at])
+    }
+
+    /// Does what is due, and sends what is new.
+    pub fn look(&mut self, now_ms: u64, random: &mut Random) {
+        if self.is_off() {
+            return;
+        }
+        let wall_ms = now_ms + self.clock_ahead_ms;
+        let Some(held) = &self.held else { return self.say(now_ms, random) };
+        for told in held.containers.iter().filter(|told| !told.stop) {
+            if !self.units.contains_key(&told.name) {
+                self.units.insert(told.name.clone(), Unit::of(told, now_ms, random));
+            }
+        }
+        let find = |name: &str| held.containers.binary_search_by(|told| told.name.as_str().cmp(name)).ok();
+        self.units.retain(|name, unit| {
+            let told = find(name).map(|at| &held.containers[at]);
+            loop {
+                match unit.step(told, now_ms, wall_ms, random) {
+                    Next::Again => {}
+                    Next::Nothing => return true,
+                    Next::Gone => break,
+                }
+            }
+            let made_anew = told.filter(|told| !told.stop);
+            made_anew.inspect(|told| *unit = Unit::of(told, now_ms, random)).is_some()
+        });
+        let is_surplus = |name: &String| find(name).is_none();
+        let is_ending = self.units.iter().any(|(name, unit)| unit.phase == Phase::Stopping || is_surplus(name));
+        if !is_ending {
+            self.reached = held.generation;
+        }
+        self.say(now_ms, random);
+    }
+
+    /// All there is at first, then what changed.
+    fn say(&mut self, now_ms: u64, random: &mut Random) {
+        let now: BTreeMap<String, ContainerStatus> = self.statuses(now_ms);
+        let (reached, is_applied) = (self.reached, self.held.is_some());
+        let Some(stream) = &mut self.stream else { return };
+        if stream.said.as_ref().is_some_and(|(generation, said)| (*generation, said) == (reached, &now)) {
+            return;
+        }
+        let complete = stream.said.is_none();
+        let (_, said) = stream.said.take().unwrap_or_default();
+        let report = Report {
+            generation: reached,
+            containers: now.values().filter(|status| said.get(&status.name) != Some(status)).cloned().collect(),
+            gone: said.keys().filter(|name| !now.contains_key(*name)).cloned().collect(),
+            complete,
+            is_applied,
+            ..Report::default()
+        };
+        let last_ms = stream.under_way.back().map_or(0, |(at_ms, _)| *at_ms);
+        stream.under_way.push_back((last_ms.max(now_ms + random.range(1, self.delay_ms)), report));
+        stream.said = Some((reached, now));
+    }
+
+    fn statuses(&self, now_ms: u64) -> BTreeMap<String, ContainerStatus> {
+        let missing = self.held.iter().flat_map(|held| &held.containers);
+        let missing = missing.filter(|told| !self.units.contains_key(&told.name));
+        let missing = missing.map(|told| ContainerStatus {
+            name: told.name.clone(),
+            state: if told.stop { "stopped".into() } else { "pending".into() },
+            ..ContainerStatus::default()
+        });
+        let units = self
+            .units
+            .iter()
+            .map(|(name, unit)| ContainerStatus { name: name.clone(), ..unit.status(self.told(name), now_ms) });
+        missing.chain(units).map(|status| (status.name.clone(), status)).collect()
+    }
+
+    /// Reports that have reached the server.
+    pub fn arrived(&mut self, now_ms: u64) -> Vec<Report> {
+        let Some(stream) = &mut self.stream else { return Vec::new() };
+        let count = stream.under_way.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).count();
+        stream.under_way.drain(..count).map(|(_, report)| report).collect()
+    }
+
+    /// The server has something new for it.
+    pub fn notice(&mut self, revision: u64, now_ms: u64, random: &mut Random) {
+        let is_old = self.held.as_ref().is_none_or(|held| held.generation != revision);
+        let Some(stream) = &mut self.stream else { return };
+        if stream.takes_ms.is_none() && (is_old || !stream.is_fed) {
+            stream.takes_ms = Some(now_ms + random.range(1, self.delay_ms));
+        }
+    }
+}

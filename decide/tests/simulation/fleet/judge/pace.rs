@@ -1,0 +1,104 @@
+//! How many containers a service has, and how many are taken out of service at one time by our own doing.
+
+use std::sync::Arc;
+
+use remuda_api::resource::{Availability, HostState};
+use remuda_decide::rollout;
+use remuda_decide::state::{Container, Phase, Service, State};
+
+pub fn check(before: &State, after: &State) -> Result<(), String> {
+    for service in after.services.values().filter(|service| !service.is_global()) {
+        count(after, service)?;
+        if let Some(was) = before.services.get(&service.id).filter(|was| was.is_active() && service.is_active()) {
+            unavailable(before, after, was, service)?;
+        }
+    }
+    Ok(())
+}
+
+/// As many as asked for, and beside them only those that wait for others to take their place.
+fn count(state: &State, service: &Service) -> Result<(), String> {
+    let all = || state.containers_of(service.id);
+    let staying = all().filter(|container| container.is_staying()).count() as u32;
+    if staying != service.wanted() {
+        return Err(format!("{} has {staying} containers instead of {}", service.name, service.wanted()));
+    }
+    let superseded = all().filter(|c| c.is_wanted() && c.is_superseded && !is_drained(state, c)).count() as u32;
+    let surge = match rollout::pace(&service.spec, service.rollout.phase).parallelism {
+        0 => u32::MAX,
+        parallelism => parallelism.max(rollout::pace(&service.spec, Phase::RollingBack).parallelism),
+    };
+    if superseded > surge && service.spec.rollback.parallelism != 0 {
+        return Err(format!("{}: {superseded} wait to be replaced, {surge} may at a time", service.name));
+    }
+    Ok(())
+}
+
+fn is_drained(state: &State, container: &Container) -> bool {
+    state.nodes.get(&container.node_id).is_some_and(|node| node.availability == Availability::Drain)
+}
+
+fn serves(state: &State, container: &Container) -> bool {
+    container.is_serving()
+        && !state.is_lost(container.node_id)
+        && state.host_state(container.node_id) != HostState::Dead
+        && container.status.as_ref().is_none_or(|status| status.spec_revision == container.spec_revision)
+}
+
+/// Who served, and does not any more because we said so.
+fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<&'a Arc<Container>> {
+    let is_out = |was: &&Arc<Container>| {
+        let is = after.containers.get(&was.name);
+        let is_told = is.is_some_and(|is| (!is.is_wanted() && is.drains) || is.spec_revision != was.spec_revision);
+        // Its host may have said in the same change that it fails.
+        let is_well = is.and_then(|is| is.status.as_ref()).is_none_or(|said| said.health != "unhealthy");
+        serves(before, was) && is_told && is_well && !after.is_lost(was.node_id)
+    };
+    before.containers_of(service.id).filter(is_out).collect()
+}
+
+/// Of those asked for no more are missing than the pace of a change allows; what crashed or is away does not count.
+fn unavailable(before: &State, after: &State, was: &Service, service: &Service) -> Result<(), String> {
+    let out = taken_out(before, after, service);
+    let serving = after.containers_of(service.id).filter(|c| serves(after, c)).count() as u32;
+    // Who waits for another one's address begins when that one has ended.
+    let missing = u32::from(service.spec.retain_ip);
+    if out.is_empty() || serving + missing >= service.wanted().min(was.wanted()) {
+        return Ok(());
+    }
+    let is_moved = |c: &&&Arc<Container>| c.moving_since_ms.is_some() || is_drained(after, c);
+    let moved = out.iter().filter(is_moved).count();
+    let updated = (out.len() - moved) as u32;
+    let names: Vec<&str> = out.iter().map(|container| container.name.as_str()).collect();
+    // Nobody has room for another one, or it had its time.
+    let has_waited = |c: &Arc<Container>| c.node_id == 0 && !c.pending_reason.is_empty();
+    if moved > 0 && !after.containers_of(service.id).any(has_waited) && !is_late(before, after, &out) {
+        return Err(format!("{names:?} left, and only {serving} of {} serve", service.wanted()));
+    }
+    let phase = if was.rollout.is_under_way() { was.rollout.phase } else { service.rollout.phase };
+    let parallelism = rollout::pace(&service.spec, phase).parallelism;
+    // What an unfinished batch has yet to bring into service.
+    let is_open = |c: &&Arc<Container>| {
+        let is_new = c.spec_revision == service.spec_revision
+            && before.containers.get(&c.name).is_some_and(|held| held.endpoint_id == c.endpoint_id);
+        let is_new = is_new && !service.rollout.failed.contains(&c.name);
+        let is_beginning = c
+            .status
+            .as_ref()
+            .is_none_or(|status| ["pending", "starting"].contains(&status.state.as_str()) && status.restarts == 0);
+        is_new && is_beginning && c.is_staying() && c.node_id != 0 && after.host_state(c.node_id) == HostState::Ready
+    };
+    let open = after.containers_of(service.id).filter(is_open).count() as u32;
+    // The others were above its scale.
+    let updated = updated.min(service.wanted() - serving);
+    if parallelism != 0 && updated > 0 && updated + open > parallelism + service.rollout.unplaced {
+        return Err(format!("{names:?} gave way at once with {open} yet to serve: {parallelism} may"));
+    }
+    Ok(())
+}
+
+fn is_late(before: &State, _after: &State, out: &[&Arc<Container>]) -> bool {
+    let since_ms = out.iter().filter_map(|container| container.moving_since_ms).min();
+    let last = before.containers.values().filter_map(|container| container.moving_since_ms).max();
+    since_ms.zip(last).is_some_and(|(since_ms, last)| last.saturating_sub(since_ms) > 50_000)
+}

@@ -1,0 +1,5 @@
+//! Fleets played from seeds against what decides: [`detector`] which hosts live, [`fleet`] everything else.
+
+mod detector;
+mod fleet;
+mod random;
