@@ -128,6 +128,10 @@ kinds! {
         AddressRemoved = "address-removed";
         /// settings for all services are others
         EnvironmentChanged = "environment-changed";
+        /// the server has one more
+        EnvironmentCreated = "environment-created";
+        /// with its keys and secrets
+        EnvironmentRemoved = "environment-removed";
         /// for the API
         KeyCreated = "key-created";
         /// it opens nothing any more

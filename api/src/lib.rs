@@ -4,7 +4,7 @@
 //! their containers are judged; [`engine`]: what only a container engine can give them; [`traffic`]: how connections
 //! are spread over them; [`placement`]: where they run; [`selector`]: which of them others mean by labels; [`dns`]: how their names are answered; [`update`]: how they give way to
 //! their successors; [`blob`]: secrets and configs), [`apply`] (a stack declared, and what that changes), [`resource`] (what the REST API shows; [`event`]: what can
-//! happen),
+//! happen; [`environment`]: fleets that share a server),
 //! [`assignment`] (what one host is told: a full set, then chained deltas), [`link`] (everything else an agent and the
 //! orchestrator say to each other; [`see`]: what is asked about packets and flows; [`moment`]: times as text).
 //!
@@ -15,6 +15,7 @@ pub mod assignment;
 pub mod blob;
 pub mod dns;
 pub mod engine;
+pub mod environment;
 pub mod event;
 pub mod health;
 pub mod link;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::placement::Placement;
 use crate::spec::{Protocol, PublishMode};
 use crate::update::Change;
 
@@ -221,24 +220,6 @@ pub struct Address {
 #[serde(deny_unknown_fields)]
 pub struct AddressAdd {
     pub addresses: Vec<String>,
-}
-
-/// What holds for every service of the environment that does not say otherwise.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default)]
-pub struct EnvironmentSettings {
-    /// Containers answer clients outside directly.
-    pub dsr: bool,
-    pub placement: Placement,
-}
-
-/// `PATCH /v1/environment`: what is absent stays.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct EnvironmentChange {
-    pub dsr: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub placement: Option<Placement>,
 }
 
 /// Who may use the API. Secrets are never shown.

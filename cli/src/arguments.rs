@@ -202,12 +202,13 @@ start what was stopped by hand.")]
   remuda address rm 203.0.113.10"
     )]
     Address(address::Command),
-    /// Settings for every service that does not say otherwise
+    /// Environments, which share a server and nothing else, and their settings
     #[command(
         subcommand,
         arg_required_else_help = true,
         after_help = "Examples:
-  remuda env get
+  remuda env create staging
+  remuda env ls
   remuda env set dsr=true"
     )]
     Env(env::Command),

@@ -68,6 +68,7 @@ impl Client {
             .tls_backend_preconfigured(tls)
             .https_only(true)
             .no_proxy()
+            .default_headers(connection.headers.clone())
             .connect_timeout(CONNECT_LIMIT)
             .build()
             .cannot("set up the connection to the server")?;

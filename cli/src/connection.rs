@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use remuda_api::{environment, names};
+use reqwest::header::{HeaderMap, HeaderValue};
+
 use crate::failure::{Context, Failure};
 
 /// The server's data directory where nothing else is said: root on that host needs no flags.
@@ -29,6 +32,9 @@ pub struct ConnectionArgs {
     /// File that holds the API key [default: /var/lib/remuda/admin.key]
     #[arg(long, env = "REMUDA_KEY_FILE", value_name = "FILE", global = true, hide_env_values = true)]
     pub key_file: Option<PathBuf>,
+    /// Which of the server's environments is meant [default: the one that the key was made in]
+    #[arg(long, env = "REMUDA_ENVIRONMENT", value_name = "NAME", global = true, hide_env_values = true)]
+    pub environment: Option<String>,
 }
 
 /// All that is needed to ask; the key is never printed.
@@ -40,6 +46,8 @@ pub struct Connection {
     pub ca_file: PathBuf,
     pub key: String,
     pub key_file: PathBuf,
+    /// Of every request, beside the key.
+    pub headers: HeaderMap,
 }
 
 impl ConnectionArgs {
@@ -53,7 +61,20 @@ impl ConnectionArgs {
         let key = read(&key_file, "API key", "--key-file (or REMUDA_KEY_FILE)", self.key_file.is_some())?;
         let key = String::from_utf8(key).ok().map(|key| key.trim().to_owned()).filter(|key| is_key(key));
         let key = key.ok_or_else(|| not_a_key(&key_file))?;
-        Ok(Connection { api, ca_pem, ca_file, key, key_file })
+        Ok(Connection { api, ca_pem, ca_file, key, key_file, headers: self.headers()? })
+    }
+
+    fn headers(&self) -> Result<HeaderMap, Failure> {
+        let mut headers = HeaderMap::new();
+        if let Some(name) = &self.environment {
+            // Also an empty one: a script whose variable is not set must not change the default environment instead.
+            names::check_label(name).map_err(|why| {
+                Failure::usage(format!("--environment (or REMUDA_ENVIRONMENT) {name:?} {why}"))
+                    .advice("`remuda env ls` lists them")
+            })?;
+            headers.insert(environment::HEADER, HeaderValue::from_str(name).cannot("name the environment")?);
+        }
+        Ok(headers)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What each listing shows of each resource.
 
 use remuda_api::blob::Blob;
+use remuda_api::environment::Environment;
 use remuda_api::resource::{Address, ApiKey, Container, Event, Host, Port, Registry, Service, Stack, Volume};
 use remuda_api::spec::PublishMode;
 use remuda_api::update::Revision;
@@ -178,6 +179,24 @@ impl Row for ApiKey {
     const WIDE: &'static [&'static str] = &[];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         vec![self.name.clone(), if self.host_access { "yes" } else { "no" }.into(), self.created.clone()]
+    }
+}
+
+impl Row for Environment {
+    const COLUMNS: &'static [&'static str] = &["NAME", "HOSTS", "STACKS", "CONTAINERS", "ADDRESSES", "VIPS"];
+    const WIDE: &'static [&'static str] = &["VNI"];
+    fn cells(&self, _is_wide: bool) -> Vec<String> {
+        let [hosts, stacks, containers, vni] =
+            [self.hosts, self.stacks, self.containers, self.vni].map(|n| n.to_string());
+        vec![
+            self.name.clone(),
+            hosts,
+            stacks,
+            containers,
+            self.overlay_pools.join(", "),
+            self.vip_pools.join(", "),
+            vni,
+        ]
     }
 }
 

@@ -83,6 +83,7 @@ pub async fn open(client: &Client, url: &reqwest::Url) -> Result<Socket, Failure
     let mut request = address.as_str().into_client_request().cannot("ask for a session")?;
     let bearer = HeaderValue::from_str(&format!("Bearer {}", client.connection.key)).cannot("use the API key")?;
     request.headers_mut().insert(AUTHORIZATION, bearer);
+    request.headers_mut().extend(client.connection.headers.clone());
     match client_async(request, stream).await {
         Ok((socket, _)) => Ok(socket),
         Err(WsError::Http(answer)) => {

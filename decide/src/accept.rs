@@ -19,7 +19,7 @@ pub mod registry;
 mod service;
 mod sidekicks;
 mod traffic;
-pub(crate) mod volumes;
+pub mod volumes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,16 +91,18 @@ pub fn powers(state: &State, spec: &StackSpec) -> Vec<(String, Privilege)> {
     spec.services.iter().flat_map(of).collect()
 }
 
-/// What somebody without host access may not declare: every use of power over a host. `prune` = services it does not name
-/// are to go.
-pub fn without_host_access(state: &State, spec: &StackSpec, prune: bool) -> Vec<FieldError> {
+/// Every use of power over a host, unless both the environment and the key of who asks allow it. `prune` = services it does not
+/// name are to go.
+pub fn host_access(state: &State, spec: &StackSpec, prune: bool, key_has_it: bool) -> Vec<FieldError> {
+    let why = match (state.fleet.settings.host_access, key_has_it) {
+        (true, true) => return Vec::new(),
+        (true, false) => "this API key has no host access".to_owned(),
+        (false, _) => format!("environment {} allows that to nobody (host_access=false)", state.fleet.environment),
+    };
     let named = spec.services.iter().flat_map(|(name, service)| privileges::of(state, name, service, spec));
     let kept = if prune { Vec::new() } else { new_powers_of_kept(state, spec) };
     let all = named.chain(privileges::of_volumes(state, spec)).chain(kept);
-    let refused = |found: Privilege| FieldError {
-        field: found.field,
-        message: format!("{}; this API key has no host access", found.words),
-    };
+    let refused = |found: Privilege| FieldError { field: found.field, message: format!("{}; {why}", found.words) };
     all.map(refused).collect()
 }
 
@@ -246,7 +248,7 @@ mod tests {
         let first = StackSpec { services: [("db".to_owned(), db)].into(), ..with_volume(&[]) };
         declare::stack(&mut state, &first, false).expect("room");
         let fields = |spec: &StackSpec, prune| {
-            let faults = without_host_access(&state, spec, prune);
+            let faults = host_access(&state, spec, prune, false);
             faults.into_iter().map(|fault| fault.field).collect::<Vec<_>>()
         };
         let sly = with_volume(&[("type", "none"), ("o", "bind"), ("device", "/etc")]);

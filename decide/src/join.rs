@@ -28,7 +28,7 @@ pub enum JoinError {
     )]
     AddressTaken(Ipv4Addr, String),
     #[error(
-        "the fleet's pool {pool} overlaps this host's route {route}: start the fleet with another pool (`remuda server --overlay-pool`, `--vip-pool`), or remove the route"
+        "the fleet's pool {pool} overlaps this host's route {route}: start the fleet with another pool (`--overlay-pool`, `--vip-pool` of `remuda server` or `remuda env create`), or remove the route"
     )]
     Overlap { pool: Ipv4Network, route: Ipv4Network },
     #[error(
@@ -42,6 +42,16 @@ pub enum JoinError {
 /// Adds a host with its first address block; answers its id. A host of the same name that never reported is
 /// replaced: it lost its credentials before it could use them.
 pub fn join(state: &mut State, facts: &HostFacts, now_ms: u64) -> Result<u32, JoinError> {
+    join_beside(state, facts, |_| false, now_ms)
+}
+
+/// The same where other environments have the node ids that are `elsewhere`: a certificate names its host by one.
+pub fn join_beside(
+    state: &mut State,
+    facts: &HostFacts,
+    elsewhere: impl Fn(u32) -> bool,
+    now_ms: u64,
+) -> Result<u32, JoinError> {
     let facts = &facts::clean(facts, &state.fleet.pools());
     let ip = check(state, facts)?;
     let stale = state.node_by_name(&facts.name).map(|node| node.id);
@@ -52,8 +62,9 @@ pub fn join(state: &mut State, facts: &HostFacts, now_ms: u64) -> Result<u32, Jo
     let used_block = reconcile::taken_blocks(state);
     let State { nodes, containers, fleet, .. } = state;
     let fleet = Arc::make_mut(fleet);
-    let id = alloc::next_id(&mut fleet.cursors.node_id, alloc::NODE_ID_MAX, |id| nodes.contains_key(&id))
-        .ok_or(JoinError::Full("every node id is in use"))?;
+    let id =
+        alloc::next_id(&mut fleet.cursors.node_id, alloc::NODE_ID_MAX, |id| nodes.contains_key(&id) || elsewhere(id))
+            .ok_or(JoinError::Full("every node id is in use"))?;
     let block = alloc::next_block(&fleet.overlay_pools, &mut fleet.cursors.block, &used_block)
         .ok_or(JoinError::Full("every block of the overlay pools is in use"))?;
     let is_of_host =

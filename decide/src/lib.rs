@@ -13,6 +13,7 @@
 //! - [`rings`]: who owns which slot of what is published
 //! - [`publish`]: what each host is told; [`report`]: what each host says; [`join`], [`facts`]: who becomes one
 //! - [`detector`]: which hosts live; [`permits`]: who may run what must not run twice
+//! - [`environments`]: other fleets of the same server; [`pools`]: which addresses one may have
 //! - [`view`]: what people see, [`why`]: and why it is so
 //!
 //! This crate never opens a socket or a file, reads a clock or draws a number. So `tests/simulation` plays ten thousand fleets
@@ -26,12 +27,14 @@ pub mod change;
 pub mod declare;
 pub mod detector;
 pub mod difference;
+pub mod environments;
 pub mod facts;
 pub mod health;
 pub mod join;
 pub mod permits;
 pub mod persist;
 pub mod place;
+pub mod pools;
 pub mod publish;
 pub mod rebalance;
 pub mod reconcile;

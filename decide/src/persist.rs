@@ -50,6 +50,7 @@ pub fn writes(old: &State, new: &State) -> Result<Vec<Write>, RecordError> {
     table("token", String::clone, &old.tokens, &new.tokens, &mut writes)?;
     table("key", String::clone, &old.keys, &new.keys, &mut writes)?;
     table("answered", String::clone, &old.answered, &new.answered, &mut writes)?;
+    table("environment", String::clone, &old.environments, &new.environments, &mut writes)?;
     events(&old.events, &new.events, &mut writes)?;
     Ok(writes)
 }
@@ -72,6 +73,7 @@ pub fn read(loaded: Loaded) -> Result<State, RecordError> {
             "token" => drop(state.tokens.insert(id.into(), get(key, value)?)),
             "key" => drop(state.keys.insert(id.into(), get(key, value)?)),
             "answered" => drop(state.answered.insert(id.into(), get(key, value)?)),
+            "environment" => drop(state.environments.insert(id.into(), get(key, value)?)),
             "event" => state.events.push_back(get(key, value)?),
             // A table of a newer minor version: kept in the store, of no meaning here.
             _ => tracing::warn!(key, "record of an unknown kind left alone"),

@@ -13,7 +13,7 @@ mod leave;
 mod moving;
 mod pending;
 mod sidekicks;
-pub(crate) mod single;
+pub mod single;
 #[cfg(test)]
 mod tests;
 mod update;

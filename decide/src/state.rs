@@ -1,4 +1,4 @@
-//! Everything the orchestrator knows, as data: what the store keeps, plus which hosts are there now.
+//! Everything the orchestrator knows of one environment, as data: what the store keeps, plus which hosts are there now.
 //!
 //! Records are shared (`Arc`), so a change works on a cheap copy ([`State::clone`]) and what changed is found by
 //! comparing pointers ([`crate::persist`]). Ids are unique in the fleet; 0 means none.
@@ -6,6 +6,7 @@
 mod answered;
 mod blob;
 mod container;
+mod environment;
 mod live;
 mod registry;
 mod ring;
@@ -19,10 +20,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ipnetwork::{Ipv4Network, Ipv6Network};
+use remuda_api::environment::{DEFAULT, EnvironmentSettings};
 use remuda_api::event::EventKind;
 use remuda_api::link::HostFacts;
 use remuda_api::moment::rfc3339;
-use remuda_api::resource::{Availability, EnvironmentSettings, Event, Health, HostState};
+use remuda_api::resource::{Availability, Event, Health, HostState};
 use remuda_api::spec::{NetworkSpec, ServiceMode, ServiceSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +34,7 @@ use crate::health::checkers::Checkers;
 pub use answered::Answered;
 pub use blob::Blob;
 pub use container::{Container, Decided, Revived, Stage, Verdict};
+pub use environment::Environment;
 pub use live::{Copies, Live, Vote};
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
@@ -66,6 +69,8 @@ pub struct State {
     pub keys: BTreeMap<String, Arc<ApiKey>>,
     /// Requests that are answered once, by digest of who asked and their key.
     pub answered: BTreeMap<String, Arc<Answered>>,
+    /// The others of this server, by name: only the default environment knows of any.
+    pub environments: BTreeMap<String, Arc<Environment>>,
     /// Oldest first, ids growing.
     pub events: VecDeque<Arc<Event>>,
     /// Not stored: what is known of each host since this server started.
@@ -98,6 +103,10 @@ pub struct FleetRecord {
 }
 
 impl FleetRecord {
+    /// It is of the environment that every server has.
+    pub fn is_default(&self) -> bool {
+        self.environment == DEFAULT
+    }
     /// Every pool, of endpoints and of VIPs.
     pub fn pools(&self) -> Vec<Ipv4Network> {
         self.overlay_pools.iter().chain(&self.vip_pools).copied().collect()
@@ -114,6 +123,7 @@ pub struct Cursors {
     pub frontend_id: u32,
     pub vip: u32,
     pub block: u32,
+    pub environment_id: u32,
 }
 
 impl Default for FleetRecord {
@@ -122,7 +132,7 @@ impl Default for FleetRecord {
             overlay_pools: Vec::new(),
             vip_pools: Vec::new(),
             environment_id: 1,
-            environment: "default".into(),
+            environment: DEFAULT.into(),
             hash_seed: 0,
             gossip_key: String::new(),
             external_ips: BTreeSet::new(),

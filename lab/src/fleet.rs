@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 /// A machine under load may take this long; an idle one needs a second or two.
 const READY_LIMIT: Duration = Duration::from_secs(180);
 /// An agent that was asked to stop has this long.
-const STOP_LIMIT: Duration = Duration::from_secs(15);
+pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(15);
 const LOG: &str = "remuda.log";
 /// MTU of the lab's uplinks is 1500, the tunnel takes 50.
 const ENDPOINT_MTU: u32 = 1450;
@@ -158,7 +158,7 @@ fn start_from_files(state: &mut State) -> Result<Instant> {
 }
 
 /// Waits until the agent has done all that it was told.
-fn wait_for_dataplane(host: &Host) -> Result<()> {
+pub(crate) fn wait_for_dataplane(host: &Host) -> Result<()> {
     let what = format!("host {} is ready", host.name);
     let waited = wait_for(&what, READY_LIMIT, || {
         if let Err(ended) = still_runs(host) {
@@ -221,12 +221,12 @@ fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
 }
 
 /// The token and the server's address of `echo TOKEN | remuda agent --server ADDR:8443 --token-file -`.
-struct Join {
+pub(crate) struct Join {
     token: String,
     server: String,
 }
 
-fn join_line(log: &str) -> Option<Join> {
+pub(crate) fn join_line(log: &str) -> Option<Join> {
     let line =
         log.lines().rev().find(|line| line.trim_start().starts_with("echo ") && line.contains("--token-file -"))?;
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -234,7 +234,7 @@ fn join_line(log: &str) -> Option<Join> {
     Some(Join { token: words.get(1)?.to_string(), server: server.to_string() })
 }
 
-fn join_host(host: &mut Host, join: &Join) -> Result<()> {
+pub(crate) fn join_host(host: &mut Host, join: &Join) -> Result<()> {
     host.argv.extend(["--server".into(), join.server.clone()]);
     let mut argv = host.argv.clone();
     argv.extend(["--token-file".into(), "-".into()]);

@@ -1,7 +1,7 @@
 //! Hosts as network namespaces on this machine, an underlay between them, and fleets of the real binaries.
 //!
 //! Reading order: [`lab`] (up, down, cut, stop: what people came for), [`state`] (`lab.json`), [`underlay`]
-//! (namespaces and links), [`fleet`] (which processes run where), [`assignment`] (what hosts are told in file
+//! (namespaces and links), [`fleet`] (which processes run where; [`member`]: hosts that go and come), [`assignment`] (what hosts are told in file
 //! mode), [`supervised`] (the agent beside the server), [`engine`] (a dockerd per host) and [`image`] (what runs in it),
 //! [`fault`] (what breaks on purpose), [`hollow`] (a thousand hosts without any of this), [`clean`] and [`residue`] (nothing stays behind), then the tools: [`netns`],
 //! [`process`], [`wait`].
@@ -17,6 +17,7 @@ mod fleet;
 mod hollow;
 pub mod image;
 mod lab;
+mod member;
 pub mod netns;
 pub mod offload;
 pub mod process;

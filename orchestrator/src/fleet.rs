@@ -45,7 +45,7 @@ pub struct Fleet {
     refusals: Mutex<(u64, u32)>,
     clock: Clock,
     permits: Permits,
-    pub ca: Ca,
+    pub ca: Arc<Ca>,
     /// Opens what secrets and configs hold.
     pub vault: Vault,
     /// `ADDR:PORT` that new hosts dial.
@@ -78,7 +78,7 @@ impl Fleet {
     /// The fleet of this store; hosts it knows are suspect until they report.
     pub async fn open(
         store: Arc<dyn Store>,
-        ca: Ca,
+        ca: Arc<Ca>,
         vault: Vault,
         address: String,
         control_lost_timeout: Duration,

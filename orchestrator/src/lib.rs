@@ -3,6 +3,7 @@
 //!
 //! Reading order:
 //! - [`server`]: all of it as `remuda server`; [`watchdog`]: who ends it should it hang
+//! - [`environments`]: its fleets, which know nothing of each other
 //! - [`fleet`]: the one place where state changes, by the time of [`clock`]; [`store`]: where it is kept; [`vault`]: what seals secrets
 //! - [`pki`]: who may talk to whom; [`listen`]: the port; [`link`]: agents; [`http`]: people
 //! - [`liveness`]: what the failure detector is fed with, and its verdicts written; [`streams`]: reports' streams
@@ -11,6 +12,7 @@
 //! This crate never touches the kernel, a container or a packet.
 
 pub mod clock;
+pub mod environments;
 pub mod fleet;
 pub mod http;
 pub mod link;

@@ -98,7 +98,8 @@ pub async fn watch(fleet: Weak<Fleet>) {
             idle = Instant::now();
         }
         // A change that is not written for this long never will be: the supervisor may start us again.
-        if idle.elapsed() < WRITE_MAX {
+        // One environment speaks for the disk that all share, or one that is idle would vouch for one that hangs.
+        if idle.elapsed() < WRITE_MAX && state.fleet.is_default() {
             watchdog.alive(Instant::now());
         }
         let raised = fleet.liveness.tick(&state);
@@ -187,7 +188,7 @@ mod tests {
         let ca = Ca::open(dir.path()).expect("a new CA");
         let fleet = Fleet::open(
             Arc::new(store),
-            ca,
+            Arc::new(ca),
             crate::vault::Vault::of(&[0; 32]),
             "192.0.2.1:8443".into(),
             Duration::from_secs(300),

@@ -9,32 +9,27 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use ipnetwork::Ipv4Network;
-use rand::RngCore;
 use remuda_api::event::EventKind;
+use remuda_decide::detector;
+use remuda_decide::pools::Pool;
 use remuda_decide::state::{ApiKey, FleetRecord, State, Token};
-use remuda_decide::{alloc, detector};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::clock::now_ms;
+use crate::environments::{Common, Environments};
 use crate::fleet::{ChangeError, Fleet};
 use crate::pki::{self, Ca, token};
-use crate::prefix6::{self, Ipv6Prefix};
-use crate::store::redb::RedbStore;
-use crate::vault::{KEY_FILE, Vault};
+use crate::prefix6::Ipv6Prefix;
 use crate::watchdog::Watchdog;
 use crate::{http, link, listen};
 
 /// The first admin key, in the data directory.
 pub const ADMIN_KEY_FILE: &str = "admin.key";
-pub(crate) const STORE_FILE: &str = "state.redb";
 /// The token printed at start: long enough to paste a line on the hosts of a first fleet.
 const START_TOKEN_USES: u32 = 100;
 const START_TOKEN_TTL: Duration = Duration::from_secs(15 * 60);
-/// A VIP pool of four addresses serves two services; an overlay or VIP pool is a /8 at most.
-const VIP_POOL_PREFIX_MAX: u8 = 30;
-const POOL_PREFIX_MIN: u8 = 8;
 /// A host is not found control-lost sooner.
 const CONTROL_LOST_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Work in progress when told to stop.
@@ -106,7 +101,7 @@ pub async fn run(mut options: ServerOptions) -> anyhow::Result<()> {
 /// A server that runs in the background until stopped or dropped.
 pub struct Server {
     pub ready: Ready,
-    pub fleet: Arc<Fleet>,
+    pub environments: Arc<Environments>,
     task: JoinHandle<()>,
 }
 
@@ -115,7 +110,7 @@ impl Server {
     pub async fn stop(mut self) {
         self.task.abort();
         let _ = tokio::time::timeout(STOP_TIMEOUT, &mut self.task).await;
-        let _ = tokio::time::timeout(STOP_TIMEOUT, self.fleet.close()).await;
+        let _ = tokio::time::timeout(STOP_TIMEOUT, self.environments.close()).await;
     }
 }
 
@@ -133,25 +128,17 @@ pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
     let listener = bind(options.listen).await?;
     let listen = listener.local_addr().context("the listening socket has no address")?;
     let ca = Ca::open(&options.data_dir).map_err(data_dir_error)?;
-    let vault = Vault::open(&options.data_dir).map_err(data_dir_error)?;
     let tls = listen::tls(&ca, options.advertise)?;
-    let store = RedbStore::open(&options.data_dir.join(STORE_FILE))?;
     let address = format!("{}:{}", options.advertise, listen.port());
     let (ca_path, key_path) = (ca.path().to_owned(), options.data_dir.join(ADMIN_KEY_FILE));
-    let fleet = Fleet::open(Arc::new(store), ca, vault, address.clone(), options.control_lost_timeout).await?;
-    let closed = fleet.vault.closed(&fleet.state());
-    if !closed.is_empty() {
-        let key = options.data_dir.join(KEY_FILE);
-        tracing::error!(
-            "{} does not open {}: containers that need them wait; restore it from a backup, or make them again",
-            key.display(),
-            closed.join(", ")
-        );
-    }
-    let token = prepare(&fleet, &options, &key_path).await?;
-    let app = http::router(fleet.clone()).route_service(&link_path(), link::service(fleet.clone()));
+    let ServerOptions { data_dir, overlay_pools, vip_pools, ipv6_prefix, control_lost_timeout, .. } = options;
+    let common = Common { data_dir, ca: Arc::new(ca), address: address.clone(), control_lost_timeout };
+    let first = FleetRecord { overlay_pools, vip_pools, ..FleetRecord::default() };
+    let environments = Environments::open(common, first, ipv6_prefix).await?;
+    let token = prepare(&environments.default, &key_path).await?;
+    let app = http::router(environments.clone()).route_service(&link_path(), link::service(environments.clone()));
     let task = tokio::spawn(listen::serve(listener, tls, app));
-    Ok(Server { ready: Ready { address, listen, token, ca_path, key_path }, fleet, task })
+    Ok(Server { ready: Ready { address, listen, token, ca_path, key_path }, environments, task })
 }
 
 fn link_path() -> String {
@@ -159,22 +146,14 @@ fn link_path() -> String {
 }
 
 fn check_pools(options: &ServerOptions) -> anyhow::Result<()> {
-    let overlay = options.overlay_pools.iter().map(|pool| ("--overlay-pool", *pool, alloc::BLOCK_PREFIX));
-    let vip = options.vip_pools.iter().map(|pool| ("--vip-pool", *pool, VIP_POOL_PREFIX_MAX));
+    let overlay = options.overlay_pools.iter().map(|pool| ("--overlay-pool", *pool, Pool::Overlay));
+    let vip = options.vip_pools.iter().map(|pool| ("--vip-pool", *pool, Pool::Vip));
     let pools: Vec<_> = overlay.chain(vip).collect();
     if options.overlay_pools.is_empty() || options.vip_pools.is_empty() {
         bail!("a fleet needs at least one --overlay-pool and one --vip-pool");
     }
-    for (index, (option, pool, longest)) in pools.iter().enumerate() {
-        if pool.prefix() > *longest {
-            bail!("{option} {pool} is too small: /{longest} at least");
-        }
-        if pool.prefix() < POOL_PREFIX_MIN {
-            bail!("{option} {pool} is too large: /{POOL_PREFIX_MIN} at most");
-        }
-        if pool.network() != pool.ip() {
-            bail!("{option} {pool} has host bits: write {}/{}", pool.network(), pool.prefix());
-        }
+    for (index, (option, pool, kind)) in pools.iter().enumerate() {
+        kind.check(*pool).map_err(|why| anyhow!("{option} {why}"))?;
         if let Some((other_option, other, _)) = pools[..index].iter().find(|(_, other, _)| other.overlaps(*pool)) {
             bail!("{option} {pool} and {other_option} {other} overlap: an address means one thing");
         }
@@ -222,8 +201,8 @@ fn data_dir_error(error: pki::PkiError) -> anyhow::Error {
     anyhow!("{error}: restore this file from a backup, or start with an empty --data-dir")
 }
 
-/// The fleet record and the admin key at first start, and a join token at every start.
-async fn prepare(fleet: &Arc<Fleet>, options: &ServerOptions, key_path: &Path) -> anyhow::Result<String> {
+/// The admin key at first start, and a join token at every start.
+async fn prepare(fleet: &Arc<Fleet>, key_path: &Path) -> anyhow::Result<String> {
     let (secret, token_digest) = token::new_secret();
     let (key, key_digest) = token::new_key();
     let is_first = fleet.state().keys.is_empty();
@@ -231,19 +210,7 @@ async fn prepare(fleet: &Arc<Fleet>, options: &ServerOptions, key_path: &Path) -
         // The file first: a key that is stored but nowhere to be read would lock everybody out.
         pki::write_secret(key_path, &format!("{key}\n")).map_err(data_dir_error)?;
     }
-    let prefix6 = prefix6::settle(options.ipv6_prefix, fleet.state().fleet.prefix6).map_err(|why| anyhow!(why))?;
-    let (overlay, vip) = (options.overlay_pools.clone(), options.vip_pools.clone());
     let outcome = fleet.change(move |state: &mut State, now_ms| {
-        if state.fleet.overlay_pools.is_empty() {
-            state.fleet = Arc::new(new_fleet(overlay, vip));
-        }
-        if state.fleet.gossip_key.is_empty() {
-            // A store of a version without gossip.
-            Arc::make_mut(&mut state.fleet).gossip_key = new_gossip_key();
-        }
-        if state.fleet.prefix6 != prefix6 {
-            Arc::make_mut(&mut state.fleet).prefix6 = prefix6;
-        }
         if is_first {
             state
                 .keys
@@ -259,18 +226,6 @@ async fn prepare(fleet: &Arc<Fleet>, options: &ServerOptions, key_path: &Path) -
         Err(ChangeError::Store(error)) => Err(error.into()),
         Err(error) => Err(anyhow!("the server's state could not be written: {error}")),
     }
-}
-
-fn new_fleet(overlay_pools: Vec<Ipv4Network>, vip_pools: Vec<Ipv4Network>) -> FleetRecord {
-    let hash_seed = rand::rng().next_u64();
-    FleetRecord { overlay_pools, vip_pools, hash_seed, gossip_key: new_gossip_key(), ..FleetRecord::default() }
-}
-
-/// 32 bytes in hex.
-fn new_gossip_key() -> String {
-    let mut key = [0u8; 32];
-    rand::rng().fill_bytes(&mut key);
-    key.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The line that makes a host join.

@@ -1,17 +1,53 @@
-//! `remuda env …`: what holds for every service that does not say otherwise.
+//! `remuda env …`: the server's environments, and what holds for every service of one that does not say otherwise.
 
 use std::process::ExitCode;
 
+use remuda_api::environment::{Environment, EnvironmentChange, EnvironmentCreate, EnvironmentSettings};
 use remuda_api::placement::Placement;
-use remuda_api::resource::{EnvironmentChange, EnvironmentSettings};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
 use crate::failure::{Failure, Outcome};
-use crate::listing::{json, out};
+use crate::listing::{OutputArgs, json, out, print};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
+    /// Make an environment: hosts, addresses, names, secrets and keys of its own
+    #[command(after_help = "Examples:
+  remuda env create staging
+  remuda env create lab --overlay-pool 172.20.0.0/16 --vip-pool 172.21.0.0/20
+  remuda token create --environment staging      the line that lets a host into it
+  remuda key create ann --environment staging    a key that opens no other")]
+    Create {
+        /// Letters, digits and hyphens; its services are SERVICE.STACK.NAME.remuda.internal
+        name: String,
+        /// Addresses of its containers [default: the next free /16 from 10.44.0.0 on]
+        #[arg(long, value_name = "CIDR")]
+        overlay_pool: Option<String>,
+        /// Virtual addresses of its services [default: the next free /16]
+        #[arg(long, value_name = "CIDR")]
+        vip_pool: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// List the environments that your key opens
+    #[command(
+        visible_alias = "list",
+        after_help = "Examples:
+  remuda env ls
+  remuda env ls -o json | jq -r '.[].name'"
+    )]
+    Ls(OutputArgs),
+    /// Remove an environment that has neither hosts nor stacks, with its keys and secrets
+    #[command(
+        visible_alias = "remove",
+        after_help = "Examples:
+  remuda env rm staging"
+    )]
+    Rm {
+        /// Full name
+        name: String,
+    },
     /// Show the settings
     #[command(after_help = "Examples:
   remuda env get
@@ -30,7 +66,9 @@ pub enum Command {
 Settings:
   dsr=true|false                 docs/publishing.md says what the network must allow for it
   placement=spread|binpack       new containers go to the emptiest host that fits, or to the fullest; those of one
-                                 service go to different hosts either way")]
+                                 service go to different hosts either way
+  host_access=true|false         false: no key may declare what gives power over a host (privileged, docker.sock,
+                                 devices, …); what runs already stays")]
     Set {
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<String>,
@@ -46,19 +84,33 @@ pub enum Format {
 }
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
-    let (settings, format): (EnvironmentSettings, _) = match command {
-        Command::Get { output } => (client.get(&["environment"]).await?, output),
-        Command::Set { settings } => {
-            let body = change(&settings)?;
-            let answer = client.send(Method::PATCH, &["environment"], &body).await;
-            (answer.map_err(Refusal::into_failure)?, Format::Line)
+    match command {
+        Command::Create { name, overlay_pool, vip_pool, output } => {
+            let wish = EnvironmentCreate { name, overlay_pool, vip_pool };
+            let made = client.send(Method::POST, &["environments"], &wish).await;
+            print::<Environment>(&[made.map_err(Refusal::into_failure)?], output.output)?;
+            eprintln!("To give it a host: remuda token create --environment {}", wish.name);
         }
-    };
-    match format {
-        Format::Json => out(&json(&settings)?)?,
-        Format::Line => out(&format!("dsr={}\nplacement={}\n", settings.dsr, settings.placement.name()))?,
+        Command::Ls(output) => print(&client.get::<Vec<Environment>>(&["environments"]).await?, output.output)?,
+        Command::Rm { name } => {
+            client.delete(&["environments", &name]).await.map_err(Refusal::into_failure)?;
+            out(&format!("{name}: removed\n"))?;
+        }
+        Command::Get { output } => show(&client.get(&["environment"]).await?, output)?,
+        Command::Set { settings } => {
+            let answer = client.send(Method::PATCH, &["environment"], &change(&settings)?).await;
+            show(&answer.map_err(Refusal::into_failure)?, Format::Line)?;
+        }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn show(settings: &EnvironmentSettings, format: Format) -> Result<(), Failure> {
+    let EnvironmentSettings { dsr, placement, host_access } = settings;
+    match format {
+        Format::Json => out(&json(settings)?),
+        Format::Line => out(&format!("dsr={dsr}\nplacement={}\nhost_access={host_access}\n", placement.name())),
+    }
 }
 
 /// Every `KEY=VALUE`, or what is wrong with the first that cannot be meant.
@@ -66,15 +118,15 @@ fn change(settings: &[String]) -> Result<EnvironmentChange, Failure> {
     let mut change = EnvironmentChange::default();
     for setting in settings {
         let is_said_again = match setting.split_once('=') {
-            Some(("dsr", "true")) => change.dsr.replace(true).is_some(),
-            Some(("dsr", "false")) => change.dsr.replace(false).is_some(),
+            Some(("dsr", value @ ("true" | "false"))) => change.dsr.replace(value == "true").is_some(),
+            Some(("host_access", value @ ("true" | "false"))) => change.host_access.replace(value == "true").is_some(),
             Some(("placement", "spread")) => change.placement.replace(Placement::Spread).is_some(),
             Some(("placement", "binpack")) => change.placement.replace(Placement::Binpack).is_some(),
             Some(("placement", value)) => {
                 return Err(Failure::usage(format!("placement is spread or binpack, not `{value}`")));
             }
-            Some(("dsr", value)) => {
-                return Err(Failure::usage(format!("dsr is true or false, not `{value}`")));
+            Some((key @ ("dsr" | "host_access"), value)) => {
+                return Err(Failure::usage(format!("{key} is true or false, not `{value}`")));
             }
             _ => {
                 return Err(Failure::usage(format!("`{setting}` is no setting"))

@@ -13,7 +13,7 @@ use super::Fleet;
 /// Answers its port, and how often that happened.
 fn breaking_way(fleet: &Fleet) -> (u16, Arc<AtomicU32>) {
     let server = fleet.server.as_ref().expect("it runs");
-    let (to, state, broken) = (server.ready.listen, server.fleet.clone(), Arc::new(AtomicU32::new(0)));
+    let (to, state, broken) = (server.ready.listen, server.environments.default.clone(), Arc::new(AtomicU32::new(0)));
     let count = broken.clone();
     let listener = fleet.runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a port");
     let port = listener.local_addr().expect("an address").port();

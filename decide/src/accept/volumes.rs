@@ -59,7 +59,7 @@ fn fault(mount: &Mount, spec: &StackSpec) -> Option<(&'static str, String)> {
 }
 
 /// As docker wants it.
-pub(crate) fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), String> {
     let is_inner = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     let is_good = name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(is_inner);
     let why = "a volume's name begins with a letter or digit and goes on with those and `_`, `.`, `-`";

@@ -133,7 +133,7 @@ pub(super) fn note_ends(state: &mut State, now_ms: u64) {
 }
 
 /// The first container on this host that it may run and that must not run elsewhere at the same time.
-pub(crate) fn on_host(state: &State, node_id: u32, now_ms: u64) -> Option<&Arc<Container>> {
+pub fn on_host(state: &State, node_id: u32, now_ms: u64) -> Option<&Arc<Container>> {
     let here = state.containers.values().filter(|held| held.node_id == node_id && is_of_one(state, held));
     here.filter(|held| !held.is_done).find(|held| may_run(state, node_id, runs_for_ms(state, held), now_ms))
 }

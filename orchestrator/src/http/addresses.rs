@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::Extension;
+use axum::extract::Path;
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::event::EventKind;
@@ -21,7 +22,7 @@ use crate::fleet::Fleet;
 #[utoipa::path(get, path = "/v1/addresses", tag = "addresses", operation_id = "list_addresses",
     params(Paged),
     responses((status = 200, body = [Address])))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let (state, query) = (fleet.state(), query.only(&["limit", "after"])?);
     page(&query, &state.fleet.external_ips, |ip| Place::address(**ip), shown)
 }
@@ -31,7 +32,7 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
     request_body = AddressAdd,
     responses((status = 200, body = [Address]), (status = 422, body = Problem)))]
 pub async fn add(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     once: Once,
     Body(wish): Body<AddressAdd>,
 ) -> Result<Answer<Vec<Address>>, Refusal> {
@@ -60,7 +61,7 @@ pub async fn add(
 #[utoipa::path(delete, path = "/v1/addresses/{address}", tag = "addresses", operation_id = "remove_address",
     params(("address" = String, Path,)),
     responses((status = 204), (status = 404, body = Problem), (status = 422, body = Problem)))]
-pub async fn remove(State(fleet): State<Arc<Fleet>>, Path(typed): Path<String>) -> Result<StatusCode, Refusal> {
+pub async fn remove(Extension(fleet): Extension<Arc<Fleet>>, Path(typed): Path<String>) -> Result<StatusCode, Refusal> {
     let fault = |message| Refusal::invalid(vec![FieldError { field: "address".into(), message }]);
     let ip = address::parse(&typed).map_err(fault)?;
     let outcome = fleet.change(move |state, now_ms| {

@@ -1,4 +1,7 @@
-//! Who may use `/v1`: holders of an API key. A host's certificate opens nothing here.
+//! Who may use `/v1`, and in which environment: holders of an API key. A host's certificate opens nothing here.
+//!
+//! A key opens the environment it was made in. Those of the default environment that have host access are the server's
+//! administrators and open all: who has power over the server's own host could read every store anyway.
 
 use std::sync::Arc;
 
@@ -6,17 +9,20 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use http::{StatusCode, header};
+use remuda_api::environment::{DEFAULT, HEADER};
 
 use super::Refusal;
+use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::pki::token;
 
 /// Who asks, with every request that has a key.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Name of the key.
+    /// Name of the key; with `@default` where it is used in another environment, which may have one of that name.
     pub key: String,
     pub host_access: bool,
+    pub is_admin: bool,
 }
 
 impl Caller {
@@ -25,28 +31,62 @@ impl Caller {
         let why = || format!("{what} gives power over hosts, and key `{}` has no host access", self.key);
         if self.host_access { Ok(()) } else { Err(Refusal::new(StatusCode::FORBIDDEN, why())) }
     }
+
+    /// Refuses who is no administrator of the server.
+    pub fn require_admin(&self, what: &str) -> Result<(), Refusal> {
+        let why =
+            || format!("{what} takes a key of environment {DEFAULT} with host access, and `{}` is none", self.key);
+        if self.is_admin { Ok(()) } else { Err(Refusal::new(StatusCode::FORBIDDEN, why())) }
+    }
 }
 
-/// Passes requests with a key on.
+/// Passes requests with a key on, with their [`Caller`] and the one [`Fleet`] that they are about.
 pub async fn require_key(
-    State(fleet): State<Arc<Fleet>>,
+    State(environments): State<Arc<Environments>>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
+    let (mut fleet, mut caller) = holder(&environments, &request)?;
+    let named = request.headers().get(HEADER).map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
+    if let Some(other) = named.filter(|name| *name != fleet.state().fleet.environment) {
+        // Before it is looked for: others learn nothing of which there are.
+        if let Err(refusal) = caller.require_admin("another environment than the key's own") {
+            fleet.audit_refusal(format!("key {}", caller.key), "asked for another environment".into()).await;
+            return Err(refusal);
+        }
+        fleet = environments.named(&other).ok_or_else(|| unknown(&environments, &other))?;
+        caller.key = format!("{}@{DEFAULT}", caller.key);
+    }
+    request.extensions_mut().insert(fleet);
+    request.extensions_mut().insert(caller);
+    Ok(next.run(request).await)
+}
+
+/// Whose key the request bears, and where that was made.
+fn holder(environments: &Environments, request: &Request) -> Result<(Arc<Fleet>, Caller), Refusal> {
     let given = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let Some(key) = given.and_then(bearer) else {
         let why = "needs `Authorization: Bearer KEY`; the server's first key is in admin.key of its data directory";
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, why));
     };
     // Looked up by digest: how long that takes says nothing about any key.
-    let Some(held) = fleet.state().keys.get(&token::digest_of(key)).cloned() else {
-        return Err(Refusal::new(StatusCode::UNAUTHORIZED, "this key is not known here"));
-    };
-    request.extensions_mut().insert(Caller { key: held.name.clone(), host_access: held.host_access });
-    Ok(next.run(request).await)
+    let digest = token::digest_of(key);
+    let found = environments.all().into_iter().find_map(|fleet| {
+        let state = fleet.state();
+        let held = state.keys.get(&digest)?;
+        let is_admin = held.host_access && state.fleet.is_default();
+        Some((fleet, Caller { key: held.name.clone(), host_access: held.host_access, is_admin }))
+    });
+    found.ok_or_else(|| Refusal::new(StatusCode::UNAUTHORIZED, "this key is not known here"))
 }
 
 fn bearer(header: &str) -> Option<&str> {
     let (scheme, key) = header.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
+}
+
+/// Not 404: that would say of what the path names that it is gone.
+fn unknown(environments: &Environments, name: &str) -> Refusal {
+    let all: Vec<String> = environments.all().iter().map(|fleet| fleet.state().fleet.environment.clone()).collect();
+    Refusal::new(StatusCode::BAD_REQUEST, format!("there is no environment `{name}`; there are {}", all.join(", ")))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
@@ -20,14 +20,14 @@ use crate::fleet::Fleet;
 /// All configs by name, newest versions first.
 #[utoipa::path(get, path = "/v1/configs", tag = "configs", operation_id = "list_configs", params(Paged),
     responses((status = 200, body = [Blob])))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     blobs::list(BlobKind::Config, &fleet, query)
 }
 
 /// One config with what it holds. `name@version` is one version, a name alone the newest.
 #[utoipa::path(get, path = "/v1/configs/{name}", tag = "configs", operation_id = "show_config", params(("name" = String, Path,)),
     responses((status = 200, body = Blob), (status = 404, body = Problem)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> Result<Json<Blob>, Refusal> {
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Json<Blob>, Refusal> {
     blobs::show(BlobKind::Config, &fleet, &name)
 }
 
@@ -35,7 +35,7 @@ pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> 
 #[utoipa::path(post, path = "/v1/configs", tag = "configs", operation_id = "create_config", request_body = BlobCreate,
     responses((status = 200, body = Blob), (status = 409, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
     Body(wish): Body<BlobCreate>,
@@ -48,7 +48,7 @@ pub async fn create(
     params(("name" = String, Path,)),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn remove(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refusal> {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
+use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::apply::StackApplied;
 use remuda_api::dns::DnsMember;
@@ -30,7 +30,7 @@ const ANSWER_MAX_BYTES: usize = 1 << 20;
         ("state" = Option<Vec<ContainerState>>, Query, description = "may repeat"),
         ("health" = Option<Vec<Health>>, Query, description = "may repeat"), Paged),
     responses((status = 200, body = [Container]), (status = 422, body = Problem)))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["stack", "service", "host", "state", "health", "limit", "after"])?;
     let (states, healths) = (query.words::<ContainerState>("state")?, query.words::<Health>("health")?);
     let state = fleet.state();
@@ -53,7 +53,10 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
 #[utoipa::path(get, path = "/v1/containers/{name}", tag = "containers", operation_id = "show_container",
     params(("name" = String, Path,)),
     responses((status = 200, body = Container), (status = 404, body = Problem)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> Result<Json<Container>, Refusal> {
+pub async fn show(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(name): Path<String>,
+) -> Result<Json<Container>, Refusal> {
     let state = fleet.state();
     Ok(Json(view::container(&state, &*find(&state, &name)?)))
 }
@@ -63,7 +66,7 @@ pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> 
     params(("name" = String, Path,)),
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn restart(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     once: Once,
 ) -> Result<Answer<StackApplied>, Refusal> {
@@ -84,7 +87,7 @@ pub async fn restart(
         ("trace" = Option<bool>, Query, description = "also who answers, and why each container is in the answer or not")),
     responses((status = 200, body = DnsAnswer), (status = 404, body = Problem), (status = 503, body = Problem)))]
 pub async fn dns(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(container): Path<String>,
     query: Query,
 ) -> Result<Json<DnsAnswer>, Refusal> {

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::Extension;
 use axum::response::Response;
+use remuda_api::environment::{EnvironmentChange, EnvironmentSettings};
 use remuda_api::event::EventKind;
-use remuda_api::resource::{EnvironmentChange, EnvironmentSettings, Problem};
+use remuda_api::resource::Problem;
 
 use super::Refusal;
+use super::auth::Caller;
 use super::problem::Body;
 use super::tag::{IfMatch, Known, Tag};
 use crate::fleet::Fleet;
@@ -15,7 +17,7 @@ use crate::fleet::Fleet;
 /// The environment's settings.
 #[utoipa::path(get, path = "/v1/environment", tag = "environment", operation_id = "show_environment",
     responses((status = 200, body = EnvironmentSettings)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>) -> Response {
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>) -> Response {
     let settings = fleet.state().fleet.settings;
     Tag::environment(&settings).on(settings)
 }
@@ -24,28 +26,28 @@ pub async fn show(State(fleet): State<Arc<Fleet>>) -> Response {
 #[utoipa::path(patch, path = "/v1/environment", tag = "environment", operation_id = "change_environment",
     request_body = EnvironmentChange,
     params(IfMatch),
-    responses((status = 200, body = EnvironmentSettings), (status = 412, body = Problem), (status = 422, body = Problem)))]
+    responses((status = 200, body = EnvironmentSettings), (status = 403, body = Problem), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn change(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
     known: Known,
     Body(wish): Body<EnvironmentChange>,
 ) -> Result<Response, Refusal> {
+    if wish.host_access.is_some() {
+        caller.require_admin("setting host_access")?;
+    }
     let outcome = fleet.change(move |state, now_ms| {
         let held = state.fleet.settings;
         known.check(&Tag::environment(&held))?;
         let next = EnvironmentSettings {
             dsr: wish.dsr.unwrap_or(held.dsr),
             placement: wish.placement.unwrap_or(held.placement),
+            host_access: wish.host_access.unwrap_or(held.host_access),
         };
         if next != held {
             Arc::make_mut(&mut state.fleet).settings = next;
             let environment = state.fleet.environment.clone();
-            state.record(
-                now_ms,
-                EventKind::EnvironmentChanged,
-                environment,
-                format!("dsr is {}, placement is {}", next.dsr, next.placement.name()),
-            );
+            state.record(now_ms, EventKind::EnvironmentChanged, environment, next.to_string());
         }
         Ok::<_, Refusal>(next)
     });

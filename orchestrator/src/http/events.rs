@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
+use axum::Extension;
 use axum::response::sse::{Event as Message, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::{Stream, StreamExt, stream};
@@ -26,7 +26,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
         ("kind" = Option<Vec<String>>, Query, description = "may repeat"),
         ("object" = Option<String>, Query, description = "what it is about"), Paged),
     responses((status = 200, body = [Event], description = "an array, or with follow=true a text/event-stream of Event")))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["since", "follow", "kind", "object", "limit", "after"])?;
     let since = query.number("since")?;
     let filter = query.clone();
@@ -73,7 +73,7 @@ fn message(event: &Event) -> Message {
 /// than they are read are one message.
 #[utoipa::path(get, path = "/v1/watch", tag = "events", operation_id = "watch_changes",
     responses((status = 200, content_type = "text/event-stream", description = "data: {\"generation\": N}")))]
-pub async fn watch(State(fleet): State<Arc<Fleet>>) -> Response {
+pub async fn watch(Extension(fleet): Extension<Arc<Fleet>>) -> Response {
     let ticks = stream::unfold((fleet.watch(), true), |(mut states, is_first)| async move {
         if !is_first {
             states.changed().await.ok()?;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Bytes;
+use axum::extract::Path;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
-use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::link::{ExecOrder, FrameKind, OrderKind, Resize};
@@ -36,7 +36,7 @@ const MESSAGE_MAX_BYTES: usize = 1 << 20;
         ("columns" = Option<u16>, Query,)),
     responses((status = 101, description = "WebSocket"), (status = 404, body = remuda_api::resource::Problem)))]
 pub async fn open(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     query: Query,

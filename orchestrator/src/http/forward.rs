@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
+use axum::extract::Path;
 use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
-use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::link::{ForwardOrder, OrderKind};
@@ -20,7 +21,7 @@ use crate::fleet::Fleet;
     params(("name" = String, Path,), ("port" = u16, Query,)),
     responses((status = 101, description = "WebSocket"), (status = 404, body = remuda_api::resource::Problem)))]
 pub async fn open(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     query: Query,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,

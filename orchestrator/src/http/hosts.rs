@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Path, State};
+use axum::Extension;
+use axum::extract::Path;
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::event::EventKind;
@@ -29,7 +30,7 @@ const LABEL_MAX_BYTES: usize = 253;
         ("availability" = Option<Vec<Availability>>, Query, description = "may repeat"),
         ("label" = Option<Vec<String>>, Query, description = "KEY or KEY=VALUE; may repeat: all of them"), Paged),
     responses((status = 200, body = [Host]), (status = 422, body = Problem)))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["state", "availability", "label", "limit", "after"])?;
     let (states, availabilities) = (query.words::<HostState>("state")?, query.words::<Availability>("availability")?);
     let has_label = |host: &Host, label: &str| match label.split_once('=') {
@@ -48,7 +49,7 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
 #[utoipa::path(get, path = "/v1/hosts/{name}", tag = "hosts", operation_id = "show_host",
     params(("name" = String, Path,)),
     responses((status = 200, body = Host), (status = 404, body = Problem)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
     let state = fleet.state();
     let node = find(&state, &name)?;
     Ok(Tag::host(&node).on(view::host(&state, &node)))
@@ -60,7 +61,7 @@ pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> 
     request_body = HostPatch, responses((status = 200, body = Host), (status = 404, body = Problem),
         (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn change(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     known: Known,
     Body(patch): Body<HostPatch>,
@@ -120,7 +121,7 @@ fn patched(held: &state::Node, patch: &HostPatch) -> Result<state::Node, Refusal
     params(("name" = String, Path,), ("dead" = Option<bool>, Query, description = "refuse a host that is not dead"), IfMatch),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem), (status = 412, body = Problem)))]
 pub async fn remove(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     query: Query,
     known: Known,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::event::EventKind;
@@ -27,7 +27,7 @@ const KEYS_MAX: usize = 1_000;
 /// All keys by name, without their secrets.
 #[utoipa::path(get, path = "/v1/keys", tag = "keys", operation_id = "list_keys",
     params(Paged), responses((status = 200, body = [ApiKey])))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let (state, query) = (fleet.state(), query.only(&["limit", "after"])?);
     let shown = |held: &Arc<state::ApiKey>| ApiKey {
         name: held.name.clone(),
@@ -42,7 +42,7 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
     request_body = KeyCreate,
     responses((status = 200, body = KeyCreated), (status = 403, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
     Body(wish): Body<KeyCreate>,
@@ -84,12 +84,12 @@ fn check(state: &state::State, name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Revokes a key: its next request is refused. The last one with host access stays, or nobody could make another.
+/// Revokes a key: its next request is refused. The default environment's last one with host access stays, or nobody could make another.
 #[utoipa::path(delete, path = "/v1/keys/{name}", tag = "keys", operation_id = "revoke_key",
     params(("name" = String, Path,)),
     responses((status = 204), (status = 403, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn revoke(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refusal> {
@@ -98,7 +98,7 @@ pub async fn revoke(
         let found = state.keys.iter().find(|(_, held)| held.name == name);
         let (digest, held) = found.ok_or_else(|| Refusal::not_found("key", &name))?;
         let others = state.keys.values().filter(|other| other.host_access && other.name != name).count();
-        if held.host_access && others == 0 {
+        if held.host_access && others == 0 && state.fleet.is_default() {
             let why =
                 format!("`{name}` is the last key with host access: make another one first (`remuda key create NAME`)");
             return Err(Refusal::new(StatusCode::CONFLICT, why));

@@ -8,8 +8,9 @@ mod reader;
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use remuda_api::moment::unix_ns;
@@ -47,7 +48,7 @@ struct Wanted {
     responses((status = 200, content_type = "text/plain", body = String), (status = 404, body = Problem),
         (status = 409, body = Problem), (status = 503, body = Problem)))]
 pub async fn container(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Refusal> {
@@ -71,7 +72,7 @@ pub async fn container(
     responses((status = 200, content_type = "text/plain", body = String), (status = 404, body = Problem),
         (status = 409, body = Problem)))]
 pub async fn service(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(path): Path<(String, String)>,
     query: Query,
 ) -> Result<Response, Refusal> {
@@ -89,7 +90,7 @@ pub async fn service(
     params(("stack" = String, Path,), Wanted),
     responses((status = 200, content_type = "text/plain", body = String), (status = 404, body = Problem)))]
 pub async fn stack(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Refusal> {

@@ -5,6 +5,7 @@
 //! `application/problem+json`, a [`remuda_api::resource::Problem`] whose `errors` lists everything wrong at once.
 //! The host part of object paths is the host's name. `docs/api.md` shows how it is used.
 //!
+//! - A request is about the environment of its key, or the one that `Remuda-Environment` names ([`auth`]).
 //! - Listings are arrays sorted by name. `limit` makes pages of them, and `Link` leads to the next one ([`page`]); those with a
 //!   `state` and the like take them as filters, repeated for any of several.
 //! - A POST with an `Idempotency-Key` has its effect once, however often it is sent ([`once`]).
@@ -56,6 +57,9 @@
 //! | `DELETE /v1/addresses/{address}` | | 204 |
 //! | `GET /v1/environment` | | `EnvironmentSettings` |
 //! | `PATCH /v1/environment` | `EnvironmentChange` | `EnvironmentSettings` |
+//! | `GET /v1/environments` | | `[Environment]`: those that the key opens |
+//! | `POST /v1/environments` | `EnvironmentCreate` | `Environment` |
+//! | `DELETE /v1/environments/{name}` | | 204; 409 while it has hosts or stacks |
 //! | `POST /v1/tokens` | `TokenCreate` | `TokenCreated` |
 //! | `GET /v1/keys` | | `[ApiKey]`, without secrets |
 //! | `POST /v1/keys` | `KeyCreate` | `KeyCreated`: the secret, this once |
@@ -88,6 +92,7 @@ mod blobs;
 mod configs;
 mod containers;
 mod environment;
+mod environments;
 mod events;
 mod exec;
 mod forward;
@@ -120,25 +125,25 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 pub use openapi::document;
 pub use problem::Refusal;
 
-use crate::fleet::Fleet;
+use crate::environments::Environments;
 
 /// A stack of a thousand services fits.
 pub const BODY_MAX_BYTES: usize = 4 << 20;
 
 /// A path and what it answers to.
-type Route = (&'static str, MethodRouter<Arc<Fleet>>);
+type Route = (&'static str, MethodRouter<Arc<Environments>>);
 
 /// Every route of the table above.
-pub fn router(fleet: Arc<Fleet>) -> Router {
+pub fn router(environments: Arc<Environments>) -> Router {
     let of =
         |routes: Vec<Route>| routes.into_iter().fold(Router::new(), |all, (path, methods)| all.route(path, methods));
     of(with_key())
         .layer(from_fn(once::note))
-        .layer(from_fn_with_state(fleet.clone(), auth::require_key))
+        .layer(from_fn_with_state(environments.clone(), auth::require_key))
         .merge(of(without_key()))
         .fallback(problem::unknown_path)
         .method_not_allowed_fallback(problem::wrong_method)
-        .with_state(fleet)
+        .with_state(environments)
 }
 
 /// All paths, as `/openapi.json` has to describe them.
@@ -197,6 +202,8 @@ fn with_key() -> Vec<Route> {
         ("/v1/addresses", get(addresses::list).post(addresses::add)),
         ("/v1/addresses/{address}", delete(addresses::remove)),
         ("/v1/environment", get(environment::show).patch(environment::change)),
+        ("/v1/environments", get(environments::list).post(environments::create)),
+        ("/v1/environments/{name}", delete(environments::remove)),
         ("/v1/tokens", post(system::create_token)),
         ("/v1/events", get(events::list)),
         ("/v1/trace", get(see::trace)),

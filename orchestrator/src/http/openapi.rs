@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use super::{
-    addresses, configs, containers, environment, events, exec, forward, hosts, keys, logs, placement, rebalance,
-    registries, rollout, secrets, see, services, stacks, system, volumes,
+    addresses, configs, containers, environment, environments, events, exec, forward, hosts, keys, logs, placement,
+    rebalance, registries, rollout, secrets, see, services, stacks, system, volumes,
 };
 
 #[derive(OpenApi)]
@@ -73,6 +73,9 @@ use super::{
         addresses::remove,
         environment::show,
         environment::change,
+        environments::list,
+        environments::create,
+        environments::remove,
         volumes::list,
         volumes::create,
         volumes::remove,
@@ -130,16 +133,22 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
         true => {
             operation["responses"]["401"] = problem("without a key that is known here");
             operation["responses"]["default"] = problem("refused; `errors` has everything that is wrong");
+            add_header(operation, "Remuda-Environment", 63, "The environment that is meant; absent = that of the key.");
         }
         false => operation["security"] = json!([]),
     }
     if method == "post" {
         let words =
             "Another one for each new request: sent again with the same key, it is answered again and done once.";
-        let schema = json!({"type": "string", "minLength": 1, "maxLength": 255});
-        let key = json!({"name": "Idempotency-Key", "in": "header", "schema": schema, "description": words});
-        let parameters = operation.as_object_mut().map(|operation| operation.entry("parameters").or_insert(json!([])));
-        parameters.and_then(Value::as_array_mut).into_iter().for_each(|all| all.push(key.clone()));
+        add_header(operation, "Idempotency-Key", 255, words);
+    }
+}
+
+fn add_header(operation: &mut Value, name: &str, max_bytes: usize, words: &str) {
+    let schema = json!({"type": "string", "minLength": 1, "maxLength": max_bytes});
+    let parameters = operation.as_object_mut().map(|operation| operation.entry("parameters").or_insert(json!([])));
+    if let Some(all) = parameters.and_then(Value::as_array_mut) {
+        all.push(json!({"name": name, "in": "header", "schema": schema, "description": words}));
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
+use axum::{Extension, Json};
 use remuda_api::placement::Why;
 use remuda_api::resource::Problem;
 use remuda_decide::why;
@@ -15,7 +15,10 @@ use crate::fleet::Fleet;
 #[utoipa::path(get, path = "/v1/containers/{name}/why", tag = "containers", operation_id = "explain_container",
     params(("name" = String, Path,)),
     responses((status = 200, body = Why), (status = 404, body = Problem)))]
-pub async fn container(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> Result<Json<Why>, Refusal> {
+pub async fn container(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(name): Path<String>,
+) -> Result<Json<Why>, Refusal> {
     let state = fleet.state();
     Ok(Json(why::container(&state, &*containers::find(&state, &name)?)))
 }
@@ -25,7 +28,7 @@ pub async fn container(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>
     params(("stack" = String, Path,), ("service" = String, Path,)),
     responses((status = 200, body = [Why]), (status = 404, body = Problem)))]
 pub async fn service(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(path): Path<(String, String)>,
 ) -> Result<Json<Vec<Why>>, Refusal> {
     let state = fleet.state();

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
 use http::StatusCode;
 use remuda_api::placement::{Rebalance, Rebalanced};
 use remuda_api::resource::Problem;
@@ -18,7 +17,7 @@ use crate::fleet::Fleet;
     request_body = Rebalance,
     responses((status = 200, body = Rebalanced), (status = 422, body = Problem)))]
 pub async fn rebalance(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     once: Once,
     Body(wish): Body<Rebalance>,
 ) -> Result<Answer<Rebalanced>, Refusal> {

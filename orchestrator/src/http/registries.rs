@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
+use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{FieldError, Problem, Registry, RegistryLogin};
@@ -24,7 +24,7 @@ const REGISTRIES_MAX: usize = 100;
 #[utoipa::path(get, path = "/v1/registries", tag = "registries", operation_id = "list_registries",
     params(Paged),
     responses((status = 200, body = [Registry])))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let (state, query) = (fleet.state(), query.only(&["limit", "after"])?);
     page(&query, state.registries.values(), |held| Place::named(&held.address), |held| shown(held))
 }
@@ -33,7 +33,10 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
 #[utoipa::path(get, path = "/v1/registries/{address}", tag = "registries", operation_id = "show_registry",
     params(("address" = String, Path,)),
     responses((status = 200, body = Registry), (status = 404, body = Problem)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>, Path(address): Path<String>) -> Result<Json<Registry>, Refusal> {
+pub async fn show(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(address): Path<String>,
+) -> Result<Json<Registry>, Refusal> {
     let address = known_as(&address)?;
     let state = fleet.state();
     let held = state.registries.get(&address).ok_or_else(|| Refusal::not_found("registry", &address))?;
@@ -45,7 +48,7 @@ pub async fn show(State(fleet): State<Arc<Fleet>>, Path(address): Path<String>) 
     params(("address" = String, Path,)),
     request_body = RegistryLogin, responses((status = 200, body = Registry), (status = 422, body = Problem)))]
 pub async fn login(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(address): Path<String>,
     Body(login): Body<RegistryLogin>,
 ) -> Result<Json<Registry>, Refusal> {
@@ -74,7 +77,10 @@ pub async fn login(
 #[utoipa::path(delete, path = "/v1/registries/{address}", tag = "registries", operation_id = "log_out",
     params(("address" = String, Path,)),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn logout(State(fleet): State<Arc<Fleet>>, Path(address): Path<String>) -> Result<StatusCode, Refusal> {
+pub async fn logout(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(address): Path<String>,
+) -> Result<StatusCode, Refusal> {
     let address = known_as(&address)?;
     let outcome = fleet.change(move |state, now_ms| {
         state.registries.remove(&address).ok_or_else(|| Refusal::not_found("registry", &address))?;

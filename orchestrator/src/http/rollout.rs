@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::apply::StackApplied;
@@ -27,7 +27,7 @@ use crate::fleet::Fleet;
     params(("stack" = String, Path,), ("service" = String, Path,)),
     responses((status = 200, body = [Revision]), (status = 404, body = Problem)))]
 pub async fn revisions(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(path): Path<(String, String)>,
 ) -> Result<Json<Vec<Revision>>, Refusal> {
     Ok(Json(view::revisions(&*find(&fleet.state(), &path)?)))
@@ -39,7 +39,7 @@ pub async fn revisions(
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
         (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn order(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<(String, String)>,
     once: Once,
@@ -80,14 +80,12 @@ fn undo(
     now_ms: u64,
 ) -> Result<Declared, Refusal> {
     let revision = revisions::wanted(service, to).map_err(conflict)?.clone();
-    if !caller.host_access {
-        let mut wish = revisions::wish(state, service, &revision);
-        // Others stay what they are.
-        wish.services.retain(|name, _| *name == service.name);
-        let faults = accept::without_host_access(state, &wish, false);
-        if !faults.is_empty() {
-            return Err(Refusal::invalid(faults));
-        }
+    let mut wish = revisions::wish(state, service, &revision);
+    // Others stay what they are.
+    wish.services.retain(|name, _| *name == service.name);
+    let faults = accept::host_access(state, &wish, false, caller.host_access);
+    if !faults.is_empty() {
+        return Err(Refusal::invalid(faults));
     }
     let why = format!("undone with key {}", caller.key);
     reconcile::go_back(state, service, &revision, &caller.key, &why, now_ms).map_err(Refusal::invalid)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
@@ -20,14 +20,14 @@ use crate::fleet::Fleet;
 /// All secrets by name, newest versions first, without what they hold.
 #[utoipa::path(get, path = "/v1/secrets", tag = "secrets", operation_id = "list_secrets", params(Paged),
     responses((status = 200, body = [Blob])))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     blobs::list(BlobKind::Secret, &fleet, query)
 }
 
 /// One secret; what it holds is shown to nobody. `name@version` is one version, a name alone the newest.
 #[utoipa::path(get, path = "/v1/secrets/{name}", tag = "secrets", operation_id = "show_secret", params(("name" = String, Path,)),
     responses((status = 200, body = Blob), (status = 404, body = Problem)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> Result<Json<Blob>, Refusal> {
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Json<Blob>, Refusal> {
     blobs::show(BlobKind::Secret, &fleet, &name)
 }
 
@@ -35,7 +35,7 @@ pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> 
 #[utoipa::path(post, path = "/v1/secrets", tag = "secrets", operation_id = "create_secret", request_body = BlobCreate,
     responses((status = 200, body = Blob), (status = 409, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
     Body(wish): Body<BlobCreate>,
@@ -48,7 +48,7 @@ pub async fn create(
     params(("name" = String, Path,)),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn remove(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refusal> {

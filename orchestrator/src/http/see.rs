@@ -5,10 +5,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
-use axum::extract::State;
 use axum::response::sse::{Event as Message, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use futures::StreamExt;
 use futures::future::join_all;
 use http::StatusCode;
@@ -49,7 +48,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
         ("protocol" = Option<String>, Query, description = "tcp, udp or icmp; tcp unless given"),
         ("source_port" = Option<u16>, Query,)),
     responses((status = 200, body = Trace), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn trace(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Json<Trace>, Refusal> {
+pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Json<Trace>, Refusal> {
     let query = query.only(&["from", "client", "at", "to", "port", "protocol", "source_port"])?;
     let text = |key: &str| query.text(key).unwrap_or_default().to_owned();
     let packet = Dial {
@@ -110,7 +109,7 @@ async fn follow_packet(fleet: &Fleet, mut node_id: u32, mut begin: Begin) -> Res
         ("to" = Option<String>, Query, description = "dialled or backend: address, address:port or container"),
         ("follow" = Option<bool>, Query,)),
     responses((status = 200, body = Answers<Flow>, description = "with follow=true a text/event-stream of Flow")))]
-pub async fn flows(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn flows(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["host", "service", "from", "to", "follow"])?;
     let text = |key: &str| query.text(key).unwrap_or_default().to_owned();
     let follow = query.flag("follow")?;
@@ -126,7 +125,7 @@ pub async fn flows(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Resp
 #[utoipa::path(get, path = "/v1/drops", tag = "packets", operation_id = "list_drops",
     params(("host" = Option<String>, Query,), ("follow" = Option<bool>, Query,)),
     responses((status = 200, body = Answers<Drop>, description = "with follow=true a text/event-stream of DroppedPacket")))]
-pub async fn drops(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn drops(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["host", "follow"])?;
     let follow = query.flag("follow")?;
     let hosts = hosts(&fleet, &query)?;
@@ -140,7 +139,7 @@ pub async fn drops(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Resp
 #[utoipa::path(get, path = "/v1/traffic", tag = "packets", operation_id = "list_traffic",
     params(("host" = Option<String>, Query,), ("stack" = Option<String>, Query, description = "only its services")),
     responses((status = 200, body = Answers<Traffic>)))]
-pub async fn traffic(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Json<Answers<Traffic>>, Refusal> {
+pub async fn traffic(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Json<Answers<Traffic>>, Refusal> {
     let query = query.only(&["host", "stack"])?;
     let hosts = hosts(&fleet, &query)?;
     let stack = query.text("stack").unwrap_or_default().to_owned();
@@ -151,7 +150,7 @@ pub async fn traffic(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Js
 #[utoipa::path(get, path = "/v1/names", tag = "packets", operation_id = "list_names",
     params(("host" = Option<String>, Query,)),
     responses((status = 200, body = Answers<AskedName>)))]
-pub async fn names(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Json<Answers<AskedName>>, Refusal> {
+pub async fn names(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Json<Answers<AskedName>>, Refusal> {
     let query = query.only(&["host"])?;
     let hosts = hosts(&fleet, &query)?;
     Ok(Json(ask_all(&fleet, hosts, &Question::Names).await))

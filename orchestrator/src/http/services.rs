@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
+use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::apply::StackApplied;
 use remuda_api::event::EventKind;
@@ -26,7 +26,7 @@ use crate::fleet::Fleet;
     params(("stack" = Option<String>, Query,), ("state" = Option<Vec<ServiceState>>, Query, description = "may repeat"),
         ("kind" = Option<Vec<String>>, Query, description = "may repeat"), Paged),
     responses((status = 200, body = [Service]), (status = 422, body = Problem)))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["stack", "state", "kind", "limit", "after"])?;
     let (state, stack) = (fleet.state(), query.text("stack"));
     let (states, kinds) = (query.words::<ServiceState>("state")?, query.all("kind").collect::<Vec<_>>());
@@ -42,7 +42,10 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
 #[utoipa::path(get, path = "/v1/services/{stack}/{service}", tag = "services", operation_id = "show_service",
     params(("stack" = String, Path,), ("service" = String, Path,)),
     responses((status = 200, body = Service), (status = 404, body = Problem)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>, Path(path): Path<(String, String)>) -> Result<Response, Refusal> {
+pub async fn show(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(path): Path<(String, String)>,
+) -> Result<Response, Refusal> {
     let state = fleet.state();
     let service = find(&state, &path)?;
     Ok(Tag::service(&state, &service).on(view::service(&state, &service)))
@@ -52,7 +55,10 @@ pub async fn show(State(fleet): State<Arc<Fleet>>, Path(path): Path<(String, Str
 #[utoipa::path(get, path = "/v1/services/{stack}/{service}/spec", tag = "services", operation_id = "show_service_spec",
     params(("stack" = String, Path,), ("service" = String, Path,)),
     responses((status = 200, body = ServiceSpec), (status = 404, body = Problem)))]
-pub async fn spec(State(fleet): State<Arc<Fleet>>, Path(path): Path<(String, String)>) -> Result<Response, Refusal> {
+pub async fn spec(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(path): Path<(String, String)>,
+) -> Result<Response, Refusal> {
     let state = fleet.state();
     let service = find(&state, &path)?;
     Ok(Tag::service(&state, &service).on(view::spec(&service)))
@@ -63,7 +69,7 @@ pub async fn spec(State(fleet): State<Arc<Fleet>>, Path(path): Path<(String, Str
     params(("stack" = String, Path,), ("service" = String, Path,), IfMatch),
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 412, body = Problem)))]
 pub async fn remove(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(path): Path<(String, String)>,
     known: Known,
 ) -> Result<Json<StackApplied>, Refusal> {
@@ -91,7 +97,7 @@ pub(super) fn find(state: &state::State, path: &(String, String)) -> Result<Arc<
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
         (status = 412, body = Problem)))]
 pub async fn start(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(path): Path<(String, String)>,
     once: Once,
     known: Known,
@@ -105,7 +111,7 @@ pub async fn start(
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
         (status = 412, body = Problem)))]
 pub async fn stop(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(path): Path<(String, String)>,
     once: Once,
     known: Known,
@@ -119,7 +125,7 @@ pub async fn stop(
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
         (status = 412, body = Problem)))]
 pub async fn restart(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(path): Path<(String, String)>,
     once: Once,
     known: Known,
@@ -162,7 +168,7 @@ async fn rest(
     request_body = Scale, params(IfMatch),
     responses((status = 200, body = StackApplied), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn scale(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     once: Once,
     known: Known,
     Body(wish): Body<Scale>,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
@@ -25,7 +25,7 @@ use crate::fleet::Fleet;
 #[utoipa::path(get, path = "/v1/stacks", tag = "stacks", operation_id = "list_stacks",
     params(("state" = Option<Vec<ServiceState>>, Query, description = "may repeat"), Paged),
     responses((status = 200, body = [Stack]), (status = 422, body = Problem)))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["state", "limit", "after"])?;
     let (state, states) = (fleet.state(), query.words::<ServiceState>("state")?);
     let all = state.stacks.values().map(|stack| view::stack(&state, stack));
@@ -37,7 +37,7 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
 #[utoipa::path(get, path = "/v1/stacks/{stack}", tag = "stacks", operation_id = "show_stack",
     params(("stack" = String, Path,)),
     responses((status = 200, body = Stack), (status = 404, body = Problem)))]
-pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
     let state = fleet.state();
     let stack = state.stacks.get(&name).ok_or_else(|| Refusal::not_found("stack", &name))?;
     Ok(Tag::stack(&state, &name).on(view::stack(&state, stack)))
@@ -47,7 +47,7 @@ pub async fn show(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> 
 #[utoipa::path(get, path = "/v1/stacks/{stack}/spec", tag = "stacks", operation_id = "show_stack_spec",
     params(("stack" = String, Path,)),
     responses((status = 200, body = StackSpec), (status = 404, body = Problem)))]
-pub async fn spec(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
+pub async fn spec(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
     let state = fleet.state();
     let mut spec = view::stack_spec(&state, &name).ok_or_else(|| Refusal::not_found("stack", &name))?;
     blobs::name_again(&mut spec);
@@ -60,7 +60,7 @@ pub async fn spec(State(fleet): State<Arc<Fleet>>, Path(name): Path<String>) -> 
     request_body = StackApply,
     responses((status = 200, body = StackApplied), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn apply(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     known: Known,
@@ -103,7 +103,7 @@ pub async fn apply(
     params(("stack" = String, Path,), IfMatch),
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 412, body = Problem)))]
 pub async fn remove(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     known: Known,
 ) -> Result<Json<StackApplied>, Refusal> {
@@ -133,9 +133,7 @@ fn declare_stack(
     let mut faults = blobs::resolve(state, offered, &mut wish.spec);
     faults.extend(accept::stack(state, name, &wish.spec, wish.prune));
     faults.extend(accept::unconfirmed(state, &wish.spec));
-    if !caller.host_access {
-        faults.extend(accept::without_host_access(state, &wish.spec, wish.prune));
-    }
+    faults.extend(accept::host_access(state, &wish.spec, wish.prune, caller.host_access));
     if !faults.is_empty() {
         return Err(Refusal::invalid(faults));
     }

@@ -10,7 +10,7 @@ use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::link::PROTOCOL_VERSION;
 use remuda_api::resource::{FieldError, Problem, TokenCreate, TokenCreated, Version};
-use remuda_decide::state::{Loss, Token};
+use remuda_decide::state::{self, Loss, Token};
 use serde::Serialize;
 
 use super::Refusal;
@@ -18,6 +18,7 @@ use super::auth::Caller;
 use super::once::{Answer, Once};
 use super::problem::Body;
 use crate::clock::rfc3339;
+use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::pki::token;
 use crate::server::join_command;
@@ -39,7 +40,7 @@ pub async fn version() -> Json<Version> {
     request_body = TokenCreate,
     responses((status = 200, body = TokenCreated), (status = 422, body = Problem)))]
 pub async fn create_token(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
     Body(wish): Body<TokenCreate>,
@@ -90,30 +91,26 @@ pub async fn readyz() -> (StatusCode, &'static str) {
 /// Prometheus text: counts of the fleet, no names.
 #[utoipa::path(get, path = "/metrics", tag = "system", operation_id = "read_metrics",
     responses((status = 200, content_type = "text/plain")))]
-pub async fn metrics(State(fleet): State<Arc<Fleet>>) -> String {
-    let state = fleet.state();
+pub async fn metrics(State(environments): State<Arc<Environments>>) -> String {
+    let states: Vec<_> = environments.all().iter().map(|fleet| fleet.state()).collect();
+    let sum = |of: fn(&state::State) -> usize| [(String::new(), states.iter().map(|state| of(state) as u64).sum())];
     let mut text = String::new();
-    gauge(&mut text, "remuda_generation", "Revision of the store.", [(String::new(), state.revision)]);
-    gauge(&mut text, "remuda_stacks", "Stacks declared.", [(String::new(), state.stacks.len() as u64)]);
-    gauge(&mut text, "remuda_services", "Services declared.", [(String::new(), state.services.len() as u64)]);
-    let hosts = by_word(state.nodes.keys().map(|id| word(&state.host_state(*id))));
-    gauge(&mut text, "remuda_hosts", "Hosts by state.", hosts);
-    let held = state.nodes.values().filter(|node| node.loss == Loss::Held).count() as u64;
-    gauge(
-        &mut text,
-        "remuda_hosts_held",
-        "Lost hosts whose containers the brake keeps in place.",
-        [(String::new(), held)],
-    );
-    let containers = by_word(state.containers.values().map(|container| word(&container.state())));
-    gauge(&mut text, "remuda_containers", "Containers by state.", containers);
-    gauge(&mut text, "remuda_rings", "Published ports with a ring.", [(String::new(), state.rings.len() as u64)]);
-    let forgotten = state.rings.values().map(|ring| ring.forgotten).sum();
+    gauge(&mut text, "remuda_environments", "Environments; the other figures are of all together.", sum(|_| 1));
+    gauge(&mut text, "remuda_generation", "Revision of the store.", sum(|state| state.revision as usize));
+    gauge(&mut text, "remuda_stacks", "Stacks declared.", sum(|state| state.stacks.len()));
+    gauge(&mut text, "remuda_services", "Services declared.", sum(|state| state.services.len()));
+    let hosts = states.iter().flat_map(|state| state.nodes.keys().map(|id| word(&state.host_state(*id))));
+    gauge(&mut text, "remuda_hosts", "Hosts by state.", by_word(hosts));
+    let held = sum(|state| state.nodes.values().filter(|node| node.loss == Loss::Held).count());
+    gauge(&mut text, "remuda_hosts_held", "Lost hosts whose containers the brake keeps in place.", held);
+    let containers = states.iter().flat_map(|state| state.containers.values()).map(|held| word(&held.state()));
+    gauge(&mut text, "remuda_containers", "Containers by state.", by_word(containers));
+    gauge(&mut text, "remuda_rings", "Published ports with a ring.", sum(|state| state.rings.len()));
     gauge(
         &mut text,
         "remuda_ring_owners_forgotten",
         "Slots that forgot a living former owner, over the life of the rings there are.",
-        [(String::new(), forgotten)],
+        sum(|state| state.rings.values().map(|ring| ring.forgotten as usize).sum()),
     );
     text
 }

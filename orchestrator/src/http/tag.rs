@@ -8,7 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
-use remuda_api::resource::EnvironmentSettings;
+use remuda_api::environment::EnvironmentSettings;
 use remuda_decide::state::{Node, Service, State};
 use remuda_decide::view;
 use serde::Serialize;
@@ -60,7 +60,7 @@ impl Tag {
     }
 
     pub fn environment(settings: &EnvironmentSettings) -> Tag {
-        let now = format!("dsr is {}, placement is {}", settings.dsr, settings.placement.name());
+        let now = settings.to_string();
         Tag { text: short(&now), what: "the environment".into(), now }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::event::EventKind;
@@ -29,7 +29,7 @@ const SHOWN_MAX: usize = 5;
 #[utoipa::path(get, path = "/v1/volumes", tag = "volumes", operation_id = "list_volumes",
     params(("stack" = Option<String>, Query,), Paged),
     responses((status = 200, body = [Volume])))]
-pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["stack", "limit", "after"])?;
     let (state, stack) = (fleet.state(), query.text("stack"));
     let chosen = state.volumes.values().filter(|volume| stack.is_none_or(|stack| volume.stack == stack));
@@ -41,7 +41,7 @@ pub async fn list(State(fleet): State<Arc<Fleet>>, query: Query) -> Result<Respo
     request_body = VolumeCreate,
     responses((status = 200, body = Volume), (status = 409, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
     Body(wish): Body<VolumeCreate>,
@@ -60,8 +60,7 @@ pub async fn create(
                 return Err(Refusal::new(StatusCode::CONFLICT, why));
             }
             let alone = StackSpec { volumes: [(name.clone(), spec.clone())].into(), ..StackSpec::default() };
-            let faults =
-                if caller.host_access { Vec::new() } else { accept::without_host_access(state, &alone, false) };
+            let faults = accept::host_access(state, &alone, false, caller.host_access);
             if !faults.is_empty() {
                 return Err(Refusal::invalid(faults));
             }
@@ -80,7 +79,7 @@ pub async fn create(
     params(("name" = String, Path,)),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem), (status = 503, body = Problem)))]
 pub async fn remove(
-    State(fleet): State<Arc<Fleet>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<StatusCode, Refusal> {

@@ -82,7 +82,7 @@ async fn an_expired_certificate_renews_itself_and_does_nothing_else() {
     let fleet = Fleet::start().await;
     let identity = fleet.join(&fleet.token(), facts()).await.expect("joins");
     let key = rcgen::KeyPair::from_pem(&identity.key).expect("its key");
-    let ca = &fleet.server().fleet.ca;
+    let ca = &fleet.server().environments.default.ca;
     // One second of life, over before the next handshake.
     let short = ca.node_for(identity.node_id, &csr(&key), Duration::from_secs(1)).expect("a certificate");
     tokio::time::sleep(Duration::from_millis(2100)).await;

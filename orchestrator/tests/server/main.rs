@@ -3,6 +3,7 @@
 mod api;
 mod common;
 mod engine;
+mod environments;
 mod fleet;
 mod health;
 mod join;

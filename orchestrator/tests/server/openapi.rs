@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::common::Fleet;
 use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::blob::{Blob, BlobCreate};
+use remuda_api::environment::*;
 use remuda_api::placement::{Rebalance, Rebalanced, Why};
 use remuda_api::resource::*;
 use remuda_api::see::{Answers, AskedName, Drop, Flow, Trace, Traffic};
@@ -38,7 +39,7 @@ fn missing(said: &Value, read: &Value) -> Result<(), String> {
 type Check = fn(&Value) -> Result<(), String>;
 
 /// Every type that is sent or answered, by its name in the document.
-const TYPES: [(&str, Check); 38] = [
+const TYPES: &[(&str, Check)] = &[
     ("Address", check::<Address>),
     ("AddressAdd", check::<AddressAdd>),
     ("Answers_AskedName", check::<Answers<AskedName>>),
@@ -50,6 +51,8 @@ const TYPES: [(&str, Check); 38] = [
     ("BlobCreate", check::<BlobCreate>),
     ("Container", check::<Container>),
     ("DnsAnswer", check::<DnsAnswer>),
+    ("Environment", check::<Environment>),
+    ("EnvironmentCreate", check::<EnvironmentCreate>),
     ("EnvironmentChange", check::<EnvironmentChange>),
     ("EnvironmentSettings", check::<EnvironmentSettings>),
     ("Event", check::<Event>),
@@ -76,13 +79,14 @@ const TYPES: [(&str, Check); 38] = [
     ("Trace", check::<Trace>),
     ("Version", check::<Version>),
     ("Volume", check::<Volume>),
+    ("VolumeCreate", check::<VolumeCreate>),
     ("Why", check::<Why>),
 ];
 
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "PATCH", "DELETE"];
 
 /// Method, path and description of every operation.
-fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> {
+pub fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> {
     let paths = document()["paths"].as_object().expect("paths");
     paths.iter().flat_map(|(path, item)| {
         let methods = item.as_object().expect("methods").iter();

@@ -46,8 +46,7 @@ fn a_host_that_leaves_is_forgotten_by_the_fleet_and_keeps_nothing() {
     let fleet = Fleet::up("leave", 3).unwrap();
     fleet.deploy("app", WEB).unwrap();
     let h3 = fleet.lab.host("h3").unwrap().clone();
-    let data_dir = h3.data_dir.display().to_string();
-    fleet.lab.output("h3", &[&h3.argv[0], "leave", "--data-dir", &data_dir]).unwrap();
+    fleet.lab.leave("h3").unwrap();
     let names: Vec<String> = fleet.list(&["hosts"]).unwrap().iter().map(|h| text(h, "name").to_owned()).collect();
     assert_eq!(names, ["h1", "h2"]);
     assert!(!netns::has_link(&h3.netns, "remuda0"), "remuda0 is still there");

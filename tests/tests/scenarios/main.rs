@@ -5,6 +5,7 @@ mod clients;
 mod commands;
 mod docker;
 mod ends;
+mod environments;
 mod examples;
 mod form;
 mod ipv6;

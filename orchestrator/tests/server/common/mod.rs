@@ -57,10 +57,10 @@ impl Fleet {
     /// Ends the server and starts it again on the same port and data.
     pub async fn restart(&mut self) {
         let server = self.server.take().expect("it runs");
-        let (address, fleet) = (server.ready.listen, server.fleet.clone());
+        let (address, environments) = (server.ready.listen, server.environments.clone());
         server.stop().await;
         // However long the disk takes for the change in progress: the server gives up on it after a while.
-        fleet.close().await;
+        environments.close().await;
         self.server = Some(serve(&self.dir, address).await);
     }
 
@@ -140,12 +140,23 @@ pub struct Api {
 
 impl Api {
     pub fn new(server: &Server) -> Api {
+        Api::with_headers(server, http::HeaderMap::new())
+    }
+
+    /// The first administrator, who means this environment.
+    pub fn in_environment(server: &Server, name: &str) -> Api {
+        let header = http::HeaderName::from_static(remuda_api::environment::HEADER);
+        Api::with_headers(server, [(header, name.parse().expect("a name"))].into_iter().collect())
+    }
+
+    fn with_headers(server: &Server, headers: http::HeaderMap) -> Api {
         // Another test of this process may have done it already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let ca = std::fs::read(&server.ready.ca_path).expect("the CA");
         let ca = reqwest::Certificate::from_pem(&ca).expect("a CA");
         let key = std::fs::read_to_string(&server.ready.key_path).expect("admin.key").trim().to_owned();
-        let client = reqwest::Client::builder().tls_certs_only([ca]).build().expect("a client");
+        let client =
+            reqwest::Client::builder().tls_certs_only([ca]).default_headers(headers).build().expect("a client");
         Api { client, base: format!("https://{}", server.ready.listen), key }
     }
 

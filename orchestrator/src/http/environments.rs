@@ -1,0 +1,115 @@
+//! `/v1/environments`: which fleets this server has.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use http::StatusCode;
+use remuda_api::environment::{DEFAULT, Environment, EnvironmentCreate};
+use remuda_api::event::EventKind;
+use remuda_api::resource::Problem;
+use remuda_decide::state;
+
+use super::Refusal;
+use super::auth::Caller;
+use super::once::{Answer, Once};
+use super::page::{Paged, Place, page};
+use super::problem::Body;
+use super::query::Query;
+use crate::environments::Environments;
+use crate::fleet::Fleet;
+
+/// Those that the key opens, by name.
+#[utoipa::path(get, path = "/v1/environments", tag = "environment", operation_id = "list_environments",
+    params(Paged), responses((status = 200, body = [Environment])))]
+pub async fn list(
+    State(environments): State<Arc<Environments>>,
+    Extension(own): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Refusal> {
+    let query = query.only(&["limit", "after"])?;
+    let seen = if caller.is_admin { environments.all() } else { vec![own] };
+    page(&query, seen.iter().map(|fleet| shown(&fleet.state())), |one| Place::named(&one.name), |one| one)
+}
+
+fn shown(state: &state::State) -> Environment {
+    Environment {
+        name: state.fleet.environment.clone(),
+        vni: state.fleet.environment_id,
+        overlay_pools: state.fleet.overlay_pools.iter().map(ToString::to_string).collect(),
+        vip_pools: state.fleet.vip_pools.iter().map(ToString::to_string).collect(),
+        hosts: state.nodes.len() as u32,
+        stacks: state.stacks.len() as u32,
+        containers: state.containers.len() as u32,
+    }
+}
+
+/// One more, without hosts and keys: administrators give it both.
+#[utoipa::path(post, path = "/v1/environments", tag = "environment", operation_id = "create_environment",
+    request_body = EnvironmentCreate,
+    responses((status = 200, body = Environment), (status = 403, body = Problem), (status = 422, body = Problem)))]
+pub async fn create(
+    State(environments): State<Arc<Environments>>,
+    Extension(caller): Extension<Caller>,
+    once: Once,
+    Body(wish): Body<EnvironmentCreate>,
+) -> Result<Answer<Environment>, Refusal> {
+    caller.require_admin("making an environment")?;
+    let created = environments.alone(|environments| async move {
+        let held = environments.clone();
+        let edit = move |state: &mut state::State, now_ms| {
+            let made = remuda_decide::environments::create(state, &wish, |id| held.folder(id).exists());
+            let made = made.map_err(Refusal::invalid)?;
+            state.record(now_ms, EventKind::EnvironmentCreated, wish.name, format!("by {}", caller.key));
+            Ok(shown(&state::State { fleet: Arc::new(made.fleet()), ..state::State::default() }))
+        };
+        let answer = once.change(&environments.default, |_, made| made, edit).await;
+        // Also where it was there already: the try before may have found the disk full.
+        environments.follow().await.map_err(on_disk)?;
+        answer
+    });
+    created.await
+}
+
+/// Removes one that has neither hosts nor stacks, with its keys, secrets and events.
+#[utoipa::path(delete, path = "/v1/environments/{name}", tag = "environment", operation_id = "remove_environment",
+    params(("name" = String, Path,)),
+    responses((status = 204), (status = 403, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn remove(
+    State(environments): State<Arc<Environments>>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Refusal> {
+    caller.require_admin("removing an environment")?;
+    let removed = environments.alone(|environments| async move {
+        environments.named(&name).iter().try_for_each(|fleet| may_go(&shown(&fleet.state())))?;
+        let outcome = environments.default.change(move |state, now_ms| {
+            state.environments.remove(&name).ok_or_else(|| Refusal::not_found("environment", &name))?;
+            state.record(now_ms, EventKind::EnvironmentRemoved, name, format!("by {}", caller.key));
+            Ok::<_, Refusal>(())
+        });
+        outcome.await?;
+        environments.follow().await.map_err(on_disk)
+    });
+    removed.await.map(|()| StatusCode::NO_CONTENT)
+}
+
+fn may_go(Environment { name, hosts, stacks, .. }: &Environment) -> Result<(), Refusal> {
+    let why = match (stacks, hosts) {
+        _ if name == DEFAULT => format!("environment {DEFAULT} stays: it has the keys of administrators"),
+        (1.., _) => {
+            format!("environment {name} has stacks: remove them first (`remuda --environment {name} down STACK`)")
+        }
+        (0, 1..) => format!(
+            "environment {name} has hosts: run `remuda leave` on each, or `remuda --environment {name} host rm HOST`"
+        ),
+        (0, 0) => return Ok(()),
+    };
+    Err(Refusal::new(StatusCode::CONFLICT, why))
+}
+
+fn on_disk(error: anyhow::Error) -> Refusal {
+    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}"))
+}
