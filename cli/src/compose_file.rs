@@ -11,6 +11,7 @@ use remuda_compose::{FILE_MAX_BYTES, FILES_MAX_BYTES, Loaded, Problem, SourceFil
 use crate::failure::{Context, Failure};
 use crate::source_line;
 
+mod catalog;
 mod choice;
 mod project;
 mod variables;
@@ -20,7 +21,8 @@ use project::Project;
 
 #[derive(Default, clap::Args)]
 pub struct FileArgs {
-    /// Compose file, `-` for standard input; each further one lies over those before it [default: COMPOSE_FILE, or
+    /// Compose file or its folder, a catalog's entry,
+    /// `-` for standard input; each further one lies over those before it [default: COMPOSE_FILE, or
     /// compose.yaml or docker-compose.yml here, with compose.override.yaml beside it]
     #[arg(short, long = "file", value_name = "FILE")]
     pub files: Vec<PathBuf>,
@@ -30,8 +32,8 @@ pub struct FileArgs {
     /// What Rancher says about its services, `none` to ignore it [default: rancher-compose.yml beside the file]
     #[arg(long, value_name = "FILE")]
     pub rancher_file: Option<PathBuf>,
-    /// Take variables from this file, not from `.env`; of several the later ones count
-    #[arg(long = "env-file", value_name = "FILE")]
+    /// Take variables, and answers to the questions of a catalog, from this file, not from `.env`; of several the later ones count
+    #[arg(long = "env-file", visible_alias = "answers", value_name = "FILE")]
     pub env_files: Vec<PathBuf>,
     /// Have services of this profile too, `*` for all; may repeat [default: COMPOSE_PROFILES]
     #[arg(long = "profile", value_name = "NAME")]

@@ -2,7 +2,8 @@
 //!
 //! Reading order: [`services`] finds the services of the file; `overlay` lays its Compose keys over those of the Compose
 //! file before that is read; `keys` (every key it knows), `service` (its own keys, also those of `x-remuda`), `balancer`,
-//! `external` and `alias` (services without containers), `label` (`io.rancher.…`), `metadata`.
+//! `external` and `alias` (services without containers), `label` (`io.rancher.…`), `metadata`, `questions` (of a
+//! catalog's entry).
 
 mod affinity;
 pub(crate) mod alias;
@@ -13,6 +14,7 @@ pub(crate) mod keys;
 mod label;
 mod metadata;
 mod overlay;
+pub(crate) mod questions;
 mod refusal;
 pub(crate) mod service;
 
@@ -41,11 +43,6 @@ pub(crate) fn section<'a>(root: &'a Field<'a>, report: &mut Report) -> Option<Fi
     });
     let services = entries.iter().find(|entry| entry.key() == "services").copied();
     let is_v1 = services.is_none() && major.is_none_or(|major| major == "1");
-    for entry in entries.iter().filter(|entry| matches!(entry.key(), "catalog" | ".catalog")) {
-        let message = "describes an entry of a catalog, which Remuda does not have: its questions are not asked, set \
-                       their variables in the environment or in `.env`";
-        report.notice(entry.key_place(), format!("`{}` {message}", entry.key()));
-    }
     if is_v1 {
         return Some(*root).filter(|root| matches!(root.node.value, Value::Map(_)));
     }

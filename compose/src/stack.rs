@@ -22,11 +22,12 @@ use crate::{
 /// The stack the files describe; what is wrong goes to the report, and the result then means nothing.
 pub(crate) fn read(context: &mut Context) -> StackSpec {
     let (files, rancher) = (context.sources.files, context.sources.rancher);
-    let is_small = check_files(files, rancher, context);
+    let is_readable = check_files(files, rancher, context)
+        && (rancher.is_none() || rancher::questions::answer(files.len() as u32, context));
     let mut spec = StackSpec { name: context.stack.to_owned(), ..StackSpec::default() };
-    let project = if is_small { project::read(files.len() as u32, context) } else { None };
+    let project = if is_readable { project::read(files.len() as u32, context) } else { None };
     check_name(project.as_ref(), context);
-    if !is_small {
+    if !is_readable {
         return spec;
     }
     let rancher = rancher.and_then(|_| parse::parse(files.len() as u32, context));

@@ -373,7 +373,6 @@ services:
     let said = both_notices(compose, rancher);
     let parts = [
         ("docker:6:7:", "containers get no key to the API (2 places)"),
-        ("rancher:1:1: catalog", "describes an entry of a catalog"),
         ("rancher:4:5: services.web.scale_policy", "never more by themselves"),
         ("rancher:5:5:", "follows from its image"),
         ("rancher:6:5: services.web.lb_config", "only a service of image `rancher/lb-service-haproxy`"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use super::FileArgs;
+use super::{FileArgs, catalog};
 use crate::failure::Failure;
 
 /// Names looked for in this order where no `-f` is given, as Compose does.
@@ -40,7 +40,10 @@ pub fn choose(args: &FileArgs, env: &BTreeMap<String, String>) -> Result<Chosen,
         compose = by_variable(env);
     }
     if compose.is_empty() {
-        compose = here()?;
+        compose = within(Path::new(""))?;
+    } else if !args.files.is_empty() && compose[0].is_dir() {
+        let found = within(&catalog::newest(&compose[0]).unwrap_or_else(|| compose[0].clone()))?;
+        compose.splice(..1, found);
     }
     let rancher = match args.rancher_file.clone().or(as_file) {
         Some(path) => Some(path).filter(|path| path.as_os_str() != NONE),
@@ -60,10 +63,11 @@ fn by_variable(env: &BTreeMap<String, String>) -> Vec<PathBuf> {
     files.split(separator.unwrap_or(":")).filter(|path| !path.is_empty()).map(PathBuf::from).collect()
 }
 
-fn here() -> Result<Vec<PathBuf>, Failure> {
-    let first = |names: &[&str]| names.iter().map(PathBuf::from).find(|path| path.exists());
+fn within(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let first = |names: &[&str]| names.iter().map(|name| folder.join(name)).find(|path| path.exists());
     let Some(file) = first(&DEFAULT_FILES) else {
-        return Err(Failure::usage(format!("there is no Compose file here ({})", DEFAULT_FILES.join(", ")))
+        let place = if folder.as_os_str().is_empty() { "here".into() } else { format!("in {}", folder.display()) };
+        return Err(Failure::usage(format!("there is no Compose file {place} ({})", DEFAULT_FILES.join(", ")))
             .advice("name it with -f FILE"));
     };
     Ok(std::iter::once(file).chain(first(&OVERRIDE_FILES)).collect())

@@ -6,7 +6,7 @@ use std::path::Path;
 use remuda_compose::dotenv::{self, Style};
 use remuda_compose::{FILE_MAX_BYTES, SourceFile, name_in};
 
-use super::stack_name;
+use super::{catalog, stack_name};
 use crate::failure::Failure;
 
 /// The stack's name, for who writes it down and for files that mention it.
@@ -48,7 +48,7 @@ pub fn stack(files: &[SourceFile], directory: &str, env: &BTreeMap<String, Strin
 
 /// As Compose makes it: lower case, only letters, digits, `-` and `_`, the first a letter or digit.
 fn of_folder(directory: &str) -> String {
-    let name = Path::new(directory).file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let name = catalog::named_by(Path::new(directory)).file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let kept: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c)).collect();
     kept.trim_start_matches(['-', '_']).to_owned()
 }

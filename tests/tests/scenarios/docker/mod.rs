@@ -4,6 +4,7 @@
 
 mod adoption;
 mod beside;
+mod catalog;
 mod data;
 mod hms;
 mod scale;
