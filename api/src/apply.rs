@@ -22,6 +22,9 @@ pub struct StackApply {
     /// Containers that give way are kept, stopped, until the change is confirmed or taken back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgrade: bool,
+    /// Containers of every service that the spec names are replaced, also where nothing of it changed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// Why, in the words of who declares it: kept with the revisions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cause: String,

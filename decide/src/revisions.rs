@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
+use remuda_api::resource::FieldError;
 use remuda_api::spec::{NetworkMode, StackSpec};
 use remuda_api::update::UpdateOrder;
 use sha2::{Digest, Sha256};
@@ -26,8 +27,10 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
                 spec_revision: held.spec_revision,
                 body: self::body(before, held),
             };
-            if service.spec_revision != held.spec_revision
-                && let Some(same) = held.history.iter().chain([&was]).find(|revision| revision.body == body)
+            // Who asks for new containers of the very same gets them.
+            if service.spec_revision == state.revision
+                && body != was.body
+                && let Some(same) = held.history.iter().rfind(|revision| revision.body == body)
             {
                 service.spec_revision = same.spec_revision;
             }
@@ -58,6 +61,43 @@ fn trim(state: &State, service: &mut Service) {
         };
         let Some(oldest) = (0..service.history.len()).find(|at| !is_needed(*at)) else { return };
         service.history.remove(oldest);
+    }
+}
+
+/// Between a declaration and [`remember`]: services of `spec` that it left as they were get new containers all the same, as a tag
+/// may stand for another image by now. One line each; errors with those that wait for somebody's word.
+pub fn force(state: &mut State, spec: &StackSpec) -> Result<Vec<String>, Vec<FieldError>> {
+    let named = spec.services.keys().filter_map(|name| state.service(&spec.name, name));
+    let is_left =
+        |held: &&Arc<Service>| held.spec_revision != state.revision && held.is_active() && held.spec.has_containers();
+    let left: Vec<Arc<Service>> = named.filter(is_left).cloned().collect();
+    let waits = |held: &Arc<Service>| {
+        let message = open_upgrade(held).filter(|_| held.rollout.phase != Phase::Paused)?;
+        Some(FieldError { field: format!("services.{}", held.name), message })
+    };
+    let faults: Vec<FieldError> = left.iter().filter_map(waits).collect();
+    if !faults.is_empty() {
+        return Err(faults);
+    }
+    left.iter().for_each(|service| aim_at(state, service.id, state.revision));
+    Ok(left.iter().map(|service| format!("{}: containers replaced", service.name)).collect())
+}
+
+/// Between a declaration and [`remember`]: containers that there are of `revision` are the right ones again, although others
+/// were made of the same since.
+pub(crate) fn prefer(state: &mut State, service_id: u32, revision: &Revision) {
+    let is_alike =
+        |held: &Arc<Service>| held.spec_revision != revision.spec_revision && body(state, held) == revision.body;
+    let has_any = state.containers_of(service_id).any(|container| container.spec_revision == revision.spec_revision);
+    if has_any && state.services.get(&service_id).is_some_and(is_alike) {
+        aim_at(state, service_id, revision.spec_revision);
+    }
+}
+
+fn aim_at(state: &mut State, service_id: u32, spec_revision: u64) {
+    if let Some(service) = state.services.get_mut(&service_id).map(Arc::make_mut) {
+        (service.spec_revision, service.generation) = (spec_revision, state.revision);
+        service.rollout = Rollout::begin(state.revision);
     }
 }
 

@@ -76,6 +76,7 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
         dry_run: false,
         check_index: None,
         upgrade: false,
+        force: false,
         cause: "remuda run".into(),
     };
     let applied: StackApplied =

@@ -43,8 +43,23 @@ pub struct Args {
     /// Keep the containers that give way, stopped, until -c or -r
     #[arg(short, long, visible_alias = "recreate", conflicts_with = "plan")]
     pub upgrade: bool,
-    /// After -u: remove the old containers
-    #[arg(short, long, conflicts_with_all = ["upgrade", "rollback", "plan", "prune", "output"])]
+    /// As -u, also of services that did not change: a tag may stand for another image by now
+    #[arg(long, conflicts_with_all = ["plan", "rollback"])]
+    pub force_upgrade: bool,
+    /// Replace containers also of services that did not change, and keep none
+    #[arg(long, conflicts_with = "rollback")]
+    pub force_recreate: bool,
+    /// As if every service with an image said `pull_policy: always`
+    #[arg(short, long)]
+    pub pull: bool,
+    /// As if every service said so in its `upgrade_strategy`: so many are replaced at a time
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub batch_size: Option<u32>,
+    /// The same for the time between two batches
+    #[arg(long, value_name = "MILLISECONDS")]
+    pub interval: Option<u64>,
+    /// After -u: remove the old containers; together with it: keep none
+    #[arg(short, long, conflicts_with_all = ["rollback", "plan", "prune", "output"])]
     pub confirm_upgrade: bool,
     /// After -u: run the old containers again
     #[arg(short, long, conflicts_with_all = ["upgrade", "plan", "prune", "output"])]
@@ -56,10 +71,11 @@ pub struct Args {
 
 /// The file is read first: what is wrong with it shows without a server.
 pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
-    if args.confirm_upgrade || args.rollback {
+    let is_change = args.upgrade || args.force_upgrade || args.force_recreate;
+    if !is_change && (args.confirm_upgrade || args.rollback) {
         return answer(&args, &Client::new(connection.connection()?)?).await;
     }
-    let spec = compose_file::load_whole(&args.files)?;
+    let spec = with_options(compose_file::load_whole(&args.files)?, &args);
     let client = Client::new(connection.connection()?)?;
     let stack = spec.name.clone();
     let services: Vec<String> = spec.services.keys().cloned().collect();
@@ -91,6 +107,21 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     Ok(followed?.code())
 }
 
+/// Options that stand for lines of the file.
+fn with_options(mut spec: StackSpec, args: &Args) -> StackSpec {
+    for service in spec.services.values_mut().filter(|service| service.has_containers()) {
+        if args.pull && service.image.is_some() {
+            service.engine.pull = "always".into();
+        }
+        if args.batch_size.is_some() || args.interval.is_some() {
+            let strategy = service.upgrade_strategy.get_or_insert_default();
+            strategy.batch_size = args.batch_size.or(strategy.batch_size);
+            strategy.interval_ms = args.interval.or(strategy.interval_ms);
+        }
+    }
+    spec
+}
+
 async fn apply(client: &Client, spec: StackSpec, args: &Args) -> Result<StackApplied, Failure> {
     let stack = spec.name.clone();
     let mut body = StackApply {
@@ -98,7 +129,8 @@ async fn apply(client: &Client, spec: StackSpec, args: &Args) -> Result<StackApp
         prune: args.prune,
         dry_run: args.plan,
         check_index: args.check_index,
-        upgrade: args.upgrade,
+        upgrade: (args.upgrade || args.force_upgrade) && !args.confirm_upgrade,
+        force: args.force_upgrade || args.force_recreate,
         cause: args.cause.clone(),
     };
     match client.send(Method::PUT, &["stacks", &stack], &body).await {

@@ -66,6 +66,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         dry_run: false,
         check_index: Some(held.generation),
         upgrade: false,
+        force: false,
         cause: args.cause.clone(),
     };
     let sent: Result<StackApplied, Refusal> = client.send(Method::PUT, &["stacks", &stack], &body).await;

@@ -313,6 +313,7 @@ pub fn go_back(
     }
     let before = state.clone();
     let declared = declare::stack(state, &wish, false)?;
+    revisions::prefer(state, service.id, revision);
     let cause = format!("back to revision {}: {why}", revision.about.number);
     state.record(now_ms, EventKind::ServiceRollingBack, service.path(), cause.clone());
     revisions::remember(&before, state, &service.stack, author, &cause, now_ms);

@@ -138,7 +138,10 @@ fn declare_stack(
         return Err(Refusal::invalid(faults));
     }
     let mut warnings = accept::warnings(state, &wish.spec);
-    let declared = declare::stack(state, &wish.spec, wish.prune).map_err(Refusal::invalid)?;
+    let mut declared = declare::stack(state, &wish.spec, wish.prune).map_err(Refusal::invalid)?;
+    if wish.force {
+        declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
+    }
     warnings.extend(view::resting(state, name));
     Ok(declare::Declared { warnings, ..declared })
 }
