@@ -31,7 +31,7 @@ fn judge(what: &str, requests: Vec<Connects>) {
 }
 
 #[test]
-fn a_drained_host_is_empty_and_no_request_fails() {
+fn e31_a_drained_host_is_empty_and_no_request_fails() {
     let crowd = super::crowd("f-drain", 3, REPLICAS);
     for _ in 0..super::rounds() {
         let traffic = requests(&crowd);
@@ -48,16 +48,24 @@ fn a_drained_host_is_empty_and_no_request_fails() {
         super::pass(std::time::Duration::from_secs(1));
         judge("host drain at 200 requests/s", traffic);
         crowd.fleet.remuda(&["host", "activate", HOST]).unwrap();
-        fill(&crowd);
+        rebalance(&crowd);
     }
     shrink(&crowd);
     super::end(crowd);
 }
 
-/// Ten containers on the host again.
-fn fill(crowd: &Crowd) {
-    crowd.fleet.remuda(&["scale", "app/web=15"]).unwrap();
-    crowd.fleet.remuda(&["scale", &format!("app/web={REPLICAS}")]).unwrap();
+/// Ten containers on the host again, and the others stay where they are.
+fn rebalance(crowd: &Crowd) {
+    let (before, traffic) = (crowd.members().unwrap(), requests(crowd));
+    crowd.fleet.remuda(&["rebalance"]).unwrap();
+    wait_for("each host has ten", LIMIT, || {
+        let counts = ["h1", "h2", HOST].map(|host| crowd.members_on(host).map_or(0, |members| members.len()));
+        if counts == [10; 3] { Ok(Some(())) } else { anyhow::bail!("{counts:?}") }
+    })
+    .unwrap();
+    judge("rebalance at 200 requests/s", traffic);
+    let stayed = crowd.members().unwrap().into_iter().filter(|member| before.iter().any(|was| was.ip == member.ip));
+    assert_eq!(stayed.count(), 20);
 }
 
 fn shrink(crowd: &Crowd) {

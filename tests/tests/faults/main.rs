@@ -17,6 +17,7 @@ mod health;
 mod keep;
 mod loss;
 mod server;
+mod single;
 mod updates;
 mod upgrade;
 

@@ -63,7 +63,7 @@ fn meanwhile(crowd: &Crowd, what: &str, change: impl FnOnce()) -> usize {
 }
 
 #[test]
-fn a_service_gets_another_spec_and_its_old_one_back_and_no_request_fails() {
+fn e28_e29_e30_a_service_gets_another_spec_and_its_old_one_back_and_no_request_fails() {
     let crowd = super::crowd_with("f-update", 3, REPLICAS, &version(1));
     let first = names(&crowd);
     let change = || crowd.change(REPLICAS, BACKEND, &version(2)).unwrap();

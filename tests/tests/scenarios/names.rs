@@ -93,6 +93,8 @@ const OTHER_NAMES: &str = "services:
   api:
     command: [sleep, '86400']
     expose: [9000]
+  printers: {image: rancher/external-service, x-remuda: {external_ips: [198.51.100.8, 198.51.100.9]}}
+  print: {image: rancher/external-service, x-remuda: {hostname: printers.hms.default.remuda.internal}}
   all: {image: rancher/dns-service, links: [web, api]}
   client:
     command: [sleep, '86400']
@@ -101,7 +103,7 @@ const OTHER_NAMES: &str = "services:
 ";
 
 #[test]
-fn links_aliases_sidekicks_and_ports_are_names_too() {
+fn e22_links_aliases_sidekicks_and_ports_are_names_too() {
     let fleet = Fleet::up("links", 2).unwrap();
     fleet.deploy("hms", OTHER_NAMES).unwrap();
     let (client, api) = (fleet.netns("hms-client-1").unwrap(), fleet.netns("hms-api-1").unwrap());
@@ -117,6 +119,8 @@ fn links_aliases_sidekicks_and_ports_are_names_too() {
     // Where this machine searches for bare names, its resolvers may take their time.
     assert_eq!(asked(&api, &["+time=30", "www"]), [""; 0], "the client's alone");
     assert_eq!(asked(&client, &["all"]), all);
+    assert_eq!(asked(&api, &["printers"]), ["198.51.100.8", "198.51.100.9"]);
+    assert_eq!(asked(&api, &["print"]), ["198.51.100.8", "198.51.100.9", "printers.hms.default.remuda.internal."]);
     assert_eq!(asked(&api, &["api.web.hms"]), only_api, "a sidekick");
     let srv = ["hms-web-1", "hms-web-2"].map(|name| format!("0 1 8443 {name}.hms.default.remuda.internal."));
     assert_eq!(asked(&client, &["SRV", "_secure._tcp.web"]), srv);

@@ -1,6 +1,9 @@
-//! E24 to E26: what cannot be placed says why, and is placed when the reason goes away.
+//! E23 to E26: what cannot be placed says why, and is placed when the reason goes away.
 
-use remuda_tests::stack::{Fleet, text};
+use std::time::Instant;
+
+use remuda_tests::figure;
+use remuda_tests::stack::{Fleet, running_by_host, text};
 
 fn reason_of(fleet: &Fleet, container: &str) -> String {
     let found = fleet.wait(&format!("{container} is pending with a reason"), |all| {
@@ -8,6 +11,27 @@ fn reason_of(fleet: &Fleet, container: &str) -> String {
         Some(text(c, "reason").to_owned()).filter(|reason| !reason.is_empty())
     });
     found.unwrap()
+}
+
+#[test]
+fn e23_a_global_service_comes_to_a_new_host_that_has_its_label_and_to_no_other() {
+    let mut fleet = Fleet::up("e23", 3).unwrap();
+    ["h2", "h3"].iter().for_each(|host| fleet.lab.leave(host).unwrap());
+    fleet.remuda(&["host", "label", "h1", "logs=yes"]).unwrap();
+    let file = "services:
+  shipper:
+    command: [sleep, '86400']
+    labels: {io.rancher.scheduler.global: 'true', 'io.rancher.scheduler.affinity:host_label': logs=yes}
+";
+    fleet.deploy("app", file).unwrap();
+    let line = fleet.remuda(&["token", "create", "--uses", "2"]).unwrap();
+    fleet.lab.join("h2", &line, &[]).unwrap();
+    let begin = Instant::now();
+    fleet.lab.join("h3", &line, &["--label", "logs=yes"]).unwrap();
+    let all =
+        fleet.wait("one runs on h3", |all| running_by_host(all).contains_key("h3").then(|| all.to_vec())).unwrap();
+    figure::seconds("E23 a new host's agent is started until its container runs", begin.elapsed());
+    assert_eq!(all.iter().map(|container| text(container, "host")).collect::<Vec<_>>(), ["h1", "h3"]);
 }
 
 #[test]
