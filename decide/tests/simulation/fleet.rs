@@ -17,30 +17,40 @@ mod unit;
 mod wish;
 mod world;
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use world::World;
 
-/// Half a minute of a slow core, as this crate is built for tests: not optimised.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 10_000;
 
 #[test]
 fn fleets_come_to_what_was_declared_and_break_no_promise_on_the_way() {
-    play_all();
-}
-
-pub fn play_all() {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    if let Some(seed) = number("REMUDA_SIM_SEED") {
-        return play(seed, true);
-    }
-    (1..=number("REMUDA_SIM_SEEDS").unwrap_or(SEEDS)).for_each(|seed| play(seed, false));
+    let broken = match number("REMUDA_SIM_SEED") {
+        Some(seed) => Vec::from_iter(play(seed)),
+        None => play_all(number("REMUDA_SIM_SEEDS").unwrap_or(SEEDS)),
+    };
+    let Some((first, _)) = broken.first() else { return };
+    let mut told = World::new(*first, true);
+    assert!(told.run().is_err(), "seed {first} plays another way the second time");
+    let lines: Vec<String> = broken.iter().map(|(seed, wrong)| format!("REMUDA_SIM_SEED={seed}: {wrong}")).collect();
+    panic!("{}\n{}", told.story(), lines.join("\n"));
 }
 
-/// Plays a seed; one that fails once more, to tell its story.
-fn play(seed: u64, is_told: bool) {
-    let mut world = World::new(seed, is_told);
-    let Err(wrong) = world.run() else { return };
-    if !is_told {
-        return play(seed, true);
-    }
-    panic!("{}\nREMUDA_SIM_SEED={seed}: {wrong}", world.story());
+/// On every core; the seeds that broke a promise, in order, and which.
+fn play_all(count: u64) -> Vec<(u64, String)> {
+    let next = AtomicU64::new(1);
+    let seeds = || std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed <= count);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let mut broken: Vec<(u64, String)> = std::thread::scope(|scope| {
+        let players: Vec<_> =
+            (0..cores).map(|_| scope.spawn(|| seeds().filter_map(play).collect::<Vec<_>>())).collect();
+        players.into_iter().flat_map(|player| player.join().expect("no seed panics")).collect()
+    });
+    broken.sort();
+    broken
+}
+
+fn play(seed: u64) -> Option<(u64, String)> {
+    World::new(seed, false).run().err().map(|wrong| (seed, wrong))
 }

@@ -8,6 +8,7 @@ use remuda_api::resource::HostState;
 use remuda_decide::report::Standing;
 use remuda_decide::state::Loss;
 
+use super::server::Server;
 use super::unit::{NEVER_MS, Next, Phase, Unit};
 use crate::random::Random;
 
@@ -46,6 +47,9 @@ pub struct Host {
     pub stream: Option<Stream>,
     /// It tries to connect then.
     pub dials_ms: u64,
+    /// Until when each container may run that must not run twice, and whether all were permitted when it asked last.
+    permits: BTreeMap<String, u64>,
+    is_permitted: bool,
 }
 
 /// A connection, and what it was used for.
@@ -74,6 +78,8 @@ impl Host {
             reached: 0,
             stream: None,
             dials_ms: now_ms,
+            permits: BTreeMap::new(),
+            is_permitted: false,
         }
     }
 
@@ -86,6 +92,7 @@ impl Host {
         self.trouble = Some((trouble, until_ms));
         if trouble == Trouble::Off {
             self.reached = 0;
+            self.permits.clear();
             let alive = self.units.values_mut().filter(|unit| unit.is_alive() || unit.phase == Phase::Starting);
             alive.for_each(|unit| unit.crash(now_ms));
         }
@@ -134,7 +141,21 @@ impl Host {
                 if self.trouble.is_some() { verdict_ms } else { verdict_ms.min(self.dials_ms) }
             }
         };
-        trouble_ms.min(units_ms).min(stream_ms)
+        let is_renewed = self.stream.is_some() && self.is_permitted;
+        let lapse_ms = self.permits.values().copied().filter(|until_ms| !is_renewed && *until_ms > now_ms).min();
+        trouble_ms.min(units_ms).min(stream_ms).min(lapse_ms.unwrap_or(NEVER_MS))
+    }
+
+    /// As `agent/src/permits.rs` does each second.
+    pub fn ask_for_permits(&mut self, server: &Server, now_ms: u64) {
+        let (Some(held), Some(_)) = (&self.held, &self.stream) else { return };
+        let wanted = || held.containers.iter().filter(|told| told.stop_after_ms != 0);
+        let asked: Vec<String> = wanted().map(|told| told.name.clone()).collect();
+        let given = server.permit(self.node_id, &asked, now_ms);
+        self.is_permitted = given == asked;
+        self.permits.retain(|name, _| asked.contains(name));
+        let given = wanted().filter(|told| given.contains(&told.name));
+        self.permits.extend(given.map(|told| (told.name.clone(), now_ms + told.stop_after_ms)));
     }
 
     fn told(&self, name: &str) -> Option<&Container> {
@@ -149,14 +170,16 @@ impl Host {
         }
         let wall_ms = now_ms + self.clock_ahead_ms;
         let Some(held) = &self.held else { return self.say(now_ms, random) };
-        for told in held.containers.iter().filter(|told| !told.stop) {
+        let has_lapsed =
+            |told: &Container| told.stop_after_ms != 0 && self.permits.get(&told.name).is_none_or(|ms| *ms <= now_ms);
+        for told in held.containers.iter().filter(|told| !told.stop && !has_lapsed(told)) {
             if !self.units.contains_key(&told.name) {
                 self.units.insert(told.name.clone(), Unit::of(told, now_ms, random));
             }
         }
         let find = |name: &str| held.containers.binary_search_by(|told| told.name.as_str().cmp(name)).ok();
         self.units.retain(|name, unit| {
-            let told = find(name).map(|at| &held.containers[at]);
+            let told = find(name).map(|at| &held.containers[at]).filter(|told| !has_lapsed(told));
             loop {
                 match unit.step(told, now_ms, wall_ms, random) {
                     Next::Again => {}

@@ -4,6 +4,7 @@
 //! - [`pace`]: no more containers than asked for but those that take another one's place, no fewer in service by our doing
 //! - [`leave`]: nobody is stopped whom others are still sent to
 //! - [`specs`]: what was confirmed or taken back never comes back, and a change that is held goes no further
+//! - [`single`]: what must not run twice never does
 //! - [`link`]: deltas lead to what a full assignment says, rings to containers that serve
 //! - [`rest`]: in the end everything is as declared
 
@@ -12,6 +13,7 @@ mod link;
 mod pace;
 mod rest;
 mod room;
+mod single;
 mod specs;
 
 use std::collections::BTreeSet;
@@ -28,6 +30,7 @@ const VAIN_WAKES_MAX: u32 = 3;
 #[derive(Default)]
 pub struct Judge {
     specs: specs::Specs,
+    single: single::Single,
     vain_wakes: u32,
     /// Rings that were looked at, by frontend and number.
     rings: BTreeSet<(u32, u64)>,
@@ -36,6 +39,7 @@ pub struct Judge {
 impl Judge {
     /// After each change of the server's, whose clock says `now_ms`.
     pub fn changed(&mut self, before: &State, after: &State, hosts: &[Host], now_ms: u64) -> Result<(), String> {
+        self.single.note(after);
         room::check(after)?;
         leave::check(before, after, hosts, now_ms)?;
         pace::check(before, after)?;
@@ -44,6 +48,7 @@ impl Judge {
 
     /// After each look at the hosts: what is really there.
     pub fn looked(&self, state: &State, hosts: &[Host]) -> Result<(), String> {
+        self.single.check(hosts)?;
         room::check_addresses(state, hosts)
     }
 

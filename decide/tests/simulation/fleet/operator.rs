@@ -8,12 +8,19 @@ use remuda_decide::{accept, declare, rebalance, reconcile, revisions};
 
 use super::wish::STACK;
 
+/// `--prune`, `-u`, `--force-recreate`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Up {
+    pub is_pruned: bool,
+    pub is_upgrade: bool,
+    pub is_forced: bool,
+}
+
 /// `remuda up`.
 pub fn up(
     state: &mut State,
     file: &StackSpec,
-    is_pruned: bool,
-    is_upgrade: bool,
+    Up { is_pruned, is_upgrade, is_forced }: Up,
     now_ms: u64,
 ) -> Result<String, String> {
     let before = state.clone();
@@ -23,6 +30,9 @@ pub fn up(
         return Err(format!("{}: {}", fault.field, fault.message));
     }
     let declared = declare::stack(state, file, is_pruned).map_err(|faults| format!("{faults:?}"))?;
+    if is_forced {
+        revisions::force(state, file).map_err(|faults| format!("{faults:?}"))?;
+    }
     revisions::remember(&before, state, STACK, "admin", "", now_ms);
     revisions::keep_old(&before, state, STACK, is_upgrade);
     Ok(declared.changes.join("; "))

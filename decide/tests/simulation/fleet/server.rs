@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remuda_decide::change::{self, Changed, Unchanged};
+use remuda_decide::permits::Permits;
 use remuda_decide::persist::{Loaded, Write};
 use remuda_decide::publish::Shared;
 use remuda_decide::state::{FleetRecord, Live, State};
@@ -21,6 +22,7 @@ pub struct Server {
     pub down_until_ms: Option<u64>,
     deadline_ms: Option<u64>,
     is_resumed: bool,
+    permits: Permits,
 }
 
 impl Server {
@@ -42,6 +44,7 @@ impl Server {
             down_until_ms: None,
             deadline_ms: None,
             is_resumed: false,
+            permits: Permits::since(0),
         };
         let begun = persist::writes(&State::default(), &server.state).expect("records");
         server.write(begun);
@@ -54,7 +57,10 @@ impl Server {
         now_ms: u64,
         edit: impl FnOnce(&mut State, u64) -> Result<T, E>,
     ) -> Result<(T, Arc<State>), E> {
-        let changed = change::change(&self.state, self.now_ms(now_ms), edit);
+        let changed = change::change(&self.state, self.now_ms(now_ms), |state, now_ms| {
+            self.permits.look_up(state);
+            edit(state, now_ms)
+        });
         let Changed { value, next, writes } = changed.map_err(|error| match error {
             Unchanged::Refused(why) => why,
             Unchanged::Unwritable(why) => panic!("a state that cannot be written: {why}"),
@@ -77,6 +83,7 @@ impl Server {
     /// Starts again from its store, by the wall clock of now.
     pub fn start(&mut self, now_ms: u64) -> Result<(), String> {
         (self.down_until_ms, self.ahead_ms) = (None, self.wall_ahead_ms);
+        self.permits = Permits::since(self.now_ms(now_ms));
         let records = self.store.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
         let read = persist::read(Loaded { revision: self.state.revision, records }).map_err(|why| why.to_string())?;
         let mut state = resume::with_live(read, |_| None::<Live>);
@@ -93,6 +100,11 @@ impl Server {
         self.deadline_ms = reconcile::next_deadline_ms(&state).map(|ms| ms.saturating_sub(self.ahead_ms));
         (self.state, self.shared) = (Arc::new(state), None);
         Ok(())
+    }
+
+    /// Those of `asked` that the host may run.
+    pub fn permit(&self, node_id: u32, asked: &[String], now_ms: u64) -> Vec<String> {
+        self.permits.give(node_id, asked, || self.state.clone(), self.now_ms(now_ms))
     }
 
     /// What its clock says.

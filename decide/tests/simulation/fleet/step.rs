@@ -3,17 +3,15 @@
 use remuda_api::resource::Availability;
 
 use super::host::Trouble;
+use super::operator::Up;
 use super::wish::one_in;
 use crate::random::Random;
 
 /// Services, hosts and containers are named by their place among those there are.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
-    /// `remuda up` of the file after an edit; `is_upgrade` = `-u`.
-    Up {
-        is_upgrade: bool,
-        is_pruned: bool,
-    },
+    /// `remuda up` of the file after an edit.
+    Up(Up),
     Scale {
         service: usize,
         to: u32,
@@ -96,7 +94,9 @@ pub fn draw(random: &mut Random) -> Step {
     let any = |random: &mut Random| random.range(0, 99) as usize;
     let (service, host, container) = (any(random), any(random), any(random));
     match random.range(0, 99) {
-        0..=24 => Step::Up { is_upgrade: one_in(random, 5), is_pruned: one_in(random, 4) },
+        0..=24 => {
+            Step::Up(Up { is_upgrade: one_in(random, 5), is_pruned: one_in(random, 4), is_forced: one_in(random, 12) })
+        }
         25..=31 => Step::Scale { service, to: random.range(0, 6) as u32 },
         32 => Step::Stop { service },
         33..=34 => Step::Start { service },

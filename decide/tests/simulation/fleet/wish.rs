@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use remuda_api::health::HealthCommand;
 use remuda_api::placement::Constraint;
-use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, Resources, ServiceMode, ServiceSpec, StackSpec};
+use remuda_api::spec::{
+    NetworkMode, OnPartition, PortSpec, PublishMode, Resources, ServiceMode, ServiceSpec, StackSpec,
+};
 use remuda_api::update::{FailureAction, UpdateOrder, UpdateSpec};
 
 use crate::random::Random;
@@ -42,6 +44,12 @@ fn service(name: &str, random: &mut Random) -> ServiceSpec {
     spec.drain_timeout_ms = random.range(0, 3) * 1_000;
     (spec.update, spec.rollback) = (update(random), UpdateSpec { parallelism: 0, ..update(random) });
     spec.resources = resources(random);
+    if name == "db" && one_in(random, 2) {
+        spec.on_partition = OnPartition::StopAfter { ms: random.range(5, 15) * 1_000 };
+        spec.mode = ServiceMode::Replicated { replicas: Some(1) };
+        (spec.update.order, spec.rollback.order) = (UpdateOrder::StopFirst, UpdateOrder::StopFirst);
+        spec.stop_grace_ms = 2_000;
+    }
     spec
 }
 

@@ -21,7 +21,10 @@ use crate::random::Random;
 /// A run begins at this time (unix ms).
 pub const BEGIN_MS: u64 = 1_700_000_000_000;
 const HOSTS: (u64, u64) = (3, 6);
-const STEPS: (u64, u64) = (30, 80);
+/// Most of what goes wrong takes few steps, and a short story is read sooner; one run in so many is long.
+const STEPS: (u64, u64) = (4, 16);
+const LONG_STEPS: (u64, u64) = (30, 80);
+const LONG_ONE_IN: u64 = 10;
 /// What happens within this time is one change, as reports are that wait for one.
 const BATCH_MS: u64 = 100;
 /// Once nothing goes wrong any more, all is as declared within this time.
@@ -64,8 +67,9 @@ impl World {
 
     pub fn run(&mut self) -> Result<(), String> {
         self.pass(2_000)?;
-        self.order("up".into(), |world| world.up(false, false))?;
-        let steps = self.random.range(STEPS.0, STEPS.1);
+        self.order("up".into(), |world| world.up(operator::Up::default()))?;
+        let (least, most) = if one_in(&mut self.random, LONG_ONE_IN) { LONG_STEPS } else { STEPS };
+        let steps = self.random.range(least, most);
         for _ in 0..steps {
             let pause_ms = [50, 1_000, 5_000, 30_000][self.random.range(0, 3) as usize];
             let pause_ms = self.random.range(1, pause_ms);
@@ -135,6 +139,8 @@ impl World {
             self.turn()?;
         }
         self.now_ms = self.now_ms.max(until_ms);
+        // They have asked all the while.
+        self.hosts.iter_mut().for_each(|host| host.ask_for_permits(&self.server, self.now_ms));
         Ok(())
     }
 
@@ -203,6 +209,7 @@ impl World {
             let shared = self.server.shared();
             self.judge.told(&self.server.state, &shared, host)?;
         }
+        self.hosts[at].ask_for_permits(&self.server, now_ms);
         self.hosts[at].look(now_ms, &mut self.random);
         Ok(())
     }
@@ -238,9 +245,9 @@ impl World {
         }
     }
 
-    fn up(&mut self, is_upgrade: bool, is_pruned: bool) -> Result<Result<String, String>, String> {
+    fn up(&mut self, how: operator::Up) -> Result<Result<String, String>, String> {
         let file = self.file.clone();
-        self.change(|state, now_ms| operator::up(state, &file, is_pruned, is_upgrade, now_ms))
+        self.change(|state, now_ms| operator::up(state, &file, how, now_ms))
     }
 
     /// Nothing goes wrong any more, and every program works.
@@ -270,7 +277,7 @@ impl World {
                 })?;
             }
         }
-        self.order("up, mended".into(), |world| world.up(false, false))
+        self.order("up, mended".into(), |world| world.up(operator::Up::default()))
     }
 
     /// Until nothing happens any more.

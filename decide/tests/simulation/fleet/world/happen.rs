@@ -15,13 +15,13 @@ use crate::fleet::wish;
 impl World {
     pub(super) fn take(&mut self, step: Step) -> Result<(), String> {
         match step {
-            Step::Up { is_upgrade, is_pruned } => {
+            Step::Up(how) => {
                 self.version += 1;
                 let before = self.file.clone();
                 let edited = wish::edit(&mut self.file, self.version, &mut self.random);
-                let words = format!("up {edited}{}", if is_upgrade { " (-u)" } else { "" });
+                let words = format!("up {edited} ({how:?})");
                 self.order(words, |world| {
-                    let outcome = world.up(is_upgrade, is_pruned)?;
+                    let outcome = world.up(how)?;
                     if outcome.is_err() {
                         world.file = before;
                     }
