@@ -102,8 +102,12 @@ async fn serve(args: Args, program: PathBuf, advertise: Ipv4Addr) -> Result<(), 
 
 async fn keep_agent(args: &Args, program: PathBuf, advertise: Ipv4Addr, ready: &Ready) {
     let api = format!("https://{}", local_address(ready.listen));
-    let client =
-        ConnectionArgs { api: Some(api), ca: Some(ready.ca_path.clone()), key_file: Some(ready.key_path.clone()) };
+    let client = ConnectionArgs {
+        environment: None,
+        api: Some(api),
+        ca: Some(ready.ca_path.clone()),
+        key_file: Some(ready.key_path.clone()),
+    };
     let client = client.connection().and_then(Client::new);
     let data_dir = args.data_dir.join(AGENT_DIR);
     match client {

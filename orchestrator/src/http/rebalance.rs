@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use http::StatusCode;
 use remuda_api::placement::{Rebalance, Rebalanced};
 use remuda_api::resource::Problem;

@@ -1,8 +1,9 @@
 //! Secrets of stacks that are declared: sealed here, and chosen, told and forgotten by `remuda_decide::blobs`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use remuda_api::blob::{BlobFile, BlobKind, BlobSpec, CONTENT_MAX_BYTES, Content};
+use remuda_api::blob::{BlobFile, BlobSpec, CONTENT_MAX_BYTES, Content};
 use remuda_api::resource::FieldError;
 use remuda_api::spec::{ServiceSpec, StackSpec};
 use remuda_decide::blobs::*;
