@@ -97,7 +97,7 @@ pub fn hosts(state: &State) -> Vec<Candidate> {
         match container.is_wanted() {
             true => host.take(container.service_id, &container.claim),
             // Kept in case it is needed again, and nothing runs.
-            false if container.is_kept && !container.is_alive() => continue,
+            false if container.is_shelved() => continue,
             false => host.occupy(&container.claim),
         }
         host.name_ports(&container.claim, &container.name);

@@ -10,7 +10,7 @@ use remuda_api::update::{FailureAction, UpdateOrder, UpdateSpec};
 use crate::state::{Phase, Rollout};
 
 /// One container that counts towards the scale of its service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     pub name: String,
     /// Made from an older spec.

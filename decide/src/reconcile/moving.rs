@@ -132,7 +132,9 @@ fn in_place(state: &State, service_id: u32, is_drained: bool) -> i64 {
     // For one that a rebalance made nobody has to go.
     let waits_for_room = |c: &Container| c.node_id == 0 && c.toward == 0 && c.heir_of.is_none();
     let waits_in_vain = |c: &Container| waits_for_room(c) && !c.pending_reason.is_empty() && !may_find_room;
-    let counted = state.containers_of(service_id).filter(|c| c.is_wanted() && (serves(state, c) || waits_in_vain(c)));
+    // What the brake holds on a dead host stands in for nobody.
+    let stands_in = |c: &Container| serves(state, c) && state.host_state(c.node_id) != HostState::Dead;
+    let counted = state.containers_of(service_id).filter(|c| c.is_wanted() && (stands_in(c) || waits_in_vain(c)));
     let scale = state.services.get(&service_id).map_or(0, |service| service.wanted());
     counted.count() as i64 - i64::from(scale)
 }

@@ -57,7 +57,7 @@ pub(super) fn has_room(state: &State, service_id: u32, now_ms: u64) -> Result<()
     let Some(service) = state.services.get(&service_id).filter(|service| is_one(service)) else { return Ok(()) };
     let runs = |held: &&Arc<Container>| match held.node_id {
         0 => false,
-        _ if held.is_done || (held.is_kept && !held.is_alive()) => false,
+        _ if held.is_done || held.is_shelved() => false,
         node_id => may_run(state, node_id, runs_for_ms(state, held), now_ms),
     };
     let placed =

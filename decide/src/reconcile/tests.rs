@@ -13,6 +13,7 @@ mod beside;
 mod data;
 mod heir;
 mod held;
+mod interrupted;
 mod jobs;
 mod misplaced;
 mod rebalance;

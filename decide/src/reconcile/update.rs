@@ -26,7 +26,7 @@ pub(super) fn next_deadline_ms(state: &State) -> Option<u64> {
     let under_way = state.services.values().filter(|service| service.rollout.is_under_way());
     let due = under_way.filter_map(|service| {
         let pace = rollout::pace(&service.spec, service.rollout.phase);
-        match rollout::next(&service.rollout, &pace, &members(state, service, |c| is_counted(state, c)), 0) {
+        match rollout::next(&service.rollout, &pace, &counted(state, service), 0) {
             Step::Wait(due_ms) => due_ms,
             _ => None,
         }
@@ -71,7 +71,7 @@ fn advance(state: &mut State, service: &Service, now_ms: u64) {
     let pace = rollout::pace(&service.spec, rollout.phase);
     // One that failed may be on its way out already.
     rollout = rollout::noted(&rollout, &pace, &members(state, service, |_| true), now_ms);
-    let step = rollout::next(&rollout, &pace, &members(state, service, |c| is_counted(state, c)), now_ms);
+    let step = rollout::next(&rollout, &pace, &counted(state, service), now_ms);
     match step {
         Step::Wait(_) => set(state, service.id, rollout),
         Step::Replace(names) => {
@@ -146,6 +146,16 @@ fn give_up(state: &mut State, service: &Service, rollout: Rollout, action: Failu
 fn pause_failed(state: &mut State, service: &Service, rollout: Rollout, now_ms: u64) {
     state.record(now_ms, EventKind::ServiceUpdatePaused, service.path(), rollout.reason.clone());
     set(state, service.id, Rollout { phase: Phase::Paused, ..rollout });
+}
+
+/// Those that set the pace, with those that are about to be made: one that went with its host is waited for like any other.
+fn counted(state: &State, service: &Service) -> Vec<Member> {
+    let mut all = members(state, service, |container| is_counted(state, container));
+    let staying = state.containers_of(service.id).filter(|container| container.is_staying()).count();
+    let is_scaled = !service.is_global() && service.sidekick_of == 0 && service.spec.has_containers();
+    let missing = if is_scaled { (service.wanted() as usize).saturating_sub(staying) } else { 0 };
+    all.extend(std::iter::repeat_n(Member::default(), missing));
+    all
 }
 
 /// Containers of `service` that it chooses from: kept ones are nobody's.

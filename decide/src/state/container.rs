@@ -130,6 +130,12 @@ impl Container {
         self.status.as_ref().is_some_and(|status| matches!(status.state.as_str(), "running" | "draining" | "stopping"))
     }
 
+    /// Kept, and its host has said that it stays stopped. One that merely ended, or has yet to start, may run in a moment: its host
+    /// may not have heard.
+    pub fn is_shelved(&self) -> bool {
+        self.is_kept && self.state() == ContainerState::Stopped
+    }
+
     /// What users see.
     pub fn state(&self) -> ContainerState {
         match (self.stage, &self.status) {

@@ -31,6 +31,8 @@ const VAIN_WAKES_MAX: u32 = 3;
 pub struct Judge {
     specs: specs::Specs,
     single: single::Single,
+    /// Some service has had `retain_ip`.
+    retains: bool,
     vain_wakes: u32,
     /// Rings that were looked at, by frontend and number.
     rings: BTreeSet<(u32, u64)>,
@@ -40,16 +42,17 @@ impl Judge {
     /// After each change of the server's, whose clock says `now_ms`.
     pub fn changed(&mut self, before: &State, after: &State, hosts: &[Host], now_ms: u64) -> Result<(), String> {
         self.single.note(after);
+        self.retains |= after.services.values().any(|service| service.spec.retain_ip);
         room::check(after)?;
         leave::check(before, after, hosts, now_ms)?;
-        pace::check(before, after)?;
+        pace::check(before, after, now_ms)?;
         self.specs.check(before, after)
     }
 
     /// After each look at the hosts: what is really there.
     pub fn looked(&self, state: &State, hosts: &[Host]) -> Result<(), String> {
         self.single.check(hosts)?;
-        room::check_addresses(state, hosts)
+        room::check_addresses(state, hosts, self.retains)
     }
 
     /// A host takes what the server says.

@@ -27,9 +27,10 @@ pub fn file(random: &mut Random) -> StackSpec {
 fn service(name: &str, random: &mut Random) -> ServiceSpec {
     let at = SERVICES.iter().position(|known| *known == name).unwrap_or(0) as u16;
     let port = |published, mode| PortSpec { target: 80, published: Some(published), mode, ..PortSpec::default() };
-    let ports = match random.range(0, 9) {
-        0 => vec![port(8_000 + at, PublishMode::Host)],
-        1 | 2 => vec![port(9_000 + at, PublishMode::Ingress)],
+    let ports = match random.range(0, 29) {
+        0..=2 => vec![port(8_000 + at, PublishMode::Host)],
+        // Seldom: steps of a ring cost more than all else that is played.
+        3 => vec![port(9_000 + at, PublishMode::Ingress)],
         _ => Vec::new(),
     };
     let command = Some(vec![name.to_owned()]);

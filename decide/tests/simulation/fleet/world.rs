@@ -2,6 +2,8 @@
 
 mod happen;
 
+use std::sync::Arc;
+
 use remuda_api::link::{HostFacts, PROTOCOL_VERSION, Report};
 use remuda_api::resource::{Availability, HostState};
 use remuda_api::spec::StackSpec;
@@ -76,6 +78,7 @@ impl World {
             self.pass(pause_ms)?;
             let step = step::draw(&mut self.random);
             self.take(step)?;
+            self.turn()?;
         }
         self.mend()?;
         self.rest()?;
@@ -288,6 +291,13 @@ impl World {
                 return Err(format!("after {} minutes it still goes on", REST_MS / 60_000));
             }
             self.pass(due_ms.saturating_sub(self.now_ms).max(1_000))?;
+            // Its program works by now.
+            let is_paused = |service: &&Arc<Service>| service.rollout.phase == Phase::Paused;
+            if let Some(paused) = self.server.state.services.values().find(is_paused).cloned() {
+                self.order(format!("resume {}", paused.name), |world| {
+                    world.change(|state, now_ms| operator::resume(state, &paused, now_ms))
+                })?;
+            }
         }
         let is_ready = |host: &Host| self.server.state.host_state(host.node_id) == HostState::Ready;
         match self.hosts.iter().find(|host| !is_ready(host) || host.trouble.is_some()) {

@@ -6,11 +6,11 @@ use remuda_api::resource::{Availability, HostState};
 use remuda_decide::rollout;
 use remuda_decide::state::{Container, Phase, Service, State};
 
-pub fn check(before: &State, after: &State) -> Result<(), String> {
+pub fn check(before: &State, after: &State, now_ms: u64) -> Result<(), String> {
     for service in after.services.values().filter(|service| !service.is_global()) {
         count(after, service)?;
         if let Some(was) = before.services.get(&service.id).filter(|was| was.is_active() && service.is_active()) {
-            unavailable(before, after, was, service)?;
+            unavailable(before, after, was, service, now_ms)?;
         }
     }
     Ok(())
@@ -48,17 +48,20 @@ fn serves(state: &State, container: &Container) -> bool {
 /// Who served, and does not any more because we said so.
 fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<&'a Arc<Container>> {
     let is_out = |was: &&Arc<Container>| {
-        let is = after.containers.get(&was.name);
+        // One that went with its host leaves its name to the next.
+        let is = after.containers.get(&was.name).filter(|is| is.node_id == was.node_id);
         let is_told = is.is_some_and(|is| (!is.is_wanted() && is.drains) || is.spec_revision != was.spec_revision);
         // Its host may have said in the same change that it fails.
-        let is_well = is.and_then(|is| is.status.as_ref()).is_none_or(|said| said.health != "unhealthy");
+        let is_well = is
+            .and_then(|is| is.status.as_ref())
+            .is_none_or(|said| said.state == "running" && said.health != "unhealthy");
         serves(before, was) && is_told && is_well && !after.is_lost(was.node_id)
     };
     before.containers_of(service.id).filter(is_out).collect()
 }
 
 /// Of those asked for no more are missing than the pace of a change allows; what crashed or is away does not count.
-fn unavailable(before: &State, after: &State, was: &Service, service: &Service) -> Result<(), String> {
+fn unavailable(before: &State, after: &State, was: &Service, service: &Service, now_ms: u64) -> Result<(), String> {
     let out = taken_out(before, after, service);
     let serving = after.containers_of(service.id).filter(|c| serves(after, c)).count() as u32;
     // Who waits for another one's address begins when that one has ended.
@@ -72,10 +75,12 @@ fn unavailable(before: &State, after: &State, was: &Service, service: &Service) 
     let names: Vec<&str> = out.iter().map(|container| container.name.as_str()).collect();
     // Nobody has room for another one, or it had its time.
     let has_waited = |c: &Arc<Container>| c.node_id == 0 && !c.pending_reason.is_empty();
-    if moved > 0 && !after.containers_of(service.id).any(has_waited) && !is_late(before, after, &out) {
+    // Somebody said that it shall go on, although successors fail.
+    let is_ordered = service.rollout.forgiven > 0 && out.iter().all(|container| container.is_superseded);
+    if moved > 0 && !is_ordered && !after.containers_of(service.id).any(has_waited) && !is_late(&out, now_ms) {
         return Err(format!("{names:?} left, and only {serving} of {} serve", service.wanted()));
     }
-    let phase = if was.rollout.is_under_way() { was.rollout.phase } else { service.rollout.phase };
+    let phase = if service.rollout.is_under_way() { service.rollout.phase } else { was.rollout.phase };
     let parallelism = rollout::pace(&service.spec, phase).parallelism;
     // What an unfinished batch has yet to bring into service.
     let is_open = |c: &&Arc<Container>| {
@@ -97,8 +102,8 @@ fn unavailable(before: &State, after: &State, was: &Service, service: &Service) 
     Ok(())
 }
 
-fn is_late(before: &State, _after: &State, out: &[&Arc<Container>]) -> bool {
-    let since_ms = out.iter().filter_map(|container| container.moving_since_ms).min();
-    let last = before.containers.values().filter_map(|container| container.moving_since_ms).max();
-    since_ms.zip(last).is_some_and(|(since_ms, last)| last.saturating_sub(since_ms) > 50_000)
+/// A host that is drained waits for a minute.
+fn is_late(out: &[&Arc<Container>], now_ms: u64) -> bool {
+    out.iter().filter_map(|container| container.moving_since_ms).all(|since_ms| since_ms + 60_000 <= now_ms)
+        && out.iter().any(|container| container.moving_since_ms.is_some())
 }

@@ -51,7 +51,7 @@ fn takes_room(container: &Container) -> bool {
 }
 
 /// By what really runs: an address is one container's, until nothing of it is left.
-pub fn check_addresses(state: &State, hosts: &[Host]) -> Result<(), String> {
+pub fn check_addresses(state: &State, hosts: &[Host], retains: bool) -> Result<(), String> {
     let mut holders: BTreeMap<&str, (&str, &Host)> = BTreeMap::new();
     for host in hosts.iter().filter(|host| !host.is_off()) {
         for (name, unit) in host.units.iter().filter(|(_, unit)| unit.is_alive() && !unit.ip.is_empty()) {
@@ -60,7 +60,6 @@ pub fn check_addresses(state: &State, hosts: &[Host]) -> Result<(), String> {
             let is_left_behind = |name: &str, host: &Host| {
                 state.containers.get(name).is_none_or(|held| held.node_id != host.node_id || !held.is_wanted())
             };
-            let retains = state.services.values().any(|service| service.spec.retain_ip);
             if !(retains && (is_left_behind(name, host) || is_left_behind(twin, other))) {
                 return Err(format!("{name} on {} and {twin} on {} run with {}", host.name, other.name, unit.ip));
             }
