@@ -214,8 +214,9 @@ async fn watch_and_work(
     tracing::info!("agent of host {name} (node {node_id}) at {}", host.uplinks.underlay_ip);
     let answered = agent.answered.clone();
     drop(agent);
-    let ended = tokio::spawn(reconciler.run()).await;
-    if ended.inspect_err(|error| tracing::error!("the loop ended: {error}")).is_ok_and(|ended| ended == Ended::Left) {
+    // On the thread that waits for the agent, and in no task: its calls of the kernel block, and tasks that it woke (the report
+    // of a death) would wait behind it on the same worker.
+    if reconciler.run().await == Ended::Left {
         let _ = tokio::time::timeout(ANSWER_MAX, answered.notified()).await;
         forget(&host.options, identity.as_deref());
     }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use remuda_dns::histogram::{Histogram, Times};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 /// Shared by who hears, who looks and who publishes; clones are the same.
 #[derive(Clone)]
@@ -62,17 +62,10 @@ impl Freshness {
         self.awaited().told(generation, at);
     }
 
-    /// Notes when something happens on this host, until nobody tells of it any more.
-    pub async fn watch<A, B>(self, mut units: watch::Receiver<A>, mut health: watch::Receiver<B>) {
-        loop {
-            tokio::select! {
-                Ok(()) = units.changed() => {}
-                Ok(()) = health.changed() => {}
-                else => return,
-            }
-            self.awaited().sign.get_or_insert_with(Instant::now);
-            self.0.signs.notify_one();
-        }
+    /// Something happened on this host `at` this time.
+    pub fn signal(&self, at: Instant) {
+        self.awaited().sign.get_or_insert(at);
+        self.0.signs.notify_one();
     }
 
     /// Something has happened on this host. Whoever waits looks then, so no sign outlives what it was of.
@@ -92,8 +85,18 @@ impl Freshness {
 
     /// From now on names say all of `generation`, and leave out `unlisted`.
     pub fn published(&self, generation: u64, unlisted: &BTreeSet<u32>) {
-        let now = Instant::now();
         let begun = self.awaited().published(generation, unlisted);
+        self.count(begun);
+    }
+
+    /// Ahead of the loop, names leave out these endpoints of this host, as is known `since` then; and say all of `generation`, if any.
+    pub fn withdrew(&self, generation: Option<u64>, here: &BTreeSet<u32>, since: Instant) {
+        let begun = self.awaited().withdrew(generation.unwrap_or(0), here, since);
+        self.count(begun);
+    }
+
+    fn count(&self, begun: Vec<Instant>) {
+        let now = Instant::now();
         begun.into_iter().for_each(|since| self.0.took.add(now.saturating_duration_since(since), 1));
     }
 
@@ -137,10 +140,21 @@ impl Awaited {
 
     /// When each thing was learned that is said now.
     fn published(&mut self, generation: u64, unlisted: &BTreeSet<u32>) -> Vec<Instant> {
-        let count = self.told.iter().take_while(|(told, _)| *told <= generation).count();
         self.unlisted = Some(unlisted.clone());
+        self.seen.take().into_iter().chain(self.said(generation)).collect()
+    }
+
+    fn withdrew(&mut self, generation: u64, here: &BTreeSet<u32>, since: Instant) -> Vec<Instant> {
+        let unlisted = self.unlisted.get_or_insert_default();
+        let news = (!here.is_subset(unlisted)).then_some(since);
+        unlisted.extend(here);
+        self.said(generation).chain(news).collect()
+    }
+
+    fn said(&mut self, generation: u64) -> impl Iterator<Item = Instant> {
+        let count = self.told.iter().take_while(|(told, _)| *told <= generation).count();
         self.newest = self.newest.max(generation);
-        self.told.drain(..count).map(|(_, at)| at).chain(self.seen.take()).collect()
+        self.told.drain(..count).map(|(_, at)| at)
     }
 }
 

@@ -25,6 +25,8 @@ pub struct Names {
     server: Option<(Ipv4Addr, Arc<Server>)>,
     host_ips: HashSet<IpAddr>,
     published: Option<Published>,
+    /// Endpoints that were taken out since the loop began its last look: what it publishes does not bring them back.
+    withdrawn: BTreeSet<u32>,
     node_id: u16,
     kernel: InKernel,
     /// Of the server's sockets; `None`: they end with this process.
@@ -57,6 +59,7 @@ impl Names {
             server: None,
             host_ips: host_ips.into_iter().collect(),
             published: None,
+            withdrawn: BTreeSet::new(),
             node_id,
             kernel: InKernel::Unknown,
             keeper: None,
@@ -84,8 +87,8 @@ impl Names {
     /// Answers from this assignment from now on, leaving out `unlisted` endpoints. The first call starts the
     /// server; an error says what is in its way, and the next call tries again.
     pub fn publish(&mut self, told: &Told, dns_ip: Ipv4Addr, unlisted: &BTreeSet<u32>) -> Result<(), String> {
-        let local =
-            Local { host_ips: self.host_ips.iter().copied().collect(), gone: unlisted.iter().copied().collect() };
+        let unlisted = &self.left_out(told, unlisted);
+        let local = self.local(unlisted);
         let mut changed = None;
         match (&self.server, &self.published) {
             (Some((ip, server)), Some(last)) if *ip == dns_ip && is_same_fleet(told, &last.told) => {
@@ -107,6 +110,36 @@ impl Names {
         self.tell_kernel(told, changed);
         self.published = Some(Published { told: told.clone(), unlisted: unlisted.clone() });
         Ok(())
+    }
+
+    /// What is answered from.
+    pub fn told(&self) -> Option<&Told> {
+        self.published.as_ref().map(|last| &last.told)
+    }
+
+    /// Leaves these endpoints out from now on, and changes nothing else.
+    pub fn withdraw(&mut self, endpoints: impl Iterator<Item = u32>) {
+        self.withdrawn.extend(endpoints);
+        let (Some((_, server)), Some(last)) = (&self.server, &self.published) else { return };
+        let (told, unlisted) = (last.told.clone(), self.left_out(&last.told, &last.unlisted));
+        if unlisted != last.unlisted {
+            let changed = change(server, last, &told, &unlisted, &self.local(&unlisted));
+            self.tell_kernel(&told, Some(changed));
+            self.published = Some(Published { told, unlisted });
+        }
+    }
+
+    /// The loop is about to see for itself who was withdrawn.
+    pub fn look_anew(&mut self) {
+        self.withdrawn.clear();
+    }
+
+    fn left_out(&self, told: &Told, unlisted: &BTreeSet<u32>) -> BTreeSet<u32> {
+        self.withdrawn.iter().filter(|id| told.is_serving(**id)).chain(unlisted).copied().collect()
+    }
+
+    fn local(&self, unlisted: &BTreeSet<u32>) -> Local {
+        Local { host_ips: self.host_ips.iter().copied().collect(), gone: unlisted.iter().copied().collect() }
     }
 
     /// `changed`: services as they were and are, if that is all. Where the kernel cannot be told, the name server is asked.

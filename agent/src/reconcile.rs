@@ -3,6 +3,7 @@
 pub(crate) mod progress;
 mod shown;
 mod steps;
+mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -138,7 +139,7 @@ impl Reconciler {
     /// Runs until every sender of requests is gone, or until it has left the fleet.
     pub async fn run(mut self) -> Ended {
         let (freshness, mut watcher) = (self.parts.freshness.clone(), JoinSet::new());
-        watcher.spawn(freshness.clone().watch(self.parts.runtimes.changes(), self.parts.health.clone()));
+        watcher.spawn(withdraw::follow(self.parts.clone(), self.assignments.clone(), self.node_id));
         // Without it, a deleted device is missed at the next look.
         let deletions = Watch::deletions().inspect_err(|error| tracing::warn!("watch devices: {error}")).ok();
         let (mut look, mut again_ms) = (Look::All, None);
@@ -198,8 +199,9 @@ impl Reconciler {
 
     /// Rounds until nothing is left to do now. Returns when to look again, Unix milliseconds.
     async fn settle(&mut self, look: Look) -> Option<u64> {
-        self.take_assignment();
         for nth in 0..ROUNDS_MAX {
+            self.parts.names.lock().await.look_anew();
+            self.take_assignment();
             match self.round(if nth == 0 { look } else { Look::Remembered }).await {
                 Ok(Round::Settled(again_ms)) => return again_ms,
                 Ok(Round::Again) => {}
@@ -208,7 +210,6 @@ impl Reconciler {
                     return Some(now_ms() + 1000);
                 }
             }
-            self.take_assignment();
         }
         Some(now_ms() + 1000)
     }
@@ -316,6 +317,7 @@ impl Reconciler {
         let runtimes = self.parts.runtimes.clone();
         let (mut units, mut last_well) = (runtimes.changes(), Instant::now());
         while !runtimes.observe().await.is_empty() {
+            self.parts.names.lock().await.look_anew();
             if let Ok(Round::Settled(_)) = self.round(Look::All).await {
                 let _ = tokio::time::timeout(Duration::from_secs(1), units.changed()).await;
             }

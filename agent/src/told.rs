@@ -29,6 +29,14 @@ pub struct Told {
     frontends: Shelf<u32, u32>,
 }
 
+/// Who serves no more.
+pub struct Departures {
+    /// Of services that get no other one instead: a name is not to be empty between the two.
+    pub endpoints: BTreeSet<u32>,
+    /// Nothing else that names say has changed.
+    pub is_all: bool,
+}
+
 impl From<Assignment> for Told {
     fn from(mut assignment: Assignment) -> Told {
         let generation = std::mem::take(&mut assignment.generation);
@@ -190,6 +198,22 @@ impl Told {
         let balancers: Vec<u32> = balancers.filter(|(_, targets)| leads_there(targets)).map(|(id, _)| *id).collect();
         touched.extend(balancers);
         touched
+    }
+
+    /// Since `before`.
+    pub fn departures(&self, before: &Told) -> Departures {
+        let (come, others): (Vec<u32>, Vec<u32>) =
+            self.endpoints.difference(&before.endpoints).partition(|id| self.is_serving(**id));
+        let growing: BTreeSet<Option<u32>> = come.iter().map(|id| self.service_of(*id)).collect();
+        let is_only_less = come.is_empty() && others.iter().all(|id| self.service_of(*id) == before.service_of(*id));
+        let is_same =
+            || Arc::ptr_eq(&self.rest, &before.rest) && self.services.difference(&before.services).next().is_none();
+        let gone = others.into_iter().filter(|id| before.is_serving(*id) && !growing.contains(&before.service_of(*id)));
+        Departures { endpoints: gone.collect(), is_all: is_only_less && is_same() }
+    }
+
+    pub fn is_serving(&self, endpoint_id: u32) -> bool {
+        self.endpoints.get(&endpoint_id).is_some_and(|endpoint| endpoint.serving)
     }
 
     /// The service an endpoint is of.

@@ -38,6 +38,7 @@ pub struct AgentLoop {
     send: Option<watch::Sender<Option<Arc<Held>>>>,
     shown: watch::Receiver<Arc<Shown>>,
     problems: Problems,
+    kernel: Arc<Mutex<Option<Kernel>>>,
     thread: Option<std::thread::JoinHandle<Result<()>>>,
 }
 
@@ -65,9 +66,9 @@ impl AgentLoop {
                         let parts = parts(node_id, data_dir, problems).await?;
                         // Nobody asks for anything; when the sender goes, the loop ends.
                         let (requests, asked) = mpsc::channel(1);
-                        let mut watched = assignments.clone();
+                        let (mut watched, kernel) = (assignments.clone(), parts.kernel.clone());
                         let (reconciler, shown) = Reconciler::new(parts, TOLD_NODE_ID, assignments, asked);
-                        let _ = ready.send(shown);
+                        let _ = ready.send((shown, kernel));
                         let ended = tokio::spawn(reconciler.run());
                         while watched.changed().await.is_ok() {}
                         drop(requests);
@@ -76,15 +77,20 @@ impl AgentLoop {
                 })?
             })
         };
-        let Ok(shown) = started.recv() else {
+        let Ok((shown, kernel)) = started.recv() else {
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
             anyhow::bail!("the loop ended at once");
         };
-        Ok(AgentLoop { netns, node_id, data_dir, send: Some(send), shown, problems, thread: Some(thread) })
+        Ok(AgentLoop { netns, node_id, data_dir, send: Some(send), shown, problems, kernel, thread: Some(thread) })
     }
 
     pub fn netns(&self) -> &str {
         &self.netns
+    }
+
+    /// Keeps the loop from its next step, as a long one would, until this is dropped.
+    pub fn hold_up(&self) -> impl Drop {
+        self.kernel.blocking_lock()
     }
 
     /// Tells it a whole assignment, as if it had just come.

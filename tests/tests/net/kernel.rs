@@ -256,8 +256,10 @@ fn outside_clients_of_a_backend_that_is_gone_are_reset_when_they_speak_and_their
     }
     // First another one is there to take over, then nobody is.
     for (n, left) in [(1, &[backend_id(2, 2)][..]), (2, &[])] {
+        // Who took over remembers those that it has reset.
+        let before = remembered(&pair, 2, n)?;
         let mut clients = Silent::open(&pair.client(), (underlay(1), 8080).into(), CLIENTS)?;
-        assert_eq!(remembered(&pair, 2, n)?, CLIENTS);
+        assert_eq!(remembered(&pair, 2, n)?, before + CLIENTS);
         let ends =
             [frontend(PUBLISHED, 8, PORT, left), Action::RemoveBackend { id: backend_id(2, n) }, break_all(2, n)];
         pair.apply(1, &ends)?;

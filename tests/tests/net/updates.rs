@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use remuda_api::assignment::{Assignment, Delta, Endpoint, Service, ServicePort};
 use remuda_lab::assignment::bare;
+use remuda_lab::{netns, wait_for};
 use remuda_tests::agent_loop::{AgentLoop, Frontends, UNDERLAY};
 use remuda_tests::figure::figure;
+use remuda_tests::lookup::look_up;
 
 /// Enough to notice what goes through all of them; the bench wants 50,000.
 const SERVICES: u32 = 3_000;
@@ -205,4 +207,28 @@ fn published_services_have_their_rings_in_the_maps() {
         // Each has a VIP, too.
         assert_eq!(map.len(), 2 * count as usize);
     }
+}
+
+#[test]
+fn members_leave_names_while_the_loop_is_busy_and_none_comes_before_it_forwards() -> Result<()> {
+    let mut agent = AgentLoop::start("withdraw", NODE_ID)?;
+    agent.tell(Assignment { generation: 1, ..many(2) })?;
+    agent.reached(1)?;
+    let host = agent.netns().to_owned();
+    let members = |name: &'static str| anyhow::Ok(netns::inside(&host, move || look_up(name))??.addresses.len());
+    let busy = agent.hold_up();
+    // One of `s0` fails; both of `s1` give way to another.
+    let out = |nth| Endpoint { serving: false, ..endpoint(nth, nth / BACKENDS) };
+    agent.change(Delta {
+        from: 1,
+        to: 2,
+        endpoints: vec![out(0), out(2), out(3), endpoint(4, 1)],
+        ..Delta::default()
+    })?;
+    wait_for("s0 has one member", Duration::from_secs(60), || Ok((members("s0.app0")? == 1).then_some(())))?;
+    assert_eq!(members("s1.app0")?, 2);
+    drop(busy);
+    agent.reached(2)?;
+    assert_eq!([members("s0.app0")?, members("s1.app0")?], [1, 1]);
+    Ok(())
 }
