@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use crate::spec::StackSpec;
 
 /// `PUT /v1/stacks/{name}`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StackApply {
     pub spec: StackSpec,
@@ -25,6 +25,9 @@ pub struct StackApply {
     /// Containers of every service that the spec names are replaced, also where nothing of it changed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Upgrades of those services that wait for a word are confirmed first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirm: bool,
     /// Why, in the words of who declares it: kept with the revisions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cause: String,

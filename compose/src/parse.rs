@@ -16,7 +16,7 @@ use crate::limits::{BRACKET_MARKS_MAX, EXPANDED_MAX_BYTES, NESTING_MAX, NODE_BYT
 use crate::lines::Lines;
 use crate::mapping::{Key, MapFrame};
 use crate::problem::{escaped, shown};
-use crate::rancher::questions::BLOCKS;
+use crate::rancher::questions;
 use crate::report::Place;
 use crate::value::{Entry, Node, Over, Span, Value};
 
@@ -139,7 +139,8 @@ impl<'t> Builder<'t> {
         if !is_text_by_tag && is_null(text, style) {
             return Value::Null;
         }
-        if self.expects_key() || !text.contains('$') || (context.is_rancher(self.file) && self.is_in_catalog()) {
+        let is_for_people = || context.is_rancher(self.file) && questions::is_within(&self.path());
+        if self.expects_key() || !text.contains('$') || is_for_people() {
             return Value::Text { text: text.into(), plain };
         }
         let look_up = |name: &str| context.env.get(name).or_else(|| self.defaults.get(name));
@@ -335,12 +336,6 @@ impl<'t> Builder<'t> {
 
     fn problem_at(&self, span: Span, field: String, message: impl Into<String>, context: &mut Context) {
         context.report.problem(Place { span, field }, message);
-    }
-
-    /// What describes an entry of a catalog is for people: a dollar there is a dollar.
-    fn is_in_catalog(&self) -> bool {
-        let top = self.frames.first().map(|frame| &frame.items);
-        matches!(top, Some(Items::Map(MapFrame { key: Some(Key::Name(key, _)), .. })) if BLOCKS.contains(&&**key))
     }
 
     fn place(&self, span: Span) -> Place {

@@ -27,10 +27,11 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
                 spec_revision: held.spec_revision,
                 body: self::body(before, held),
             };
-            // Who asks for new containers of the very same gets them.
+            // Of several that are alike, the one that worked.
+            let alike = held.history.iter().chain([&was]).filter(|revision| revision.body == body);
             if service.spec_revision == state.revision
-                && body != was.body
-                && let Some(same) = held.history.iter().rfind(|revision| revision.body == body)
+                && !service.rollout.is_forced
+                && let Some(same) = alike.max_by_key(|revision| revision.spec_revision == held.settled_revision())
             {
                 service.spec_revision = same.spec_revision;
             }
@@ -68,9 +69,9 @@ fn trim(state: &State, service: &mut Service) {
 /// may stand for another image by now. One line each; errors with those that wait for somebody's word.
 pub fn force(state: &mut State, spec: &StackSpec) -> Result<Vec<String>, Vec<FieldError>> {
     let named = spec.services.keys().filter_map(|name| state.service(&spec.name, name));
-    let is_left =
-        |held: &&Arc<Service>| held.spec_revision != state.revision && held.is_active() && held.spec.has_containers();
-    let left: Vec<Arc<Service>> = named.filter(is_left).cloned().collect();
+    let named: Vec<Arc<Service>> =
+        named.filter(|held| held.is_active() && held.spec.has_containers()).cloned().collect();
+    let left: Vec<Arc<Service>> = named.iter().filter(|held| held.spec_revision != state.revision).cloned().collect();
     let waits = |held: &Arc<Service>| {
         let message = open_upgrade(held).filter(|_| held.rollout.phase != Phase::Paused)?;
         Some(FieldError { field: format!("services.{}", held.name), message })
@@ -80,18 +81,40 @@ pub fn force(state: &mut State, spec: &StackSpec) -> Result<Vec<String>, Vec<Fie
         return Err(faults);
     }
     left.iter().for_each(|service| aim_at(state, service.id, state.revision));
+    for service in named {
+        let changing = state.services.get_mut(&service.id).filter(|held| held.rollout.is_under_way());
+        changing.into_iter().for_each(|held| Arc::make_mut(held).rollout.is_forced = true);
+    }
     Ok(left.iter().map(|service| format!("{}: containers replaced", service.name)).collect())
 }
 
+/// Before a declaration: upgrades of the services that `spec` names keep no old containers any more. One line each.
+pub fn give_up_old(state: &mut State, spec: &StackSpec, now_ms: u64) -> Vec<String> {
+    let named = spec.services.keys().filter_map(|name| state.service(&spec.name, name));
+    let open: Vec<Arc<Service>> = named.filter(|held| held.rollout.keeps_old).cloned().collect();
+    for service in &open {
+        if reconcile::confirm(state, service.id, now_ms).is_none() {
+            state
+                .services
+                .get_mut(&service.id)
+                .into_iter()
+                .for_each(|held| Arc::make_mut(held).rollout.keeps_old = false);
+        }
+    }
+    open.iter().map(|service| format!("{}: confirmed", service.name)).collect()
+}
+
 /// Between a declaration and [`remember`]: containers that there are of `revision` are the right ones again, although others
-/// were made of the same since.
-pub(crate) fn prefer(state: &mut State, service_id: u32, revision: &Revision) {
+/// were made of the same since. Whether that changes anything.
+pub(crate) fn prefer(state: &mut State, service_id: u32, revision: &Revision) -> bool {
     let is_alike =
         |held: &Arc<Service>| held.spec_revision != revision.spec_revision && body(state, held) == revision.body;
     let has_any = state.containers_of(service_id).any(|container| container.spec_revision == revision.spec_revision);
-    if has_any && state.services.get(&service_id).is_some_and(is_alike) {
+    let is_preferred = has_any && state.services.get(&service_id).is_some_and(is_alike);
+    if is_preferred {
         aim_at(state, service_id, revision.spec_revision);
     }
+    is_preferred
 }
 
 fn aim_at(state: &mut State, service_id: u32, spec_revision: u64) {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use remuda_decide::state::{FleetRecord, State};
 
 use crate::fleet::Fleet;
@@ -108,6 +108,15 @@ impl Environments {
         Ok(())
     }
 
+    /// Before the default environment names it: one that is named and has no folder has lost it.
+    pub fn make_folder(&self, id: u32) -> anyhow::Result<()> {
+        let folder = self.folder(id);
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        let flush = |folder: &Path| fs::File::open(folder)?.sync_all();
+        let kept = made.and_then(|()| folder.ancestors().take(3).try_for_each(flush));
+        kept.with_context(|| format!("{} cannot be made", folder.display()))
+    }
+
     /// Where another environment than the default one is kept.
     pub fn folder(&self, id: u32) -> PathBuf {
         self.common.data_dir.join(FOLDER).join(id.to_string())
@@ -129,8 +138,12 @@ impl Environments {
 impl Common {
     /// The fleet that is kept in `folder`; one that begins as `first` where there is none.
     async fn open(&self, folder: &Path, first: FleetRecord, prefix6: Option<Ipv6Prefix>) -> anyhow::Result<Arc<Fleet>> {
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
-        created.with_context(|| format!("{} cannot be made", folder.display()))?;
+        // Made anew, it would tell all of its hosts that they were removed.
+        ensure!(
+            folder.is_dir(),
+            "{} is missing: restore it from a backup, or make an empty one to begin anew",
+            folder.display()
+        );
         let vault = Vault::open(folder).map_err(|why| anyhow!("{why}: restore this file from a backup"))?;
         let store = Arc::new(RedbStore::open(&folder.join(STORE_FILE))?);
         let fleet = Fleet::open(store, self.ca.clone(), vault, self.address.clone(), self.control_lost_timeout).await?;

@@ -98,7 +98,7 @@ pub async fn watch(fleet: Weak<Fleet>) {
             idle = Instant::now();
         }
         // A change that is not written for this long never will be: the supervisor may start us again.
-        // One environment speaks for the disk that all share, or one that is idle would vouch for one that hangs.
+        // Only the default environment is watched: any other that is idle would vouch for it.
         if idle.elapsed() < WRITE_MAX && state.fleet.is_default() {
             watchdog.alive(Instant::now());
         }

@@ -70,15 +70,7 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
             )));
         }
     }
-    let body = StackApply {
-        spec,
-        prune: false,
-        dry_run: false,
-        check_index: None,
-        upgrade: false,
-        force: false,
-        cause: "remuda run".into(),
-    };
+    let body = StackApply { spec, cause: "remuda run".into(), ..StackApply::default() };
     let applied: StackApplied =
         client.send(Method::PUT, &["stacks", stack], &body).await.map_err(Refusal::into_failure)?;
     if args.rm {

@@ -130,6 +130,7 @@ async fn apply(client: &Client, spec: StackSpec, args: &Args) -> Result<StackApp
         dry_run: args.plan,
         check_index: args.check_index,
         upgrade: (args.upgrade || args.force_upgrade) && !args.confirm_upgrade,
+        confirm: args.confirm_upgrade,
         force: args.force_upgrade || args.force_recreate,
         cause: args.cause.clone(),
     };

@@ -60,15 +60,8 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     let wanted =
         spec.services.get_mut(&service).ok_or_else(|| Failure::new(format!("{stack}/{service} was removed")))?;
     change(wanted, &args)?;
-    let body = StackApply {
-        spec,
-        prune: false,
-        dry_run: false,
-        check_index: Some(held.generation),
-        upgrade: false,
-        force: false,
-        cause: args.cause.clone(),
-    };
+    let body =
+        StackApply { spec, check_index: Some(held.generation), cause: args.cause.clone(), ..StackApply::default() };
     let sent: Result<StackApplied, Refusal> = client.send(Method::PUT, &["stacks", &stack], &body).await;
     let mut applied = sent.map_err(|refusal| match refusal {
         Refusal::Changed(_) => Failure::new(format!("somebody else changed stack {stack} at this moment"))

@@ -12,7 +12,7 @@ use crate::report::Report;
 use crate::value::Value;
 
 /// The block that describes an entry; the second is format 1's.
-pub(crate) const BLOCKS: [&str; 2] = ["catalog", ".catalog"];
+const BLOCKS: [&str; 2] = ["catalog", ".catalog"];
 
 /// Gives every file the defaults of the questions in Rancher file `file`. False when an answer is missing or wrong (reported):
 /// what the files would say with it helps nobody.
@@ -36,6 +36,11 @@ pub(crate) fn answer(file: u32, context: &mut Context) -> bool {
     let answers: Rc<BTreeMap<String, String>> = Rc::new(answers.collect());
     context.files.iter_mut().for_each(|file| file.defaults = answers.clone());
     !context.report.has_problems()
+}
+
+/// The value at `path` describes the entry: a dollar there is a dollar.
+pub(crate) fn is_within(path: &str) -> bool {
+    BLOCKS.iter().any(|block| path.strip_prefix(block).is_some_and(|rest| rest.starts_with('.')))
 }
 
 /// Variable and value of one question.

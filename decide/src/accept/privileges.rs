@@ -14,8 +14,8 @@ use crate::state::{Stack, State};
 use crate::volumes::options::Place;
 use crate::{runtime, volumes};
 
-/// Capabilities a container has unless it says otherwise (docker's list).
-const USUAL_CAPABILITIES: [&str; 14] = [
+/// Capabilities a container has unless it says otherwise (docker's list, but for NET_RAW, which agents take away).
+const USUAL_CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",
@@ -24,7 +24,6 @@ const USUAL_CAPABILITIES: [&str; 14] = [
     "KILL",
     "MKNOD",
     "NET_BIND_SERVICE",
-    "NET_RAW",
     "SETFCAP",
     "SETGID",
     "SETPCAP",

@@ -322,8 +322,17 @@ pub fn go_back(
         return Err(faults);
     }
     let before = state.clone();
-    let declared = declare::stack(state, &wish, false)?;
-    revisions::prefer(state, service.id, revision);
+    let mut declared = declare::stack(state, &wish, false)?;
+    if revisions::prefer(state, service.id, revision) && declared.changes.is_empty() {
+        declared.changes.push(format!("{}: containers replaced", service.name));
+    }
+    if declared.changes.is_empty() && !service.rollout.keeps_old {
+        let message = format!(
+            "revision {} says the same, and has no containers left: name another with `--to N`",
+            revision.about.number
+        );
+        return Err(vec![FieldError { field: format!("services.{}", service.name), message }]);
+    }
     let cause = format!("back to revision {}: {why}", revision.about.number);
     state.record(now_ms, EventKind::ServiceRollingBack, service.path(), cause.clone());
     revisions::remember(&before, state, &service.stack, author, &cause, now_ms);

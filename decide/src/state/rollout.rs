@@ -32,6 +32,9 @@ pub struct Rollout {
     pub goes_back: bool,
     /// Old containers are kept, stopped, until somebody confirms the change or takes it back.
     pub keeps_old: bool,
+    /// No container that there is will do, whatever it is made of. Only within the change that begins it.
+    #[serde(skip)]
+    pub is_forced: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

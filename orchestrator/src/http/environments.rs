@@ -62,6 +62,7 @@ pub async fn create(
         let edit = move |state: &mut state::State, now_ms| {
             let made = remuda_decide::environments::create(state, &wish, |id| held.folder(id).exists());
             let made = made.map_err(Refusal::invalid)?;
+            held.make_folder(made.id).map_err(on_disk)?;
             state.record(now_ms, EventKind::EnvironmentCreated, wish.name, format!("by {}", caller.key));
             Ok(shown(&state::State { fleet: Arc::new(made.fleet()), ..state::State::default() }))
         };

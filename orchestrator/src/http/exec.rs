@@ -49,6 +49,9 @@ pub async fn open(
     let upgrade = upgrade.map_err(|why| Refusal::new(StatusCode::UPGRADE_REQUIRED, why.body_text()))?;
     if has_power(&fleet.state(), &name) {
         caller.require_host_access(&format!("a command in {name}"))?;
+        if !fleet.state().fleet.settings.host_access {
+            caller.require_admin(&format!("with host_access=false, a command in {name}"))?;
+        }
     }
     let order = |container| OrderKind::Exec(ExecOrder { container, argv, rows, columns });
     let session = ask(&fleet, &name, order).await?;

@@ -72,15 +72,19 @@ pub async fn apply(
         known.check(&Tag::stack(&held, &name))?;
         // As a change would begin: what it does must not look as if it had been so in this revision.
         let mut draft = state::State { revision: held.revision + 1, ..(*held).clone() };
-        let declared = declare_stack(&mut draft, &name, &mut wish, &offered, &caller)?;
+        let confirmed = prepare(&mut draft, &name, &wish, fleet.now_ms())?;
+        let mut declared = declare_stack(&mut draft, &name, &mut wish, &offered, &caller)?;
+        declared.changes.splice(..0, confirmed);
         let services = difference::stack(&held, &draft, &name, &wish.spec);
         let index = Some(view::stack_index(&held, &name));
         return Ok(Json(StackApplied { services, index, ..applied(held.revision, declared) }));
     }
     let outcome = fleet.change(move |state, now_ms| {
         known.check(&Tag::stack(state, &name))?;
+        let confirmed = prepare(state, &name, &wish, now_ms)?;
         let before = state.clone();
-        let declared = declare_stack(state, &name, &mut wish, &offered, &caller)?;
+        let mut declared = declare_stack(state, &name, &mut wish, &offered, &caller)?;
+        declared.changes.splice(..0, confirmed);
         let cause = if wish.cause.is_empty() { declared.changes.join("; ") } else { wish.cause.clone() };
         revisions::remember(&before, state, &name, &caller.key, &cause, now_ms);
         revisions::keep_old(&before, state, &name, wish.upgrade);
@@ -117,6 +121,17 @@ pub async fn remove(
     Ok(Json(applied(generation, declared)))
 }
 
+/// What comes before a declaration, if the stack is still what its plan was made for; what that did.
+fn prepare(state: &mut state::State, name: &str, wish: &StackApply, now_ms: u64) -> Result<Vec<String>, Refusal> {
+    let index = view::stack_index(state, name);
+    if let Some(expected) = wish.check_index.filter(|expected| *expected != index) {
+        let detail =
+            format!("stack `{name}` has changed: its index is {index}, not {expected}; look at the plan again");
+        return Err(Refusal::new(StatusCode::PRECONDITION_FAILED, detail));
+    }
+    Ok(if wish.confirm { revisions::give_up_old(state, &wish.spec, now_ms) } else { Vec::new() })
+}
+
 fn declare_stack(
     state: &mut state::State,
     name: &str,
@@ -124,12 +139,6 @@ fn declare_stack(
     offered: &Offered,
     caller: &Caller,
 ) -> Result<declare::Declared, Refusal> {
-    let index = view::stack_index(state, name);
-    if let Some(expected) = wish.check_index.filter(|expected| *expected != index) {
-        let detail =
-            format!("stack `{name}` has changed: its index is {index}, not {expected}; look at the plan again");
-        return Err(Refusal::new(StatusCode::PRECONDITION_FAILED, detail));
-    }
     let mut faults = blobs::resolve(state, offered, &mut wish.spec);
     faults.extend(accept::stack(state, name, &wish.spec, wish.prune));
     faults.extend(accept::unconfirmed(state, &wish.spec));

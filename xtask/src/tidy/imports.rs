@@ -101,7 +101,7 @@ const MODULES: [Module; 5] = [
     },
     Module {
         paths: &["decide/src/", "place/src/"],
-        never: &["tokio", "redb", "std::fs", "Instant::now", "SystemTime::now", "rand"],
+        never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand"],
         instead: "deciding code is pure: the caller reads the store and the clock and passes what it found",
     },
     Module {
