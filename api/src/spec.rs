@@ -63,6 +63,9 @@ pub struct VolumeSpec {
     /// None = `local`, whose data is on one host: containers that mount it run there and nowhere else.
     pub driver: Option<String>,
     pub driver_options: BTreeMap<String, String>,
+    /// Each container has one of its own, which it shares with its sidekicks and leaves to its successor.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub per_container: bool,
 }
 
 impl VolumeSpec {

@@ -62,8 +62,6 @@ pub(crate) struct References {
     pub networks: Vec<(String, Place)>,
     pub links: Vec<Link>,
     pub volumes: Vec<VolumeUse>,
-    /// Volumes of which each container shall have its own.
-    pub volumes_each: Vec<(String, Place)>,
     pub blobs: Vec<BlobUse>,
     pub taken: Vec<Taken>,
     pub sidekicks: Vec<Sidekick>,

@@ -76,5 +76,8 @@ fn print_volume(stack: &str, key: &str, volume: &VolumeSpec) -> Value {
     printed.put("name", name);
     printed.put("driver", volume.driver.as_deref().unwrap_or("local"));
     printed.put_some("driver_opts", words::pairs(&volume.driver_options));
+    if volume.per_container {
+        printed.put("per_container", true);
+    }
     printed.into()
 }

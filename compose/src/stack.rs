@@ -97,8 +97,8 @@ fn read_project(project: &Project, rancher: Option<&Node>, spec: &mut StackSpec,
     volumes::check_uses(spec, format, context);
     blobs::check_uses(spec, context);
     links::check(spec, context);
-    volumes_from::resolve(spec, context);
     sidekicks::resolve(spec, context);
+    volumes_from::resolve(spec, context);
     check_published(context);
     check_dependencies(spec, context);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec, VolumeSpec};
+use remuda_api::spec::{StackSpec, VolumeSpec};
 
 use crate::context::Context;
 use crate::field::Field;
@@ -32,17 +32,13 @@ fn read_volume(field: &Field, context: &mut Context) -> VolumeSpec {
             "name" => volume.name = read_name(entry, &mut context.report).or(volume.name),
             "driver" => volume.driver = read_driver(entry, &mut context.report),
             "driver_opts" => volume.driver_options = environment::read_labels(entry, context),
-            "per_container" => {
-                if entry.boolean(&mut context.report) == Some(true) {
-                    context.references.volumes_each.push((field.key().to_owned(), entry.place()));
-                }
-            }
+            "per_container" => volume.per_container = entry.boolean(&mut context.report) == Some(true),
             _ => read_external(entry, &mut volume, &mut context.report),
         }
     }
     if volume.external {
         volume.name.get_or_insert_with(|| field.key().to_owned());
-        for entry in entries.iter().filter(|entry| matches!(entry.key(), "driver" | "driver_opts")) {
+        for entry in entries.iter().filter(|entry| matches!(entry.key(), "driver" | "driver_opts" | "per_container")) {
             let message =
                 format!("an external volume is as its owner made it: remove `{}`, or `external`", entry.key());
             entry.problem_at_key(message, &mut context.report);
@@ -91,32 +87,9 @@ fn check_name(field: &Field, name: &str, is_key: bool, report: &mut Report) -> b
     is_good
 }
 
-/// Rancher gave each container a volume of its own where `per_container` asked for it. Here containers of a global service have
-/// that, and one alone; several others would share their data, which none of them expects.
-fn check_each(spec: &StackSpec, context: &mut Context) {
-    for (volume, place) in std::mem::take(&mut context.references.volumes_each) {
-        let mounts = |service: &ServiceSpec| {
-            service.engine.mounts.iter().any(|mount| mount.kind == "volume" && mount.source == volume)
-        };
-        let shared = spec.services.iter().filter(|(_, service)| mounts(service)).find_map(|(name, service)| {
-            let ServiceMode::Replicated { replicas: Some(replicas) } = service.mode else { return None };
-            (replicas > 1).then_some((name, replicas))
-        });
-        if let Some((name, replicas)) = shared {
-            let message = format!(
-                "the {replicas} containers of {} would share this volume, as only those of a global service have one each: \
-                 make it global, or write a service and a volume for each",
-                shown(name)
-            );
-            context.report.problem(place, message);
-        }
-    }
-}
-
 /// Volumes that services mount exist. Compose 1 has no section for them: there they are made by being named, and
 /// belong to no stack.
 pub(crate) fn check_uses(spec: &mut StackSpec, format: Format, context: &mut Context) {
-    check_each(spec, context);
     for volume in std::mem::take(&mut context.references.volumes) {
         if spec.volumes.contains_key(&volume.name) || context.report.is_full() {
             continue;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use remuda_api::engine::Mount;
-use remuda_api::spec::StackSpec;
+use remuda_api::spec::{DependsOn, StackSpec, VolumeSpec};
 
 use crate::context::{Context, Taken};
 use crate::field::Field;
@@ -36,6 +36,13 @@ pub(crate) fn read(field: &Field, service: &str, context: &mut Context) {
 
 /// Mounts what is taken over, from services that have got theirs first.
 pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
+    let primaries: BTreeMap<String, String> = spec
+        .services
+        .iter()
+        .flat_map(|(name, service)| service.sidekicks.iter().map(|sidekick| (sidekick.clone(), name.clone())))
+        .collect();
+    let unit = |service: &String| primaries.get(service).unwrap_or(service).clone();
+    let mut shared = HashSet::new();
     let mut by_service: BTreeMap<String, Vec<Taken>> = BTreeMap::new();
     for taken in std::mem::take(&mut context.references.taken) {
         match spec.services.contains_key(&taken.from) {
@@ -48,7 +55,11 @@ pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
         let ready: Vec<String> =
             by_service.iter().filter(|(_, takes)| is_ready(takes)).map(|(name, _)| name.clone()).collect();
         for taken in ready.iter().filter_map(|name| by_service.remove(name)).flatten() {
-            if !take(&taken, spec, context) {
+            let is_beside = unit(&taken.from) == unit(&taken.to);
+            if is_beside && shared.insert((taken.from.clone(), taken.to.clone())) {
+                share_unnamed(&taken, spec, context);
+            }
+            if !take(&taken, is_beside, spec, context) {
                 return context.report.problem(taken.place, "takes over too many volumes: use fewer");
             }
         }
@@ -62,8 +73,32 @@ pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
     }
 }
 
+/// Between containers that stand beside each other, volumes without a name get one, each group its own: Rancher's data
+/// containers. Who brings them starts first, so that they are filled from its image.
+fn share_unnamed(taken: &Taken, spec: &mut StackSpec, context: &mut Context) {
+    let Some(from) = spec.services.get_mut(&taken.from) else { return };
+    for mount in from.engine.mounts.iter_mut().filter(|mount| mount.kind == "volume" && mount.source.is_empty()) {
+        // By its path and not by its place in the list, which may change while its data stays.
+        let key = format!("{}{}", taken.from, mount.target.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
+        if spec.volumes.insert(key.clone(), VolumeSpec { per_container: true, ..VolumeSpec::default() }).is_some() {
+            let message = format!(
+                "the volume at {} would be called {} as another one is: give it a name",
+                shown(&mount.target),
+                shown(&key)
+            );
+            context.report.problem(taken.place.clone(), message);
+        }
+        mount.source = key;
+    }
+    let is_own = |mount: &Mount| spec.volumes.get(&mount.source).is_some_and(|volume| volume.per_container);
+    let is_first = from.engine.mounts.iter().any(is_own) && !from.depends_on.contains_key(&taken.to);
+    if let Some(to) = spec.services.get_mut(&taken.to).filter(|_| is_first) {
+        to.depends_on.entry(taken.from.clone()).or_insert(DependsOn::ServiceStarted);
+    }
+}
+
 /// False when it would be too much.
-fn take(taken: &Taken, spec: &mut StackSpec, context: &mut Context) -> bool {
+fn take(taken: &Taken, is_beside: bool, spec: &mut StackSpec, context: &mut Context) -> bool {
     let Some(from) = spec.services.get(&taken.from) else { return true };
     let is_shared = |mount: &&Mount| !mount.source.is_empty();
     let shared = || from.engine.mounts.iter().filter(is_shared);
@@ -72,7 +107,13 @@ fn take(taken: &Taken, spec: &mut StackSpec, context: &mut Context) -> bool {
         return false;
     }
     let mounts: Vec<Mount> = shared().cloned().collect();
-    if mounts.len() < from.engine.mounts.len() || mounts.is_empty() {
+    if is_beside && mounts.is_empty() {
+        let message = format!(
+            "a `VOLUME` of an image is not shared by `volumes_from`: write its path under `volumes:` of {}",
+            shown(&taken.from)
+        );
+        context.report.notice(taken.place.clone(), message);
+    } else if !is_beside && (mounts.len() < from.engine.mounts.len() || mounts.is_empty()) {
         let message = format!(
             "volumes without a name are not shared by `volumes_from`: name those of {} under the top-level `volumes:`",
             shown(&taken.from)

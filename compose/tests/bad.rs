@@ -198,21 +198,6 @@ fn services_that_link_to_each_other_are_shown_as_a_circle_unless_the_links_are_n
 }
 
 #[test]
-fn a_volume_for_each_container_is_refused_where_several_would_share_it() {
-    let file = |deploy: &str| {
-        format!(
-            "services:\n  db: {{image: x, volumes: ['data:/d'], deploy: {{{deploy}}}}}\nvolumes:\n  data: {{per_container: true}}\n"
-        )
-    };
-    let found = problems(&file("replicas: 3"));
-    assert!(
-        found[0].starts_with("4:25: volumes.data.per_container: the 3 containers of `db` would share"),
-        "{found:?}"
-    );
-    assert_eq!((found.len(), problems(&file("mode: global")), problems(&file(""))), (1, Vec::new(), Vec::new()));
-}
-
-#[test]
 fn two_services_may_not_publish_one_port_ranges_included() {
     let text =
         "services:\n  a: {image: x, ports: ['8000-8002:80-82']}\n  b: {image: x, ports: ['8001:1', '8002:1/udp']}\n";

@@ -1,6 +1,7 @@
 //! What each host is told, from the state: pure. [`ledger`] makes messages of it, which the assignment streams of
 //! the orchestrator's link send.
 
+mod container;
 mod encoded;
 pub mod ledger;
 mod records;
@@ -11,17 +12,18 @@ use remuda_api::assignment::{
     Assignment, Attachment, Container, Endpoint, Environment, Fleet, Node, Registry, Service, ServiceDns, ServicePort,
 };
 use remuda_api::dns::Link;
-use remuda_api::engine::EngineSpec;
 use remuda_api::resource::HostState;
-use remuda_api::spec::{EndpointMode, NetworkMode, NetworkSpec, PortSpec, PublishMode, RestartPolicy, ServiceSpec};
+use remuda_api::spec::{EndpointMode, NetworkMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
 use remuda_api::traffic::Balance;
 
 use crate::balancer;
 use crate::blobs;
 use crate::health::Checks;
 use crate::state::{self, Stage, State};
-use crate::{rings, runtime, volumes};
+use crate::{rings, runtime};
 
+pub use container::body;
+use container::told;
 pub use encoded::Encoded;
 pub use ledger::Ledger;
 
@@ -37,7 +39,7 @@ pub const DEFAULT_NETWORK: &str = "default";
 
 /// The full assignment of one host, as one piece.
 pub fn assignment(state: &State, shared: &Shared, node_id: u32) -> Assignment {
-    let mine = state.containers.values().filter(|container| container.node_id == node_id);
+    let mine = state.containers.values().filter(|container| container.node_id == node_id && container.is_told());
     let containers: Vec<Container> = mine.filter_map(|container| told(state, container)).collect();
     Assignment {
         generation: state.revision,
@@ -298,101 +300,6 @@ pub(crate) fn standing(state: &State, container: &state::Container, reachable: &
     let is_avoided = state.is_avoided(container.node_id) && reachable.contains(&container.service_id);
     let serving = container.is_serving() && !is_lost && !is_avoided;
     Standing { serving, draining: !serving && !is_lost && container.is_alive() }
-}
-
-/// The record of a container on its own host.
-fn told(state: &State, container: &state::Container) -> Option<Container> {
-    let service = state.services.get(&container.service_id)?.as_of(container.spec_revision);
-    let service = service.as_ref();
-    let body = body(state, service);
-    Some(Container {
-        name: container.name.clone(),
-        endpoint_id: container.endpoint_id,
-        ip: container.ip.map(|ip| ip.to_string()).unwrap_or_default(),
-        runtime: container.runtime.name().into(),
-        hostname: if body.hostname.is_empty() { container.name.clone() } else { body.hostname.clone() },
-        spec_revision: container.spec_revision,
-        // What did its work stays for who asks for its log, and is not started again, whatever becomes of it there.
-        stop: container.stage == Stage::Stopping || container.is_done,
-        keep: container.is_kept || container.is_done,
-        beside: container.beside.clone(),
-        drain_ms: if container.drains { service.spec.drain_timeout_ms } else { 0 },
-        dns_ttl_s: service.spec.dns.ttl_s.unwrap_or_default(),
-        links: service.spec.links.iter().map(|link| self::link(service, link)).collect(),
-        ..body
-    })
-}
-
-/// What every container of a service is made of, but for its runtime, which is each container's own. Two services with
-/// equal bodies and runtimes need no restart between them.
-pub fn body(state: &State, service: &state::Service) -> Container {
-    let spec = &service.spec;
-    let networks: Vec<(String, bool)> =
-        attachments(service).map(|(name, _)| full_network(state, &service.stack, &name)).collect();
-    let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    Container {
-        stack: service.stack.clone(),
-        service: service.name.clone(),
-        network_mode: network_mode(spec.network_mode).into(),
-        image: text(&spec.image),
-        entrypoint: spec.entrypoint.clone().unwrap_or_default(),
-        command: spec.command.clone().unwrap_or_default(),
-        environment: pairs(&spec.environment),
-        labels: pairs(&spec.labels),
-        user: text(&spec.user),
-        working_dir: text(&spec.working_dir),
-        hostname: text(&spec.hostname),
-        limit_cpu_milli: spec.resources.limit_cpu_milli,
-        limit_memory_bytes: spec.resources.limit_memory_bytes,
-        limit_pids: spec.resources.limit_pids,
-        stop_grace_ms: spec.stop_grace_ms,
-        stop_signal: text(&spec.stop_signal),
-        restart: restart(spec.restart).into(),
-        health_command: spec.healthcheck.clone(),
-        internal: networks.iter().all(|(_, internal)| *internal),
-        networks: networks.into_iter().map(|(name, _)| name).collect(),
-        host_ports: host_ports(spec),
-        engine: engine(state, service),
-        restart_delay_ms: spec.restart_limits.delay_ms,
-        restart_max_attempts: spec.restart_limits.max_attempts,
-        restart_window_ms: spec.restart_limits.window_ms,
-        files: blobs::files(spec),
-        stop_after_ms: spec.on_partition.stop_after_ms().unwrap_or_default(),
-        ..Container::default()
-    }
-}
-
-/// What is asked of the engine; None = nothing.
-fn engine(state: &State, service: &state::Service) -> Option<EngineSpec> {
-    let asked = &service.spec.engine;
-    (*asked != EngineSpec::default()).then(|| EngineSpec { mounts: volumes::told(state, service), ..asked.clone() })
-}
-
-fn host_ports(spec: &ServiceSpec) -> Vec<ServicePort> {
-    let host = spec.ports.iter().filter(|port| port.mode == PublishMode::Host && port.published.is_some());
-    // Without what is for names alone: who changes that restarts no container.
-    host.map(|port| self::port(&PortSpec { name: None, app_protocol: None, ..port.clone() }, 0)).collect()
-}
-
-fn network_mode(mode: NetworkMode) -> &'static str {
-    match mode {
-        NetworkMode::Managed => "managed",
-        NetworkMode::Host => "host",
-        NetworkMode::None => "none",
-        NetworkMode::Shared => "shared",
-    }
-}
-
-fn restart(policy: RestartPolicy) -> &'static str {
-    match policy {
-        RestartPolicy::Always => "always",
-        RestartPolicy::OnFailure => "on-failure",
-        RestartPolicy::Never => "never",
-    }
-}
-
-fn pairs(map: &BTreeMap<String, String>) -> Vec<String> {
-    map.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 #[cfg(test)]

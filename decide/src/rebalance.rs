@@ -95,7 +95,7 @@ fn is_settled(state: &State, container: &Container) -> bool {
 
 /// Its containers belong nowhere in particular, and one can begin before another one ends.
 fn may_move(state: &State, service: &Service) -> bool {
-    let is_free = || matches!(volumes::pin(state, service), Ok(None));
+    let is_free = || matches!(volumes::pin(state, service, 0), Ok(None)) && !volumes::has_seats(state, service);
     // Two would write to it at one time, or the other host has something else there.
     let holds = |mount: &Mount| match mount.kind.as_str() {
         "tmpfs" => false,

@@ -8,10 +8,13 @@
 //! host says so.
 
 mod addresses;
+mod depends;
 mod heir;
 mod leave;
+mod members;
 mod moving;
 mod pending;
+mod seats;
 mod sidekicks;
 pub mod single;
 #[cfg(test)]
@@ -22,8 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::names;
-use remuda_api::resource::{Availability, ContainerState, Health, HostState};
-use remuda_api::spec::DependsOn;
+use remuda_api::resource::{Availability, HostState};
 
 pub use leave::CONFIRM_TIMEOUT_MS;
 
@@ -50,14 +52,17 @@ pub fn reconcile(state: &mut State, now_ms: u64) {
     untie(state);
     health::judge(state, now_ms);
     advance_leaving(state, now_ms);
-    release_waiting(state);
+    seats::assign(state);
     follow_specs(state, now_ms);
     retire_unfit(state, now_ms);
     start_moving(state, now_ms);
     retire_surplus(state, now_ms);
     create_missing(state, now_ms);
     sidekicks::follow(state, now_ms);
+    seats::assign(state);
+    depends::release_services(state);
     place_pending(state, now_ms);
+    depends::release_containers(state);
     advance_moving(state, now_ms);
     sweep(state);
     blobs::sweep(state);
@@ -97,48 +102,6 @@ fn untie(state: &mut State) {
     for name in names_where(state, |container| container.pinned_node != 0 && !is_global(&container.service_id)) {
         state.edit_container(&name, |container| container.pinned_node = 0);
     }
-}
-
-/// Services whose dependencies are there now.
-fn release_waiting(state: &mut State) {
-    let waiting = state.services.values().filter(|service| !service.released && !service.removing);
-    let free: Vec<u32> = waiting.filter(|service| waits_for(state, service).is_none()).map(|s| s.id).collect();
-    for id in free {
-        if let Some(service) = state.services.get_mut(&id) {
-            Arc::make_mut(service).released = true;
-        }
-    }
-}
-
-/// What `service` waits for, in words.
-fn waits_for(state: &State, service: &Service) -> Option<String> {
-    service.spec.depends_on.iter().find_map(|(name, condition)| {
-        let dependency = state.service(&service.stack, name)?;
-        if !dependency.spec.has_containers() {
-            let is_well = || dependency.rest.is_some() || balancer::is_healthy(state, dependency);
-            let is_met = *condition != DependsOn::ServiceHealthy || is_well();
-            return (!is_met).then(|| format!("waits for {name} to be healthy"));
-        }
-        let wanted: Vec<_> = state.containers_of(dependency.id).filter(|c| c.is_wanted()).collect();
-        if wanted.is_empty() && dependency.wanted() == 0 {
-            return None;
-        }
-        let ended_well = |c: &&Arc<Container>| {
-            c.is_done || (c.state() == ContainerState::Complete && c.status.as_ref().is_some_and(|s| s.exit_code == 0))
-        };
-        let (is_met, words) = match condition {
-            DependsOn::ServiceStarted => (wanted.iter().any(|c| has_started(c)), "to start"),
-            DependsOn::ServiceHealthy => (wanted.iter().any(|c| c.health() == Health::Healthy), "to be healthy"),
-            DependsOn::ServiceCompletedSuccessfully => {
-                (!wanted.is_empty() && wanted.iter().all(ended_well), "to complete successfully")
-            }
-        };
-        (!is_met).then(|| format!("waits for {name} {words}"))
-    })
-}
-
-fn has_started(container: &Container) -> bool {
-    matches!(container.state(), ContainerState::Running | ContainerState::Complete)
 }
 
 /// Containers whose service goes, is stopped or works without any, and those that wait for the one host they belong to,

@@ -26,11 +26,16 @@ pub fn without_scales(spec: &StackSpec) -> Cow<'_, StackSpec> {
     Cow::Owned(StackSpec { services, ..spec.clone() })
 }
 
+/// The service that this one stands beside; itself if it is nobody's sidekick.
+pub fn primary<'a>(state: &'a State, service: &'a Service) -> &'a Service {
+    state.services.get(&service.sidekick_of).map_or(service, |primary| primary)
+}
+
 /// The sidekicks of `service`.
 pub fn of<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Arc<Service>> {
     let of_it = |other: &&Arc<Service>| other.sidekick_of == service.id && !other.removing;
     // Most have none: nobody looks at all others for them.
-    state.services.values().filter(|_| !service.spec.sidekicks.is_empty()).filter(of_it)
+    state.services.values().take_while(|_| !service.spec.sidekicks.is_empty()).filter(of_it)
 }
 
 /// Containers of a sidekick live in the network namespaces of those of `service`, which therefore cannot be made anew
@@ -48,16 +53,16 @@ pub struct Whole {
 
 impl Whole {
     /// Errors as [`volumes::pin`] does, for each of them.
-    pub fn of(state: &State, service: &Service) -> Result<Whole, String> {
+    pub fn of(state: &State, service: &Service, seat: u32) -> Result<Whole, String> {
         let mut whole = Whole {
             claim: Claim::of(&service.spec),
             constraints: service.spec.constraints.clone(),
-            data: volumes::pin(state, service)?,
+            data: volumes::pin(state, service, seat)?,
         };
         for sidekick in of(state, service) {
             whole.claim.add(&Claim::of(&sidekick.spec));
             whole.constraints.extend(sidekick.spec.constraints.iter().cloned());
-            whole.data = match (whole.data, volumes::pin(state, sidekick)?) {
+            whole.data = match (whole.data, volumes::pin(state, sidekick, seat)?) {
                 (Some(own), Some(other)) if own.node_id != other.node_id => {
                     return Err(format!(
                         "volume {} is on {}, and volume {} of its sidekick on {}: no host has both",

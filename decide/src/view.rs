@@ -49,7 +49,7 @@ pub fn shown_state(state: &State, container: &state::Container) -> ContainerStat
 /// Its host is lost, and nobody else has what it mounts.
 fn waits_for_data(state: &State, container: &state::Container) -> bool {
     let service = state.services.get(&container.service_id);
-    let pin = || service.and_then(|service| volumes::pin(state, service).ok().flatten());
+    let pin = || service.and_then(|service| volumes::pin(state, service, container.seat).ok().flatten());
     container.is_wanted() && state.is_lost(container.node_id) && !container.pending_reason.is_empty() && pin().is_some()
 }
 
@@ -58,7 +58,7 @@ fn reason(state: &State, container: &state::Container) -> Option<String> {
     if container.is_done {
         return None;
     }
-    if container.node_id == 0 {
+    if container.node_id == 0 || !container.is_told() {
         return Some(container.pending_reason.clone()).filter(|reason| !reason.is_empty());
     }
     if waits_for_data(state, container) {

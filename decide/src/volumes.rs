@@ -16,6 +16,7 @@ use remuda_api::resource;
 use remuda_api::spec::{ServiceSpec, VolumeSpec};
 
 use crate::place::Pin;
+use crate::sidekicks;
 use crate::state::{Container, Service, State, Volume};
 use options::{LOCAL, Place};
 
@@ -31,17 +32,35 @@ pub fn keys(spec: &ServiceSpec) -> BTreeSet<&str> {
 }
 
 /// What a service means by `key`: its full name, and what it is. One that was created by itself is as it was created.
-fn meant(state: &State, service: &Service, key: &str) -> (String, VolumeSpec) {
+fn meant(state: &State, service: &Service, seat: u32, key: &str) -> (String, VolumeSpec) {
     let of_stack = state.stacks.get(&service.stack).and_then(|stack| stack.volumes.get(key));
     let spec = of_stack.cloned().unwrap_or_default();
     let name = spec.full_name(&service.stack, key);
+    if is_each(state, service, &spec) {
+        return (format!("{name}_{}_{seat}", sidekicks::primary(state, service).name), spec);
+    }
     let created = state.volumes.get(&name).and_then(|volume| volume.created.clone());
     (name, created.unwrap_or(spec))
 }
 
-/// Volumes that a service mounts by name.
-fn mounted(state: &State, service: &Service) -> Vec<(String, VolumeSpec)> {
-    keys(&service.spec).into_iter().map(|key| meant(state, service, key)).collect()
+/// Each seat has its own; who runs once per host has that anyway.
+fn is_each(state: &State, service: &Service, spec: &VolumeSpec) -> bool {
+    spec.per_container && !sidekicks::primary(state, service).is_global()
+}
+
+/// Its containers, or those beside them, have volumes of their own.
+pub fn has_seats(state: &State, service: &Service) -> bool {
+    let Some(stack) = state.stacks.get(&service.stack) else { return false };
+    let has_any = |one: &Service| {
+        keys(&one.spec).into_iter().any(|key| stack.volumes.get(key).is_some_and(|spec| is_each(state, one, spec)))
+    };
+    has_any(service) || sidekicks::of(state, service).any(|sidekick| has_any(sidekick))
+}
+
+/// Volumes that a container of a service mounts by name; with `seat` 0 only those that all share.
+fn mounted(state: &State, service: &Service, seat: u32) -> Vec<(String, VolumeSpec)> {
+    let all = keys(&service.spec).into_iter().map(|key| meant(state, service, seat, key));
+    all.filter(|(_, spec)| seat != 0 || !is_each(state, service, spec)).collect()
 }
 
 /// A volume that no stack has to declare: whoever mounts one of this name gets it. Its data begins where it is mounted first.
@@ -54,7 +73,7 @@ pub fn create(state: &mut State, name: &str, spec: VolumeSpec) {
         ..Volume::default()
     };
     state.volumes.insert(name.to_owned(), Arc::new(volume));
-    let mounts = |service: &&Arc<Service>| mounted(state, service).iter().any(|(other, _)| other == name);
+    let mounts = |service: &&Arc<Service>| mounted(state, service, 0).iter().any(|(other, _)| other == name);
     let waiting: Vec<Arc<Service>> = state.services.values().filter(mounts).cloned().collect();
     for service in waiting {
         if let Some(held) = state.services.get_mut(&service.id) {
@@ -74,12 +93,12 @@ pub fn forget_data(state: &mut State, name: &str) {
 }
 
 /// Mounts as a host is told them: by full name, with all the engine needs to make the volume.
-pub fn told(state: &State, service: &Service) -> Vec<Mount> {
+pub fn told(state: &State, service: &Service, seat: u32) -> Vec<Mount> {
     let one = |mount: &Mount| {
         if mount.kind != "volume" || mount.source.is_empty() {
             return mount.clone();
         }
-        let (source, spec) = meant(state, service, &mount.source);
+        let (source, spec) = meant(state, service, seat, &mount.source);
         Mount {
             source,
             is_external: spec.external,
@@ -95,14 +114,15 @@ pub fn told(state: &State, service: &Service) -> Vec<Mount> {
 pub fn declare(state: &mut State, stack: &str) {
     let services: Vec<Arc<Service>> = state.services_of(stack).filter(|service| !service.removing).cloned().collect();
     for service in &services {
-        for (name, spec) in mounted(state, service) {
+        for (name, spec) in mounted(state, service, 0) {
             remember(state, stack, name, &spec);
         }
         let current = state.containers_of(service.id).filter(|c| c.spec_revision == service.spec_revision);
         // A host that is gone has nothing for those that wait for another one.
         let is_there = |id: u32| state.nodes.contains_key(&id) && !state.is_lost(id);
-        let hosts: Vec<u32> = current.filter(|c| c.is_wanted() && is_there(c.node_id)).map(|c| c.node_id).collect();
-        hosts.into_iter().for_each(|node_id| settle(state, service, node_id));
+        let hosts: Vec<(u32, u32)> =
+            current.filter(|c| c.is_wanted() && is_there(c.node_id)).map(|c| (c.seat, c.node_id)).collect();
+        hosts.into_iter().for_each(|(seat, node_id)| settle(state, service, seat, node_id));
     }
 }
 
@@ -124,14 +144,14 @@ fn remember<'a>(state: &'a mut State, stack: &str, name: String, spec: &VolumeSp
     held
 }
 
-/// The host that a service's containers must run on for their data. Errors when volumes of it are on several hosts.
-pub fn pin(state: &State, service: &Service) -> Result<Option<Pin>, String> {
-    if service.is_global() {
+/// The host that the container on `seat` must run on for its data. Errors when volumes of it are on several hosts.
+pub fn pin(state: &State, service: &Service, seat: u32) -> Result<Option<Pin>, String> {
+    if sidekicks::primary(state, service).is_global() {
         return Ok(None);
     }
     let mut found: Option<Pin> = None;
     let is_somewhere = |spec: &VolumeSpec| spec.external || is_on_one_host(spec);
-    for (name, _) in mounted(state, service).into_iter().filter(|(_, spec)| is_somewhere(spec)) {
+    for (name, _) in mounted(state, service, seat).into_iter().filter(|(_, spec)| is_somewhere(spec)) {
         let Some(volume) = state.volumes.get(&name).filter(|volume| volume.node_id != 0) else { continue };
         match &found {
             Some(other) if other.node_id != volume.node_id => {
@@ -146,12 +166,13 @@ pub fn pin(state: &State, service: &Service) -> Result<Option<Pin>, String> {
 }
 
 /// A container of `service` was given this host: the volumes it mounts are there from now on.
-pub fn settle(state: &mut State, service: &Service, node_id: u32) {
+pub fn settle(state: &mut State, service: &Service, seat: u32, node_id: u32) {
+    let is_global = sidekicks::primary(state, service).is_global();
     let host = state.nodes.get(&node_id).map(|node| node.name.clone()).unwrap_or_default();
-    for (name, spec) in mounted(state, service) {
+    for (name, spec) in mounted(state, service, seat) {
         // Somebody may have removed it and its record since it was declared.
         let held = remember(state, &service.stack, name, &spec);
-        let decides = !service.is_global() && is_on_one_host(&spec);
+        let decides = !is_global && is_on_one_host(&spec);
         let is_anothers = spec.external && !held.is_external;
         if decides && held.node_id == 0 {
             let volume = Arc::make_mut(held);
@@ -185,9 +206,12 @@ pub fn follow_hosts(state: &mut State) {
 
 /// Containers that mount a volume, placed or not, by name.
 pub fn used_by<'a>(state: &'a State, volume: &str) -> Vec<&'a Container> {
-    let mounts = |service: &&Arc<Service>| mounted(state, service).iter().any(|(name, _)| name == volume);
-    let ids: BTreeSet<u32> = state.services.values().filter(mounts).map(|service| service.id).collect();
-    state.containers.values().map(|held| &**held).filter(|held| ids.contains(&held.service_id)).collect()
+    let mounts = |service: &Service, seat| mounted(state, service, seat).iter().any(|(name, _)| name == volume);
+    let may = state.services.values().filter(|service| mounts(service, 0) || has_seats(state, service));
+    let users = may.flat_map(|service| state.containers_of(service.id).filter(|held| mounts(service, held.seat)));
+    let mut users: Vec<&Container> = users.map(|held| &**held).collect();
+    users.sort_by_key(|container| &container.name);
+    users
 }
 
 /// As people see it.

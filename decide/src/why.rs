@@ -47,7 +47,7 @@ fn one(state: &State, container: &Container, change: impl FnOnce(&Service) -> Ve
 
 /// The smallest change that would place it; none where it waits for something else than a host.
 fn change(state: &State, service: &Service, container: &Container, hosts: &[Candidate]) -> Vec<String> {
-    let Ok(data) = volumes::pin(state, service) else { return Vec::new() };
+    let Ok(data) = volumes::pin(state, service, container.seat) else { return Vec::new() };
     let claim = Claim::of(&service.spec);
     let wish = Wish {
         name: &container.name,

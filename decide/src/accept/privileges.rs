@@ -127,7 +127,12 @@ fn host_path(state: &State, key: &str, volume: &VolumeSpec, stack: &str) -> Opti
         return Some(path.to_owned());
     }
     let name = volume.full_name(stack, key);
-    let made = state.volumes.get(&name).map(|held| held.host_path.clone()).filter(|path| !path.is_empty());
+    // Those of single containers have more behind their names.
+    let named = state
+        .volumes
+        .range(name.clone()..)
+        .take_while(|(held, _)| **held == name || (volume.per_container && held.starts_with(&name)));
+    let made = named.map(|(_, held)| held.host_path.clone()).find(|path| !path.is_empty());
     let declared = || {
         let of_stack = |held: &Arc<Stack>| {
             let twins = held.volumes.iter().filter(|(key, twin)| twin.full_name(&held.name, key) == name);

@@ -85,7 +85,8 @@ impl Ledger {
             let checks = checks.of_host(*node_id).into_iter().map(|check| (check.endpoint_id, check));
             own.checks.follow(generation, checks);
             let containers = placed.get(node_id).into_iter().flatten().copied();
-            let known = containers.filter(|container| state.services.contains_key(&container.service_id));
+            let known = containers
+                .filter(|container| container.is_told() && state.services.contains_key(&container.service_id));
             let named = known.map(|container| (container.name.clone(), container));
             own.containers.follow_with(generation, named, |container, before| Told::of(state, container, before));
             let blobs = own.containers.changed(0).flat_map(|told| &told.blobs);

@@ -66,7 +66,8 @@ pub(super) fn advance_leaving(state: &mut State, now_ms: u64) {
     }
 }
 
-/// Containers above the declared scale: of a job first those whose work is not done; then those without a place or on a lost host, then those that do not serve,
+/// Containers above the declared scale: those on seats above it; of a job first those whose work is not done;
+/// then those without a place or on a lost host, then those that do not serve,
 /// then from the fullest host, the newest first.
 pub(super) fn retire_surplus(state: &mut State, now_ms: u64) {
     let counts = wanted_counts(state);
@@ -77,7 +78,7 @@ pub(super) fn retire_surplus(state: &mut State, now_ms: u64) {
         }
         let mut wanted: Vec<_> = state.containers_of(service.id).filter(|c| c.is_staying()).cloned().collect();
         for _ in service.wanted()..have {
-            let victim = surplus(state, &wanted);
+            let victim = surplus(state, &wanted, service.wanted());
             let gone = wanted.swap_remove(victim);
             leave(state, &gone.name, now_ms);
         }
@@ -85,14 +86,22 @@ pub(super) fn retire_surplus(state: &mut State, now_ms: u64) {
 }
 
 /// The index of the container to give up next; `wanted` is not empty.
-fn surplus(state: &State, wanted: &[Arc<Container>]) -> usize {
+fn surplus(state: &State, wanted: &[Arc<Container>], scale: u32) -> usize {
     let mut per_host: BTreeMap<u32, usize> = BTreeMap::new();
     wanted.iter().for_each(|container| *per_host.entry(container.node_id).or_default() += 1);
     let rank = |container: &Container| {
         let is_nowhere = container.node_id == 0 || state.is_lost(container.node_id);
         let load = per_host[&container.node_id];
         // The work that is done is not done again for want of its record.
-        (!container.is_done, is_nowhere, !container.is_serving(), load, number(container), container.name.clone())
+        (
+            container.seat > scale,
+            !container.is_done,
+            is_nowhere,
+            !container.is_serving(),
+            load,
+            number(container),
+            container.name.clone(),
+        )
     };
     (0..wanted.len()).max_by_key(|at| rank(&wanted[*at])).unwrap_or(0)
 }

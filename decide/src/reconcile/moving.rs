@@ -74,7 +74,8 @@ pub(super) fn advance_moving(state: &mut State, now_ms: u64) {
     let mut spare: BTreeMap<(u32, bool), i64> = BTreeMap::new();
     for name in names_where(state, is_moving) {
         let Some(container) = state.containers.get(&name).cloned() else { continue };
-        let is_single = state.services.get(&container.service_id).is_some_and(|service| single::is_one(service));
+        let is_single =
+            state.services.get(&container.service_id).is_some_and(|service| single::takes_turns(state, service));
         let is_awaited = is_single || heir::keeps_address(state, &container);
         // Nobody waits for another one to serve beside a job, and its work is not for two.
         let is_of_job = state.services.get(&container.service_id).is_some_and(|service| service.spec.job);

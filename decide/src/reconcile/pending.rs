@@ -12,7 +12,7 @@ use remuda_api::resource::Health;
 use remuda_api::spec::RuntimeKind;
 
 use super::addresses::Used;
-use super::{heir, number, single, waits_for};
+use super::{depends, heir, number, seats, single};
 use crate::place::{self, Candidate, Wish};
 use crate::sidekicks::Whole;
 use crate::state::{Claim, Container, Decided, Service, State, Verdict};
@@ -79,7 +79,7 @@ fn place_round(state: &mut State, now_ms: u64) -> bool {
 
 /// It may have any place that another one of its service may have.
 fn is_like_others(container: &Container) -> bool {
-    container.pinned_node == 0 && container.heir_of.is_none() && container.beside.is_empty()
+    container.pinned_node == 0 && container.seat == 0 && container.heir_of.is_none() && container.beside.is_empty()
 }
 
 /// Where the container is that this one stands beside; 0 = it stands alone.
@@ -110,7 +110,7 @@ fn place_one(
     now_ms: u64,
 ) -> Result<(), String> {
     if !service.released
-        && let Some(why) = waits_for(state, service)
+        && let Some(why) = depends::waits_for(state, service)
     {
         return Err(why);
     }
@@ -118,9 +118,10 @@ fn place_one(
         return Err(format!("waits for {other} to end, which has the same {what}"));
     }
     single::has_room(state, service.id, now_ms)?;
+    seats::is_free(state, service, container)?;
     let claim = Claim::of(&service.spec);
     let host_of_primary = host_of_primary(state, container)?;
-    let whole = Whole::of(state, service)?;
+    let whole = Whole::of(state, service, container.seat)?;
     let runtime = *room.runtimes.entry(service.id).or_insert_with(|| runtime::of(state, service));
     let kept = heir::address(state, service, container)?;
     let wish = Wish {
@@ -140,11 +141,12 @@ fn place_one(
     if container.node_id != 0 {
         leave_behind(state, container, node_id, now_ms);
     }
-    volumes::settle(state, service, node_id);
+    volumes::settle(state, service, container.seat, node_id);
     state.edit_container(&container.name, |c| {
         (c.node_id, c.endpoint_id, c.ip, c.claim, c.runtime) = (node_id, endpoint_id, ip, claim, runtime);
         c.decision = Some(Arc::new(Decided { at_ms: now_ms, decision }));
         c.pending_reason.clear();
+        c.is_waiting = !service.spec.depends_on.is_empty();
         (c.heir_of, c.toward) = (None, 0);
         c.spec_revision = service.spec_revision;
         if container.node_id != 0 {

@@ -60,8 +60,9 @@ fn is_in_place(state: &State, container: &Container) -> bool {
     }
     let Some(primary) = state.containers.get(&container.beside) else { return false };
     let is_over = primary.is_done || (!primary.is_wanted() && !primary.is_alive());
-    // One whose host is lost follows to the new one by itself.
-    let is_elsewhere = ![0, primary.node_id].contains(&container.node_id) && !state.is_lost(container.node_id);
+    // One whose host is lost follows to the new one by itself; work that was done for the primary is done again there.
+    let follows = state.is_lost(container.node_id) && !container.is_done;
+    let is_elsewhere = ![0, primary.node_id].contains(&container.node_id) && !follows;
     primary.service_id == service.sidekick_of && !is_over && !is_elsewhere
 }
 

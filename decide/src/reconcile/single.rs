@@ -6,13 +6,19 @@
 use std::sync::Arc;
 
 use crate::state::{Container, Copies, Leftover, Service, State};
+use crate::volumes;
 
 /// What an agent may take to notice that a time is over, and what clocks may differ by: 2 s, and a hundredth.
 const MARGIN_MS: u64 = 2_000;
 const DRIFT_PART: u64 = 100;
 
-pub(crate) fn is_one(service: &Service) -> bool {
+fn is_one(service: &Service) -> bool {
     service.spec.on_partition.stop_after_ms().is_some()
+}
+
+/// A successor starts only when the one before has ended: they would be two, or use the same files.
+pub(crate) fn takes_turns(state: &State, service: &Service) -> bool {
+    is_one(service) || volumes::has_seats(state, service)
 }
 
 fn is_of_one(state: &State, container: &Container) -> bool {

@@ -18,6 +18,7 @@ mod jobs;
 mod misplaced;
 mod rebalance;
 mod restart;
+mod seats;
 mod sidekicks;
 mod single;
 mod updates;

@@ -9,15 +9,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
-use remuda_api::resource::{Availability, ContainerState, FieldError, Health, HostState};
+use remuda_api::resource::{Availability, FieldError};
 use remuda_api::spec::{NetworkMode, RestartPolicy};
 use remuda_api::update::{FailureAction, UpdateOrder, UpdateSpec};
 
 use super::leave::leave;
+use super::members::{counted, is_behind, is_counted, members};
 use super::{names_where, single};
 use crate::declare::{self, Declared};
 use crate::place::{self, Candidate};
-use crate::rollout::{self, Member, Step};
+use crate::rollout::{self, Step};
 use crate::state::{Claim, Container, Phase, Revision, Revived, Rollout, Service, Stage, State};
 use crate::{accept, revisions, runtime, sidekicks, volumes};
 
@@ -148,63 +149,6 @@ fn pause_failed(state: &mut State, service: &Service, rollout: Rollout, now_ms: 
     set(state, service.id, Rollout { phase: Phase::Paused, ..rollout });
 }
 
-/// Those that set the pace, with those that are about to be made: one that went with its host is waited for like any other.
-fn counted(state: &State, service: &Service) -> Vec<Member> {
-    let mut all = members(state, service, |container| is_counted(state, container));
-    let staying = state.containers_of(service.id).filter(|container| container.is_staying()).count();
-    let is_scaled = !service.is_global() && service.sidekick_of == 0 && service.spec.has_containers();
-    let missing = if is_scaled { (service.wanted() as usize).saturating_sub(staying) } else { 0 };
-    all.extend(std::iter::repeat_n(Member::default(), missing));
-    all
-}
-
-/// Containers of `service` that it chooses from: kept ones are nobody's.
-fn members(state: &State, service: &Service, chosen: impl Fn(&Container) -> bool) -> Vec<Member> {
-    let counted = state.containers_of(service.id).filter(|container| !container.is_kept && chosen(container));
-    let member = |container: &Arc<Container>| Member {
-        name: container.name.clone(),
-        is_behind: is_behind(container, service),
-        serves_since_ms: serves_since_ms(container),
-        failure: failure(container),
-    };
-    counted.map(member).collect()
-}
-
-/// It counts towards its service's scale, and its host can do what it is told: one that is dead holds up no other.
-fn is_counted(state: &State, container: &Container) -> bool {
-    let is_away = state.is_lost(container.node_id) || state.host_state(container.node_id) == HostState::Dead;
-    container.is_staying() && (container.node_id == 0 || !is_away)
-}
-
-/// One without a place is made of whatever its service says then.
-fn is_behind(container: &Container, service: &Service) -> bool {
-    container.node_id != 0 && container.spec_revision != service.spec_revision
-}
-
-/// What has done its work serves as well as it ever will.
-fn serves_since_ms(container: &Container) -> Option<u64> {
-    let is_new = container.status.as_ref().is_some_and(|status| status.spec_revision == container.spec_revision);
-    match container.state() {
-        ContainerState::Complete if is_new => Some(0),
-        _ if is_new && container.is_serving() => Some(container.verdict.since_ms),
-        _ => None,
-    }
-}
-
-fn failure(container: &Container) -> Option<String> {
-    let status = container.status.as_ref().filter(|status| status.spec_revision == container.spec_revision)?;
-    let said = || if status.reason.is_empty() { "it ended".to_owned() } else { status.reason.clone() };
-    let revived = container.revived.as_ref();
-    let restarts = revived.map_or(0, |revived| revived.restarts + 1);
-    match status.state.as_str() {
-        _ if revived.is_some_and(|revived| revived.started == status.started) => None,
-        "failed" => Some(said()),
-        _ if status.restarts > restarts => Some(said()),
-        _ if container.verdict.health == Health::Unhealthy => Some(container.verdict.reason.clone()),
-        _ => None,
-    }
-}
-
 fn give_way(state: &mut State, service: &Service, names: &[String], pace: &UpdateSpec, now_ms: u64) {
     let mut hosts = place::hosts(state);
     let shares_network = sidekicks::shares_network(state, service);
@@ -214,7 +158,7 @@ fn give_way(state: &mut State, service: &Service, names: &[String], pace: &Updat
         let is_kept = is_to_keep(service, &container);
         let is_alone =
             service.is_global() || is_sidekick || service.spec.network_mode == NetworkMode::Host || service.scale <= 1;
-        let may_be_two = !service.is_global() && !is_sidekick && !single::is_one(service);
+        let may_be_two = !service.is_global() && !is_sidekick && !single::takes_turns(state, service);
         let is_start_first = pace.order == UpdateOrder::StartFirst && may_be_two;
         let is_in_place = !is_kept && !shares_network && (!container.is_serving() || (is_alone && !is_start_first));
         match hosts.iter_mut().find(|host| host.node_id == container.node_id).filter(|_| is_in_place) {
@@ -241,7 +185,7 @@ fn change_in_place(state: &mut State, service: &Service, container: &Container, 
     if fits(state, service, container, &claim, host) && has_right_addresses(container, service) {
         host.take(service.id, &claim);
         state.edit_container(&container.name, |c| (c.claim, c.spec_revision) = (claim, service.spec_revision));
-        volumes::settle(state, service, container.node_id);
+        volumes::settle(state, service, container.seat, container.node_id);
     } else {
         host.occupy(&container.claim);
         leave(state, &container.name, now_ms);
@@ -249,7 +193,7 @@ fn change_in_place(state: &mut State, service: &Service, container: &Container, 
 }
 
 fn fits(state: &State, service: &Service, container: &Container, claim: &Claim, host: &Candidate) -> bool {
-    let Ok(data) = volumes::pin(state, service) else { return false };
+    let Ok(data) = volumes::pin(state, service, container.seat) else { return false };
     let wish =
         place::Wish { data, ..place::wish(state, service, runtime::of(state, service), claim, container.pinned_node) };
     wish.runtime == container.runtime
@@ -350,7 +294,7 @@ pub fn go_back(
 /// Kept containers start again where they are, if there is room still; those made since then serve until they do.
 pub(crate) fn revive(state: &mut State, service_id: u32) {
     // Beside those made since, one would be too many: these are changed instead.
-    let is_free = |service: &&Arc<Service>| !single::is_one(service);
+    let is_free = |service: &&Arc<Service>| !single::takes_turns(state, service);
     let Some(service) = state.services.get(&service_id).filter(is_free).cloned() else { return };
     let mut hosts = place::hosts(state);
     let kept: Vec<Arc<Container>> = state.containers_of(service_id).filter(|c| c.is_kept).cloned().collect();

@@ -24,6 +24,12 @@ pub struct Container {
     /// Of a sidekick: the container of its primary that it stands beside. Empty = it stands alone.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub beside: String,
+    /// It has a place, of which its host hears when those beside it are as far as it needs them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_waiting: bool,
+    /// Which of its service's volumes with `per_container` are its own, from 1 on; 0 = there are none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub seat: u32,
     /// 0 = not placed.
     pub node_id: u32,
     pub endpoint_id: u32,
@@ -130,6 +136,11 @@ impl Container {
         self.status.as_ref().is_some_and(|status| matches!(status.state.as_str(), "running" | "draining" | "stopping"))
     }
 
+    /// Its host is to know of it.
+    pub fn is_told(&self) -> bool {
+        !self.is_waiting || !self.is_wanted()
+    }
+
     /// Kept, and its host has said that it stays stopped. One that merely ended, or has yet to start, may run in a moment: its host
     /// may not have heard.
     pub fn is_shelved(&self) -> bool {
@@ -144,7 +155,7 @@ impl Container {
             (Stage::Stopping, Some(status)) if status.state == "stopped" => ContainerState::Stopped,
             (Stage::Stopping, _) => ContainerState::Stopping,
             (Stage::Wanted, _) if self.is_done => ContainerState::Complete,
-            (Stage::Wanted, _) if self.node_id == 0 => ContainerState::Pending,
+            (Stage::Wanted, _) if self.node_id == 0 || self.is_waiting => ContainerState::Pending,
             (Stage::Wanted, None) => ContainerState::Starting,
             (Stage::Wanted, Some(status)) => parse_state(&status.state),
         }

@@ -55,7 +55,8 @@ impl Play {
 
     fn report(&mut self) {
         for node_id in self.state.nodes.keys().copied().collect::<Vec<_>>() {
-            let mine = self.state.containers.values().filter(|container| container.node_id == node_id);
+            let mine =
+                self.state.containers.values().filter(|container| container.node_id == node_id && container.is_told());
             let status = |container: &Arc<Container>| {
                 let told = publish::assignment(&self.state, &publish::Shared::of(&self.state), node_id);
                 let told = told.containers.into_iter().find(|told| told.name == container.name).expect("told");

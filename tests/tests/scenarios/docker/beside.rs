@@ -1,4 +1,4 @@
-//! A sidekick from an image in its primary's network namespace.
+//! Sidekicks from images: in their primary's network namespace, and with its data.
 
 use remuda_tests::stack::Fleet;
 
@@ -30,5 +30,40 @@ fn a_sidekick_shares_localhost_with_its_primary_and_follows_it_into_a_new_one() 
     let first = check();
     fleet.deploy("app", &UNIT.replace("web:1", "web:2")).unwrap();
     assert_ne!(check(), first, "another container, another namespace");
+    super::end(fleet);
+}
+
+const WITH_DATA: &str = "version: '2'
+services:
+  db: {image: 'example/db:1', scale: 2, labels: {io.rancher.sidekicks: data}, volumes_from: [data]}
+  data:
+    image: example/db:1
+    command: [--exit, '0']
+    volumes: [/var/lib/db]
+    labels: {io.rancher.container.start_once: 'true'}
+";
+
+#[test]
+fn each_replica_has_the_volume_of_its_own_data_container_also_after_an_update() {
+    let Some(fleet) = Fleet::with_docker("seats", 1).unwrap() else { return };
+    ["example/db:1", "example/db:2"].iter().for_each(|image| fleet.lab.load_image(image, 8080).unwrap());
+    let files = || -> Vec<String> {
+        let running =
+            fleet.containers().unwrap().into_iter().filter(|c| c["service"] == "db" && c["state"] == "running");
+        running.map(|container| format!("/proc/{}/root/var/lib/db/rows", container["pid"])).collect()
+    };
+    fleet.deploy("app", WITH_DATA).unwrap();
+    let first = files();
+    first.iter().zip(["a", "b"]).for_each(|(file, rows)| std::fs::write(file, rows).unwrap());
+    fleet.deploy("app", &WITH_DATA.replacen("db:1", "db:2", 1)).unwrap();
+    let later = files().into_iter().filter(|file| !first.contains(file));
+    let mut rows: Vec<String> = later.map(|file| std::fs::read_to_string(file).unwrap()).collect();
+    rows.sort();
+    assert_eq!(rows, ["a", "b"]);
+    let volumes = fleet.list(&["volume", "ls"]).unwrap();
+    assert_eq!(
+        volumes.iter().map(|volume| &volume["name"]).collect::<Vec<_>>(),
+        ["app_data-var-lib-db_db_1", "app_data-var-lib-db_db_2"]
+    );
     super::end(fleet);
 }

@@ -1,0 +1,108 @@
+//! What a host is told of a container that it runs.
+
+use std::collections::BTreeMap;
+
+use remuda_api::assignment::{Container, ServicePort};
+use remuda_api::engine::EngineSpec;
+use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, RestartPolicy, ServiceSpec};
+
+use super::{attachments, full_network};
+use crate::state::{self, Stage, State};
+use crate::{blobs, volumes};
+
+/// The record of a container on its own host.
+pub(super) fn told(state: &State, container: &state::Container) -> Option<Container> {
+    let service = state.services.get(&container.service_id)?.as_of(container.spec_revision);
+    let service = service.as_ref();
+    let body = body(state, service);
+    Some(Container {
+        name: container.name.clone(),
+        endpoint_id: container.endpoint_id,
+        ip: container.ip.map(|ip| ip.to_string()).unwrap_or_default(),
+        runtime: container.runtime.name().into(),
+        hostname: if body.hostname.is_empty() { container.name.clone() } else { body.hostname.clone() },
+        spec_revision: container.spec_revision,
+        // What did its work stays for who asks for its log, and is not started again, whatever becomes of it there.
+        stop: container.stage == Stage::Stopping || container.is_done,
+        keep: container.is_kept || container.is_done,
+        beside: container.beside.clone(),
+        drain_ms: if container.drains { service.spec.drain_timeout_ms } else { 0 },
+        dns_ttl_s: service.spec.dns.ttl_s.unwrap_or_default(),
+        links: service.spec.links.iter().map(|link| super::link(service, link)).collect(),
+        engine: engine(state, service, container.seat),
+        ..body
+    })
+}
+
+/// What every container of a service is made of, but for its runtime, which is each container's own. Two services with
+/// equal bodies and runtimes need no restart between them.
+pub fn body(state: &State, service: &state::Service) -> Container {
+    let spec = &service.spec;
+    let networks: Vec<(String, bool)> =
+        attachments(service).map(|(name, _)| full_network(state, &service.stack, &name)).collect();
+    let text = |value: &Option<String>| value.clone().unwrap_or_default();
+    Container {
+        stack: service.stack.clone(),
+        service: service.name.clone(),
+        network_mode: network_mode(spec.network_mode).into(),
+        image: text(&spec.image),
+        entrypoint: spec.entrypoint.clone().unwrap_or_default(),
+        command: spec.command.clone().unwrap_or_default(),
+        environment: pairs(&spec.environment),
+        labels: pairs(&spec.labels),
+        user: text(&spec.user),
+        working_dir: text(&spec.working_dir),
+        hostname: text(&spec.hostname),
+        limit_cpu_milli: spec.resources.limit_cpu_milli,
+        limit_memory_bytes: spec.resources.limit_memory_bytes,
+        limit_pids: spec.resources.limit_pids,
+        stop_grace_ms: spec.stop_grace_ms,
+        stop_signal: text(&spec.stop_signal),
+        restart: restart(spec.restart).into(),
+        health_command: spec.healthcheck.clone(),
+        internal: networks.iter().all(|(_, internal)| *internal),
+        networks: networks.into_iter().map(|(name, _)| name).collect(),
+        host_ports: host_ports(spec),
+        engine: engine(state, service, 0),
+        restart_delay_ms: spec.restart_limits.delay_ms,
+        restart_max_attempts: spec.restart_limits.max_attempts,
+        restart_window_ms: spec.restart_limits.window_ms,
+        files: blobs::files(spec),
+        stop_after_ms: spec.on_partition.stop_after_ms().unwrap_or_default(),
+        ..Container::default()
+    }
+}
+
+/// What is asked of the engine; None = nothing.
+fn engine(state: &State, service: &state::Service, seat: u32) -> Option<EngineSpec> {
+    let asked = &service.spec.engine;
+    (*asked != EngineSpec::default())
+        .then(|| EngineSpec { mounts: volumes::told(state, service, seat), ..asked.clone() })
+}
+
+fn host_ports(spec: &ServiceSpec) -> Vec<ServicePort> {
+    let host = spec.ports.iter().filter(|port| port.mode == PublishMode::Host && port.published.is_some());
+    // Without what is for names alone: who changes that restarts no container.
+    host.map(|port| super::port(&PortSpec { name: None, app_protocol: None, ..port.clone() }, 0)).collect()
+}
+
+fn network_mode(mode: NetworkMode) -> &'static str {
+    match mode {
+        NetworkMode::Managed => "managed",
+        NetworkMode::Host => "host",
+        NetworkMode::None => "none",
+        NetworkMode::Shared => "shared",
+    }
+}
+
+fn restart(policy: RestartPolicy) -> &'static str {
+    match policy {
+        RestartPolicy::Always => "always",
+        RestartPolicy::OnFailure => "on-failure",
+        RestartPolicy::Never => "never",
+    }
+}
+
+fn pairs(map: &BTreeMap<String, String>) -> Vec<String> {
+    map.iter().map(|(key, value)| format!("{key}={value}")).collect()
+}

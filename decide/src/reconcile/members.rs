@@ -1,0 +1,78 @@
+//! Containers of a service as a change of it sees them ([`crate::rollout`]): old or new, serving or failed.
+
+use std::sync::Arc;
+
+use remuda_api::resource::{ContainerState, Health, HostState};
+
+use crate::rollout::Member;
+use crate::sidekicks;
+use crate::state::{Container, Service, State};
+
+/// Those that set the pace, with those that are about to be made: one that went with its host is waited for like any other.
+pub(super) fn counted(state: &State, service: &Service) -> Vec<Member> {
+    let mut all = members(state, service, |container| is_counted(state, container));
+    let staying = state.containers_of(service.id).filter(|container| container.is_staying()).count();
+    let is_scaled = !service.is_global() && service.sidekick_of == 0 && service.spec.has_containers();
+    let missing = if is_scaled { (service.wanted() as usize).saturating_sub(staying) } else { 0 };
+    all.extend(std::iter::repeat_n(Member::default(), missing));
+    all
+}
+
+/// Containers of `service` that it chooses from: kept ones are nobody's.
+pub(super) fn members(state: &State, service: &Service, chosen: impl Fn(&Container) -> bool) -> Vec<Member> {
+    let counted = state.containers_of(service.id).filter(|container| !container.is_kept && chosen(container));
+    // Sidekicks that change with it are watched with it, or one that fails would get to every replica.
+    let changing = sidekicks::of(state, service).filter(|sidekick| sidekick.rollout.is_under_way());
+    let new: Vec<&Arc<Container>> =
+        changing.flat_map(|of| state.containers_of(of.id).filter(|c| c.is_wanted() && !is_behind(c, of))).collect();
+    let member = |container: &Arc<Container>| {
+        let all =
+            || std::iter::once(container).chain(new.iter().copied().filter(|other| other.beside == container.name));
+        let failed = |one: &Arc<Container>| {
+            failure(one)
+                .map(|why| if one.name == container.name { why } else { format!("{} beside it: {why}", one.name) })
+        };
+        Member {
+            name: container.name.clone(),
+            is_behind: is_behind(container, service),
+            serves_since_ms: all().try_fold(0, |since_ms, one| Some(serves_since_ms(one)?.max(since_ms))),
+            failure: all().find_map(failed),
+        }
+    };
+    counted.map(member).collect()
+}
+
+/// It counts towards its service's scale, and its host can do what it is told: one that is dead holds up no other.
+pub(super) fn is_counted(state: &State, container: &Container) -> bool {
+    let is_away = state.is_lost(container.node_id) || state.host_state(container.node_id) == HostState::Dead;
+    container.is_staying() && (container.node_id == 0 || !is_away)
+}
+
+/// One without a place is made of whatever its service says then.
+pub(super) fn is_behind(container: &Container, service: &Service) -> bool {
+    container.node_id != 0 && container.spec_revision != service.spec_revision
+}
+
+/// What has done its work serves as well as it ever will.
+fn serves_since_ms(container: &Container) -> Option<u64> {
+    let is_new = container.status.as_ref().is_some_and(|status| status.spec_revision == container.spec_revision);
+    match container.state() {
+        ContainerState::Complete if is_new => Some(0),
+        _ if is_new && container.is_serving() => Some(container.verdict.since_ms),
+        _ => None,
+    }
+}
+
+fn failure(container: &Container) -> Option<String> {
+    let status = container.status.as_ref().filter(|status| status.spec_revision == container.spec_revision)?;
+    let said = || if status.reason.is_empty() { "it ended".to_owned() } else { status.reason.clone() };
+    let revived = container.revived.as_ref();
+    let restarts = revived.map_or(0, |revived| revived.restarts + 1);
+    match status.state.as_str() {
+        _ if revived.is_some_and(|revived| revived.started == status.started) => None,
+        "failed" => Some(said()),
+        _ if status.restarts > restarts => Some(said()),
+        _ if container.verdict.health == Health::Unhealthy => Some(container.verdict.reason.clone()),
+        _ => None,
+    }
+}

@@ -1,0 +1,49 @@
+//! Volumes with `per_container`: a service of n containers has seats 1 to n, each with volumes of its own. Names of containers change
+//! when they are replaced, and seats do not: the successor takes the seat, once the one before has let go of its files.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::state::{Container, Service, State};
+use crate::volumes;
+
+/// Gives the lowest free seat to whoever needs one; a sidekick has that of its primary.
+pub(super) fn assign(state: &mut State) {
+    if !state.stacks.values().any(|stack| stack.volumes.values().any(|volume| volume.per_container)) {
+        return;
+    }
+    let seated =
+        state.services.values().filter(|service| service.sidekick_of == 0 && volumes::has_seats(state, service));
+    for service in seated.cloned().collect::<Vec<_>>() {
+        let mut staying: Vec<Arc<Container>> =
+            state.containers_of(service.id).filter(|c| c.is_staying()).cloned().collect();
+        staying.sort_by_key(|container| super::number(container));
+        // Who has no place yet has nothing to keep: one that was to leave may stay after all.
+        let (settled, open): (Vec<_>, Vec<_>) = staying.iter().partition(|c| c.seat != 0 && c.node_id != 0);
+        let taken: BTreeSet<u32> = settled.iter().map(|container| container.seat).collect();
+        let given = open.into_iter().zip((1..).filter(|seat| !taken.contains(seat)));
+        for (container, seat) in given.filter(|(container, seat)| container.seat != *seat) {
+            state.edit_container(&container.name, |container| container.seat = seat);
+        }
+    }
+    let behind = state.containers.values().filter(|container| container.is_wanted()).filter_map(|container| {
+        let seat = state.containers.get(&container.beside)?.seat;
+        (seat != container.seat).then(|| (container.name.clone(), seat))
+    });
+    for (name, seat) in behind.collect::<Vec<_>>() {
+        state.edit_container(&name, |container| container.seat = seat);
+    }
+}
+
+/// Refuses a place, in words, while another one may be using the volumes of its seat.
+pub(super) fn is_free(state: &State, service: &Service, container: &Container) -> Result<(), String> {
+    if container.seat == 0 || !volumes::has_seats(state, service) {
+        return Ok(());
+    }
+    let may_run = |other: &Container| other.node_id != 0 && !other.is_shelved() && !state.is_lost(other.node_id);
+    let mut others = state.containers_of(service.id).filter(|other| other.name != container.name);
+    match others.find(|other| other.seat == container.seat && may_run(other)) {
+        Some(other) => Err(format!("waits for {} to end, whose volumes it takes over (per_container)", other.name)),
+        None => Ok(()),
+    }
+}
