@@ -263,6 +263,9 @@ pub struct TokenCreate {
     /// How long it may be used, seconds.
     #[serde(default = "quarter_hour")]
     pub ttl_s: u64,
+    /// All tokens before this one let no host join any more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rotate: bool,
 }
 fn one() -> u32 {
     1

@@ -108,7 +108,16 @@ fn bind_of(source: &str, field: &Field, context: &mut Context) -> Option<Mount> 
         );
         context.report.notice(field.place(), message);
     }
+    let climbs = source.starts_with('.') && source.split('/').any(|part| part == "..");
     let source = path::on_host(source, field, context)?;
+    if climbs && !context.may_read(&format!("{source}/")) {
+        let advice = "write that path out, or allow its folder with `--allow-folder`";
+        field.problem(
+            format!("leads out of the project's folder, to {}: {advice}", shown(&source)),
+            &mut context.report,
+        );
+        return None;
+    }
     Some(Mount { kind: BIND.to_owned(), source, ..Mount::default() })
 }
 

@@ -315,3 +315,9 @@ fn bytes_that_are_no_text_or_too_many_are_refused_before_parsing() {
     let error = SourceFile::from_bytes("a.yml", vec![b' '; FILE_MAX_BYTES + 1]).expect_err("too large");
     assert!(error.to_string().starts_with("a.yml:1:1: the file is larger than 512 KiB"));
 }
+
+#[test]
+fn a_bind_mount_does_not_climb_out_of_the_project() {
+    let found = problems("services: {web: {image: x, volumes: ['../../../etc:/x', './a/..:/y']}}");
+    assert!(found.len() == 1 && found[0].contains("leads out of the project's folder, to `/etc`"), "{found:?}");
+}

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use remuda_api::resource::{Container, Service};
 
-use super::refused::{Words, refuse};
 use super::services::{self, ServicesArgs};
 use super::{inspect, logs, ps, rollout, scale, update};
 use crate::client::{Client, Refusal};
@@ -67,8 +66,10 @@ pub enum Command {
 The next `remuda up` of a file that names them makes them again; `remuda scale shop/web=0` keeps the service."
     )]
     Rm(RmArgs),
-    #[command(hide = true)]
-    Create(Words),
+    /// Make a service without a file (as `remuda run`)
+    #[command(after_help = "Examples:
+  remuda service create --name shop/web --replicas 3 -p 8080:80 nginx:1.27")]
+    Create(super::run::Args),
     /// Change the image, environment or number of containers of a service without its file
     #[command(after_help = update::EXAMPLES)]
     Update(update::Args),
@@ -117,11 +118,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
             let names = names.collect::<Result<Vec<_>, Failure>>()?;
             remove(&names, args.follow, &client()?).await
         }
-        Command::Create(_) => refuse(
-            "service create",
-            "every service belongs to a stack",
-            "write it into a Compose file and run `remuda up -f FILE -s STACK`, or `remuda run --name STACK/SERVICE IMAGE`",
-        ),
+        Command::Create(args) => super::run::run(args, connection).await,
         Command::Update(args) => update::run(args, &client()?).await,
         Command::Rollback(RollbackArgs { follow, detach }) => {
             rollout::run(rollout::Command::Undo { follow, to: None, detach }, &client()?).await

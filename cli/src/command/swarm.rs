@@ -26,6 +26,9 @@ Each call makes a new token, for one host and 15 minutes; `remuda token create -
         /// The token alone
         #[arg(short, long)]
         quiet: bool,
+        /// Revoke all earlier tokens; hosts that have joined stay
+        #[arg(long)]
+        rotate: bool,
         /// Every further host is a worker
         #[arg(value_enum, default_value_t, hide_default_value = true)]
         role: Role,
@@ -55,8 +58,8 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
             Err(Failure::usage("there are no managers to join: the fleet's state is with its server alone")
                 .advice("`remuda swarm join-token worker` is for every further host"))
         }
-        Command::JoinToken { quiet, role: Role::Worker } => {
-            let created = token::create(1, TOKEN_TTL, &Client::new(connection.connection()?)?).await?;
+        Command::JoinToken { quiet, rotate, role: Role::Worker } => {
+            let created = token::create(1, TOKEN_TTL, rotate, &Client::new(connection.connection()?)?).await?;
             match quiet {
                 true => out(&format!("{}\n", created.token))?,
                 false => token::show_line(&created)?,

@@ -29,6 +29,9 @@ pub struct CreateArgs {
     /// How long it may be used
     #[arg(long, default_value = "15m", value_name = "TIME", value_parser = quantity::duration)]
     ttl: Duration,
+    /// Revoke all earlier tokens; hosts that have joined stay
+    #[arg(long)]
+    rotate: bool,
     /// How to print it
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     output: Format,
@@ -45,7 +48,7 @@ enum Format {
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     let Command::Create(args) = command;
-    let created = create(args.uses, args.ttl, client).await?;
+    let created = create(args.uses, args.ttl, args.rotate, client).await?;
     match args.output {
         Format::Json => out(&json(&created)?)?,
         Format::Line => show_line(&created)?,
@@ -53,8 +56,8 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn create(uses: u32, ttl: Duration, client: &Client) -> Result<TokenCreated, Failure> {
-    let body = TokenCreate { uses, ttl_s: ttl.as_secs().max(1) };
+pub async fn create(uses: u32, ttl: Duration, rotate: bool, client: &Client) -> Result<TokenCreated, Failure> {
+    let body = TokenCreate { uses, ttl_s: ttl.as_secs().max(1), rotate };
     client.send(Method::POST, &["tokens"], &body).await.map_err(Refusal::into_failure)
 }
 

@@ -21,9 +21,7 @@ pub(super) fn print(service: &ServiceSpec) -> Value {
     printed.put_some("placement", placement(service));
     printed.put("restart_policy", restart(service));
     for (key, change) in [("update_config", &service.update), ("rollback_config", &service.rollback)] {
-        if !change.is_default() {
-            printed.put(key, update(change));
-        }
+        printed.put(key, update(change));
     }
     printed.into()
 }

@@ -54,6 +54,9 @@ pub async fn create_token(
     let answer = move |_, expires_ms| TokenCreated { token, uses, expires: rfc3339(expires_ms), join_command };
     let change = once.change(&fleet, answer, move |state, now_ms| {
         let expires_ms = now_ms + wish.ttl_s * 1000;
+        if wish.rotate {
+            state.tokens.clear();
+        }
         token::add(state, digest, Token { uses_left: uses, expires_ms }, now_ms);
         state.record(now_ms, EventKind::TokenCreated, "fleet", format!("{uses} uses, until {}", rfc3339(expires_ms)));
         Ok(expires_ms)

@@ -123,3 +123,11 @@ async fn a_joining_host_that_trusts_another_ca_never_sends_its_secret() {
     // Both CAs have one name; what differs is the key.
     assert!(refused.expect_err("refused by the client").contains("InvalidCertificate"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotated_token_lets_nobody_in() {
+    let fleet = Fleet::start().await;
+    let (_, made) = fleet.api.send("POST", "/v1/tokens", Some(serde_json::json!({"rotate": true}))).await;
+    assert!(fleet.join(&fleet.token(), facts()).await.is_err());
+    assert!(fleet.join(made["token"].as_str().expect("a token"), facts()).await.is_ok());
+}
