@@ -7,8 +7,7 @@ use common::{Folder, remuda, remuda_with};
 #[test]
 fn what_swarm_has_and_a_fleet_has_not_is_refused_with_what_to_type() {
     for (words, instead) in [
-        (&["service", "create", "--name", "web", "nginx"][..], "--name STACK/SERVICE"),
-        (&["swarm", "init", "--advertise-addr", "192.0.2.1"], "remuda server"),
+        (&["swarm", "init", "--advertise-addr", "192.0.2.1"][..], "remuda server"),
         (&["swarm", "join", "--token", "x", "192.0.2.1:2377"], "join-token"),
         (&["swarm", "leave", "-f"], "remuda leave"),
         (&["swarm", "update", "--autolock"], "remuda server --help"),

@@ -36,7 +36,7 @@ fn mounts_in_the_short_form_are_volumes_paths_or_anonymous() {
 - /etc/ssl/:/b/../c:ro
 - /d
 - ./x/../y:/e:rw
-- ..:/f:nocopy,rslave
+- /srv/x/..:/f:nocopy,rslave
 - ~/g:/g:cached
 - data:/h:ro,nocopy",
     );

@@ -13,13 +13,13 @@ use remuda_api::assignment::{
 };
 use remuda_api::dns::Link;
 use remuda_api::resource::HostState;
-use remuda_api::spec::{EndpointMode, NetworkMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
+use remuda_api::spec::{EndpointMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
 use remuda_api::traffic::Balance;
 
 use crate::balancer;
 use crate::blobs;
 use crate::health::Checks;
-use crate::state::{self, Stage, State};
+use crate::state::{self, State};
 use crate::{rings, runtime};
 
 pub use container::body;

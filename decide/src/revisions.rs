@@ -27,15 +27,15 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
                 spec_revision: held.spec_revision,
                 body: self::body(before, held),
             };
+            service.history.push(was);
             // Of several that are alike, the one that worked.
-            let alike = held.history.iter().chain([&was]).filter(|revision| revision.body == body);
+            let alike = service.history.iter().filter(|revision| revision.body == body);
             if service.spec_revision == state.revision
                 && !service.rollout.is_forced
                 && let Some(same) = alike.max_by_key(|revision| revision.spec_revision == held.settled_revision())
             {
                 service.spec_revision = same.spec_revision;
             }
-            service.history.push(was);
         }
         service
             .history
