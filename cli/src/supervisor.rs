@@ -87,7 +87,7 @@ impl Supervisor {
     }
 
     async fn token(&self) -> Result<String, Failure> {
-        let wish = TokenCreate { uses: 1, ttl_s: TOKEN_TTL_S };
+        let wish = TokenCreate { rotate: false, uses: 1, ttl_s: TOKEN_TTL_S };
         let created: TokenCreated =
             self.client.send(Method::POST, &["tokens"], &wish).await.map_err(Refusal::into_failure)?;
         Ok(created.token)
