@@ -37,6 +37,15 @@ fn place(dst_be: u32) -> u32 {
     ((dst_be >> 24) ^ (dst_be >> 16)) & (PLACES - 1)
 }
 
+/// VERIFIER: word by word. An assignment becomes a call of `memmove`, for whose frame Linux 6.1 finds no room on the stack.
+#[inline(always)]
+fn copy(from: &[u32; 4], to: &mut [u32; 4]) {
+    for (from, to) in from.iter().zip(to) {
+        // SAFETY: from a reference.
+        unsafe { core::ptr::from_mut(to).write_volatile(*from) };
+    }
+}
+
 /// Puts the way from one IPv4 address to another where the kernel would, if it was told just now.
 ///
 /// VERIFIER: from cell to cell; some programs have no room on their stack for a way that comes from either.
@@ -47,7 +56,8 @@ pub fn recall(src_be: u32, dst_be: u32, to: &mut FibParams) -> bool {
         return false;
     }
     (to.ifindex, to.family) = (told.ifindex, told.family);
-    to.__bindgen_anon_4.ipv6_dst = told.next_hop;
+    // SAFETY: the union is four words, whatever the family.
+    copy(&told.next_hop, unsafe { &mut to.__bindgen_anon_4.ipv6_dst });
     true
 }
 
@@ -61,7 +71,7 @@ pub fn remember(src_be: u32, dst_be: u32, way: &FibParams) {
         (*told).dst_be = dst_be;
         (*told).ifindex = way.ifindex;
         (*told).family = way.family;
-        (*told).next_hop = way.__bindgen_anon_4.ipv6_dst;
+        copy(&way.__bindgen_anon_4.ipv6_dst, &mut (*told).next_hop);
         (*told).tick = now();
     }
 }

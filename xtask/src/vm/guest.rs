@@ -19,6 +19,8 @@ const LIMIT: Duration = Duration::from_secs(30 * 60);
 /// End to end: two hosts, a client outside, a published port on both, the client's own address kept; and by uplinks that
 /// the kernel here may not have.
 const END_TO_END: &str = "a_published_port_answers_on_both_hosts uplinks::";
+/// Without fast string moves: emulated, `rep movsb` goes byte by byte, and the verifier copies its state all the time.
+const CPU: &str = "max,-erms,-fsrm";
 /// Begins a line of the guest that is for us.
 const MARK: &str = "REMUDA-VM ";
 
@@ -69,10 +71,10 @@ pub fn script(programs: &Programs, filter: &[String]) -> String {
 pub fn run(kernel: &Kernel, archive: &Path, script: &str, mut say: impl FnMut(&str)) -> Result<Outcome> {
     let archive = initramfs::with_script(kernel, archive, script)?;
     let mut child = Command::new("qemu-system-x86_64")
-        .args(["-machine", "q35,accel=tcg", "-cpu", "max", "-smp", "2", "-m", "3G", "-nographic", "-no-reboot"])
+        .args(["-machine", "q35,accel=tcg", "-cpu", CPU, "-smp", "2", "-m", "3G", "-nographic", "-no-reboot"])
         .args(["-monitor", "none", "-serial", "stdio", "-nic", "none"])
         .args(["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"])
-        .args(["-append", "console=ttyS0 quiet panic=-1 random.trust_cpu=on"])
+        .args(["-append", "console=ttyS0 quiet panic=-1 random.trust_cpu=on mitigations=off init_on_alloc=0"])
         .arg("-kernel")
         .arg(kernel.image())
         .arg("-initrd")
