@@ -15,17 +15,17 @@ pub use kernel::unpacked;
 use std::fs;
 
 /// The kernels every program must load and pass on, beside the one that runs here.
-pub const KERNELS: [&str; 2] = ["6.1", "6.12"];
+pub const KERNELS: [&str; 3] = ["6.1", "6.12", "6.18"];
 
 /// Load every program, run the packet tests and one end-to-end test on another kernel in QEMU.
 ///
 /// The last line of each kernel's run is `kernel VERSION: N passed, N failed`.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  cargo xtask vm --kernel 6.1\n  cargo xtask vm                   both kernels\n  cargo xtask vm --kernel 6.12 -- verifier   only packet tests whose name contains verifier"
+    after_help = "Examples:\n  cargo xtask vm --kernel 6.1\n  cargo xtask vm                   all three\n  cargo xtask vm --kernel 6.12 -- verifier   only packet tests whose name contains verifier"
 )]
 pub struct Args {
-    /// 6.1 or 6.12 (none named: both)
+    /// 6.1, 6.12 or 6.18 (none named: all)
     #[arg(long)]
     kernel: Vec<String>,
     /// Record what each program costs these kernels' verifiers (tests/tests/packets/verified.txt)
@@ -38,7 +38,7 @@ pub struct Args {
 
 pub fn run(args: &Args) -> Result<()> {
     if let Some(unknown) = args.kernel.iter().find(|name| !KERNELS.contains(&name.as_str())) {
-        bail!("no kernel `{unknown}` here; there are {}", KERNELS.join(" and "));
+        bail!("no kernel `{unknown}` here; there are {}", KERNELS.join(", "));
     }
     setup::vm()?;
     build_ebpf::build()?;
