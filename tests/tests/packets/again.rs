@@ -4,8 +4,9 @@ use crate::raw;
 use aya::{
     Ebpf,
     maps::{MapData, RingBuf},
+    programs::Program,
 };
-use remuda_abi::names::{map, program};
+use remuda_abi::names::map;
 use std::{
     ops::{Deref, DerefMut},
     sync::{Mutex, PoisonError},
@@ -46,14 +47,26 @@ impl DerefMut for Loaded {
 impl Drop for Loaded {
     fn drop(&mut self) {
         let Some(mut ebpf) = self.ebpf.take() else { return };
-        // Socket programs may be attached, and go with the object.
-        let has_sockets = ebpf.program(program::SOCK_RELEASE).is_some_and(|p| p.fd().is_ok());
-        if !self.is_like_all || has_sockets || std::thread::panicking() {
+        if !self.is_like_all || std::thread::panicking() {
             return;
         }
+        unload_sockets(&mut ebpf);
         ebpf.maps().filter(|(name, _)| !name.starts_with('.')).for_each(|(_, map)| raw::clear(map));
         let events = ebpf.map_mut(map::EVENTS).and_then(|map| RingBuf::<&mut MapData>::try_from(map).ok());
         events.into_iter().for_each(|mut events| while events.next().is_some() {});
         *IDLE.lock().unwrap_or_else(PoisonError::into_inner) = Some(ebpf);
+    }
+}
+
+/// They may be attached: their links go with them.
+fn unload_sockets(ebpf: &mut Ebpf) {
+    for (name, program) in ebpf.programs_mut().filter(|(_, program)| program.fd().is_ok()) {
+        let unloaded = match program {
+            Program::CgroupSockAddr(program) => program.unload(),
+            Program::CgroupSock(program) => program.unload(),
+            Program::BtfTracePoint(program) => program.unload(),
+            _ => Ok(()),
+        };
+        unloaded.unwrap_or_else(|error| panic!("unloading {name}: {error}"));
     }
 }
