@@ -59,6 +59,11 @@ fn generate_client() {
                 .build(),
         )
         .method(
+            method("assign_skimmed", "Assign", &format!("{link}::AssignRequest"), "crate::source::skimmed::Skimmed")
+                .server_streaming()
+                .build(),
+        )
+        .method(
             method("report", "Report", &format!("{link}::Report"), &format!("{link}::ReportEnd"))
                 .client_streaming()
                 .build(),

@@ -11,24 +11,23 @@ use remuda_api::event::EventKind;
 use remuda_api::link::Report;
 use remuda_decide::change::{self, Changed, Unchanged};
 use remuda_decide::permits::Permits;
-use remuda_decide::publish::{Encoded, Ledger};
 use remuda_decide::state::State;
 use remuda_decide::{persist, report, resume};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use crate::clock::{self, Clock};
-use crate::link;
 use crate::liveness::{self, Liveness};
 use crate::orders::Orders;
 use crate::pki::Ca;
+use crate::publisher::Publisher;
 use crate::store::{Store, StoreError};
 use crate::streams::Streams;
 use crate::vault::Vault;
 
 /// Reports waiting to be written: more than this and agents wait for us.
 const REPORTS_BACKLOG: usize = 1_024;
-/// Reports never wait longer for others.
-const GATHER_MAX: Duration = Duration::from_millis(250);
+/// Reports never wait longer for others, for each host there is: in a small fleet one slow write would be paid for twice.
+const GATHER_MAX_PER_HOST: Duration = Duration::from_micros(500);
 /// Refused joins written into the events per minute; the rest is counted in the log only.
 const REFUSALS_PER_MINUTE: u32 = 20;
 
@@ -37,10 +36,7 @@ pub struct Fleet {
     current: watch::Sender<Arc<State>>,
     /// Held by the one change in progress.
     turn: tokio::sync::Mutex<()>,
-    /// What hosts are told, up to the generation that somebody asked for last.
-    ledger: Mutex<Ledger>,
-    /// Places for hosts that are being sent everything.
-    pub(crate) wholes: Arc<Semaphore>,
+    pub(crate) publisher: Publisher,
     reports: mpsc::Sender<(u32, Report)>,
     refusals: Mutex<(u64, u32)>,
     clock: Clock,
@@ -90,8 +86,7 @@ impl Fleet {
         let (reports, queue) = mpsc::channel(REPORTS_BACKLOG);
         let fleet = Arc::new(Fleet {
             store,
-            ledger: Mutex::default(),
-            wholes: Arc::new(Semaphore::new(link::WHOLES_MAX)),
+            publisher: Publisher::new(),
             current: watch::Sender::new(Arc::new(state)),
             turn: tokio::sync::Mutex::new(()),
             reports,
@@ -127,14 +122,6 @@ impl Fleet {
     /// Sees the latest state, and wakes when it changed.
     pub fn watch(&self) -> watch::Receiver<Arc<State>> {
         self.current.subscribe()
-    }
-
-    /// The latest generation, and what a host is told that holds this one; None: it holds nothing.
-    pub fn told(&self, node_id: u32, held: Option<u64>) -> (u64, Encoded) {
-        let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
-        let state = self.state();
-        ledger.follow(&state);
-        ledger.tell(node_id, held, |blobs| self.vault.reveal(&state, blobs))
     }
 
     /// Applies `edit` and all that follows from it; answers its value and the generation that shows it. A refused or
@@ -177,17 +164,21 @@ impl Fleet {
         self.store.close().await;
     }
 
-    async fn change_now<T, E>(
-        &self,
-        edit: impl FnOnce(&mut State, u64) -> Result<T, E>,
+    async fn change_now<T: Send + 'static, E: Send + 'static>(
+        self: &Arc<Self>,
+        edit: impl FnOnce(&mut State, u64) -> Result<T, E> + Send + 'static,
     ) -> Result<(T, u64), ChangeError<E>> {
         let _turn = self.turn.lock().await;
-        let old = self.state();
-        let edit = |state: &mut State, now_ms| {
-            self.permits.look_up(state);
-            edit(state, now_ms)
-        };
-        let Changed { value, next, writes } = change::change(&old, self.now_ms(), edit)?;
+        let (old, fleet) = (self.state(), self.clone());
+        // It goes through the whole state: reports and pings that waited for it would make hosts look dead.
+        let decided = tokio::task::spawn_blocking(move || {
+            change::change(&fleet.state(), fleet.now_ms(), |state, now_ms| {
+                fleet.permits.look_up(state);
+                edit(state, now_ms)
+            })
+        });
+        let Changed { value, next, writes } =
+            decided.await.map_err(|fault| ChangeError::Fault(fault.to_string()))??;
         if writes.is_empty() {
             if next.live != old.live {
                 self.current.send_replace(Arc::new(next));
@@ -249,10 +240,10 @@ impl Fleet {
 /// Writes reports, all that are waiting in one change: a disk write per batch, not per report.
 async fn write_reports(fleet: std::sync::Weak<Fleet>, mut queue: mpsc::Receiver<(u32, Report)>) {
     let mut batch = Vec::new();
-    // Each change goes through the whole state: reports gather for as long as the last one took.
-    let mut took = Duration::ZERO;
+    // Each change goes through the whole state: after one, reports gather for as long as it took.
+    let mut gathered = Instant::now();
     while queue.recv_many(&mut batch, REPORTS_BACKLOG).await > 0 {
-        tokio::time::sleep(took.min(GATHER_MAX)).await;
+        tokio::time::sleep_until(gathered.into()).await;
         while let Ok(more) = queue.try_recv() {
             batch.push(more);
         }
@@ -268,7 +259,7 @@ async fn write_reports(fleet: std::sync::Weak<Fleet>, mut queue: mpsc::Receiver<
             tracing::error!(%error, "reports could not be written");
             hosts.iter().for_each(|node_id| fleet.streams.restart(*node_id));
         }
-        took = began.elapsed();
+        gathered = Instant::now() + began.elapsed().min(GATHER_MAX_PER_HOST * fleet.state().nodes.len() as u32);
     }
 }
 

@@ -5,7 +5,7 @@
 //! - [`server`]: all of it as `remuda server`; [`watchdog`]: who ends it should it hang
 //! - [`environments`]: its fleets, which know nothing of each other
 //! - [`fleet`]: the one place where state changes, by the time of [`clock`]; [`store`]: where it is kept; [`vault`]: what seals secrets
-//! - [`pki`]: who may talk to whom; [`listen`]: the port; [`link`]: agents; [`http`]: people
+//! - [`pki`]: who may talk to whom; [`listen`]: the port; [`link`]: agents, told when [`publisher`] says; [`http`]: people
 //! - [`liveness`]: what the failure detector is fed with, and its verdicts written; [`streams`]: reports' streams
 //! - [`orders`]: logs, exec, look-ups
 //!
@@ -21,6 +21,7 @@ pub mod liveness;
 pub mod orders;
 pub mod pki;
 pub mod prefix6;
+mod publisher;
 pub mod server;
 pub mod store;
 pub mod streams;

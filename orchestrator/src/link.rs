@@ -12,14 +12,13 @@ use std::time::Duration;
 use futures::Stream;
 use remuda_api::event::EventKind;
 use remuda_api::link::{
-    AssignRequest, Credentials, Frame, HostFacts, JoinRequest, LeaveReply, LeaveRequest, Order, OrdersRequest,
-    PermitRequest, Permits, RenewRequest, Report, ReportEnd,
+    Credentials, Frame, HostFacts, JoinRequest, LeaveReply, LeaveRequest, Order, OrdersRequest, PermitRequest, Permits,
+    RenewRequest, Report, ReportEnd, SERVICE,
 };
 use remuda_api::resource::HostState;
+use remuda_decide::health;
 use remuda_decide::join::{self, JoinError};
-use remuda_decide::publish::Encoded;
 use remuda_decide::state::State;
-use remuda_decide::{health, report};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -34,7 +33,6 @@ use crate::pki::{NodeCertificate, PkiError};
 mod stubs {
     include!(concat!(env!("OUT_DIR"), "/remuda.v1.AgentLink.rs"));
 }
-pub(crate) use assignments::WHOLES_MAX;
 pub use stubs::agent_link_server::{AgentLink, AgentLinkServer};
 
 /// Largest message an agent may send: a complete report of a full host stays far below.
@@ -46,9 +44,16 @@ pub struct Link {
     environments: Arc<Environments>,
 }
 
-/// The service, ready to be routed to.
-pub fn service(environments: Arc<Environments>) -> AgentLinkServer<Link> {
-    AgentLinkServer::new(Link { environments }).max_decoding_message_size(MESSAGE_MAX_BYTES)
+/// All calls of the service.
+pub fn router(environments: Arc<Environments>) -> axum::Router {
+    let link = Arc::new(Link { environments });
+    let others = AgentLinkServer::from_arc(link.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES);
+    let assign = move |request: axum::extract::Request| async move {
+        link.assign(Request::from_http(request)).await.unwrap_or_else(Status::into_http)
+    };
+    axum::Router::new()
+        .route(&format!("/{SERVICE}/Assign"), axum::routing::post(assign))
+        .route_service(&format!("/{SERVICE}/{{*method}}"), others)
 }
 
 type Outgoing<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -86,24 +91,6 @@ impl AgentLink for Link {
         match outcome.await {
             Ok((certificate, _)) => Ok(Response::new(credentials(fleet, node_id, certificate))),
             Err(error) => Err(refused(fleet, format!("renewal of node {node_id}"), error).await),
-        }
-    }
-
-    type AssignStream = Outgoing<Encoded>;
-
-    async fn assign(&self, request: Request<AssignRequest>) -> Result<Response<Self::AssignStream>, Status> {
-        let (fleet, node_id) = self.authorise(&request)?;
-        let AssignRequest { held_generation, facts } = request.into_inner();
-        if report::is_connection_news(&fleet.state(), node_id, facts.as_ref(), held_generation) {
-            let connected = fleet.change(move |state, now_ms| {
-                report::connected(state, node_id, facts.as_ref(), held_generation, now_ms);
-                Ok::<_, Refusal>(())
-            });
-            connected.await.map_err(|error| Status::unavailable(error.to_string()))?;
-        }
-        match fleet.state().nodes.get(&node_id).map_or(0, |node| node.ahead_generation) {
-            0 => Ok(Response::new(Box::pin(assignments::stream(fleet, node_id)))),
-            ahead => Err(Status::failed_precondition(report::RolledBack(ahead).to_string())),
         }
     }
 
@@ -165,6 +152,11 @@ impl AgentLink for Link {
 }
 
 impl Link {
+    async fn assign(&self, request: Request<axum::body::Body>) -> Result<axum::response::Response, Status> {
+        let (fleet, node_id) = self.authorise(&request)?;
+        assignments::answer(fleet, node_id, request.into_inner()).await
+    }
+
     /// The host that calls and its fleet, if its certificate is good for more than renewing.
     fn authorise<T>(&self, request: &Request<T>) -> Result<(Arc<Fleet>, u32), Status> {
         match request.extensions().get::<Peer>() {

@@ -136,13 +136,9 @@ pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
     let first = FleetRecord { overlay_pools, vip_pools, ..FleetRecord::default() };
     let environments = Environments::open(common, first, ipv6_prefix).await?;
     let token = prepare(&environments.default, &key_path).await?;
-    let app = http::router(environments.clone()).route_service(&link_path(), link::service(environments.clone()));
+    let app = http::router(environments.clone()).merge(link::router(environments.clone()));
     let task = tokio::spawn(listen::serve(listener, tls, app));
     Ok(Server { ready: Ready { address, listen, token, ca_path, key_path }, environments, task })
-}
-
-fn link_path() -> String {
-    format!("/{}/{{*method}}", remuda_api::link::SERVICE)
 }
 
 fn check_pools(options: &ServerOptions) -> anyhow::Result<()> {

@@ -4,6 +4,7 @@
 
 pub mod file;
 mod own;
+pub(crate) mod skimmed;
 mod step;
 pub mod stored;
 pub mod stream;

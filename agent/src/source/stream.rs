@@ -127,7 +127,19 @@ impl Stream {
         };
         self.host.tell_engine(&mut self.facts);
         let request = AssignRequest { held_generation, facts: Some(self.facts.clone()) };
-        let mut updates = match self.identity.client().assign(request).await {
+        let mut client = self.identity.client();
+        match self.is_played {
+            true => self.read(client.assign_skimmed(request).await, patience).await,
+            false => self.read(client.assign(request).await, patience).await,
+        }
+    }
+
+    async fn read<U: Into<Update>>(
+        &mut self,
+        opened: tonic::Result<tonic::Response<tonic::Streaming<U>>>,
+        patience: &mut Patience,
+    ) -> Broken {
+        let mut updates = match opened {
             Ok(updates) => updates.into_inner(),
             Err(status) => return Broken::Link(refusal(&status)),
         };
@@ -142,7 +154,7 @@ impl Stream {
             };
             match message {
                 Ok(Some(update)) => {
-                    if let Err(what) = self.take(update, Instant::now()).await {
+                    if let Err(what) = self.take(update.into(), Instant::now()).await {
                         return Broken::Chain(what);
                     }
                     patience.succeeded();

@@ -322,6 +322,8 @@ fn alarms_name_the_hosts_and_what_to_do() {
     assert_eq!((kind, object), (EventKind::Brake, None));
     assert!(message.starts_with("h2, h3 and h4 are silent"), "{message}");
     assert!(message.contains("`remuda host rm --dead NAME`"), "{message}");
+    let (_, _, message) = alarm(&Alarm::Brake { node_ids: (1..=500).collect() }, |id| format!("h{id}"));
+    assert!(message.contains("h9, h10 and 490 more are silent"), "{message}");
     let gone = Alarm::AgentGone { node_id: 2, silent_ms: 300_000 };
     let said = "its agent is silent for 5 min: what ran there is placed elsewhere";
     assert_eq!(alarm(&gone, |id| format!("h{id}")), (EventKind::ControlLost, Some(2), said.into()));

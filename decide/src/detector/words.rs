@@ -66,9 +66,13 @@ pub fn alarm(alarm: &Alarm, name_of: impl Fn(u32) -> String) -> (EventKind, Opti
 
 /// `h2`, `h2 and h4`, `h2, h3 and h4`.
 fn list(names: &[String]) -> String {
+    const NAMED_MAX: usize = 10;
     match names {
         [] => "other hosts".into(),
         [one] => one.clone(),
+        _ if names.len() > NAMED_MAX => {
+            format!("{} and {} more", names[..NAMED_MAX].join(", "), names.len() - NAMED_MAX)
+        }
         [first @ .., last] => format!("{} and {last}", first.join(", ")),
     }
 }

@@ -1,71 +1,87 @@
 //! The assignment stream of one host: everything first, then deltas, each from what was sent last to the latest. A slow host
 //! skips what lies between.
+//!
+//! Framed here ("gRPC over HTTP2", Length-Prefixed-Message): tonic copies each message into a buffer of its stream, which
+//! stays as large as the largest, so 1,000 hosts would hold 1,000 copies of the fleet. These streams share one.
 
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::Stream;
+use axum::body::{Body, Bytes};
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, stream};
+use http::HeaderMap;
+use http::header::CONTENT_TYPE;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use prost::Message;
+use remuda_api::link::AssignRequest;
 use remuda_decide::publish::Encoded;
-use remuda_decide::state::State;
-use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::Instant;
+use remuda_decide::report;
 use tonic::Status;
 
+use super::{MESSAGE_MAX_BYTES, Refusal};
 use crate::fleet::Fleet;
 
-/// Hosts that are sent everything at the same time: of a large fleet that is megabytes for each, and all of them come at
-/// once when the server was restarted.
-pub(crate) const WHOLES_MAX: usize = 16;
-/// Between two messages to a host, for each host there is: every generation is a message to each of them, and a large fleet
-/// has many in a row. The first one after a while goes at once.
-const PAUSE_PER_HOST: Duration = Duration::from_micros(200);
-/// Hosts that read slowly make others wait no longer than this.
-const PLACE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first byte before a message; its length follows, four bytes, big-endian.
+const NOT_COMPRESSED: u8 = 0;
 
-pub(super) fn stream(fleet: Arc<Fleet>, node_id: u32) -> impl Stream<Item = Result<Encoded, Status>> {
-    let states = fleet.watch();
-    let sending = Sending { fleet, node_id, states, held: None, place: None, is_over: false, told: Instant::now() };
-    futures::stream::unfold(sending, Sending::next)
+/// The call `Assign` of a host that has shown its certificate.
+pub(super) async fn answer(fleet: Arc<Fleet>, node_id: u32, request: Body) -> Result<Response, Status> {
+    let AssignRequest { held_generation, facts } = read(request).await?;
+    if report::is_connection_news(&fleet.state(), node_id, facts.as_ref(), held_generation) {
+        let connected = fleet.change(move |state, now_ms| {
+            report::connected(state, node_id, facts.as_ref(), held_generation, now_ms);
+            Ok::<_, Refusal>(())
+        });
+        connected.await.map_err(|error| Status::unavailable(error.to_string()))?;
+    }
+    if let Some(ahead @ 1..) = fleet.state().nodes.get(&node_id).map(|node| node.ahead_generation) {
+        return Err(Status::failed_precondition(report::RolledBack(ahead).to_string()));
+    }
+    let messages = stream::try_unfold(None, move |held| next(fleet.clone(), node_id, held));
+    let frames = messages.flat_map(|message| stream::iter(frames(message))).map(Ok::<_, Infallible>);
+    Ok(([(CONTENT_TYPE, "application/grpc")], Body::new(StreamBody::new(frames))).into_response())
 }
 
-struct Sending {
-    fleet: Arc<Fleet>,
-    node_id: u32,
-    states: watch::Receiver<Arc<State>>,
-    /// The generation of the last message.
-    held: Option<u64>,
-    /// When that was.
-    told: Instant,
-    /// Among those that are sent everything.
-    place: Option<OwnedSemaphorePermit>,
-    is_over: bool,
+async fn read(request: Body) -> Result<AssignRequest, Status> {
+    let bytes = axum::body::to_bytes(request, MESSAGE_MAX_BYTES).await;
+    let bytes = bytes.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    match bytes.split_first_chunk::<5>() {
+        Some(([NOT_COMPRESSED, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => {
+            AssignRequest::decode(message).map_err(|error| Status::invalid_argument(error.to_string()))
+        }
+        _ => Err(Status::invalid_argument("expected one message, not compressed")),
+    }
 }
 
-impl Sending {
-    /// Asked for when there is room for more, so the message before is on its way.
-    async fn next(mut self) -> Option<(Result<Encoded, Status>, Sending)> {
-        self.place = None;
-        if self.is_over {
-            return None;
+/// The message after generation `held`, and what is held then. Asked for when there is room for more.
+async fn next(fleet: Arc<Fleet>, node_id: u32, held: Option<u64>) -> Result<Option<(Encoded, Option<u64>)>, Status> {
+    let wanted = held.map_or_else(|| fleet.state().revision, |held| held + 1);
+    if fleet.watch().wait_for(|state| state.revision >= wanted).await.is_err() {
+        return Err(Status::unavailable("the server is stopping"));
+    }
+    fleet.publisher.reach(wanted, || fleet.state()).await.map_err(|fault| Status::internal(fault.to_string()))?;
+    match fleet.publisher.tell(node_id, held, &fleet.vault).await {
+        Some((generation, message)) => Ok(Some((message, Some(generation)))),
+        None => Err(Status::permission_denied("this host was removed from the fleet")),
+    }
+}
+
+/// Of a message, or of why the stream ends.
+fn frames(message: Result<Encoded, Status>) -> Vec<Frame<Bytes>> {
+    match message {
+        Ok(Encoded { own, shared }) => {
+            let length = ((own.len() + shared.len()) as u32).to_be_bytes();
+            let head = [&[NOT_COMPRESSED][..], &length[..], &own[..]].concat();
+            vec![Frame::data(head.into()), Frame::data(shared)]
         }
-        if self.held.is_none() {
-            let place = tokio::time::timeout(PLACE_TIMEOUT, self.fleet.wholes.clone().acquire_owned()).await;
-            self.place = place.ok().and_then(Result::ok);
-        }
-        loop {
-            let state = self.states.borrow_and_update().clone();
-            if !state.nodes.contains_key(&self.node_id) {
-                self.is_over = true;
-                return Some((Err(Status::permission_denied("this host was removed from the fleet")), self));
+        Err(status) => {
+            let mut trailers = HeaderMap::new();
+            if let Err(error) = status.add_header(&mut trailers) {
+                tracing::error!(%error, %status, "a host is not told why its assignments end");
             }
-            if self.held.is_none_or(|held| held < state.revision) {
-                tokio::time::sleep_until(self.told + PAUSE_PER_HOST * state.nodes.len() as u32).await;
-                let (generation, update) = self.fleet.told(self.node_id, self.held);
-                (self.held, self.told) = (Some(generation), Instant::now());
-                return Some((Ok(update), self));
-            }
-            drop(state);
-            self.states.changed().await.ok()?;
+            vec![Frame::trailers(trailers)]
         }
     }
 }

@@ -83,7 +83,7 @@ fn apply(state: &mut State, change: &Change, now_ms: u64) {
 
 /// The host reads a message. Rings that came as steps are taken from the whole: crate `ring` steps them elsewhere.
 fn read(held: Option<Assignment>, message: &Encoded, whole: &Assignment) -> Assignment {
-    let update = Update::decode(message.encode_to_vec().as_slice()).expect("an update");
+    let update = Update::decode([&message.own[..], &message.shared[..]].concat().as_slice()).expect("an update");
     match (update.kind.expect("of a kind"), held) {
         (UpdateKind::Full(mut all), _) => {
             all.sort();

@@ -1,0 +1,124 @@
+//! When hosts are told. Every generation is a message to each of them, so a large fleet that changes fast could be sent more
+//! than server and links can carry; reports would wait behind it, hosts be suspected, and that be more to tell.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use remuda_decide::publish::{Encoded, Ledger};
+use remuda_decide::state::State;
+use tokio::sync::Mutex;
+use tokio::task::JoinError;
+use tokio::time::{Instant, sleep_until};
+
+use crate::vault::Vault;
+
+/// Between two generations that are told, for each host there is. The first one after a while goes at once.
+const PAUSE_PER_HOST: Duration = Duration::from_millis(1);
+/// Longer messages take turns: after a restart all hosts come for megabytes at once.
+const SHORT_MAX_BYTES: usize = 16 << 10;
+/// A gigabit per second, for all of those together.
+const NS_PER_BYTE: u64 = 8;
+/// Timers wake this late; what could have been sent meanwhile still may.
+const TIMER_SLACK: Duration = Duration::from_millis(5);
+
+pub(crate) struct Publisher {
+    published: Arc<Mutex<Published>>,
+    /// When the next long message may go.
+    turn: Mutex<Instant>,
+}
+
+struct Published {
+    ledger: Ledger,
+    /// What the ledger followed last.
+    state: Arc<State>,
+    /// It follows no other before then.
+    until: Instant,
+}
+
+impl Publisher {
+    pub(crate) fn new() -> Publisher {
+        let published = Published { ledger: Ledger::default(), state: Arc::default(), until: Instant::now() };
+        Publisher { published: Arc::new(Mutex::new(published)), turn: Mutex::new(Instant::now()) }
+    }
+
+    /// Returns when `generation` or a later one is what hosts are told; `latest` must have reached it.
+    pub(crate) async fn reach(&self, generation: u64, latest: impl Fn() -> Arc<State>) -> Result<(), JoinError> {
+        loop {
+            let mut published = self.published.clone().lock_owned().await;
+            if published.state.revision >= generation {
+                return Ok(());
+            }
+            let (now, until) = (Instant::now(), published.until);
+            if now >= until {
+                let state = latest();
+                // It goes through the whole state, and connections are to be served meanwhile.
+                let followed = tokio::task::spawn_blocking(move || {
+                    published.ledger.follow(&state);
+                    published.until = now + PAUSE_PER_HOST * state.nodes.len() as u32;
+                    published.state = state;
+                });
+                return followed.await;
+            }
+            drop(published);
+            sleep_until(until).await;
+        }
+    }
+
+    /// The generation reached and the message that leads there from `held` (None: nothing), when it is that message's turn.
+    /// None for a host that is not of the fleet.
+    pub(crate) async fn tell(&self, node_id: u32, held: Option<u64>, vault: &Vault) -> Option<(u64, Encoded)> {
+        let mut published = self.published.lock().await;
+        let Published { ledger, state, .. } = &mut *published;
+        state.nodes.get(&node_id)?;
+        let (generation, message) = ledger.tell(node_id, held, |blobs| vault.reveal(state, blobs));
+        drop(published);
+        self.take_turn(message.own.len() + message.shared.len()).await;
+        Some((generation, message))
+    }
+
+    async fn take_turn(&self, bytes: usize) {
+        if bytes <= SHORT_MAX_BYTES {
+            return;
+        }
+        let mut turn = self.turn.lock().await;
+        if *turn > Instant::now() {
+            sleep_until(*turn).await;
+        }
+        *turn = Instant::max(*turn, Instant::now() - TIMER_SLACK) + Duration::from_nanos(bytes as u64 * NS_PER_BYTE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use remuda_decide::state::Node;
+
+    use super::*;
+
+    fn fleet(revision: u64) -> Arc<State> {
+        let mut state = State { revision, ..State::default() };
+        state.nodes.extend((1..=2).map(|id| (id, Arc::new(Node { id, ..Node::default() }))));
+        Arc::new(state)
+    }
+
+    #[tokio::test]
+    async fn hosts_are_told_one_generation_by_the_same_bytes_and_a_stranger_nothing() {
+        let (publisher, vault) = (Publisher::new(), Vault::of(&[0; 32]));
+        publisher.reach(3, || fleet(5)).await.unwrap();
+        let (first, to_first) = publisher.tell(1, None, &vault).await.unwrap();
+        publisher.reach(4, || fleet(6)).await.unwrap();
+        let (second, to_second) = publisher.tell(2, None, &vault).await.unwrap();
+        assert_eq!((first, second), (5, 5));
+        assert_eq!(to_first.shared.as_ptr(), to_second.shared.as_ptr());
+        publisher.reach(6, || fleet(7)).await.unwrap();
+        assert_eq!(publisher.tell(1, Some(5), &vault).await.unwrap().0, 7);
+        assert!(publisher.tell(3, None, &vault).await.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_long_message_waits_for_the_one_before_it_and_a_short_one_for_none() {
+        let publisher = Publisher::new();
+        let goes = |bytes| publisher.take_turn(bytes).now_or_never().is_some();
+        assert_eq!([1 << 40, SHORT_MAX_BYTES + 1, SHORT_MAX_BYTES].map(goes), [true, false, true]);
+    }
+}
