@@ -14,8 +14,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// Emulation is some twenty times slower than the machine; a guest that says nothing for so long hangs.
-const SILENCE_LIMIT: Duration = Duration::from_secs(240);
-const LIMIT: Duration = Duration::from_secs(30 * 60);
+const SILENCE_LIMIT: Duration = Duration::from_secs(8 * 60);
+const LIMIT: Duration = Duration::from_secs(45 * 60);
 /// End to end: two hosts, a client outside, a published port on both, the client's own address kept; and by uplinks that
 /// the kernel here may not have.
 const END_TO_END: &str = "a_published_port_answers_on_both_hosts uplinks::";
