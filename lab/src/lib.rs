@@ -3,7 +3,7 @@
 //! Reading order: [`lab`] (up, down, cut, stop: what people came for), [`state`] (`lab.json`), [`underlay`]
 //! (namespaces and links), [`fleet`] (which processes run where; [`member`]: hosts that go and come), [`assignment`] (what hosts are told in file
 //! mode), [`supervised`] (the agent beside the server), [`engine`] (a dockerd per host) and [`image`] (what runs in it),
-//! [`fault`] (what breaks on purpose), [`hollow`] (a thousand hosts without any of this), [`clean`] and [`residue`] (nothing stays behind), then the tools: [`netns`],
+//! [`fault`] (what breaks on purpose), [`hollow`] (a thousand hosts without any of this), [`clean`] and [`mod@residue`] (nothing stays behind), then the tools: [`netns`],
 //! [`process`], [`wait`].
 //!
 //! Used by xtask, tests and benches; never imported by a product crate, and it never fakes a part of the product.

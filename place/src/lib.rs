@@ -8,7 +8,7 @@
 //!
 //! - [`place`]: the pass; [`Wish`]: what one container needs; [`Candidate`]: a host with all that is on it
 //! - [`lack_of_label`], [`lack_of_kind`], [`lack_of_room`]: groups of filters, for who keeps what is placed in order
-//! - [`cure`]: the smallest change that would make room for what fits nowhere
+//! - [`mod@cure`]: the smallest change that would make room for what fits nowhere
 //! - [`rebalance`]: who moves after hosts came and went
 //!
 //! Never here: clocks, randomness, a store. The order in which hosts are given does not matter.

@@ -5,9 +5,9 @@
 //! by steps: each is a pure function of the ring before and the members now, moves only what must move, and leaves in
 //! every slot the memory of its last owners, so that hosts which took the same steps hold the same bytes.
 //!
-//! - [`fresh`]: owners from members alone, for a ring nobody remembers
+//! - [`fresh()`]: owners from members alone, for a ring nobody remembers
 //! - [`Ring`]: slots with owner and memory; [`Ring::step`], [`Ring::raised`], [`Ring::digest`]
-//! - [`next`]: all of it in one: what hosts and orchestrator call
+//! - [`next()`]: all of it in one: what hosts and orchestrator call
 //! - [`Ring::checkpoint`]: the ring itself, small, for who does not hold it
 //! - [`Member`], [`slots_for`]: who takes part, and how large a ring is
 //!

@@ -22,7 +22,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// A ring nobody remembers: see [`fresh`].
+    /// A ring nobody remembers: see [`fresh()`].
     pub fn fresh(seed: u64, members: &[Member], slots: u32) -> Ring {
         let owners = fresh(seed, members, slots).into_iter();
         Ring { slots: owners.map(|owner| Slot { owner, previous: [0; REMEMBERED] }).collect() }

@@ -25,7 +25,7 @@ impl Ring {
     /// member that would own less than half its share even those move, unless all they remember drain: without that, a
     /// service that grew by one at a time would leave its newest members idle. Who is no member any more is forgotten;
     /// who has weight 0 (draining) is remembered. With nobody of weight, every slot is nobody's and remembers its last
-    /// owner. `seed` is the frontend's, as for [`crate::fresh`].
+    /// owner. `seed` is the frontend's, as for [`crate::fresh()`].
     pub fn step(&self, seed: u64, members: &[Member]) -> Step {
         let members = known(members);
         let mut next = Next::new(self, &members);

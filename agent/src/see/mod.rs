@@ -1,7 +1,7 @@
 //! What becomes of packets, and why: answers to [`Question`]s, from the live maps and programs of this host.
 //!
 //! Reading order: [`trace`] (one packet) with [`hop`] and [`early`] (through one program of tc and XDP, explained and done),
-//! [`words`] and [`packet`]; [`flows`], [`drops`], [`traffic`], [`metrics`], [`asked`] (names that containers ask for);
+//! [`words`] and [`packet`]; [`flows`], [`drops`], [`traffic`], [`mod@metrics`], [`asked`] (names that containers ask for);
 //! [`names`] says whose an address is; [`members`] who is in a DNS answer, and why. Nothing here changes what packets meet.
 
 mod asked;

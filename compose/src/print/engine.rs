@@ -1,4 +1,4 @@
-//! What only a container engine can give, key by key: [`print`].
+//! What only a container engine can give, key by key: [`print()`].
 
 use remuda_api::engine::{EngineSpec, Mount};
 use serde_json::{Map, Value, json};

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::print;
 use crate::rancher::keys;
 
-/// `docker-compose.yml` and `rancher-compose.yml`. Together they mean what [`print`] alone does: what Rancher has a key for goes
+/// `docker-compose.yml` and `rancher-compose.yml`. Together they mean what [`print()`] alone does: what Rancher has a key for goes
 /// into the second, anything else that Compose has none for stays under `x-remuda`.
 pub fn print_two(spec: &StackSpec) -> (Value, Value) {
     let mut compose = print(spec);

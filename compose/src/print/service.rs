@@ -1,4 +1,4 @@
-//! One service: [`print`].
+//! One service: [`print()`].
 
 use remuda_api::blob::BlobFile;
 use remuda_api::dns::Link;

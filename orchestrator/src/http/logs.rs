@@ -1,6 +1,6 @@
 //! What containers wrote: of one as it is, of a service or stack merged line by line.
 //!
-//! [`reader`] reads one log, [`merge`] says whose, [`lines`] takes their bytes apart.
+//! [`reader`] reads one log, [`mod@merge`] says whose, [`lines`] takes their bytes apart.
 
 mod lines;
 mod merge;

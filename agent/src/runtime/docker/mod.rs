@@ -5,7 +5,7 @@
 //! that say what they were made for ([`labels`]), so that any agent of this fleet's node finds them again. Containers
 //! without them are never touched. The engine restarts nothing: that is for the plan.
 //!
-//! Reading order: [`DockerRuntime`] -> [`engine`] (how it is asked) -> [`watch`] (what is) with [`container`], [`record`]
+//! Reading order: [`DockerRuntime`] -> [`mod@engine`] (how it is asked) -> [`watch`] (what is) with [`container`], [`record`]
 //! and [`table`] (how that is known), [`kept`] -> [`work`] (one task per unit): [`create`] with [`body`], [`mounts`],
 //! [`volumes`], [`files`], [`pull`], [`mod@reference`]; [`end`] -> [`logs`] of [`lines`], [`exec`] (over [`wire`], in [`framing`];
 //! [`output`] and [`processes`] of a command), [`image_health`].
