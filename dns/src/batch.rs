@@ -1,17 +1,19 @@
 //! Datagrams by the batch: one system call takes what has come, another one sends what is to go.
 
-use std::io::{IoSlice, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{SocketAddr, SocketAddrV4, SocketAddrV6, UdpSocket};
 use std::os::fd::AsRawFd;
 
-use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg};
-use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};
+use nix::sys::socket::{ControlMessage, MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg, sendmsg};
+use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg, sendto};
 
 /// Datagrams of one system call. Each one's share of its cost is small by then; more would only make the first client
 /// wait for the last one's answer.
-pub(crate) const BATCH: usize = 16;
+pub(crate) const BATCH: usize = 32;
 /// A name of 255 bytes, options and room to spare; longer datagrams are cut and then malformed.
 const QUERY_BYTES_MAX: usize = 4096;
+/// So many answers of one length to one socket pass the network stack as one. Fewer are what ordinary resolvers get, and gain little.
+const JOINED_MIN: usize = 4;
 
 /// What has come.
 pub(crate) struct Queries {
@@ -60,9 +62,11 @@ fn source(address: Option<SockaddrStorage>) -> SocketAddr {
     v4.or_else(|| address.as_sockaddr_in6().map(|v6| SocketAddrV6::from(*v6).into())).unwrap_or(NOBODY)
 }
 
+type Answer = (Vec<u8>, SocketAddrAny);
+
 /// What is to go. Its memory is used again for the next batch.
 pub(crate) struct Answers {
-    answers: [(Vec<u8>, SocketAddrAny); BATCH],
+    answers: [Answer; BATCH],
     count: usize,
 }
 
@@ -86,17 +90,46 @@ impl Answers {
     /// Sends all; returns how many the socket did not take. Never waits: a client that does not take its answers loses
     /// them, and the others get theirs.
     pub(crate) fn send(&mut self, socket: &UdpSocket) -> usize {
-        let mut parts =
-            self.answers.each_ref().map(|(answer, to)| ([IoSlice::new(answer)], to, SendAncillaryBuffer::default()));
-        let mut messages = parts.each_mut().map(|(answer, to, nothing)| MMsgHdr::new_with_addr(to, answer, nothing));
-        let (mut done, mut lost) = (0, 0);
-        while done < self.count {
-            // An error is the first one's alone.
-            let sent = sendmmsg(socket, &mut messages[done..self.count], SendFlags::DONTWAIT).unwrap_or(0);
-            lost += usize::from(sent == 0);
-            done += sent.max(1);
+        let answers = &self.answers[..std::mem::take(&mut self.count)];
+        let (mut done, mut at, mut lost) = (0, 0, 0);
+        for alike in answers.chunk_by(|one, next| one.0.len() == next.0.len() && one.1 == next.1) {
+            if alike.len() >= JOINED_MIN {
+                lost += send_each(socket, &answers[done..at]);
+                // Refused where one is larger than the way's MTU, or the device makes no checksums: then they go one by one.
+                done = if send_joined(socket, alike).is_ok() { at + alike.len() } else { at };
+            }
+            at += alike.len();
         }
-        self.count = 0;
-        lost
+        lost + send_each(socket, &answers[done..])
     }
+}
+
+/// As one packet, which the kernel cuts into these datagrams at the receiver's socket (udp(7), UDP_SEGMENT).
+fn send_joined(socket: &UdpSocket, alike: &[Answer]) -> io::Result<()> {
+    let (first, to) = &alike[0];
+    let (each_bytes, to) = (first.len() as u16, SockaddrStorage::from(SocketAddr::try_from(to.clone())?));
+    let parts: [_; BATCH] = std::array::from_fn(|nth| IoSlice::new(&alike[nth.min(alike.len() - 1)].0));
+    let cut = [ControlMessage::UdpGsoSegments(&each_bytes)];
+    sendmsg(socket.as_raw_fd(), &parts[..alike.len()], &cut, MsgFlags::MSG_DONTWAIT, Some(&to))?;
+    Ok(())
+}
+
+/// Returns how many the socket did not take.
+fn send_each(socket: &UdpSocket, answers: &[Answer]) -> usize {
+    let last = match answers {
+        [] => return 0,
+        [(answer, to)] => return sendto(socket, answer, SendFlags::DONTWAIT, to).is_err().into(),
+        [.., last] => last,
+    };
+    let filled: [_; BATCH] = std::array::from_fn(|nth| answers.get(nth).unwrap_or(last));
+    let mut parts = filled.map(|(answer, to)| ([IoSlice::new(answer)], to, SendAncillaryBuffer::default()));
+    let mut messages = parts.each_mut().map(|(answer, to, nothing)| MMsgHdr::new_with_addr(to, answer, nothing));
+    let (mut done, mut lost) = (0, 0);
+    while done < answers.len() {
+        // An error is the first one's alone.
+        let sent = sendmmsg(socket, &mut messages[done..answers.len()], SendFlags::DONTWAIT).unwrap_or(0);
+        lost += usize::from(sent == 0);
+        done += sent.max(1);
+    }
+    lost
 }

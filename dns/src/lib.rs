@@ -4,8 +4,8 @@
 //! to a query, refusing early), [`answer`] (view + asker + query + seed = answer; all naming rules), [`manner`] (which
 //! addresses of a service are sent, as it asks for it), `binding` (where web clients go), [`message`] (answer to bytes),
 //! [`options`] with `why` and `cookie` (what is said beside it), [`reply`] (all of them in one pure step), [`prepared`] (the
-//! same for the kernel), then the [`sockets`]: [`server`], `udp` (with `batch`, how datagrams come and go, `waiting`, whose turn
-//! it is when there are too many, and `ready`, answers that need not be thought of again), `tcp`, `errand` (who may have
+//! same for the kernel), then the [`sockets`]: [`server`], `udp` (with `batch`, how datagrams come and go, `gather`, when,
+//! `waiting`, whose turn it is when there are too many, and `ready`, answers that need not be thought of again), `tcp`, `errand` (who may have
 //! others asked, within `limit`), `forward` (everybody else's names: `special`, [`upstreams`], `health`, `exchange`,
 //! [`heard`], `cache`), `chase` (what stands behind a name that leads to another one), `search` (what a bare name means to
 //! the host), and [`stats`] with [`histogram`]. [`trace`] says who would answer, and whom a name means.
@@ -22,6 +22,7 @@ mod cookie;
 mod errand;
 mod exchange;
 mod forward;
+mod gather;
 mod health;
 pub mod heard;
 pub mod histogram;

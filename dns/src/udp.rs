@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 
 use crate::batch::{Answers, BATCH, Queries};
 use crate::errand::{Begun, Errand};
+use crate::gather::{Gather, PAUSE};
 use crate::message::Rcode;
 use crate::question::{Query, read};
 use crate::ready::Ready;
@@ -129,6 +130,7 @@ impl Worker {
     fn serve(mut self, is_over: &AtomicBool) {
         let (mut queries, mut answers) = (Queries::new(), Answers::new());
         let mut waiting = Waiting::new(WAITING_MAX, WAITING_PER_ASKER_MAX);
+        let mut gather = Gather::new();
         for nth in (0..BATCHES_PER_TIMED).cycle() {
             let received = queries.receive(&self.socket, waiting.is_empty());
             if is_over.load(Ordering::Acquire) {
@@ -139,7 +141,8 @@ impl Worker {
                 thread::sleep(RECEIVE_PAUSE);
             }
             let mut began = (nth == 0).then(Instant::now);
-            if waiting.is_empty() && !queries.is_full() {
+            let keeps_up = waiting.is_empty() && !queries.is_full();
+            if keeps_up {
                 for (packet, from) in queries.iter() {
                     answers.add(from, |answer| self.answer(packet, from, answer));
                 }
@@ -153,6 +156,9 @@ impl Worker {
             let lost = answers.send(&self.socket);
             (0..lost).for_each(|_| self.shared.counters.add(Counter::DropSocketFull));
             self.note_times(began);
+            if keeps_up && gather.pauses_after(queries.iter().count()) {
+                thread::sleep(PAUSE);
+            }
         }
     }
 

@@ -118,3 +118,19 @@ async fn after_the_drop_no_thread_holds_a_socket() {
     drop(server);
     UdpSocket::bind(address).expect("whoever shares no port gets it at once");
 }
+
+#[test]
+fn answers_that_travel_as_one_arrive_apart_in_order_and_at_their_own_clients() {
+    let [server, one, other] = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("loopback is free"));
+    let [to_one, to_other] = [&one, &other].map(|client| client.local_addr().expect("bound"));
+    let nowhere = SocketAddr::new(to_one.ip(), 0);
+    let mut answers = Answers::new();
+    for (to, texts) in [(to_one, "a bb cc dd ee"), (to_other, "ff gg hh ii j"), (nowhere, "k l m n"), (to_one, "o")] {
+        texts.split(' ').for_each(|text| answers.add(to, |answer| answer.extend(text.bytes())));
+    }
+    assert_eq!(answers.send(&server), 4);
+    for (client, texts) in [(one, "a bb cc dd ee o"), (other, "ff gg hh ii j")] {
+        client.set_read_timeout(Some(LIMIT)).expect("set");
+        texts.split(' ').for_each(|text| assert_eq!(received(&client), text.as_bytes()));
+    }
+}
