@@ -15,14 +15,14 @@ const IDS_MAX: usize = SIZES[SIZES.len() - 1] as usize * COLUMNS;
 impl Ring {
     /// Equal rings have equal checkpoints.
     pub fn checkpoint(&self) -> Vec<u8> {
-        let mut ids: Vec<u32> = self.slots().iter().flat_map(named).filter(|id| *id != 0).collect();
-        ids.sort_unstable();
-        ids.dedup();
+        let all = self.ids();
+        let ids = all.sorted();
         let mut bytes = Vec::with_capacity(8 + 4 * ids.len() + 2 * self.slots().len());
         let counts = [self.slots().len() as u32, ids.len() as u32];
-        bytes.extend(counts.iter().chain(&ids).flat_map(|word| word.to_le_bytes()));
+        bytes.extend(counts.iter().chain(ids).flat_map(|word| word.to_le_bytes()));
         for column in 0..COLUMNS {
-            let entries: Vec<u32> = self.slots().iter().map(|slot| position(&ids, named(slot)[column])).collect();
+            let entry = |slot: &Slot| all.position(named(slot)[column]).map_or(0, |at| at as u32 + 1);
+            let entries: Vec<u32> = self.slots().iter().map(entry).collect();
             pack(&entries, &mut bytes);
         }
         bytes
@@ -36,12 +36,12 @@ impl Ring {
             return None;
         }
         let (ids, mut rest) = rest.split_at_checked(4 * count as usize)?;
-        let ids: Vec<u32> = ids.as_chunks().0.iter().map(|word| u32::from_le_bytes(*word)).collect();
+        let by_entry: Vec<u32> =
+            [[0; 4]].iter().chain(ids.as_chunks().0).map(|word| u32::from_le_bytes(*word)).collect();
         let mut ring = vec![[0; COLUMNS]; slots as usize];
         for column in 0..COLUMNS {
             rest = unpack(rest, slots as usize, |at, entry| {
-                let id = if entry == 0 { 0 } else { *ids.get(entry as usize - 1)? };
-                *ring.get_mut(at)?.get_mut(column)? = id;
+                *ring.get_mut(at)?.get_mut(column)? = *by_entry.get(entry as usize)?;
                 Some(())
             })?;
         }
@@ -50,14 +50,9 @@ impl Ring {
     }
 }
 
-fn named(slot: &Slot) -> [u32; COLUMNS] {
+pub(crate) fn named(slot: &Slot) -> [u32; COLUMNS] {
     let [a, b, c] = slot.previous;
     [slot.owner, a, b, c]
-}
-
-/// Of an id among the sorted ones, counted from 1; 0 for nobody.
-fn position(ids: &[u32], id: u32) -> u32 {
-    if id == 0 { 0 } else { ids.binary_search(&id).map_or(0, |at| at as u32 + 1) }
 }
 
 fn pack(entries: &[u32], bytes: &mut Vec<u8>) {
@@ -86,15 +81,12 @@ fn unpack(bytes: &[u8], entries: usize, mut put: impl FnMut(usize, u32) -> Optio
         return None;
     }
     let (packed, rest) = rest.split_at_checked((entries * bits as usize).div_ceil(8))?;
-    let (mut held, mut count, mut next) = (0u64, 0, packed.iter());
+    // Each entry is read as the eight bytes it begins in.
+    let padded = [packed, &[0; 8]].concat();
     for at in 0..entries {
-        while count < bits {
-            held |= u64::from(*next.next()?) << count;
-            count += 8;
-        }
-        put(at, (held & ((1u64 << bits) - 1)) as u32)?;
-        held >>= bits;
-        count -= bits;
+        let bit = at * bits as usize;
+        let word = u64::from_le_bytes(*padded.get(bit / 8..)?.first_chunk()?) >> (bit % 8);
+        put(at, (word & ((1u64 << bits) - 1)) as u32)?;
     }
     Some(rest)
 }

@@ -9,6 +9,7 @@
 //! - [`Ring`]: slots with owner and memory; [`Ring::step`], [`Ring::raised`], [`Ring::digest`]
 //! - [`next()`]: all of it in one: what hosts and orchestrator call
 //! - [`Ring::checkpoint`]: the ring itself, small, for who does not hold it
+//! - [`Ring::ids`]: whom it names
 //! - [`Member`], [`slots_for`]: who takes part, and how large a ring is
 //!
 //! Never here: addresses, maps, clocks, randomness; anything but `core` and `alloc`.
@@ -18,6 +19,7 @@ extern crate alloc;
 
 mod checkpoint;
 mod fresh;
+mod ids;
 mod member;
 mod next;
 mod ring;
@@ -25,6 +27,7 @@ mod step;
 mod walk;
 
 pub use fresh::fresh;
+pub use ids::Ids;
 pub use member::Member;
 pub use next::{next, seed};
 pub use ring::{REMEMBERED, Ring, Slot};

@@ -1,7 +1,7 @@
 //! One step from ring and members to the next ring: only what must move does.
 
 use crate::{
-    Member, REMEMBERED, Ring, Slot,
+    Ids, Member, REMEMBERED, Ring, Slot,
     member::{known, quotas},
     walk::Walker,
 };
@@ -31,9 +31,11 @@ impl Ring {
         let mut next = Next::new(self, &members);
         let slots = self.slots().len() as u32;
         let mut walkers: Vec<Walker> = members.iter().map(|m| Walker::of(*m, seed, slots.max(1))).collect();
-        next.give_back(Fit::Free);
-        next.spare_the_living();
-        next.hand_out(&mut walkers, Fit::Free);
+        if next.available(Fit::Free) > 0 {
+            next.give_back(Fit::Free);
+            next.spare_the_living();
+            next.hand_out(&mut walkers, Fit::Free);
+        }
         next.give_back(Fit::Room(0));
         for room in (1..=REMEMBERED).rev() {
             next.hand_out(&mut walkers, Fit::Room(room));
@@ -59,6 +61,8 @@ enum Fit {
 /// The ring in the making.
 struct Next<'a> {
     members: &'a [Member],
+    /// Theirs, in the same order.
+    ids: Ids,
     quotas: Vec<u32>,
     counts: Vec<u32>,
     slots: Vec<Slot>,
@@ -69,12 +73,14 @@ struct Next<'a> {
 
 impl<'a> Next<'a> {
     fn new(ring: &Ring, members: &'a [Member]) -> Self {
-        let owners = ring.slots().iter().map(|slot| position(members, slot.owner).map(|at| at as u32)).collect();
+        let ids = Ids::of(members.iter().map(|member| member.id));
+        let owners = ring.slots().iter().map(|slot| ids.position(slot.owner).map(|at| at as u32)).collect();
         let mut next = Next {
             members,
             quotas: quotas(members, ring.slots().len() as u32),
             counts: vec![0; members.len()],
-            slots: ring.slots().iter().map(|slot| without_the_gone(slot, members)).collect(),
+            slots: ring.slots().iter().map(|slot| without_the_gone(slot, &ids)).collect(),
+            ids,
             owners,
             forgotten: 0,
         };
@@ -89,11 +95,14 @@ impl<'a> Next<'a> {
     /// Slots that fit and remember a member which lacks some go to the newest such: its flows are there already, and
     /// nobody is remembered in vain.
     fn give_back(&mut self, fit: Fit) {
+        if self.have_enough(fit) {
+            return;
+        }
         for at in 0..self.slots.len() {
             let Some(slot) = self.slots.get(at).copied().filter(|slot| slot.previous != [0; REMEMBERED]) else {
                 continue;
             };
-            let lacking = |id: &u32| position(self.members, *id).filter(|i| self.lacks(*i, fit));
+            let lacking = |id: &u32| self.ids.position(*id).filter(|i| self.lacks(*i, fit));
             if self.fits(at as u32, fit)
                 && let Some(to) = slot.previous.iter().filter(|id| **id != 0).find_map(lacking)
             {
@@ -116,7 +125,7 @@ impl<'a> Next<'a> {
                 let (count, quota) = (self.counts.get(*i).copied(), self.quotas.get(*i).copied());
                 i64::from(count.unwrap_or(0)) - i64::from(quota.unwrap_or(0))
             };
-            if let Some(to) = living.filter_map(|id| position(self.members, *id)).min_by_key(load) {
+            if let Some(to) = living.filter_map(|id| self.ids.position(*id)).min_by_key(load) {
                 self.give(at, to);
             }
         }
@@ -124,6 +133,9 @@ impl<'a> Next<'a> {
 
     /// Members that lack slots take, in turn, the next one on their way that fits, while there are any.
     fn hand_out(&mut self, walkers: &mut [Walker], fit: Fit) {
+        if self.have_enough(fit) {
+            return;
+        }
         let slots = self.slots.len() as u32;
         let mut left = self.available(fit);
         loop {
@@ -160,11 +172,16 @@ impl<'a> Next<'a> {
         excess.zip(of_owner).map(|(excess, fitting): (u32, u32)| excess.min(fitting)).sum()
     }
 
+    fn have_enough(&self, fit: Fit) -> bool {
+        !(0..self.members.len()).any(|member| self.lacks(member, fit))
+    }
+
     fn lacks(&self, member: usize, fit: Fit) -> bool {
         let enough = |quota: &u32| if matches!(fit, Fit::Forgetful) { *quota / 2 } else { *quota };
         self.counts.get(member).copied() < self.quotas.get(member).map(enough)
     }
 
+    #[inline(always)]
     fn fits(&self, at: u32, fit: Fit) -> bool {
         let owner = self.owner(at);
         let is_overloaded = || owner.is_some_and(|i| self.counts.get(i) > self.quotas.get(i));
@@ -227,19 +244,14 @@ impl<'a> Next<'a> {
     }
 
     fn weight(&self, id: u32) -> u32 {
-        position(self.members, id).and_then(|i| self.members.get(i)).map_or(0, |m| m.weight)
+        self.ids.position(id).and_then(|i| self.members.get(i)).map_or(0, |m| m.weight)
     }
 }
 
 /// An owner that is gone stays, as a mark that the slot must move, until it is handed out.
-fn without_the_gone(slot: &Slot, members: &[Member]) -> Slot {
+fn without_the_gone(slot: &Slot, ids: &Ids) -> Slot {
     let mut previous = [0; REMEMBERED];
-    let living = slot.previous.into_iter().filter(|id| position(members, *id).is_some());
+    let living = slot.previous.into_iter().filter(|id| ids.position(*id).is_some());
     previous.iter_mut().zip(living).for_each(|(place, id)| *place = id);
     Slot { owner: slot.owner, previous }
-}
-
-/// Members are sorted by id.
-fn position(members: &[Member], id: u32) -> Option<usize> {
-    if id == 0 { None } else { members.binary_search_by(|m| m.id.cmp(&id)).ok() }
 }

@@ -162,3 +162,22 @@ proptest! {
         }
     }
 }
+
+/// Hosts of two versions take the same steps, and compare digests.
+#[test]
+fn a_long_life_of_a_ring_is_what_it_was_in_every_version() {
+    let (mut ring, mut all, mut random) = (None::<Ring>, 0u64, 1u64);
+    let mut members: Vec<Member> = Vec::new();
+    for _ in 0..600 {
+        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        // Ids that differ in their high bits alone, too.
+        let id = 1 + (random >> 40) as u32 % 20 + 4096 * ((random >> 50) as u32 % 4);
+        members.retain(|member| member.id != id);
+        members.extend([None, Some(0), Some(1), Some(3)][(random >> 62) as usize].map(|weight| Member { id, weight }));
+        let next = remuda_ring::next(SEED, ring.as_ref(), &members).ring;
+        let bytes = next.checkpoint();
+        all = bytes.iter().fold(all ^ next.digest(), |all, byte| all.rotate_left(7) ^ u64::from(*byte));
+        ring = Ring::of_checkpoint(&bytes);
+    }
+    assert_eq!(all, 0x6148_e058_e07b_b601);
+}

@@ -163,8 +163,9 @@ fn seed_of(seed: u32, frontend: &Frontend) -> u64 {
 /// The ring as the map holds it. A node is named once in a slot, and not if the owner is there, too: a host knows all
 /// its flows.
 pub(crate) fn encoded(ring: &Ring, node_of: &impl Fn(u32) -> u16) -> Vec<u64> {
-    let nodes: Vec<(u32, u16)> = ids(ring).into_iter().map(|id| (id, node_of(id))).collect();
-    let node_of = |id: u32| nodes.binary_search_by_key(&id, |(id, _)| *id).map_or(0, |at| nodes[at].1);
+    let ids = ring.ids();
+    let nodes: Vec<u16> = ids.sorted().iter().map(|id| node_of(*id)).collect();
+    let node_of = |id: u32| ids.position(id).map_or(0, |at| nodes[at]);
     let slot = |slot: &Slot| {
         let mut named = [0; REMEMBERED];
         if slot.previous == [0; REMEMBERED] {
@@ -180,15 +181,6 @@ pub(crate) fn encoded(ring: &Ring, node_of: &impl Fn(u32) -> u16) -> Vec<u64> {
         RingSlot::new(slot.owner, named).0
     };
     ring.slots().iter().map(slot).collect()
-}
-
-/// Every backend a ring names, sorted.
-fn ids(ring: &Ring) -> Vec<u32> {
-    let named = ring.slots().iter().flat_map(|slot| std::iter::once(slot.owner).chain(slot.previous));
-    let mut ids: Vec<u32> = named.filter(|id| *id != 0).collect();
-    ids.sort_unstable();
-    ids.dedup();
-    ids
 }
 
 /// Nodes by backend as slots may name them: who is silent is on none, so that no packet waits for an answer from the
