@@ -17,6 +17,7 @@ pub const ADDRESSES_MAX: usize = 8;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameKey {
     /// Whose name it is: a number that askers with the same stack and networks share (map DNS_ASKERS), or 0 = everybody's.
+    /// Names of one label have a number, and no others.
     pub scope: u32,
     /// Of the name in wire format (RFC 1035, 3.1).
     pub bytes: u32,
@@ -51,7 +52,7 @@ pub struct NameAnswer {
     pub count: u32,
     /// Where in the message the name of the zone begins that says so.
     pub zone_at: u16,
-    /// [`NAME_V4_ONLY`], [`NAME_V6_INSIDE`]. With neither, AAAA is for the name server.
+    /// [`NAME_V4_ONLY`], [`NAME_V6_INSIDE`]. With neither, AAAA is for the name server. [`NAME_UNSERVED`].
     pub flags: u16,
 }
 plain!(NameAnswer = 72 / 4);
@@ -60,6 +61,11 @@ plain!(NameAnswer = 72 / 4);
 pub const NAME_V4_ONLY: u16 = 1;
 /// Its IPv6 addresses are these IPv4 addresses in the fleet's prefix ([`crate::host::Host::prefix6_be`]).
 pub const NAME_V6_INSIDE: u16 = 2;
+/// It has addresses in better times: who asks with EDNS is told [`UNSERVED_OPTION`].
+pub const NAME_UNSERVED: u16 = 4;
+
+/// An extended error (RFC 8914, 2) as it is sent: option 15, its length, code 0 ("other"), words.
+pub const UNSERVED_OPTION: [u8; 42] = *b"\0\x0f\0\x26\0\0no member of this service is healthy";
 
 /// The one value of map DNS_ZONE: the SOA record that goes with "no such data", from its owner's pointer on, which is 0
 /// here. All zero: no names are answered.

@@ -63,8 +63,7 @@ impl Spoken {
 
     /// Does the kernel answer this question of `asker`? As its programs decide it (`ebpf/src/dns.rs`).
     pub fn answers(&self, view: &View, asker: IpAddr, name: &str, kind: &str) -> bool {
-        let keys = self.scopes.keys(view, asker, name);
-        let answer = keys.iter().find_map(|key| self.maps.answer(key));
+        let answer = self.scopes.key(view, asker, name).and_then(|key| self.maps.answer(&key));
         answer.is_some_and(|answer| match kind {
             "A" => true,
             "AAAA" => answer.flags & (NAME_V4_ONLY | NAME_V6_INSIDE) != 0,

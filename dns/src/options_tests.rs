@@ -43,7 +43,7 @@ fn who_asks_is_told_which_host_answers_from_which_generation() {
 }
 
 #[test]
-fn an_empty_answer_says_why_to_those_who_send_options() {
+fn an_empty_answer_says_why_to_those_who_ask_with_edns() {
     for (asker, name, kind, expected) in [
         (WEB, "idle", A, Some((0, "no member of this service is healthy"))),
         (WEB, "tasks.idle", A, Some((0, "no member of this service is healthy"))),
@@ -59,7 +59,7 @@ fn an_empty_answer_says_why_to_those_who_send_options() {
         assert_eq!(why(&answer), expected.map(|(code, text)| (code, text.to_owned())), "{asker} asks {name}");
     }
     let without_options = answered(&view(), WEB, &query_options("idle", A, &[]));
-    assert_eq!(why(&without_options), None, "the kernel says the same bytes, and knows no reasons");
+    assert_eq!(why(&without_options), Some((0, "no member of this service is healthy".to_owned())));
 }
 
 #[test]

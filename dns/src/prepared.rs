@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
 
 use remuda_abi::addr::ip_be;
-use remuda_abi::dns::{ADDRESSES_MAX, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, Zone};
+use remuda_abi::dns::{ADDRESSES_MAX, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, Zone};
 use remuda_api::assignment::Service;
 
 use crate::answer::{Answer, Decision, Record, address, in_order};
@@ -15,6 +15,7 @@ use crate::manner::Manner;
 use crate::message::{A, AAAA, HEADER_BYTES, Rcode, soa_record, write_query};
 use crate::question::read;
 use crate::view::{Asker, View, ZONE, is_alias};
+use crate::why::is_unserved;
 
 /// Names that some services are called by, and what they answer now: nothing = no more, or not for the kernel.
 pub type Prepared = Vec<(NameKey, Option<NameAnswer>)>;
@@ -61,12 +62,12 @@ impl Scopes {
         Asking { askers, new, gone }
     }
 
-    /// What the kernel looks for when `asker` asks for `name`: his own names first, then everybody's. Nothing where it
-    /// passes on all that he asks.
-    pub fn keys(&self, view: &View, asker: IpAddr, name: &str) -> Vec<NameKey> {
-        let scope = view.asker(asker).filter(|_| asker.is_ipv4()).and_then(|asker| self.numbers.get(asker));
-        let scopes = scope.map_or_else(Vec::new, |scope| vec![*scope, 0]);
-        scopes.into_iter().filter_map(|scope| key(scope, &write_query(&name.to_ascii_lowercase(), A)?)).collect()
+    /// What the kernel looks for when `asker` asks for `name`: a bare one among his own, others among everybody's. Nothing where
+    /// it passes on all that he asks.
+    pub fn key(&self, view: &View, asker: IpAddr, name: &str) -> Option<NameKey> {
+        let own = view.asker(asker).filter(|_| asker.is_ipv4()).and_then(|asker| self.numbers.get(asker))?;
+        let scope = if name.trim_end_matches('.').contains('.') { 0 } else { *own };
+        key(scope, &write_query(&name.to_ascii_lowercase(), A)?)
     }
 
     /// All names of these services as everybody and each scope knows them; `among` these scopes alone, if it says so.
@@ -140,7 +141,8 @@ fn answered(view: &View, asker: &Asker, v4: &[u8], v6: &[u8]) -> Option<NameAnsw
     let mut answer = NameAnswer {
         zone_at: zone_at as u16,
         count: u32::try_from(found.records.len()).ok()?,
-        flags: flags(view, &found.records, &wide.records),
+        flags: flags(view, &found.records, &wide.records)
+            | if is_unserved(view, asker, &v4) { NAME_UNSERVED } else { 0 },
         ..NameAnswer::default()
     };
     if found.records.len() > ADDRESSES_MAX {

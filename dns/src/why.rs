@@ -2,6 +2,8 @@
 //!
 //! Each is a code of that RFC in two bytes, then the text.
 
+use remuda_abi::dns::UNSERVED_OPTION;
+
 use crate::answer::Answer;
 use crate::answer::whom::{Part, Whom, whom};
 use crate::message::{A, AAAA, Rcode};
@@ -13,22 +15,21 @@ pub(crate) const STALE_NXDOMAIN: &[u8] = b"\0\x13no resolver answers now; one sa
 pub(crate) const NO_RESOLVER: &[u8] = b"\0\x0ethis host has no resolver yet";
 pub(crate) const SILENT: &[u8] = b"\0\x16none of this host's resolvers answers";
 const INTERNAL: &[u8] = b"\0\x0fnames outside of the fleet are not for containers on internal networks";
-const UNSERVED: &[u8] = b"\0\0no member of this service is healthy";
+/// The kernel says it, too.
+const UNSERVED: &[u8] = UNSERVED_OPTION.split_at(4).1;
 
 /// What there is to say about `answer`, which the view gave; empty = nothing.
 pub(crate) fn why(view: &View, asker: &Asker, query: &Query, answer: &Answer) -> &'static [u8] {
-    // The kernel answers names of services, too, to those who send no options: both say the same.
-    let is_server_alone = query.edns.is_some_and(|edns| edns.options.are_some);
     let is_empty = answer.records.is_empty() && matches!(query.kind, A | AAAA);
     match answer.rcode {
         Rcode::NxDomain if asker.is_internal && !answer.is_authoritative => INTERNAL,
-        Rcode::NoError if is_empty && is_server_alone && is_unserved(view, asker, query) => UNSERVED,
+        Rcode::NoError if is_empty && query.edns.is_some() && is_unserved(view, asker, query) => UNSERVED,
         _ => &[],
     }
 }
 
 /// The name is a service's that has members in better times, or a container's.
-fn is_unserved(view: &View, asker: &Asker, query: &Query) -> bool {
+pub(crate) fn is_unserved(view: &View, asker: &Asker, query: &Query) -> bool {
     let labels: Vec<&[u8]> = query.name.labels().collect();
     match whom(view, asker, &labels) {
         Some(Whom::Services(Part::Plain | Part::Tasks, services)) => {

@@ -19,7 +19,10 @@ use remuda_abi::{
     addr::{DNS_PORT, PROTO_UDP},
     checksum::fold,
     counter::{Counter, DropReason},
-    dns::{ADDRESSES_MAX, NAME_BYTES_MAX, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, SOA_BYTES, Zone},
+    dns::{
+        ADDRESSES_MAX, NAME_BYTES_MAX, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, SOA_BYTES,
+        UNSERVED_OPTION, Zone,
+    },
     host::Host,
     route::{Route, RouteKind},
 };
@@ -105,16 +108,15 @@ fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Option<(Asked, Nam
         }
         dnssec_ok = opt.flags & 0x80;
     }
-    let mut key = NameKey { scope: t.asker(src_be)?, bytes: u32::from(bytes), wire: [0; 8] };
+    // Zeroes that LLVM knows of are written by a call of `memset`, byte by byte.
+    let mut key = NameKey { scope: t.asker(src_be)?, bytes: u32::from(bytes), wire: [black_box(0); 8] };
     p.copy(QUESTION_AT, u32::from(bytes), &mut key.wire).ok()?;
     key.wire.iter_mut().for_each(|word| *word = lower(*word));
-    let answer = match t.name(&key) {
-        Some(answer) => answer,
-        None => {
-            key.scope = 0;
-            t.name(&key)?
-        }
-    };
+    let is_one_label = u16::from(key.wire[0].to_ne_bytes()[0]) + 2 == bytes;
+    if !is_one_label {
+        key.scope = 0;
+    }
+    let answer = t.name(&key)?;
     let zone = t.zone()?;
     let is_for_v6 = kind == AAAA_IN;
     let has_v6 = answer.flags & NAME_V6_INSIDE != 0 && host.has_ipv6();
@@ -161,7 +163,8 @@ fn write<H: Hook, T: Tables>(
         (_, true) => count * size_of::<Address6>() as u16,
     };
     let opt_at = at + data_bytes;
-    let end = opt_at + if asked.has_opt { OPT_BYTES } else { 0 };
+    let why_bytes = if count == 0 && answer.flags & NAME_UNSERVED != 0 { UNSERVED_OPTION.len() as u16 } else { 0 };
+    let end = opt_at + if asked.has_opt { OPT_BYTES + why_bytes } else { 0 };
     let (was_bytes, is_bytes) = (flow.ip.len_bytes - V4::HEADER_BYTES, end - UDP_AT);
     let was_opt = if asked.has_opt { opt_sum(p.at::<Opt>(at)?) } else { 0 };
     p.resize(u32::from(end))?;
@@ -184,8 +187,12 @@ fn write<H: Hook, T: Tables>(
         opt.payload.set(PAYLOAD_BYTES);
         (opt.rcode, opt.version) = (0, 0);
         (opt.flags, opt.more_flags) = (asked.dnssec_ok, 0);
-        opt.len.set(0);
-        let sum = opt_sum(p.at::<Opt>(opt_at)?);
+        opt.len.set(why_bytes);
+        let mut sum = opt_sum(p.at::<Opt>(opt_at)?);
+        if why_bytes != 0 {
+            // Both the length and what follows it begin at odd places of the record.
+            sum += placed(u64::from(why_bytes) + unserved(p, opt_at + OPT_BYTES)?, true);
+        }
         sums.new += placed(sum, is_odd ^ (count == 0 && SOA_BYTES & 1 != 0));
     }
     let word = |sum: u64| u32::from(fold(sum).to_be());
@@ -294,7 +301,19 @@ fn raw_sum(word: u64) -> u64 {
     (word >> 32) + (word & 0xffff_ffff)
 }
 
-/// Of its eleven bytes, as if it began at an even place.
+/// Why there is no address; its sum.
+#[inline(always)]
+fn unserved<H: Hook>(p: &mut H, at: u16) -> Result<u64, DropReason> {
+    let to = p.at_mut::<Why>(at)?;
+    let mut sum = 0;
+    for (to, word) in to.0.iter_mut().zip(UNSERVED_OPTION.as_chunks().0) {
+        to.set(u16::from_be_bytes(*word));
+        sum += u64::from(u16::from_be_bytes(*word));
+    }
+    Ok(sum)
+}
+
+/// Of all but its length, as if it began at an even place.
 #[inline(always)]
 fn opt_sum(opt: &Opt) -> u64 {
     let turned = |word: u16| u64::from(word.swap_bytes());

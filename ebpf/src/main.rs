@@ -31,7 +31,7 @@ mod entry {
         macros::{btf_tracepoint, cgroup_sock, cgroup_sock_addr, classifier, xdp},
         programs::{BtfTracePointContext, SockAddrContext, SockContext, TcContext, XdpContext},
     };
-    use remuda_ebpf::{pipeline, stages, verdict::Verdict};
+    use remuda_ebpf::{hook::Bytes, pipeline, stages, verdict::Verdict};
 
     #[classifier]
     #[inline(always)]
@@ -104,8 +104,11 @@ mod entry {
     #[inline(always)]
     pub fn endpoint_dns(c: TcContext) -> i32 {
         let mut p = Skb::new(&c);
-        let v = stages::endpoint_dns(&mut p, &Maps);
-        p.conclude(v)
+        match stages::endpoint_dns(&mut p, &Maps) {
+            // Only containers are answered here, so it need not pass the veth and its queue once more.
+            Verdict::Answer => p.conclude(Verdict::Endpoint { ifindex: p.ifindex() }),
+            v => p.conclude(v),
+        }
     }
     #[classifier]
     #[inline(always)]

@@ -62,4 +62,8 @@ pub struct Address6 {
     pub prefix: [Be32; 3],
     pub ip: Be32,
 }
-wire!(Dns = 12, Query = 54, Opt = 11, Address = 16, Address6 = 28);
+/// The option that says why a name has no address.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct Why(pub [Be16; remuda_abi::dns::UNSERVED_OPTION.len() / 2]);
+wire!(Why = 42, Dns = 12, Query = 54, Opt = 11, Address = 16, Address6 = 28);

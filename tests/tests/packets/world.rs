@@ -159,7 +159,7 @@ fn names(m: &mut Model) {
     for (scope, name, count, flags) in [
         (C1_SCOPE, "web", 1, NAME_V6_INSIDE),
         (C1_SCOPE, "many", ADDRESSES_MAX, NAME_V6_INSIDE),
-        (C1_SCOPE, "idle", 0, NAME_V4_ONLY),
+        (C1_SCOPE, "idle", 0, NAME_V4_ONLY | NAME_UNSERVED),
         (C2_SCOPE, "web", 2, NAME_V4_ONLY),
         (C2_SCOPE, "many", 3, 0),
         (EVERYBODY, "web.shop", 3, NAME_V6_INSIDE),
