@@ -62,7 +62,8 @@ pub struct Unit {
     /// Its namespace exists, and what an engine has to create: it can be plugged and started. Else it is to be created
     /// (again).
     pub can_start: bool,
-    /// Set for `managed` units that are wired to the overlay at this moment.
+    /// Set for `managed` units that are wired to the overlay at this moment. Runtimes leave it to the loop, which finds it out
+    /// for those that may be started now.
     pub plugged: bool,
     /// What its health command, or else its image's own check, says of this start of it; nothing yet without either.
     pub health: Health,

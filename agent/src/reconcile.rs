@@ -1,12 +1,13 @@
 //! The one loop: desired, observe, plan, do, until nothing is left; then wait for the next reason to look.
 
+mod breaks;
 pub(crate) mod progress;
+mod round;
 mod shown;
 mod steps;
+mod units;
 mod withdraw;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -16,18 +17,19 @@ use tokio::task::JoinSet;
 use crate::desired::Desired;
 use crate::failures::Failures;
 use crate::freshness::Freshness;
-use crate::health::rota::{Verdicts, join};
-use crate::kernel::{Kernel, Watch, inbound_flows};
+use crate::health::rota::Verdicts;
+use crate::kernel::{Kernel, Watch};
 use crate::names::Names;
-use crate::observed::{Observed, Unit};
 use crate::permits::{self, Permits};
-use crate::plan::{Differences, History, drains, plan_by};
+use crate::plan::{Differences, History};
 use crate::problems::Problems;
 use crate::runtime::Runtimes;
 use crate::source::Assignments;
 use crate::told::Told;
 use crate::watchdog::Watchdog;
+use breaks::Breaks;
 use progress::Progress;
+use round::Round;
 
 pub use shown::Shown;
 
@@ -70,6 +72,9 @@ pub struct Reconciler {
     history: History,
     failures: Failures,
     current: Current,
+    breaks: Breaks,
+    /// For news that only a glance has seen.
+    owed: Option<Look>,
     node_id: u16,
     /// Drains are timed from here: the wall clock may be set.
     began: Instant,
@@ -86,6 +91,8 @@ struct Current {
     /// Between the two, of what there is much of.
     differences: Differences,
     progress: Progress,
+    /// Nothing is wanted here any more, whatever is told.
+    is_leaving: bool,
 }
 
 /// Why the loop ended.
@@ -97,15 +104,17 @@ pub enum Ended {
     Asked,
 }
 
-/// How closely to look before the next step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How closely to look before the next step, the least first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Look {
+    /// Not at all: nothing was found that wants a step.
+    None,
+    /// Only at what was done to the host and its peers since the last look.
+    Forwarding,
+    /// ... and to units: news came from the orchestrator.
+    Remembered,
     /// At devices, links, peers and routes: something may have happened to them.
     All,
-    /// Only at what was done since the last look: news came from the orchestrator.
-    Remembered,
-    /// Not at all: a slice of the audit found nothing.
-    Slice,
 }
 
 /// The look at the balancer's maps, beside everything else.
@@ -113,13 +122,6 @@ struct Audit {
     is_on: bool,
     /// The last one.
     over: Instant,
-}
-
-/// How a round ended.
-enum Round {
-    /// Nothing is left to do now; look again at this time (Unix milliseconds).
-    Settled(Option<u64>),
-    Again,
 }
 
 impl Reconciler {
@@ -133,27 +135,51 @@ impl Reconciler {
         let (shown, see) = watch::channel(Arc::new(Shown::default()));
         let (history, failures, current) = (History::default(), Failures::default(), Current::default());
         let (began, watchdog) = (Instant::now(), Watchdog::of_environment());
-        (Reconciler { parts, assignments, requests, shown, history, failures, current, node_id, began, watchdog }, see)
+        let (breaks, owed) = (Breaks::default(), None);
+        (
+            Reconciler {
+                parts,
+                assignments,
+                requests,
+                shown,
+                history,
+                failures,
+                current,
+                breaks,
+                owed,
+                node_id,
+                began,
+                watchdog,
+            },
+            see,
+        )
     }
 
     /// Runs until every sender of requests is gone, or until it has left the fleet.
     pub async fn run(mut self) -> Ended {
         let (freshness, mut watcher) = (self.parts.freshness.clone(), JoinSet::new());
         watcher.spawn(withdraw::follow(self.parts.clone(), self.assignments.clone(), self.node_id));
+        watcher.spawn(self.breaks.clone().follow(self.parts.clone()));
         // Without it, a deleted device is missed at the next look.
         let deletions = Watch::deletions().inspect_err(|error| tracing::warn!("watch devices: {error}")).ok();
         let (mut look, mut again_ms) = (Look::All, None);
         let mut audit = Audit { is_on: false, over: Instant::now() };
-        let mut permits = self.parts.permits.clone();
+        let (mut permits, breaks) = (self.parts.permits.clone(), self.breaks.clone());
         loop {
-            if look != Look::Slice {
+            if look != Look::None {
                 again_ms = self.settle(look).await;
             }
             audit.is_on |= audit.over.elapsed() >= LOOK_EVERY;
             let wait = again_ms.map_or(LOOK_EVERY, |ms: u64| Duration::from_millis(ms.saturating_sub(now_ms())));
+            let shown = self.shown.borrow().generation;
             look = tokio::select! {
                 Ok(()) = self.assignments.changed() => Look::Remembered,
-                () = freshness.sign() => Look::All,
+                () = freshness.sign() => {
+                    self.glance(|_| true).await;
+                    Look::All
+                }
+                () = std::future::ready(()), if self.owed.is_some() => Look::Remembered,
+                () = breaks.past(shown), if shown != self.current.progress.reached => self.show_generation(),
                 () = permits::news(&mut permits) => Look::Remembered,
                 Ok(()) = next(deletions.as_ref()) => Look::All,
                 () = std::future::ready(()), if audit.is_on => self.audit(&mut audit).await,
@@ -161,6 +187,8 @@ impl Reconciler {
                 request = self.requests.recv() => match request {
                     Some(Request::Leave(reply)) => {
                         let left = self.leave().await;
+                        // Should it have failed, what was told counts again.
+                        (self.current.is_leaving, self.current.told) = (false, None);
                         let is_over = left.is_ok();
                         let _ = reply.send(left);
                         if is_over {
@@ -189,7 +217,7 @@ impl Reconciler {
         if !is_more {
             (audit.is_on, audit.over) = (false, Instant::now());
         }
-        let Some(first) = differing.first() else { return Look::Slice };
+        let Some(first) = differing.first() else { return Look::None };
         tracing::warn!(
             "{first} and {} more are not in the kernel as they were written: written again",
             differing.len() - 1
@@ -200,8 +228,6 @@ impl Reconciler {
     /// Rounds until nothing is left to do now. Returns when to look again, Unix milliseconds.
     async fn settle(&mut self, look: Look) -> Option<u64> {
         for nth in 0..ROUNDS_MAX {
-            self.parts.names.lock().await.look_anew();
-            self.take_assignment();
             match self.round(if nth == 0 { look } else { Look::Remembered }).await {
                 Ok(Round::Settled(again_ms)) => return again_ms,
                 Ok(Round::Again) => {}
@@ -214,10 +240,17 @@ impl Reconciler {
         Some(now_ms() + 1000)
     }
 
+    /// What is wanted now; a look has to follow.
+    async fn take_assignment(&mut self) -> Option<Arc<Desired>> {
+        self.parts.names.lock().await.look_anew();
+        self.read_assignment();
+        self.current.desired.clone()
+    }
+
     /// Goes by the newest assignment if it is good; else by the last good one, and says why.
-    fn take_assignment(&mut self) {
+    fn read_assignment(&mut self) {
         let Some(held) = self.assignments.borrow_and_update().clone() else { return };
-        self.current.synced = held.synced;
+        self.current.synced = held.synced || self.current.is_leaving;
         if self.current.told.as_ref() == Some(&held.told) {
             return;
         }
@@ -234,90 +267,18 @@ impl Reconciler {
             self.parts.runtimes.learn(&held.told.rest().blobs);
         }
         self.current.told = Some(held.told.clone());
-        self.current.desired = Some(held.desired.clone());
-    }
-
-    async fn round(&mut self, look: Look) -> Result<Round, String> {
-        self.watchdog.alive(Instant::now());
-        let Some(told) = self.current.desired.clone() else { return Ok(Round::Settled(None)) };
-        let (whole, lapses_in_ms) = permits::permitted(self.parts.permits.as_ref(), &told);
-        let since = self.parts.freshness.look();
-        let mut units = self.parts.runtimes.observe().await;
-        join(&mut units, &self.parts.health.borrow());
-        let unlisted = whole.unlisted(&units);
-        self.parts.freshness.looked(&unlisted, since);
-        let desired = whole.without(&unlisted, &units);
-        let observed = self.observe(look, &whole, units, &unlisted).await?;
-        let now_ms = now_ms();
-        self.history.note(&whole.units, &observed.units, now_ms);
-        self.history.note_drains(&whole.units, &observed.units, self.began.elapsed().as_millis() as u64);
-        self.current.differences.note(&desired, &observed.kernel);
-        let differences = &self.current.differences;
-        self.history.note_surplus(&desired, differences, now_ms);
-        let plan = plan_by(differences, &desired, &observed, &self.history, self.current.synced, now_ms);
-        self.failures.keep_planned(&plan.actions, &self.parts.problems);
-        let is_due = plan.actions.iter().any(|action| self.failures.is_due(action, now_ms));
-        self.current.progress.note(&whole, &observed, &plan, is_due);
-        self.show(&told, &whole, observed, &plan);
-        if !is_due {
-            let lapses_ms = lapses_in_ms.map(|ms| now_ms.saturating_add(ms));
-            let again_ms = [plan.again_ms, self.failures.next_ms(), lapses_ms].into_iter().flatten().min();
-            return Ok(Round::Settled(again_ms));
-        }
-        let mut due = plan.actions;
-        due.retain(|action| self.failures.is_due(action, now_ms));
-        self.carry_out(due, &unlisted).await;
-        self.current.progress.round_made();
-        Ok(Round::Again)
-    }
-
-    async fn observe(
-        &self,
-        look: Look,
-        desired: &Desired,
-        units: BTreeMap<String, Unit>,
-        unlisted: &BTreeSet<u32>,
-    ) -> Result<Observed, String> {
-        let flows = self.flows(desired, &units).await;
-        let mut kernel = self.parts.kernel.lock().await;
-        let kernel = kernel.as_mut().ok_or("this host has left the fleet")?;
-        let kernel = match look {
-            Look::All => kernel.observe().await,
-            _ => kernel.recall().await,
-        };
-        let kernel = kernel.map_err(|error| error.to_string())?;
-        self.parts.problems.clear("observe");
-        let names_generation = self.parts.names.lock().await.generation(unlisted);
-        Ok(Observed { kernel, units, flows, names_generation })
-    }
-
-    /// Of the units that drain. One whose namespace cannot be looked at is left out.
-    async fn flows(&self, desired: &Desired, units: &BTreeMap<String, Unit>) -> BTreeMap<String, usize> {
-        let is_draining = |unit: &&Unit| desired.units.get(&unit.name).is_some_and(|wanted| drains(wanted, unit));
-        let namespaces = units.values().filter(is_draining).filter_map(|unit| {
-            let namespace = self.parts.runtimes.namespace(&unit.name)?;
-            Some((unit.name.clone(), namespace))
-        });
-        let namespaces: Vec<_> = namespaces.collect();
-        if namespaces.is_empty() {
-            return BTreeMap::new();
-        }
-        let count = move || {
-            let counted = |(name, path): (String, PathBuf)| Some((name, inbound_flows(&path).ok()?));
-            namespaces.into_iter().filter_map(counted).collect()
-        };
-        tokio::task::spawn_blocking(count).await.unwrap_or_default()
+        self.current.desired =
+            Some(if self.current.is_leaving { Arc::new(held.desired.emptied()) } else { held.desired.clone() });
     }
 
     /// Stops and removes all units, then the dataplane.
     async fn leave(&mut self) -> Result<(), String> {
         let Some(desired) = self.current.desired.take() else { return self.remove_dataplane().await };
         self.current.desired = Some(Arc::new(desired.emptied()));
-        self.current.synced = true;
+        self.current.is_leaving = true;
         let runtimes = self.parts.runtimes.clone();
         let (mut units, mut last_well) = (runtimes.changes(), Instant::now());
         while !runtimes.observe().await.is_empty() {
-            self.parts.names.lock().await.look_anew();
             if let Ok(Round::Settled(_)) = self.round(Look::All).await {
                 let _ = tokio::time::timeout(Duration::from_secs(1), units.changed()).await;
             }
@@ -335,6 +296,7 @@ impl Reconciler {
     }
 
     async fn remove_dataplane(&self) -> Result<(), String> {
+        self.breaks.done().await;
         self.parts.names.lock().await.end();
         let Some(kernel) = self.parts.kernel.lock().await.take() else { return Ok(()) };
         kernel.remove_all().await.map_err(|error| error.to_string())

@@ -1,12 +1,15 @@
 //! Breaking what leads to a backend that is gone, so that programs get an error at once instead of hanging.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use aya::maps::{HashMap, MapData, MapError};
+use aya::maps::{HashMap, IterableMap, Map, MapData, MapError};
 use remuda_abi::addr::Ip6;
 use remuda_abi::flow::{Conntrack, FlowKey, KEY_REPLY, Original, VipFlow};
+use remuda_abi::host::Host;
 use remuda_abi::plain::Plain;
 use serde::{Deserialize, Serialize};
 
@@ -25,35 +28,64 @@ pub(crate) struct Namespace {
     path: PathBuf,
 }
 
-/// TCP connections to `gone` (port 0: to any of that address), and to what stands for them in IPv6, are reset and connected
-/// UDP sockets destroyed, in the host's and every local endpoint's namespace; what the programs remember of flows to them is
-/// forgotten.
-pub(crate) fn break_flows(kernel: &mut Kernel, gone: &[SocketAddrV4]) -> Result<(), KernelError> {
-    let what = || format!("break connections to {gone:?}");
-    let host = kernel.maps.host.get(&0, 0).attempt(what)?.0;
-    let gone4: Vec<_> = gone.iter().map(|peer| (be(*peer.ip()), peer.port().to_be())).collect();
-    // Only containers have an address in the fleet's prefix.
-    let containers = gone4.iter().filter(|(_, port_be)| host.has_ipv6() && *port_be == 0);
-    let gone6: Vec<_> = containers.map(|(ip_be, _)| (Ip6::in_prefix(host.prefix6_be, *ip_be), 0)).collect();
-    let maps = &mut kernel.maps;
-    forget_flows(&mut maps.conntrack4, &mut maps.originals4, &mut maps.vipflows4, &gone4).attempt(what)?;
-    forget_flows(&mut maps.conntrack6, &mut maps.originals6, &mut maps.vipflows6, &gone6).attempt(what)?;
-    let v6 = gone6.iter().map(|(ip, port)| SocketAddr::new(ip.octets().into(), *port));
-    let peers: Vec<SocketAddr> = gone.iter().copied().map(SocketAddr::from).chain(v6).collect();
-    let mut broken = destroy_sockets_to(&peers).attempt(what)?;
-    for (endpoint, namespace) in kernel.record.namespaces.clone() {
-        let (cookie, peers) = (namespace.cookie, peers.clone());
-        // Elsewhere or gone: its sockets went with it.
-        let result =
-            inside(&namespace.path, move || if netns_cookie()? == cookie { destroy_sockets_to(&peers) } else { Ok(0) });
-        match result {
-            Ok(count) => broken += count,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!(%endpoint, %error, "connections of this endpoint could not be looked at"),
-        }
+/// What breaking needs of a [`Kernel`], so that nobody waits for that meanwhile: it takes as long as tables are large.
+pub struct Breaker {
+    host: Host,
+    v4: Tables<u32>,
+    v6: Tables<Ip6>,
+    namespaces: BTreeMap<Ipv4Addr, Namespace>,
+}
+
+impl Breaker {
+    pub fn of(kernel: &Kernel) -> Result<Breaker, KernelError> {
+        let (maps, what) = (&kernel.maps, || "open the tables of flows");
+        Ok(Breaker {
+            host: maps.host.get(&0, 0).attempt(what)?.0,
+            v4: (share(&maps.conntrack4)?, share(&maps.originals4)?, share(&maps.vipflows4)?),
+            v6: (share(&maps.conntrack6)?, share(&maps.originals6)?, share(&maps.vipflows6)?),
+            namespaces: kernel.record.namespaces.clone(),
+        })
     }
-    tracing::debug!(?gone, broken, "connections to backends that are gone were broken");
-    Ok(())
+
+    /// TCP connections to `gone` (port 0: to any of that address), and to what stands for them in IPv6, are reset and connected
+    /// UDP sockets destroyed, in the caller's and every local endpoint's namespace; what the programs remember of flows to them is
+    /// forgotten.
+    pub fn break_flows(self, gone: &[SocketAddrV4]) -> Result<(), KernelError> {
+        let (host, what) = (self.host, || format!("break connections to {gone:?}"));
+        let gone4: Vec<_> = gone.iter().map(|peer| (be(*peer.ip()), peer.port().to_be())).collect();
+        // Only containers have an address in the fleet's prefix.
+        let containers = gone4.iter().filter(|(_, port_be)| host.has_ipv6() && *port_be == 0);
+        let gone6: Vec<_> = containers.map(|(ip_be, _)| (Ip6::in_prefix(host.prefix6_be, *ip_be), 0)).collect();
+        forget_flows(self.v4, &gone4).attempt(what)?;
+        forget_flows(self.v6, &gone6).attempt(what)?;
+        let v6 = gone6.iter().map(|(ip, port)| SocketAddr::new(ip.octets().into(), *port));
+        let peers: Vec<SocketAddr> = gone.iter().copied().map(SocketAddr::from).chain(v6).collect();
+        let mut broken = destroy_sockets_to(&peers).attempt(what)?;
+        for (endpoint, Namespace { cookie, path }) in self.namespaces {
+            let peers = peers.clone();
+            // Elsewhere or gone: its sockets went with it.
+            match inside(&path, move || if netns_cookie()? == cookie { destroy_sockets_to(&peers) } else { Ok(0) }) {
+                Ok(count) => broken += count,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => tracing::warn!(%endpoint, %error, "connections of this endpoint could not be looked at"),
+            }
+        }
+        tracing::debug!(?gone, broken, "connections to backends that are gone were broken");
+        Ok(())
+    }
+}
+
+/// All that is remembered of one width's flows.
+type Tables<A> = (Flows<A, Conntrack<A>>, Flows<A, Original<A>>, Flows<A, VipFlow<A>>);
+
+/// The same map by another descriptor.
+fn share<A, V: Plain>(table: &Flows<A, V>) -> Result<Flows<A, V>, KernelError>
+where
+    FlowKey<A>: Plain,
+{
+    let what = || "open a table of flows once more";
+    let descriptor = table.map().fd().as_fd().try_clone_to_owned().attempt(what)?;
+    Map::LruHashMap(MapData::from_fd(descriptor).attempt(what)?).try_into().attempt(what)
 }
 
 /// One width's map of flows.
@@ -62,9 +94,7 @@ pub(super) type Flows<A, V> = HashMap<MapData, Raw<FlowKey<A>>, Raw<V>>;
 /// Removes conntrack entries of flows the backends served, and per-packet translations that lead to them. Ports are in
 /// network order, 0 = any.
 fn forget_flows<A: Copy + PartialEq>(
-    conntrack: &mut Flows<A, Conntrack<A>>,
-    originals: &mut Flows<A, Original<A>>,
-    translations: &mut Flows<A, VipFlow<A>>,
+    (mut conntrack, mut originals, mut translations): Tables<A>,
     backends: &[(A, u16)],
 ) -> Result<(), MapError>
 where

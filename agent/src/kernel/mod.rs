@@ -69,6 +69,7 @@ use self::audit::Audit;
 use self::balance::{Balance, Results};
 use self::error::Attempt;
 pub use self::error::KernelError;
+pub use self::flows::Breaker;
 pub(crate) use self::host::HOST_DEVICE;
 use self::maps::{Maps, Raw};
 use self::names::NameMaps;
@@ -125,8 +126,10 @@ pub struct Kernel {
     balance: Balance,
     audit: Audit,
     data_dir: PathBuf,
-    /// What was seen of devices and peers; none when something was done to them since.
+    /// What was seen of devices and peers; none when something was done to the host or its peers since.
     seen: Option<ObservedKernel>,
+    /// No endpoint was plugged or unplugged since.
+    are_endpoints_seen: bool,
     xdp_wanted: Xdp,
     flow_rates: FlowRates,
     /// How uplinks are, by name.
@@ -162,6 +165,7 @@ impl Kernel {
             audit: Audit::default(),
             data_dir: options.data_dir,
             seen: None,
+            are_endpoints_seen: false,
             xdp_wanted: options.xdp,
             flow_rates: options.flow_rates,
             xdp: BTreeMap::new(),
@@ -203,12 +207,17 @@ impl Kernel {
         // What is attached is known by its pins.
         self.mend_pins()?;
         let seen = observe::observe(self)?;
-        self.seen = Some(seen.clone());
+        (self.seen, self.are_endpoints_seen) = (Some(seen.clone()), true);
         Ok(seen)
     }
 
     /// The same without a look at what nobody of ours touched since the last one.
     pub async fn recall(&mut self) -> Result<ObservedKernel, KernelError> {
+        if self.are_endpoints_seen { self.recall_forwarding().await } else { self.observe().await }
+    }
+
+    /// The same for whoever plans nothing for units: their endpoints may be others by now.
+    pub async fn recall_forwarding(&mut self) -> Result<ObservedKernel, KernelError> {
         match &self.seen {
             Some(seen) if seen.host.is_some() => Ok(observe::with_balance(self, seen.clone())),
             _ => self.observe().await,
@@ -241,7 +250,10 @@ impl Kernel {
         if action.is_of_balancer() {
             return self.apply_together(&[action]).into_iter().collect();
         }
-        self.seen = None;
+        match action.unit() {
+            Some(_) => self.are_endpoints_seen = false,
+            None => self.seen = None,
+        }
         match action {
             Action::SetHost(config) => self.set_host(config),
             Action::PutRoute(prefix, route) => peers::put_route(self, *prefix, *route),
@@ -257,7 +269,7 @@ impl Kernel {
             Action::UnplugEndpoint { name, ip } => endpoint::unplug(self, name, *ip),
             Action::PutRescue(rescue) => rescues::put(self, rescue),
             Action::RemoveRescue(ip) => rescues::remove(self, *ip),
-            Action::BreakFlows { peers } => flows::break_flows(self, peers),
+            Action::BreakFlows { peers } => Breaker::of(self)?.break_flows(peers),
             _ => Ok(()),
         }
     }

@@ -38,12 +38,24 @@ pub(crate) fn destroy_sockets_to(peers: &[SocketAddr]) -> io::Result<usize> {
     for (protocol, states) in [(libc::IPPROTO_TCP, TCP_STATES), (libc::IPPROTO_UDP, UDP_STATES)] {
         for family in [libc::AF_INET, libc::AF_INET6] {
             let head = [family as u8, protocol as u8, 0, 0];
+            if in_use(family, protocol) == Some(0) {
+                continue;
+            }
             for id in sockets(&socket, head, states)?.iter().filter(|id| peers.iter().any(|peer| is_peer(id, *peer))) {
                 count += usize::from(destroy(&socket, head, states, id)?);
             }
         }
     }
     Ok(count)
+}
+
+/// How many sockets the calling thread's network namespace has, where the kernel says. To list them, even none, it goes through
+/// the table of the whole machine, which takes a millisecond.
+fn in_use(family: i32, protocol: i32) -> Option<usize> {
+    let six = if family == libc::AF_INET6 { "6" } else { "" };
+    let name = if protocol == libc::IPPROTO_TCP { "TCP" } else { "UDP" };
+    let text = std::fs::read_to_string(format!("/proc/thread-self/net/sockstat{six}")).ok()?;
+    text.split_once(&format!("{name}{six}: inuse "))?.1.split_whitespace().next()?.parse().ok()
 }
 
 /// How many TCP flows that others opened to a listening port are alive in the calling thread's network namespace.

@@ -1,9 +1,9 @@
 //! The difference between what should be and what is, as actions in publishing order.
 //!
-//! Adding goes host, peers, routes, unit, plug, start, backend, frontend, names; removing goes in reverse and comes
-//! after, a VIP when nobody who was told its name believes it any more. So a name never leads to something that does not
-//! forward. What takes time (a unit that stops) is not
-//! waited for: the next plan goes on from what is then observed.
+//! Adding goes host, peers, routes, backend, frontend, names; removing goes in reverse and comes after, a VIP when nobody who was
+//! told its name believes it any more. So a name never leads to something that does not forward. Units are made and removed last: these steps
+//! take long and nothing else waits for them: a unit is no backend and in no name until it is seen to run ([`Desired::unlisted`]).
+//! What takes longer yet (a unit that stops) is not waited for: the next plan goes on from what is then observed.
 
 mod differences;
 mod drain;
@@ -56,7 +56,7 @@ pub fn plan_by(
     put_host(desired, observed, &mut actions);
     let rescues = rescue::plan(desired, observed, may_remove);
     actions.extend(rescues.first);
-    actions.extend(units.adding);
+    actions.extend(units.mending);
     let changed = differences.backends().filter_map(|id| desired.backends.get(id));
     actions.extend(changed.map(|backend| Action::PutBackend(backend.clone())));
     let (growing, shrinking) = changed_frontends(differences, desired, observed);
@@ -74,11 +74,10 @@ pub fn plan_by(
         again_ms = staying.into_iter().filter_map(|(_, until_ms)| until_ms).chain(again_ms).min();
         actions.extend(rescues.of_dead);
         remove_backends(differences, desired, observed, &mut actions);
-    }
-    actions.extend(units.removing);
-    if may_remove {
         remove_peers(desired, observed, &mut actions);
     }
+    actions.extend(units.adding);
+    actions.extend(units.removing);
     Plan { actions, again_ms }
 }
 

@@ -99,11 +99,16 @@ fn lines(actions: &[Action]) -> Vec<String> {
 
 #[test]
 fn adding_goes_from_the_route_to_the_name() {
-    let desired = wanted(&two_hosts());
-    let plan = plan(&desired, &Observed::default(), &History::default(), true, NOW_MS);
-    let lines = lines(&plan.actions);
+    let (desired, mut observed, mut done) = (wanted(&two_hosts()), Observed::default(), Vec::new());
+    for _ in 0..2 {
+        // As the loop does it: what does not run is left out, and names are published anew when that changes.
+        let serving = desired.without(&desired.unlisted(&observed.units), &observed.units);
+        observed.names_generation = 0;
+        done.extend(settle(&serving, &mut observed));
+    }
+    let lines = lines(&done);
     let at = |start: &str| {
-        let found = lines.iter().position(|line| line.starts_with(start));
+        let found = lines.iter().rposition(|line| line.starts_with(start));
         found.unwrap_or_else(|| panic!("no `{start}` in {lines:#?}"))
     };
     let order = [
@@ -288,10 +293,14 @@ fn a_unit_that_never_restarts_is_left_as_it_ended() {
 }
 
 #[test]
-fn an_interface_that_vanished_is_plugged_again() {
+fn an_interface_that_vanished_is_plugged_again_before_names_lead_there() {
     let (desired, mut observed) = settled();
     observed.kernel.endpoints = BTreeMap::new();
-    assert_eq!(lines(&settle(&desired, &mut observed)), ["plug shop-web-1 as 10.42.1.2"]);
+    observed.names_generation = 0;
+    assert_eq!(
+        lines(&settle(&desired, &mut observed)),
+        ["plug shop-web-1 as 10.42.1.2", "publish names of generation 7"]
+    );
 }
 
 /// A fleet of two hosts in any mixture of what may be there.

@@ -12,6 +12,8 @@ const SURPLUS_GRACE_MS: u64 = 10_000;
 
 #[derive(Default)]
 pub(super) struct UnitSteps {
+    /// For units that run, and so may be in names and lists.
+    pub(super) mending: Vec<Action>,
     pub(super) adding: Vec<Action>,
     pub(super) removing: Vec<Action>,
     pub(super) again_ms: Option<u64>,
@@ -58,7 +60,7 @@ pub(super) fn plan(
                 plugs.extend(missing_plug(unit, observed).or_else(bare));
                 starts.push(Action::StartUnit(name.clone()));
             }
-            Step::Keep => plugs.extend(missing_plug(unit, observed)),
+            Step::Keep => steps.mending.extend(missing_plug(unit, observed)),
             Step::Stop => steps.removing.push(stop(name, &unit.stop_signal, unit.grace_ms)),
             Step::Remove => remove(name, observed, &mut steps.removing),
         }

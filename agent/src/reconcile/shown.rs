@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use remuda_api::link::ContainerStatus;
 
-use super::Reconciler;
+use super::{Look, Reconciler};
 use crate::action::Action;
 use crate::desired::Desired;
 use crate::observed::Observed;
@@ -36,12 +36,22 @@ pub struct Shown {
 }
 
 impl Reconciler {
+    fn generation(&self) -> u64 {
+        self.breaks.hold_at().unwrap_or(self.current.progress.reached)
+    }
+
+    /// Only that is new.
+    pub(super) fn show_generation(&self) -> Look {
+        self.shown.send_modify(|shown| Arc::make_mut(shown).generation = self.generation());
+        Look::None
+    }
+
     /// `desired` is what is done of what was `told`: units without a permit stop.
     pub(super) fn show(&self, told: &Arc<Desired>, desired: &Desired, observed: Observed, plan: &Plan) {
         let mut containers = statuses(desired, &observed.units, &self.failures.by_unit(), &self.history);
         permits::explain(&mut containers, told, desired);
         let shown = Shown {
-            generation: self.current.progress.reached,
+            generation: self.generation(),
             is_applied: self.current.progress.is_applied,
             wanted_generation: desired.generation,
             synced: self.current.synced,

@@ -1,4 +1,5 @@
-//! Who serves no more leaves names at once, whatever the loop is doing: starting containers can keep that busy for seconds.
+//! Who serves no more leaves names at once, whatever the loop is doing: plugging a container takes it tens of milliseconds,
+//! writing 50,000 services half a second.
 //!
 //! Only what takes away goes this way. What adds a name or a member waits for the loop, which makes sure first that it forwards.
 

@@ -14,7 +14,6 @@ pub mod process;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -124,6 +123,15 @@ impl Runtimes {
         self.of(name).namespace(name)
     }
 
+    /// Whether the unit's address is in its namespace: the kernel lists it among the local ones. That takes far longer
+    /// than all else that is observed of a unit, so it is asked apart.
+    pub fn is_plugged(&self, unit: &Unit) -> bool {
+        let (Some(ip), Some(namespace)) = (unit.ip, self.namespace(&unit.name)) else { return false };
+        // From /proc/PID/ns/net.
+        let table = std::fs::read_to_string(namespace.with_file_name("../net/fib_trie")).unwrap_or_default();
+        table.lines().any(|line| line.trim_start().strip_prefix("|-- ") == Some(&ip.to_string()))
+    }
+
     /// A number that grows whenever any unit changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.0.subscribe()
@@ -208,13 +216,6 @@ impl Changes {
     fn note(&self) {
         self.0.send_modify(|n| *n += 1);
     }
-}
-
-/// Whether the address is in the namespace of that process: the kernel lists it among the local ones.
-fn is_plugged(pid: u32, ip: Option<Ipv4Addr>) -> bool {
-    let Some(ip) = ip else { return false };
-    let table = std::fs::read_to_string(format!("/proc/{pid}/net/fib_trie")).unwrap_or_default();
-    table.lines().any(|line| line.trim_start().strip_prefix("|-- ") == Some(&ip.to_string()))
 }
 
 /// A unit, and why something could not be done with it.

@@ -8,7 +8,6 @@ use super::labels::Role;
 use crate::action::UnitSpec;
 use crate::observed::{Health, Unit, UnitState};
 use crate::runtime::exit::{self, Cause};
-use crate::runtime::is_plugged;
 
 /// A unit: what it was made for, its containers, and what is being done with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,7 +138,7 @@ impl Record {
             exited_ms: unit.map_or(0, |unit| unit.finished_ms).max(failed_ms),
             can_start: unit.is_some_and(|unit| unit.phase != Phase::Dead)
                 && (!self.is_managed() || self.process_of_namespace().is_some()),
-            plugged: self.process_of_namespace().is_some_and(|pid| is_plugged(pid, self.spec.ip)),
+            plugged: false,
             health: Health::default(),
             image_health: unit.and_then(|unit| unit.health.clone()),
         }

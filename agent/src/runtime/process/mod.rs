@@ -22,7 +22,7 @@ use remuda_api::blob::Content;
 use self::holder::Holder;
 use self::protocol::{Answer, Given, Request, State, file};
 use super::contents::Contents;
-use super::{Changes, Command, ExecSession, Log, NotStarted, Runtime, RuntimeError, is_plugged};
+use super::{Changes, Command, ExecSession, Log, NotStarted, Runtime, RuntimeError};
 use crate::action::{Action, UnitSpec};
 use crate::observed::{Health, Unit};
 
@@ -265,7 +265,7 @@ impl Held {
             started_ms: self.state.started_ms,
             exited_ms: self.state.exited_ms,
             can_start: true,
-            plugged: is_plugged(self.state.holder_pid, self.spec.ip),
+            plugged: false,
             health: Health::default(),
             image_health: None,
         }
