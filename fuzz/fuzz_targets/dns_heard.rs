@@ -2,7 +2,7 @@
 //! reads as the same answer again.
 //!
 //! Input: a byte of what the client asked for, the answer's header, and all that follows the question. Seeds are lines of
-//! `fuzz/seeds/dns_heard.hex` (see `pipeline.rs` for how they are used).
+//! `fuzz/seeds/dns_heard.hex`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

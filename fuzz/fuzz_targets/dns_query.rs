@@ -1,7 +1,7 @@
 //! Any bytes as a query to the name server, over UDP and TCP: silence, a question for others, or an answer that fits, repeats
 //! the question and is read by another decoder.
 //!
-//! The first byte says who asks. Seeds are lines of `fuzz/seeds/dns_query.hex` (see `pipeline.rs` for how they are used).
+//! The first byte says who asks. Seeds are lines of `fuzz/seeds/dns_query.hex`.
 #![no_main]
 
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,8 +1,7 @@
 //! Any bytes as packets, one after the other, in the packet tests' fleet: nothing is read beyond a packet's end (the sanitizer
 //! sees to that: a packet ends where its memory does), nothing panics, and every drop has its reason counted.
 //!
-//! Seeds, one good packet of every way, are lines of `fuzz/seeds/pipeline.hex`, name and bytes. In `fuzz/`:
-//! `while read -r name bytes; do xxd -r -p <<<"$bytes" >corpus/pipeline/"$name"; done <seeds/pipeline.hex`
+//! Seeds, one good packet of every way, are lines of `fuzz/seeds/pipeline.hex`, name and bytes.
 #![no_main]
 
 #[path = "../../tests/tests/packets/frame.rs"]

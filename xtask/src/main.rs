@@ -9,6 +9,7 @@ mod build_ebpf;
 mod cargo;
 mod demo;
 mod dist;
+mod fuzz;
 mod lab;
 mod libtest;
 mod object;
@@ -52,6 +53,8 @@ enum Command {
     Test(test::Args),
     /// Measure against the peers of ANCHORS.md; writes target/bench/NAME.json
     Bench(bench::Args),
+    /// Feed everything that parses with what libFuzzer makes up
+    Fuzz(fuzz::Args),
     /// Load and test on another kernel in QEMU
     Vm(vm::Args),
     /// Check who imports whom, sizes of files and functions, eBPF inlining
@@ -74,6 +77,7 @@ fn main() -> ExitCode {
         Command::Lab(args) => lab::run(args),
         Command::Test(args) => test::run(&args),
         Command::Bench(args) => bench::run(&args),
+        Command::Fuzz(args) => fuzz::run(&args),
         Command::Vm(args) => vm::run(&args),
         Command::Tidy(args) => tidy::run(&args),
         Command::Dist(args) => dist::run(&args),

@@ -43,6 +43,12 @@ pub fn bench() -> Result<()> {
     apt::install(&bench_packages())
 }
 
+/// The lab's namespaces, for the target that runs in the kernel, and what libFuzzer is built with.
+pub fn fuzz() -> Result<()> {
+    lab()?;
+    apt::install(&[Package::new("g++", "c++", "fuzzing: libFuzzer is C++")])
+}
+
 pub fn everything() -> Result<()> {
     vm()?;
     bench()

@@ -23,6 +23,7 @@ mod icmp;
 mod icmp6;
 mod ipv6;
 mod load;
+mod named;
 mod names;
 mod options;
 mod overlay;
