@@ -14,7 +14,7 @@ use crate::{blobs, volumes};
 pub(super) fn told(state: &State, container: &state::Container) -> Option<Container> {
     let service = state.services.get(&container.service_id)?.as_of(container.spec_revision);
     let service = service.as_ref();
-    let body = body(state, service);
+    let body = body_at(state, service, container.seat);
     Some(Container {
         name: container.name.clone(),
         endpoint_id: container.endpoint_id,
@@ -29,7 +29,6 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
         drain_ms: if container.drains { service.spec.drain_timeout_ms } else { 0 },
         dns_ttl_s: service.spec.dns.ttl_s.unwrap_or_default(),
         links: service.spec.links.iter().map(|link| super::link(service, link)).collect(),
-        engine: engine(state, service, container.seat),
         ..body
     })
 }
@@ -37,6 +36,11 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
 /// What every container of a service is made of, but for its runtime, which is each container's own. Two services with
 /// equal bodies and runtimes need no restart between them.
 pub fn body(state: &State, service: &state::Service) -> Container {
+    body_at(state, service, 0)
+}
+
+/// With the volumes of this seat.
+fn body_at(state: &State, service: &state::Service, seat: u32) -> Container {
     let spec = &service.spec;
     let networks: Vec<(String, bool)> =
         attachments(service).map(|(name, _)| full_network(state, &service.stack, &name)).collect();
@@ -63,7 +67,7 @@ pub fn body(state: &State, service: &state::Service) -> Container {
         internal: networks.iter().all(|(_, internal)| *internal),
         networks: networks.into_iter().map(|(name, _)| name).collect(),
         host_ports: host_ports(spec),
-        engine: engine(state, service, 0),
+        engine: engine(state, service, seat),
         restart_delay_ms: spec.restart_limits.delay_ms,
         restart_max_attempts: spec.restart_limits.max_attempts,
         restart_window_ms: spec.restart_limits.window_ms,

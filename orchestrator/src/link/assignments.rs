@@ -85,3 +85,22 @@ fn frames(message: Result<Encoded, Status>) -> Vec<Frame<Bytes>> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_is_one_whole_message_and_all_else_is_refused() {
+        let request = AssignRequest { held_generation: 7, facts: None };
+        let message = request.encode_to_vec();
+        let whole = [&[0, 0, 0, 0, message.len() as u8], &message[..]].concat();
+        assert_eq!(read(whole.clone().into()).await.expect("it is whole"), request);
+        let cut = (0..whole.len()).map(|bytes| whole[..bytes].to_vec());
+        let (compressed, no_message) = ([&[1], &whole[1..]].concat(), vec![0, 0, 0, 0, 1, 0xff]);
+        for bad in cut.chain([whole.repeat(2), compressed, no_message, vec![0, 0xff, 0xff, 0xff, 0xff]]) {
+            let refused = read(bad.clone().into()).await.map_err(|status| status.code());
+            assert_eq!(refused, Err(tonic::Code::InvalidArgument), "{bad:?}");
+        }
+    }
+}
