@@ -49,8 +49,11 @@ pub fn deaths(crowd: &Crowd) {
     apart.sort_unstable();
     let p99 = apart[(apart.len() * 99).div_ceil(100) - 1];
     figure::seconds("E14 from the names of a killed container's host to those of another one, p99", p99);
-    let within = within(99, &before, &delays(crowd));
-    figure::seconds("names say what their host's agent has learned, p99, at most", within);
+    let after = delays(crowd);
+    for percent in [50, 90, 99] {
+        let name = format!("names say what their host's agent has learned, p{percent}, at most");
+        figure::seconds(&name, within(percent, &before, &after));
+    }
 }
 
 /// As many on each host.

@@ -7,6 +7,7 @@ mod cost;
 mod fleet;
 mod load;
 mod peers;
+mod program;
 
 use anyhow::Result;
 use remuda_lab::process;
@@ -15,6 +16,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use super::report::{Report, median};
 use cost::Machine;
 use fleet::Fleet;
+use load::Load;
 use peers::Peers;
 
 const ROUNDS: usize = 7;
@@ -24,6 +26,9 @@ const SERVICES: u32 = 1000;
 /// Of each service: A records in an answer.
 const MEMBERS: u32 = 5;
 
+const LOADS: [Load; 3] = [load::PLAIN, load::UNINTERRUPTED, load::SCATTERED];
+
+const PROGRAM: &str = "TEST_RUN of an answer, net, remuda in the kernel";
 const KERNEL: &str = "remuda in the kernel";
 const NAME_SERVER: &str = "remuda's name server";
 const UNBOUND: &str = "Unbound";
@@ -54,6 +59,9 @@ pub fn run() -> Result<()> {
         eprintln!("round {} of {ROUNDS}", round + 1);
         let machine = Machine::at_rest()?;
         report.sample("in use while nobody asks", "cores", machine.cores);
+        let took = program::measure(&fleet)?;
+        report.sample("TEST_RUN, calibration", "us", took.calibration_us);
+        report.sample(PROGRAM, "us", took.answer_us - took.calibration_us);
         for server in &servers {
             let (took, cost) = machine.cost_of(server.pid, || client::one_by_one(server, ONE_BY_ONE))?;
             report.sample(&cost_one_by_one(server.name), "us CPU", cost.all_us / took.len() as f64);
@@ -67,11 +75,13 @@ pub fn run() -> Result<()> {
         let beside = abuse::beside(&ours[1], &fleet.greedy.netns)?;
         report.sample(&beside_abuse(), "ms", p99(beside) / 1e3);
         report.sample(GROWN, "MB", (process::rss_bytes(ours[1].pid) as f64 - before) / 1e6);
-        for server in &servers {
-            let (answered, cost) = machine.cost_of(server.pid, || load::saturate(server, &questions))?;
-            report.sample(&per_second(server.name), "1/s", answered.per_second);
-            report.sample(&cost_of_all(server.name), "us CPU", cost.all_us / answered.count);
-            report.sample(&cost_of_server(server.name), "us CPU", cost.server_us / answered.count);
+        for load in &LOADS {
+            for server in &servers {
+                let (answered, cost) = machine.cost_of(server.pid, || load::saturate(server, load, &questions))?;
+                report.sample(&per_second(load, server.name), "1/s", answered.per_second);
+                report.sample(&cost_of_all(load, server.name), "us CPU", cost.all_us / answered.count);
+                report.sample(&cost_of_server(load, server.name), "us CPU", cost.server_us / answered.count);
+            }
         }
     }
     compare(&mut report);
@@ -92,8 +102,8 @@ fn beside_abuse() -> String {
     format!("p99 beside a container with {connections} connections and {rate} queries/s, {NAME_SERVER}")
 }
 
-fn per_second(server: &str) -> String {
-    format!("queries/s, {server}")
+fn per_second(load: &Load, server: &str) -> String {
+    format!("{}: queries/s, {server}", load.name)
 }
 
 /// By plain sockets: dnsperf itself takes as much of a query's time as a server does.
@@ -101,12 +111,12 @@ fn cost_one_by_one(server: &str) -> String {
     format!("CPU of a query, client and server, one in flight, {server}")
 }
 
-fn cost_of_all(server: &str) -> String {
-    format!("CPU of a query, dnsperf and server, {server}")
+fn cost_of_all(load: &Load, server: &str) -> String {
+    format!("{}: CPU of a query, client and server, {server}", load.name)
 }
 
-fn cost_of_server(server: &str) -> String {
-    format!("CPU of a query, server alone, {server}")
+fn cost_of_server(load: &Load, server: &str) -> String {
+    format!("{}: CPU of a query, server alone, {server}", load.name)
 }
 
 /// Beside what is promised.
@@ -115,21 +125,26 @@ fn compare(report: &mut Report) {
     report.promise(&at_rate(NAME_SERVER), 1.0);
     report.promise(&beside_abuse(), 20.0);
     report.promise(GROWN, 1.0);
-    report.promise(&cost_of_server(NAME_SERVER), 8.0);
+    report.promise(PROGRAM, 1.0);
     // 10 microseconds where Unbound takes 60; twice its queries per second of a core.
     for (peer, round_trip, cost) in [(UNBOUND, Some(6.0), Some(2.0)), (DNSMASQ, None, None), (KNOT, None, None)] {
         let name = format!("round trip, {peer} : {KERNEL}");
         report.ratio(&name, &one_in_flight(peer), &one_in_flight(KERNEL), round_trip);
-        let name = format!("CPU of a query, client and server, one in flight, {peer} : {KERNEL}");
-        report.ratio(&name, &cost_one_by_one(peer), &cost_one_by_one(KERNEL), cost);
-        let name = format!("CPU of a query, dnsperf and server, {peer} : {KERNEL}");
-        report.ratio(&name, &cost_of_all(peer), &cost_of_all(KERNEL), cost);
-    }
-    for (peer, floor) in [(UNBOUND, Some(1.0)), (DNSMASQ, Some(1.0)), (KNOT, None)] {
-        let name = format!("queries/s, {NAME_SERVER} : {peer}");
-        report.ratio(&name, &per_second(NAME_SERVER), &per_second(peer), floor);
         let name = format!("round trip, {peer} : {NAME_SERVER}");
         report.ratio(&name, &one_in_flight(peer), &one_in_flight(NAME_SERVER), None);
+        let name = format!("CPU of a query, client and server, one in flight, {peer} : {KERNEL}");
+        report.ratio(&name, &cost_one_by_one(peer), &cost_one_by_one(KERNEL), cost);
+    }
+    for load in &LOADS {
+        // Promises were made for one client (ANCHORS.md).
+        let promised = |figure: f64| (load.name != load::SCATTERED.name).then_some(figure);
+        promised(8.0).into_iter().for_each(|most| report.promise(&cost_of_server(load, NAME_SERVER), most));
+        let name = format!("{} : {KERNEL}", cost_of_all(load, UNBOUND));
+        report.ratio(&name, &cost_of_all(load, UNBOUND), &cost_of_all(load, KERNEL), promised(2.0));
+        for (peer, floor) in [(UNBOUND, promised(1.0)), (DNSMASQ, promised(1.0)), (KNOT, None)] {
+            let name = format!("{} : {peer}", per_second(load, NAME_SERVER));
+            report.ratio(&name, &per_second(load, NAME_SERVER), &per_second(load, peer), floor);
+        }
     }
 }
 

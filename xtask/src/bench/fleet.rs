@@ -64,9 +64,7 @@ impl Fleet {
     }
 
     fn up(ports: &[ServicePort]) -> Result<Fleet> {
-        // One that was cut off may have left its lab running, and nobody else uses this name.
-        Lab::down(LAB)?;
-        let lab = Lab::up(&Options::new(LAB, 2).from_files().with_xdp(Xdp::Off))?;
+        let lab = lab(2)?;
         for index in 0..2 {
             let name = format!("h{}", index + 1);
             let told = lab.assignment(&name)?;
@@ -116,6 +114,13 @@ impl Fleet {
         }
         Ok(())
     }
+}
+
+/// The benches' lab, with so many hosts that go by files.
+pub fn lab(hosts: usize) -> Result<Lab> {
+    // One that was cut off may have left its lab running, and nobody else uses this name.
+    Lab::down(LAB)?;
+    Lab::up(&Options::new(LAB, hosts).from_files().with_xdp(Xdp::Off))
 }
 
 fn host(host: &remuda_lab::Host) -> Host {

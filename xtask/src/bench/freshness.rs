@@ -6,7 +6,10 @@ use anyhow::Result;
 use super::faults::{check, measure};
 use super::report::Report;
 
-const CASES: [&str; 2] = ["e14_a_killed_container", "e8_e9_e15_"];
+const DEATHS: &str = "e14_a_killed_container";
+const CUT: &str = "e8_e9_e15_";
+/// Of thirty deaths each; the other case has rounds of its own.
+const ROUNDS: usize = 7;
 /// What is promised in seconds, and of each series the figures that count.
 const PROMISES: [(&str, f64); 5] = [
     ("names say what their host's agent has learned, p99, at most", 0.01),
@@ -19,8 +22,12 @@ const PROMISES: [(&str, f64); 5] = [
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
     let mut all = Report::new("freshness");
-    let failed = measure(&mut all, &CASES)?;
-    all.series.retain(|series| PROMISES.iter().any(|(name, _)| series.name == *name));
+    let mut failed = measure(&mut all, &[CUT])?;
+    for _ in 0..ROUNDS {
+        failed.extend(measure(&mut all, &[DEATHS])?);
+    }
+    all.series
+        .retain(|series| series.name.starts_with("names say") || PROMISES.iter().any(|(name, _)| series.name == *name));
     PROMISES.iter().for_each(|(name, most_s)| all.promise(name, *most_s));
     all.print();
     all.save()?;

@@ -1,22 +1,20 @@
 //! `bench overlay`: one TCP stream and one ping-pong between containers of two hosts, beside the hosts themselves and
 //! the kernel's VXLAN, under the three conditions of ANCHORS.md, all interleaved in one run.
 
+mod ping_pong;
+
 use anyhow::{Context, Result};
 use remuda_lab::netns;
 use std::process::{Child, Stdio};
 
 use super::fleet::Fleet;
-use super::peers::KernelVxlan;
-use super::report::{Report, median};
+use super::peers::{BareHost, KernelVxlan};
+use super::report::Report;
 use super::xdp_pass;
 
 /// Interleaved rounds: the median of seven ignores three disturbed ones.
 const ROUNDS: usize = 7;
 const STREAM_SECONDS: &str = "2";
-const PING_SECONDS: &str = "1";
-/// Each path's turns in a round of ping-pong, one after the other: its figure is their median. One turn alone says more of
-/// what else the machine did in that second than of the path (21 to 35 us from host to host).
-const PING_TURNS: usize = 5;
 const SOCKPERF_PORT: &str = "11111";
 /// Client and server each stay on a core of their own: where the scheduler puts them changes a round by a third.
 const ON_FIRST_CORE: [&str; 3] = ["taskset", "-c", "0"];
@@ -41,35 +39,31 @@ pub fn run() -> Result<()> {
         path("kernel vxlan", &kernel.netns(0), &kernel.netns(1), KernelVxlan::address(1))?,
         path("remuda", &fleet.containers[0].netns, &fleet.containers[1].netns, &fleet.containers[1].ip)?,
     ];
+    // Hosts of containers track connections, for the NAT to the outside; these two do not, and have no programs of ours.
+    let other = BareHost::beside(&fleet.client, &fleet.hosts[0].link_netns)?;
+    let bare = path("hosts without conntrack", &fleet.client, &other.netns(), BareHost::ADDRESS)?;
     let mut report = Report::new("overlay");
-    plain(&paths, &mut report)?;
+    plain(&paths, &bare, &mut report)?;
     mtu_frames(&fleet, &paths, &mut report)?;
     xdp_attached(&fleet, &paths, &mut report)?;
     report.print();
     report.save()
 }
 
-fn plain(paths: &[Path], report: &mut Report) -> Result<()> {
+fn plain(paths: &[Path], bare: &Path, report: &mut Report) -> Result<()> {
     streams("plain", paths, report)?;
+    let paths: Vec<&Path> = paths.iter().chain([bare]).collect();
+    let series = |path: &str| format!("plain, ping-pong, {path}");
     for round in 0..ROUNDS {
         eprintln!("request/response, round {} of {ROUNDS}", round + 1);
-        let mut turns = vec![Vec::new(); paths.len()];
-        for _ in 0..PING_TURNS {
-            for (path, turns) in paths.iter().zip(&mut turns) {
-                turns.push(ping(path)?);
-            }
-        }
-        for (path, turns) in paths.iter().zip(turns) {
-            report.sample(&format!("plain, ping-pong, {}", path.name), "us", median(&turns));
+        for (path, average_us) in paths.iter().zip(ping_pong::in_turns(&paths)?) {
+            report.sample(&series(path.name), "us", average_us);
         }
     }
     ratios("plain", 1.1, Some(0.92), report);
-    report.ratio(
-        "plain: request/response, host-to-host : remuda",
-        "plain, ping-pong, host to host",
-        "plain, ping-pong, remuda",
-        Some(0.95),
-    );
+    for (peer, floor) in [("host to host", Some(0.95)), (bare.name, None), ("kernel vxlan", None)] {
+        report.ratio(&format!("plain: request/response, {peer} : remuda"), &series(peer), &series("remuda"), floor);
+    }
     Ok(())
 }
 
@@ -136,18 +130,6 @@ fn stream(path: &Path) -> Result<f64> {
     let json: serde_json::Value = serde_json::from_str(&text).context("iperf3's JSON")?;
     let bits = json["end"]["sum_received"]["bits_per_second"].as_f64();
     bits.map(|b| b / 1e9).with_context(|| format!("iperf3 over {} gave no result: {}", path.name, json["error"]))
-}
-
-/// Average latency as sockperf prints it: half a round trip, microseconds.
-fn ping(path: &Path) -> Result<f64> {
-    let measure =
-        ["sockperf", "ping-pong", "--tcp", "-i", &path.address, "-p", SOCKPERF_PORT, "-t", PING_SECONDS, "-m", "64"];
-    let text = netns::output(&path.client, &[&ON_FIRST_CORE[..], &measure].concat())?;
-    let line = text.lines().find(|l| l.contains("avg-lat=") || l.contains("avg-latency="));
-    let value =
-        line.and_then(|l| l.split("avg-lat").nth(1)).map(|l| l.trim_start_matches("ency").trim_start_matches('='));
-    let number = value.and_then(|v| v.trim().split([' ', '(']).next()?.parse().ok());
-    number.with_context(|| format!("sockperf over {} gave no average: {text}", path.name))
 }
 
 /// Bytes and packets that interface `eth0` of this namespace has received.

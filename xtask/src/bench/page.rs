@@ -65,9 +65,9 @@ fn line(page: &mut String, cells: &[String]) {
 }
 
 /// Widths and heights in pixels.
-const WIDTH: usize = 860;
-const NAMES: usize = 380;
+const LETTER: usize = 7;
 const BARS: usize = 360;
+const VALUES: usize = 120;
 const ROW: usize = 22;
 const HEAD: usize = 34;
 
@@ -79,6 +79,8 @@ fn picture(report: &Report) -> String {
             units.push(series.unit);
         }
     });
+    let names = 24 + LETTER * report.series.iter().map(|series| series.name.len()).max().unwrap_or_default();
+    let width = names + BARS + VALUES;
     let mut y = HEAD;
     let mut body = String::new();
     for unit in units {
@@ -87,16 +89,16 @@ fn picture(report: &Report) -> String {
         let _ = writeln!(body, r#"<text x="8" y="{}" class="unit">{}</text>"#, y + 14, escaped(unit));
         y += ROW;
         for series in group {
-            body += &bar(series, y, most);
+            body += &bar(series, names, y, most);
             y += ROW;
         }
         y += ROW / 2;
     }
     format!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" viewBox="0 0 {WIDTH} {y}" role="img">
+        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{y}" viewBox="0 0 {width} {y}" role="img">
 <title>bench {name}: medians, with the lowest and highest round</title>
 <style>text {{ font: 12px sans-serif; fill: #333 }} .head {{ font-weight: bold; font-size: 14px }} .unit {{ fill: #777 }} .peer {{ fill: #b5bcc4 }} .ours {{ fill: #b8652a }} .span {{ stroke: #333; stroke-width: 1 }}</style>
-<rect width="{WIDTH}" height="{y}" fill="#fff"/>
+<rect width="{width}" height="{y}" fill="#fff"/>
 <text x="8" y="20" class="head">bench {name}: medians, with the lowest and highest round</text>
 {body}</svg>
 "##,
@@ -104,24 +106,25 @@ fn picture(report: &Report) -> String {
     )
 }
 
-fn bar(series: &Series, y: usize, most: f64) -> String {
+/// `names`: where they end, and bars begin.
+fn bar(series: &Series, names: usize, y: usize, most: f64) -> String {
     let middle = median(&series.samples);
     let (low, high) = ends(series);
-    let x = |value: f64| NAMES as f64 + (value / most).clamp(0.0, 1.0) * BARS as f64;
+    let x = |value: f64| names as f64 + (value / most).clamp(0.0, 1.0) * BARS as f64;
     let is_ours = ["remuda", "ours", "our "].iter().any(|word| series.name.to_lowercase().contains(word));
     let class = if is_ours { "ours" } else { "peer" };
     format!(
-        "<text x=\"16\" y=\"{base}\">{name}</text>\n<rect x=\"{NAMES}\" y=\"{top}\" width=\"{width:.1}\" height=\"14\" class=\"{class}\"/>\n\
+        "<text x=\"16\" y=\"{base}\">{name}</text>\n<rect x=\"{names}\" y=\"{top}\" width=\"{width:.1}\" height=\"14\" class=\"{class}\"/>\n\
          <line x1=\"{low:.1}\" x2=\"{high:.1}\" y1=\"{line}\" y2=\"{line}\" class=\"span\"/>\n\
          <text x=\"{right}\" y=\"{base}\">{value}</text>\n",
         base = y + 14,
         name = escaped(&series.name),
         top = y + 3,
-        width = x(middle) - NAMES as f64,
+        width = x(middle) - names as f64,
         low = x(low),
         high = x(high),
         line = y + 10,
-        right = NAMES + BARS + 12,
+        right = names + BARS + 12,
         value = number(middle)
     )
 }

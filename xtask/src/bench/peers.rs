@@ -86,3 +86,32 @@ impl Drop for KernelVxlan {
         }
     }
 }
+
+/// A machine with nothing on it, at the lab's switch.
+pub struct BareHost(String);
+
+impl BareHost {
+    pub const ADDRESS: &str = "10.99.4.2";
+
+    /// In one network with `other`. Both are paths of namespaces.
+    pub fn beside(other: &str, switch: &str) -> Result<Self> {
+        let built = Self(format!("rmbench{}-bare", std::process::id()));
+        netns::add(&built.0)?;
+        words(switch, &format!("ip link add bare type veth peer name eth0 netns {}", built.0))?;
+        words(switch, "ip link set bare master br0 up")?;
+        words(&built.netns(), &format!("ip addr add {}/24 dev eth0", Self::ADDRESS))?;
+        words(&built.netns(), "ip link set eth0 up")?;
+        words(other, "ip addr add 10.99.4.1/24 dev eth0")?;
+        Ok(built)
+    }
+
+    pub fn netns(&self) -> String {
+        format!("/run/netns/{}", self.0)
+    }
+}
+
+impl Drop for BareHost {
+    fn drop(&mut self) {
+        let _ = netns::delete(&self.0); // nobody is left to tell
+    }
+}

@@ -69,7 +69,9 @@ impl Report {
     }
 
     pub fn print(&self) {
-        println!("\n{:<44} {:>12}  {:<8} {:>6}  promised", "measured (median)", "", "unit", "rounds");
+        let names = self.series.iter().map(|s| &s.name).chain(self.ratios.iter().map(|r| &r.name));
+        let width = names.map(String::len).fold(44, usize::max);
+        println!("\n{:<width$} {:>12}  {:<8} {:>6}  promised", "measured (median)", "", "unit", "rounds");
         for s in &self.series {
             let middle = median(&s.samples);
             let verdict = match s.most {
@@ -77,9 +79,9 @@ impl Report {
                 Some(most) => format!("<= {most}  NOT MET"),
                 None => "-".into(),
             };
-            println!("{:<44} {middle:>12.2}  {:<8} {:>6}  {verdict}", s.name, s.unit, s.samples.len());
+            println!("{:<width$} {middle:>12.2}  {:<8} {:>6}  {verdict}", s.name, s.unit, s.samples.len());
         }
-        println!("\n{:<44} {:>12}  {:<15} promised", "ratio (median of rounds)", "", "spread");
+        println!("\n{:<width$} {:>12}  {:<15} promised", "ratio (median of rounds)", "", "spread");
         for r in &self.ratios {
             let verdict = match r.floor {
                 Some(floor) if r.median >= floor => format!(">= {floor}  met"),
@@ -87,7 +89,7 @@ impl Report {
                 None => "-".into(),
             };
             let spread = format!("{:.2} to {:.2}", r.spread[0], r.spread[1]);
-            println!("{:<44} {:>12.3}  {spread:<15} {verdict}", r.name, r.median);
+            println!("{:<width$} {:>12.3}  {spread:<15} {verdict}", r.name, r.median);
         }
     }
 

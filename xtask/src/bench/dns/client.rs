@@ -84,7 +84,7 @@ pub const OPTION: &str = "65001:00";
 const OPT: [u8; 16] = [0, 0, 41, 4, 208, 0, 0, 0, 0, 0, 5, 253, 233, 0, 1, 0];
 
 /// A recursive query for A records (RFC 1035, 4.1) with id 0.
-fn question(name: &str, has_option: bool) -> Vec<u8> {
+pub fn question(name: &str, has_option: bool) -> Vec<u8> {
     let mut message = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, has_option.into()];
     for label in name.split('.') {
         message.push(label.len() as u8);
@@ -96,7 +96,7 @@ fn question(name: &str, has_option: bool) -> Vec<u8> {
 }
 
 /// NOERROR to this question, with all members.
-fn is_whole(answer: &[u8], question: &[u8]) -> bool {
+pub fn is_whole(answer: &[u8], question: &[u8]) -> bool {
     let is_answer = answer.get(..2) == question.get(..2) && answer.get(3).is_some_and(|flags| flags & 15 == 0);
     is_answer && answer.get(6..8) == Some(&(MEMBERS as u16).to_be_bytes())
 }

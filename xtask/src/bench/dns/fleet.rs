@@ -2,12 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use remuda_api::assignment::{Assignment, Endpoint, Node, Service};
-use remuda_lab::{Lab, Options, Xdp};
+use remuda_lab::Lab;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use super::{KERNEL, MEMBERS, NAME_SERVER, SERVICES, Server, ZONE, client, cost, members};
-use crate::bench::fleet::{LAB, Place, START_LIMIT, place, with_client, with_containers};
+use crate::bench::fleet::{Place, START_LIMIT, lab, place, with_client, with_containers};
 
 const HOST: &str = "h1";
 /// Its number among containers; the second one is on another host.
@@ -32,7 +32,7 @@ pub struct Fleet {
 
 impl Fleet {
     pub fn up() -> Result<Fleet> {
-        let lab = Lab::up(&Options::new(LAB, 1).from_files().with_xdp(Xdp::Off))?;
+        let lab = lab(1)?;
         let told = with_services(with_client(with_containers(lab.assignment(HOST)?, 0, &[]), GREEDY));
         lab.assign(HOST, &told)?;
         let (container, greedy) = (place(0)?, place(GREEDY)?);
@@ -66,6 +66,10 @@ impl Fleet {
     /// Namespace of the client outside, which is idle here.
     pub fn outside(&self) -> Result<String> {
         self.lab.netns("client")
+    }
+
+    pub fn host(&self) -> &remuda_lab::Host {
+        &self.lab.state.hosts[0]
     }
 
     /// Gone with the lab.

@@ -11,9 +11,25 @@ use super::client::OPTION;
 use super::cost::{CLIENT_CORE, pin};
 use super::{SERVICES, Server, name};
 
-const SECONDS: &str = "2";
+const SECONDS: &str = "1";
 /// In flight at a time; dnsperf's own default.
 const IN_FLIGHT: &str = "100";
+
+/// How dnsperf asks.
+pub struct Load {
+    pub name: &'static str,
+    sockets: &'static str,
+    /// Of the scheduler, as chrt(1) calls it.
+    policy: &'static str,
+}
+
+/// dnsperf's two threads share a core here, and the one that hears interrupts the one that asks: where answers come at once, for
+/// each of them. That is a third of its time, and says nothing of servers.
+pub const PLAIN: Load = Load { name: "dnsperf", sockets: "1", policy: "--other" };
+/// Here it does not (sched(7), SCHED_BATCH), and every server is asked faster.
+pub const UNINTERRUPTED: Load = Load { name: "dnsperf uninterrupted", sockets: "1", policy: "--batch" };
+/// No two answers in a row go to the same socket, so none travel together.
+pub const SCATTERED: Load = Load { name: "dnsperf with 8 sockets", sockets: "8", policy: "--other" };
 
 pub struct Answered {
     pub count: f64,
@@ -28,10 +44,11 @@ pub fn questions(dir: &Path) -> Result<PathBuf> {
     Ok(path)
 }
 
-pub fn saturate(server: &Server, questions: &Path) -> Result<Answered> {
-    let mut command = Command::new("dnsperf");
+pub fn saturate(server: &Server, load: &Load, questions: &Path) -> Result<Answered> {
+    let mut command = Command::new("chrt");
+    command.args([load.policy, "0", "dnsperf"]);
     command.args(["-s", &server.address.ip().to_string(), "-p", &server.address.port().to_string()]);
-    command.args(["-c", "1", "-q", IN_FLIGHT, "-l", SECONDS, "-d"]).arg(questions);
+    command.args(["-c", load.sockets, "-q", IN_FLIGHT, "-l", SECONDS, "-d"]).arg(questions);
     command.args(if server.has_option { &["-E", OPTION][..] } else { &[] });
     let out = netns::inside(&server.client, || {
         // It inherits this thread's core and namespace.
