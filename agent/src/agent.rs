@@ -256,7 +256,8 @@ fn forget(options: &AgentOptions, identity: Option<&Identity>) {
 impl Agent {
     /// What kernel maps did not take: map, reason, how often.
     pub async fn refusals(&self) -> Vec<(&'static str, &'static str, u64)> {
-        self.parts.kernel.lock().await.as_ref().map_or_else(Vec::new, Kernel::refusals)
+        let of_names = self.parts.names.lock().await.refusals();
+        [self.parts.kernel.lock().await.as_ref().map_or_else(Vec::new, Kernel::refusals), of_names].concat()
     }
 
     /// Slots of the ring arena that are taken, and all there are; None after leaving.

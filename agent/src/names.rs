@@ -4,8 +4,10 @@ use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use remuda_abi::dns::NAMES_MAX;
+use remuda_abi::names::map;
 use remuda_api::assignment::{Assignment, Service};
 use remuda_api::dns::{DnsTrace, DnsWay};
 use remuda_api::link::{ContainerStatus, DnsOrder};
@@ -13,6 +15,8 @@ use remuda_api::resource::DnsAnswer;
 use remuda_dns::{Local, Server, Sockets, Stats, Trace, Upstreams, View};
 
 use crate::keeper::Keeper;
+use crate::kernel::KernelError;
+use crate::kernel::refusals::Refusals;
 use crate::see::members::{Source, members};
 use crate::spoken::Spoken;
 use crate::told::Told;
@@ -29,6 +33,7 @@ pub struct Names {
     withdrawn: BTreeSet<u32>,
     node_id: u16,
     kernel: InKernel,
+    refusals: Refusals,
     /// Of the server's sockets; `None`: they end with this process.
     keeper: Option<Keeper>,
 }
@@ -41,8 +46,14 @@ enum InKernel {
     Unknown,
     Answers(Box<Spoken>),
     /// Since there were so many services and endpoints it answers nothing.
-    Hushed(usize),
+    Hushed {
+        records: usize,
+        failed: Option<Instant>,
+    },
 }
+
+/// After the kernel would not take the names.
+const RETRY: Duration = Duration::from_secs(60);
 
 /// Everybody knows a service by two names, its own stack by one or two more.
 const SERVICES_MAX: usize = NAMES_MAX / 4;
@@ -62,6 +73,7 @@ impl Names {
             withdrawn: BTreeSet::new(),
             node_id,
             kernel: InKernel::Unknown,
+            refusals: Refusals::default(),
             keeper: None,
         }
     }
@@ -144,32 +156,60 @@ impl Names {
 
     /// `changed`: services as they were and are, if that is all. Where the kernel cannot be told, the name server is asked.
     fn tell_kernel(&mut self, told: &Told, changed: Option<Changed>) {
-        let Some((_, server)) = &self.server else { return };
+        let Some(server) = self.server.as_ref().map(|(_, server)| server.clone()) else { return };
         let (records, fits) = (told.record_count(), told.service_count() <= SERVICES_MAX);
-        let (known, changed) = match std::mem::take(&mut self.kernel) {
-            InKernel::Hushed(since) if !fits || records >= since => return self.kernel = InKernel::Hushed(since),
+        let (spoken, changed) = match std::mem::take(&mut self.kernel) {
+            hushed @ InKernel::Hushed { records: then, .. } if !fits || records >= then => return self.kernel = hushed,
             InKernel::Answers(spoken) => (Ok(*spoken), changed),
-            InKernel::Hushed(_) | InKernel::Unknown => (Spoken::open(self.node_id), None),
+            InKernel::Hushed { .. } | InKernel::Unknown => (Spoken::open(self.node_id), None),
         };
-        self.kernel = match known.and_then(|mut spoken| {
-            let result = server.look(|view| match changed {
-                _ if !fits => spoken.hush().map(|()| false),
-                Some(Changed { services, is_same_rest }) => {
-                    let all = (!is_same_rest).then(|| told.services());
-                    spoken.change(view, services.iter(), all).map(|()| true)
-                }
-                None => spoken.renew(view, told.services()).map(|()| true),
-            });
-            // Better none than old ones.
-            result.or_else(|error| spoken.hush().and(Err(error))).map(|answers| answers.then_some(spoken))
-        }) {
+        let spoken = spoken.and_then(|mut spoken| match fits {
+            true => server.look(|view| self.speak(&mut spoken, view, told, changed)).map(|()| Some(spoken)),
+            false => spoken.hush().map(|()| None),
+        });
+        self.kernel = match spoken {
             Ok(Some(spoken)) => InKernel::Answers(Box::new(spoken)),
-            Ok(None) => InKernel::Hushed(records),
+            Ok(None) => InKernel::Hushed { records, failed: None },
             Err(error) => {
-                tracing::warn!(%error, "the name server answers what the kernel could");
-                InKernel::Hushed(records)
+                tracing::warn!(%error, "the name server answers what the kernel could; trying again in {RETRY:?}");
+                InKernel::Hushed { records, failed: Some(Instant::now()) }
             }
         };
+    }
+
+    /// If that fails, once more from nothing: old names may be in the way. After an error there are none, rather than old ones.
+    fn speak(
+        &mut self,
+        spoken: &mut Spoken,
+        view: &View,
+        told: &Told,
+        changed: Option<Changed>,
+    ) -> Result<(), KernelError> {
+        let Err(error) = (match changed {
+            Some(Changed { services, is_same_rest }) => {
+                spoken.change(view, services.iter(), (!is_same_rest).then(|| told.services()))
+            }
+            None => spoken.renew(view, told.services()),
+        }) else {
+            return Ok(());
+        };
+        self.refusals.count(map::DNS_NAMES, &error);
+        spoken.hush()?;
+        spoken.renew(view, told.services()).or_else(|error| spoken.hush().and(Err(error)))
+    }
+
+    /// Tells the kernel again, if that has failed a while ago.
+    pub fn mend(&mut self) {
+        let is_due = matches!(self.kernel, InKernel::Hushed { failed: Some(at), .. } if at.elapsed() >= RETRY);
+        if let Some(told) = self.told().filter(|_| is_due).cloned() {
+            self.kernel = InKernel::Unknown;
+            self.tell_kernel(&told, None);
+        }
+    }
+
+    /// What the kernel's maps of names would not take: map, reason, how often.
+    pub fn refusals(&self) -> Vec<(&'static str, &'static str, u64)> {
+        self.refusals.counts()
     }
 
     /// Begins to look up what a container would be answered.
@@ -197,7 +237,7 @@ impl Names {
     fn is_spoken(&self, server: &Server, asker: IpAddr, answer: &DnsAnswer) -> bool {
         match &self.kernel {
             InKernel::Answers(spoken) => server.look(|view| spoken.answers(view, asker, &answer.name, &answer.kind)),
-            InKernel::Unknown | InKernel::Hushed(_) => false,
+            InKernel::Unknown | InKernel::Hushed { .. } => false,
         }
     }
 

@@ -74,7 +74,7 @@ pub struct Reconciler {
     current: Current,
     breaks: Breaks,
     /// For news that only a glance has seen.
-    owed: Option<Look>,
+    is_round_owed: bool,
     node_id: u16,
     /// Drains are timed from here: the wall clock may be set.
     began: Instant,
@@ -105,13 +105,13 @@ pub enum Ended {
 }
 
 /// How closely to look before the next step, the least first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Look {
     /// Not at all: nothing was found that wants a step.
     None,
     /// Only at what was done to the host and its peers since the last look.
     Forwarding,
-    /// ... and to units: news came from the orchestrator.
+    /// ... and to units: news came, from the orchestrator or of a unit. Devices that go say so themselves.
     Remembered,
     /// At devices, links, peers and routes: something may have happened to them.
     All,
@@ -135,7 +135,7 @@ impl Reconciler {
         let (shown, see) = watch::channel(Arc::new(Shown::default()));
         let (history, failures, current) = (History::default(), Failures::default(), Current::default());
         let (began, watchdog) = (Instant::now(), Watchdog::of_environment());
-        let (breaks, owed) = (Breaks::default(), None);
+        let (breaks, is_round_owed) = (Breaks::default(), false);
         (
             Reconciler {
                 parts,
@@ -146,7 +146,7 @@ impl Reconciler {
                 failures,
                 current,
                 breaks,
-                owed,
+                is_round_owed,
                 node_id,
                 began,
                 watchdog,
@@ -174,11 +174,8 @@ impl Reconciler {
             let shown = self.shown.borrow().generation;
             look = tokio::select! {
                 Ok(()) = self.assignments.changed() => Look::Remembered,
-                () = freshness.sign() => {
-                    self.glance(|_| true).await;
-                    Look::All
-                }
-                () = std::future::ready(()), if self.owed.is_some() => Look::Remembered,
+                () = freshness.sign() => Look::Remembered,
+                () = std::future::ready(()), if self.is_round_owed => Look::Remembered,
                 () = breaks.past(shown), if shown != self.current.progress.reached => self.show_generation(),
                 () = permits::news(&mut permits) => Look::Remembered,
                 Ok(()) = next(deletions.as_ref()) => Look::All,

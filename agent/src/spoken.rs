@@ -71,8 +71,9 @@ impl Spoken {
         })
     }
 
-    /// From now on the name server is asked for everything.
+    /// From now on the name server is asked for everything, and there is room for all names.
     pub fn hush(&mut self) -> Result<(), KernelError> {
-        self.maps.set_zone(None)
+        self.maps.set_zone(None)?;
+        self.maps.forget(&self.maps.keys()?)
     }
 }

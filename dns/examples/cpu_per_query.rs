@@ -1,7 +1,8 @@
 //! What a query costs: `cargo run --release -p remuda-dns --example cpu_per_query`.
 //!
 //! Prints the time of the pure step (bytes to bytes), what a view of 10,000 services takes to build, hold and change, and the
-//! server's CPU per query over loopback, where this process is the client and a second copy of it the server.
+//! server's CPU per query over loopback, where this process is the client and a second copy of it the server. With `view`,
+//! the view alone: `cargo xtask bench dns` reads its figures.
 
 mod second;
 
@@ -21,8 +22,11 @@ fn main() {
         second::serve(&fleet(1_000));
         return;
     }
-    pure();
     build();
+    if std::env::args().any(|word| word == "view") {
+        return;
+    }
+    pure();
     for in_flight in [1, 32] {
         over_loopback(in_flight);
     }
@@ -50,10 +54,15 @@ fn build() {
     let mut view = View::build(&fleet, &Local::default());
     let elapsed = begin.elapsed();
     let memory_kib = resident_kib(std::process::id()) - before_kib;
-    println!("view of 10,000 services x {MEMBERS}: built in {elapsed:?}, {memory_kib} KiB");
     let mut took: Vec<Duration> = (0..1_000).map(|id| change(&mut view, &fleet, id * 7)).collect();
     took.sort();
-    println!("one of them changed: p50 {:?}, p99 {:?}", took[500], took[990]);
+    let ms = |time: Duration| time.as_secs_f64() * 1e3;
+    let memory_mb = memory_kib as f64 * 1024.0 / 1e6;
+    for (what, value, unit) in
+        [("built", ms(elapsed), "ms"), ("one changed, p99", ms(took[990]), "ms"), ("memory", memory_mb, "MB")]
+    {
+        println!("remuda-figure: remuda's view of 10000 services x {MEMBERS}, {what}\t{value:.3}\t{unit}");
+    }
 }
 
 /// One member of a service leaves and comes back; returns what half of that took.

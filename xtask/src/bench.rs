@@ -5,6 +5,7 @@ mod connect;
 mod dns;
 mod docker;
 mod faults;
+mod figure;
 mod fleet;
 mod freshness;
 mod lb;

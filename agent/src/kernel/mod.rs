@@ -1,6 +1,6 @@
 //! The kernel's side of one host: makes it hold one action at a time, and tells what it holds.
 //!
-//! Reading order: [`programs`] (load, attach; one by [`resets`]), [`pins`], [`maps`] (typed access), [`layout`] and [`takeover`] (of
+//! Reading order: [`apply`] (who does which action), [`programs`] (load, attach; one by [`resets`]), [`pins`], [`maps`] (typed access), [`layout`] and [`takeover`] (of
 //! another build) ; [`host`] and [`host6`] (`remuda0`, uplinks, settings), [`egress`], [`peers`] (nodes and routes),
 //! [`endpoint`] (containers), [`rescues`] (dead ones), [`balance`], [`rings`] and [`cells`] (frontends; in memory [`held`], found by [`adopt`],
 //! compared by [`audit`]; [`ring_map`] is the rings' arena, [`ports`] what programs know of
@@ -12,6 +12,7 @@
 //! repeats the step that was under way. Nothing of the plan is known here.
 
 mod adopt;
+mod apply;
 mod arena;
 mod audit;
 mod balance;
@@ -45,7 +46,7 @@ mod pins;
 mod ports;
 pub(crate) mod programs;
 mod reap;
-mod refusals;
+pub(crate) mod refusals;
 mod rescues;
 mod resets;
 mod ring_map;
@@ -66,7 +67,7 @@ use remuda_abi::names::program;
 use remuda_abi::next_hop::NextHop;
 
 use self::audit::Audit;
-use self::balance::{Balance, Results};
+use self::balance::Balance;
 use self::error::Attempt;
 pub use self::error::KernelError;
 pub use self::flows::Breaker;
@@ -83,7 +84,6 @@ use self::ring_map::arena_slots;
 pub use self::ring_map::{ARENA_BYTES_MAX, ARENA_BYTES_MIN};
 use self::settings::Record;
 pub use self::watch::Watch;
-use crate::action::{Action, HostConfig};
 use crate::facts;
 use crate::observed::ObservedKernel;
 use crate::options::{FlowRates, Xdp};
@@ -244,85 +244,6 @@ impl Kernel {
         }
     }
 
-    /// Does one action; `netns` is the unit's network namespace and needed by `PlugEndpoint` alone.
-    /// Actions of the runtime and of names are not for here and do nothing.
-    pub async fn apply(&mut self, action: &Action, netns: Option<&Path>) -> Result<(), KernelError> {
-        if action.is_of_balancer() {
-            return self.apply_together(&[action]).into_iter().collect();
-        }
-        match action.unit() {
-            Some(_) => self.are_endpoints_seen = false,
-            None => self.seen = None,
-        }
-        match action {
-            Action::SetHost(config) => self.set_host(config),
-            Action::PutRoute(prefix, route) => peers::put_route(self, *prefix, *route),
-            Action::RemoveRoute(prefix) => peers::remove_route(self, *prefix),
-            Action::PutNode(node) => peers::put_node(self, *node),
-            Action::RemoveNode(node) => peers::remove_node(self, *node),
-            Action::PlugEndpoint(plug) => match netns {
-                Some(netns) => endpoint::plug(self, plug, netns),
-                None => {
-                    Err(KernelError::Unusable(format!("{} has no network namespace: create the unit first", plug.name)))
-                }
-            },
-            Action::UnplugEndpoint { name, ip } => endpoint::unplug(self, name, *ip),
-            Action::PutRescue(rescue) => rescues::put(self, rescue),
-            Action::RemoveRescue(ip) => rescues::remove(self, *ip),
-            Action::BreakFlows { peers } => Breaker::of(self)?.break_flows(peers),
-            _ => Ok(()),
-        }
-    }
-
-    /// Does steps of the balancer, which are all of one kind, in batches: one result for each, in order.
-    pub fn apply_together(&mut self, actions: &[&Action]) -> Results {
-        let done = match actions.first() {
-            None => Ok(Results::new()),
-            Some(Action::PutBackend(_)) => {
-                let backends: Vec<_> =
-                    actions.iter().filter_map(|a| if let Action::PutBackend(b) = a { Some(b) } else { None }).collect();
-                balance::put_backends(self, &backends)
-            }
-            Some(Action::RemoveBackend { .. }) => {
-                let ids: Vec<_> = actions
-                    .iter()
-                    .filter_map(|a| if let Action::RemoveBackend { id } = a { Some(*id) } else { None })
-                    .collect();
-                balance::remove_backends(self, &ids)
-            }
-            Some(Action::PutFrontend(_)) => {
-                let frontends: Vec<_> = actions
-                    .iter()
-                    .filter_map(|a| if let Action::PutFrontend(f) = a { Some(f) } else { None })
-                    .collect();
-                balance::put_frontends(self, &frontends)
-            }
-            Some(Action::RemoveFrontend(_)) => {
-                let keys: Vec<_> = actions
-                    .iter()
-                    .filter_map(|a| if let Action::RemoveFrontend(key) = a { Some(*key) } else { None })
-                    .collect();
-                balance::remove_frontends(self, &keys)
-            }
-            Some(other) => Err(KernelError::Unusable(format!("{other} is no step of the balancer"))),
-        };
-        done.unwrap_or_else(|error| {
-            let text = error.to_string();
-            actions.iter().map(|_| Err(KernelError::Unusable(text.clone()))).collect()
-        })
-    }
-
-    /// In another environment, other frontends are ours.
-    fn set_host(&mut self, config: &HostConfig) -> Result<(), KernelError> {
-        let before = self.host().map_or(config.vni, |host| host.vni);
-        host::apply(self, config)?;
-        if before != config.vni {
-            self.balance = Balance::adopt(&self.maps, &self.data_dir)?;
-            locals::mend(self)?;
-        }
-        Ok(())
-    }
-
     /// What maps would not take since this agent began: map, reason, how often.
     pub fn refusals(&self) -> Vec<(&'static str, &'static str, u64)> {
         self.balance.refusals.counts()
@@ -330,7 +251,7 @@ impl Kernel {
 
     /// How each uplink meets XDP, as last seen.
     pub fn xdp(&self) -> Vec<xdp::Uplink> {
-        self.xdp.values().cloned().collect()
+        xdp::as_they_serve(self)
     }
 
     /// Looks the ways to other hosts up again; to be called at least every few seconds, and when routes or neighbours

@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
+use aya::maps::MapError;
+use remuda_abi::names::map;
+
 use super::balance::Results;
 use super::batch::Refused;
 use super::error::KernelError;
+use crate::action::Action;
 
 /// A map that is full refuses thousands at a time; one line says it.
 const LOG_EVERY: Duration = Duration::from_secs(60);
@@ -35,20 +39,57 @@ impl Refusals {
     }
 
     pub(crate) fn note(&mut self, map: &'static str, what: String, cause: io::Error) -> KernelError {
-        *self.counts.entry((map, reason(&cause))).or_default() += 1;
         let error = KernelError::Refused { map, what, cause };
-        let now = Instant::now();
-        if self.logged.get(map).is_none_or(|last| now.duration_since(*last) >= LOG_EVERY) {
-            self.logged.insert(map, now);
+        self.count(map, &error);
+        error
+    }
+
+    /// A step has failed. What names a map was noted where it was refused.
+    pub(super) fn count_step(&mut self, action: &Action, error: &KernelError) {
+        if matches!(error, KernelError::Step { .. }) {
+            self.count(map_of(action), error);
+        }
+    }
+
+    /// Counts `error` if it is a refusal: of the map it names, or else of `map`.
+    pub(crate) fn count(&mut self, map: &'static str, error: &KernelError) {
+        let (map, cause) = match error {
+            KernelError::Refused { map, cause, .. } => (*map, cause),
+            KernelError::Step { cause, .. } => match cause.downcast_ref() {
+                Some(MapError::SyscallError(failed)) if failed.call == "bpf_map_update_elem" => (map, &failed.io_error),
+                _ => return,
+            },
+            _ => return,
+        };
+        *self.counts.entry((map, reason(cause))).or_default() += 1;
+        if self.is_to_be_said(map, Instant::now()) {
             let total: u64 = self.counts.iter().filter(|((of, _), _)| *of == map).map(|(_, count)| count).sum();
             tracing::warn!(refused = total, "{error}");
         }
-        error
+    }
+
+    fn is_to_be_said(&mut self, map: &'static str, now: Instant) -> bool {
+        let is_due = self.logged.get(map).is_none_or(|last| now.duration_since(*last) >= LOG_EVERY);
+        self.logged.extend(is_due.then_some((map, now)));
+        is_due
     }
 
     /// (map, reason) and how often, since this agent began.
     pub(crate) fn counts(&self) -> Vec<(&'static str, &'static str, u64)> {
         self.counts.iter().map(|((map, reason), count)| (*map, *reason, *count)).collect()
+    }
+}
+
+/// The map that a step writes, or the first of several.
+fn map_of(action: &Action) -> &'static str {
+    match action {
+        Action::PutRoute(..) => map::ROUTES4,
+        Action::PutNode(_) => map::NODES,
+        Action::PlugEndpoint(_) => map::ENDPOINTS,
+        Action::PutRescue(_) => map::RESCUES4,
+        Action::PutBackend(_) => map::BACKENDS,
+        Action::PutFrontend(_) => map::FRONTENDS4,
+        _ => map::HOST,
     }
 }
 
@@ -64,6 +105,25 @@ fn reason(cause: &io::Error) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_map_is_spoken_of_once_a_minute() {
+        let (mut refusals, begin) = (Refusals::default(), Instant::now());
+        let said = [("A", 0), ("A", 59), ("B", 59), ("A", 60), ("A", 61)]
+            .map(|(map, at_s)| refusals.is_to_be_said(map, begin + Duration::from_secs(at_s)));
+        assert_eq!(said, [true, false, true, true, false]);
+    }
+
+    #[test]
+    fn of_failed_steps_those_count_that_a_map_refused() {
+        let mut refusals = Refusals::default();
+        for call in ["bpf_map_update_elem", "bpf_map_lookup_elem"] {
+            let failed = aya::sys::SyscallError { call, io_error: io::Error::from_raw_os_error(libc::ENOMEM) };
+            refusals
+                .count("ROUTES4", &KernelError::Step { attempt: "route".into(), cause: MapError::from(failed).into() });
+        }
+        assert_eq!(refusals.counts(), [("ROUTES4", "memory", 1)]);
+    }
 
     #[test]
     fn each_refusal_is_counted_and_says_map_object_and_what_to_do() {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use remuda_abi::host::{HOST_MORE_POOLS, POOLS};
 use remuda_abi::names::program;
 use serde::Serialize;
 
@@ -68,6 +69,19 @@ pub(crate) fn apply(kernel: &mut Kernel, config: &HostConfig) -> Result<(), Kern
         }
     }
     ways::refresh(kernel)
+}
+
+/// Every uplink as last seen; one whose program passes everything is as good as off.
+pub(crate) fn as_they_serve(kernel: &Kernel) -> Vec<Uplink> {
+    let is_idle = kernel.host().is_ok_and(|host| host.flags & HOST_MORE_POOLS != 0);
+    let mut uplinks: Vec<Uplink> = kernel.xdp.values().cloned().collect();
+    for uplink in uplinks.iter_mut().filter(|uplink| is_idle && uplink.mode != Mode::Off) {
+        // One place is the name server's.
+        let why =
+            format!("XDP knows {} overlay and VIP pools, and this fleet has more; tc serves everything", POOLS - 1);
+        (uplink.mode, uplink.why) = (Mode::Off, why);
+    }
+    uplinks
 }
 
 /// Takes it off every uplink.

@@ -33,7 +33,8 @@ struct Found {
 impl Reconciler {
     pub(super) async fn round(&mut self, look: Look) -> Result<Round, String> {
         self.watchdog.alive(Instant::now());
-        let look = self.owed.take().map_or(look, |owed| owed.max(look));
+        self.is_round_owed = false;
+        self.parts.names.lock().await.mend();
         let Some(told) = self.take_assignment().await else { return Ok(Round::Settled(None)) };
         let (whole, lapses_in_ms) = permits::permitted(self.parts.permits.as_ref(), &told);
         let Found { observed, unlisted, plan, at_ms } = self.look(look, &whole).await?;

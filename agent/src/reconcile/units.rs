@@ -7,8 +7,8 @@ use std::time::Instant;
 use futures::FutureExt;
 use futures::future::join_all;
 
+use super::Reconciler;
 use super::steps::chunks;
-use super::{Look, Reconciler};
 use crate::action::Action;
 use crate::desired::Desired;
 use crate::permits::permitted;
@@ -67,10 +67,10 @@ impl Reconciler {
 
     /// What it means for units is for the next round to find out.
     async fn news(&mut self) {
-        let look = tokio::select! {
-            Ok(()) = self.assignments.changed() => Look::Remembered,
-            () = self.parts.freshness.sign() => Look::All,
-        };
-        self.owed = self.owed.max(Some(look));
+        tokio::select! {
+            Ok(()) = self.assignments.changed() => {}
+            () = self.parts.freshness.sign() => {}
+        }
+        self.is_round_owed = true;
     }
 }

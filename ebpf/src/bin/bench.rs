@@ -1,20 +1,21 @@
-//! The load balancer's bench, kernel side; no part of the product (`xtask/src/bench/lb.rs` says how it is used).
+//! The benches' kernel side; no part of the product (`xtask/src/bench/lb.rs` and `dns/program.rs` say how it is used).
 //!
 //! An XDP test run hands the program the packet as it left it, so one that grows the packet cannot be repeated. `again`
 //! makes the packet what it was, as any of the flows', and tail-calls the program under test; `bounce` in that place is
 //! the calibration, and `bare` the yardstick: the least a balancer without a flow table can do, line by line the prototype
 //! of which ANCHORS.md gives the cost. So `again` does the same work for both, the helper's call that takes off what was grown included.
+//! `ask_again` and `unanswered` are the same for queries, which become their answers.
 #![cfg_attr(target_arch = "bpf", no_std, no_main)]
 
 #[cfg(target_arch = "bpf")]
 mod entry {
     use aya_ebpf::{
         EbpfContext as _,
-        bindings::{xdp_action, xdp_md},
+        bindings::{TC_ACT_OK, TC_ACT_SHOT, xdp_action, xdp_md},
         btf_maps::{Array, HashMap, PerCpuArray, ProgramArray},
-        helpers::generated::{bpf_get_prandom_u32, bpf_xdp_adjust_head},
-        macros::{btf_map, xdp},
-        programs::XdpContext,
+        helpers::generated::{bpf_get_prandom_u32, bpf_skb_change_tail, bpf_xdp_adjust_head},
+        macros::{btf_map, classifier, xdp},
+        programs::{TcContext, XdpContext},
     };
 
     /// Eight words of a frame.
@@ -71,6 +72,32 @@ mod entry {
     #[xdp]
     pub fn bounce(_: XdpContext) -> u32 {
         xdp_action::XDP_TX
+    }
+
+    /// A whole frame.
+    const QUERY_BYTES: usize = 68;
+    const QUERIES_LEN: u32 = 900;
+    #[btf_map]
+    static QUERIES: Array<[u32; QUERY_BYTES / 4], { QUERIES_LEN as usize }> = Array::new();
+    /// 0 -> the program under test.
+    #[btf_map]
+    static ASKED: ProgramArray<1> = ProgramArray::new();
+
+    #[classifier]
+    pub fn ask_again(c: TcContext) -> i32 {
+        // SAFETY: no arguments.
+        let Some(query) = QUERIES.get(unsafe { bpf_get_prandom_u32() } % QUERIES_LEN) else { return TC_ACT_SHOT };
+        // SAFETY: a live context; no pointers besides.
+        if unsafe { bpf_skb_change_tail(c.skb.skb, QUERY_BYTES as u32, 0) } == 0 && c.store(0, query, 0).is_ok() {
+            // SAFETY: nothing here needs to be dropped.
+            unsafe { ASKED.tail_call(&c, 0) };
+        }
+        TC_ACT_SHOT
+    }
+
+    #[classifier]
+    pub fn unanswered(_: TcContext) -> i32 {
+        TC_ACT_OK
     }
 
     /// The prototype's tables: frontend -> where its ring begins; ring; backends; packets and bytes of each.

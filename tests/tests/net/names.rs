@@ -4,6 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use aya::maps::{HashMap, Map, MapData};
+use remuda_abi::addr::METRICS_PORT;
+use remuda_abi::dns::{NameAnswer, NameKey};
+use remuda_abi::names::{PIN_MAPS, map};
 use remuda_lab::fault::Frozen;
 use remuda_lab::{netns, process, wait_for};
 use remuda_tests::fleet::{Fleet, Wanted, service};
@@ -60,4 +64,31 @@ fn members_enter_names_while_a_step_for_another_container_hangs() -> Result<()> 
     }
     drop(frozen);
     fleet.synced(6 * LIMIT)
+}
+
+#[test]
+fn a_map_of_names_that_is_full_of_old_ones_is_counted_and_the_kernel_answers_again() -> Result<()> {
+    const LIMIT: Duration = Duration::from_secs(60);
+    let mut fleet = Fleet::up("full-names", 1)?;
+    let one = [Wanted { name: "one", service_id: 50, ..Wanted::default() }];
+    let services = [service(50, "web", "10.43.0.10"), service(51, "api", "10.43.0.11")];
+    fleet.assign(&services[..1], &one)?;
+    fleet.synced(LIMIT)?;
+    let pin = fleet.lab.state.hosts[0].bpf_dir.join(PIN_MAPS).join(map::DNS_NAMES);
+    let mut names = HashMap::<_, [u32; size_of::<NameKey>() / 4], [u8; size_of::<NameAnswer>()]>::try_from(
+        Map::HashMap(MapData::from_pin(pin)?),
+    )?;
+    let added = (0..u32::MAX).take_while(|nth| names.insert([*nth; _], [0; _], 0).is_ok()).count();
+    ensure!(added > 60_000, "it is full after {added}");
+    fleet.assign(&services, &one)?;
+    fleet.synced(LIMIT)?;
+    ensure!(netns::inside(&fleet.netns("one")?, || look_up("web.test"))??.addresses.len() == 1);
+    let metrics = fleet.lab.output("h1", &["curl", "-sS", &format!("http://127.0.0.1:{METRICS_PORT}/metrics")])?;
+    for line in [
+        r#"remuda_map_refused_total{map="DNS_NAMES",reason="full"} 1"#,
+        r#"remuda_events_total{event="names_answered"} 1"#,
+    ] {
+        ensure!(metrics.lines().any(|said| said == line), "no {line} in {metrics}");
+    }
+    Ok(())
 }

@@ -219,3 +219,17 @@ fn xdp_id(pair: &Pair) -> Result<u32> {
     let id = text.split("prog/xdp id ").nth(1).and_then(|rest| rest.split_whitespace().next());
     Ok(id.with_context(|| format!("no XDP program: {text}"))?.parse()?)
 }
+
+#[test]
+fn with_more_pools_than_xdp_knows_tc_serves_and_the_mode_says_so() -> Result<()> {
+    let (pair, _mirror) = published(72, Xdp::Native)?;
+    let mut config = pair.config(1);
+    config.vip_pools.push("10.44.0.0/16".parse()?);
+    config.vip_pools.push("10.45.0.0/16".parse()?);
+    pair.apply(1, &[Action::SetHost(config)])?;
+    let Uplink { mode, why, .. } = uplink(&pair)?;
+    assert!(mode == Mode::Off && why.contains("pools"), "{mode:?}: {why}");
+    assert_eq!(ask_tcp(&pair.client(), &at_host_1())?.server, "h2c1");
+    assert_eq!(counted(&pair, Counter::XdpPushed)?, 0);
+    Ok(())
+}

@@ -13,7 +13,9 @@ use anyhow::Result;
 use remuda_lab::process;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use super::figure::figure;
 use super::report::{Report, median};
+use crate::{build_ebpf, cargo};
 use cost::Machine;
 use fleet::Fleet;
 use load::Load;
@@ -49,19 +51,22 @@ pub struct Server {
 }
 
 pub fn run() -> Result<()> {
+    let mut report = Report::new("dns");
+    build_ebpf::build_bench()?;
+    view(&mut report)?;
     let fleet = Fleet::up()?;
     let peers = Peers::start(&fleet.outside()?, &fleet.container.netns, &fleet.dir())?;
     let ours = fleet.servers()?;
     let servers: Vec<&Server> = ours.iter().chain(&peers.servers).collect();
     let questions = load::questions(&fleet.dir())?;
-    let mut report = Report::new("dns");
     for round in 0..ROUNDS {
         eprintln!("round {} of {ROUNDS}", round + 1);
         let machine = Machine::at_rest()?;
         report.sample("in use while nobody asks", "cores", machine.cores);
         let took = program::measure(&fleet)?;
         report.sample("TEST_RUN, calibration", "us", took.calibration_us);
-        report.sample(PROGRAM, "us", took.answer_us - took.calibration_us);
+        report.sample(PROGRAM, "us", took.answer_us);
+        report.sample("TEST_RUN of a single answer, net, remuda in the kernel", "us", took.single_us);
         for server in &servers {
             let (took, cost) = machine.cost_of(server.pid, || client::one_by_one(server, ONE_BY_ONE))?;
             report.sample(&cost_one_by_one(server.name), "us CPU", cost.all_us / took.len() as f64);
@@ -87,6 +92,20 @@ pub fn run() -> Result<()> {
     compare(&mut report);
     report.print();
     report.save()
+}
+
+/// What many names take to hold and to change, in a process that holds nothing else.
+fn view(report: &mut Report) -> Result<()> {
+    let build = ["build", "--release", "--workspace", "--example", "cpu_per_query"];
+    cargo::run(&mut cargo::cargo(&build), "the name server's example did not build")?;
+    for _ in 0..ROUNDS {
+        let mut example = std::process::Command::new(cargo::at("target/release/examples/cpu_per_query"));
+        let said = cargo::output(example.arg("view"))?;
+        said.lines().filter_map(figure).for_each(|(name, value, unit)| report.sample(&name, unit, value));
+    }
+    report.promise("remuda's view of 10000 services x 5, one changed, p99", 1.0);
+    report.promise("remuda's view of 10000 services x 5, memory", 30.0);
+    Ok(())
 }
 
 fn one_in_flight(server: &str) -> String {

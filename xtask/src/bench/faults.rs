@@ -1,14 +1,13 @@
 //! The promises about faults, measured: the cases of `cargo xtask test faults`, longer and several times, beside what
 //! others need (SCENARIOS.md).
 
+use super::figure::figure;
 use super::report::{Report, median};
 use crate::cargo;
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-/// Begins a line with a figure (`tests/src/figure.rs`): name, value, unit, apart by tabs.
-const MARK: &str = "remuda-figure:";
 /// What makes the cases last as long as SCENARIOS.md says, and measure more than once.
 const LONGER: [(&str, &str); 7] = [
     ("REMUDA_FAULTS_ROUNDS", "3"),
@@ -129,14 +128,6 @@ pub fn measure(report: &mut Report, cases: &[&str]) -> Result<Vec<String>> {
     Ok(failed)
 }
 
-/// Name, value and unit of a line that holds a figure.
-fn figure(line: &str) -> Option<(String, f64, &'static str)> {
-    let (name, rest) = line.strip_prefix(MARK)?.trim_start().split_once('\t')?;
-    let (value, unit) = rest.split_once('\t').unwrap_or((rest, ""));
-    let unit = ["s", "MB", "%"].into_iter().find(|known| *known == unit.trim()).unwrap_or("");
-    Some((name.to_owned(), value.trim().parse().ok()?, unit))
-}
-
 fn print(report: &Report) {
     println!("\n{:<74} {:>8} {:>8} {:>9}   others", "", "median", "worst", "promised");
     for Promise { figure, most, peers } in &PROMISES {
@@ -153,17 +144,5 @@ fn print(report: &Report) {
         if PROMISES.iter().all(|promise| promise.figure != series.name) {
             println!("{:<74} {:>8.2} {}", series.name, median(&series.samples), series.unit);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn figures_are_read_from_among_other_lines() {
-        assert_eq!(figure("remuda-figure: E9 link\t1.25\ts"), Some(("E9 link".into(), 1.25, "s")));
-        assert_eq!(figure("remuda-figure: failed\t0\t"), Some(("failed".into(), 0.0, "")));
-        assert_eq!(figure("test cut::e8 ... ok"), None);
     }
 }

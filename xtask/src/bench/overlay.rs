@@ -1,20 +1,25 @@
 //! `bench overlay`: one TCP stream and one ping-pong between containers of two hosts, beside the hosts themselves and
 //! the kernel's VXLAN, under the three conditions of ANCHORS.md, all interleaved in one run.
 
-mod ping_pong;
+mod turns;
 
 use anyhow::{Context, Result};
 use remuda_lab::netns;
 use std::process::{Child, Stdio};
+use std::time::Duration;
 
 use super::fleet::Fleet;
 use super::peers::{BareHost, KernelVxlan};
 use super::report::Report;
 use super::xdp_pass;
+use turns::{Said, in_turns};
 
 /// Interleaved rounds: the median of seven ignores three disturbed ones.
 const ROUNDS: usize = 7;
-const STREAM_SECONDS: &str = "2";
+/// Of all paths together.
+const SECONDS: &str = "6";
+/// sockperf calibrates its clock first, then sleeps for two seconds: turns begin within these.
+const CALIBRATED: Duration = Duration::from_secs(1);
 const SOCKPERF_PORT: &str = "11111";
 /// Client and server each stay on a core of their own: where the scheduler puts them changes a round by a third.
 const ON_FIRST_CORE: [&str; 3] = ["taskset", "-c", "0"];
@@ -56,7 +61,7 @@ fn plain(paths: &[Path], bare: &Path, report: &mut Report) -> Result<()> {
     let series = |path: &str| format!("plain, ping-pong, {path}");
     for round in 0..ROUNDS {
         eprintln!("request/response, round {} of {ROUNDS}", round + 1);
-        for (path, average_us) in paths.iter().zip(ping_pong::in_turns(&paths)?) {
+        for (path, average_us) in paths.iter().zip(ping_pongs(&paths)?) {
             report.sample(&series(path.name), "us", average_us);
         }
     }
@@ -107,29 +112,35 @@ fn ratios(condition: &str, of_vxlan: f64, of_hosts: Option<f64>, report: &mut Re
     report.ratio(&name, &stream("remuda"), &stream("host to host"), of_hosts);
 }
 
+/// Ours is the last of `paths`.
 fn streams(condition: &str, paths: &[Path], report: &mut Report) -> Result<()> {
+    let (ours, paths): (_, Vec<&Path>) = (paths.last().context("a path")?, paths.iter().collect());
     for round in 0..ROUNDS {
         eprintln!("stream, {condition}, round {} of {ROUNDS}", round + 1);
-        for path in paths {
-            let before = received(&path.server)?;
-            let gbits = stream(path)?;
-            let after = received(&path.server)?;
-            report.sample(&format!("{condition}, stream, {}", path.name), "Gb/s", gbits);
-            if path.name == "remuda" {
-                let mean = (after.0 - before.0) / (after.1 - before.1).max(1.0) / 1024.0;
-                report.sample(&format!("{condition}, mean packet at the container"), "KiB", mean);
-            }
+        let before = received(&ours.server)?;
+        let said = in_turns(&paths, &["iperf3", "-J", "-i", "0", "-t", SECONDS, "-c"], Duration::ZERO)?;
+        let after = received(&ours.server)?;
+        for (path, Said { text, share }) in paths.iter().zip(said) {
+            let json: serde_json::Value = serde_json::from_str(&text).context("iperf3's JSON")?;
+            let bits = json["end"]["sum_received"]["bits_per_second"].as_f64();
+            let bits = bits.with_context(|| format!("iperf3 over {} gave no result: {}", path.name, json["error"]))?;
+            report.sample(&format!("{condition}, stream, {}", path.name), "Gb/s", bits / share / 1e9);
         }
+        let mean = (after.0 - before.0) / (after.1 - before.1).max(1.0) / 1024.0;
+        report.sample(&format!("{condition}, mean packet at the container"), "KiB", mean);
     }
     Ok(())
 }
 
-fn stream(path: &Path) -> Result<f64> {
-    let measure = ["iperf3", "-J", "-t", STREAM_SECONDS, "-c", &path.address];
-    let text = netns::output(&path.client, &[&ON_FIRST_CORE[..], &measure].concat())?;
-    let json: serde_json::Value = serde_json::from_str(&text).context("iperf3's JSON")?;
-    let bits = json["end"]["sum_received"]["bits_per_second"].as_f64();
-    bits.map(|b| b / 1e9).with_context(|| format!("iperf3 over {} gave no result: {}", path.name, json["error"]))
+/// Each path's average latency: half a round trip, microseconds.
+fn ping_pongs(paths: &[&Path]) -> Result<Vec<f64>> {
+    let command = ["sockperf", "ping-pong", "--tcp", "-m", "64", "-t", SECONDS, "-p", SOCKPERF_PORT, "-i"];
+    let average = |Said { text, share }| {
+        let number = text.split_once("avg-lat").and_then(|(_, rest)| rest.split_once('=')?.1.split_whitespace().next());
+        let printed: Option<f64> = number.and_then(|number| number.parse().ok());
+        Ok(share * printed.with_context(|| format!("sockperf gave no average: {text}"))?)
+    };
+    in_turns(paths, &command, CALIBRATED)?.into_iter().map(average).collect()
 }
 
 /// Bytes and packets that interface `eth0` of this namespace has received.

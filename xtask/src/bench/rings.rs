@@ -44,11 +44,13 @@ pub fn run() -> Result<()> {
             report.sample(&format!("imbalance, {backends} backends"), "max/mean-1", round.imbalance);
             report.sample(&format!("moved by a removal, {backends} backends"), "x 1/n", round.moved_shares);
         }
+        report.promise(&format!("moved by a removal, {backends} backends"), MOVED_MAX);
         is_kept &= moved <= MOVED_MAX && (backends != 100 || imbalance <= IMBALANCE_MAX);
     }
     println!(
         "\npromised: imbalance <= 1 % at 100 backends, a removal moves <= 1.05/n of the slots (worst of {ROUNDS} seeds)"
     );
+    report.promise("imbalance, 100 backends", IMBALANCE_MAX);
     report.save()?;
     ensure!(is_kept, "a figure is not kept: see the table");
     Ok(())

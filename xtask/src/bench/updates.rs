@@ -1,6 +1,7 @@
 //! `bench updates`: 50,000 services into the maps of a host, and one change among them (`tests/tests/net/updates.rs`),
 //! beside 10,000 services as kube-proxy writes them with iptables and nftables.
 
+use super::figure::figure;
 use super::nat_table::{NatTable, Tool};
 use super::report::Report;
 use crate::cargo;
@@ -8,8 +9,6 @@ use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-/// Begins a line with a figure (`tests/src/figure.rs`): name, value, unit, apart by tabs.
-const MARK: &str = "remuda-figure:";
 const ENVIRONMENT: [(&str, &str); 4] = [
     ("REMUDA_CHECKER_CHANGES", "10000"),
     ("REMUDA_UPDATES_SERVICES", "50000"),
@@ -74,24 +73,4 @@ fn peer(tool: Tool, report: &mut Report) -> Result<()> {
         changed.as_secs_f64() * 1e3,
     );
     Ok(())
-}
-
-/// Name, value and unit of a line that holds a figure; without a unit it is a count.
-fn figure(line: &str) -> Option<(String, f64, &'static str)> {
-    let (name, rest) = line.strip_prefix(MARK)?.trim_start().split_once('\t')?;
-    let (value, unit) = rest.split_once('\t')?;
-    let unit = if unit.trim() == "ms" { "ms" } else { "" };
-    Some((name.to_owned(), value.trim().parse().ok()?, unit))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn figures_are_read_from_among_other_lines() {
-        assert_eq!(figure("remuda-figure: one more\t0.25\tms"), Some(("one more".into(), 0.25, "ms")));
-        assert_eq!(figure("remuda-figure: failed\t0\t"), Some(("failed".into(), 0.0, "")));
-        assert_eq!(figure("test updates::many ... ok"), None);
-    }
 }

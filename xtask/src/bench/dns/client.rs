@@ -96,7 +96,7 @@ pub fn question(name: &str, has_option: bool) -> Vec<u8> {
 }
 
 /// NOERROR to this question, with all members.
-pub fn is_whole(answer: &[u8], question: &[u8]) -> bool {
+fn is_whole(answer: &[u8], question: &[u8]) -> bool {
     let is_answer = answer.get(..2) == question.get(..2) && answer.get(3).is_some_and(|flags| flags & 15 == 0);
     is_answer && answer.get(6..8) == Some(&(MEMBERS as u16).to_be_bytes())
 }

@@ -58,7 +58,7 @@ impl Fleet {
         Ok(servers)
     }
 
-    fn answered_by_kernel(&self) -> Result<u64> {
+    pub fn answered_by_kernel(&self) -> Result<u64> {
         let said = self.lab.ask(HOST, "counters")?;
         said["counters"]["names_answered"].as_u64().with_context(|| format!("no count of names in {said}"))
     }

@@ -1,70 +1,91 @@
 //! What an answer costs the programs alone: the agent's own, on its live maps, by BPF_PROG_TEST_RUN.
 //!
-//! A query becomes its answer and cannot be run again, so each run is timed by itself. What that takes is the calibration, as
-//! in `bench lb`: a program that returns at once. The figure keeps a copy of the packet that only test runs need, to make room.
+//! As ANCHORS.md has it for the balancer: a wrapper (`ebpf/src/bin/bench.rs`) makes the packet a query again, for any of the names,
+//! and the same wrapper before a program that does nothing is the calibration.
 
 use anyhow::{Context, Result, ensure};
-use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
+use aya::Ebpf;
+use aya::maps::{Array, ProgramArray};
+use aya::programs::{ProgramFd, SchedClassifier, TestRun as _, TestRunOptions};
 use remuda_abi::addr::{DNS_OCTETS, DNS_PORT, GATEWAY_MAC, PROTO_UDP, endpoint_mac, ip_be};
 use remuda_abi::names::{PIN_PROGS, program};
-use remuda_abi::tunnel::TUNNEL_MARK;
 use remuda_lab::netns;
 use std::net::Ipv4Addr;
 
-use super::client::{is_whole, question};
+use super::client::question;
 use super::fleet::Fleet;
-use super::{SERVICES, name};
+use super::name;
 use crate::bench::report::median;
+use crate::{build_ebpf, cargo};
 
-const RUNS: usize = 50_000;
-/// Ethernet, IPv4, UDP.
-const HEADERS_BYTES: usize = 42;
+const REPEAT: u32 = 1_000_000;
+const SINGLE_RUNS: usize = 20_000;
+/// The services whose names are equally long, and the frames that ask for them.
+const ASKED: std::ops::Range<u32> = 100..1000;
+type Frame = [u8; 68];
 /// In struct __sk_buff.
-const MARK_AT: usize = 8;
 const IFINDEX_AT: usize = 40;
 
-/// Medians in microseconds, over all names in turn.
+/// Microseconds of a run.
 pub struct Took {
-    pub answer_us: f64,
     pub calibration_us: f64,
+    /// Less the calibration.
+    pub answer_us: f64,
+    /// The same with one run to a system call: that leaves caches cold, and the packet must be copied to grow.
+    pub single_us: f64,
 }
 
 pub fn measure(fleet: &Fleet) -> Result<Took> {
-    let answering = Loaded::open(fleet, program::ENDPOINT, IFINDEX_AT, host_side(&fleet.container.netns)?)?;
-    // It does not look at what bears our mark.
-    let idle = Loaded::open(fleet, program::UPLINK_EGRESS, MARK_AT, TUNNEL_MARK)?;
-    let asker: Ipv4Addr = fleet.container.ip.parse()?;
-    let frames: Vec<Vec<u8>> = (0..SERVICES).map(|n| frame(asker, &question(&name(n), false))).collect();
-    netns::inside(&fleet.host().netns, || {
-        let (mut answers, mut calibrations, mut out) = (Vec::new(), Vec::new(), [0; 512]);
-        for frame in frames.iter().cycle().take(RUNS) {
-            answers.push(answering.run_us(frame, &mut out)?);
-            ensure!(is_whole(&out[HEADERS_BYTES..], &frame[HEADERS_BYTES..]), "the program did not answer {frame:?}");
-        }
-        for frame in frames.iter().cycle().take(RUNS) {
-            calibrations.push(idle.run_us(frame, &mut out)?);
-        }
-        Ok(Took { answer_us: median(&answers), calibration_us: median(&calibrations) })
-    })?
+    let pin = fleet.host().bpf_dir.join(PIN_PROGS).join(program::ENDPOINT);
+    let ours = SchedClassifier::from_pin(&pin).with_context(|| format!("opening {}", pin.display()))?;
+    let mut bench = Bench::load(fleet)?;
+    let idle = bench.program("unanswered")?.fd()?.try_clone()?;
+    let before = fleet.answered_by_kernel()?;
+    let [empty, full] =
+        netns::inside(&fleet.host().netns, || anyhow::Ok([bench.time(&idle)?, bench.time(ours.fd()?)?]))??;
+    let answered = fleet.answered_by_kernel()? - before;
+    ensure!(answered >= u64::from(REPEAT) + SINGLE_RUNS as u64, "the program answered only {answered} queries");
+    Ok(Took { calibration_us: empty.0, answer_us: full.0 - empty.0, single_us: full.1 - empty.1 })
 }
 
-struct Loaded {
-    program: SchedClassifier,
+struct Bench {
+    object: Ebpf,
     context: Vec<u8>,
+    frame: Frame,
 }
 
-impl Loaded {
-    /// For packets that have `value` in the field `at` this offset.
-    fn open(fleet: &Fleet, name: &str, at: usize, value: u32) -> Result<Loaded> {
-        let pin = fleet.host().bpf_dir.join(PIN_PROGS).join(name);
-        let program = SchedClassifier::from_pin(&pin).with_context(|| format!("opening {}", pin.display()))?;
-        Ok(Loaded { program, context: [&vec![0; at][..], &value.to_ne_bytes()].concat() })
+impl Bench {
+    fn load(fleet: &Fleet) -> Result<Bench> {
+        let mut object = Ebpf::load_file(cargo::at(build_ebpf::BENCH_OBJECT)).context("loading the bench's object")?;
+        let mut queries = Array::try_from(object.map_mut("QUERIES").context("map QUERIES")?)?;
+        let asker: Ipv4Addr = fleet.container.ip.parse()?;
+        for (at, n) in (0..).zip(ASKED) {
+            queries.set(at, Frame::try_from(&frame(asker, &question(&name(n), false))[..])?, 0)?;
+        }
+        let context = [&[0; IFINDEX_AT][..], &host_side(&fleet.container.netns)?.to_ne_bytes()].concat();
+        let mut bench = Bench { frame: queries.get(&0, 0)?, object, context };
+        for name in ["ask_again", "unanswered"] {
+            bench.program(name)?.load().with_context(|| format!("loading the bench's program {name}"))?;
+        }
+        Ok(bench)
     }
 
-    fn run_us(&self, frame: &[u8], out: &mut [u8]) -> Result<f64> {
-        let (data_in, data_out, ctx_in) = (Some(frame), Some(out), Some(&self.context[..]));
-        let ran = self.program.test_run(TestRunOptions { data_in, data_out, ctx_in, ..TestRunOptions::new() })?;
-        Ok(ran.duration.as_secs_f64() * 1e6)
+    fn program(&mut self, name: &str) -> Result<&mut SchedClassifier> {
+        Ok(self.object.program_mut(name).with_context(|| format!("no program {name} in the object"))?.try_into()?)
+    }
+
+    /// Microseconds of a run among many, and of a single one.
+    fn time(&mut self, asked: &ProgramFd) -> Result<(f64, f64)> {
+        ProgramArray::try_from(self.object.map_mut("ASKED").context("map ASKED")?)?.set(0, asked, 0)?;
+        let (frame, context) = (self.frame, self.context.clone());
+        let wrapper = self.program("ask_again")?;
+        let run = |repeat| {
+            let options =
+                TestRunOptions { data_in: Some(&frame), ctx_in: Some(&context), repeat, ..TestRunOptions::new() };
+            anyhow::Ok(wrapper.test_run(options)?.duration.as_secs_f64() * 1e6)
+        };
+        let singles: Result<Vec<f64>> = (0..SINGLE_RUNS).map(|_| run(1)).collect();
+        Ok((run(REPEAT)?, median(&singles?)))
     }
 }
 

@@ -1,0 +1,96 @@
+//! Which file does which action.
+
+use std::path::Path;
+
+use super::balance::{self, Balance, Results};
+use super::{Breaker, Kernel, KernelError, endpoint, host, locals, peers, rescues};
+use crate::action::{Action, HostConfig};
+
+impl Kernel {
+    /// Does one action; `netns` is the unit's network namespace and needed by `PlugEndpoint` alone.
+    /// Actions of the runtime and of names are not for here and do nothing.
+    pub async fn apply(&mut self, action: &Action, netns: Option<&Path>) -> Result<(), KernelError> {
+        if action.is_of_balancer() {
+            return self.apply_together(&[action]).into_iter().collect();
+        }
+        match action.unit() {
+            Some(_) => self.are_endpoints_seen = false,
+            None => self.seen = None,
+        }
+        match action {
+            Action::SetHost(config) => self.set_host(config),
+            Action::PutRoute(prefix, route) => peers::put_route(self, *prefix, *route),
+            Action::RemoveRoute(prefix) => peers::remove_route(self, *prefix),
+            Action::PutNode(node) => peers::put_node(self, *node),
+            Action::RemoveNode(node) => peers::remove_node(self, *node),
+            Action::PlugEndpoint(plug) => match netns {
+                Some(netns) => endpoint::plug(self, plug, netns),
+                None => {
+                    Err(KernelError::Unusable(format!("{} has no network namespace: create the unit first", plug.name)))
+                }
+            },
+            Action::UnplugEndpoint { name, ip } => endpoint::unplug(self, name, *ip),
+            Action::PutRescue(rescue) => rescues::put(self, rescue),
+            Action::RemoveRescue(ip) => rescues::remove(self, *ip),
+            Action::BreakFlows { peers } => Breaker::of(self)?.break_flows(peers),
+            _ => Ok(()),
+        }
+        .inspect_err(|error| self.balance.refusals.count_step(action, error))
+    }
+
+    /// Does steps of the balancer, which are all of one kind, in batches: one result for each, in order.
+    pub fn apply_together(&mut self, actions: &[&Action]) -> Results {
+        let done = match actions.first() {
+            None => Ok(Results::new()),
+            Some(Action::PutBackend(_)) => {
+                let backends: Vec<_> =
+                    actions.iter().filter_map(|a| if let Action::PutBackend(b) = a { Some(b) } else { None }).collect();
+                balance::put_backends(self, &backends)
+            }
+            Some(Action::RemoveBackend { .. }) => {
+                let ids: Vec<_> = actions
+                    .iter()
+                    .filter_map(|a| if let Action::RemoveBackend { id } = a { Some(*id) } else { None })
+                    .collect();
+                balance::remove_backends(self, &ids)
+            }
+            Some(Action::PutFrontend(_)) => {
+                let frontends: Vec<_> = actions
+                    .iter()
+                    .filter_map(|a| if let Action::PutFrontend(f) = a { Some(f) } else { None })
+                    .collect();
+                balance::put_frontends(self, &frontends)
+            }
+            Some(Action::RemoveFrontend(_)) => {
+                let keys: Vec<_> = actions
+                    .iter()
+                    .filter_map(|a| if let Action::RemoveFrontend(key) = a { Some(*key) } else { None })
+                    .collect();
+                balance::remove_frontends(self, &keys)
+            }
+            Some(other) => Err(KernelError::Unusable(format!("{other} is no step of the balancer"))),
+        };
+        let results = done.unwrap_or_else(|error| {
+            actions.iter().take(1).for_each(|first| self.balance.refusals.count_step(first, &error));
+            let text = error.to_string();
+            actions.iter().map(|_| Err(KernelError::Unusable(text.clone()))).collect()
+        });
+        for (action, result) in actions.iter().zip(&results) {
+            if let Err(error) = result {
+                self.balance.refusals.count_step(action, error);
+            }
+        }
+        results
+    }
+
+    /// In another environment, other frontends are ours.
+    fn set_host(&mut self, config: &HostConfig) -> Result<(), KernelError> {
+        let before = self.host().map_or(config.vni, |host| host.vni);
+        host::apply(self, config)?;
+        if before != config.vni {
+            self.balance = Balance::adopt(&self.maps, &self.data_dir)?;
+            locals::mend(self)?;
+        }
+        Ok(())
+    }
+}
