@@ -30,7 +30,7 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 12] = [
+const ALL: [(&str, Bench); 13] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
     ("vip", vip::run),
@@ -41,6 +41,7 @@ const ALL: [(&str, Bench); 12] = [
     ("schedule", schedule::run),
     ("scale", scale::run),
     ("updates", updates::run),
+    ("disruption", faults::disruption),
     ("faults", faults::run),
     ("docker", docker::run),
 ];
@@ -53,7 +54,7 @@ const LISTEN_LIMIT: Duration = Duration::from_secs(10);
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// lb, overlay, vip, conn, dns, freshness, rings, schedule, scale, updates, faults, docker (none named: all)
+    /// lb, overlay, vip, conn, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker (none named: all)
     names: Vec<String>,
 }
 

@@ -83,6 +83,17 @@ pub fn run() -> Result<()> {
     check(&failed)
 }
 
+/// `bench disruption`: of all these, what breaks no connection.
+pub fn disruption() -> Result<()> {
+    crate::setup::tests()?;
+    let mut report = Report::new("disruption");
+    let failed = measure(&mut report, &["disruption::", "upgrade::"])?;
+    promise_all(&mut report);
+    report.print();
+    report.save()?;
+    check(&failed)
+}
+
 pub fn check(failed: &[String]) -> Result<()> {
     if !failed.is_empty() {
         bail!("cases failed, so their figures are missing or mean nothing:\n  {}", failed.join("\n  "));

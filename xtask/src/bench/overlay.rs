@@ -25,6 +25,15 @@ const SOCKPERF_PORT: &str = "11111";
 const ON_FIRST_CORE: [&str; 3] = ["taskset", "-c", "0"];
 const ON_SECOND_CORE: [&str; 3] = ["taskset", "-c", "1"];
 
+/// With what iperf3 is told. By itself it writes 128 KiB at a time. Two large packets leave 752 bytes of that at an MSS of 1,448, and
+/// 2,456 at a tunnel's 1,398, which Nagle's algorithm cuts in two: a host with that MSS loses as much.
+const PLAIN: [(&str, &[&str]); 4] = [
+    ("plain", &[]),
+    ("plain, all with a tunnel's MSS", &["-M", "1410"]),
+    ("plain, writes of 64 KiB", &["-l", "64K"]),
+    ("plain, writes of 1 MiB", &["-l", "1M"]),
+];
+
 /// Where a path begins and ends: namespaces of client and server, address dialled.
 struct Path {
     name: &'static str,
@@ -56,7 +65,10 @@ pub fn run() -> Result<()> {
 }
 
 fn plain(paths: &[Path], bare: &Path, report: &mut Report) -> Result<()> {
-    streams("plain", paths, report)?;
+    for (condition, options) in PLAIN {
+        streams(condition, options, paths, report)?;
+        ratios(condition, 1.1, Some(0.92), report);
+    }
     let paths: Vec<&Path> = paths.iter().chain([bare]).collect();
     let series = |path: &str| format!("plain, ping-pong, {path}");
     for round in 0..ROUNDS {
@@ -65,7 +77,6 @@ fn plain(paths: &[Path], bare: &Path, report: &mut Report) -> Result<()> {
             report.sample(&series(path.name), "us", average_us);
         }
     }
-    ratios("plain", 1.1, Some(0.92), report);
     for (peer, floor) in [("host to host", Some(0.95)), (bare.name, None), ("kernel vxlan", None)] {
         report.ratio(&format!("plain: request/response, {peer} : remuda"), &series(peer), &series("remuda"), floor);
     }
@@ -77,7 +88,7 @@ fn mtu_frames(fleet: &Fleet, paths: &[Path], report: &mut Report) -> Result<()> 
         netns::output(&host.netns, &["ethtool", "-K", "eth0", "tso", "off", "gro", "on"])?;
         netns::output(&host.link_netns, &["ethtool", "-K", &host.link, "tso", "off"])?;
     }
-    streams("mtu frames", paths, report)?;
+    streams("mtu frames", &[], paths, report)?;
     for host in &fleet.hosts {
         netns::output(&host.netns, &["ethtool", "-K", "eth0", "tso", "on"])?;
         netns::output(&host.link_netns, &["ethtool", "-K", &host.link, "tso", "on"])?;
@@ -97,7 +108,7 @@ fn xdp_attached(fleet: &Fleet, paths: &[Path], report: &mut Report) -> Result<()
             link.and_then(|attached| attached).with_context(|| format!("attaching XDP natively on {}", host.name))?,
         );
     }
-    streams("xdp", paths, report)?;
+    streams("xdp", &[], paths, report)?;
     ratios("xdp", 1.0, None, report);
     drop(attached);
     Ok(())
@@ -113,12 +124,16 @@ fn ratios(condition: &str, of_vxlan: f64, of_hosts: Option<f64>, report: &mut Re
 }
 
 /// Ours is the last of `paths`.
-fn streams(condition: &str, paths: &[Path], report: &mut Report) -> Result<()> {
+fn streams(condition: &str, options: &[&str], paths: &[Path], report: &mut Report) -> Result<()> {
     let (ours, paths): (_, Vec<&Path>) = (paths.last().context("a path")?, paths.iter().collect());
     for round in 0..ROUNDS {
         eprintln!("stream, {condition}, round {} of {ROUNDS}", round + 1);
         let before = received(&ours.server)?;
-        let said = in_turns(&paths, &["iperf3", "-J", "-i", "0", "-t", SECONDS, "-c"], Duration::ZERO)?;
+        let said = in_turns(
+            &paths,
+            &[&["iperf3", "-J", "-i", "0", "-t", SECONDS], options, &["-c"]].concat(),
+            Duration::ZERO,
+        )?;
         let after = received(&ours.server)?;
         for (path, Said { text, share }) in paths.iter().zip(said) {
             let json: serde_json::Value = serde_json::from_str(&text).context("iperf3's JSON")?;
