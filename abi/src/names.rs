@@ -94,6 +94,7 @@ pub mod map {
     pub const ENTRY6: &str = "ENTRY6";
     pub const FIB: &str = "FIB";
     pub const TOLD_WAYS: &str = "TOLD_WAYS";
+    pub const CLOCK: &str = "CLOCK";
     /// LRU hash: [`crate::flow::FragmentKey`] -> [`crate::flow::Fragment`].
     pub const FRAGMENTS4: &str = "FRAGMENTS4";
     /// ... of IPv6 datagrams.
@@ -169,6 +170,7 @@ pub mod map {
         ENTRY6,
         FIB,
         TOLD_WAYS,
+        CLOCK,
     ];
 }
 

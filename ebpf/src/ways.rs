@@ -1,7 +1,11 @@
 //! What XDP asks beside all that tc does, answered from the maps and read-only data.
 
 use crate::maps::{Maps, NEXT_HOPS, OWN4, PORT_RINGS};
-use aya_ebpf::helpers::generated::bpf_ktime_get_coarse_ns;
+use aya_ebpf::{
+    btf_maps::PerCpuArray,
+    helpers::generated::{bpf_jiffies64, bpf_ktime_get_coarse_ns},
+    macros::btf_map,
+};
 use remuda_abi::{
     next_hop::{NextHop, lease_tick, next_hop_slot},
     port_ring::{PortRing, port_index},
@@ -11,6 +15,18 @@ use remuda_ebpf::tables::Ways;
 /// [`remuda_abi::names::global::XDP_LOCAL_ONLY`].
 #[unsafe(no_mangle)]
 static XDP_LOCAL_ONLY: aya_ebpf::Global<u32> = aya_ebpf::Global::new(0);
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct Read {
+    jiffies: u64,
+    coarse_ns: u64,
+}
+
+/// 0 -> the coarse clock as this CPU read it last. Written by the program. It moves with the jiffies, which the verifier makes a
+/// plain load of, while asking it takes two calls.
+#[btf_map]
+static CLOCK: PerCpuArray<Read, 1> = PerCpuArray::new();
 
 impl Ways for Maps {
     #[inline(always)]
@@ -32,7 +48,14 @@ impl Ways for Maps {
     }
     #[inline(always)]
     fn lease_tick(&self) -> u32 {
-        // SAFETY: no arguments. Coarse: the clock itself is not read, which would cost half of all the rest.
-        lease_tick(unsafe { bpf_ktime_get_coarse_ns() })
+        let Some(read) = CLOCK.get_ptr_mut(0) else { return u32::MAX };
+        // SAFETY: this CPU's cell; programs do not nest on one CPU. Helpers without arguments.
+        unsafe {
+            let jiffies = bpf_jiffies64();
+            if (*read).jiffies != jiffies {
+                *read = Read { jiffies, coarse_ns: bpf_ktime_get_coarse_ns() };
+            }
+            lease_tick((*read).coarse_ns)
+        }
     }
 }
