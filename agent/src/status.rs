@@ -114,6 +114,12 @@ fn state(desired: Option<&DesiredUnit>, unit: Option<&Unit>, next: Next) -> (&'s
             ("stopped", String::new())
         }
         UnitState::Exited { .. } | UnitState::Failed { .. } if !is_wanted => ("stopping", String::new()),
+        // It is about to be replaced: how it ended says nothing of the one that is wanted under its name.
+        UnitState::Exited { .. } | UnitState::Failed { .. }
+            if desired.is_some_and(|d| d.spec.spec_revision != unit.spec_revision) =>
+        {
+            ("starting", String::new())
+        }
         UnitState::Exited { code: 0, .. } if desired.is_some_and(|d| !comes_back(d.restart, 0)) => {
             ("complete", String::new())
         }
@@ -196,6 +202,12 @@ mod tests {
         assert_eq!(state(Some(&wanted), Some(&unit), Next::Start { wait_ms: 0 }).0, "failed");
         wanted.restart = crate::desired::Restart::OnFailure;
         assert_eq!(state(Some(&wanted), Some(&unit), Next::Start { wait_ms: 0 }).0, "complete");
+        wanted.spec.spec_revision += 1;
+        assert_eq!(
+            state(Some(&wanted), Some(&unit), Next::Start { wait_ms: 0 }).0,
+            "starting",
+            "another job of that name"
+        );
     }
 
     #[test]
