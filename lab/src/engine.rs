@@ -139,7 +139,11 @@ impl Engine {
         }
         command.args(self.flags()).env(MARK, &self.lab).stdin(Stdio::null());
         let child = netns::detach(&mut command, &self.files.join("log")).context("package docker.io")?;
-        Ok(fs::write(self.files.join(ENGINE_PID), child.id().to_string())?)
+        fs::write(self.files.join(ENGINE_PID), child.id().to_string())?;
+        // Spawning returns before the kernel has laid out the command line, by which it is known from here on.
+        wait_for("dockerd has begun", READY_LIMIT, || {
+            Ok((self.pid().is_some() || !process::is_alive(child.id())).then_some(()))
+        })
     }
 
     /// dockerd takes a process that was killed, but that nobody has reaped, for one that runs, and waits for it.
