@@ -47,10 +47,6 @@ impl Case {
 }
 
 impl Datapath {
-    pub fn change(&mut self, change: impl Fn(&mut remuda_ebpf::model::Model)) {
-        change(&mut self.model);
-        self.write_tables().expect("the maps take it");
-    }
     fn change_frontend(&mut self, port: u16, change: impl Fn(&mut Frontend)) {
         let key = FrontendKey::published(VNI, port.to_be(), PROTO_TCP);
         self.change(|m| change(m.frontends.get_mut(&key).expect("a frontend")));
