@@ -120,12 +120,6 @@ impl Datapath {
         Ok(d)
     }
 
-    /// In the model's tables and in the maps.
-    pub fn change(&mut self, change: impl Fn(&mut Model)) {
-        change(&mut self.model);
-        self.write_tables().expect("the maps take it");
-    }
-
     /// Copies the model's tables into the maps.
     pub fn write_tables(&mut self) -> Result<()> {
         let m = &self.model;

@@ -8,10 +8,19 @@ use remuda_dns::{
     prepared::{Scopes, zone},
     reply::{Reply, Transport, reply},
 };
+use remuda_ebpf::model::Model;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 const PORT: u16 = 40_000;
 const MEMBERS: [Ip; 3] = [C2, ON_H2, ON_H3];
+
+impl Datapath {
+    /// In the model's tables and in the maps.
+    pub fn change(&mut self, change: impl Fn(&mut Model)) {
+        change(&mut self.model);
+        self.write_tables().expect("the maps take it");
+    }
+}
 
 /// C1 is of stack shop, C2 of stack blog; `many` has three members, `one` has one, `idle` none, `vip` answers its VIP.
 fn fleet() -> Assignment {
