@@ -6,12 +6,14 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use crate::batch::BATCH;
 use crate::fixture::{APP, WEB, opt, query};
 use crate::message::A;
 use crate::outside_tests::leading_to;
 use crate::server::Server;
 use crate::serving_tests::{FORWARDED, asked, exchange, framed, honest, local, read_framed, start, upstream};
 use crate::stats::Counter;
+use crate::udp::WAITING_PER_ASKER_MAX;
 
 const GREEDY: &str = "127.0.0.2:0";
 const MODEST: &str = "127.0.0.3:0";
@@ -50,9 +52,9 @@ async fn who_asks_too_much_at_once_loses_questions_and_nobody_else_does() {
     while count(&server, &[&lost[..], &[Counter::NoError]].concat()) < 620 {
         tokio::task::yield_now().await;
     }
-    // A thread holds 512 questions of one asker, and may have begun with a batch of up to 16.
-    let lost = count(&server, &lost);
-    assert!((72..=88).contains(&lost), "{lost}");
+    // A thread holds so many questions of one asker, and may have begun with a batch.
+    let (lost, too_many) = (count(&server, &lost) as usize, 600 - WAITING_PER_ASKER_MAX);
+    assert!((too_many - BATCH..=too_many).contains(&lost), "{lost}");
     assert!(count(&server, &[Counter::DropAskerOverBudget]) > 0);
     assert_eq!(count(&server, &[Counter::DropOverload]), 0);
 }

@@ -114,7 +114,7 @@ const BATCHES_PER_TIMED: u32 = 8;
 /// Questions that wait for a thread at once, of up to 4 KiB each; mostly 50 bytes.
 const WAITING_MAX: usize = 2048;
 /// Of these for one asker: what is answered in some 4 ms. A program that asks for more at once has to ask again.
-const WAITING_PER_ASKER_MAX: usize = 512;
+pub(crate) const WAITING_PER_ASKER_MAX: usize = 512;
 
 /// One that waits.
 struct Question {
