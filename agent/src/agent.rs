@@ -225,13 +225,16 @@ async fn watch_and_work(
 /// Between two parts of the table; all of it takes about a minute.
 const REAP_EVERY: Duration = Duration::from_secs(1);
 
-/// Forgets flows whose time is over. Nothing waits for it: the programs believe no such entry.
+/// Tells of flows that found no room, and forgets those whose time is over. Nothing waits for that: the programs believe no such entry.
 async fn reap_flows(parts: Parts) {
     let mut beat = tokio::time::interval(REAP_EVERY);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         beat.tick().await;
         let Some(kernel) = &mut *parts.kernel.lock().await else { return };
+        if let Err(error) = kernel.tell_of_unwritten_flows() {
+            tracing::debug!(%error, "flows that were not written could not be counted");
+        }
         match kernel.reap_flows() {
             Ok(0) => {}
             Ok(count) => tracing::debug!(count, "flows are over"),

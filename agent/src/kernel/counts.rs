@@ -18,7 +18,7 @@ impl Kernel {
         read.collect()
     }
 
-    fn count_of(&self, index: u32, name: &str) -> Result<u64, KernelError> {
+    pub(super) fn count_of(&self, index: u32, name: &str) -> Result<u64, KernelError> {
         let values = self.maps.counters.get(&index, 0).attempt(|| format!("read counter {name}"))?;
         Ok(values.iter().sum())
     }

@@ -5,8 +5,10 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use aya::maps::MapError;
+use remuda_abi::counter::Counter;
 use remuda_abi::names::map;
 
+use super::Kernel;
 use super::balance::Results;
 use super::batch::Refused;
 use super::error::KernelError;
@@ -20,6 +22,8 @@ pub(crate) struct Refusals {
     /// By map, then by what the kernel said.
     counts: BTreeMap<(&'static str, &'static str), u64>,
     logged: BTreeMap<&'static str, Instant>,
+    /// The programs' count of flows they could not write: when it was first read, or last spoken of.
+    unwritten_flows: Option<u64>,
 }
 
 impl Refusals {
@@ -68,6 +72,16 @@ impl Refusals {
         }
     }
 
+    /// The programs have counted `total` flows that they could not write: how many of them are to be spoken of now.
+    fn news_of_flows(&mut self, total: u64, now: Instant) -> Option<u64> {
+        let new = total.saturating_sub(*self.unwritten_flows.get_or_insert(total));
+        if new > 0 && !self.is_to_be_said(map::CONNTRACK4, now) {
+            return None;
+        }
+        self.unwritten_flows = Some(total);
+        (new > 0).then_some(new)
+    }
+
     fn is_to_be_said(&mut self, map: &'static str, now: Instant) -> bool {
         let is_due = self.logged.get(map).is_none_or(|last| now.duration_since(*last) >= LOG_EVERY);
         self.logged.extend(is_due.then_some((map, now)));
@@ -77,6 +91,20 @@ impl Refusals {
     /// (map, reason) and how often, since this agent began.
     pub(crate) fn counts(&self) -> Vec<(&'static str, &'static str, u64)> {
         self.counts.iter().map(|((map, reason), count)| (*map, *reason, *count)).collect()
+    }
+}
+
+impl Kernel {
+    /// Logs what the programs themselves were refused, which they can only count.
+    pub fn tell_of_unwritten_flows(&mut self) -> Result<(), KernelError> {
+        let total = self.count_of(Counter::FlowInsertFailed.index(), Counter::FlowInsertFailed.name())?;
+        if let Some(refused) = self.balance.refusals.news_of_flows(total, Instant::now()) {
+            tracing::warn!(
+                refused,
+                "the tables of flows did not take entries; packets went on. If it lasts, raise `--conntrack-max`"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -112,6 +140,15 @@ mod tests {
         let said = [("A", 0), ("A", 59), ("B", 59), ("A", 60), ("A", 61)]
             .map(|(map, at_s)| refusals.is_to_be_said(map, begin + Duration::from_secs(at_s)));
         assert_eq!(said, [true, false, true, true, false]);
+    }
+
+    #[test]
+    fn unwritten_flows_add_up_until_their_minute_and_an_earlier_agents_are_no_news() {
+        let (mut refusals, begin) = (Refusals::default(), Instant::now());
+        // In the end the counters were made anew.
+        let said = [(5, 0), (7, 1), (8, 2), (10, 61), (10, 200), (0, 201), (1, 202)]
+            .map(|(total, at_s)| refusals.news_of_flows(total, begin + Duration::from_secs(at_s)));
+        assert_eq!(said, [None, Some(2), None, Some(3), None, None, Some(1)]);
     }
 
     #[test]
