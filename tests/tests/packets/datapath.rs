@@ -341,7 +341,7 @@ impl Datapath {
         (name != program::ENDPOINT || !to_unreachable).then_some(NextHop { ifindex: 1, family: 2, address: [0; 4] })
     }
 
-    fn counters(&self) -> Result<BTreeMap<&'static str, u64>> {
+    pub fn counters(&self) -> Result<BTreeMap<&'static str, u64>> {
         let map = self.ebpf.map(map::COUNTERS).and_then(raw::entries).context("COUNTERS")?;
         let values = raw::sums::<1>(map, COUNTERS);
         // Only the kernel tells events, and here nobody drains them.

@@ -2,14 +2,16 @@
 
 use crate::{datapath::*, frame::*, world::*};
 use aya::maps::ProgramArray;
+use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
 use remuda_abi::{
     counter::DropReason,
     names::{map, program},
     stage::Stage,
+    tunnel::Kind,
 };
 
-/// What the kernel refuses to do, though everything was checked before it is asked: no packet is known that makes it.
-const KERNELS_OWN: [DropReason; 3] = [DropReason::PushFailed, DropReason::PopFailed, DropReason::NatFailed];
+/// What the kernel refuses only when it has no memory: all else was checked before it is asked.
+const KERNELS_OWN: [DropReason; 1] = [DropReason::NatFailed];
 
 #[test]
 fn every_drop_reason_is_some_packets_of_these_tests() {
@@ -35,4 +37,26 @@ fn an_endpoints_packet_is_dropped_while_its_program_is_not_there() {
     let outcome = d.in_kernel(program::ENDPOINT, &packet, entry).unwrap();
     assert_eq!(outcome.code, DROPPED);
     assert_eq!(outcome.counters, [(DropReason::StageMissing.name(), 1)].into());
+}
+
+/// A packet that is still to be cut up, and neither as TCP nor as UDP, may not change its length (`bpf_skb_net_grow`): SCTP's are such.
+#[test]
+fn a_packet_that_the_kernel_will_not_grow_or_shrink_is_dropped() {
+    /// In struct __sk_buff.
+    const IFINDEX_AT: usize = 40;
+    const GSO_SIZE_AT: usize = 176;
+    let d = Datapath::load();
+    let (out, back) = (udp(C1, 1, ON_H2, 2), tunnel(H2, H1, Kind::Overlay, udp(ON_H2, 2, C1, 1).ip()));
+    for (name, ifindex, packet, reason) in [
+        (program::ENDPOINT, d.at.c1, out.bytes(), DropReason::PushFailed),
+        (program::UPLINK_INGRESS, d.at.uplink, back.bytes(), DropReason::PopFailed),
+    ] {
+        let mut context = [&[0; GSO_SIZE_AT][..], &8u32.to_ne_bytes()].concat();
+        context[IFINDEX_AT..][..4].copy_from_slice(&ifindex.to_ne_bytes());
+        let program: &SchedClassifier = d.ebpf.program(name).unwrap().try_into().unwrap();
+        let options = TestRunOptions { data_in: Some(&packet), ctx_in: Some(&context), ..TestRunOptions::new() };
+        let before = d.counters().unwrap()[reason.name()];
+        assert_eq!(program.test_run(options).unwrap().return_value as i32, DROPPED, "{reason:?}");
+        assert_eq!(d.counters().unwrap()[reason.name()], before + 1, "{reason:?}");
+    }
 }
