@@ -5,6 +5,7 @@
 //! ring, backends and next hops are read all over. What was found on the way to the bound is in docs/dataplane.md.
 
 mod tables;
+mod tc;
 
 use anyhow::{Context, Result, ensure};
 use aya::maps::{Array, MapData, PerCpuArray, ProgramArray};
@@ -42,13 +43,14 @@ const CALIBRATION: &str = "calibration";
 const BARE: &str = "bare prototype";
 
 /// One thing measured: with these switched on, beside what always is.
-const ROWS: [(&str, &[Feature]); 6] = [
+const ROWS: [(&str, &[Feature]); 7] = [
     ("default", &[]),
     ("udp", &[Feature::Udp]),
     ("previous owners", &[Feature::PreviousOwners]),
+    ("dsr", &[Feature::Dsr]),
     ("external address", &[Feature::ExternalAddress]),
     ("out by another interface", &[Feature::OtherInterface]),
-    ("all together", &[Feature::PreviousOwners, Feature::ExternalAddress, Feature::OtherInterface]),
+    ("all together", &[Feature::PreviousOwners, Feature::Dsr, Feature::ExternalAddress, Feature::OtherInterface]),
 ];
 
 pub fn run() -> Result<()> {
@@ -66,6 +68,8 @@ pub fn run() -> Result<()> {
             }
         }
     }
+    tc::prepare(&mut bench)?;
+    (0..ROUNDS).try_for_each(|_| tc::round(&mut bench, &mut report))?;
     judge(&mut report);
     report.print();
     print_table(&report);
@@ -157,9 +161,9 @@ impl Bench {
         let program = xdp(&mut self.product, program::UPLINK_XDP)?.fd()?.try_clone()?;
         self.put(&program)?;
         let code = if features.contains(&Feature::OtherInterface) { XDP_REDIRECT } else { XDP_TX };
-        let before = self.pushed()?;
+        let before = self.count(Counter::XdpPushed)?;
         let ns = self.turn(flows, features, code)?;
-        let pushed = self.pushed()? - before;
+        let pushed = self.count(Counter::XdpPushed)? - before;
         ensure!(pushed >= u64::from(REPEAT), "only {pushed} of {REPEAT} packets were pushed");
         Ok(ns)
     }
@@ -180,10 +184,10 @@ impl Bench {
         Ok(result.duration.as_nanos() as f64)
     }
 
-    fn pushed(&self) -> Result<u64> {
+    fn count(&self, counter: Counter) -> Result<u64> {
         let counters: PerCpuArray<&MapData, u64> =
             self.product.map(map::COUNTERS).context("map COUNTERS")?.try_into()?;
-        Ok(counters.get(&Counter::XdpPushed.index(), 0)?.iter().sum())
+        Ok(counters.get(&counter.index(), 0)?.iter().sum())
     }
 }
 

@@ -1,15 +1,21 @@
 //! What `bench lb` puts into the maps, and the packet that is sent.
 
 use anyhow::{Context, Result};
-use aya::maps::{Array, HashMap};
+use aya::maps::{Array, HashMap, LpmTrie, lpm_trie::Key};
 use aya::{Ebpf, Pod};
-use remuda_abi::addr::{Mac, PROTO_TCP, PROTO_UDP, TUNNEL_PORT, ip_be};
-use remuda_abi::frontend::{Backend, Frontend, FrontendKey, RingSlot, published_bit, published_word};
+use remuda_abi::addr::{Ip6, Mac, PROTO_TCP, PROTO_UDP, TUNNEL_PORT, ip_be};
+use remuda_abi::endpoint::LocalKey;
+use remuda_abi::frontend::{
+    Backend, FRONTEND_DSR, FRONTEND_RANGES, Frontend, FrontendKey, Policy, RingSlot, published_bit, published_word,
+};
 use remuda_abi::host::{Host, POOLS, Pool};
 use remuda_abi::names::map;
 use remuda_abi::next_hop::{NEXT_HOP_REDIRECT, NextHop, next_hop_slot};
 use remuda_abi::plain::Plain;
+use remuda_abi::policy::{RangeKey, range_prefix_len};
 use remuda_abi::port_ring::{PortRing, port_index};
+use remuda_abi::route::{Route, RouteKey, RouteKind, route_prefix_len};
+use std::net::Ipv6Addr;
 
 /// What may be switched on in a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,6 +27,12 @@ pub enum Feature {
     ExternalAddress,
     /// The next machine is behind another interface.
     OtherInterface,
+    Dsr,
+    /// Policy `source`. XDP leaves this and the following to tc.
+    BySource,
+    /// Only clients of one range are let in.
+    Ranges,
+    Ipv6,
 }
 
 const VNI: u32 = 42;
@@ -28,6 +40,9 @@ const PORT: u16 = 8080;
 const OWN: [u8; 4] = [192, 168, 77, 1];
 const EXTERNAL: [u8; 4] = [203, 0, 113, 80];
 const CLIENT: [u8; 4] = [20, 1, 0, 0];
+const OWN6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, 1).octets();
+const CLIENT6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x20, 0, 0, 0, 0, 0).octets();
+const FRONTEND_ID: u32 = 1;
 const BACKENDS: u32 = 100;
 const SLOTS: u32 = remuda_ring::SIZES[2];
 /// Of a test run: the loopback interface.
@@ -74,17 +89,33 @@ fn frame(features: &[Feature]) -> [u8; FRAME_BYTES] {
     frame
 }
 
+/// A frame of the `nth` client.
+pub fn frame_of(nth: u16, is_syn: bool, features: &[Feature]) -> Vec<u8> {
+    let (mut frame, nth) = (frame(features), nth.to_be_bytes());
+    if is_syn {
+        frame[47] = 0x02;
+    }
+    if !features.contains(&Feature::Ipv6) {
+        return [&frame[..28], &nth, &frame[30..]].concat();
+    }
+    let (macs, proto, transport) = (&frame[..12], frame[23], &frame[34..]);
+    let begin = [0x86, 0xdd, 0x60, 0, 0, 0, 0, transport.len() as u8, proto, 64];
+    [macs, &begin, &CLIENT6[..14], &nth, &OWN6, transport].concat()
+}
+
 /// Everything the program looks at, for a run with these features.
 pub fn write(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
     let has = |feature| features.contains(&feature);
     array(ebpf, map::HOST, [(0, Raw(host()))])?;
     hash(ebpf, map::OWN4, ip_be(EXTERNAL), 1u32)?;
+    write_addresses(ebpf)?;
+    let frontend = frontend(features);
     for proto in [PROTO_TCP, PROTO_UDP] {
         let word = published_word(proto, PORT).context("TCP and UDP have ports")?;
         array(ebpf, map::PUBLISHED, [(word, published_bit(PORT))])?;
-        hash(ebpf, map::FRONTENDS4, Raw(FrontendKey::published(VNI, PORT.to_be(), proto)), Raw(frontend()))?;
+        hash(ebpf, map::FRONTENDS4, Raw(FrontendKey::published(VNI, PORT.to_be(), proto)), Raw(frontend))?;
         let index = port_index(proto, PORT).context("TCP and UDP have ports")?;
-        array(ebpf, map::PORT_RINGS, [(index, Raw(PortRing::of(&frontend())))])?;
+        array(ebpf, map::PORT_RINGS, [(index, Raw(PortRing::of(&frontend)))])?;
     }
     array(ebpf, map::BACKENDS, (1..=BACKENDS).map(|id| (id, Raw(backend(id)))))?;
     let ways = (1..=BACKENDS).map(|id| next_hop(node_id(id), has(Feature::OtherInterface)));
@@ -92,6 +123,21 @@ pub fn write(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
     let previous = if has(Feature::PreviousOwners) { [7, 8, 9] } else { [0; 3] };
     // Neighbouring slots have different owners, as in a real ring.
     array(ebpf, map::RINGS, (0..SLOTS).map(|slot| (slot, Raw(RingSlot::new(1 + slot % BACKENDS, previous)))))
+}
+
+/// What tc alone looks at: who has which address, and which clients are let in.
+fn write_addresses(ebpf: &mut Ebpf) -> Result<()> {
+    let others = (1..=BACKENDS).map(backend).map(|backend| (backend.node_id, backend.node_underlay_ip_be));
+    for (node_id, ip_be) in others.chain([(host().node_id, ip_be(OWN))]) {
+        let route = Raw(Route::new(RouteKind::HostAddress, node_id, ip_be));
+        trie(ebpf, map::ROUTES4, route_prefix_len(32), RouteKey { vni: VNI, ip_be }, route)?;
+    }
+    let own = Raw(Route::new(RouteKind::HostAddress, host().node_id, 0));
+    hash(ebpf, map::HOSTS6, Raw(LocalKey { vni: VNI, ip_be: Ip6::new(OWN6) }), own)?;
+    let range = RangeKey { frontend_id: FRONTEND_ID, client_ip_be: ip_be(CLIENT) };
+    trie(ebpf, map::RANGES4, range_prefix_len(16), range, 1u32)?;
+    let range = RangeKey { frontend_id: FRONTEND_ID, client_ip_be: Ip6::new(CLIENT6) };
+    trie(ebpf, map::RANGES6, range_prefix_len(64), range, 1u32)
 }
 
 /// The yardstick's own tables, of the same sizes.
@@ -111,6 +157,8 @@ fn host() -> Host {
         abi_version: remuda_abi::ABI_VERSION,
         vni: VNI,
         node_underlay_ip_be: ip_be(OWN),
+        node_ip6_be: Ip6::new(OWN6),
+        prefix6_be: [ip_be([0xfd, 0x42, 0, 0]), 0, 0],
         hash_seed: 7,
         tunnel_port_be: TUNNEL_PORT.to_be(),
         node_id: 1000,
@@ -120,9 +168,13 @@ fn host() -> Host {
     }
 }
 
-fn frontend() -> Frontend {
+fn frontend(features: &[Feature]) -> Frontend {
+    let flag = |feature, flag| if features.contains(&feature) { flag } else { 0 };
     Frontend {
-        id: 1,
+        id: FRONTEND_ID,
+        flags: flag(Feature::Dsr, FRONTEND_DSR) | flag(Feature::Ranges, FRONTEND_RANGES),
+        policy: if features.contains(&Feature::BySource) { Policy::Source } else { Policy::Default } as u8,
+        affinity_s: 600,
         ring_slots: SLOTS,
         generation: 1,
         target_port_be: 80u16.to_be(),
@@ -164,4 +216,9 @@ fn array<V: Pod>(ebpf: &mut Ebpf, name: &str, values: impl IntoIterator<Item = (
 fn hash<K: Pod, V: Pod>(ebpf: &mut Ebpf, name: &str, key: K, value: V) -> Result<()> {
     let mut map: HashMap<_, K, V> = ebpf.map_mut(name).with_context(|| format!("map {name}"))?.try_into()?;
     map.insert(key, value, 0).with_context(|| format!("filling map {name}"))
+}
+
+fn trie<K: Plain, V: Pod>(ebpf: &mut Ebpf, name: &str, bits: u32, key: K, value: V) -> Result<()> {
+    let mut map: LpmTrie<_, Raw<K>, V> = ebpf.map_mut(name).with_context(|| format!("map {name}"))?.try_into()?;
+    map.insert(&Key::new(bits, Raw(key)), value, 0).with_context(|| format!("filling map {name}"))
 }
