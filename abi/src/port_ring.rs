@@ -26,7 +26,7 @@ const _: () = assert!(SLOTS_BITS + TRAFFIC_BITS + BASE_BITS < 63);
 const _: () = assert!(crate::traffic::TRAFFIC_CELLS <= 1 << TRAFFIC_BITS);
 
 impl PortRing {
-    /// Of a published port's frontend. Those that ask for more than the ring are for tc, and so is what has no room here.
+    /// Of a published port's frontend. Those that ask for more than the ring are looked up in map FRONTENDS4, and so is what has no room here.
     pub const fn of(f: &Frontend) -> PortRing {
         // The other policies choose by the flow, too, or have been applied to the ring; who answers is the backend's matter.
         let asks_for_more = f.flags & !FRONTEND_DSR != 0 || f.policy == Policy::Source as u8;

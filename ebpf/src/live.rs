@@ -297,6 +297,9 @@ impl<S: Source> Ways for Live<S> {
     fn next_hop(&self, node_id: u16) -> Option<NextHop> {
         self.get(map::NEXT_HOPS, &next_hop_slot(node_id))
     }
+    fn recent_tick(&self) -> u32 {
+        self.tick()
+    }
     fn lease_tick(&self) -> u32 {
         self.source.lease_tick()
     }

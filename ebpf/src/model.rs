@@ -156,6 +156,9 @@ impl Ways for Model {
     fn next_hop(&self, node_id: u16) -> Option<next_hop::NextHop> {
         self.next_hops.get(&next_hop_slot(node_id)).copied()
     }
+    fn recent_tick(&self) -> u32 {
+        self.tick()
+    }
     fn lease_tick(&self) -> u32 {
         self.lease_tick
     }

@@ -5,7 +5,12 @@
 //! found again at the next. The one thing remembered there, a client's last backend, may be lost at any time: the slot
 //! then leads to the same backend, or by its previous owners to whoever has the flow.
 
-use crate::{lb, parse::Flow, tables::Tables, width::Width};
+use crate::{
+    lb,
+    parse::Flow,
+    tables::{Tables, Ways},
+    width::{V4, Width},
+};
 use remuda_abi::{
     counter::{Counter, DropReason},
     frontend::{BACKEND_DRAINING, Backend, Frontend, Policy, RingSlot},
@@ -100,13 +105,31 @@ pub fn by_source<W: Width, T: Tables>(
     begins: bool,
 ) -> Result<(RingSlot, Backend), DropReason> {
     let client = W::fold(flow.ip.src_be);
-    // Neither ports nor the dialled address: every address of the fleet leads the client to the same backend.
-    let (slot, owner) = lb::from_ring(t, f, flow_hash(host.hash_seed, client, 0, 0))?;
+    let (slot, owner) = slot_of(t, host, f, client)?;
     if f.affinity_s == 0 {
         return Ok((slot, owner));
     }
-    let key = AffinityKey { frontend_id: f.id, client, port_be: 0, proto: 0, side: CLIENT_OUTSIDE };
-    Ok(kept_outside(t, f, &key, slot, owner, begins))
+    Ok(kept_outside(t, f, &outside(f, client), slot, owner, begins))
+}
+
+/// [`by_source`] where that would write and count nothing: the client is with its slot's owner, and was seen in this tick.
+#[inline(always)]
+pub fn settled<T: Tables + Ways>(t: &T, host: &Host, f: &Frontend, src_be: u32) -> Option<(RingSlot, Backend)> {
+    let client = V4::fold(src_be);
+    let (slot, owner) = slot_of(t, host, f, client).ok()?;
+    let is_settled = |held: Affinity| held.backend_id == slot.backend_id() && held.last_seen_tick >= t.recent_tick();
+    (f.affinity_s == 0 || t.affinity(&outside(f, client)).is_some_and(is_settled)).then_some((slot, owner))
+}
+
+/// Neither ports nor the dialled address: every address of the fleet leads the client to the same backend.
+#[inline(always)]
+fn slot_of<T: Tables>(t: &T, host: &Host, f: &Frontend, client: u32) -> Result<(RingSlot, Backend), DropReason> {
+    lb::from_ring(t, f, flow_hash(host.hash_seed, client, 0, 0))
+}
+
+#[inline(always)]
+fn outside(f: &Frontend, client: u32) -> AffinityKey {
+    AffinityKey { frontend_id: f.id, client, port_be: 0, proto: 0, side: CLIENT_OUTSIDE }
 }
 
 /// The client's last backend while it serves, before the slot's owner: that one then is the first previous owner, as it

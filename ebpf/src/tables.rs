@@ -117,6 +117,8 @@ pub trait Ways {
     fn next_hop(&self, node_id: u16) -> Option<NextHop>;
     /// [`remuda_abi::next_hop::lease_tick`] of now.
     fn lease_tick(&self) -> u32;
+    /// [`Tables::tick`] as it was a jiffy ago at most.
+    fn recent_tick(&self) -> u32;
 }
 
 /// What an address inside the fleet's IPv6 prefix is, from what the v4 maps say of its last word: there is nothing in

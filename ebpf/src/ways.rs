@@ -10,7 +10,7 @@ use remuda_abi::{
     next_hop::{NextHop, lease_tick, next_hop_slot},
     port_ring::{PortRing, port_index},
 };
-use remuda_ebpf::tables::Ways;
+use remuda_ebpf::tables::{Tables as _, Ways};
 
 /// [`remuda_abi::names::global::XDP_LOCAL_ONLY`].
 #[unsafe(no_mangle)]
@@ -20,11 +20,12 @@ static XDP_LOCAL_ONLY: aya_ebpf::Global<u32> = aya_ebpf::Global::new(0);
 #[derive(Clone, Copy)]
 struct Read {
     jiffies: u64,
-    coarse_ns: u64,
+    lease_tick: u32,
+    tick: u32,
 }
 
-/// 0 -> the coarse clock as this CPU read it last. Written by the program. It moves with the jiffies, which the verifier makes a
-/// plain load of, while asking it takes two calls.
+/// 0 -> the clocks as this CPU read them last. Written by the program. They move with the jiffies, which the verifier makes a
+/// plain load of, while asking one takes two calls.
 #[btf_map]
 static CLOCK: PerCpuArray<Read, 1> = PerCpuArray::new();
 
@@ -48,14 +49,23 @@ impl Ways for Maps {
     }
     #[inline(always)]
     fn lease_tick(&self) -> u32 {
-        let Some(read) = CLOCK.get_ptr_mut(0) else { return u32::MAX };
-        // SAFETY: this CPU's cell; programs do not nest on one CPU. Helpers without arguments.
-        unsafe {
-            let jiffies = bpf_jiffies64();
-            if (*read).jiffies != jiffies {
-                *read = Read { jiffies, coarse_ns: bpf_ktime_get_coarse_ns() };
-            }
-            lease_tick((*read).coarse_ns)
+        clocks().map_or(u32::MAX, |read| read.lease_tick)
+    }
+    #[inline(always)]
+    fn recent_tick(&self) -> u32 {
+        clocks().map_or(u32::MAX, |read| read.tick)
+    }
+}
+
+#[inline(always)]
+fn clocks() -> Option<Read> {
+    let read = CLOCK.get_ptr_mut(0)?;
+    // SAFETY: this CPU's cell; programs do not nest on one CPU. Helpers without arguments.
+    unsafe {
+        let jiffies = bpf_jiffies64();
+        if (*read).jiffies != jiffies {
+            *read = Read { jiffies, lease_tick: lease_tick(bpf_ktime_get_coarse_ns()), tick: Maps.tick() };
         }
+        Some(*read)
     }
 }

@@ -3,21 +3,22 @@
 //! It serves what needs no memory and no second thought: an outside client's plain TCP or UDP packet whose slot is
 //! owned on another host, to which the way is known. Everything else goes on to tc, which knows all of it: backends of
 //! this host, fragments, IP options, ICMP, expired TTLs, packets too big for the tunnel, sources and destinations to
-//! be refused, tunnel packets, frontends whose policy asks for more than the ring. XDP itself drops nothing, so the two
+//! be refused, tunnel packets, clients of whom something is to be written down. XDP itself drops nothing, so the two
 //! cannot disagree; what it pushes is what tc would have pushed, byte for byte.
 
 use crate::{
     hook::Bytes,
     lb,
     packet::*,
-    tables::{Tables, Ways},
+    policy,
+    tables::{Addresses, Tables, Ways},
     tunnel::{self, Outer},
     width::{V4, Width},
 };
 use remuda_abi::{
     addr::{PROTO_TCP, PROTO_UDP},
     counter::Counter,
-    frontend::BACKEND_LOCAL,
+    frontend::{BACKEND_LOCAL, Backend, FRONTEND_DSR, FRONTEND_RANGES, FrontendKey, Policy, RingSlot},
     hash::flow_hash,
     host::{HOST_MORE_POOLS, HOST_XDP_REDIRECTS, Host},
     next_hop::{NEXT_HOP_REDIRECT, NextHop},
@@ -142,7 +143,10 @@ fn push<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening
         return None;
     }
     let hash = flow_hash(host.hash_seed, o.src_be, o.dst_be, o.ports_be);
-    let (slot, backend) = lb::owner(t, ring.base(), ring.slots(), hash).ok()?;
+    let ((slot, backend), traffic) = match ring.slots() {
+        0 => by_frontend(p, t, host, o, hash)?,
+        slots => (lb::owner(t, ring.base(), slots, hash).ok()?, ring.traffic()),
+    };
     if backend.ip_be == 0 || backend.flags & BACKEND_LOCAL != 0 {
         return None;
     }
@@ -166,12 +170,36 @@ fn push<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening
     eth.src.set(way.src);
     eth.kind.set(ETH_IPV4);
     tunnel::write::<V4, H>(p, host, &outer, len as u16).ok()?;
-    t.traffic(ring.traffic(), u32::from(o.len_bytes));
+    t.traffic(traffic, u32::from(o.len_bytes));
     t.count(Counter::XdpPushed);
     Some(match way.ifindex == p.ifindex() && host.flags & HOST_XDP_REDIRECTS == 0 {
         true => Fate::Transmit,
         false => Fate::Redirect { ifindex: way.ifindex },
     })
+}
+
+/// Of a port that asks for more than its ring: slot and owner, and the cell its traffic is counted in.
+#[inline(always)]
+fn by_frontend<H: Bytes, T: Tables + Ways>(
+    p: &H,
+    t: &T,
+    host: &Host,
+    o: &Opening,
+    hash: u32,
+) -> Option<((RingSlot, Backend), u32)> {
+    let f = t.frontend(&FrontendKey::published(host.vni, o.dst_port.to_be(), o.proto))?;
+    let is_refused = f.flags & FRONTEND_RANGES != 0 && !Addresses::<V4>::is_in_range(t, f.id, o.src_be);
+    if is_refused || f.flags & !(FRONTEND_RANGES | FRONTEND_DSR) != 0 {
+        return None;
+    }
+    if f.policy != Policy::Source as u8 {
+        return Some((lb::from_ring(t, &f, hash).ok()?, f.traffic));
+    }
+    // tc reads the flags, and drops what is too short to have them.
+    if o.proto == PROTO_TCP {
+        p.at::<Tcp>(ETH_BYTES + size_of::<Ipv4>() as u16).ok()?;
+    }
+    Some((policy::settled(t, host, &f, o.src_be)?, f.traffic))
 }
 
 /// The way as it was looked up beforehand, or else by the kernel now; where it leads to an interface that XDP may put

@@ -92,7 +92,7 @@ fn why(notes: &[Note]) -> &'static str {
     } else if has_counted(Counter::XdpNoWay) {
         "the way there is not one that XDP can take"
     } else if has_counted(Counter::XdpPassed) {
-        "its container is here, or its service asks for more than XDP does, or the tunnel's header does not fit"
+        "its container is here, or its client is to be refused or remembered, or the tunnel's header does not fit"
     } else {
         "it is no client's packet for a port that is published here"
     }

@@ -199,7 +199,7 @@ fn port_ring(index: u32, value: PortRing) -> String {
     let port = format!("port {}/{}", index as u16, if index >> 16 == 0 { "tcp" } else { "udp" });
     match (value.is_published(), value.slots()) {
         (false, _) => format!("{port} is not published"),
-        (true, 0) => format!("{port} is published, and asks for more than XDP does"),
+        (true, 0) => format!("{port} is published, and asks for more than a ring"),
         (true, slots) => format!("{port} is published, with a ring of {slots} slots"),
     }
 }

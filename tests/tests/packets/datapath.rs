@@ -225,7 +225,7 @@ impl Datapath {
     }
 
     /// Every entry of the kernel's map.
-    fn rewrite<K: Plain + Copy, V: Plain + Copy>(&mut self, name: &str, change: impl Fn(&mut V)) -> Result<()> {
+    pub fn rewrite<K: Plain + Copy, V: Plain + Copy>(&mut self, name: &str, change: impl Fn(&mut V)) -> Result<()> {
         let mut map: HashMap<_, Raw<K>, Raw<V>> = self.ebpf.map_mut(name).context(name.to_owned())?.try_into()?;
         for entry in map.iter().collect::<Result<Vec<_>, _>>()? {
             let (key, Raw(mut value)) = entry;

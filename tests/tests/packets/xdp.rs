@@ -6,8 +6,9 @@ use remuda_abi::{
     counter::Counter,
     frontend::*,
     host::*,
-    names::{global, program},
+    names::{global, map, program},
     next_hop::*,
+    policy::{Affinity, AffinityKey, RangeKey},
     tunnel::*,
 };
 
@@ -155,12 +156,12 @@ fn what_is_not_for_a_published_port_of_this_host_is_none_of_ours() {
 }
 
 #[test]
-fn a_published_port_that_asks_for_more_than_a_ring_is_left_to_tc() {
+fn what_is_served_here_refused_or_to_be_remembered_is_left_to_tc() {
     let mut d = Datapath::load();
     for port in [AT_C1, AT_NOBODY, AT_HOST, AT_BROKEN] {
         d.meets_xdp(client(H1, port)).left_to_tc();
     }
-    d.change_frontend(AT_H2, |f| f.policy = Policy::Source as u8);
+    d.change_frontend(AT_H2, |f| (f.policy, f.affinity_s) = (Policy::Source as u8, 60));
     d.meets_xdp(client(H1, AT_H2)).left_to_tc();
     for policy in [Policy::Maglev, Policy::Random, Policy::Least, Policy::Local, Policy::PreferLocal] {
         d.change_frontend(AT_H2, |f| f.policy = policy as u8);
@@ -170,6 +171,35 @@ fn a_published_port_that_asks_for_more_than_a_ring_is_left_to_tc() {
     d.meets_xdp(client(H1, AT_H2)).left_to_tc();
     d.change_frontend(AT_H2, |f| f.flags = FRONTEND_DSR);
     d.meets_xdp(client(H1, AT_H2)).verdict(XDP_TRANSMITTED).counters(COUNTED);
+}
+
+#[test]
+fn a_client_in_range_is_served_and_any_other_left_to_be_refused() {
+    let mut d = Datapath::load();
+    let range = RangeKey { frontend_id: 77, client_ip_be: ip_be(OUTSIDE) };
+    d.change(|m| m.ranges.push((32, range)));
+    d.change_frontend(AT_H2, |f| (f.id, f.flags) = (77, FRONTEND_RANGES));
+    let sent = client(H1, AT_H2);
+    d.meets_xdp(sent.clone()).verdict(XDP_TRANSMITTED).packet(pushed(&sent).bytes()).counters(COUNTED);
+    d.meets_xdp(Frame { src: STRANGER, ..sent }).left_to_tc();
+}
+
+#[test]
+fn by_source_a_client_is_served_while_nothing_is_to_be_written_of_it() {
+    let mut d = Datapath::load();
+    d.change_frontend(AT_H2, |f| (f.policy, f.affinity_s) = (Policy::Source as u8, 60));
+    let sent = client(H1, AT_H2);
+    d.arrives(sent.clone()).verdict(REDIRECTED);
+    let mut seen = |backend_id, last_seen_tick| {
+        let set = |held: &mut Affinity| *held = Affinity { backend_id, last_seen_tick };
+        d.model.affinity.borrow_mut().values_mut().for_each(set);
+        d.rewrite::<AffinityKey, _>(map::AFFINITY, set).expect("the map takes it");
+        d.meets_xdp(sent.clone())
+    };
+    // No tick is later, however long this test takes.
+    seen(BACKEND_ON_H2, u32::MAX).verdict(XDP_TRANSMITTED).packet(pushed(&sent).bytes()).counters(COUNTED);
+    seen(BACKEND_ON_H2, 0).left_to_tc();
+    seen(ON_C2, u32::MAX).left_to_tc();
 }
 
 #[test]
@@ -214,6 +244,10 @@ fn where_hosts_encrypt_what_they_send_each_other_xdp_leaves_all_of_it_to_tc() {
 fn xdp_before_tc_changes_nothing_that_leaves_the_host() {
     const PACKETS: u32 = 4_000;
     let (mut both, mut tc) = (Datapath::load(), Datapath::load());
+    // Who serves a client that is remembered depends on the clock.
+    for d in [&mut both, &mut tc] {
+        d.change_frontend(AT_SOURCE, |f| f.affinity_s = 0);
+    }
     let mut r = Random(0x5eed_0005);
     let (mut same, mut by_xdp) = (0, 0);
     for i in 0..PACKETS {
@@ -261,10 +295,12 @@ fn both_counts(xdp: &Outcome) -> std::collections::BTreeMap<&'static str, u64> {
 
 /// Mostly a good client's packet, sometimes anything.
 pub fn from_client(r: &mut Random) -> Vec<u8> {
+    const PORTS: [u16; 11] =
+        [AT_H2, AT_H2, AT_H2, AT_H2, AT_C1, AT_NOBODY, AT_HOST, AT_SOURCE, AT_RANGED, 22, TUNNEL_PORT];
     let src = r.pick(&[OUTSIDE, OUTSIDE, OUTSIDE, OUTSIDE, C1, VIP_C2, H2, STRANGER]);
     let mut p = packet(r, src);
     p.dst = if r.below(8) == 0 { p.dst } else { H1 };
-    p.ports = (r.below(65_536) as u16, r.pick(&[AT_H2, AT_H2, AT_H2, AT_C1, AT_NOBODY, AT_HOST, 22, TUNNEL_PORT]));
+    p.ports = (r.below(65_536) as u16, r.pick(&PORTS));
     let p = p.bytes();
     if r.below(3) == 0 { mutate(r, p) } else { p }
 }

@@ -43,14 +43,27 @@ const CALIBRATION: &str = "calibration";
 const BARE: &str = "bare prototype";
 
 /// One thing measured: with these switched on, beside what always is.
-const ROWS: [(&str, &[Feature]); 7] = [
+const ROWS: [(&str, &[Feature]); 10] = [
     ("default", &[]),
     ("udp", &[Feature::Udp]),
     ("previous owners", &[Feature::PreviousOwners]),
     ("dsr", &[Feature::Dsr]),
     ("external address", &[Feature::ExternalAddress]),
     ("out by another interface", &[Feature::OtherInterface]),
-    ("all together", &[Feature::PreviousOwners, Feature::Dsr, Feature::ExternalAddress, Feature::OtherInterface]),
+    ("these together", &[Feature::PreviousOwners, Feature::Dsr, Feature::ExternalAddress, Feature::OtherInterface]),
+    ("client ranges", &[Feature::Ranges]),
+    ("policy source", &[Feature::BySource]),
+    (
+        "all together",
+        &[
+            Feature::PreviousOwners,
+            Feature::Dsr,
+            Feature::ExternalAddress,
+            Feature::OtherInterface,
+            Feature::Ranges,
+            Feature::BySource,
+        ],
+    ),
 ];
 
 pub fn run() -> Result<()> {
@@ -158,6 +171,9 @@ impl Bench {
     /// ... of one that goes through the product's program.
     fn ours(&mut self, flows: u32, features: &[Feature]) -> Result<f64> {
         tables::write(&mut self.product, features)?;
+        if features.contains(&Feature::BySource) {
+            tables::write_clients(&mut self.product)?;
+        }
         let program = xdp(&mut self.product, program::UPLINK_XDP)?.fd()?.try_clone()?;
         self.put(&program)?;
         let code = if features.contains(&Feature::OtherInterface) { XDP_REDIRECT } else { XDP_TX };
@@ -192,7 +208,9 @@ impl Bench {
 }
 
 fn load(object: &str) -> Result<Ebpf> {
-    EbpfLoader::new().load_file(cargo::at(object)).with_context(|| format!("loading {object}"))
+    let mut loader = EbpfLoader::new();
+    loader.map_max_entries(map::AFFINITY, 2 * tables::CLIENTS_MAX);
+    loader.load_file(cargo::at(object)).with_context(|| format!("loading {object}"))
 }
 
 fn xdp<'a>(ebpf: &'a mut Ebpf, name: &str) -> Result<&'a mut Xdp> {

@@ -7,12 +7,14 @@ use remuda_abi::addr::{Ip6, Mac, PROTO_TCP, PROTO_UDP, TUNNEL_PORT, ip_be};
 use remuda_abi::endpoint::LocalKey;
 use remuda_abi::frontend::{
     Backend, FRONTEND_DSR, FRONTEND_RANGES, Frontend, FrontendKey, Policy, RingSlot, published_bit, published_word,
+    ring_slot,
 };
+use remuda_abi::hash::flow_hash;
 use remuda_abi::host::{Host, POOLS, Pool};
 use remuda_abi::names::map;
 use remuda_abi::next_hop::{NEXT_HOP_REDIRECT, NextHop, next_hop_slot};
 use remuda_abi::plain::Plain;
-use remuda_abi::policy::{RangeKey, range_prefix_len};
+use remuda_abi::policy::{Affinity, AffinityKey, CLIENT_OUTSIDE, RangeKey, range_prefix_len};
 use remuda_abi::port_ring::{PortRing, port_index};
 use remuda_abi::route::{Route, RouteKey, RouteKind, route_prefix_len};
 use std::net::Ipv6Addr;
@@ -28,10 +30,11 @@ pub enum Feature {
     /// The next machine is behind another interface.
     OtherInterface,
     Dsr,
-    /// Policy `source`. XDP leaves this and the following to tc.
+    /// Policy `source`.
     BySource,
     /// Only clients of one range are let in.
     Ranges,
+    /// XDP leaves it to tc.
     Ipv6,
 }
 
@@ -42,6 +45,8 @@ const EXTERNAL: [u8; 4] = [203, 0, 113, 80];
 const CLIENT: [u8; 4] = [20, 1, 0, 0];
 const OWN6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, 1).octets();
 const CLIENT6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x20, 0, 0, 0, 0, 0).octets();
+/// Sixteen flows are one client's. An agent's map AFFINITY holds a quarter of these; the bench's is made larger.
+pub const CLIENTS_MAX: u32 = 1 << 16;
 const FRONTEND_ID: u32 = 1;
 const BACKENDS: u32 = 100;
 const SLOTS: u32 = remuda_ring::SIZES[2];
@@ -125,7 +130,7 @@ pub fn write(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
     array(ebpf, map::RINGS, (0..SLOTS).map(|slot| (slot, Raw(RingSlot::new(1 + slot % BACKENDS, previous)))))
 }
 
-/// What tc alone looks at: who has which address, and which clients are let in.
+/// Who has which address, and which clients are let in.
 fn write_addresses(ebpf: &mut Ebpf) -> Result<()> {
     let others = (1..=BACKENDS).map(backend).map(|backend| (backend.node_id, backend.node_underlay_ip_be));
     for (node_id, ip_be) in others.chain([(host().node_id, ip_be(OWN))]) {
@@ -138,6 +143,16 @@ fn write_addresses(ebpf: &mut Ebpf) -> Result<()> {
     trie(ebpf, map::RANGES4, range_prefix_len(16), range, 1u32)?;
     let range = RangeKey { frontend_id: FRONTEND_ID, client_ip_be: Ip6::new(CLIENT6) };
     trie(ebpf, map::RANGES6, range_prefix_len(64), range, 1u32)
+}
+
+/// Every client as if tc had just seen it, which in earnest takes one of its packets each second.
+pub fn write_clients(ebpf: &mut Ebpf) -> Result<()> {
+    (0..CLIENTS_MAX).try_for_each(|nth| {
+        let client = (u32::from_be_bytes(CLIENT) + nth).to_be();
+        let backend_id = 1 + ring_slot(flow_hash(host().hash_seed, client, 0, 0), SLOTS) % BACKENDS;
+        let key = AffinityKey { frontend_id: FRONTEND_ID, client, port_be: 0, proto: 0, side: CLIENT_OUTSIDE };
+        hash(ebpf, map::AFFINITY, Raw(key), Raw(Affinity { backend_id, last_seen_tick: u32::MAX }))
+    })
 }
 
 /// The yardstick's own tables, of the same sizes.
