@@ -54,7 +54,7 @@ pub struct Conntrack<A = u32> {
     pub ingress_node_id: u16,
     /// A [`FlowState`] as number.
     pub state: u8,
-    /// [`CONNTRACK_DSR`].
+    /// [`CONNTRACK_DSR`], [`CONNTRACK_RESET`].
     pub flags: u8,
     /// [`crate::host::Host::ring_generation`] when last confirmed.
     pub generation: u32,
@@ -68,6 +68,8 @@ plain!(Conntrack = 32 / 4, Conntrack<Ip6> = 44 / 4);
 
 /// The backend answers the client directly, not by the ingress host.
 pub const CONNTRACK_DSR: u8 = 1;
+/// The client's last word was a reset. The bit is TCP's own.
+pub const CONNTRACK_RESET: u8 = 4;
 
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -363,12 +363,12 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
     client: &Client,
     now: u32,
 ) {
-    let ingress = client.ingress;
+    let (ingress, flags) = (client.ingress, client.flags | (client.segment.flags & CONNTRACK_RESET));
     let state = state::after_original(entry, key.proto, client.segment);
     let is_news = state != entry.state
         || ingress.node_id != entry.ingress_node_id
         || ingress.underlay_ip_be != entry.ingress_underlay_ip_be
-        || client.flags != entry.flags
+        || flags != entry.flags
         || now != entry.last_seen_tick;
     if is_news {
         // The client's port is used again.
@@ -382,7 +382,7 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
         }
         let entry = Conntrack {
             state,
-            flags: client.flags,
+            flags,
             ingress_node_id: ingress.node_id,
             ingress_underlay_ip_be: ingress.underlay_ip_be,
             generation: if is_begun { host.ring_generation } else { entry.generation },

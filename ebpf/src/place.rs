@@ -11,7 +11,7 @@ use crate::{
 };
 use remuda_abi::{
     addr::PROTO_TCP,
-    flow::{Conntrack, FlowState, is_expired},
+    flow::{CONNTRACK_RESET, Conntrack, FlowState, is_expired},
     host::Host,
 };
 
@@ -83,7 +83,8 @@ pub fn port_at<W: Width>(flow: &Flow<W>, place: u32) -> u16 {
 fn is_over<A: Copy>(proto: u8, entry: &Conntrack<A>, now: u32) -> bool {
     proto == PROTO_TCP
         && state::is(entry.state, FlowState::Closed)
-        && now.wrapping_sub(entry.last_seen_tick) as i32 > CLOSING_TICKS as i32
+        && (entry.flags & CONNTRACK_RESET != 0 || now.wrapping_sub(entry.last_seen_tick) as i32 > CLOSING_TICKS as i32)
 }
-/// The last ACK comes a round trip after the FINs; a second more if it is lost.
+/// The last ACK comes a round trip after the FINs; a second more if it is lost. None follows a reset.
 const CLOSING_TICKS: u32 = 1;
+const _: () = assert!(CONNTRACK_RESET == crate::packet::TCP_RST);

@@ -8,7 +8,7 @@ use crate::{
     world::*,
 };
 use remuda_abi::counter::DropReason;
-use remuda_ebpf::place::PLACES;
+use remuda_ebpf::{packet::TCP_FIN, place::PLACES};
 
 /// Break 6: one client port, two dialled addresses, one backend; and the second one's entry is gone.
 #[test]
@@ -47,10 +47,25 @@ fn a_connection_with_no_port_left_is_refused_until_another_is_over() {
     d.forget_flows().expect("the entries go");
     taken.iter().for_each(|port| drop(d.arrives(from(*port, H2, SYN)).verdict(REDIRECTED)));
     d.arrives(ours.clone()).dropped(DropReason::PortsTaken);
-    d.arrives(from(taken[2], H2, RST)).verdict(REDIRECTED);
+    d.arrives(from(taken[2], H2, TCP_FIN | ACK)).verdict(REDIRECTED);
+    d.from(d.at.c1, tcp(C1, 80, OUTSIDE, taken[2]).flags(TCP_FIN | ACK)).verdict(REDIRECTED);
     // Its backend may still wait for the client's last word.
     d.arrives(ours.clone()).dropped(DropReason::PortsTaken);
     d.age(2).expect("entries are rewritten");
     let bytes = d.arrives(ours).verdict(REDIRECTED).bytes();
     assert_eq!(u16::from_be_bytes([bytes[34], bytes[35]]), taken[2]);
+}
+
+/// Or a client that dials two hosts 10,000 times a second runs out of places, and waits for two seconds: `bench conn` did.
+#[test]
+fn the_port_of_a_connection_that_its_client_has_reset_is_free_at_once() {
+    let mut d = Datapath::load();
+    // Who goes on after a reset has not sent it.
+    for (said, is_free) in [(&[SYN, RST][..], true), (&[SYN, RST, ACK], false), (&[SYN, RST, SYN], false)] {
+        d.forget_flows().expect("the entries go");
+        said.iter().for_each(|flags| drop(d.arrives(handed(H2, 0, [0; 3], *flags)).verdict(REDIRECTED)));
+        let second = Tunnel { inner: client(H3, SYN).ip(), ..handed(H2, 0, [0; 3], SYN) };
+        let bytes = d.arrives(second.bytes()).verdict(REDIRECTED).bytes();
+        assert_eq!(bytes[34..36] == CLIENT_PORT.to_be_bytes(), is_free, "after {said:?}");
+    }
 }
