@@ -10,6 +10,7 @@ mod fleet;
 mod freshness;
 mod lb;
 mod nat_table;
+mod object;
 mod overlay;
 mod page;
 mod peers;

@@ -9,11 +9,12 @@ mod tc;
 
 use anyhow::{Context, Result, ensure};
 use aya::maps::{Array, MapData, PerCpuArray, ProgramArray};
-use aya::programs::{TestRun as _, TestRunOptions, Xdp};
+use aya::programs::{TestRun as _, TestRunOptions};
 use aya::{Ebpf, EbpfLoader};
 use remuda_abi::counter::Counter;
 use remuda_abi::names::{map, program};
 
+use super::object::xdp;
 use super::report::{Report, median};
 use crate::{build_ebpf, cargo};
 use tables::Feature;
@@ -211,10 +212,6 @@ fn load(object: &str) -> Result<Ebpf> {
     let mut loader = EbpfLoader::new();
     loader.map_max_entries(map::AFFINITY, 2 * tables::CLIENTS_MAX);
     loader.load_file(cargo::at(object)).with_context(|| format!("loading {object}"))
-}
-
-fn xdp<'a>(ebpf: &'a mut Ebpf, name: &str) -> Result<&'a mut Xdp> {
-    Ok(ebpf.program_mut(name).with_context(|| format!("no program {name} in the object"))?.try_into()?)
 }
 
 fn pin_to_one_cpu() -> Result<()> {

@@ -15,6 +15,7 @@ use std::net::Ipv4Addr;
 use super::client::question;
 use super::fleet::Fleet;
 use super::name;
+use crate::bench::object::classifier;
 use crate::bench::report::median;
 use crate::{build_ebpf, cargo};
 
@@ -39,7 +40,7 @@ pub fn measure(fleet: &Fleet) -> Result<Took> {
     let pin = fleet.host().bpf_dir.join(PIN_PROGS).join(program::ENDPOINT);
     let ours = SchedClassifier::from_pin(&pin).with_context(|| format!("opening {}", pin.display()))?;
     let mut bench = Bench::load(fleet)?;
-    let idle = bench.program("unanswered")?.fd()?.try_clone()?;
+    let idle = classifier(&mut bench.object, "unanswered")?.fd()?.try_clone()?;
     let before = fleet.answered_by_kernel()?;
     let [empty, full] =
         netns::inside(&fleet.host().netns, || anyhow::Ok([bench.time(&idle)?, bench.time(ours.fd()?)?]))??;
@@ -65,20 +66,18 @@ impl Bench {
         let context = [&[0; IFINDEX_AT][..], &host_side(&fleet.container.netns)?.to_ne_bytes()].concat();
         let mut bench = Bench { frame: queries.get(&0, 0)?, object, context };
         for name in ["ask_again", "unanswered"] {
-            bench.program(name)?.load().with_context(|| format!("loading the bench's program {name}"))?;
+            classifier(&mut bench.object, name)?
+                .load()
+                .with_context(|| format!("loading the bench's program {name}"))?;
         }
         Ok(bench)
-    }
-
-    fn program(&mut self, name: &str) -> Result<&mut SchedClassifier> {
-        Ok(self.object.program_mut(name).with_context(|| format!("no program {name} in the object"))?.try_into()?)
     }
 
     /// Microseconds of a run among many, and of a single one.
     fn time(&mut self, asked: &ProgramFd) -> Result<(f64, f64)> {
         ProgramArray::try_from(self.object.map_mut("ASKED").context("map ASKED")?)?.set(0, asked, 0)?;
         let (frame, context) = (self.frame, self.context.clone());
-        let wrapper = self.program("ask_again")?;
+        let wrapper = classifier(&mut self.object, "ask_again")?;
         let run = |repeat| {
             let options =
                 TestRunOptions { data_in: Some(&frame), ctx_in: Some(&context), repeat, ..TestRunOptions::new() };

@@ -4,7 +4,6 @@
 //! so these rows compare with each other, not with XDP's.
 
 use anyhow::{Context, Result, ensure};
-use aya::Ebpf;
 use aya::maps::ProgramArray;
 use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
 use remuda_abi::counter::Counter;
@@ -14,6 +13,7 @@ use std::process::Command;
 
 use super::Bench;
 use super::tables::{self, Feature};
+use crate::bench::object::classifier;
 use crate::bench::report::{Report, median};
 
 const CLIENTS: u16 = 10_000;
@@ -74,8 +74,4 @@ fn time(program: &SchedClassifier, features: &[Feature]) -> Result<f64> {
             as f64)
     });
     Ok(median(&runs.collect::<Result<Vec<_>>>()?))
-}
-
-fn classifier<'a>(ebpf: &'a mut Ebpf, name: &str) -> Result<&'a mut SchedClassifier> {
-    Ok(ebpf.program_mut(name).with_context(|| format!("no program {name} in the object"))?.try_into()?)
 }
