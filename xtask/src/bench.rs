@@ -71,7 +71,8 @@ pub fn run(args: &Args) -> Result<()> {
     }
     for (name, bench) in ALL.iter().filter(|(name, _)| is_wanted(name)) {
         println!("bench {name}");
-        bench()?;
+        // A bench may pin its thread or move it to another network namespace; the next one must not inherit that.
+        std::thread::spawn(*bench).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     }
     Ok(())
 }
