@@ -130,7 +130,7 @@ impl Engine {
         fs::create_dir_all(&self.files).with_context(|| format!("making {}", self.files.display()))?;
         // This machine's daemon.json is none of ours.
         fs::write(self.files.join("daemon.json"), "{}")?;
-        self.forget_the_dead();
+        self.forget_the_dead()?;
         let namespace = self.mount_namespace()?;
         let mut command = netns::command(&self.netns, "dockerd")?;
         // SAFETY: between fork and exec only system calls are made, which are async-signal-safe and touch no memory.
@@ -146,14 +146,16 @@ impl Engine {
         })
     }
 
-    /// dockerd takes a process that was killed, but that nobody has reaped, for one that runs, and waits for it.
-    fn forget_the_dead(&self) {
-        for file in ["pid", "exec/containerd/containerd.pid"].map(|file| self.files.join(file)) {
-            let pid = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
-            if pid.is_some_and(|pid| !process::is_alive(pid)) {
-                let _ = fs::remove_file(file);
+    /// dockerd takes any process of a number in these files for one that runs, and waits for it in vain. Its containerd is killed
+    /// with it, but takes a moment longer to end, and nobody may reap it.
+    fn forget_the_dead(&self) -> Result<()> {
+        process::kill_all(&Vec::from_iter(self.process(CONTAINERD_PID, "containerd")));
+        for file in [OWN_PID, CONTAINERD_PID].map(|file| self.files.join(file)) {
+            if file.exists() {
+                fs::remove_file(&file).with_context(|| format!("removing {}", file.display()))?;
             }
         }
+        Ok(())
     }
 
     pub(crate) fn wait_ready(&self) -> Result<()> {
@@ -180,7 +182,7 @@ impl Engine {
             ("--config-file", below("daemon.json")),
             ("--data-root", below("data")),
             ("--exec-root", below("exec")),
-            ("--pidfile", below("pid")),
+            ("--pidfile", below(OWN_PID)),
             ("--cgroup-parent", format!("/{CGROUP}/{}", self.lab)),
             ("--host", self.url()),
             ("--host", "unix:///run/docker.sock".into()),
@@ -230,6 +232,9 @@ impl Engine {
 /// Below an engine's files.
 const ENGINE_PID: &str = "engine.pid";
 const KEEPER_PID: &str = "keeper.pid";
+/// ... and written by dockerd.
+const OWN_PID: &str = "pid";
+const CONTAINERD_PID: &str = "exec/containerd/containerd.pid";
 /// Containers' cgroups lie below this and the lab's name, in every hierarchy.
 pub(crate) const CGROUP: &str = "remuda-lab";
 
@@ -290,6 +295,8 @@ mod tests {
         let before = state_of(&engine, "thing");
         engine.kill();
         assert_eq!(engine.pid(), None);
+        // As a containerd looks that has not ended yet: alive, and deaf.
+        fs::write(engine.files.join(CONTAINERD_PID), std::process::id().to_string()).unwrap();
         engine.start().unwrap();
         assert_eq!(state_of(&engine, "thing"), before, "after kill -9");
         engine.stop().unwrap();
