@@ -59,11 +59,13 @@ impl Cache {
         Some((kept, age))
     }
 
-    /// Keeps what was `heard` at `now`, unless it says that it must not be kept.
+    /// Keeps what was `heard` at `now`, unless it says that it must not be kept: what was heard before is untrue all the same.
     pub(crate) fn keep(&self, query: &Query, heard: Heard, now: Instant) {
         if heard.lifetime > Duration::ZERO {
             let (asked_count, was_due, spared_until) = Default::default();
             self.answers.insert(key(query), Arc::new(Kept { heard, since: now, asked_count, was_due, spared_until }));
+        } else if !heard.is_failure() {
+            self.answers.remove(&key(query));
         }
     }
 }

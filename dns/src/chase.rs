@@ -10,6 +10,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::rdata::CNAME;
 use hickory_proto::rr::{Name, RData, Record};
 
+use crate::cut::cut;
 use crate::message::{HEADER_BYTES, Rcode, TCP_BYTES_MAX, TTL_SECONDS, UDP_BYTES_MAX, write_empty, write_query};
 use crate::options::Told;
 use crate::question::Query;
@@ -109,7 +110,7 @@ impl Chain {
         }
     }
 
-    /// One answer to `query` of at most `limit_bytes`, or the word to come back over TCP. `None` = it cannot be written.
+    /// One answer to `query` of at most `limit_bytes`. `None` = it cannot be written.
     fn write(mut self, query: &Query, limit_bytes: usize) -> Option<Vec<u8>> {
         let asked = Message::from_vec(query.packet).ok()?;
         self.answers.first_mut()?.name = asked.queries.first()?.name().clone();
@@ -128,11 +129,8 @@ impl Chain {
             answer.set_edns(ours);
         }
         let mut bytes = answer.to_vec().ok()?;
-        if bytes.len() > limit_bytes.min(TCP_BYTES_MAX) {
-            return Some(write_empty(query, Rcode::NoError, true));
-        }
         // As the client spelt it (0x20).
         bytes.get_mut(HEADER_BYTES..HEADER_BYTES + query.question.len())?.copy_from_slice(query.question);
-        Some(bytes)
+        Some(cut(bytes, query, limit_bytes.min(TCP_BYTES_MAX)))
     }
 }

@@ -14,23 +14,11 @@ use tokio::net::{TcpStream, UdpSocket};
 use crate::heard::{Heard, rcode};
 use crate::message::{HEADER_BYTES, Rcode, add_opt};
 use crate::question::Query;
-use crate::reply::Transport;
 use crate::stats::{Counter, Counters};
 
-/// What an upstream said.
-pub(crate) enum Said {
-    Whole(Heard),
-    /// More than fits a datagram: who came with one hears that and comes back over TCP.
-    Cut,
-}
-
-/// One attempt. A cut answer is fetched over TCP for a client that came over TCP.
-pub(crate) async fn exchange(
-    query: &Query<'_>,
-    way: Transport,
-    upstream: SocketAddr,
-    counters: &Counters,
-) -> io::Result<Said> {
+/// One attempt. What is cut is fetched over TCP, however the client came: it is kept for others, and a part of it is more than
+/// most resolvers send with that word.
+pub(crate) async fn exchange(query: &Query<'_>, upstream: SocketAddr, counters: &Counters) -> io::Result<Heard> {
     let mut asked = outgoing(query, true);
     let mut answer = exchange_udp(&asked, query, upstream, counters).await?;
     if query.edns.is_some() && rcode(&answer) == Rcode::FormErr as u8 {
@@ -39,9 +27,6 @@ pub(crate) async fn exchange(
     }
     let said = question(&answer, query).ok_or(io::ErrorKind::InvalidData)?; // or it understood nothing at all
     let is_spelt_as_asked = Some(said) == question(&asked, query);
-    if is_spelt_as_asked && is_cut(&answer) && way == Transport::Udp {
-        return Ok(Said::Cut);
-    }
     if !is_spelt_as_asked || is_cut(&answer) {
         counters.add(if is_spelt_as_asked { Counter::UpstreamCut } else { Counter::UpstreamMisspelt });
         answer = exchange_tcp(&asked, upstream).await?;
@@ -49,7 +34,7 @@ pub(crate) async fn exchange(
             return Err(io::ErrorKind::InvalidData.into()); // it will never be whole
         }
     }
-    Heard::read(answer, query.kind).map(Said::Whole).ok_or(io::ErrorKind::InvalidData.into())
+    Heard::read(answer, query.kind).ok_or(io::ErrorKind::InvalidData.into())
 }
 
 async fn exchange_udp(

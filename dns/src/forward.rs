@@ -3,19 +3,23 @@
 //! No resolver: code, sections, and record types we never heard of arrive as the upstream sent them. What changes is
 //! the id and the spelling (the client's), TTLs of what was kept ([`crate::cache`]), and the OPT, which is ours.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::{StreamExt, stream};
+use futures::future::FusedFuture;
+use futures::{FutureExt, StreamExt, stream};
 use remuda_api::dns::DnsWay;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::cache::{Cache, Stale};
-use crate::exchange::{Said, exchange};
+use crate::cut::cut;
+use crate::exchange::exchange;
 use crate::health::Health;
+use crate::heard::Heard;
 use crate::limit::{Limit, Place};
 use crate::message::{Rcode, write, write_empty};
 use crate::options::Told;
@@ -40,7 +44,7 @@ pub(crate) struct Forwarder {
     in_flight: Limit,
 }
 
-/// Queries waiting for upstreams at once: each holds one socket, and the agent's usual 1,024 files must also do for
+/// Queries waiting for upstreams at once: each holds one socket, or two once it is late, and the agent's usual 1,024 files must also do for
 /// TCP clients and everything else.
 const IN_FLIGHT_MAX: usize = 256;
 /// Of these for one asker, so that one container's storm leaves room for others.
@@ -151,12 +155,8 @@ impl Forwarder {
         counters: &Counters,
     ) -> Told {
         let patience = if stale.is_some() { STALE_TIMEOUT } else { TOTAL_TIMEOUT };
-        match (self.fetch(query, transport, patience, counters).await, stale) {
-            (Some(Said::Cut), _) => {
-                counters.add(Counter::ForwardTruncated);
-                write_empty(query, Rcode::NoError, true).into()
-            }
-            (Some(Said::Whole(heard)), stale) if stale.is_none() || !heard.is_failure() => {
+        match (self.fetch(query, patience, counters).await, stale) {
+            (Some(heard), stale) if stale.is_none() || !heard.is_failure() => {
                 let told = heard.write(query, |ttl| ttl);
                 self.cache.keep(query, heard, Instant::now());
                 fit(told, query, transport, Counter::Forwarded, counters)
@@ -177,50 +177,67 @@ impl Forwarder {
     }
 
     /// What the first upstream says that can; an upstream's failure when nobody knows better; `None` = all are silent.
-    async fn fetch(
-        &self,
-        query: &Query<'_>,
-        transport: Transport,
-        patience: Duration,
-        counters: &Counters,
-    ) -> Option<Said> {
+    async fn fetch(&self, query: &Query<'_>, patience: Duration, counters: &Counters) -> Option<Heard> {
         let upstreams = self.health.order(&self.upstreams.current(&self.ours), Instant::now());
         let mut last_resort = None;
-        let asked = timeout(patience, self.ask_each(query, transport, &upstreams, counters, &mut last_resort)).await;
+        let asked = timeout(patience, self.ask_each(query, &upstreams, counters, &mut last_resort)).await;
         asked.ok().flatten().or(last_resort)
     }
 
+    /// The first question stays open while others are asked, and after: a name whose servers are slow is slow at every resolver.
     async fn ask_each(
         &self,
         query: &Query<'_>,
-        transport: Transport,
         upstreams: &[SocketAddr],
         counters: &Counters,
-        last_resort: &mut Option<Said>,
-    ) -> Option<Said> {
+        last_resort: &mut Option<Heard>,
+    ) -> Option<Heard> {
+        let best = *upstreams.first()?;
+        let mut first = pin!(exchange(query, best, counters).fuse());
         for (turn, &upstream) in upstreams.iter().cycle().take(upstreams.len() * ROUNDS).enumerate() {
             let began = Instant::now();
-            let said = match timeout(ATTEMPT_TIMEOUT, exchange(query, transport, upstream, counters)).await {
-                Ok(Ok(said)) => said,
-                outcome => {
-                    counters.add(Counter::UpstreamErrors);
-                    // Who answers what cannot be read is there.
-                    if !matches!(outcome, Ok(Err(cause)) if cause.kind() == ErrorKind::InvalidData) {
-                        self.health.failed(upstream, began, Instant::now());
-                    }
-                    continue;
+            let attempt = async {
+                tokio::select! {
+                    said = &mut first => (best, said),
+                    said = exchange(query, upstream, counters), if turn > 0 => (upstream, said),
                 }
             };
-            self.health.answered(upstream, Instant::now());
-            if !matches!(&said, Said::Whole(heard) if heard.is_failure()) {
-                return Some(said);
+            let (who, said) =
+                timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or_else(|late| (upstream, Err(late.into())));
+            match self.note(who, said, began, counters) {
+                Some(heard) if heard.is_failure() => _ = last_resort.get_or_insert(heard),
+                Some(heard) => return Some(heard),
+                None => continue,
             }
-            last_resort.get_or_insert(said);
             if turn + 1 >= upstreams.len() {
                 return None;
             }
         }
-        None
+        if first.is_terminated() {
+            return None;
+        }
+        self.note(best, first.await, Instant::now(), counters)
+    }
+
+    /// What an upstream that was asked at `began` said, if anything; its health follows.
+    fn note(
+        &self,
+        upstream: SocketAddr,
+        said: io::Result<Heard>,
+        began: Instant,
+        counters: &Counters,
+    ) -> Option<Heard> {
+        match &said {
+            Ok(_) => self.health.answered(upstream, Instant::now()),
+            Err(cause) => {
+                counters.add(Counter::UpstreamErrors);
+                // Who answers what cannot be read is there.
+                if cause.kind() != ErrorKind::InvalidData {
+                    self.health.failed(upstream, began, Instant::now());
+                }
+            }
+        }
+        said.ok()
     }
 }
 
@@ -230,8 +247,8 @@ pub(crate) async fn refresh(shared: Arc<Shared>, due: mpsc::Receiver<Vec<u8>>) {
     let refresh = async |packet: Vec<u8>| {
         let Ok(query) = read(&packet) else { return };
         let forwarder = &shared.forwarder;
-        let said = forwarder.fetch(&query, Transport::Tcp, TOTAL_TIMEOUT, &shared.counters).await;
-        if let Some(Said::Whole(heard)) = said {
+        let said = forwarder.fetch(&query, TOTAL_TIMEOUT, &shared.counters).await;
+        if let Some(heard) = said {
             forwarder.cache.keep(&query, heard, Instant::now());
         }
     };
@@ -243,12 +260,12 @@ pub(crate) fn fit_stale(stale: &Stale, query: &Query, transport: Transport, coun
     fit(stale.write(query), query, transport, Counter::ForwardStale, counters)
 }
 
-/// What was `told`, counted as `result`; or the word to come back over TCP, where this client does not take so much.
+/// What was `told`, counted as `result`; or a part of it, where this client does not take so much.
 fn fit(told: Told, query: &Query, transport: Transport, result: Counter, counters: &Counters) -> Told {
     if told.bytes.len() <= limit_bytes(query, transport) {
         counters.add(result);
         return told;
     }
     counters.add(Counter::ForwardTruncated);
-    write_empty(query, Rcode::NoError, true).into()
+    Told { bytes: cut(told.bytes, query, limit_bytes(query, transport)), ..told }
 }

@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 
 use crate::fixture::{APP, VAULT, WEB, answer_to, query, record, view};
+use crate::fixture::{assignment, ip};
 use crate::message::{A, MX, SRV, TXT};
 use crate::serving_tests::{
     FORWARDED, LIMIT, asked, connect, exchange, framed, honest, local, read_framed, start, upstream,
 };
 use crate::stats::Counter;
+use crate::view::{Local, View};
 use crate::{Server, Upstreams};
 
 #[tokio::test]
@@ -82,7 +84,7 @@ async fn answers_are_counted_by_code_and_type_whoever_gave_them() {
         ("example.org", A),               // remembered
         ("_ipp._tcp.printer.local", SRV), // asked of others: longer than what multicast knows
         ("printer.local", TXT),           // nobody else's business
-        ("notauth9", MX),                 // a code we never say
+        ("notauth9.org", MX),             // a code we never say
         ("web.shop", A),                  // ours
     ];
     for (name, kind) in questions {
@@ -118,6 +120,9 @@ async fn no_upstream_hears_of_names_that_only_this_host_or_site_knows() {
         ["printer.home.arpa", "printer.local", "x.invalid", "nope.remuda.internal", "1.0.0.0.in-addr.arpa", "db"]
     {
         assert_eq!(asked(&server, WEB, name).await.0, "NXDOMAIN", "{name}");
+    }
+    for kind in [MX, SRV, TXT] {
+        assert_eq!(exchange(&server, &query("db", kind)).await[3] & 0x0f, 3, "type {kind}");
     }
     assert_eq!(asked(&server, WEB, "app.localhost").await.1, ["app.localhost. 1 IN A 127.0.0.1"]);
     assert_eq!(server.stats().get(Counter::UpstreamQueries), 0);
@@ -157,4 +162,36 @@ async fn an_upstream_that_spells_names_its_own_way_is_believed_over_tcp() {
     assert_eq!(asked(&server, WEB, name).await.1, [format!("a-name-of-many-letters.{FORWARDED}")]);
     let stats = server.stats();
     assert_eq!((stats.get(Counter::UpstreamMisspelt), stats.get(Counter::UpstreamErrors)), (1, 0));
+}
+
+#[tokio::test]
+async fn an_answer_that_comes_after_the_question_was_asked_again_is_heard() {
+    let socket = tokio::net::UdpSocket::bind(local(0)).await.expect("loopback is free");
+    let server = start(vec![socket.local_addr().expect("bound")]);
+    let slow = async {
+        let (mut first, mut second) = ([0; 512], [0; 512]);
+        let (len_bytes, from) = socket.recv_from(&mut first).await.expect("a question");
+        socket.recv_from(&mut second).await.expect("and once more");
+        socket.send_to(&honest(&first[..len_bytes])[0], from).await.expect("sent");
+    };
+    let (told, ()) = tokio::join!(asked(&server, WEB, "example.org"), slow);
+    assert_eq!(told.1, [FORWARDED]);
+}
+
+#[tokio::test]
+async fn of_an_answer_that_is_too_large_a_client_hears_a_part_also_behind_a_name_of_ours() {
+    fn many(packet: &[u8]) -> Vec<Vec<u8>> {
+        let addresses: Vec<_> = (0..60).map(|n| record(A, 60, &[198, 51, 100, n])).collect();
+        vec![answer_to(packet, 0, [&addresses, &[], &[]])]
+    }
+    let server = start(vec![upstream(many).await]);
+    let mut fleet = assignment();
+    fleet.services[2].hostname = "example.org".into();
+    server.publish(View::build(&fleet, &Local::default()));
+    for (name, all) in [("example.org", 60), ("idle.shop", 61)] {
+        let bytes = exchange(&server, &query(name, A)).await;
+        let part = hickory_proto::op::Message::from_vec(&bytes).expect("hickory reads it");
+        assert!(bytes.len() <= 512 && part.metadata.truncation && part.answers.len() > 15, "{part:?}");
+        assert_eq!(server.resolve(ip(WEB), name, "A").await.expect("an answer").answers.len(), all);
+    }
 }

@@ -160,16 +160,16 @@ impl Terms {
 }
 
 /// The fixed part of a record.
-struct Record {
+pub(crate) struct Record {
     kind: u16,
     ttl: u32,
     ttl_at: u16,
     data_at: usize,
-    end: usize,
+    pub(crate) end: usize,
 }
 
 impl Record {
-    fn read(bytes: &[u8], at: usize) -> Option<Record> {
+    pub(crate) fn read(bytes: &[u8], at: usize) -> Option<Record> {
         let fixed_at = after_name(bytes, at)?;
         let fixed: &[u8; 10] = bytes.get(fixed_at..)?.first_chunk()?;
         let [kind_high, kind_low, _, _, ttl @ .., len_high, len_low] = *fixed;

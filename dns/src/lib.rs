@@ -5,9 +5,9 @@
 //! addresses of a service are sent, as it asks for it), `binding` (where web clients go), [`message`] (answer to bytes),
 //! [`options`] with `why` and `cookie` (what is said beside it), [`reply`] (all of them in one pure step), [`prepared`] (the
 //! same for the kernel), then the [`sockets`]: [`server`], `udp` (with `batch`, how datagrams come and go, `gather`, when,
-//! `waiting`, whose turn it is when there are too many, and `ready`, answers that need not be thought of again), `tcp`, `errand` (who may have
+//! `waiting`, whose turn it is when there are too many, and [`ready`], answers that need not be thought of again), `tcp`, `errand` (who may have
 //! others asked, within `limit`), `forward` (everybody else's names: `special`, [`upstreams`], `health`, `exchange`,
-//! [`heard`], `cache`), `chase` (what stands behind a name that leads to another one), `search` (what a bare name means to
+//! [`heard`], `cache`, [`cut`]), `chase` (what stands behind a name that leads to another one), `search` (what a bare name means to
 //! the host), and [`stats`] with [`histogram`]. [`trace`] says who would answer, and whom a name means.
 //!
 //! This crate will never recurse or validate: it answers what it knows, and hands on what others say, now or for as
@@ -19,6 +19,7 @@ mod binding;
 mod cache;
 mod chase;
 mod cookie;
+pub mod cut;
 mod errand;
 mod exchange;
 mod forward;
@@ -32,7 +33,7 @@ pub mod message;
 pub mod options;
 pub mod prepared;
 pub mod question;
-mod ready;
+pub mod ready;
 pub mod reply;
 mod search;
 pub mod server;

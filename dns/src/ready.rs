@@ -14,7 +14,7 @@ use crate::message::{A, AAAA, HEADER_BYTES, UDP_BYTES_PLAIN};
 
 /// What was answered from one edition of the view.
 #[derive(Default)]
-pub(crate) struct Ready {
+pub struct Ready {
     edition: u64,
     answers: HashMap<Box<[u8]>, Kept>,
     /// Of the query at hand; its memory is used again.
@@ -41,7 +41,7 @@ const AAAA_BYTES: usize = 28;
 impl Ready {
     /// Adds the answer to `packet` to `answer`, and returns the type that was asked for; `None` = it is not ready.
     /// `seed` decides the order of addresses, every order equally likely.
-    pub(crate) fn write(
+    pub fn write(
         &mut self,
         edition: u64,
         asker: IpAddr,
@@ -69,7 +69,7 @@ impl Ready {
 
     /// `answer` was made from this edition of the view, or a later one, for a `packet` that asks for `kind`. It is kept
     /// if another seed would have changed the order of its addresses and nothing else.
-    pub(crate) fn keep(&mut self, edition: u64, asker: IpAddr, packet: &[u8], kind: u16, answer: &[u8]) {
+    pub fn keep(&mut self, edition: u64, asker: IpAddr, packet: &[u8], kind: u16, answer: &[u8]) {
         if edition != self.edition || self.answers.len() >= ANSWERS_MAX {
             self.answers.clear();
             self.edition = edition;

@@ -2,7 +2,7 @@
 
 use hickory_proto::op::{Message, MessageType, ResponseCode};
 
-use crate::fixture::{WEB, ip, query, view};
+use crate::fixture::{WEB, crowded, ip, query, view};
 use crate::message::{A, SOA};
 use crate::reply::{Reply, Transport, reply};
 
@@ -123,10 +123,14 @@ fn a_newer_edns_is_told_our_version_whatever_flags_and_options_come_with_it() {
 /// 8.2.7: `dig +dnssec +bufsize=512 +ignore dnskey`: cut or not, the OPT is there.
 #[test]
 fn an_answer_in_a_small_buffer_keeps_its_opt() {
-    for (name, kind) in [(ZONE, DNSKEY), ("web.shop", A)] {
+    for (name, kind, is_cut) in [(ZONE, DNSKEY, false), ("web.shop", A, true)] {
         let mut packet = [query(name, kind), crate::fixture::opt(512, 0, DNSSEC_OK)].concat();
         packet[11] = 1;
-        let (bytes, message) = answer(&packet);
+        let Reply::Send { bytes, .. } = reply(&crowded(), ip(WEB), &packet, Transport::Udp, 1) else {
+            panic!("{name}")
+        };
+        let message = Message::from_vec(&bytes).expect("hickory reads it");
+        assert_eq!(message.metadata.truncation, is_cut);
         assert!(bytes.len() <= 512 && message.edns.is_some_and(|edns| edns.flags().dnssec_ok));
     }
 }

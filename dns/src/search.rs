@@ -8,14 +8,17 @@
 use std::net::IpAddr;
 
 use crate::heard::rcode;
-use crate::message::{A, AAAA, HTTPS, Rcode, SVCB, write_empty};
+use crate::message::{NS, Rcode, SOA, write_empty};
 use crate::options::Told;
 use crate::question::Query;
 use crate::reply::Transport;
 use crate::server::Shared;
 
-/// What is asked about hosts. Other types are asked about top-level domains, which have no dot either (`dig NS org`).
-const OF_HOSTS: [u16; 4] = [A, AAAA, HTTPS, SVCB];
+/// What is asked about top-level domains, which have no dot either (`dig NS org`).
+const OF_ZONES: [u16; 4] = [NS, SOA, DS, DNSKEY];
+/// RFC 4034.
+const DS: u16 = 43;
+const DNSKEY: u16 = 48;
 /// Each zone costs a question; more than resolv.conf(5) allowed for decades.
 const ZONES_MAX: usize = 6;
 
@@ -26,7 +29,7 @@ pub(crate) fn candidates(query: &Query, zones: impl FnOnce() -> Vec<String>) -> 
     // A label that is no text is no host's.
     let label = std::str::from_utf8(label).ok().filter(|label| !label.contains('.'));
     let found = |label| zones().into_iter().take(ZONES_MAX).map(|zone| format!("{label}.{zone}")).collect();
-    OF_HOSTS.contains(&query.kind).then(|| label.map(found).unwrap_or_default())
+    (!OF_ZONES.contains(&query.kind)).then(|| label.map(found).unwrap_or_default())
 }
 
 impl Shared {

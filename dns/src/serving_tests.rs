@@ -260,13 +260,12 @@ async fn a_failure_is_handed_on_when_nobody_knows_better() {
 }
 
 #[tokio::test]
-async fn a_truncated_answer_is_fetched_over_tcp_for_tcp_and_handed_on_for_udp() {
+async fn a_truncated_answer_is_fetched_over_tcp_however_its_client_came() {
     let server = start(vec![upstream(truncating).await]);
     let bytes = exchange(&server, &query("example.org", A)).await;
-    assert_eq!((bytes[2] & 0x02, bytes[7]), (0x02, 0));
-    assert_eq!(asked(&server, WEB, "example.org").await.1[0], FORWARDED);
-    let bytes = exchange(&server, &query("example.org", A)).await;
-    assert_eq!((bytes[2] & 0x02, bytes[7]), (0, 1), "known by now, and small enough");
+    assert_eq!((bytes[2] & 0x02, bytes[7]), (0, 1), "whole, as it is small enough");
+    assert_eq!(asked(&server, WEB, "www.example.org").await.1[0], format!("www.{FORWARDED}"));
+    assert_eq!(server.stats().get(Counter::UpstreamCut), 2);
 }
 
 #[tokio::test]

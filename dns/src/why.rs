@@ -32,10 +32,33 @@ pub(crate) fn why(view: &View, asker: &Asker, query: &Query, answer: &Answer) ->
 pub(crate) fn is_unserved(view: &View, asker: &Asker, query: &Query) -> bool {
     let labels: Vec<&[u8]> = query.name.labels().collect();
     match whom(view, asker, &labels) {
-        Some(Whom::Services(Part::Plain | Part::Tasks, services)) => {
-            services.iter().any(|service| service.members.is_empty() && service.alias.is_none())
-        }
+        Some(Whom::Services(part @ (Part::Plain | Part::Tasks), services)) => services.iter().all(|service| {
+            let addresses = if matches!(part, Part::Plain) { service.plain() } else { &service.members };
+            addresses.is_empty() && service.alias.is_none()
+        }),
         Some(Whom::Container(_, ip)) => ip.is_none(),
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{WEB, alias, assignment, ip, query_edns};
+    use crate::reply::{Reply, Transport, reply};
+    use crate::view::Local;
+
+    #[test]
+    fn a_name_that_has_addresses_is_not_said_to_lack_members_when_it_is_asked_for_the_other_family() {
+        let mut fleet = assignment();
+        fleet.services.push(alias(8, "shop/both", &["shop/Web", "shop/idle"]));
+        // As a balancer: a VIP, and no containers.
+        fleet.endpoints.retain(|endpoint| endpoint.name != "shop-api-1");
+        let view = View::build(&fleet, &Local::default());
+        for (name, is_said) in [("idle", true), ("tasks.api", true), ("both", false), ("api", false)] {
+            let packet = query_edns(name, AAAA, 1232, 0);
+            let Reply::Send { bytes, .. } = reply(&view, ip(WEB), &packet, Transport::Udp, 0) else { panic!("{name}") };
+            assert_eq!(bytes.ends_with(UNSERVED), is_said, "{name}");
+        }
     }
 }

@@ -6,6 +6,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use remuda_dns::cut::cut;
 use remuda_dns::heard::Heard;
 use remuda_dns::message::{A, AAAA, HEADER_BYTES, add_opt, write_query};
 use remuda_dns::question;
@@ -34,6 +35,8 @@ fuzz_target!(|bytes: &[u8]| {
     let mut opt = vec![0; HEADER_BYTES];
     add_opt(&mut opt, &query);
     assert!(told.ends_with(&opt[HEADER_BYTES..]), "our OPT, if the client sent one: {told:?}");
+    let part = Heard::read(cut(told.clone(), &query, 100), kind).expect("a part of it reads, too");
+    assert!(part.write(&query, |ttl| ttl).bytes.len() <= 100);
     let again = Heard::read(told.clone(), kind).expect("it was read before");
     assert_eq!((again.write(&query, |ttl| ttl).bytes, again.lifetime), (told, heard.lifetime));
 });

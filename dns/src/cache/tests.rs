@@ -112,3 +112,14 @@ fn any_number_of_names_fits_in_the_same_memory_and_the_largest_answer_too() {
     assert!(cache.answers.weight() <= BYTES_MAX, "{}", cache.answers.weight());
     assert!(cache.answers.len() > 10_000, "{}", cache.answers.len());
 }
+
+#[test]
+fn an_answer_that_may_not_be_kept_ends_the_one_before_and_a_failure_does_not() {
+    let (begin, packet) = (Instant::now(), query("example.org", A));
+    let (asked, later) = (read(&packet).expect("a query"), begin + seconds(200));
+    for (rcode, records, stays) in [(0, &[record(A, 0, &[5, 6, 7, 8])][..], false), (3, &[], false), (2, &[], true)] {
+        let cache = cache(begin);
+        keep(&cache, &packet, rcode, records, later);
+        assert_eq!(ended(&cache, &asked, later).is_some(), stays, "code {rcode}");
+    }
+}
