@@ -1,8 +1,8 @@
 //! The same packets through the library on the host and through the loaded programs: same fate, same
-//! bytes, same counters. Packets are made from good ones by mutation, of single fields and of any byte; the seed is printed
+//! bytes, same counters, and such as the [`reference`] allows. Packets are made from good ones by mutation, of single fields and of any byte; the seed is printed
 //! on failure.
 
-use crate::{arp, datapath::*, frame::*, frame6::*, names::query, world::*};
+use crate::{arp, datapath::*, frame::*, frame6::*, names::query, reference, world::*};
 use remuda_abi::{
     addr::*,
     counter::{Counter, DropReason},
@@ -323,6 +323,7 @@ fn the_library_and_the_loaded_programs_agree_on_every_byte() {
     let seed = std::env::var("REMUDA_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(0x5eed_0001);
     let mut r = Random(seed);
     let mut counts = std::collections::BTreeMap::<_, u32>::new();
+    let mut fates = counts.clone();
     let packets = packets(100_000);
     for i in 0..packets {
         let (name, p, entry) = any(&mut r, &d.at);
@@ -345,6 +346,11 @@ fn the_library_and_the_loaded_programs_agree_on_every_byte() {
             host.counters,
             hex(&host.bytes)
         );
+        let fate = reference::judge(&d.at, name, entry, &p, &kernel).unwrap_or_else(|broken| {
+            let (came, left, counters) = (hex(&p), hex(&kernel.bytes), &kernel.counters);
+            panic!("seed {seed}, packet {i} in {name}: it is not so that {broken:#}:\n{came}\n{counters:?}\n{left}")
+        });
+        *fates.entry(fate).or_default() += 1;
         for k in kernel.counters.keys() {
             *counts.entry(*k).or_default() += 1;
         }
@@ -352,6 +358,7 @@ fn the_library_and_the_loaded_programs_agree_on_every_byte() {
             *counts.entry("next").or_default() += 1;
         }
     }
-    println!("{packets} packets, no disagreement: {counts:?}");
+    println!("{packets} packets, no disagreement: {fates:?}, {counts:?}");
+    assert!(["answered", "carried", "pushed"].iter().all(|fate| fates.contains_key(fate)), "{fates:?}");
     assert!(counts.contains_key(Counter::NamesAnswered.name()), "no question was one for the programs");
 }

@@ -32,6 +32,7 @@ mod policy;
 mod published;
 mod raw;
 mod reasons;
+mod reference;
 mod refuse;
 mod refuse6;
 mod scratch;
