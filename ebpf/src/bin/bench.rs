@@ -4,7 +4,8 @@
 //! makes the packet what it was, as any of the flows', and tail-calls the program under test; `bounce` in that place is
 //! the calibration, and `bare` the yardstick: the least a balancer without a flow table can do, line by line the prototype
 //! of which ANCHORS.md gives the cost. So `again` does the same work for both, the helper's call that takes off what was grown included.
-//! `ask_again` and `unanswered` are the same for queries, which become their answers.
+//! `ask_again` and `unanswered` are the same for queries, which become their answers; `turn_around` is the least that a
+//! name server can do.
 #![cfg_attr(target_arch = "bpf", no_std, no_main)]
 
 #[cfg(target_arch = "bpf")]
@@ -13,7 +14,7 @@ mod entry {
         EbpfContext as _,
         bindings::{TC_ACT_OK, TC_ACT_SHOT, xdp_action, xdp_md},
         btf_maps::{Array, HashMap, PerCpuArray, ProgramArray},
-        helpers::generated::{bpf_get_prandom_u32, bpf_skb_change_tail, bpf_xdp_adjust_head},
+        helpers::generated::{bpf_get_prandom_u32, bpf_redirect_peer, bpf_skb_change_tail, bpf_xdp_adjust_head},
         macros::{btf_map, classifier, xdp},
         programs::{TcContext, XdpContext},
     };
@@ -98,6 +99,33 @@ mod entry {
     #[classifier]
     pub fn unanswered(_: TcContext) -> i32 {
         TC_ACT_OK
+    }
+
+    /// Where `turn_around` listens; the peers on its interface have other ports.
+    const TURN_PORT: u16 = 5304;
+
+    /// A query goes back as its own answer. It came by a veth, so nobody checks its checksum.
+    #[classifier]
+    pub fn turn_around(c: TcContext) -> i32 {
+        let d = c.data();
+        if d + 54 > c.data_end() {
+            return TC_ACT_OK;
+        }
+        // SAFETY: inside the 54 bytes just checked; BPF loads and stores at any address. A live context.
+        unsafe {
+            let is_udp = *((d + 12) as *const u16) == 0x0008 && *((d + 23) as *const u8) == 17;
+            if !is_udp || *((d + 36) as *const u16) != TURN_PORT.to_be() {
+                return TC_ACT_OK;
+            }
+            // MACs, addresses, ports.
+            for (one, other) in [(0, 6), (2, 8), (4, 10), (26, 30), (28, 32), (34, 36)] {
+                core::ptr::swap((d + one) as *mut u16, (d + other) as *mut u16);
+            }
+            // A response, which claims five records.
+            *((d + 44) as *mut u8) |= 0x80;
+            *((d + 49) as *mut u8) = 5;
+            bpf_redirect_peer((*c.skb.skb).ifindex, 0) as i32
+        }
     }
 
     /// The prototype's tables: frontend -> where its ring begins; ring; backends; packets and bytes of each.

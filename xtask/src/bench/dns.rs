@@ -5,6 +5,7 @@ mod abuse;
 mod client;
 mod cost;
 mod fleet;
+mod floor;
 mod load;
 mod peers;
 mod program;
@@ -36,6 +37,7 @@ const NAME_SERVER: &str = "remuda's name server";
 const UNBOUND: &str = "Unbound";
 const DNSMASQ: &str = "dnsmasq";
 const KNOT: &str = "Knot";
+const FLOOR: &str = "a bare turn-around in tc";
 const GROWN: &str = "the agent's memory, grown by that container";
 
 /// Who is asked, and how one gets there.
@@ -57,7 +59,8 @@ pub fn run() -> Result<()> {
     let fleet = Fleet::up()?;
     let peers = Peers::start(&fleet.outside()?, &fleet.container.netns, &fleet.dir())?;
     let ours = fleet.servers()?;
-    let servers: Vec<&Server> = ours.iter().chain(&peers.servers).collect();
+    let (_attached, floor) = floor::start(&fleet.outside()?, &fleet.container.netns, ours[0].pid)?;
+    let servers: Vec<&Server> = ours.iter().chain(&peers.servers).chain([&floor]).collect();
     let questions = load::questions(&fleet.dir())?;
     for round in 0..ROUNDS {
         eprintln!("round {} of {ROUNDS}", round + 1);
@@ -153,6 +156,13 @@ fn compare(report: &mut Report) {
         report.ratio(&name, &one_in_flight(peer), &one_in_flight(NAME_SERVER), None);
         let name = format!("CPU of a query, client and server, one in flight, {peer} : {KERNEL}");
         report.ratio(&name, &cost_one_by_one(peer), &cost_one_by_one(KERNEL), cost);
+    }
+    for (over, under) in [(UNBOUND, FLOOR), (FLOOR, KERNEL)] {
+        report.ratio(&format!("round trip, {over} : {under}"), &one_in_flight(over), &one_in_flight(under), None);
+        for load in &LOADS {
+            let name = format!("{} : {under}", cost_of_all(load, over));
+            report.ratio(&name, &cost_of_all(load, over), &cost_of_all(load, under), None);
+        }
     }
     for load in &LOADS {
         // Promises were made for one client (ANCHORS.md).

@@ -13,8 +13,8 @@ use super::{DNSMASQ, KNOT, SERVICES, Server, UNBOUND, ZONE, client, cost, member
 use crate::bench::wait_listening;
 
 /// Both ends of the cable.
-const CABLE: &str = "dns0";
-const SERVERS_IP: &str = "10.99.3.1";
+pub const CABLE: &str = "dns0";
+pub const SERVERS_IP: &str = "10.99.3.1";
 const CLIENT_IP: &str = "10.99.3.2";
 const UNBOUND_PORT: u16 = 5301;
 const DNSMASQ_PORT: u16 = 5302;
