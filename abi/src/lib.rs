@@ -12,9 +12,10 @@
 //! - [`admission`]: how many new flows are let in
 //! - [`tunnel`]: wire format 1
 //! - [`frontend`]: frontends, backends, lists, rings, owners
-//! - [`port_ring`]: what XDP knows of a published port
+//! - [`port_ring`], [`port_rules`], [`own`]: what XDP knows of a published port, its clients and its addresses
 //! - [`flow`]: conntrack entries and per-packet VIP translations
 //! - [`policy`]: clients' last backends, whom a frontend serves, open connections
+//! - [`clients`]: where those of outside clients are kept
 //! - [`socket`]: what the socket hooks know and remember
 //! - [`rescue`]: addresses of dead members that clients kept
 //! - [`stage`]: programs reached by tail call
@@ -30,6 +31,7 @@
 pub mod addr;
 pub mod admission;
 pub mod checksum;
+pub mod clients;
 pub mod counter;
 pub mod dns;
 pub mod endpoint;
@@ -40,9 +42,11 @@ pub mod hash;
 pub mod host;
 pub mod names;
 pub mod next_hop;
+pub mod own;
 pub mod plain;
 pub mod policy;
 pub mod port_ring;
+pub mod port_rules;
 pub mod rescue;
 pub mod route;
 pub mod socket;
@@ -55,7 +59,7 @@ pub mod tunnel;
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 6;
+pub const ABI_VERSION: u32 = 7;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;

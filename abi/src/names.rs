@@ -26,6 +26,8 @@ pub mod map {
     pub const NEXT_HOPS: &str = "NEXT_HOPS";
     /// Hash: one of this host's frontend addresses, `_be` (u32) -> u32 (1).
     pub const OWN4: &str = "OWN4";
+    /// Array: [`crate::own::own_near`], u32.
+    pub const OWN_NEAR: &str = "OWN_NEAR";
     /// Per-CPU array: [`crate::counter`] index -> u64.
     pub const COUNTERS: &str = "COUNTERS";
     /// Hash: [`crate::frontend::FrontendKey`] -> [`crate::frontend::Frontend`].
@@ -34,6 +36,8 @@ pub mod map {
     pub const PUBLISHED: &str = "PUBLISHED";
     /// Array, memory-mappable: [`crate::port_ring::port_index`] -> [`crate::port_ring::PortRing`] (u64).
     pub const PORT_RINGS: &str = "PORT_RINGS";
+    /// Array, memory-mappable: [`crate::frontend::Frontend::traffic`] -> [`crate::port_rules::PortRules`].
+    pub const PORT_RULES: &str = "PORT_RULES";
     /// Array: backend id -> [`crate::frontend::Backend`].
     pub const BACKENDS: &str = "BACKENDS";
     /// Array: position -> backend id (u32).
@@ -66,6 +70,8 @@ pub mod map {
     pub const RESCUES4: &str = "RESCUES4";
     /// LRU hash: [`crate::policy::AffinityKey`] -> [`crate::policy::Affinity`].
     pub const AFFINITY: &str = "AFFINITY";
+    /// Array, memory-mappable: [`crate::clients::ClientKey::set_index`] -> [`crate::clients::ClientSet`].
+    pub const CLIENTS: &str = "CLIENTS";
     /// LPM trie: prefix_len, [`crate::policy::RangeKey`] -> u32 (1).
     pub const RANGES4: &str = "RANGES4";
     /// ... with IPv6 ranges.
@@ -126,10 +132,12 @@ pub mod map {
         NODE_ADDRESSES,
         NEXT_HOPS,
         OWN4,
+        OWN_NEAR,
         COUNTERS,
         FRONTENDS4,
         PUBLISHED,
         PORT_RINGS,
+        PORT_RULES,
         BACKENDS,
         LISTS,
         RINGS,
@@ -148,6 +156,7 @@ pub mod map {
         FRAGMENTS4,
         ANSWERS,
         AFFINITY,
+        CLIENTS,
         RANGES4,
         RANGES6,
         OPEN_FLOWS,

@@ -2,22 +2,22 @@
 
 use crate::{addr::Ip6, plain::plain};
 
-/// Key of map AFFINITY: a client of a frontend of policy [`crate::frontend::Policy::Source`].
+/// Key of map AFFINITY: an endpoint as client of a frontend of policy [`crate::frontend::Policy::Source`]. Clients outside are
+/// in [`crate::clients`].
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct AffinityKey {
     pub frontend_id: u32,
-    /// Outside: the address, a v6 one folded (clients that fold alike share a backend). Inside: the endpoint id.
+    /// The endpoint's id.
     pub client: u32,
     /// The dialled port where ports of one VIP lead to different places, else 0.
     pub port_be: u16,
     pub proto: u8,
-    /// [`CLIENT_OUTSIDE`] or [`CLIENT_INSIDE`].
+    /// [`CLIENT_INSIDE`]; builds before ABI 7 kept clients outside here too, with 0.
     pub side: u8,
 }
 plain!(AffinityKey = 12 / 4);
 
-pub const CLIENT_OUTSIDE: u8 = 0;
 pub const CLIENT_INSIDE: u8 = 1;
 
 /// The backend that client has. Written by the programs; the agent deletes what points to a backend that left.

@@ -5,14 +5,15 @@
 
 use crate::{
     addr::{PROTO_TCP, PROTO_UDP},
-    frontend::{FRONTEND_DSR, Frontend, Policy},
+    frontend::{FRONTEND_DSR, FRONTEND_RANGES, Frontend, Policy},
     plain::plain,
+    traffic::TRAFFIC_SHARED,
 };
 
-/// Where the ring of a published port is, if that is all one must know to serve it. All zero: not published.
+/// Where the ring of a published port is, or its rules. All zero: not published.
 ///
-/// Bits 0..20: slots of the ring, 0 = ask map FRONTENDS4. 20..34: [`Frontend::traffic`]. 34..62: where in map RINGS it
-/// begins. 63: published.
+/// Bits 0..20: slots of the ring. 20..34: [`Frontend::traffic`]. 34..62: where in map RINGS it begins. 63: published. Without
+/// slots, bits 34 and 35 say what the port asks of clients ([`crate::port_rules`]); older builds read that as "ask map FRONTENDS4".
 #[repr(transparent)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PortRing(pub u64);
@@ -21,28 +22,58 @@ plain!(PortRing = 8 / 8);
 const SLOTS_BITS: u32 = 20;
 const TRAFFIC_BITS: u32 = 14;
 const BASE_BITS: u32 = 28;
+const HAS_RANGES: u64 = 1 << (SLOTS_BITS + TRAFFIC_BITS);
+const IS_BY_SOURCE: u64 = HAS_RANGES << 1;
 const PUBLISHED: u64 = 1 << 63;
 const _: () = assert!(SLOTS_BITS + TRAFFIC_BITS + BASE_BITS < 63);
 const _: () = assert!(crate::traffic::TRAFFIC_CELLS <= 1 << TRAFFIC_BITS);
 
 impl PortRing {
-    /// Of a published port's frontend. Those that ask for more than the ring are looked up in map FRONTENDS4, and so is what has no room here.
+    /// Of a published port's frontend. What has no room here, and rules without a cell of their own, are left to tc.
     pub const fn of(f: &Frontend) -> PortRing {
-        // The other policies choose by the flow, too, or have been applied to the ring; who answers is the backend's matter.
-        let asks_for_more = f.flags & !FRONTEND_DSR != 0 || f.policy == Policy::Source as u8;
+        let plain = PortRing::plain(f);
+        // The other policies choose by the flow, too, or have been applied to the ring.
+        let by_source = if f.policy == Policy::Source as u8 { IS_BY_SOURCE } else { 0 };
+        let rules = by_source | if f.flags & FRONTEND_RANGES != 0 { HAS_RANGES } else { 0 };
+        if rules == 0 {
+            return plain;
+        }
+        if plain.slots() == 0 || f.traffic == TRAFFIC_SHARED {
+            return PortRing(PUBLISHED);
+        }
+        PortRing(PUBLISHED | rules | (f.traffic as u64) << SLOTS_BITS)
+    }
+    /// ... as if it asked nothing of its clients.
+    pub(crate) const fn plain(f: &Frontend) -> PortRing {
         let has_room =
             f.ring_slots >> SLOTS_BITS == 0 && f.traffic >> TRAFFIC_BITS == 0 && f.ring_base >> BASE_BITS == 0;
-        if asks_for_more || !has_room {
+        // Who answers is the backend's matter.
+        if f.flags & !(FRONTEND_DSR | FRONTEND_RANGES) != 0 || !has_room || f.ring_slots == 0 {
             return PortRing(PUBLISHED);
         }
         let base = (f.ring_base as u64) << (SLOTS_BITS + TRAFFIC_BITS);
         PortRing(PUBLISHED | base | (f.traffic as u64) << SLOTS_BITS | f.ring_slots as u64)
     }
+    /// Is its ring in map PORT_RULES, at [`PortRing::traffic`]?
+    #[inline(always)]
+    pub const fn has_rules(self) -> bool {
+        self.slots() == 0 && self.0 & (HAS_RANGES | IS_BY_SOURCE) != 0
+    }
+    /// Of one that has rules.
+    #[inline(always)]
+    pub const fn has_ranges(self) -> bool {
+        self.0 & HAS_RANGES != 0
+    }
+    /// Of one that has rules.
+    #[inline(always)]
+    pub const fn is_by_source(self) -> bool {
+        self.0 & IS_BY_SOURCE != 0
+    }
     #[inline(always)]
     pub const fn is_published(self) -> bool {
         self.0 != 0
     }
-    /// 0: only map FRONTENDS4 knows who serves it.
+    /// 0: its rules know who serves it, or only tc.
     #[inline(always)]
     pub const fn slots(self) -> u32 {
         self.0 as u32 & ((1 << SLOTS_BITS) - 1)
@@ -57,8 +88,8 @@ impl PortRing {
     }
 }
 
-/// The first [`crate::ABI_VERSION`] whose agents write them.
-pub const PORT_RINGS_SINCE: u32 = 5;
+/// The first [`crate::ABI_VERSION`] whose agents write them, the rules, and map OWN_NEAR.
+pub const PORT_RINGS_SINCE: u32 = 7;
 
 /// Size of map PORT_RINGS: every TCP port, then every UDP port.
 pub const PORT_RINGS: u32 = 1 << 17;

@@ -99,13 +99,19 @@ fn a_published_ports_ring_is_known_by_one_word() {
     };
     let word = PortRing::of(&frontend);
     assert_eq!((word.base(), word.slots(), word.traffic()), ((1 << 27) - 1, 65_488, TRAFFIC_CELLS - 1));
-    let is_for_tc = |change: fn(&mut Frontend)| {
+    assert!(!word.has_rules(), "whatever bits its base has");
+    let changed = |change: fn(&mut Frontend)| {
         let mut frontend = frontend;
         change(&mut frontend);
-        let word = PortRing::of(&frontend);
-        word.is_published() && word.slots() == 0
+        PortRing::of(&frontend)
     };
-    assert!(is_for_tc(|f| f.policy = Policy::Source as u8) && is_for_tc(|f| f.flags = FRONTEND_RANGES));
+    // Without slots: a build that knows no rules must not serve it by its ring alone.
+    let asks = |word: PortRing| (word.slots(), word.has_rules(), word.is_by_source(), word.has_ranges());
+    assert_eq!(asks(changed(|f| f.policy = Policy::Source as u8)), (0, true, true, false));
+    assert_eq!(asks(changed(|f| f.flags = FRONTEND_RANGES)), (0, true, false, true));
+    let is_for_tc = |change| changed(change).is_published() && asks(changed(change)) == (0, false, false, false);
+    assert!(is_for_tc(|f| (f.flags, f.traffic) = (FRONTEND_RANGES, TRAFFIC_SHARED)));
+    assert!(is_for_tc(|f| f.flags = FRONTEND_HERE));
     assert!(is_for_tc(|f| f.ring_slots = 0) && is_for_tc(|f| f.ring_base = 1 << 28));
     assert!(!PortRing::default().is_published());
     let all: HashSet<u32> =

@@ -88,16 +88,10 @@ fn member<T: Tables>(t: &T, f: &Frontend, index: u32) -> Result<(u32, Backend), 
 /// VERIFIER: no Option: LLVM reads what it knows to be nothing, which the verifier refuses as never written.
 #[inline(always)]
 pub fn from_ring<T: Tables>(t: &T, f: &Frontend, hash: u32) -> Result<(RingSlot, Backend), DropReason> {
-    owner(t, f.ring_base, f.ring_slots, hash)
-}
-
-/// ... in the ring of so many slots that begins there.
-#[inline(always)]
-pub fn owner<T: Tables>(t: &T, base: u32, slots: u32, hash: u32) -> Result<(RingSlot, Backend), DropReason> {
-    if slots == 0 {
+    if f.ring_slots == 0 {
         return Err(DropReason::NoBackend);
     }
-    let at = base.wrapping_add(ring_slot(hash, slots));
+    let at = f.ring_base.wrapping_add(ring_slot(hash, f.ring_slots));
     let slot = t.ring_slot(at).ok_or(DropReason::BrokenFrontend)?;
     if slot.backend_id() == 0 {
         return Ok((slot, NO_BACKEND));

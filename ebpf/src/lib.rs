@@ -2,7 +2,7 @@
 //! Builds for BPF and, unchanged, for the host, where tests, fuzzing and simulation run it.
 //!
 //! Reading order: [`hook`], [`packet`], [`width`], [`ipv6`], [`parse`], [`tables`], [`verdict`], then
-//! [`pipeline`], `uplink` and `published` (all branching), [`stages`] (programs reached by tail call) with `rare`, `control`, `dns` and `refuse`, [`xdp`] (what leaves before all that) with their leaves [`arp`], [`nd`], [`route`], [`tunnel`], [`lb`], [`policy`], [`conntrack`],
+//! [`pipeline`], `uplink` and `published` (all branching), [`stages`] (programs reached by tail call) with `rare`, `control`, `dns` and `refuse`, [`xdp`] (what leaves before all that) with their leaves [`arp`], [`nd`], [`route`], [`tunnel`], [`lb`], [`policy`], [`source`], [`conntrack`],
 //! [`nat`], [`vip`]; and [`socket`], the decision of the socket hooks. [`host`] and [`model`] are packet and
 //! maps on the host, [`live`] asks a host's real maps. The kernel half (maps, entry points) belongs to the binary.
 //!
@@ -44,6 +44,7 @@ pub(crate) mod refuse;
 pub mod route;
 pub mod socket;
 pub mod sockets;
+pub mod source;
 pub mod stages;
 pub mod state;
 pub(crate) mod sum;

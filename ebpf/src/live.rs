@@ -10,6 +10,7 @@ use crate::{
 use remuda_abi::{
     addr::Ip6,
     admission::Budget,
+    clients::{ClientKey, ClientSet},
     counter::{Counter, DropReason},
     dns::{NameAnswer, NameKey, Zone},
     endpoint::{Endpoint, Local, LocalKey},
@@ -22,6 +23,7 @@ use remuda_abi::{
     plain::Plain,
     policy::{Affinity, AffinityKey, RangeKey, range_prefix_len},
     port_ring::{PortRing, port_index},
+    port_rules::PortRules,
     rescue::Rescue,
     route::{Node, Route, RouteKey, route_prefix_len},
     traffic::Failure,
@@ -256,6 +258,17 @@ impl<S: Source> Tables for Live<S> {
     fn random(&self) -> u32 {
         0
     }
+    /// Noted as if the map had an entry for each client: the others of its set are nobody's business.
+    fn client(&self, key: ClientKey) -> Option<Affinity> {
+        let set = self.source.look_up(map::CLIENTS, bytes_of(&key.set_index()), size_of::<ClientSet>());
+        let held = set.as_deref().and_then(value_of::<ClientSet>).and_then(|set| set.get(key));
+        let (key, value) = (bytes_of(&key).to_vec(), held.map(|held| bytes_of(&held).to_vec()));
+        self.notes.borrow_mut().push(Note::Asked { map: map::CLIENTS, key, value });
+        held
+    }
+    fn set_client(&self, key: ClientKey, entry: &Affinity) {
+        self.set(map::CLIENTS, &key, entry);
+    }
     fn affinity(&self, key: &AffinityKey) -> Option<Affinity> {
         self.get(map::AFFINITY, key)
     }
@@ -290,6 +303,12 @@ impl<S: Source> Ways for Live<S> {
     }
     fn port_ring(&self, proto: u8, port: u16) -> PortRing {
         port_index(proto, port).and_then(|at| self.get(map::PORT_RINGS, &at)).unwrap_or_default()
+    }
+    fn port_rules<R>(&self, cell: u32, ask: impl FnOnce(&PortRules) -> Option<R>) -> Option<R> {
+        ask(&self.get(map::PORT_RULES, &cell)?)
+    }
+    fn client_at_once(&self, key: ClientKey) -> Option<Affinity> {
+        self.client(key)
     }
     fn is_own_address(&self, ip_be: u32) -> bool {
         self.get::<u32, u32>(map::OWN4, &ip_be).is_some()

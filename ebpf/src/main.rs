@@ -12,6 +12,8 @@ mod open;
 #[cfg(target_arch = "bpf")]
 mod pop6;
 #[cfg(target_arch = "bpf")]
+mod remembered;
+#[cfg(target_arch = "bpf")]
 mod skb;
 #[cfg(target_arch = "bpf")]
 mod sock;

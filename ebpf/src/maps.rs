@@ -1,6 +1,6 @@
 //! The maps, and the pipeline's questions answered from them. Layouts: crate `remuda-abi`.
 
-use crate::{open, tell};
+use crate::{open, remembered, tell};
 use aya_ebpf::{
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf, SkStorage, lpm_trie::Key},
@@ -9,6 +9,7 @@ use aya_ebpf::{
 };
 use remuda_abi::{
     admission::{ADMISSION as ADMISSION_LEN, Budget, admits, cell},
+    clients::ClientKey,
     counter::{COUNTERS as COUNTERS_LEN, Counter, DropReason},
     dns::{NAMES_MAX, NameAnswer, NameKey, Zone},
     endpoint::{Endpoint, Local, LocalKey},
@@ -19,9 +20,7 @@ use remuda_abi::{
         published_bit, published_word,
     },
     host::Host,
-    next_hop::{NEXT_HOPS as NEXT_HOPS_LEN, NextHop},
     policy::{Affinity, AffinityKey, RangeKey},
-    port_ring::{PORT_RINGS as PORT_RINGS_LEN, PortRing},
     rescue::{RESCUES_MAX, Rescue},
     route::{Node, Route, RouteKey},
     socket::{Dialled, Peer, RevKey, SEEN_SLOTS, Seen, SocketEndpoint},
@@ -53,12 +52,6 @@ static NODES: HashMap<u32, Node, 16384, LAZY> = HashMap::new();
 /// Node id -> underlay address. Written by the agent.
 #[btf_map]
 static NODE_ADDRESSES: HashMap<u32, u32, 16384, LAZY> = HashMap::new();
-/// Node -> the way there, looked up beforehand. Written by the agent; nodes that share a slot overwrite each other.
-#[btf_map]
-pub static NEXT_HOPS: Array<NextHop, { NEXT_HOPS_LEN as usize }> = Array::new();
-/// Address -> 1 if published ports answer on it here. Written by the agent.
-#[btf_map]
-pub static OWN4: HashMap<u32, u32, 1024, LAZY> = HashMap::new();
 /// Counter or drop reason -> count, per CPU. Written by the programs, read by the agent.
 #[btf_map]
 static COUNTERS: PerCpuArray<u64, { COUNTERS_LEN as usize }> = PerCpuArray::new();
@@ -69,9 +62,6 @@ static FRONTENDS4: HashMap<FrontendKey, Frontend, 65536, LAZY> = HashMap::new();
 /// One bit per published port, TCP then UDP. Written by the agent.
 #[btf_map]
 static PUBLISHED: Array<u64, { PUBLISHED_WORDS as usize }> = Array::new();
-/// Published port -> its ring, for XDP; memory-mapped by the agent, which writes it after FRONTENDS4.
-#[btf_map]
-pub static PORT_RINGS: Array<PortRing, { PORT_RINGS_LEN as usize }, { BPF_F_MMAPABLE as usize }> = Array::new();
 /// Backend id -> backend. Written by the agent.
 #[btf_map]
 static BACKENDS: Array<Backend, { BACKEND_ID_MAX as usize + 1 }> = Array::new();
@@ -125,8 +115,7 @@ pub static REV: LruHashMap<RevKey, Dialled, 16384> = LruHashMap::new();
 /// Member's address -> who stands in for it. Written by the agent; full: no further member is remembered.
 #[btf_map]
 static RESCUES4: HashMap<u32, Rescue, { RESCUES_MAX }, LAZY> = HashMap::new();
-/// Client of a frontend -> its last backend. Written by the programs; full: the least recently seen goes, and then goes
-/// where its address leads. The agent deletes.
+/// Endpoint and frontend -> its last backend. Written by the programs; full: the least recently seen goes. The agent deletes.
 #[btf_map]
 static AFFINITY: LruHashMap<AffinityKey, Affinity, 16384> = LruHashMap::new();
 /// (Frontend, client prefix) -> 1: whom a frontend with source ranges serves. Written by the agent, before the frontend
@@ -332,6 +321,14 @@ impl Tables for Maps {
     fn random(&self) -> u32 {
         // SAFETY: no arguments.
         unsafe { bpf_get_prandom_u32() }
+    }
+    #[inline(always)]
+    fn client(&self, key: ClientKey) -> Option<Affinity> {
+        remembered::set_of(key)?.get(key)
+    }
+    #[inline(always)]
+    fn set_client(&self, key: ClientKey, entry: &Affinity) {
+        remembered::put(key, entry);
     }
     #[inline(always)]
     fn affinity(&self, key: &AffinityKey) -> Option<Affinity> {

@@ -4,6 +4,7 @@ use crate::{host::Socket, tables::*, width::V4};
 use remuda_abi::{
     addr::Ip6,
     admission::{Budget, admits, cell},
+    clients::{ClientKey, ClientSet},
     counter::{Counter, DropReason},
     dns::{NameAnswer, NameKey, Zone},
     endpoint::*,
@@ -14,6 +15,7 @@ use remuda_abi::{
     next_hop::{self, next_hop_slot},
     policy::{Affinity, AffinityKey, RangeKey},
     port_ring::PortRing,
+    port_rules::{PortRules, Span},
     rescue::Rescue,
     route::*,
     traffic::{Failure, Traffic},
@@ -75,6 +77,8 @@ pub struct Model {
     pub zone: Zone,
     /// What is drawn from.
     pub random: u32,
+    /// By set index.
+    pub clients: RefCell<HashMap<u32, ClientSet>>,
     pub affinity: RefCell<HashMap<AffinityKey, Affinity>>,
     /// (IP prefix length, key).
     pub ranges: Vec<(u32, RangeKey)>,
@@ -88,6 +92,15 @@ pub struct Model {
     pub failures: RefCell<BTreeMap<(u32, Failure), u64>>,
 }
 impl Model {
+    /// What the agent writes to map PORT_RULES, by cell.
+    pub fn rules(&self) -> impl Iterator<Item = (u32, PortRules)> {
+        let ruled = self.frontends.iter().filter(|(key, f)| key.addr_be == 0 && PortRing::of(f).has_rules());
+        ruled.map(|(key, f)| {
+            let ranges = self.ranges.iter().filter(|(_, range)| range.frontend_id == f.id);
+            let ranges = ranges.map(|(len, range)| Span::of(range.client_ip_be, *len));
+            (f.traffic, PortRules::of(f, u16::from_be(key.port_be), ranges))
+        })
+    }
     /// What was counted since the last call, by name.
     pub fn take_counters(&self) -> BTreeMap<&'static str, u64> {
         core::mem::take(&mut self.counters.borrow_mut())
@@ -149,6 +162,12 @@ impl Ways for Model {
     fn port_ring(&self, proto: u8, port: u16) -> PortRing {
         let frontend = self.frontends.get(&FrontendKey::published(self.host.vni, port.to_be(), proto));
         frontend.filter(|_| self.published.contains(&(proto, port))).map(PortRing::of).unwrap_or_default()
+    }
+    fn port_rules<R>(&self, cell: u32, ask: impl FnOnce(&PortRules) -> Option<R>) -> Option<R> {
+        ask(&self.rules().find(|(of, _)| *of == cell)?.1)
+    }
+    fn client_at_once(&self, key: ClientKey) -> Option<Affinity> {
+        self.client(key)
     }
     fn is_own_address(&self, ip_be: u32) -> bool {
         self.own_addresses.contains(&ip_be)
@@ -228,6 +247,12 @@ impl Tables for Model {
     }
     fn random(&self) -> u32 {
         self.random
+    }
+    fn client(&self, key: ClientKey) -> Option<Affinity> {
+        self.clients.borrow().get(&key.set_index())?.get(key)
+    }
+    fn set_client(&self, key: ClientKey, entry: &Affinity) {
+        self.clients.borrow_mut().entry(key.set_index()).or_default().put(key, entry);
     }
     fn affinity(&self, key: &AffinityKey) -> Option<Affinity> {
         self.affinity.borrow().get(key).copied()

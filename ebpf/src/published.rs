@@ -14,7 +14,7 @@ use crate::{
     packet::TCP_SYN,
     parse::{self, Flow, Segment},
     pipeline::to_endpoint,
-    policy, route,
+    route, source,
     tables::{Addresses, Tables, TablesOf},
     tunnel::{self, Arrived, Outer},
     uplink::pop,
@@ -54,7 +54,7 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
     let hash = flow.hash(host.hash_seed);
     let (slot, backend) = match by_source {
         false => lb::from_ring(t, frontend, hash)?,
-        true => policy::by_source(t, host, frontend, flow, begins(flow, parse::segment(p, flow)?))?,
+        true => source::backend(t, host, frontend, flow, begins(flow, parse::segment(p, flow)?))?,
     };
     if sockets != Sockets::Asked {
         t.traffic(frontend.traffic, u32::from(flow.ip.len_bytes));
@@ -288,7 +288,7 @@ pub(crate) fn error_from_outside<W: Width, H: Hook, T: TablesOf<W>>(
     let hash = with.hash(host.hash_seed);
     let found = match frontend.policy == Policy::Source as u8 {
         false => lb::from_ring(t, frontend, hash),
-        true => policy::by_source(t, host, frontend, with, false),
+        true => source::backend(t, host, frontend, with, false),
     };
     let (slot, backend) = found.map_err(|_| DropReason::IcmpUnknownFlow)?;
     let mut outer = Outer {

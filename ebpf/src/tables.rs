@@ -6,6 +6,7 @@ use crate::{
 };
 use remuda_abi::{
     admission::Budget,
+    clients::ClientKey,
     counter::{Counter, DropReason},
     dns::{NameAnswer, NameKey, Zone},
     endpoint::{Endpoint, Local, LocalKey},
@@ -16,6 +17,7 @@ use remuda_abi::{
     next_hop::NextHop,
     policy::{Affinity, AffinityKey},
     port_ring::PortRing,
+    port_rules::PortRules,
     rescue::Rescue,
     route::{Node, Route, RouteKind},
     traffic::Failure,
@@ -75,7 +77,11 @@ pub trait Tables: Addresses<V4> + Addresses<V6> {
     fn set_has_vip_flows(&self, endpoint_id: u32);
     /// May one more packet be answered on this CPU in this tick, if so many may? Counts it.
     fn may_answer(&self, per_tick: u32) -> bool;
-    /// The backend a client had last.
+    /// The backend an outside client had last.
+    fn client(&self, key: ClientKey) -> Option<Affinity>;
+    /// Another one may be forgotten for it.
+    fn set_client(&self, key: ClientKey, entry: &Affinity);
+    /// The backend an endpoint had last.
     fn affinity(&self, key: &AffinityKey) -> Option<Affinity>;
     /// `false` if it could not be written.
     #[must_use]
@@ -111,6 +117,10 @@ pub trait Ways {
     fn is_local_only(&self) -> bool;
     /// What XDP may know of a port; all zero where it is not published.
     fn port_ring(&self, proto: u8, port: u16) -> PortRing;
+    /// Asks something of the rules in a cell: they are too large for the stack.
+    fn port_rules<R>(&self, cell: u32, ask: impl FnOnce(&PortRules) -> Option<R>) -> Option<R>;
+    /// [`Tables::client`], quicker and with more stack.
+    fn client_at_once(&self, key: ClientKey) -> Option<Affinity>;
     /// Is this one of this host's frontend addresses? [`Host::node_underlay_ip_be`] may be missing.
     fn is_own_address(&self, ip_be: u32) -> bool;
     /// Whatever is in the node's slot: see [`NextHop::holds`].

@@ -1,24 +1,27 @@
 //! Published ports before the kernel has made a socket buffer of the packet: XDP on the uplink.
 //!
-//! It serves what needs no memory and no second thought: an outside client's plain TCP or UDP packet whose slot is
+//! It serves what needs no memory of flows and no second thought: an outside client's plain TCP or UDP packet whose slot is
 //! owned on another host, to which the way is known. Everything else goes on to tc, which knows all of it: backends of
 //! this host, fragments, IP options, ICMP, expired TTLs, packets too big for the tunnel, sources and destinations to
-//! be refused, tunnel packets, clients of whom something is to be written down. XDP itself drops nothing, so the two
+//! be refused, tunnel packets. XDP itself drops nothing, so the two
 //! cannot disagree; what it pushes is what tc would have pushed, byte for byte.
+//!
+//! A call costs a fifth of a packet where returns are guarded against speculation, and a hash map's look-up is three. So all that
+//! is asked here stands in arrays, whose look-ups the verifier puts in line.
 
 use crate::{
     hook::Bytes,
-    lb,
     packet::*,
-    policy,
+    source::{self, Caller},
     tables::{Addresses, Tables, Ways},
     tunnel::{self, Outer},
     width::{V4, Width},
 };
 use remuda_abi::{
     addr::{PROTO_TCP, PROTO_UDP},
+    clients::ClientKey,
     counter::Counter,
-    frontend::{BACKEND_LOCAL, Backend, FRONTEND_DSR, FRONTEND_RANGES, FrontendKey, Policy, RingSlot},
+    frontend::{BACKEND_LOCAL, Backend, RingSlot, ring_slot},
     hash::flow_hash,
     host::{HOST_MORE_POOLS, HOST_XDP_REDIRECTS, Host},
     next_hop::{NEXT_HOP_REDIRECT, NextHop},
@@ -68,7 +71,11 @@ pub(crate) fn arrives<H: Express, T: Tables + Ways>(p: &mut H, t: &T) -> Fate {
     let Some(host) = t.host() else { return Fate::Pass };
     let Some(o) = opening(p) else { return Fate::Pass };
     let Some(ring) = dialled(t, host, &o) else { return Fate::Pass };
-    let Some(fate) = push(p, t, host, &o, ring) else {
+    let fate = match ring.slots() {
+        0 => by_rules(p, t, host, &o, ring),
+        _ => by_flow(p, t, host, &o, ring),
+    };
+    let Some(fate) = fate else {
         t.count(Counter::XdpPassed);
         return Fate::Pass;
     };
@@ -134,20 +141,65 @@ fn is_inside(host: &Host, ip_be: u32) -> bool {
     a.contains(ip_be) || b.contains(ip_be) || c.contains(ip_be) || d.contains(ip_be)
 }
 
-/// To the host of the slot's owner. `None`: this one is for tc, and nothing has changed.
+/// `None`, here and below: this one is for tc, and nothing has changed.
 #[inline(always)]
-fn push<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening, ring: PortRing) -> Option<Fate> {
-    let len = p.len().wrapping_sub(u32::from(ETH_BYTES)).wrapping_add(u32::from(TUNNEL_BYTES));
-    let is_over_mtu = host.uplink_mtu_bytes != 0 && len > u32::from(host.uplink_mtu_bytes);
-    if len > u32::from(u16::MAX) || is_over_mtu {
+fn by_flow<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening, ring: PortRing) -> Option<Fate> {
+    let hash = flow_hash(host.hash_seed, o.src_be, o.dst_be, o.ports_be);
+    let owned = owner(t, ring, hash)?;
+    push(p, t, host, o, owned, ring.traffic())
+}
+
+/// Of a port that asks who its client is.
+#[inline(always)]
+fn by_rules<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening, asks: PortRing) -> Option<Fate> {
+    if !asks.has_rules() {
         return None;
     }
-    let hash = flow_hash(host.hash_seed, o.src_be, o.dst_be, o.ports_be);
-    let ((slot, backend), traffic) = match ring.slots() {
-        0 => by_frontend(p, t, host, o, hash)?,
-        slots => (lb::owner(t, ring.base(), slots, hash).ok()?, ring.traffic()),
-    };
-    if backend.ip_be == 0 || backend.flags & BACKEND_LOCAL != 0 {
+    let (ring, frontend_id, affinity_s) = t.port_rules(asks.traffic(), |rules| {
+        let is_in_range = || rules.lets_in(o.src_be) || Addresses::<V4>::is_in_range(t, rules.frontend_id, o.src_be);
+        let is_served = rules.port == o.dst_port && (!asks.has_ranges() || is_in_range());
+        is_served.then_some((rules.ring, rules.frontend_id, rules.affinity_s))
+    })?;
+    if !asks.is_by_source() {
+        return by_flow(p, t, host, o, ring);
+    }
+    // tc drops what is too short to have flags.
+    let begins = o.proto != PROTO_TCP || p.at::<Tcp>(ETH_BYTES + size_of::<Ipv4>() as u16).ok()?.flags & TCP_SYN != 0;
+    let owned = owner(t, ring, source::hash(host, o.src_be))?;
+    if affinity_s == 0 {
+        return push(p, t, host, o, owned, ring.traffic());
+    }
+    let caller =
+        Caller { key: ClientKey::new(host.hash_seed, frontend_id, o.src_be), affinity_s, begins, now: t.recent_tick() };
+    let choice = caller.choose(t, t.client_at_once(caller.key), owned);
+    let fate = push(p, t, host, o, (choice.slot, choice.backend), ring.traffic())?;
+    caller.note(t, &choice);
+    Some(fate)
+}
+
+/// A slot that nobody owns is tc's.
+#[inline(always)]
+fn owner<T: Tables>(t: &T, ring: PortRing, hash: u32) -> Option<(RingSlot, Backend)> {
+    let slot = t.ring_slot(ring.base().wrapping_add(ring_slot(hash, ring.slots())))?;
+    Some((slot, t.backend(slot.backend_id()).filter(|backend| backend.ip_be != 0)?))
+}
+
+/// To the backend's host; `traffic` is the cell it is counted in.
+#[inline(always)]
+fn push<H: Express, T: Tables + Ways>(
+    p: &mut H,
+    t: &T,
+    host: &Host,
+    o: &Opening,
+    (slot, backend): (RingSlot, Backend),
+    traffic: u32,
+) -> Option<Fate> {
+    let len = p.len().wrapping_sub(u32::from(ETH_BYTES)).wrapping_add(u32::from(TUNNEL_BYTES));
+    // An MTU of 0 is the largest.
+    if len >= u32::from(host.uplink_mtu_bytes.wrapping_sub(1)) + 2 || len > u32::from(u16::MAX) {
+        return None;
+    }
+    if backend.flags & BACKEND_LOCAL != 0 {
         return None;
     }
     let Some(way) = way(p, t, host, backend.node_id, backend.node_underlay_ip_be) else {
@@ -162,7 +214,7 @@ fn push<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening
         ingress_node_id: host.node_id,
         label: Label::new(Kind::Ingress, backend.endpoint_id),
         previous: previous_mac(slot.previous_node_ids()),
-        entropy: hash,
+        entropy: flow_hash(host.hash_seed, o.src_be, o.dst_be, o.ports_be),
     };
     // BOUNDS: grow() moved the head; these views are fresh.
     let eth = p.at_mut::<Eth>(0).ok()?;
@@ -176,30 +228,6 @@ fn push<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening
         true => Fate::Transmit,
         false => Fate::Redirect { ifindex: way.ifindex },
     })
-}
-
-/// Of a port that asks for more than its ring: slot and owner, and the cell its traffic is counted in.
-#[inline(always)]
-fn by_frontend<H: Bytes, T: Tables + Ways>(
-    p: &H,
-    t: &T,
-    host: &Host,
-    o: &Opening,
-    hash: u32,
-) -> Option<((RingSlot, Backend), u32)> {
-    let f = t.frontend(&FrontendKey::published(host.vni, o.dst_port.to_be(), o.proto))?;
-    let is_refused = f.flags & FRONTEND_RANGES != 0 && !Addresses::<V4>::is_in_range(t, f.id, o.src_be);
-    if is_refused || f.flags & !(FRONTEND_RANGES | FRONTEND_DSR) != 0 {
-        return None;
-    }
-    if f.policy != Policy::Source as u8 {
-        return Some((lb::from_ring(t, &f, hash).ok()?, f.traffic));
-    }
-    // tc reads the flags, and drops what is too short to have them.
-    if o.proto == PROTO_TCP {
-        p.at::<Tcp>(ETH_BYTES + size_of::<Ipv4>() as u16).ok()?;
-    }
-    Some((policy::settled(t, host, &f, o.src_be)?, f.traffic))
 }
 
 /// The way as it was looked up beforehand, or else by the kernel now; where it leads to an interface that XDP may put

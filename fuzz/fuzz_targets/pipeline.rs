@@ -90,6 +90,7 @@ fn forget(model: &Model) {
     model.vip_flows6.borrow_mut().clear();
     model.vip_users.borrow_mut().clear();
     model.fragments.borrow_mut().clear();
+    model.clients.borrow_mut().clear();
     model.affinity.borrow_mut().clear();
     model.admission.borrow_mut().clear();
     model.traffic.borrow_mut().clear();

@@ -15,7 +15,7 @@ use super::keys::key_of;
 use super::maps::{Maps, Raw};
 use super::peers::ip_of;
 use super::rings::{Rings, Told};
-use super::{batch, bpf, clients};
+use super::{batch, bpf};
 use crate::action::{Backend, Frontend, FrontendSettings};
 
 /// Reads everything into an empty `balance`.
@@ -30,7 +30,7 @@ pub(crate) fn adopt(maps: &Maps, balance: &mut Balance) -> Result<(), KernelErro
         bpf::read_array(maps.lists.map().fd(), 0, capacity(&maps.lists)?).attempt(|| "read map LISTS")?;
     let frontends: Vec<(Raw<KeyValue>, Raw<FrontendValue>)> =
         batch::all(maps.frontends4.map().fd()).attempt(|| "read map FRONTENDS4")?;
-    let (mut ids, mut ranges) = (BTreeSet::new(), clients::observed_ranges(maps));
+    let (mut ids, mut ranges) = (BTreeSet::new(), balance.ranges.clone());
     for (key, value) in &frontends {
         let is_whole = balance.lists.adopt(value.0.list_base, value.0.list_count)
             & balance.regions.adopt(value.0.ring_base, value.0.ring_slots);

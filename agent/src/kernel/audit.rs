@@ -82,19 +82,17 @@ fn frontends(
     let (found, next) =
         bpf::read_batch::<Raw<KeyValue>, Raw<FrontendValue>>(kernel.maps.frontends4.map().fd(), place, SLICE)
             .attempt(|| "read map FRONTENDS4")?;
-    let ranges = clients::observed_ranges(&kernel.maps);
+    kernel.balance.ranges = clients::observed_ranges(&kernel.maps);
     let mut suspects = Vec::new();
     for (key, value) in found.into_iter().filter(|(key, _)| key.0.vni == vni) {
         let key = key_of(&key.0, value.0.id);
         seen.insert(key);
         let is_as_written = kernel.balance.held.value(key) == Some(value.0)
-            && ports::is_known_to_xdp(&kernel.balance, key, &value.0)
-            && kernel
-                .balance
-                .held
-                .frontends()
-                .get(&key)
-                .is_some_and(|f| f.backends == adopt::members(&value.0, &lists) && clients::are_those(&ranges, f));
+            && kernel.balance.held.frontends().get(&key).is_some_and(|f| {
+                f.backends == adopt::members(&value.0, &lists)
+                    && kernel.balance.xdp_ports.knows(f, &value.0)
+                    && clients::are_those(&kernel.balance.ranges, f)
+            });
         if !is_as_written {
             suspects.push(key);
         }
@@ -104,7 +102,7 @@ fn frontends(
     }
     let differing: Vec<FrontendKey> = suspects.into_iter().filter(|key| differs(kernel, vni, *key)).collect();
     for key in &differing {
-        forget(kernel, vni, *key);
+        forget(kernel, vni, *key)?;
     }
     let is_more = next.is_some();
     if let Some(place) = next {
@@ -125,15 +123,19 @@ fn differs(kernel: &Kernel, vni: u32, key: FrontendKey) -> bool {
     !frontend
         .is_some_and(|f| f.backends.len() == value.list_count as usize && f.backends.iter().enumerate().all(is_listed))
         || !ports::is_published(kernel, key)
-        || !ports::is_known_to_xdp(&kernel.balance, key, &value)
-        || !frontend.is_some_and(|f| clients::are_those(&clients::observed_ranges(&kernel.maps), f))
+        || !frontend.is_some_and(|f| kernel.balance.xdp_ports.knows(f, &value))
+        || !frontend.is_some_and(|f| clients::are_those(&kernel.balance.ranges, f))
 }
 
 /// What we wrote is gone; what stands there instead is known well enough to be replaced or removed.
-fn forget(kernel: &mut Kernel, vni: u32, key: FrontendKey) {
+fn forget(kernel: &mut Kernel, vni: u32, key: FrontendKey) -> Result<(), KernelError> {
+    kernel.balance.xdp_ports.leave_to_tc(key);
+    let former = clients::Former::of(&kernel.balance.held, key, None);
     match kernel.balance.held.remove_frontend(key) {
         Some(old) => release(&mut kernel.balance, &old, Instant::now()),
         // Nobody of ours: whatever it leads to, it leads there no more.
         None => drop(kernel.maps.frontends4.remove(&Raw(key_value(vni, key)))),
     }
+    // Whoever writes it next does not know which backends it had.
+    former.map_or(Ok(()), |former| former.forget_clients(kernel, None))
 }

@@ -16,7 +16,7 @@ use aya::maps::{IterableMap, PerCpuValues};
 use remuda_abi::endpoint::LocalKey;
 use remuda_abi::frontend::{
     BACKEND_DRAINING, BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend as BackendValue, FRONTEND_BY_PORT, FRONTEND_DSR,
-    FRONTEND_HERE, FRONTEND_RANGES, Frontend as FrontendValue, OwnerKey, Policy,
+    FRONTEND_HERE, FRONTEND_RANGES, Frontend as FrontendValue, OwnerKey,
 };
 use remuda_abi::host::{HOST_HAS_HOST_BACKENDS, Host};
 use remuda_abi::names::map;
@@ -47,7 +47,9 @@ pub(crate) struct Balance {
     /// Which cells of TRAFFIC are free.
     pub(super) cells: Cells,
     ring_map: Mapped,
-    pub(super) port_rings: Mapped,
+    pub(super) xdp_ports: ports::XdpPorts,
+    /// What maps RANGES4 and RANGES6 hold, also of frontends that are not held.
+    pub(super) ranges: clients::Ranges,
     pub(super) locals: Locals,
     pub(super) refusals: Refusals,
 }
@@ -59,7 +61,6 @@ impl Balance {
     /// Reads what an agent before this one left.
     pub(crate) fn adopt(maps: &Maps, data_dir: &Path) -> Result<Balance, KernelError> {
         let ring_map = Mapped::open(maps.rings.map().fd(), adopt::capacity(&maps.rings)?)?;
-        let port_rings = Mapped::open(maps.port_rings.map().fd(), adopt::capacity(&maps.port_rings)?)?;
         let mut balance = Balance {
             held: Held::default(),
             lists: Arena::new(adopt::capacity(&maps.lists)?),
@@ -67,12 +68,13 @@ impl Balance {
             rings: Rings::open(data_dir.join("rings")),
             cells: Cells::default(),
             ring_map,
-            port_rings,
+            xdp_ports: ports::XdpPorts::open(maps)?,
+            ranges: clients::observed_ranges(maps),
             locals: Locals::default(),
             refusals: Refusals::default(),
         };
         adopt::adopt(maps, &mut balance)?;
-        ports::mend(maps, &balance.port_rings, &balance.held)?;
+        balance.xdp_ports.mend(maps, &balance.held)?;
         balance.cells = Cells::adopt(&balance.held.cells());
         balance.locals = Locals::adopt(maps, &balance.held)?;
         Ok(balance)
@@ -235,11 +237,16 @@ fn conclude(
         return Err(error);
     }
     // Before its old ring is free.
-    ports::put(kernel, frontend.key, Some(&placed.value))?;
+    ports::put(kernel, frontend, &placed.value)?;
     placed.list_left().into_iter().for_each(|base| kernel.balance.lists.release(base, now));
     placed.ring_left().into_iter().for_each(|base| kernel.balance.regions.release(base, now));
+    placed
+        .old
+        .filter(|old| old.traffic != placed.value.traffic)
+        .inspect(|old| kernel.balance.cells.release(old.traffic));
+    let former = clients::Former::of(&kernel.balance.held, frontend.key, Some(frontend));
     kernel.balance.held.put_frontend(frontend, placed.value);
-    forget_clients(kernel, &placed.old.unwrap_or_default(), frontend.key, Some(frontend))?;
+    clients::forget(kernel, former, Some(frontend))?;
     // Kept after it is written: an agent that dies in between leaves a memory that does not fit, which says so.
     if is_served_outside(frontend.key) {
         kernel.balance.rings.keep(frontend, placed.ring);
@@ -252,7 +259,7 @@ fn conclude(
 pub(crate) fn remove_frontends(kernel: &mut Kernel, keys: &[FrontendKey]) -> Result<Results, KernelError> {
     let vni = kernel.vni()?;
     for key in keys {
-        ports::put(kernel, *key, None)?;
+        ports::remove(kernel, *key)?;
     }
     let values: Vec<_> = keys.iter().map(|key| Raw(key_value(vni, *key))).collect();
     let refused = batch::remove(kernel.maps.frontends4.map().fd(), &values);
@@ -260,9 +267,10 @@ pub(crate) fn remove_frontends(kernel: &mut Kernel, keys: &[FrontendKey]) -> Res
     let results = kernel.balance.refusals.results(map::FRONTENDS4, keys.len(), refused, what);
     let (now, mut outside) = (Instant::now(), BTreeSet::new());
     for (key, _) in keys.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+        let former = clients::Former::of(&kernel.balance.held, *key, None);
         let Some(old) = kernel.balance.held.remove_frontend(*key) else { continue };
         release(&mut kernel.balance, &old, now);
-        forget_clients(kernel, &old, *key, None)?;
+        clients::forget(kernel, former, None)?;
         if is_served_outside(*key) {
             kernel.balance.rings.forget(old.id);
             locals::remove(kernel, old.id)?;
@@ -271,24 +279,6 @@ pub(crate) fn remove_frontends(kernel: &mut Kernel, keys: &[FrontendKey]) -> Res
     }
     drop_former_owners(kernel, &outside)?;
     Ok(results)
-}
-
-/// What the former value let in or remembered, and the present one, if there is one, does not.
-fn forget_clients(
-    kernel: &mut Kernel,
-    was: &FrontendValue,
-    key: FrontendKey,
-    now: Option<&Frontend>,
-) -> Result<(), KernelError> {
-    let now = now.filter(|now| now.id == was.id);
-    if was.flags & FRONTEND_RANGES != 0 {
-        clients::allow_only(kernel, was.id, now.map_or(&[], |now| &now.settings.ranges))?;
-    }
-    if was.policy == Policy::Source as u8 {
-        let serving = now.filter(|now| now.settings.policy == Policy::Source).map_or(&[][..], |now| &now.backends);
-        clients::forget_affinity(kernel, was.id, key, serving)?;
-    }
-    Ok(())
 }
 
 /// A list and, for what is served from outside, a ring, in regions of their own; those that are right already stay
@@ -310,7 +300,8 @@ fn place(kernel: &mut Kernel, frontend: &Frontend, lists: &mut Lists) -> Result<
     };
     (value.ring_base, value.ring_slots) = region;
     (value.list_base, value.list_count) = place_list(&mut kernel.balance, frontend, old, lists)?;
-    value.traffic = traffic_cell(kernel, old);
+    // A port that passes to another service gets other rules, and no program must see half of each.
+    value.traffic = traffic_cell(kernel, old.filter(|old| old.id == frontend.id));
     let is_same_list = (was.list_base, was.list_count) == (value.list_base, value.list_count);
     let is_same_ring = (was.ring_base, was.ring_slots) == (value.ring_base, value.ring_slots);
     value.generation = was.generation.wrapping_add(u32::from(!is_same_list || !is_same_ring));

@@ -2,21 +2,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
+use std::os::fd::AsFd;
+use std::sync::atomic::Ordering;
 
-use aya::maps::{MapError, lpm_trie};
+use aya::maps::{IterableMap, MapError, lpm_trie};
 use ipnetwork::IpNetwork;
 use remuda_abi::addr::Ip6;
+use remuda_abi::clients::{CLIENT_SETS, ClientKey, ClientSet, Place};
+use remuda_abi::frontend::Policy;
 use remuda_abi::plain::Plain;
 use remuda_abi::policy::{Affinity, AffinityKey, RangeKey, range_prefix_len};
 
 use super::Kernel;
 use super::error::{Attempt, KernelError};
+use super::held::Held;
+use super::mapped::Mapped;
 use super::maps::{Maps, Raw};
 use super::peers::{be, gone, ip_of};
 use crate::action::{Frontend, FrontendKey};
 
-/// Whom each frontend serves, by its id; those that serve all are not in it.
-pub(crate) fn observed_ranges(maps: &Maps) -> BTreeMap<u32, Vec<IpNetwork>> {
+/// Whom each frontend serves, by its id, sorted; those that serve all are not in it.
+pub(super) type Ranges = BTreeMap<u32, Vec<IpNetwork>>;
+
+pub(crate) fn observed_ranges(maps: &Maps) -> Ranges {
     let of4 = maps.ranges4.keys().flatten().map(|key| {
         let RangeKey { frontend_id, client_ip_be } = key.data().0;
         (frontend_id, IpAddr::from(ip_of(client_ip_be)), key.prefix_len())
@@ -25,7 +33,7 @@ pub(crate) fn observed_ranges(maps: &Maps) -> BTreeMap<u32, Vec<IpNetwork>> {
         let RangeKey { frontend_id, client_ip_be } = key.data().0;
         (frontend_id, IpAddr::from(Ipv6Addr::from_octets(client_ip_be.octets())), key.prefix_len())
     });
-    let mut found: BTreeMap<u32, Vec<IpNetwork>> = BTreeMap::new();
+    let mut found = Ranges::new();
     for (frontend_id, ip, prefix_len) in of4.chain(of6) {
         let bits = u8::try_from(prefix_len.saturating_sub(range_prefix_len(0))).ok();
         let range = bits.and_then(|bits| IpNetwork::new(ip, bits).ok());
@@ -36,7 +44,7 @@ pub(crate) fn observed_ranges(maps: &Maps) -> BTreeMap<u32, Vec<IpNetwork>> {
 }
 
 /// Whether the frontend serves whom it should. `ranges` are those of all.
-pub(crate) fn are_those(ranges: &BTreeMap<u32, Vec<IpNetwork>>, frontend: &Frontend) -> bool {
+pub(crate) fn are_those(ranges: &Ranges, frontend: &Frontend) -> bool {
     let wanted = &frontend.settings.ranges;
     wanted.is_empty() || ranges.get(&frontend.id) == Some(wanted)
 }
@@ -46,18 +54,101 @@ pub(crate) fn allow(kernel: &mut Kernel, frontend_id: u32, ranges: &[IpNetwork])
     for range in ranges {
         let what = || format!("let {range} in at frontend {frontend_id}");
         put(&mut kernel.maps, frontend_id, *range).attempt(what)?;
+        let held = kernel.balance.ranges.entry(frontend_id).or_default();
+        if let Err(at) = held.binary_search(range) {
+            held.insert(at, *range);
+        }
     }
     Ok(())
 }
 
-/// Lets nobody in but these, after the frontend has been written: an empty list leaves nothing behind.
-pub(crate) fn allow_only(kernel: &mut Kernel, frontend_id: u32, ranges: &[IpNetwork]) -> Result<(), KernelError> {
-    let kept: BTreeSet<&IpNetwork> = ranges.iter().collect();
-    let held = observed_ranges(&kernel.maps).remove(&frontend_id).unwrap_or_default();
-    for range in held.iter().filter(|range| !kept.contains(range)) {
+/// What a frontend that was held leaves behind of its clients when it is written anew or removed.
+pub(super) struct Former {
+    id: u32,
+    key: FrontendKey,
+    /// Clients may be remembered with a backend that is not its own any more.
+    has_lost_keepers: bool,
+}
+
+impl Former {
+    /// To be asked before `held` hears of what is `now`.
+    pub(super) fn of(held: &Held, key: FrontendKey, now: Option<&Frontend>) -> Option<Former> {
+        let was = held.frontends().get(&key)?;
+        let stay = now.filter(|now| now.id == was.id).map_or(&[][..], keepers);
+        Some(Former { id: was.id, key, has_lost_keepers: keepers(was).iter().any(|id| !stay.contains(id)) })
+    }
+
+    /// Its id, or those of its backends, may come to mean another one.
+    pub(super) fn forget_clients(&self, kernel: &mut Kernel, now: Option<&Frontend>) -> Result<(), KernelError> {
+        if !self.has_lost_keepers {
+            return Ok(());
+        }
+        let stay = now.filter(|now| now.id == self.id).map_or(&[][..], keepers);
+        if !self.key.is_inside() {
+            let is_stale =
+                |client: ClientKey, backend_id| client.frontend_id() == self.id && !stay.contains(&backend_id);
+            forget_outside(kernel.maps.clients.map().fd(), is_stale)?;
+        }
+        forget_inside(kernel, self.id, self.key, stay)
+    }
+}
+
+/// After a frontend was written or removed: nobody is let in or remembered but as it says `now`.
+pub(super) fn forget(kernel: &mut Kernel, was: Option<Former>, now: Option<&Frontend>) -> Result<(), KernelError> {
+    if let Some(now) = now {
+        allow_only(kernel, now.id, &now.settings.ranges)?;
+    }
+    let Some(was) = was else { return Ok(()) };
+    if now.is_none_or(|now| now.id != was.id) {
+        allow_only(kernel, was.id, &[])?;
+    }
+    was.forget_clients(kernel, now)
+}
+
+/// Forgets ranges that no frontend asks for, and outside clients that lead to no backend of their frontend: an agent that was
+/// killed may have been here, or one that does not know map CLIENTS, and the ids may be another service's by now.
+pub(super) fn mend(kernel: &mut Kernel) -> Result<(), KernelError> {
+    let held = &kernel.balance.held;
+    forget_outside(kernel.maps.clients.map().fd(), |client, backend_id| {
+        !held.frontend_of_id(client.frontend_id()).is_some_and(|frontend| keepers(frontend).contains(&backend_id))
+    })?;
+    let asking: BTreeSet<u32> =
+        held.frontends().values().filter(|f| !f.settings.ranges.is_empty()).map(|f| f.id).collect();
+    let nobodys: Vec<u32> = kernel.balance.ranges.keys().filter(|id| !asking.contains(id)).copied().collect();
+    nobodys.into_iter().try_for_each(|id| allow_only(kernel, id, &[]))
+}
+
+/// The backends with which clients of this frontend may stay.
+fn keepers(frontend: &Frontend) -> &[u32] {
+    if frontend.settings.policy == Policy::Source { &frontend.backends } else { &[] }
+}
+
+/// Empties the places of map CLIENTS of whose client and backend this is true. Its memory is mapped only meanwhile: it would
+/// count as this agent's.
+pub(super) fn forget_outside(map: impl AsFd, is_stale: impl Fn(ClientKey, u32) -> bool) -> Result<(), KernelError> {
+    let memory = Mapped::open(map, CLIENT_SETS * (size_of::<ClientSet>() / size_of::<u64>()) as u32)?;
+    for [key, held] in memory.words().as_chunks().0 {
+        let found = held.load(Ordering::Relaxed);
+        if found == 0 {
+            continue;
+        }
+        let place = Place { key: ClientKey(key.load(Ordering::Relaxed)), held: found };
+        if place.affinity().is_some_and(|affinity| is_stale(place.key, affinity.backend_id)) {
+            held.store(0, Ordering::Relaxed);
+        }
+    }
+    Ok(())
+}
+
+/// Lets nobody in but these: an empty list leaves nothing behind.
+fn allow_only(kernel: &mut Kernel, frontend_id: u32, ranges: &[IpNetwork]) -> Result<(), KernelError> {
+    let Some(held) = kernel.balance.ranges.get(&frontend_id) else { return Ok(()) };
+    for range in held.iter().filter(|range| !ranges.contains(range)) {
         let what = || format!("let {range} in no more at frontend {frontend_id}");
         gone(remove(&mut kernel.maps, frontend_id, *range)).attempt(what)?;
     }
+    kernel.balance.ranges.remove(&frontend_id);
+    kernel.balance.ranges.extend((!ranges.is_empty()).then(|| (frontend_id, ranges.to_vec())));
     Ok(())
 }
 
@@ -83,13 +174,8 @@ where
     lpm_trie::Key::new(range_prefix_len(bits.into()), Raw(RangeKey { frontend_id, client_ip_be }))
 }
 
-/// Forgets the clients of backends that serve this frontend no more; its id, or theirs, may come to mean another one.
-pub(crate) fn forget_affinity(
-    kernel: &mut Kernel,
-    frontend_id: u32,
-    of: FrontendKey,
-    serving: &[u32],
-) -> Result<(), KernelError> {
+/// Forgets the endpoints that are with backends that serve this frontend no more; its id, or theirs, may come to mean another one.
+fn forget_inside(kernel: &mut Kernel, frontend_id: u32, of: FrontendKey, serving: &[u32]) -> Result<(), KernelError> {
     // Ports of one VIP share its id.
     let is_its = |port_be: u16| match of {
         FrontendKey::VipPort { port, .. } => port_be == port.to_be(),

@@ -11,7 +11,8 @@ use remuda_abi::flow::tick;
 use remuda_abi::names::{map, program};
 use remuda_abi::plain::Plain;
 use remuda_abi::traffic::{Failure, Traffic, failure_index};
-use remuda_ebpf::live::{Source, bytes_of, value_of};
+use remuda_ebpf::live::{Live, Note, Source, bytes_of, value_of};
+use remuda_ebpf::tables::Tables as _;
 
 use super::bpf::{self, Place};
 use super::maps::Raw;
@@ -19,7 +20,7 @@ use super::netlink::Device;
 use super::pins::Pins;
 use super::programs::link_name;
 use super::trial::{self, TestRun};
-use super::ways;
+use super::{clients, ways};
 
 /// Entries read in one call.
 const BATCH: u32 = 4096;
@@ -92,12 +93,34 @@ impl LiveMaps {
         Ok(self.per_cpu::<u64>(map::COUNTERS, index)?.into_iter().sum())
     }
 
-    pub(crate) fn remove(&self, map: &'static str, key: &[u8]) -> io::Result<()> {
-        self.with(map, |fd| trial::remove(fd, key))
+    /// [`LiveMaps::test_run`], after which the entries that it made are removed again. `notes` are the library's of the same packet.
+    pub(crate) fn try_out(&self, name: &str, packet: &[u8], ifindex: u32, notes: &[Note]) -> io::Result<TestRun> {
+        let made: Vec<(&'static str, &[u8])> = notes.iter().filter_map(|note| self.would_make(note)).collect();
+        let done = self.test_run(name, packet, ifindex)?;
+        for (map, key) in made {
+            let removed = self.with(map, |fd| match map {
+                map::CLIENTS => {
+                    clients::forget_outside(fd, |client, _| bytes_of(&client) == key).map_err(io::Error::other)
+                }
+                _ => trial::remove(fd, key),
+            });
+            removed.map_err(|error| io::Error::other(format!("what it wrote to {map} stays: {error}")))?;
+        }
+        Ok(done)
+    }
+
+    /// Map and key, if this is the writing of an entry that is not there.
+    fn would_make<'a>(&self, note: &'a Note) -> Option<(&'static str, &'a [u8])> {
+        let Note::Wrote { map, key, value } = note else { return None };
+        let is_there = match *map {
+            map::CLIENTS => Live::new(self).client(value_of(key)?).is_some(),
+            _ => self.look_up(map, key, value.len()).is_some(),
+        };
+        (!is_there).then_some((map, key))
     }
 
     /// Runs a loaded program on a packet as if it came in by the interface. The kernel delivers it to nobody.
-    pub(crate) fn test_run(&self, name: &str, packet: &[u8], ifindex: u32) -> io::Result<TestRun> {
+    fn test_run(&self, name: &str, packet: &[u8], ifindex: u32) -> io::Result<TestRun> {
         let path = self.pins.program(name);
         let fd = bpf::open_pinned(&path)
             .map_err(|error| io::Error::other(format!("program {} cannot be opened: {error}", path.display())))?;

@@ -37,13 +37,13 @@ impl Mapped {
     /// None if they are not all in the map.
     pub(crate) fn read(&self, base: u32, count: u32) -> Option<Vec<u64>> {
         let end = base.checked_add(count)?;
-        let words = self.all().get(base as usize..end as usize)?;
+        let words = self.words().get(base as usize..end as usize)?;
         Some(words.iter().map(|word| word.load(Ordering::Relaxed)).collect())
     }
 
     /// Programs see each word at once, and whole. False, and nothing is written, if there is no room for them all.
     pub(crate) fn write(&self, base: u32, words: &[u64]) -> bool {
-        let Some(places) = self.all().get(base as usize..).and_then(|rest| rest.get(..words.len())) else {
+        let Some(places) = self.words().get(base as usize..).and_then(|rest| rest.get(..words.len())) else {
             return false;
         };
         for (place, word) in places.iter().zip(words) {
@@ -53,7 +53,7 @@ impl Mapped {
         true
     }
 
-    fn all(&self) -> &[AtomicU64] {
+    pub(crate) fn words(&self) -> &[AtomicU64] {
         // SAFETY: the mapping has `count` words, aligned to a page, and lasts as long as self; others write it too, but
         // every access is atomic.
         unsafe { std::slice::from_raw_parts(self.words.as_ptr(), self.count as usize) }

@@ -3,6 +3,7 @@
 use aya::maps::{Array, HashMap, LpmTrie, Map, MapData, PerCpuArray};
 use aya::{Ebpf, Pod};
 use remuda_abi::addr::Ip6;
+use remuda_abi::clients::ClientSet;
 use remuda_abi::endpoint::{Endpoint, Local, LocalKey};
 use remuda_abi::flow::{Conntrack, FlowKey, Original, VipFlow};
 use remuda_abi::frontend::{Backend, Frontend, FrontendKey, LocalsKey, OwnerKey, ServedKey};
@@ -11,6 +12,7 @@ use remuda_abi::names::map;
 use remuda_abi::next_hop::NextHop;
 use remuda_abi::plain::Plain;
 use remuda_abi::policy::{Affinity, AffinityKey, RangeKey};
+use remuda_abi::port_rules::PortRules;
 use remuda_abi::rescue::Rescue;
 use remuda_abi::route::{Node, Route, RouteKey};
 use remuda_abi::socket::SocketEndpoint;
@@ -29,10 +31,12 @@ pub(crate) struct Maps {
     pub(crate) node_addresses: HashMap<MapData, u32, u32>,
     pub(crate) next_hops: Array<MapData, Raw<NextHop>>,
     pub(crate) own4: HashMap<MapData, u32, u32>,
+    pub(crate) own_near: Array<MapData, u32>,
     pub(crate) counters: PerCpuArray<MapData, u64>,
     pub(crate) frontends4: HashMap<MapData, Raw<FrontendKey>, Raw<Frontend>>,
     pub(crate) published: Array<MapData, u64>,
     pub(crate) port_rings: Array<MapData, u64>,
+    pub(crate) port_rules: Array<MapData, Raw<PortRules>>,
     pub(crate) backends: Array<MapData, Raw<Backend>>,
     pub(crate) lists: Array<MapData, u32>,
     pub(crate) rings: Array<MapData, u64>,
@@ -47,6 +51,7 @@ pub(crate) struct Maps {
     pub(crate) vipflows6: HashMap<MapData, Raw<FlowKey<Ip6>>, Raw<VipFlow<Ip6>>>,
     pub(crate) hosts6: HashMap<MapData, Raw<LocalKey<Ip6>>, Raw<Route>>,
     pub(crate) affinity: HashMap<MapData, Raw<AffinityKey>, Raw<Affinity>>,
+    pub(crate) clients: Array<MapData, Raw<ClientSet>>,
     pub(crate) ranges4: LpmTrie<MapData, Raw<RangeKey>, u32>,
     pub(crate) ranges6: LpmTrie<MapData, Raw<RangeKey<Ip6>>, u32>,
     pub(crate) open_flows: HashMap<MapData, u32, i64>,
@@ -69,10 +74,12 @@ impl Maps {
             node_addresses: open(ebpf, map::NODE_ADDRESSES)?,
             next_hops: open(ebpf, map::NEXT_HOPS)?,
             own4: open(ebpf, map::OWN4)?,
+            own_near: open(ebpf, map::OWN_NEAR)?,
             counters: open(ebpf, map::COUNTERS)?,
             frontends4: open(ebpf, map::FRONTENDS4)?,
             published: open(ebpf, map::PUBLISHED)?,
             port_rings: open(ebpf, map::PORT_RINGS)?,
+            port_rules: open(ebpf, map::PORT_RULES)?,
             backends: open(ebpf, map::BACKENDS)?,
             lists: open(ebpf, map::LISTS)?,
             rings: open(ebpf, map::RINGS)?,
@@ -87,6 +94,7 @@ impl Maps {
             vipflows6: open(ebpf, map::VIPFLOWS6)?,
             hosts6: open(ebpf, map::HOSTS6)?,
             affinity: open(ebpf, map::AFFINITY)?,
+            clients: open(ebpf, map::CLIENTS)?,
             ranges4: open(ebpf, map::RANGES4)?,
             ranges6: open(ebpf, map::RANGES6)?,
             open_flows: open(ebpf, map::OPEN_FLOWS)?,

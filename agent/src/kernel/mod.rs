@@ -41,6 +41,7 @@ mod namespace;
 pub(crate) mod netlink;
 mod netlink6;
 mod observe;
+mod own;
 mod peers;
 mod pins;
 mod ports;
@@ -152,7 +153,7 @@ impl Kernel {
         let balance = Balance::adopt(&maps, &options.data_dir)?;
         let netlink = Netlink::open().attempt(|| "open a netlink socket")?;
         let ways = ways::adopt(&maps);
-        peers::adopt_own_addresses(&mut maps, options.node_id)?;
+        own::adopt(&mut maps, options.node_id)?;
         let mut kernel = Kernel {
             node_id: options.node_id,
             options_uplinks: options.uplinks,
@@ -174,6 +175,7 @@ impl Kernel {
         };
         kernel.renew_filters()?;
         kernel.programs.settle(takeover)?;
+        clients::mend(&mut kernel)?;
         locals::mend(&mut kernel)?;
         // An agent that does not know of them leaves names as they were.
         if kernel.host().is_ok_and(|host| host.abi_version != remuda_abi::ABI_VERSION) {

@@ -1,6 +1,5 @@
 //! Other hosts: whose tunnel packets are accepted, and that the next hop towards them is always known.
 
-use std::collections::HashMap;
 use std::net::Ipv4Addr;
 
 use remuda_abi::route::{Node as NodeValue, Route as RouteValue, RouteKey, RouteKind, route_prefix_len};
@@ -9,8 +8,8 @@ use aya::maps::{MapError, lpm_trie};
 use ipnetwork::Ipv4Network;
 
 use super::error::{Attempt, KernelError};
-use super::maps::{Maps, Raw};
-use super::{Kernel, ways};
+use super::maps::Raw;
+use super::{Kernel, own, ways};
 use crate::action::{Node, Route};
 
 /// Accepts tunnel packets of this node and keeps the way to it resolved.
@@ -58,40 +57,14 @@ pub(crate) fn put_route(kernel: &mut Kernel, prefix: Ipv4Network, route: Route) 
     let value = route_value(kernel, route)?;
     let what = || format!("write route {prefix} -> {route}");
     kernel.maps.routes4.insert(&key, Raw(value), 0).attempt(what)?;
-    note_own_address(&mut kernel.maps, kernel.node_id, be(prefix.network()), Some(value)).attempt(what)
+    own::note(&mut kernel.maps, kernel.node_id, be(prefix.network()), Some(value)).attempt(what)
 }
 
 pub(crate) fn remove_route(kernel: &mut Kernel, prefix: Ipv4Network) -> Result<(), KernelError> {
     let key = route_key(kernel.vni()?, prefix);
     let what = || format!("remove route {prefix}");
-    note_own_address(&mut kernel.maps, kernel.node_id, be(prefix.network()), None).attempt(what)?;
+    own::note(&mut kernel.maps, kernel.node_id, be(prefix.network()), None).attempt(what)?;
     gone(kernel.maps.routes4.remove(&key)).attempt(what)
-}
-
-/// Published ports answer on this host's addresses and on external ones; XDP has them in a map of their own.
-fn note_own_address(maps: &mut Maps, node_id: u16, ip_be: u32, route: Option<RouteValue>) -> Result<(), MapError> {
-    let is_own = route.is_some_and(|route| match route.kind() {
-        RouteKind::HostAddress => route.node_id == node_id,
-        RouteKind::External => true,
-        _ => false,
-    });
-    if is_own { maps.own4.insert(ip_be, 1, 0) } else { gone(maps.own4.remove(&ip_be)) }
-}
-
-/// Makes the map of own addresses what the routes say, whatever an agent before this one left.
-pub(crate) fn adopt_own_addresses(maps: &mut Maps, node_id: u16) -> Result<(), KernelError> {
-    let what = || "note this host's addresses";
-    let old: Vec<u32> = maps.own4.keys().flatten().collect();
-    let routes: HashMap<u32, RouteValue> =
-        maps.routes4.iter().flatten().map(|(key, value)| ({ key.data() }.0.ip_be, value.0)).collect();
-    let addresses = routes.iter().filter(|(_, r)| matches!(r.kind(), RouteKind::HostAddress | RouteKind::External));
-    for (ip, route) in addresses {
-        note_own_address(maps, node_id, *ip, Some(*route)).attempt(what)?;
-    }
-    for ip in old.into_iter().filter(|ip| !routes.contains_key(ip)) {
-        gone(maps.own4.remove(&ip)).attempt(what)?;
-    }
-    Ok(())
 }
 
 fn route_key(vni: u32, prefix: Ipv4Network) -> lpm_trie::Key<Raw<RouteKey>> {

@@ -1,43 +1,44 @@
 //! What programs know of published ports before they ask map FRONTENDS4: that they are (map PUBLISHED), and, for XDP,
-//! where the ring is (map PORT_RINGS). Both follow the frontends.
+//! where the ring is (map PORT_RINGS) and what is asked of clients (map PORT_RULES). All follow the frontends.
 
 use std::collections::BTreeMap;
 
 use aya::maps::IterableMap;
+use ipnetwork::IpNetwork;
 use remuda_abi::frontend::{Frontend as FrontendValue, published_bit, published_word};
 use remuda_abi::port_ring::{PortRing, port_index};
+use remuda_abi::port_rules::{PortRules, Span};
+use remuda_ebpf::live::{bytes_of, value_of};
 
-use super::balance::Balance;
+use super::adopt::capacity;
 use super::error::{Attempt, KernelError};
 use super::held::Held;
 use super::mapped::Mapped;
 use super::maps::Maps;
+use super::peers::be;
 use super::{Kernel, bpf};
-use crate::action::FrontendKey;
+use crate::action::{Frontend, FrontendKey};
 
-/// Protocol and port; None for VIPs.
-fn port_of(key: FrontendKey) -> Option<(u8, u16)> {
-    match key {
-        FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
-        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => None,
-    }
+/// After its frontend was written.
+pub(super) fn put(kernel: &mut Kernel, frontend: &Frontend, value: &FrontendValue) -> Result<(), KernelError> {
+    Told::of(frontend, value).inspect(|told| kernel.balance.xdp_ports.write(told));
+    set_bit(kernel, frontend.key, true)
 }
 
-fn index(key: FrontendKey) -> Option<u32> {
-    port_of(key).and_then(|(protocol, port)| port_index(protocol, port))
+/// Before its frontend is removed.
+pub(super) fn remove(kernel: &mut Kernel, key: FrontendKey) -> Result<(), KernelError> {
+    kernel.balance.xdp_ports.leave_to_tc(key);
+    set_bit(kernel, key, false)
 }
 
-/// After its frontend was written; `None` before it is removed.
-pub(super) fn put(kernel: &mut Kernel, key: FrontendKey, value: Option<&FrontendValue>) -> Result<(), KernelError> {
+fn set_bit(kernel: &mut Kernel, key: FrontendKey, is_published: bool) -> Result<(), KernelError> {
     let Some((protocol, port)) = port_of(key) else { return Ok(()) };
-    let (Some(word), Some(index)) = (published_word(protocol, port), port_index(protocol, port)) else {
+    let Some(word) = published_word(protocol, port) else {
         return Err(KernelError::Unusable(format!("{key}: only tcp and udp ports can be published")));
     };
-    // A place the map does not have is left to tc.
-    kernel.balance.port_rings.write(index, &[value.map_or(0, |value| PortRing::of(value).0)]);
     let what = || format!("write the bit of {key}");
     let bits = kernel.maps.published.get(&word, 0).attempt(what)?;
-    let wanted = if value.is_some() { bits | published_bit(port) } else { bits & !published_bit(port) };
+    let wanted = if is_published { bits | published_bit(port) } else { bits & !published_bit(port) };
     if bits == wanted { Ok(()) } else { kernel.maps.published.set(word, wanted, 0).attempt(what) }
 }
 
@@ -47,24 +48,89 @@ pub(super) fn is_published(kernel: &Kernel, key: FrontendKey) -> bool {
     word.is_some_and(|word| word & published_bit(port) != 0)
 }
 
-pub(super) fn is_known_to_xdp(balance: &Balance, key: FrontendKey, value: &FrontendValue) -> bool {
-    let found = index(key).and_then(|index| balance.port_rings.read(index, 1));
-    found.is_none_or(|found| found == [PortRing::of(value).0])
+/// Protocol and port; None for VIPs.
+fn port_of(key: FrontendKey) -> Option<(u8, u16)> {
+    match key {
+        FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
+        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => None,
+    }
 }
 
-/// Makes all words what the frontends say: an agent that did not know them may have been here, or one that was killed.
-pub(super) fn mend(maps: &Maps, words: &Mapped, held: &Held) -> Result<(), KernelError> {
-    let keys = held.frontends().keys();
-    let wanted: BTreeMap<u32, u64> =
-        keys.filter_map(|key| Some((index(*key)?, PortRing::of(&held.value(*key)?).0))).collect();
-    // Not by its memory, all of which would then count as this agent's.
-    let found: Vec<u64> =
-        bpf::read_array(maps.port_rings.map().fd(), 0, words.count()).attempt(|| "read map PORT_RINGS")?;
-    for (index, found) in (0..).zip(found) {
-        let wanted = wanted.get(&index).copied().unwrap_or(0);
-        if found != wanted {
-            words.write(index, &[wanted]);
+/// The memory of the two maps that XDP reads.
+pub(super) struct XdpPorts {
+    rings: Mapped,
+    rules: Mapped,
+}
+
+const RULES_WORDS: u32 = (size_of::<PortRules>() / size_of::<u64>()) as u32;
+
+impl XdpPorts {
+    pub(super) fn open(maps: &Maps) -> Result<XdpPorts, KernelError> {
+        Ok(XdpPorts {
+            rings: Mapped::open(maps.port_rings.map().fd(), capacity(&maps.port_rings)?)?,
+            rules: Mapped::open(maps.port_rules.map().fd(), capacity(&maps.port_rules)? * RULES_WORDS)?,
+        })
+    }
+
+    /// Before its ring or cell are free.
+    pub(super) fn leave_to_tc(&self, key: FrontendKey) {
+        if let Some(index) = port_of(key).and_then(|(protocol, port)| port_index(protocol, port)) {
+            self.rings.write(index, &[0]);
         }
     }
-    Ok(())
+
+    /// Does XDP know the frontend as it is? Of a VIP it knows nothing, as it should.
+    pub(super) fn knows(&self, frontend: &Frontend, value: &FrontendValue) -> bool {
+        Told::of(frontend, value).is_none_or(|told| {
+            let has = |map: &Mapped, at, words: &[u64]| map.read(at, words.len() as u32).is_none_or(|it| it == words);
+            has(&self.rings, told.index, &[told.word.0]) && has(&self.rules, told.rules_at(), &told.rules)
+        })
+    }
+
+    /// Makes all words what the frontends say: an agent that did not know them may have been here, or one that was killed.
+    pub(super) fn mend(&self, maps: &Maps, held: &Held) -> Result<(), KernelError> {
+        let told = held.frontends().values().filter_map(|frontend| Told::of(frontend, &held.value(frontend.key)?));
+        let wanted: BTreeMap<u32, Told> = told.map(|told| (told.index, told)).collect();
+        wanted.values().for_each(|told| self.write(told));
+        // Not by its memory, all of which would then count as this agent's.
+        let found: Vec<u64> =
+            bpf::read_array(maps.port_rings.map().fd(), 0, self.rings.count()).attempt(|| "read map PORT_RINGS")?;
+        for (index, _) in (0..).zip(found).filter(|(index, word)| *word != 0 && !wanted.contains_key(index)) {
+            self.rings.write(index, &[0]);
+        }
+        Ok(())
+    }
+
+    /// Rules before the word that leads to them. A place the maps do not have is left to tc.
+    fn write(&self, told: &Told) {
+        self.rules.write(told.rules_at(), &told.rules);
+        self.rings.write(told.index, &[told.word.0]);
+    }
+}
+
+/// What XDP is told of a published port.
+struct Told {
+    /// In map PORT_RINGS.
+    index: u32,
+    word: PortRing,
+    /// None where the word leads to none.
+    rules: Vec<u64>,
+}
+
+impl Told {
+    fn of(frontend: &Frontend, value: &FrontendValue) -> Option<Told> {
+        let (protocol, port) = port_of(frontend.key)?;
+        let ranges = frontend.settings.ranges.iter().filter_map(|range| match range {
+            IpNetwork::V4(range) => Some(Span::of(be(range.network()), range.prefix().into())),
+            IpNetwork::V6(_) => None,
+        });
+        let word = PortRing::of(value);
+        let rules = word.has_rules().then(|| PortRules::of(value, port, ranges));
+        let words = rules.iter().flat_map(|rules| bytes_of(rules).chunks(size_of::<u64>()).filter_map(value_of::<u64>));
+        Some(Told { index: port_index(protocol, port)?, word, rules: words.collect() })
+    }
+
+    fn rules_at(&self) -> u32 {
+        self.word.traffic() * RULES_WORDS
+    }
 }

@@ -1,5 +1,5 @@
 //! One packet through the XDP program at an uplink, which meets it before tc: explained and done as in [`super::hop`]. It
-//! writes no entries, and drops nothing.
+//! drops nothing.
 
 use std::net::IpAddr;
 
@@ -25,8 +25,8 @@ pub(super) fn through(scene: &Scene, bytes: &[u8], uplink: &Device) -> Result<Ho
     let port = u16::from_be(host(scene)?.tunnel_port_be);
     let explained = explain(scene, bytes, uplink.index)?;
     let name = program::UPLINK_XDP;
-    let done =
-        scene.maps.test_run(name, bytes, uplink.index).map_err(|error| format!("run program {name}: {error}"))?;
+    let done = scene.maps.try_out(name, bytes, uplink.index, &explained.notes);
+    let done = done.map_err(|error| format!("run program {name}: {error}"))?;
     let destination = explained.bytes.get(14..).and_then(packet::tuple_of).map(|tuple| tuple.dst);
     let next = destination.filter(|_| explained.fate != Fate::Pass).and_then(|ip| peer(scene, ip));
     let (verdict, says) = match &next {
@@ -92,7 +92,7 @@ fn why(notes: &[Note]) -> &'static str {
     } else if has_counted(Counter::XdpNoWay) {
         "the way there is not one that XDP can take"
     } else if has_counted(Counter::XdpPassed) {
-        "its container is here, or its client is to be refused or remembered, or the tunnel's header does not fit"
+        "its container is here, or its client is to be refused, or the tunnel's header does not fit"
     } else {
         "it is no client's packet for a port that is published here"
     }

@@ -27,19 +27,8 @@ pub(super) const HEADROOM_BYTES: usize = 256;
 pub(super) fn through(scene: &Scene, name: &str, bytes: Vec<u8>, ifindex: u32) -> Result<Hop, String> {
     let port = u16::from_be(host(scene)?.tunnel_port_be);
     let explained = explain(scene.maps, name, &bytes, ifindex)?;
-    let was_there = |note: &&Note| match note {
-        Note::Wrote { map, key, value } => scene.maps.look_up(map, key, value.len()).is_some(),
-        _ => true,
-    };
-    let made: Vec<Note> = explained.notes.iter().filter(|note| !was_there(note)).cloned().collect();
-    let done = scene.maps.test_run(name, &bytes, ifindex).map_err(|error| format!("run program {name}: {error}"))?;
-    for note in made {
-        if let Note::Wrote { map, key, .. } = note
-            && map != map::VIPUSERS
-        {
-            scene.maps.remove(map, &key).map_err(|error| format!("remove what the trial wrote to {map}: {error}"))?;
-        }
-    }
+    let done = scene.maps.try_out(name, &bytes, ifindex, &explained.notes);
+    let done = done.map_err(|error| format!("run program {name}: {error}"))?;
     let tuples = packet::tuples_of(&bytes, port);
     let interface = devices()?.into_iter().find(|device| device.index == ifindex).map(|device| device.name);
     let (verdict, reason, says, next_underlay_ip) = fate(scene, &explained);

@@ -12,8 +12,9 @@ use remuda_abi::frontend::{
 use remuda_abi::names::map;
 use remuda_abi::next_hop::NextHop;
 use remuda_abi::plain::Plain;
-use remuda_abi::policy::RangeKey;
+use remuda_abi::policy::{Affinity, RangeKey};
 use remuda_abi::port_ring::PortRing;
+use remuda_abi::port_rules::PortRules;
 use remuda_abi::rescue::Rescue;
 use remuda_abi::route::{Node, Route, RouteKey, RouteKind};
 use remuda_api::see::Step;
@@ -87,6 +88,8 @@ fn found(name: &str, key: &[u8], value: &[u8], names: &Names, tuples: &[Tuple]) 
         map::HOSTS6 => route(read::<LocalKey<Ip6>>(key)?.ip_be.ip(), &read(value)?, names),
         map::RANGES4 | map::RANGES6 => format!("{} is in its source ranges", client(name, key)?),
         map::PORT_RINGS => port_ring(read(key)?, read(value)?),
+        map::PORT_RULES => port_rules(&read(value)?, tuples)?,
+        map::CLIENTS | map::AFFINITY => format!("its client was with {} last", last_backend(value, names)?),
         map::OWN4 => format!("published ports answer at {} here", names.address(ip_of(read(key)?))),
         map::NEXT_HOPS => way(&read(value)?, names),
         map::VIPUSERS if read::<u32>(value)? == 0 => "it has had no flows translated packet by packet".to_owned(),
@@ -121,6 +124,7 @@ fn missing(name: &str, key: &[u8], names: &Names) -> Option<String> {
         map::HOSTS6 => format!("{} is outside of the fleet", names.address(read::<LocalKey<Ip6>>(key)?.ip_be.ip())),
         map::RANGES4 | map::RANGES6 => format!("{} is in none of its source ranges", client(name, key)?),
         map::OWN4 => format!("no published port answers at {} here", address(read(key)?)),
+        map::CLIENTS | map::AFFINITY => "its client is not remembered".to_owned(),
         map::RESCUES4 => "it is no member's address that others stand in for".to_owned(),
         map::NODES => format!("{} is no host of the fleet", ip_of(read(key)?)),
         map::NODE_ADDRESSES => format!("{} is not known here", host_of(key, names)?),
@@ -149,6 +153,7 @@ fn written(name: &str, key: &[u8], value: &[u8], names: &Names) -> Option<String
         map::ORIGINALS6 => format!("remembers where it went: {}", original::<Ip6>(&read(value)?, names)),
         map::VIPFLOWS4 => format!("remembers: {}", vip_flow::<u32>(&read(key)?, &read(value)?, names)),
         map::VIPFLOWS6 => format!("remembers: {}", vip_flow::<Ip6>(&read(key)?, &read(value)?, names)),
+        map::CLIENTS | map::AFFINITY => format!("remembers its client with {}", last_backend(value, names)?),
         map::VIPUSERS => "notes that it has flows translated packet by packet".to_owned(),
         _ => return None,
     })
@@ -202,6 +207,20 @@ fn port_ring(index: u32, value: PortRing) -> String {
         (true, 0) => format!("{port} is published, and asks for more than a ring"),
         (true, slots) => format!("{port} is published, with a ring of {slots} slots"),
     }
+}
+
+/// Whether the client is let in is known from the packet.
+fn port_rules(rules: &PortRules, tuples: &[Tuple]) -> Option<String> {
+    let IpAddr::V4(client) = tuples.first()?.src else { return None };
+    let ring = format!("its rules have a ring of {} slots", rules.ring.slots());
+    Some(match rules.lets_in(super::trace::be(client)) {
+        true => format!("{ring}; {client} is in its source ranges"),
+        false => ring,
+    })
+}
+
+fn last_backend(value: &[u8], names: &Names) -> Option<String> {
+    Some(names.container_by_id(read::<Affinity>(value)?.backend_id))
 }
 
 fn way(value: &NextHop, names: &Names) -> String {

@@ -19,6 +19,7 @@ mod peers;
 mod publish;
 mod refuse;
 mod rescue;
+mod rules;
 mod runtime;
 mod updates;
 mod uplinks;

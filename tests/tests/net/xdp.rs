@@ -18,12 +18,12 @@ use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
 use crate::pair::{Pair, backend_id, frontend, underlay};
 
-const PORT: u16 = 80;
-const TCP: FrontendKey = FrontendKey::Published { protocol: 6, port: 8080 };
+pub const PORT: u16 = 80;
+pub const TCP: FrontendKey = FrontendKey::Published { protocol: 6, port: 8080 };
 const UDP: FrontendKey = FrontendKey::Published { protocol: 17, port: 8080 };
 
 /// Port 8080 of both hosts leads to one container of host 2.
-fn published(slot: u16, xdp: Xdp) -> Result<(Pair, Mirror)> {
+pub fn published(slot: u16, xdp: Xdp) -> Result<(Pair, Mirror)> {
     serving(Pair::with_xdp(slot, xdp)?)
 }
 
@@ -55,7 +55,7 @@ pub fn uplink(pair: &Pair) -> Result<Uplink> {
     found.into_iter().next().context("an uplink")
 }
 
-fn counted(pair: &Pair, counter: Counter) -> Result<u64> {
+pub fn counted(pair: &Pair, counter: Counter) -> Result<u64> {
     let all = pair.agent(1, async |kernel: Kernel| kernel.counters())??;
     Ok(all.into_iter().find(|(name, _)| name == counter.name()).map_or(0, |(_, n)| n))
 }

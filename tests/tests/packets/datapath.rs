@@ -10,19 +10,15 @@ use crate::{
 use anyhow::{Context, Result};
 use aya::{
     Btf, Ebpf, EbpfLoader, Pod,
-    maps::{Array, HashMap, ProgramArray, lpm_trie},
+    maps::{HashMap, ProgramArray},
     programs::{BtfTracePoint, CgroupSock, CgroupSockAddr, SchedClassifier, TestRun as _, TestRunOptions, Xdp},
 };
 use nix::sched::CloneFlags;
 use remuda_abi::{
     counter::{COUNTERS, Counter, DropReason},
     flow::{Conntrack, FlowKey, Fragment, FragmentKey, Original, VipFlow, tick},
-    frontend::{published_bit, published_word},
     names::{map, program},
     plain::Plain,
-    policy::range_prefix_len,
-    port_ring::port_index,
-    route::route_prefix_len,
     stage::Stage,
     traffic::{Failure, Traffic},
     tunnel::Kind,
@@ -33,7 +29,6 @@ use remuda_ebpf::{
     model::Model,
     packet::Packet,
     pipeline,
-    tables::Ways as _,
     verdict::Verdict,
     xdp::Fate,
 };
@@ -118,53 +113,6 @@ impl Datapath {
         let mut d = Datapath { ebpf: Loaded::new(ebpf, is_like_all), model, at, netns };
         d.write_tables()?;
         Ok(d)
-    }
-
-    /// Copies the model's tables into the maps.
-    pub fn write_tables(&mut self) -> Result<()> {
-        let m = &self.model;
-        Array::<_, Raw<_>>::try_from(self.ebpf.map_mut(map::HOST).context("HOST")?)?.set(0, Raw(m.host), 0)?;
-        fill(&mut self.ebpf, map::ENDPOINTS, &m.endpoints)?;
-        fill(&mut self.ebpf, map::LOCAL4, &m.local)?;
-        fill(&mut self.ebpf, map::HOSTS6, &m.hosts6)?;
-        fill(&mut self.ebpf, map::NODES, &m.nodes)?;
-        fill(&mut self.ebpf, map::NODE_ADDRESSES, &m.node_addresses)?;
-        fill(&mut self.ebpf, map::LOCAL_IDS, &m.local_ids)?;
-        fill(&mut self.ebpf, map::OWN4, &m.own_addresses.iter().map(|ip| (*ip, 1u32)).collect())?;
-        store(&mut self.ebpf, map::NEXT_HOPS, m.next_hops.iter().map(|(slot, way)| (*slot, *way)))?;
-        fill(&mut self.ebpf, map::FRONTENDS4, &m.frontends)?;
-        fill(&mut self.ebpf, map::RESCUES4, &m.rescues)?;
-        fill(&mut self.ebpf, map::DNS_ASKERS, &m.askers)?;
-        fill(&mut self.ebpf, map::DNS_NAMES, &m.names)?;
-        store(&mut self.ebpf, map::DNS_ZONE, [(0, m.zone)].into_iter())?;
-        fill(&mut self.ebpf, map::OWNERS, &m.owners)?;
-        fill(&mut self.ebpf, map::LOCALS, &m.locals)?;
-        fill(&mut self.ebpf, map::SERVED, &m.served)?;
-        store(&mut self.ebpf, map::BACKENDS, m.backends.iter().map(|(id, b)| (*id, *b)))?;
-        store(&mut self.ebpf, map::LISTS, (0..).zip(m.lists.iter().copied()))?;
-        store(&mut self.ebpf, map::RINGS, (0..).zip(m.rings.iter().copied()))?;
-        store(&mut self.ebpf, map::PUBLISHED, published(&m.published).into_iter())?;
-        let port_rings = m
-            .published
-            .iter()
-            .map(|(proto, port)| (port_index(*proto, *port).expect("TCP or UDP"), m.port_ring(*proto, *port)));
-        store(&mut self.ebpf, map::PORT_RINGS, port_rings)?;
-        let mut routes: lpm_trie::LpmTrie<_, Raw<_>, Raw<_>> =
-            self.ebpf.map_mut(map::ROUTES4).context("ROUTES4")?.try_into()?;
-        for (len, key, route) in &m.routes {
-            routes.insert(&lpm_trie::Key::new(route_prefix_len(*len), Raw(*key)), Raw(*route), 0)?;
-        }
-        let mut ranges: lpm_trie::LpmTrie<_, Raw<_>, u32> =
-            self.ebpf.map_mut(map::RANGES4).context("RANGES4")?.try_into()?;
-        for (len, key) in &m.ranges {
-            ranges.insert(&lpm_trie::Key::new(range_prefix_len(*len), Raw(*key)), 1, 0)?;
-        }
-        let mut ranges: lpm_trie::LpmTrie<_, Raw<_>, u32> =
-            self.ebpf.map_mut(map::RANGES6).context("RANGES6")?.try_into()?;
-        for (len, key) in &m.ranges6 {
-            ranges.insert(&lpm_trie::Key::new(range_prefix_len(*len), Raw(*key)), 1, 0)?;
-        }
-        Ok(())
     }
 
     /// From a container's side of its veth.
@@ -403,32 +351,6 @@ fn set_stages(ebpf: &mut Ebpf) -> Result<()> {
         ProgramArray::try_from(ebpf.map_mut(map::STAGES).context("STAGES")?)?.set(stage.index(), &fd, 0)?;
     }
     Ok(())
-}
-
-fn fill<K: Plain, V: Plain>(ebpf: &mut Ebpf, name: &str, table: &std::collections::HashMap<K, V>) -> Result<()> {
-    let mut m: HashMap<_, Raw<K>, Raw<V>> = ebpf.map_mut(name).with_context(|| name.to_string())?.try_into()?;
-    for (k, v) in table {
-        m.insert(Raw(*k), Raw(*v), 0)?;
-    }
-    Ok(())
-}
-
-fn store<V: Plain>(ebpf: &mut Ebpf, name: &str, values: impl Iterator<Item = (u32, V)>) -> Result<()> {
-    let mut m: Array<_, Raw<V>> = ebpf.map_mut(name).with_context(|| name.to_string())?.try_into()?;
-    for (index, v) in values {
-        m.set(index, Raw(v), 0)?;
-    }
-    Ok(())
-}
-
-/// The bitmap of published ports, its words that are not 0.
-fn published(ports: &std::collections::HashSet<(u8, u16)>) -> BTreeMap<u32, u64> {
-    let mut words = BTreeMap::new();
-    for (proto, port) in ports {
-        let word = published_word(*proto, *port).expect("TCP or UDP");
-        *words.entry(word).or_default() |= published_bit(*port);
-    }
-    words
 }
 
 pub fn load_object() -> Result<Ebpf> {

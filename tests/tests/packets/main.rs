@@ -38,6 +38,7 @@ mod refuse6;
 mod scratch;
 mod socket;
 mod spoof;
+mod tables;
 mod traffic;
 mod tunnel;
 mod uplink;

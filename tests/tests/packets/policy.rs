@@ -1,13 +1,11 @@
 //! How frontends choose among backends, answer clients and allow them: policies, DSR, source ranges, external addresses.
 
 use crate::{datapath::*, frame::*, frame6::*, world::*};
-use aya::maps::HashMap;
 use remuda_abi::{
     addr::*,
     counter::{Counter, DropReason},
     endpoint::LocalKey,
     frontend::*,
-    names::map,
     policy::*,
     route::{Route, RouteKind},
     tunnel::*,
@@ -37,17 +35,6 @@ fn moved(d: &mut Datapath, backend_id: u32, previous: [u16; 3]) {
     d.model.rings[from..to].fill(RingSlot::new(backend_id, previous));
     d.write_tables().expect("the tables take another ring");
 }
-/// Every client's last packet was so many seconds ago, in both worlds.
-fn age(d: &mut Datapath, seconds: u64) {
-    let ticks = ((seconds * 1_000_000_000) >> 30) as u32;
-    let aged = |a: Affinity| Affinity { last_seen_tick: a.last_seen_tick.wrapping_sub(ticks), ..a };
-    d.model.affinity.borrow_mut().values_mut().for_each(|a| *a = aged(*a));
-    let mut m: HashMap<_, Raw<AffinityKey>, Raw<Affinity>> = d.ebpf.map_mut(map::AFFINITY).unwrap().try_into().unwrap();
-    let entries: Vec<_> = m.iter().collect::<Result<_, _>>().unwrap();
-    for (key, Raw(a)) in entries {
-        m.insert(key, Raw(aged(a)), 0).unwrap();
-    }
-}
 const BEGUN: [Counter; 3] = [Counter::PublishedLocal, Counter::FlowsCreated, Counter::Delivered];
 const KEPT: [Counter; 4] = [Counter::AffinityKept, Counter::PublishedLocal, Counter::FlowsCreated, Counter::Delivered];
 fn at(backend: Ip, port: u16, flags: u8) -> Frame {
@@ -76,9 +63,9 @@ fn source_a_client_keeps_its_backend_until_the_timeout_though_its_slot_has_moved
     d.arrives(client(CLIENT_PORT, H1, SYN)).packet(at(C1, CLIENT_PORT, SYN)).counters(BEGUN);
     moved(&mut d, ON_C2, [0; 3]);
     d.arrives(client(50_001, H1, SYN)).packet(at(C1, 50_001, SYN)).counters(KEPT);
-    age(&mut d, 50);
+    d.age_clients(50).unwrap();
     d.arrives(client(50_002, H1, SYN)).packet(at(C1, 50_002, SYN)).counters(KEPT);
-    age(&mut d, 63);
+    d.age_clients(63).unwrap();
     d.arrives(client(50_003, H1, SYN)).packet(at(C2, 50_003, SYN)).counters(BEGUN);
     moved(&mut d, ON_C1, [0; 3]);
     d.arrives(client(50_004, H1, SYN)).packet(at(C2, 50_004, SYN)).counters(KEPT);
@@ -89,7 +76,7 @@ fn source_what_is_in_mid_flow_stays_however_long_it_was_silent() {
     let mut d = with(|f| (f.policy, f.affinity_s) = (Policy::Source as u8, 60));
     d.arrives(client(CLIENT_PORT, H1, SYN));
     moved(&mut d, ON_C2, [0; 3]);
-    age(&mut d, 600);
+    d.age_clients(600).unwrap();
     let goes_on = [Counter::PublishedLocal, Counter::Delivered];
     d.arrives(client(CLIENT_PORT, H1, ACK)).packet(at(C1, CLIENT_PORT, ACK)).counters(goes_on);
     // And that packet was the client's last.
@@ -134,7 +121,7 @@ fn source_a_kept_backend_elsewhere_hears_that_the_slots_owner_may_have_the_flow(
 fn source_a_packet_in_mid_flow_makes_nobody_remembered() {
     let mut d = with(|f| (f.policy, f.affinity_s) = (Policy::Source as u8, 60));
     d.arrives(client(CLIENT_PORT, H1, ACK));
-    assert!(d.model.affinity.borrow().is_empty(), "its slot may have moved since it began");
+    assert!(d.model.clients.borrow().is_empty(), "its slot may have moved since it began");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Maps as bytes, whatever they hold: bpf(2), which aya has no door to.
 
 use aya::maps::{Map, MapData, MapInfo};
+use remuda_abi::names::map;
 use std::os::fd::{AsFd as _, AsRawFd as _};
 
 const LOOKUP: libc::c_long = 1;
@@ -30,7 +31,8 @@ pub fn clear(map: &Map) {
     match map {
         Map::Array(_) | Map::PerCpuArray(_) => {
             let mut zero = vec![0u8; value_bytes(map, &info)];
-            let touched = info.max_entries().min(TOUCHED);
+            let is_hashed = info.name() == map::CLIENTS.as_bytes();
+            let touched = if is_hashed { info.max_entries() } else { info.max_entries().min(TOUCHED) };
             (0..touched).for_each(|i| assert!(one(UPDATE, data, &i.to_ne_bytes(), zero.as_mut_ptr())));
         }
         _ => {

@@ -6,9 +6,9 @@ use remuda_abi::{
     counter::Counter,
     frontend::*,
     host::*,
-    names::{global, map, program},
+    names::{global, program},
     next_hop::*,
-    policy::{Affinity, AffinityKey, RangeKey},
+    policy::RangeKey,
     tunnel::*,
 };
 
@@ -116,8 +116,15 @@ fn an_external_address_is_served_like_the_hosts_own() {
     let mut d = Datapath::load();
     let sent = client(EXTERNAL, AT_H2);
     d.meets_xdp(sent.clone()).ignored();
-    d.change(|m| m.own_addresses.extend([ip_be(EXTERNAL)]));
-    d.meets_xdp(sent.clone()).verdict(XDP_TRANSMITTED).packet(pushed(&sent).bytes()).counters(COUNTED);
+    // Of two that end alike only one is near.
+    let alike = [198, 51, 100, EXTERNAL[3]];
+    d.change(|m| m.own_addresses.extend([ip_be(EXTERNAL), ip_be(alike)]));
+    for sent in [sent, client(alike, AT_H2)] {
+        d.meets_xdp(sent.clone()).verdict(XDP_TRANSMITTED).packet(pushed(&sent).bytes()).counters(COUNTED);
+    }
+    for nobodys in [[198, 51, 101, EXTERNAL[3]], [0; 4], [255; 4]] {
+        d.meets_xdp(client(nobodys, AT_H2)).ignored();
+    }
 }
 
 #[test]
@@ -156,14 +163,12 @@ fn what_is_not_for_a_published_port_of_this_host_is_none_of_ours() {
 }
 
 #[test]
-fn what_is_served_here_refused_or_to_be_remembered_is_left_to_tc() {
+fn what_is_served_here_or_refused_is_left_to_tc() {
     let mut d = Datapath::load();
     for port in [AT_C1, AT_NOBODY, AT_HOST, AT_BROKEN] {
         d.meets_xdp(client(H1, port)).left_to_tc();
     }
-    d.change_frontend(AT_H2, |f| (f.policy, f.affinity_s) = (Policy::Source as u8, 60));
-    d.meets_xdp(client(H1, AT_H2)).left_to_tc();
-    for policy in [Policy::Maglev, Policy::Random, Policy::Least, Policy::Local, Policy::PreferLocal] {
+    for policy in [Policy::Source, Policy::Maglev, Policy::Random, Policy::Least, Policy::Local, Policy::PreferLocal] {
         d.change_frontend(AT_H2, |f| f.policy = policy as u8);
         d.meets_xdp(client(H1, AT_H2)).verdict(XDP_TRANSMITTED).counters(COUNTED);
     }
@@ -185,21 +190,35 @@ fn a_client_in_range_is_served_and_any_other_left_to_be_refused() {
 }
 
 #[test]
-fn by_source_a_client_is_served_while_nothing_is_to_be_written_of_it() {
+fn of_more_ranges_than_its_rules_hold_each_lets_its_clients_in() {
+    let mut d = Datapath::load();
+    let range = |nth| (16 + u32::from(nth), RangeKey { frontend_id: 77, client_ip_be: ip_be([20, nth, 0, 0]) });
+    d.change(|m| m.ranges.extend((0..12).map(range)));
+    d.change_frontend(AT_H2, |f| (f.id, f.flags) = (77, FRONTEND_RANGES));
+    for nth in 0..12 {
+        d.meets_xdp(Frame { src: [20, nth, 0, 1], ..client(H1, AT_H2) }).verdict(XDP_TRANSMITTED).counters(COUNTED);
+        d.meets_xdp(Frame { src: [21, nth, 0, 1], ..client(H1, AT_H2) }).left_to_tc();
+    }
+}
+
+#[test]
+fn by_source_xdp_remembers_and_keeps_a_client_and_tc_goes_by_that() {
     let mut d = Datapath::load();
     d.change_frontend(AT_H2, |f| (f.policy, f.affinity_s) = (Policy::Source as u8, 60));
     let sent = client(H1, AT_H2);
-    d.arrives(sent.clone()).verdict(REDIRECTED);
-    let mut seen = |backend_id, last_seen_tick| {
-        let set = |held: &mut Affinity| *held = Affinity { backend_id, last_seen_tick };
-        d.model.affinity.borrow_mut().values_mut().for_each(set);
-        d.rewrite::<AffinityKey, _>(map::AFFINITY, set).expect("the map takes it");
-        d.meets_xdp(sent.clone())
-    };
-    // No tick is later, however long this test takes.
-    seen(BACKEND_ON_H2, u32::MAX).verdict(XDP_TRANSMITTED).packet(pushed(&sent).bytes()).counters(COUNTED);
-    seen(BACKEND_ON_H2, 0).left_to_tc();
-    seen(ON_C2, u32::MAX).left_to_tc();
+    d.meets_xdp(sent.clone()).verdict(XDP_TRANSMITTED).packet(pushed(&sent).bytes()).counters(COUNTED);
+    d.change(|m| m.rings.fill(RingSlot::new(ON_C2, [3, 0, 0])));
+    let kept = Tunnel { previous: [1, 3, 0], ..pushed(&sent) }.bytes();
+    // Each packet begins the 60 s anew.
+    for _ in 0..2 {
+        d.age_clients(40).unwrap();
+        d.meets_xdp(sent.clone()).packet(kept.clone()).counters([Counter::XdpPushed, Counter::AffinityKept]);
+    }
+    d.arrives(sent.clone()).counters([Counter::AffinityKept, Counter::Pushed, Counter::PublishedPushed]);
+    d.age_clients(63).unwrap();
+    // The slot's owner is here, and tc's to note.
+    d.meets_xdp(sent.clone()).left_to_tc();
+    d.meets_xdp(sent.flags(0x10)).verdict(XDP_TRANSMITTED).counters(COUNTED);
 }
 
 #[test]
@@ -244,9 +263,9 @@ fn where_hosts_encrypt_what_they_send_each_other_xdp_leaves_all_of_it_to_tc() {
 fn xdp_before_tc_changes_nothing_that_leaves_the_host() {
     const PACKETS: u32 = 4_000;
     let (mut both, mut tc) = (Datapath::load(), Datapath::load());
-    // Who serves a client that is remembered depends on the clock.
+    // However long this takes, no client's time runs out.
     for d in [&mut both, &mut tc] {
-        d.change_frontend(AT_SOURCE, |f| f.affinity_s = 0);
+        d.change_frontend(AT_SOURCE, |f| f.affinity_s = u16::MAX);
     }
     let mut r = Random(0x5eed_0005);
     let (mut same, mut by_xdp) = (0, 0);

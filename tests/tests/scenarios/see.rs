@@ -248,3 +248,24 @@ fn flows_drops_and_top_tell_what_real_traffic_did() {
     let local = fleet.list(&["flows", "--local", "--data-dir", &data_dir]).unwrap();
     assert!(local.len() > flows.len(), "{local:#?}");
 }
+
+#[test]
+fn a_trace_to_a_port_that_remembers_its_clients_says_so_and_leaves_nobody_remembered() {
+    let fleet = Fleet::with_xdp("see-source", 2, Xdp::Generic).unwrap();
+    fleet.deploy("shop", &STACK.replacen("    ports:", "    x-remuda: {balance: source}\n    ports:", 1)).unwrap();
+    // XDP at h1; tc at h2, where the container is.
+    for at in ["h1", "h1", "h2", "h2"] {
+        let traced = remuda_lab::wait_for("the host has the port", std::time::Duration::from_secs(20), || {
+            let traced = trace(&fleet, &["--from", "outside", "--at", at, "--to", ":8080"]).1;
+            Ok(hops(&traced).last().is_some_and(|hop| hop.2 == "delivered").then_some(traced))
+        });
+        let traced = traced.unwrap();
+        assert_agree(&traced);
+        let said = traced.to_string();
+        assert!(
+            said.contains("its client is not remembered") && said.contains("remembers its client with"),
+            "{traced:#}"
+        );
+    }
+    show(&fleet, &["trace", "--from", "outside", "--at", "h1", "--to", ":8080"]);
+}

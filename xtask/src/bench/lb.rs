@@ -8,9 +8,9 @@ mod tables;
 mod tc;
 
 use anyhow::{Context, Result, ensure};
+use aya::Ebpf;
 use aya::maps::{Array, MapData, PerCpuArray, ProgramArray};
-use aya::programs::{TestRun as _, TestRunOptions};
-use aya::{Ebpf, EbpfLoader};
+use aya::programs::{ProgramFd, TestRun as _, TestRunOptions};
 use remuda_abi::counter::Counter;
 use remuda_abi::names::{map, program};
 
@@ -22,30 +22,33 @@ use tables::Feature;
 /// Interleaved, so that a disturbance meets all rows alike.
 const ROUNDS: usize = 9;
 const REPEAT: u32 = 1_000_000;
+/// ... in so many parts.
+const TURNS: u32 = 10;
 const FLOWS: [u32; 3] = [1, 10_000, 1_000_000];
 /// Runs and answers at once: no CPU is changed in between.
 const CPU: usize = 0;
 
-/// Promised for the default features, ns above the calibration. Judged twice: as it stands, and in proportion to what
-/// the bare prototype takes here instead of [`ANCHOR_BARE_NS`].
-const DEFAULT_MAX_NS: f64 = 60.0;
-/// ... and for all of them together.
-const ALL_MAX_NS: f64 = 110.0;
+/// Nanoseconds above the calibration. Judged twice: as measured, and scaled to a machine on which the bare prototype takes
+/// [`ANCHOR_BARE_NS`].
+const PROMISED: [(&str, f64); 2] = [(DEFAULT, 60.0), (ALL, 110.0)];
 /// What ANCHORS.md read for it, ns above the calibration, whatever the number of flows. Its calibration of 36 ns is of
 /// another wrapper than ours, so machines are compared by the prototype.
 const ANCHOR_BARE_NS: f64 = 48.0;
 /// Katran (IPIP, 100 reals, per-CPU LRU) on this kind of machine, ns above calibration: least and most of
 /// ANCHORS.md's rows, by flows; the last with an LRU of 1,000 and of 2,000,000.
-const KATRAN_NET_NS: [(u32, f64, f64); 3] = [(1, 105.0, 105.0), (10_000, 120.0, 168.0), (1_000_000, 177.0, 379.0)];
+const KATRAN_NET_NS: [&str; 3] = ["105", "120 to 168", "177 to 379"];
 
 const XDP_TX: u32 = 3;
 const XDP_REDIRECT: u32 = 4;
-const CALIBRATION: &str = "calibration";
-const BARE: &str = "bare prototype";
+const BARE: &str = "net, bare";
+const NET: &str = "net, ours";
+const SCALED: &str = "scaled, ours";
+const DEFAULT: &str = "default";
+const ALL: &str = "all together";
 
 /// One thing measured: with these switched on, beside what always is.
-const ROWS: [(&str, &[Feature]); 10] = [
-    ("default", &[]),
+const ROWS: [(&str, &[Feature]); 11] = [
+    (DEFAULT, &[]),
     ("udp", &[Feature::Udp]),
     ("previous owners", &[Feature::PreviousOwners]),
     ("dsr", &[Feature::Dsr]),
@@ -53,9 +56,10 @@ const ROWS: [(&str, &[Feature]); 10] = [
     ("out by another interface", &[Feature::OtherInterface]),
     ("these together", &[Feature::PreviousOwners, Feature::Dsr, Feature::ExternalAddress, Feature::OtherInterface]),
     ("client ranges", &[Feature::Ranges]),
+    ("the narrowest of 256 client ranges", &[Feature::Ranges, Feature::ManyRanges]),
     ("policy source", &[Feature::BySource]),
     (
-        "all together",
+        ALL,
         &[
             Feature::PreviousOwners,
             Feature::Dsr,
@@ -74,74 +78,61 @@ pub fn run() -> Result<()> {
     let mut report = Report::new("lb");
     for round in 0..ROUNDS {
         eprintln!("round {} of {ROUNDS}", round + 1);
-        for flows in FLOWS {
-            report.sample(&series(CALIBRATION, flows), "ns", bench.of_its_own("bounce", flows)?);
-            report.sample(&series(BARE, flows), "ns", bench.of_its_own("bare", flows)?);
-            for (name, features) in ROWS {
-                report.sample(&series(name, flows), "ns", bench.ours(flows, features)?);
+        for (name, features) in ROWS {
+            tables::write(&mut bench.product, features)?;
+            for flows in FLOWS {
+                note(&mut report, name, flows, &bench.measure(flows, features)?);
             }
         }
     }
     tc::prepare(&mut bench)?;
     (0..ROUNDS).try_for_each(|_| tc::round(&mut bench, &mut report))?;
-    judge(&mut report);
+    for (flows, (name, most)) in FLOWS.into_iter().flat_map(|flows| PROMISED.map(|promised| (flows, promised))) {
+        report.promise(&series(NET, name, flows), most);
+        report.promise(&series(SCALED, name, flows), most);
+    }
     report.print();
     print_table(&report);
     report.save()
 }
 
-fn series(name: &str, flows: u32) -> String {
-    format!("{name}, {flows} flows")
+/// Nanoseconds a packet, of programs that took turns.
+struct Measured {
+    calibration: f64,
+    /// These two above it.
+    bare: f64,
+    ours: f64,
 }
 
-/// Net of the calibration of the same round; a promise is a ratio of bound to cost, so that more is better.
-fn judge(report: &mut Report) {
-    for flows in FLOWS {
-        for name in names() {
-            let net = net_samples(report, name, flows);
-            net.into_iter().for_each(|ns| report.sample(&format!("net: {}", series(name, flows)), "ns", ns));
-        }
-        for (name, max) in [("default", DEFAULT_MAX_NS), ("all together", ALL_MAX_NS)] {
-            let bare = net_samples(report, BARE, flows);
-            let bounds: Vec<f64> = bare.iter().map(|bare| max * bare / ANCHOR_BARE_NS).collect();
-            let bound = format!("bound: {}", series(name, flows));
-            bounds.into_iter().for_each(|ns| report.sample(&bound, "ns", ns));
-            let absolute = format!("{max} ns: {}", series(name, flows));
-            (0..ROUNDS).for_each(|_| report.sample(&absolute, "ns", max));
-            report.ratio(&absolute, &absolute, &format!("net: {}", series(name, flows)), Some(1.0));
-            let claim = format!("scaled bound : {}", series(name, flows));
-            report.ratio(&claim, &bound, &format!("net: {}", series(name, flows)), Some(1.0));
-        }
+fn note(report: &mut Report, name: &str, flows: u32, ns: &Measured) {
+    if name == DEFAULT {
+        report.sample(&format!("calibration, {flows} flows"), "ns", ns.calibration);
+        report.sample(&series(BARE, "prototype", flows), "ns", ns.bare);
     }
+    report.sample(&series(NET, name, flows), "ns", ns.ours);
+    report.sample(&series(SCALED, name, flows), "ns, scaled", ns.ours * ANCHOR_BARE_NS / ns.bare);
 }
 
-/// Of the rows, the yardstick's first.
-fn names() -> impl Iterator<Item = &'static str> {
-    std::iter::once(BARE).chain(ROWS.iter().map(|(name, _)| *name))
-}
-
-fn net_samples(report: &Report, name: &str, flows: u32) -> Vec<f64> {
-    let calibration = samples(report, &series(CALIBRATION, flows));
-    samples(report, &series(name, flows)).iter().zip(&calibration).map(|(gross, empty)| gross - empty).collect()
-}
-
-fn samples(report: &Report, name: &str) -> Vec<f64> {
-    report.series.iter().find(|series| series.name == name).map_or_else(Vec::new, |series| series.samples.clone())
+fn series(kind: &str, name: &str, flows: u32) -> String {
+    format!("{kind}: {name}, {flows} flows")
 }
 
 /// The lines of ANCHORS.md with ours beside them.
 fn print_table(report: &Report) {
-    println!("\n{:<28} {:>12} {:>12} {:>12}", "net ns per packet (median)", "1 flow", "10,000", "1,000,000");
-    for name in names() {
-        let of = |flows| median(&net_samples(report, name, flows));
-        println!("{name:<28} {:>12.0} {:>12.0} {:>12.0}", of(FLOWS[0]), of(FLOWS[1]), of(FLOWS[2]));
+    let line = |name: &str, [a, b, c]: [String; 3]| println!("{name:<36} {a:>12} {b:>12} {c:>12}");
+    let ns = |name: String| {
+        let found = report.series.iter().find(|series| series.name == name);
+        found.map_or(f64::NAN, |series| median(&series.samples))
+    };
+    println!();
+    line("net ns per packet / scaled", FLOWS.map(|flows| format!("{flows} flows")));
+    let bare = |flows| format!("{:.0} / {ANCHOR_BARE_NS}", ns(series(BARE, "prototype", flows)));
+    line("bare prototype", FLOWS.map(bare));
+    for (name, _) in ROWS {
+        let both = |flows| format!("{:.0} / {:.0}", ns(series(NET, name, flows)), ns(series(SCALED, name, flows)));
+        line(name, FLOWS.map(both));
     }
-    let scaled = FLOWS.map(|flows| {
-        let scale = median(&net_samples(report, BARE, flows)) / ANCHOR_BARE_NS;
-        let katran = KATRAN_NET_NS.iter().find(|(of, ..)| *of == flows);
-        katran.map_or_else(String::new, |(_, low, high)| format!("{:.0} to {:.0}", low * scale, high * scale))
-    });
-    println!("{:<28} {:>12} {:>12} {:>12}", "Katran (ANCHORS.md, scaled)", scaled[0], scaled[1], scaled[2]);
+    line("Katran (ANCHORS.md)", KATRAN_NET_NS.map(str::to_owned));
 }
 
 /// The product's object and the bench's, loaded, with no device involved.
@@ -162,41 +153,35 @@ impl Bench {
         Ok(Self { product, bench })
     }
 
-    /// Nanoseconds of a run through one of the bench's own programs.
-    fn of_its_own(&mut self, program: &str, flows: u32) -> Result<f64> {
-        let program = xdp(&mut self.bench, program)?.fd()?.try_clone()?;
-        self.put(&program)?;
-        self.turn(flows, &[], XDP_TX)
-    }
-
-    /// ... of one that goes through the product's program.
-    fn ours(&mut self, flows: u32, features: &[Feature]) -> Result<f64> {
-        tables::write(&mut self.product, features)?;
-        if features.contains(&Feature::BySource) {
-            tables::write_clients(&mut self.product)?;
-        }
-        let program = xdp(&mut self.product, program::UPLINK_XDP)?.fd()?.try_clone()?;
-        self.put(&program)?;
+    /// The three programs take short turns: this machine's speed changes by half from one second to the next.
+    fn measure(&mut self, flows: u32, features: &[Feature]) -> Result<Measured> {
+        let bounce = xdp(&mut self.bench, "bounce")?.fd()?.try_clone()?;
+        let bare = xdp(&mut self.bench, "bare")?.fd()?.try_clone()?;
+        let ours = xdp(&mut self.product, program::UPLINK_XDP)?.fd()?.try_clone()?;
         let code = if features.contains(&Feature::OtherInterface) { XDP_REDIRECT } else { XDP_TX };
+        // Policy `source` gets to know its clients as it does in earnest: by their SYNs.
+        self.turn(&ours, tables::bench(flows, true, features), REPEAT, code)?;
         let before = self.count(Counter::XdpPushed)?;
-        let ns = self.turn(flows, features, code)?;
+        let mut sums = [0.0; 3];
+        for _ in 0..TURNS {
+            let turns = [(&bounce, &[][..], XDP_TX), (&bare, &[], XDP_TX), (&ours, features, code)];
+            for (sum, (program, features, code)) in sums.iter_mut().zip(turns) {
+                *sum += self.turn(program, tables::bench(flows, false, features), REPEAT / TURNS, code)?;
+            }
+        }
         let pushed = self.count(Counter::XdpPushed)? - before;
         ensure!(pushed >= u64::from(REPEAT), "only {pushed} of {REPEAT} packets were pushed");
-        Ok(ns)
+        let [calibration, bare, ours] = sums.map(|sum| sum / f64::from(TURNS));
+        Ok(Measured { calibration, bare: bare - calibration, ours: ours - calibration })
     }
 
-    fn put(&mut self, program: &aya::programs::ProgramFd) -> Result<()> {
+    fn turn(&mut self, program: &ProgramFd, value: tables::Value, repeat: u32, code: u32) -> Result<f64> {
         let mut slot = ProgramArray::try_from(self.bench.map_mut("PROGRAM").context("map PROGRAM")?)?;
-        slot.set(0, program, 0).context("putting the program under test in its place")
-    }
-
-    fn turn(&mut self, flows: u32, features: &[Feature], code: u32) -> Result<f64> {
-        let value = tables::bench(flows, features);
+        slot.set(0, program, 0).context("putting the program under test in its place")?;
         Array::<_, tables::Value>::try_from(self.bench.map_mut("BENCH").context("map BENCH")?)?.set(0, value, 0)?;
         let frame = [0; tables::FRAME_BYTES];
         let again = xdp(&mut self.bench, "again")?;
-        let result =
-            again.test_run(TestRunOptions { data_in: Some(&frame), repeat: REPEAT, ..TestRunOptions::new() })?;
+        let result = again.test_run(TestRunOptions { data_in: Some(&frame), repeat, ..TestRunOptions::new() })?;
         ensure!(result.return_value == code, "the program returned {} instead of {code}", result.return_value);
         Ok(result.duration.as_nanos() as f64)
     }
@@ -209,9 +194,7 @@ impl Bench {
 }
 
 fn load(object: &str) -> Result<Ebpf> {
-    let mut loader = EbpfLoader::new();
-    loader.map_max_entries(map::AFFINITY, 2 * tables::CLIENTS_MAX);
-    loader.load_file(cargo::at(object)).with_context(|| format!("loading {object}"))
+    Ebpf::load_file(cargo::at(object)).with_context(|| format!("loading {object}"))
 }
 
 fn pin_to_one_cpu() -> Result<()> {

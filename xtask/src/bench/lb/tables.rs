@@ -7,16 +7,17 @@ use remuda_abi::addr::{Ip6, Mac, PROTO_TCP, PROTO_UDP, TUNNEL_PORT, ip_be};
 use remuda_abi::endpoint::LocalKey;
 use remuda_abi::frontend::{
     Backend, FRONTEND_DSR, FRONTEND_RANGES, Frontend, FrontendKey, Policy, RingSlot, published_bit, published_word,
-    ring_slot,
 };
-use remuda_abi::hash::flow_hash;
 use remuda_abi::host::{Host, POOLS, Pool};
 use remuda_abi::names::map;
 use remuda_abi::next_hop::{NEXT_HOP_REDIRECT, NextHop, next_hop_slot};
+use remuda_abi::own::own_near;
 use remuda_abi::plain::Plain;
-use remuda_abi::policy::{Affinity, AffinityKey, CLIENT_OUTSIDE, RangeKey, range_prefix_len};
+use remuda_abi::policy::{RangeKey, range_prefix_len};
 use remuda_abi::port_ring::{PortRing, port_index};
+use remuda_abi::port_rules::{PortRules, Span};
 use remuda_abi::route::{Route, RouteKey, RouteKind, route_prefix_len};
+use remuda_api::traffic::SOURCE_RANGES_MAX;
 use std::net::Ipv6Addr;
 
 /// What may be switched on in a run.
@@ -34,6 +35,8 @@ pub enum Feature {
     BySource,
     /// Only clients of one range are let in.
     Ranges,
+    /// ... which is the narrowest of as many as a service may have.
+    ManyRanges,
     /// XDP leaves it to tc.
     Ipv6,
 }
@@ -45,8 +48,6 @@ const EXTERNAL: [u8; 4] = [203, 0, 113, 80];
 const CLIENT: [u8; 4] = [20, 1, 0, 0];
 const OWN6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, 1).octets();
 const CLIENT6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x20, 0, 0, 0, 0, 0).octets();
-/// Sixteen flows are one client's. An agent's map AFFINITY holds a quarter of these; the bench's is made larger.
-pub const CLIENTS_MAX: u32 = 1 << 16;
 const FRONTEND_ID: u32 = 1;
 const BACKENDS: u32 = 100;
 const SLOTS: u32 = remuda_ring::SIZES[2];
@@ -74,13 +75,13 @@ pub struct Value {
 // SAFETY: repr(C) over integers, without padding.
 unsafe impl Pod for Value {}
 
-/// The frame as it arrives, of one of so many flows.
-pub fn bench(flows: u32, features: &[Feature]) -> Value {
-    Value { frame: frame(features), flows, pad: 0 }
+/// The frame as it arrives, of one of so many flows; sixteen flows are one client's.
+pub fn bench(flows: u32, is_syn: bool, features: &[Feature]) -> Value {
+    Value { frame: frame(is_syn, features), flows, pad: 0 }
 }
 
 /// 64 bytes: 14 of Ethernet, 20 of IPv4, 20 of TCP (or 8 of UDP), payload. Nobody looks at the checksums.
-fn frame(features: &[Feature]) -> [u8; FRAME_BYTES] {
+fn frame(is_syn: bool, features: &[Feature]) -> [u8; FRAME_BYTES] {
     let has = |feature| features.contains(&feature);
     let mut frame = [0; FRAME_BYTES];
     let mut put = |at: usize, bytes: &[u8]| frame[at..at + bytes.len()].copy_from_slice(bytes);
@@ -90,16 +91,13 @@ fn frame(features: &[Feature]) -> [u8; FRAME_BYTES] {
     put(26, &CLIENT);
     put(30, if has(Feature::ExternalAddress) { &EXTERNAL } else { &OWN });
     put(36, &PORT.to_be_bytes());
-    put(46, &[0x50, 0x10]);
+    put(46, &[0x50, if is_syn { 0x02 } else { 0x10 }]);
     frame
 }
 
 /// A frame of the `nth` client.
 pub fn frame_of(nth: u16, is_syn: bool, features: &[Feature]) -> Vec<u8> {
-    let (mut frame, nth) = (frame(features), nth.to_be_bytes());
-    if is_syn {
-        frame[47] = 0x02;
-    }
+    let (frame, nth) = (frame(is_syn, features), nth.to_be_bytes());
     if !features.contains(&Feature::Ipv6) {
         return [&frame[..28], &nth, &frame[30..]].concat();
     }
@@ -113,8 +111,10 @@ pub fn write(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
     let has = |feature| features.contains(&feature);
     array(ebpf, map::HOST, [(0, Raw(host()))])?;
     hash(ebpf, map::OWN4, ip_be(EXTERNAL), 1u32)?;
+    array(ebpf, map::OWN_NEAR, [own_near(ip_be(EXTERNAL))])?;
     write_addresses(ebpf)?;
     let frontend = frontend(features);
+    write_ranges(ebpf, &frontend, if has(Feature::ManyRanges) { SOURCE_RANGES_MAX } else { 1 })?;
     for proto in [PROTO_TCP, PROTO_UDP] {
         let word = published_word(proto, PORT).context("TCP and UDP have ports")?;
         array(ebpf, map::PUBLISHED, [(word, published_bit(PORT))])?;
@@ -130,7 +130,7 @@ pub fn write(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
     array(ebpf, map::RINGS, (0..SLOTS).map(|slot| (slot, Raw(RingSlot::new(1 + slot % BACKENDS, previous)))))
 }
 
-/// Who has which address, and which clients are let in.
+/// Who has which address.
 fn write_addresses(ebpf: &mut Ebpf) -> Result<()> {
     let others = (1..=BACKENDS).map(backend).map(|backend| (backend.node_id, backend.node_underlay_ip_be));
     for (node_id, ip_be) in others.chain([(host().node_id, ip_be(OWN))]) {
@@ -138,21 +138,22 @@ fn write_addresses(ebpf: &mut Ebpf) -> Result<()> {
         trie(ebpf, map::ROUTES4, route_prefix_len(32), RouteKey { vni: VNI, ip_be }, route)?;
     }
     let own = Raw(Route::new(RouteKind::HostAddress, host().node_id, 0));
-    hash(ebpf, map::HOSTS6, Raw(LocalKey { vni: VNI, ip_be: Ip6::new(OWN6) }), own)?;
-    let range = RangeKey { frontend_id: FRONTEND_ID, client_ip_be: ip_be(CLIENT) };
-    trie(ebpf, map::RANGES4, range_prefix_len(16), range, 1u32)?;
-    let range = RangeKey { frontend_id: FRONTEND_ID, client_ip_be: Ip6::new(CLIENT6) };
-    trie(ebpf, map::RANGES6, range_prefix_len(64), range, 1u32)
+    hash(ebpf, map::HOSTS6, Raw(LocalKey { vni: VNI, ip_be: Ip6::new(OWN6) }), own)
 }
 
-/// Every client as if tc had just seen it, which in earnest takes one of its packets each second.
-pub fn write_clients(ebpf: &mut Ebpf) -> Result<()> {
-    (0..CLIENTS_MAX).try_for_each(|nth| {
-        let client = (u32::from_be_bytes(CLIENT) + nth).to_be();
-        let backend_id = 1 + ring_slot(flow_hash(host().hash_seed, client, 0, 0), SLOTS) % BACKENDS;
-        let key = AffinityKey { frontend_id: FRONTEND_ID, client, port_be: 0, proto: 0, side: CLIENT_OUTSIDE };
-        hash(ebpf, map::AFFINITY, Raw(key), Raw(Affinity { backend_id, last_seen_tick: u32::MAX }))
-    })
+/// So many IPv4 ranges and no others: the clients', and wider ones around it.
+fn write_ranges(ebpf: &mut Ebpf, frontend: &Frontend, count: usize) -> Result<()> {
+    let others = (1..count).map(|nth| (ip_be([CLIENT[0] + (nth >> 7) as u8, (nth << 1) as u8, 0, 0]), 15));
+    let ranges: Vec<(u32, u32)> = others.chain([(ip_be(CLIENT), 16)]).collect();
+    let mut held: LpmTrie<_, Raw<RangeKey>, u32> = ebpf.map_mut(map::RANGES4).context("map RANGES4")?.try_into()?;
+    held.keys().collect::<Result<Vec<_>, _>>()?.iter().try_for_each(|key| held.remove(key))?;
+    for (client_ip_be, bits) in ranges.iter().copied() {
+        trie(ebpf, map::RANGES4, range_prefix_len(bits), RangeKey { frontend_id: FRONTEND_ID, client_ip_be }, 1u32)?;
+    }
+    let rules = PortRules::of(frontend, PORT, ranges.into_iter().map(|(net_be, bits)| Span::of(net_be, bits)));
+    array(ebpf, map::PORT_RULES, [(frontend.traffic, Raw(rules))])?;
+    let range = RangeKey { frontend_id: FRONTEND_ID, client_ip_be: Ip6::new(CLIENT6) };
+    trie(ebpf, map::RANGES6, range_prefix_len(64), range, 1u32)
 }
 
 /// The yardstick's own tables, of the same sizes.
@@ -174,7 +175,7 @@ fn host() -> Host {
         node_underlay_ip_be: ip_be(OWN),
         node_ip6_be: Ip6::new(OWN6),
         prefix6_be: [ip_be([0xfd, 0x42, 0, 0]), 0, 0],
-        hash_seed: 7,
+        hash_seed: 0x5eed_1234,
         tunnel_port_be: TUNNEL_PORT.to_be(),
         node_id: 1000,
         uplink_mtu_bytes: 1500,
