@@ -6,7 +6,10 @@
 pub const fn ipv4_header(words: [u32; 5]) -> u16 {
     let [a, b, c, d, e] = words;
     let sum = a as u64 + b as u64 + c as u64 + d as u64 + e as u64;
-    !fold(sum)
+    // Of 35 bits, three steps are enough.
+    let s = (sum & 0xffff) + (sum >> 16);
+    let s = (s & 0xffff) + (s >> 16);
+    !((s + (s >> 16)) as u16)
 }
 
 /// Folds a sum of 16-bit words to one.

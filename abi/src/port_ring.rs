@@ -97,9 +97,10 @@ pub const PORT_RINGS: u32 = 1 << 17;
 /// Where in it a port is. `None` for other protocols.
 #[inline(always)]
 pub const fn port_index(proto: u8, port: u16) -> Option<u32> {
-    match proto {
-        PROTO_TCP => Some(port as u32),
-        PROTO_UDP => Some(1 << 16 | port as u32),
-        _ => None,
+    if proto != PROTO_TCP && proto != PROTO_UDP {
+        return None;
     }
+    // Without a branch: of the two only UDP's number is odd.
+    const { assert!(PROTO_TCP & 1 == 0 && PROTO_UDP & 1 == 1) };
+    Some((proto as u32 & 1) << 16 | port as u32)
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     client::Ingress,
-    hook::{Bytes, Hook, NextHop},
+    hook::{Hook, NextHop},
     lb,
     packet::*,
     parse::{self, Flow},
@@ -47,7 +47,7 @@ pub fn push<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &Out
     let next_hop = p.next_hop(host.node_underlay_ip_be, o.dst_underlay_ip_be)?;
     p.push_room()?;
     // VERIFIER: push_room() moved the head; every view taken before it is refused.
-    write::<W, H>(p, host, o, len as u16)?;
+    write::<W>(p.at_mut(0)?, host, o, len as u16);
     p.set_mark(TUNNEL_MARK);
     t.count(Counter::Pushed);
     Ok(next_hop)
@@ -72,14 +72,13 @@ pub fn fits<H: Hook>(p: &H, host: &Host) -> Result<u32, DropReason> {
 pub fn send_on<W: Width, H: Hook>(p: &mut H, host: &Host, o: &Outer) -> Result<NextHop, Stop> {
     let next_hop = p.next_hop(host.node_underlay_ip_be, o.dst_underlay_ip_be)?;
     let len = p.at::<Head>(0)?.ip.len.get();
-    write::<W, H>(p, host, o, len)?;
+    write::<W>(p.at_mut(0)?, host, o, len);
     p.set_mark(TUNNEL_MARK);
     Ok(next_hop)
 }
 
 #[inline(always)]
-pub(crate) fn write<W: Width, H: Bytes>(p: &mut H, host: &Host, o: &Outer, len: u16) -> Result<(), DropReason> {
-    let h = p.at_mut::<Head>(0)?;
+pub(crate) fn write<W: Width>(h: &mut Head, host: &Host, o: &Outer, len: u16) {
     // ORDER: addresses are network order already; constants and lengths are turned here.
     let check = checksum::ipv4_header([
         (0x4500_0000 | u32::from(len)).to_be(),
@@ -109,7 +108,6 @@ pub(crate) fn write<W: Width, H: Bytes>(p: &mut H, host: &Host, o: &Outer, len: 
     h.inner.dst.set(o.label.mac());
     h.inner.src.set(o.previous);
     h.inner.kind.set(W::ETHER_TYPE);
-    Ok(())
 }
 /// Identification 0, DF set: the outer packet is never fragmented.
 const DONT_FRAGMENT: u32 = 0x4000;

@@ -236,8 +236,10 @@ impl Width for V4 {
     }
     #[inline(always)]
     fn is_martian(a: u32) -> bool {
-        let a = u32::from_be(a);
-        a >> 24 == 0 || a >> 24 == 127 || a >> 16 == 0xa9fe || a >> 28 >= 14
+        let [first, second, ..] = a.to_ne_bytes();
+        !(1..224).contains(&first)
+            || first == 127
+            || u16::from_ne_bytes([first, second]) == u16::from_ne_bytes([169, 254])
     }
     #[inline(always)]
     fn inside(_: &Host, a: u32) -> Option<u32> {

@@ -195,8 +195,8 @@ fn push<H: Express, T: Tables + Ways>(
     traffic: u32,
 ) -> Option<Fate> {
     let len = p.len().wrapping_sub(u32::from(ETH_BYTES)).wrapping_add(u32::from(TUNNEL_BYTES));
-    // An MTU of 0 is the largest.
-    if len >= u32::from(host.uplink_mtu_bytes.wrapping_sub(1)) + 2 || len > u32::from(u16::MAX) {
+    let mtu = if host.uplink_mtu_bytes == 0 { u16::MAX } else { host.uplink_mtu_bytes };
+    if len > u32::from(mtu) {
         return None;
     }
     if backend.flags & BACKEND_LOCAL != 0 {
@@ -216,12 +216,11 @@ fn push<H: Express, T: Tables + Ways>(
         previous: previous_mac(slot.previous_node_ids()),
         entropy: flow_hash(host.hash_seed, o.src_be, o.dst_be, o.ports_be),
     };
-    // BOUNDS: grow() moved the head; these views are fresh.
-    let eth = p.at_mut::<Eth>(0).ok()?;
-    eth.dst.set(way.dst);
-    eth.src.set(way.src);
-    eth.kind.set(ETH_IPV4);
-    tunnel::write::<V4, H>(p, host, &outer, len as u16).ok()?;
+    // BOUNDS: grow() moved the head; this view is fresh.
+    let h = p.at_mut::<Head>(0).ok()?;
+    h.eth.dst.set(way.dst);
+    h.eth.src.set(way.src);
+    tunnel::write::<V4>(h, host, &outer, len as u16);
     t.traffic(traffic, u32::from(o.len_bytes));
     t.count(Counter::XdpPushed);
     Some(match way.ifindex == p.ifindex() && host.flags & HOST_XDP_REDIRECTS == 0 {
