@@ -48,6 +48,8 @@ const ALL: [(&str, Bench); 13] = [
 ];
 /// Need no fleet: the kernel programs at most.
 const NO_FLEET: [&str; 3] = ["lb", "rings", "schedule"];
+/// Measure nothing that an agent does, and need not wait five minutes for an optimised one.
+const KERNEL_ALONE: [&str; 2] = ["lb", "overlay"];
 /// A measuring server that does not listen by then has failed.
 const LISTEN_LIMIT: Duration = Duration::from_secs(10);
 
@@ -63,8 +65,10 @@ pub fn run(args: &Args) -> Result<()> {
     if let Some(unknown) = args.names.iter().find(|name| ALL.iter().all(|(known, _)| known != name)) {
         bail!("no bench `{unknown}`; there are {}", ALL.map(|(name, _)| name).join(", "));
     }
-    cargo::optimise();
     let is_wanted = |name: &str| args.names.is_empty() || args.names.iter().any(|wanted| wanted == name);
+    if ALL.iter().any(|(name, _)| is_wanted(name) && !KERNEL_ALONE.contains(name)) {
+        cargo::optimise();
+    }
     if ALL.iter().any(|(name, _)| is_wanted(name) && !NO_FLEET.contains(name)) {
         setup::bench()?;
         cargo::build_remuda()?;

@@ -18,7 +18,7 @@ use super::maps::Raw;
 use super::namespace::{inside, netns_cookie};
 use super::netlink::{Device, Netlink};
 use super::peers::{be, gone};
-use super::{Kernel, flows};
+use super::{Kernel, flows, mss};
 use crate::action::Plug;
 
 /// The device's name inside the container.
@@ -146,7 +146,7 @@ fn configure_inside(ip: Ipv4Addr, ip6: Option<Ipv6Addr>, mtu: u16) -> io::Result
     }
     netlink.add_address(device.index, ip)?;
     netlink.add_permanent_neighbour(device.index, GATEWAY, GATEWAY_MAC.bytes())?;
-    netlink.add_route((Ipv4Addr::UNSPECIFIED, 0), GATEWAY, device.index, None)?;
+    netlink.add_route((Ipv4Addr::UNSPECIFIED, 0), GATEWAY, device.index, None, mss::advertised(mtu))?;
     if let Some(ip6) = ip6 {
         configure_inside6(&mut netlink, device.index, ip6)?;
     }

@@ -153,7 +153,7 @@ fn route(netlink: &mut Netlink, device: u32, config: &HostConfig) -> std::io::Re
             netlink.delete_route(route)?;
         }
     }
-    wanted.into_iter().try_for_each(|pool| netlink.add_route(pool, GATEWAY, device, Some(config.overlay_ip)))
+    wanted.into_iter().try_for_each(|pool| netlink.add_route(pool, GATEWAY, device, Some(config.overlay_ip), None))
 }
 
 fn pools(config: &HostConfig) -> Vec<(Ipv4Addr, u8)> {

@@ -36,6 +36,7 @@ pub(crate) mod live;
 mod locals;
 mod mapped;
 pub(crate) mod maps;
+mod mss;
 pub mod names;
 mod namespace;
 pub(crate) mod netlink;

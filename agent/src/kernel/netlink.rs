@@ -14,7 +14,7 @@ use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkInfo, LinkMess
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourExtFlags, NeighbourMessage, NeighbourState,
 };
-use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol};
+use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
 use rtnetlink::{AddressMessageBuilder, LinkUnspec, RouteMessageBuilder};
@@ -153,12 +153,14 @@ impl Netlink {
     }
 
     /// A route to `destination`/`prefix` through `gateway` on a device, without asking whether the gateway is there.
+    /// `mss`: what TCP advertises by it, instead of what the MTU allows.
     pub(crate) fn add_route(
         &mut self,
         destination: (Ipv4Addr, u8),
         gateway: Ipv4Addr,
         interface: u32,
         source: Option<Ipv4Addr>,
+        mss: Option<u32>,
     ) -> io::Result<()> {
         let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
             .destination_prefix(destination.0, destination.1)
@@ -169,7 +171,9 @@ impl Netlink {
         if let Some(source) = source {
             route = route.pref_source(source);
         }
-        self.order(RouteNetlinkMessage::NewRoute(route.build()), NLM_F_CREATE | NLM_F_REPLACE)
+        let mut route = route.build();
+        route.attributes.extend(mss.map(|mss| RouteAttribute::Metrics(vec![RouteMetric::Advmss(mss)])));
+        self.order(RouteNetlinkMessage::NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     pub(crate) fn delete_route(&mut self, route: RouteMessage) -> io::Result<()> {

@@ -329,3 +329,13 @@ fn a_full_map_refuses_what_is_new_and_what_is_there_goes_on() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn containers_send_each_other_segments_that_fill_the_kernels_largest_packet() -> Result<()> {
+    let pair = Pair::new(94)?;
+    pair.up()?;
+    let _mirror = mirror(&pair.container(2, 1), "h2c1")?;
+    let stream = netns::inside(&pair.container(1, 1), || TcpStream::connect((address(2, 1), PORT)))??;
+    assert_eq!(nix::sys::socket::getsockopt(&stream, nix::sys::socket::sockopt::TcpMaxSeg)?, 1384);
+    Ok(())
+}

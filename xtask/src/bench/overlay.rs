@@ -26,7 +26,8 @@ const ON_FIRST_CORE: [&str; 3] = ["taskset", "-c", "0"];
 const ON_SECOND_CORE: [&str; 3] = ["taskset", "-c", "1"];
 
 /// With what iperf3 is told. By itself it writes 128 KiB at a time. Two large packets leave 752 bytes of that at an MSS of 1,448, and
-/// 2,456 at a tunnel's 1,398, which Nagle's algorithm cuts in two: a host with that MSS loses as much.
+/// 2,456 at a tunnel's 1,398, which Nagle's algorithm cuts in two: a host with that MSS loses as much. Our containers ask for 1,384
+/// at most (`agent/src/kernel/mss.rs`), so other sizes of writes show what that does to them.
 const PLAIN: [(&str, &[&str]); 4] = [
     ("plain", &[]),
     ("plain, all with a tunnel's MSS", &["-M", "1410"]),
