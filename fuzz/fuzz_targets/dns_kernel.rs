@@ -19,6 +19,8 @@ mod named;
 mod raw;
 #[path = "../../tests/tests/packets/scratch.rs"]
 mod scratch;
+#[path = "../../tests/tests/packets/tables.rs"]
+mod tables;
 #[path = "../../tests/tests/packets/traffic.rs"]
 mod traffic;
 #[path = "../../tests/tests/packets/world.rs"]
