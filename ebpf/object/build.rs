@@ -1,7 +1,7 @@
 //! Compiles the eBPF object, unless `REMUDA_EBPF_OBJECT` names one that is already built.
 
 use anyhow::{Context, Result};
-use remuda_ebpf_build::{PRODUCT, SOURCES, Toolchain};
+use remuda_ebpf_build::{PRODUCT, SOURCES, Toolchain, without_dwarf};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{env, fs};
@@ -36,7 +36,8 @@ fn object() -> Result<PathBuf> {
     let built = remuda_ebpf_build::compile(&Toolchain::find()?, ebpf_dir, &shared_dir(&out_dir), PRODUCT)?;
     // Another profile's build may replace the shared file while this one is being embedded.
     let copy = out_dir.join(PRODUCT);
-    fs::copy(&built, &copy).with_context(|| format!("cannot copy {}", built.display()))?;
+    let object = fs::read(&built).with_context(|| format!("cannot read {}", built.display()))?;
+    fs::write(&copy, without_dwarf(&object)?).with_context(|| format!("cannot write {}", copy.display()))?;
     Ok(copy)
 }
 

@@ -1,6 +1,7 @@
 //! Compiles the eBPF programs. The build script of `remuda-ebpf-object` and `cargo xtask build-ebpf` both use this
 //! crate, so they use the same toolchain and produce the same object.
 
+mod strip;
 pub mod toolchain;
 
 use anyhow::{Context, Result, ensure};
@@ -9,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
+pub use strip::without_dwarf;
 pub use toolchain::Toolchain;
 
 /// The binary target with the product's programs.
