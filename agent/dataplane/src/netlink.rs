@@ -50,6 +50,8 @@ pub struct Device {
     /// Id by which this namespace knows the other end's (`ip netns list-id`), plus 1; 0 = it is this one, or unknown.
     pub(crate) peer_netns_id: u32,
     pub(crate) is_up: bool,
+    /// Index of the bridge or bond that this device is a port of; 0 = none.
+    pub controller: u32,
 }
 
 /// An XDP program on a device.
@@ -306,6 +308,7 @@ fn as_device(message: RouteNetlinkMessage) -> Option<Device> {
             LinkAttribute::IfAlias(alias) => device.alias = alias,
             LinkAttribute::Mtu(mtu) => device.mtu = mtu,
             LinkAttribute::Address(mac) => device.mac = mac,
+            LinkAttribute::Controller(index) => device.controller = index,
             LinkAttribute::Link(index) => device.peer_index = index,
             // The kernel gives it when a pair spans two namespaces; -1 = none.
             LinkAttribute::LinkNetNsId(id) => device.peer_netns_id = u32::try_from(id).map_or(0, |id| id + 1),

@@ -87,6 +87,7 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
             has_ipv6: entry.flags & ENDPOINT_V6 != 0,
             mtu: device.mtu.try_into().ok()?,
             no_egress: entry.flags & ENDPOINT_NO_EGRESS != 0,
+            link_local: false,
         };
         fits.then(|| (ip_of(entry.ip_be), plugged))
     });

@@ -1,5 +1,6 @@
 //! One step towards what should be. Every action is idempotent, atomic for its object, and prints as one line.
 
+mod host;
 mod rescue;
 
 use std::fmt;
@@ -12,6 +13,7 @@ use remuda_api::assignment::{File, Ring};
 use remuda_api::engine::EngineSpec;
 use remuda_ring::Member;
 
+pub use host::{HostConfig, in_prefix};
 pub use rescue::Rescue;
 
 /// A step of the plan, done by the module its variant is grouped under.
@@ -95,45 +97,6 @@ impl Action {
     }
 }
 
-/// What every program on this host must know.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct HostConfig {
-    pub node_id: u16,
-    pub vni: u32,
-    pub underlay_ip: Ipv4Addr,
-    /// Address and endpoint id of `remuda0`.
-    pub overlay_ip: Ipv4Addr,
-    pub endpoint_id: u32,
-    pub dns_ip: Ipv4Addr,
-    pub tunnel_port: u16,
-    pub endpoint_mtu: u16,
-    pub hash_seed: u64,
-    pub overlay_pools: Vec<Ipv4Network>,
-    pub vip_pools: Vec<Ipv4Network>,
-    /// Addresses at which published ports answer here.
-    pub frontend_ips: Vec<Ipv4Addr>,
-    /// Uplink interface names.
-    pub uplinks: Vec<String>,
-    pub no_egress: bool,
-    /// Published ports (protocol number, port): reserved from local port choice.
-    pub published: Vec<(u8, u16)>,
-    /// The fleet's IPv6 prefix (/96), in which an address ends with the overlay address or VIP it stands for; None = the
-    /// fleet has no IPv6.
-    #[serde(default)]
-    pub prefix6: Option<Ipv6Addr>,
-    /// IPv6 addresses of the fleet's hosts on the underlay, with their nodes, sorted.
-    #[serde(default)]
-    pub hosts6: Vec<(Ipv6Addr, u16)>,
-    /// External IPv6 addresses: published ports answer there, on every host. Those of IPv4 are [`Route::External`].
-    #[serde(default)]
-    pub external6: Vec<Ipv6Addr>,
-}
-
-/// The address in a fleet's IPv6 prefix that stands for an overlay address or VIP.
-pub fn in_prefix(prefix: Ipv6Addr, ip: Ipv4Addr) -> Ipv6Addr {
-    Ipv6Addr::from_bits(prefix.to_bits() | u128::from(ip.to_bits()))
-}
-
 /// Where an address prefix leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
@@ -171,6 +134,8 @@ pub struct Plug {
     pub ip6: Option<Ipv6Addr>,
     pub mtu: u16,
     pub no_egress: bool,
+    /// May reach link-local addresses, such as a cloud's metadata service.
+    pub link_local: bool,
 }
 
 /// What a runtime needs to hold and start a unit.
@@ -318,6 +283,10 @@ pub struct FrontendSettings {
     pub dsr: bool,
     /// Only these clients are served from outside, sorted; empty = all.
     pub ranges: Vec<IpNetwork>,
+    /// The only host address at which the port answers; None = all.
+    pub host_ip: Option<Ipv4Addr>,
+    /// New connections must pass the host's firewall.
+    pub host_firewall: bool,
 }
 
 /// Marks the id of a frontend that exists on one host only; the rest is protocol and port.

@@ -45,6 +45,7 @@ pub struct Plugged {
     pub has_ipv6: bool,
     pub mtu: u16,
     pub no_egress: bool,
+    pub link_local: bool,
 }
 
 /// A unit as its holder tells it.

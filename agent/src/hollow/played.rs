@@ -52,6 +52,7 @@ impl Played {
                     has_ipv6: plug.ip6.is_some(),
                     mtu: plug.mtu,
                     no_egress: plug.no_egress,
+                    link_local: plug.link_local,
                 };
                 kernel.endpoints.insert(plug.ip, plugged);
                 self.units.get_mut(&plug.name).into_iter().for_each(|actor| actor.unit.plugged = true);

@@ -212,6 +212,7 @@ impl Pair {
             ip6: self.prefix6.map(|_| address6(host, n)),
             mtu: MTU,
             no_egress: false,
+            link_local: false,
         })
     }
 
@@ -243,6 +244,8 @@ impl Pair {
             uplinks: vec!["up0".into()],
             no_egress: false,
             published: vec![(6, 8080)],
+            firewalled: Vec::new(),
+            relayed: Vec::new(),
             prefix6: self.prefix6,
             hosts6: match self.prefix6 {
                 Some(_) => [1, 2].map(|of| (underlay6(of), self.node_id(of))).to_vec(),

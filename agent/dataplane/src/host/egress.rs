@@ -218,6 +218,8 @@ mod tests {
             uplinks: vec!["eth0".into()],
             no_egress: false,
             published: vec![],
+            firewalled: vec![],
+            relayed: vec![],
             prefix6: None,
             hosts6: vec![],
             external6: vec![],

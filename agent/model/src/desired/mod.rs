@@ -11,6 +11,7 @@ mod frontends;
 mod index;
 mod near;
 mod next;
+mod ports;
 mod rescues;
 mod units;
 
@@ -136,7 +137,7 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
         generation: assignment.generation,
         routes: routes(&host, &nodes, &external_ips),
         nodes: peers(&host, &nodes),
-        host: HostConfig { published: published(&frontends), ..host },
+        host: ports::with_ports(host, &frontends),
         taken,
         choosing,
         serves,
@@ -303,6 +304,8 @@ fn host(
         uplinks: uplinks.to_vec(),
         no_egress: environment.no_egress,
         published: Vec::new(),
+        firewalled: Vec::new(),
+        relayed: Vec::new(),
         prefix6: None,
         hosts6: Vec::new(),
         external6: Vec::new(),
@@ -383,17 +386,6 @@ fn routes(
 
 fn peers(host: &HostConfig, nodes: &BTreeMap<u16, CheckedNode>) -> BTreeMap<u16, Node> {
     nodes.iter().filter(|(id, _)| **id != host.node_id).map(|(id, checked)| (*id, checked.node)).collect()
-}
-
-/// Frontends on hosts' own addresses come last in the order of keys.
-fn published(frontends: &Shelf<FrontendKey, Frontend>) -> Vec<(u8, u16)> {
-    const FIRST: FrontendKey = FrontendKey::Published { protocol: 0, port: 0 };
-    let port = |key: &FrontendKey| match *key {
-        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => None,
-        FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
-    };
-    let ports: BTreeSet<_> = frontends.keys_from(&FIRST).filter_map(port).collect();
-    ports.into_iter().collect()
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use remuda_api::assignment::Assignment;
 
-use super::{Desired, Problem, desired, published};
-use crate::action::FrontendKey;
+use super::{Desired, Problem, desired, ports};
 use crate::shelf::Shelf;
 use crate::told::Told;
 
@@ -56,9 +55,8 @@ fn changed(held: &Desired, before: &Told, told: &Told, uplinks: &[String]) -> Op
     if !is_same_rest {
         (next.units, next.endpoints, next.checks) = (is.units, is.endpoints, is.checks);
     }
-    let is_on_hosts = |key: &&FrontendKey| !key.is_inside();
-    if was.frontends.keys().filter(is_on_hosts).ne(is.frontends.keys().filter(is_on_hosts)) {
-        next.host.published = published(&next.frontends);
+    if ports::differ(&was.frontends, &is.frontends) {
+        next.host = ports::with_ports(next.host, &next.frontends);
     }
     Some(next)
 }

@@ -1,0 +1,51 @@
+//! The host-wide settings of the dataplane.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use ipnetwork::Ipv4Network;
+
+/// What every program on this host must know.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct HostConfig {
+    pub node_id: u16,
+    pub vni: u32,
+    /// The local address of the tunnel. Behind 1:1 NAT, this is the private address.
+    pub underlay_ip: Ipv4Addr,
+    /// Address and endpoint id of `remuda0`.
+    pub overlay_ip: Ipv4Addr,
+    pub endpoint_id: u32,
+    pub dns_ip: Ipv4Addr,
+    pub tunnel_port: u16,
+    pub endpoint_mtu: u16,
+    pub hash_seed: u64,
+    pub overlay_pools: Vec<Ipv4Network>,
+    pub vip_pools: Vec<Ipv4Network>,
+    /// Addresses at which published ports answer here.
+    pub frontend_ips: Vec<Ipv4Addr>,
+    /// Uplink interface names.
+    pub uplinks: Vec<String>,
+    pub no_egress: bool,
+    /// Published ports (protocol number, port): reserved from local port choice.
+    pub published: Vec<(u8, u16)>,
+    /// The published ports whose new connections must pass the host's firewall.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub firewalled: Vec<(u8, u16)>,
+    /// The published ports that plain Docker containers may reach.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub relayed: Vec<(u8, u16)>,
+    /// The fleet's IPv6 prefix (/96), in which an address ends with the overlay address or VIP it stands for; None = the
+    /// fleet has no IPv6.
+    #[serde(default)]
+    pub prefix6: Option<Ipv6Addr>,
+    /// IPv6 addresses of the fleet's hosts on the underlay, with their nodes, sorted.
+    #[serde(default)]
+    pub hosts6: Vec<(Ipv6Addr, u16)>,
+    /// External IPv6 addresses: published ports answer there, on every host. Those of IPv4 are [`Route::External`].
+    #[serde(default)]
+    pub external6: Vec<Ipv6Addr>,
+}
+
+/// The address in a fleet's IPv6 prefix that stands for an overlay address or VIP.
+pub fn in_prefix(prefix: Ipv6Addr, ip: Ipv4Addr) -> Ipv6Addr {
+    Ipv6Addr::from_bits(prefix.to_bits() | u128::from(ip.to_bits()))
+}
