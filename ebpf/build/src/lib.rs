@@ -37,10 +37,12 @@ const PROFILE: [&str; 9] = [
 ];
 
 /// Prefixes of the variables that configure the calling build. They must not apply to the BPF target.
-const OUTER_BUILD: [&str; 10] = [
+const OUTER_BUILD: [&str; 11] = [
     "CARGO_BUILD_",
     "CARGO_CFG_",
     "CARGO_FEATURE_",
+    // It overrides the profile, and incremental compilation inlines less, which overflows the BPF stack.
+    "CARGO_INCREMENTAL",
     "CARGO_PROFILE_",
     "CARGO_RESOLVER_",
     "CARGO_UNSTABLE_",
