@@ -67,5 +67,6 @@ fn facts(options: &AgentOptions, uplinks: &Uplinks) -> HostFacts {
         engine: String::new(),
         arch: std::env::consts::ARCH.to_owned(),
         engine_labels: Vec::new(),
+        ..Default::default()
     }
 }

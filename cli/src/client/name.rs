@@ -255,6 +255,7 @@ mod tests {
             health: Health::Healthy,
             reason: None,
             change: None,
+            labels: Default::default(),
         }
     }
 

@@ -235,7 +235,13 @@ mod tests {
 
     #[test]
     fn a_port_reads_as_docker_writes_it() {
-        let mut http = Port { published: Some(8080), target: 80, protocol: Protocol::Tcp, mode: PublishMode::Ingress };
+        let mut http = Port {
+            published: Some(8080),
+            target: 80,
+            protocol: Protocol::Tcp,
+            mode: PublishMode::Ingress,
+            host_ip: None,
+        };
         assert_eq!(port(&http), "8080->80/tcp");
         http.mode = PublishMode::Host;
         assert_eq!(port(&http), "8080->80/tcp (host)");

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::image::ResolveImage;
 use crate::spec::StackSpec;
 
 /// Request body of `PUT /v1/stacks/{name}`.
@@ -31,6 +32,12 @@ pub struct StackApply {
     /// Reason for the change, stored in the revision history.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cause: String,
+    /// When to resolve image tags to digests.
+    #[serde(default, skip_serializing_if = "ResolveImage::is_default")]
+    pub resolve_image: ResolveImage,
+    /// Let `auto_publish` publish a port that is stored as private.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub publish_private_ports: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -10,6 +10,7 @@
 
 mod blob;
 mod check;
+mod container;
 mod delta;
 mod dns;
 mod ring;
@@ -17,11 +18,11 @@ mod ring;
 use serde::{Deserialize, Serialize};
 
 use crate::dns::Link;
-use crate::engine::EngineSpec;
-use crate::health::HealthCommand;
+use crate::image::Prefetch;
 
 pub use blob::{Blob, File};
 pub use check::Check;
+pub use container::Container;
 pub use delta::{ApplyError, Delta};
 pub use dns::ServiceDns;
 pub use ring::{Ring, RingMember};
@@ -86,6 +87,10 @@ pub struct Fleet {
     /// IPv6 prefix (/96): an endpoint's or VIP's IPv6 address is this and its IPv4 address. Empty = no IPv6.
     #[prost(string, tag = "20")]
     pub overlay_prefix6: String,
+    /// The server fills [`Service::images`], so a host can remove the images that no service lists.
+    #[prost(bool, tag = "21")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub lists_images: bool,
 }
 
 /// The isolation unit this host belongs to.
@@ -148,6 +153,14 @@ pub struct Node {
     /// Addresses at which published ports answer on this host (uplink addresses).
     #[prost(string, repeated, tag = "6")]
     pub frontend_ips: Vec<String>,
+    /// The address on its interface, if `underlay_ip` is a public address that 1:1 NAT maps to it.
+    #[prost(string, tag = "7")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub private_ip: String,
+    /// Hosts with the same non-zero value reach each other at their private addresses.
+    #[prost(uint32, tag = "8")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub private_network: u32,
 }
 
 /// A service of the environment: its names, VIP and ports.
@@ -203,6 +216,18 @@ pub struct Service {
     /// Services that are found below its name, as `LINK.service`; a link without a name: in its place.
     #[prost(message, repeated, tag = "17")]
     pub links: Vec<Link>,
+    /// See [`crate::traffic::TrafficSpec::host_firewall`].
+    #[prost(bool, tag = "18")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub host_firewall: bool,
+    /// The images of its kept revisions: `NAME:TAG`, followed by `@DIGEST` if pinned.
+    #[prost(string, repeated, tag = "19")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub images: Vec<String>,
+    /// An image that some hosts must pull before an update stops any container.
+    #[prost(message, optional, tag = "20")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub prefetch: Option<Prefetch>,
 }
 
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -234,6 +259,10 @@ pub struct ServicePort {
     /// What is spoken there, such as `https`; empty = not said.
     #[prost(string, tag = "9")]
     pub app_protocol: String,
+    /// The only address at which the port is published. Empty means all addresses.
+    #[prost(string, tag = "10")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub host_ip: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -275,111 +304,18 @@ pub struct Endpoint {
     /// flow they do not know. True of every endpoint of a host found dead; one that is only suspect is not silent.
     #[prost(bool, tag = "9")]
     pub silent: bool,
-}
-
-/// A container this host runs.
-#[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Container {
-    /// `<stack>-<service>-<n>`, unique in the environment: the key.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(string, tag = "2")]
-    pub stack: String,
-    #[prost(string, tag = "3")]
-    pub service: String,
-    #[prost(uint32, tag = "4")]
-    pub endpoint_id: u32,
-    /// Overlay address; empty but for network mode `managed`.
-    #[prost(string, tag = "5")]
-    pub ip: String,
-    /// `managed`, `host`, `none` or `shared`.
-    #[prost(string, tag = "6")]
-    pub network_mode: String,
-    /// `process` or `docker`.
-    #[prost(string, tag = "7")]
-    pub runtime: String,
-    #[prost(string, tag = "8")]
-    pub image: String,
-    #[prost(string, repeated, tag = "9")]
-    pub entrypoint: Vec<String>,
-    #[prost(string, repeated, tag = "10")]
-    pub command: Vec<String>,
-    /// `KEY=value`.
-    #[prost(string, repeated, tag = "11")]
-    pub environment: Vec<String>,
-    /// `key=value`.
-    #[prost(string, repeated, tag = "12")]
-    pub labels: Vec<String>,
-    #[prost(string, tag = "13")]
-    pub user: String,
-    #[prost(string, tag = "14")]
-    pub working_dir: String,
-    #[prost(string, tag = "15")]
+    /// The replica number, which a replacement keeps. 0 means the number at the end of `name`.
+    #[prost(uint32, tag = "10")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub replica: u32,
+    /// The host name that the spec gives the container, with templates expanded and its domain name. Can be empty.
+    #[prost(string, tag = "11")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
     pub hostname: String,
-    /// 0 = no limit.
-    #[prost(uint64, tag = "16")]
-    pub limit_cpu_milli: u64,
-    #[prost(uint64, tag = "17")]
-    pub limit_memory_bytes: u64,
-    #[prost(uint64, tag = "18")]
-    pub limit_pids: u64,
-    #[prost(uint64, tag = "19")]
-    pub stop_grace_ms: u64,
-    /// Empty = SIGTERM.
-    #[prost(string, tag = "20")]
-    pub stop_signal: String,
-    /// `always`, `on-failure` or `never`.
-    #[prost(string, tag = "21")]
-    pub restart: String,
-    /// Networks this container is on, full names: which names it sees.
-    #[prost(string, repeated, tag = "22")]
-    pub networks: Vec<String>,
-    /// Every network of it is `internal`: no way out of the fleet.
-    #[prost(bool, tag = "23")]
-    pub internal: bool,
-    /// Ports of mode `host`: open on this host only.
-    #[prost(message, repeated, tag = "24")]
-    pub host_ports: Vec<ServicePort>,
-    /// Another one when the spec of this container changed: the agent then replaces it.
-    #[prost(uint64, tag = "25")]
-    pub spec_revision: u64,
-    /// Should be stopped now: it is out of names, lists and rings on every host.
-    #[prost(bool, tag = "26")]
-    pub stop: bool,
-    /// With `stop`: flows it has may go on for this long before the stop signal; 0 = stop at once.
-    #[prost(uint64, tag = "27")]
-    pub drain_ms: u64,
-    /// Run inside it to learn its health; None = running is healthy.
-    #[prost(message, optional, tag = "28")]
-    pub health_command: Option<HealthCommand>,
-    /// What only a container engine can give; None = nothing asked for.
-    #[prost(message, optional, tag = "29")]
-    pub engine: Option<EngineSpec>,
-    /// See [`crate::spec::RestartLimits`]; absent = as the host does it.
-    #[prost(uint64, optional, tag = "30")]
-    pub restart_delay_ms: Option<u64>,
-    #[prost(uint32, optional, tag = "31")]
-    pub restart_max_attempts: Option<u32>,
-    #[prost(uint64, optional, tag = "32")]
-    pub restart_window_ms: Option<u64>,
-    /// How long an answer with its address may be kept; 0 = [`crate::dns::TTL_DEFAULT_S`].
-    #[prost(uint32, tag = "33")]
-    pub dns_ttl_s: u32,
-    /// Names that it alone sees.
-    #[prost(message, repeated, tag = "34")]
-    pub links: Vec<Link>,
-    /// With `stop`: what is left of it stays there, to be started again or removed later.
-    #[prost(bool, tag = "35")]
-    pub keep: bool,
-    /// With network mode `shared`: the container of this host whose network namespace it joins.
-    #[prost(string, tag = "36")]
-    pub beside: String,
-    #[prost(message, repeated, tag = "37")]
-    pub files: Vec<File>,
-    /// Runs by permit ([`crate::link::PermitRequest`]), and for so long after the last one was asked for; 0 = it needs none.
-    #[prost(uint64, tag = "38")]
-    pub stop_after_ms: u64,
+    /// The container runs and is not being stopped, whatever its health.
+    #[prost(bool, tag = "12")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_running: bool,
 }
 
 impl Assignment {

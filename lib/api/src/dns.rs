@@ -17,6 +17,9 @@ pub struct DnsSpec {
     pub when_empty: WhenEmpty,
     /// Redirect connections to a recently failed container's address to a healthy container.
     pub rescue: bool,
+    /// Make `tasks.SERVICE` list every running container, whatever its health.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub include_unhealthy: bool,
 }
 
 impl DnsSpec {

@@ -19,6 +19,7 @@ pub mod engine;
 pub mod environment;
 pub mod event;
 pub mod health;
+pub mod image;
 pub mod link;
 pub mod moment;
 pub mod names;
@@ -29,5 +30,11 @@ pub mod see;
 pub mod selector;
 pub mod spec;
 pub mod traffic;
+pub mod tunnel;
 pub mod units;
 pub mod update;
+
+/// For `skip_serializing_if`. Omitting a new field at its default lets older builds read the record.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

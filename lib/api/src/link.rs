@@ -13,12 +13,16 @@
 //! | `Leave` | unary [`LeaveRequest`] -> [`LeaveReply`] | certificate, void afterwards |
 //! | `Permit` | unary [`PermitRequest`] -> [`Permits`] | certificate |
 
+mod orders;
 mod permit;
 
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::{Assignment, Delta};
+use crate::image::ImageStatus;
+use crate::tunnel::PeerPath;
 
+pub use orders::*;
 pub use permit::{PermitRequest, Permits};
 
 /// Full gRPC service name; the method paths are `/<SERVICE>/<Method>`.
@@ -75,6 +79,22 @@ pub struct HostFacts {
     /// Of the container engine, `key=value`; say nothing while `engine` is empty.
     #[prost(string, repeated, tag = "17")]
     pub engine_labels: Vec<String>,
+    /// See [`crate::assignment::Node::private_ip`].
+    #[prost(string, tag = "18")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub private_ip: String,
+    /// Hosts with the same non-zero value reach each other at their private addresses.
+    #[prost(uint32, tag = "21")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub private_network: u32,
+    /// The host also runs a server.
+    #[prost(bool, tag = "19")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_manager: bool,
+    /// Optional parts of the protocol that this agent implements, such as [`crate::image::FEATURE`].
+    #[prost(string, repeated, tag = "20")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub features: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -165,6 +185,12 @@ pub struct Report {
     /// or never while a step keeps failing. See [`Report::has_applied`].
     #[prost(bool, tag = "10")]
     pub is_applied: bool,
+    /// The results of tunnel probes since the last report.
+    #[prost(message, repeated, tag = "11")]
+    pub tunnels: Vec<PeerPath>,
+    /// The state of every image that this host was asked to prefetch. Each report has all of them.
+    #[prost(message, repeated, tag = "12")]
+    pub images: Vec<ImageStatus>,
 }
 
 impl Report {
@@ -245,151 +271,3 @@ pub struct LeaveRequest {}
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LeaveReply {}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct OrdersRequest {}
-
-/// Something to do now for a waiting user; the agent answers by opening `Session`.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Order {
-    /// Names the session that answers it.
-    #[prost(string, tag = "1")]
-    pub id: String,
-    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8")]
-    pub kind: Option<OrderKind>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-pub enum OrderKind {
-    #[prost(message, tag = "2")]
-    Logs(LogsOrder),
-    #[prost(message, tag = "3")]
-    Exec(ExecOrder),
-    #[prost(message, tag = "4")]
-    Dns(DnsOrder),
-    /// Leave the fleet: stop everything, remove everything.
-    #[prost(message, tag = "5")]
-    Leave(LeaveOrder),
-    #[prost(message, tag = "6")]
-    RemoveVolume(RemoveVolumeOrder),
-    #[prost(message, tag = "7")]
-    See(SeeOrder),
-    #[prost(message, tag = "8")]
-    Forward(ForwardOrder),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct LogsOrder {
-    #[prost(string, tag = "1")]
-    pub container: String,
-    #[prost(bool, tag = "2")]
-    pub follow: bool,
-    /// Last n lines; 0 = all kept.
-    #[prost(uint32, tag = "3")]
-    pub tail: u32,
-    /// None that was written before; unix ms, 0 = all.
-    #[prost(uint64, tag = "4")]
-    pub since_ms: u64,
-    /// Each line begins with when it was written: unix ms and a blank.
-    #[prost(bool, tag = "5")]
-    pub dated: bool,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ExecOrder {
-    #[prost(string, tag = "1")]
-    pub container: String,
-    #[prost(string, repeated, tag = "2")]
-    pub argv: Vec<String>,
-    /// A terminal of this size; 0 = no terminal.
-    #[prost(uint32, tag = "3")]
-    pub rows: u32,
-    #[prost(uint32, tag = "4")]
-    pub columns: u32,
-}
-
-/// A TCP connection to a port of a container, as a program inside would make it to localhost. `Stdin` and `Stdout` carry its
-/// bytes, `Exit` 0 ends it.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ForwardOrder {
-    #[prost(string, tag = "1")]
-    pub container: String,
-    /// 1 to 65535.
-    #[prost(uint32, tag = "2")]
-    pub port: u32,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct DnsOrder {
-    #[prost(string, tag = "1")]
-    pub container: String,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// Record type in words: `A`, `AAAA`, `SRV`, …
-    #[prost(string, tag = "3")]
-    pub kind: String,
-    /// With who answers, and why each member is in the answer or not.
-    #[prost(bool, tag = "4")]
-    pub trace: bool,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct LeaveOrder {
-    #[prost(bool, tag = "1")]
-    pub force: bool,
-}
-
-/// Answered by `Exit` 0 when the volume is gone (or never was), by `Error` with the engine's words.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct RemoveVolumeOrder {
-    /// Its full name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-}
-
-/// About packets and flows. Answered by lines of JSON in `Stdout`, then `Exit` 0, or by `Error` with what is wrong.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct SeeOrder {
-    /// A [`crate::see::Question`] as JSON.
-    #[prost(string, tag = "1")]
-    pub question: String,
-}
-
-/// One piece of a session, either way. Flow control is HTTP/2's window.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Frame {
-    /// First frame of the agent only: the order this session answers.
-    #[prost(string, tag = "1")]
-    pub order_id: String,
-    #[prost(oneof = "FrameKind", tags = "2, 3, 4, 5, 6, 7, 8")]
-    pub kind: Option<FrameKind>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-pub enum FrameKind {
-    #[prost(bytes = "vec", tag = "2")]
-    Stdin(Vec<u8>),
-    #[prost(bytes = "vec", tag = "3")]
-    Stdout(Vec<u8>),
-    #[prost(bytes = "vec", tag = "4")]
-    Stderr(Vec<u8>),
-    /// The other side will send no more input.
-    #[prost(bool, tag = "5")]
-    StdinEnd(bool),
-    #[prost(message, tag = "6")]
-    Resize(Resize),
-    /// Last frame: exit code of the command (0 for logs and dns).
-    #[prost(int32, tag = "7")]
-    Exit(i32),
-    /// Last frame: why there is nothing to give; DnsAnswer travels as JSON in Stdout.
-    #[prost(string, tag = "8")]
-    Error(String),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Resize {
-    #[prost(uint32, tag = "1")]
-    pub rows: u32,
-    #[prost(uint32, tag = "2")]
-    pub columns: u32,
-}

@@ -57,6 +57,9 @@ pub struct Service {
     /// The update that is in progress, paused, awaiting confirmation or rolled back. Otherwise null.
     #[serde(default)]
     pub change: Option<Change>,
+    /// Labels of the service itself (`deploy.labels`).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -78,6 +81,9 @@ pub struct Port {
     pub target: u16,
     pub protocol: Protocol,
     pub mode: PublishMode,
+    /// The only address at which the port is published. Omitted for all addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_ip: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -116,6 +122,12 @@ pub struct Host {
     pub reason: Option<String>,
     /// Persistent errors reported by its agent, such as a rejected assignment or a port that is in use.
     pub problems: Vec<String>,
+    /// Whether the host runs a server.
+    #[serde(default)]
+    pub is_manager: bool,
+    /// Faults that keep new containers off the host, such as a tunnel that does not work.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -316,4 +328,12 @@ pub struct Version {
     pub protocol: u32,
     pub wire_format: u32,
     pub map_abi: u32,
+}
+
+/// A fault of a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Condition {
+    /// A stable identifier, such as `tunnel-blocked`.
+    pub kind: String,
+    pub message: String,
 }

@@ -5,6 +5,7 @@
 mod containerless;
 mod networks;
 mod partition;
+mod ports;
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ use crate::update::{UpdateSpec, UpgradeStrategy};
 pub use containerless::{BalancerRule, BalancerSpec, ExternalSpec};
 pub use networks::{AttachmentSpec, NetworkMode, NetworkSpec};
 pub use partition::OnPartition;
+pub use ports::{PortSpec, Protocol, PublishMode};
 
 /// Most replicas one service may ask for.
 pub const REPLICAS_MAX: u32 = 100_000;
@@ -161,6 +163,21 @@ pub struct ServiceSpec {
     pub secrets: Vec<BlobFile>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub configs: Vec<BlobFile>,
+    /// Labels of the service itself (`deploy.labels`). Containers do not get them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub service_labels: BTreeMap<String, String>,
+    /// The content that `image` named at deploy time, as `sha256:HEX`. The server sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_digest: Option<String>,
+    /// Hosts get the image from the server, and `image_digest` is the image's ID. The server sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub image_is_pushed: bool,
+    /// The platforms that the image supports, such as `linux/arm64`. Empty if unknown. The server sets it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_platforms: Vec<String>,
+    /// Expand Swarm templates in the environment, host name and mounts. If false, `{{` is ordinary text.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub templates: bool,
 }
 
 impl ServiceSpec {
@@ -227,6 +244,11 @@ impl Default for ServiceSpec {
             on_partition: OnPartition::Keep,
             secrets: Vec::new(),
             configs: Vec::new(),
+            service_labels: BTreeMap::new(),
+            image_digest: None,
+            image_is_pushed: false,
+            image_platforms: Vec::new(),
+            templates: false,
         }
     }
 }
@@ -248,60 +270,6 @@ impl Default for ServiceMode {
     fn default() -> Self {
         Self::Replicated { replicas: None }
     }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct PortSpec {
-    /// Container port, from 1 to 65535.
-    pub target: u16,
-    /// Port on the hosts. If null, the port is not published outside the fleet.
-    #[serde(default)]
-    pub published: Option<u16>,
-    #[serde(default)]
-    pub protocol: Protocol,
-    #[serde(default)]
-    pub mode: PublishMode,
-    /// Name of the port in DNS SRV records. Omitted if not set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// Application protocol, such as `https`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub app_protocol: Option<String>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Protocol {
-    #[default]
-    Tcp,
-    Udp,
-}
-
-impl Protocol {
-    /// The IP protocol number (RFC 790).
-    pub fn number(self) -> u8 {
-        match self {
-            Self::Tcp => 6,
-            Self::Udp => 17,
-        }
-    }
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum PublishMode {
-    /// Every host serves the port.
-    #[default]
-    Ingress,
-    /// Only the host that runs the container serves the port, so each host can run one such container.
-    Host,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

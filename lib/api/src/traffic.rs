@@ -15,6 +15,12 @@ pub struct TrafficSpec {
     pub dsr: Option<bool>,
     /// CIDR ranges of the external clients that can reach the published ports. Empty allows all.
     pub source_ranges: Vec<String>,
+    /// Send connections to the published ports through the host's firewall.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host_firewall: bool,
+    /// Let the containers reach link-local addresses, such as a cloud's metadata service. Requires host access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub link_local: bool,
 }
 
 /// The algorithm that selects a container for a new connection.

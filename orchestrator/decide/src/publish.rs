@@ -3,11 +3,12 @@
 
 mod container;
 mod encoded;
+mod hosts;
 pub mod ledger;
 mod records;
 pub mod rings;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use remuda_api::assignment::{
     Assignment, Attachment, Container, Endpoint, Environment, Fleet, Node, Registry, Service, ServiceDns, ServicePort,
@@ -26,15 +27,10 @@ use crate::workload::runtime;
 pub use container::body;
 use container::told;
 pub use encoded::Encoded;
+pub use hosts::{DNS_IP, TUNNEL_PORT};
+use hosts::{fleet, nodes};
 pub use ledger::Ledger;
 
-/// Where every host's resolver listens.
-pub const DNS_IP: &str = "169.254.169.250";
-pub const TUNNEL_PORT: u32 = 4789;
-/// Outer Ethernet, IPv4, UDP and VXLAN headers.
-const TUNNEL_OVERHEAD_BYTES: u32 = 50;
-/// A host that does not say has Ethernet's.
-const UPLINK_MTU_DEFAULT_BYTES: u32 = 1500;
 /// The network of services that name none.
 pub const DEFAULT_NETWORK: &str = "default";
 
@@ -99,22 +95,6 @@ impl Shared {
     }
 }
 
-fn fleet(state: &State) -> Fleet {
-    let texts = |pools: &[ipnetwork::Ipv4Network]| pools.iter().map(ToString::to_string).collect();
-    let facts = || state.nodes.values().map(|node| &node.facts);
-    let uplink = facts().map(|facts| facts.uplink_mtu).filter(|mtu| *mtu != 0).min();
-    Fleet {
-        overlay_pools: texts(&state.fleet.overlay_pools),
-        vip_pools: texts(&state.fleet.vip_pools),
-        dns_ip: DNS_IP.into(),
-        tunnel_port: TUNNEL_PORT,
-        endpoint_mtu: uplink.unwrap_or(UPLINK_MTU_DEFAULT_BYTES).saturating_sub(TUNNEL_OVERHEAD_BYTES),
-        wire_version: facts().map(|facts| facts.wire_version.max(1)).min().unwrap_or(1),
-        gossip_key: state.fleet.gossip_key.clone(),
-        overlay_prefix6: state.fleet.prefix6.map_or_else(String::new, |prefix| prefix.to_string()),
-    }
-}
-
 fn environment(state: &State) -> Environment {
     Environment {
         id: state.fleet.environment_id,
@@ -124,29 +104,6 @@ fn environment(state: &State) -> Environment {
         no_egress: false,
         registries: Vec::new(),
         external_ips: state.fleet.external_ips.iter().map(ToString::to_string).collect(),
-    }
-}
-
-fn nodes(state: &State) -> Vec<Node> {
-    let mut nodes: BTreeMap<u32, Node> = state.nodes.iter().map(|(id, node)| (*id, self::node(node))).collect();
-    // An address that came along from another host is a block of its own: the longest prefix wins.
-    for container in state.containers.values() {
-        let (Some(ip), Some(held)) = (container.ip, state.nodes.get(&container.node_id)) else { continue };
-        if let Some(node) = nodes.get_mut(&held.id).filter(|_| !held.blocks.iter().any(|block| block.contains(ip))) {
-            node.blocks.push(format!("{ip}/32"));
-        }
-    }
-    nodes.into_values().collect()
-}
-
-fn node(node: &state::Node) -> Node {
-    Node {
-        id: node.id,
-        name: node.name.clone(),
-        underlay_ip: node.facts.underlay_ip.clone(),
-        blocks: node.blocks.iter().map(ToString::to_string).collect(),
-        host_endpoint_id: node.host_endpoint_id,
-        frontend_ips: node.facts.frontend_ips.clone(),
     }
 }
 
@@ -181,6 +138,9 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         dsr: service.spec.traffic.dsr.unwrap_or(state.fleet.settings.dsr),
         source_ranges: service.spec.traffic.source_ranges.clone(),
         leaving: service.removing,
+        host_firewall: service.spec.traffic.host_firewall,
+        images: Vec::new(),
+        prefetch: None,
         dns: ServiceDns::told(&service.spec.dns),
         links: external
             .services
@@ -242,6 +202,7 @@ fn port(port: &PortSpec, frontend_id: u32) -> ServicePort {
         frontend_id,
         name: port.name.clone().unwrap_or_default(),
         app_protocol: port.app_protocol.clone().unwrap_or_default(),
+        host_ip: port.host_ip.clone().unwrap_or_default(),
         ..ServicePort::default()
     }
 }
@@ -286,6 +247,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         draining,
         host_network: container.ip.is_none(),
         silent: state.host_state(container.node_id) == HostState::Dead,
+        ..Endpoint::default()
     })
 }
 

@@ -100,6 +100,12 @@ pub struct FleetRecord {
     #[serde(default)]
     pub prefix6: Option<Ipv6Network>,
     pub cursors: Cursors,
+    /// UDP port of the tunnel, if it is not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel_port: Option<u16>,
+    /// The smallest path MTU between hosts, in bytes, if probes found one below the hosts' own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path_mtu: Option<u32>,
 }
 
 impl FleetRecord {
@@ -138,6 +144,8 @@ impl Default for FleetRecord {
             external_ips: BTreeSet::new(),
             settings: EnvironmentSettings::default(),
             prefix6: None,
+            tunnel_port: None,
+            path_mtu: None,
             cursors: Cursors::default(),
         }
     }

@@ -154,6 +154,7 @@ pub fn service(state: &State, service: &state::Service) -> Service {
                 .or_else(|| contended(state, service)),
         },
         change,
+        labels: service.spec.service_labels.clone(),
     }
 }
 
@@ -208,6 +209,7 @@ fn ports(spec: &ServiceSpec) -> Vec<Port> {
         target: port.target,
         protocol: port.protocol,
         mode: port.mode,
+        host_ip: port.host_ip.clone(),
     };
     spec.ports.iter().map(view).collect()
 }
@@ -298,5 +300,7 @@ fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
         engine: Some(node.facts.engine.clone()).filter(|engine| !engine.is_empty()),
         reason: Some(live.reason).filter(|reason| !reason.is_empty()),
         problems: live.problems,
+        is_manager: node.facts.is_manager,
+        conditions: live.tunnel_fault.into_iter().collect(),
     }
 }

@@ -34,6 +34,7 @@ pub fn bare(index: usize, underlay_ips: &[String], endpoint_mtu: u32) -> Assignm
             wire_version: 1,
             gossip_key: String::new(),
             overlay_prefix6: String::new(),
+            ..Default::default()
         }),
         environment: Some(Environment {
             id: 1,
@@ -58,6 +59,7 @@ fn node(index: usize, underlay_ip: &str) -> Node {
         blocks: vec![block(index)],
         host_endpoint_id: id,
         frontend_ips: vec![underlay_ip.to_owned()],
+        ..Default::default()
     }
 }
 

@@ -22,6 +22,7 @@ pub fn two_hosts() -> Assignment {
         blocks: vec![format!("10.42.{id}.0/26")],
         host_endpoint_id: id,
         frontend_ips: vec![format!("172.30.0.{id}")],
+        ..Default::default()
     };
     let endpoint = |n: u32| Endpoint {
         id: 10 + n,
@@ -52,6 +53,7 @@ pub fn two_hosts() -> Assignment {
             wire_version: 1,
             gossip_key: String::new(),
             overlay_prefix6: String::new(),
+            ..Default::default()
         }),
         environment: Some(Environment { id: 1, name: "default".into(), hash_seed: 9, ..Environment::default() }),
         nodes: vec![node(1), node(2)],

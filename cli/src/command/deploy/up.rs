@@ -135,6 +135,7 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         confirm: args.confirm_upgrade,
         force: args.force_upgrade || args.force_recreate,
         cause: args.cause.clone(),
+        ..Default::default()
     };
     match client.send(Method::PUT, &["stacks", &stack], &body).await {
         Err(Refusal::Changed(problem)) => {

@@ -20,6 +20,7 @@ fn service(name: &str, desired: u32) -> Service {
         health: remuda_api::resource::Health::Initializing,
         reason: None,
         change: None,
+        labels: Default::default(),
     }
 }
 
@@ -57,6 +58,8 @@ fn host(generation: u64) -> Host {
         engine: None,
         reason: None,
         problems: Vec::new(),
+        is_manager: false,
+        conditions: Vec::new(),
     }
 }
 

@@ -20,6 +20,9 @@ pub struct ServiceDns {
     pub last_resort: bool,
     #[prost(bool, tag = "5")]
     pub rescue: bool,
+    #[prost(bool, tag = "6")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub include_unhealthy: bool,
 }
 
 impl ServiceDns {
@@ -30,7 +33,14 @@ impl ServiceDns {
             other => other.name().into(),
         };
         let (limit, last_resort) = (spec.limit.unwrap_or(0), spec.when_empty == WhenEmpty::LastResort);
-        let told = ServiceDns { order, limit, ttl_s: spec.ttl_s, last_resort, rescue: spec.rescue };
+        let told = ServiceDns {
+            order,
+            limit,
+            ttl_s: spec.ttl_s,
+            last_resort,
+            rescue: spec.rescue,
+            include_unhealthy: spec.include_unhealthy,
+        };
         (*spec != DnsSpec::default()).then_some(told)
     }
 
@@ -48,7 +58,8 @@ mod tests {
         assert_eq!(ServiceDns::told(&DnsSpec::default()), None);
         for order in AddressOrder::ALL {
             let when_empty = WhenEmpty::LastResort;
-            let spec = DnsSpec { order, limit: Some(2), ttl_s: Some(0), when_empty, rescue: true };
+            let spec =
+                DnsSpec { order, limit: Some(2), ttl_s: Some(0), when_empty, rescue: true, ..DnsSpec::default() };
             let told = ServiceDns::told(&spec).expect("something is asked for");
             assert_eq!((told.address_order(), told.limit, told.ttl_s), (order, 2, Some(0)));
             assert!(told.last_resort && told.rescue);

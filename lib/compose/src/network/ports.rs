@@ -73,7 +73,7 @@ fn write_out(
         if !seen.insert((target, published, protocol, mode == PublishMode::Host, name.clone())) {
             continue;
         }
-        ports.push(PortSpec { target, published, protocol, mode, name, app_protocol });
+        ports.push(PortSpec { target, published, protocol, mode, name, app_protocol, ..Default::default() });
         if let Some(port) = published {
             note(port, protocol, service, &place, context);
         }

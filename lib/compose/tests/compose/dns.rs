@@ -20,6 +20,7 @@ fn what_a_service_asks_of_its_name_is_read_and_printed_back() {
         ttl_s: Some(0),
         when_empty: WhenEmpty::LastResort,
         rescue: true,
+        ..Default::default()
     };
     assert_eq!(dns("order: nearest, limit: 3, ttl: 0, when_empty: last_resort, rescue: true"), all);
     assert!(!dns("rescue: false").rescue);

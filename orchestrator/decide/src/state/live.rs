@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use remuda_api::image::ImageStatus;
 use remuda_api::link::CheckOutcome;
-use remuda_api::resource::HostState;
+use remuda_api::resource::{Condition, HostState};
 
 /// Images remembered of one host: more than most run. Whoever has had more begins anew.
 const IMAGES_MAX: usize = 256;
@@ -32,6 +33,10 @@ pub struct Live {
     pub checks: Arc<BTreeMap<u32, Vote>>,
     /// From which containers ran there: it need not fetch them, unless somebody removed them.
     pub images: Arc<BTreeSet<String>>,
+    /// Set while most of its peers cannot reach it through the tunnel.
+    pub tunnel_fault: Option<Condition>,
+    /// Its answers to prefetch requests, from its last report.
+    pub prefetched: Vec<ImageStatus>,
 }
 
 /// What is known of containers that must not run twice, on a host that is lost.

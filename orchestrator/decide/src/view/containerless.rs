@@ -34,6 +34,7 @@ pub(super) fn service(state: &State, service: &state::Service) -> Service {
         health: if is_published { health } else { Health::Initializing },
         reason: reason(service, desired, is_published, health),
         change: None,
+        labels: service.spec.service_labels.clone(),
     }
 }
 

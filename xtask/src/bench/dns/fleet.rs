@@ -87,6 +87,7 @@ fn with_services(mut told: Assignment) -> Assignment {
         blocks: vec![MEMBERS_BLOCK.into()],
         host_endpoint_id: elsewhere,
         frontend_ips: vec![ELSEWHERE.into()],
+        ..Default::default()
     });
     for n in 0..SERVICES {
         let id = FIRST_SERVICE + n;

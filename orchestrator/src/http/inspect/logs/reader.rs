@@ -37,7 +37,7 @@ pub struct Options {
 impl Options {
     pub fn order(self, container: String) -> OrderKind {
         let Options { follow, tail, since_ms, .. } = self;
-        OrderKind::Logs(LogsOrder { container, follow, tail, since_ms, dated: true })
+        OrderKind::Logs(LogsOrder { container, follow, tail, since_ms, dated: true, ..Default::default() })
     }
 }
 

@@ -1,0 +1,57 @@
+//! The records of an assignment that describe the fleet and its hosts.
+
+use std::collections::BTreeMap;
+
+use remuda_api::assignment::{Fleet, Node};
+
+use crate::state::{self, State};
+
+/// Where every host's resolver listens.
+pub const DNS_IP: &str = "169.254.169.250";
+pub const TUNNEL_PORT: u32 = 4789;
+/// Outer Ethernet, IPv4, UDP and VXLAN headers.
+const TUNNEL_OVERHEAD_BYTES: u32 = 50;
+/// A host that does not say has Ethernet's.
+const UPLINK_MTU_DEFAULT_BYTES: u32 = 1500;
+
+pub(super) fn fleet(state: &State) -> Fleet {
+    let texts = |pools: &[ipnetwork::Ipv4Network]| pools.iter().map(ToString::to_string).collect();
+    let facts = || state.nodes.values().map(|node| &node.facts);
+    let uplink = facts().map(|facts| facts.uplink_mtu).filter(|mtu| *mtu != 0).min();
+    Fleet {
+        overlay_pools: texts(&state.fleet.overlay_pools),
+        vip_pools: texts(&state.fleet.vip_pools),
+        dns_ip: DNS_IP.into(),
+        tunnel_port: state.fleet.tunnel_port.map_or(TUNNEL_PORT, u32::from),
+        endpoint_mtu: uplink.unwrap_or(UPLINK_MTU_DEFAULT_BYTES).saturating_sub(TUNNEL_OVERHEAD_BYTES),
+        wire_version: facts().map(|facts| facts.wire_version.max(1)).min().unwrap_or(1),
+        gossip_key: state.fleet.gossip_key.clone(),
+        overlay_prefix6: state.fleet.prefix6.map_or_else(String::new, |prefix| prefix.to_string()),
+        lists_images: false,
+    }
+}
+
+pub(super) fn nodes(state: &State) -> Vec<Node> {
+    let mut nodes: BTreeMap<u32, Node> = state.nodes.iter().map(|(id, node)| (*id, self::node(node))).collect();
+    // An address that came along from another host is a block of its own: the longest prefix wins.
+    for container in state.containers.values() {
+        let (Some(ip), Some(held)) = (container.ip, state.nodes.get(&container.node_id)) else { continue };
+        if let Some(node) = nodes.get_mut(&held.id).filter(|_| !held.blocks.iter().any(|block| block.contains(ip))) {
+            node.blocks.push(format!("{ip}/32"));
+        }
+    }
+    nodes.into_values().collect()
+}
+
+fn node(node: &state::Node) -> Node {
+    Node {
+        id: node.id,
+        name: node.name.clone(),
+        underlay_ip: node.facts.underlay_ip.clone(),
+        blocks: node.blocks.iter().map(ToString::to_string).collect(),
+        host_endpoint_id: node.host_endpoint_id,
+        frontend_ips: node.facts.frontend_ips.clone(),
+        private_ip: node.facts.private_ip.clone(),
+        private_network: node.facts.private_network,
+    }
+}
