@@ -34,6 +34,7 @@ fn unit(container: &Container, host: &HostConfig, at: &mut Record) -> DesiredUni
         ip6: host.prefix6.map(|prefix| in_prefix(prefix, ip)),
         mtu: host.endpoint_mtu,
         no_egress: container.internal || host.no_egress,
+        link_local: container.link_local,
     });
     if container.network_mode == "shared" {
         at.label("beside", &container.beside);

@@ -144,6 +144,7 @@ pub(super) fn plugged(plug: &Plug) -> Plugged {
         has_ipv6: plug.ip6.is_some(),
         mtu: plug.mtu,
         no_egress: plug.no_egress,
+        link_local: plug.link_local,
     }
 }
 

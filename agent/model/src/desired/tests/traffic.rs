@@ -25,7 +25,8 @@ fn what_a_service_asks_for_reaches_its_frontends_and_what_is_about_outside_only_
     }));
     let ranges =
         ["198.51.100.7/32", "203.0.113.0/24", "2001:db8::/32"].map(|range| range.parse().expect("a range")).to_vec();
-    let outside = FrontendSettings { policy: Policy::Source, affinity_s: 60, dsr: true, ranges };
+    let outside =
+        FrontendSettings { policy: Policy::Source, affinity_s: 60, dsr: true, ranges, ..FrontendSettings::default() };
     assert_eq!(settings(&desired, PUBLISHED), outside);
     let inside = FrontendSettings { dsr: false, ranges: Vec::new(), ..outside };
     assert_eq!(settings(&desired, VIP), inside);
