@@ -13,6 +13,8 @@ use utoipa::ToSchema;
 
 /// Most bytes of one: what Swarm takes, and little enough to hold in memory for every container.
 pub const CONTENT_MAX_BYTES: usize = 500 << 10;
+/// Most secrets, and most configs, of one service. It bounds what one request can make a host do.
+pub const FILES_PER_SERVICE_MAX: usize = 200;
 /// Permission bits where nothing is said: everybody in the container reads it, nobody writes.
 pub const MODE_DEFAULT: u32 = 0o444;
 /// Where containers find a secret that has no path of its own.

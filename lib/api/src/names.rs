@@ -1,5 +1,9 @@
 //! What may be called what (DESIGN.md section 5, "Names"), and the names that follow from others.
 
+mod signal;
+
+pub use signal::signal;
+
 /// Longest DNS label (RFC 1035, 2.3.4).
 pub const LABEL_MAX_BYTES: usize = 63;
 /// Longest full name without the root dot.
@@ -41,16 +45,23 @@ pub fn check_label(name: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// Checks a service name of `stack`: a label, not reserved, and its longest full name fits.
-pub fn check_service(stack: &str, service: &str) -> Result<(), NameError> {
-    check_label(service)?;
-    let lower = service.to_ascii_lowercase();
-    if RESERVED_SERVICES.contains(&lower.as_str()) || lower.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(NameError::Reserved);
+/// Checks a name that may have several labels, such as the network alias `xmpp.meet.jitsi`.
+pub fn check_dotted(name: &str) -> Result<(), NameError> {
+    if name.len() > NAME_MAX_BYTES {
+        return Err(NameError::FullNameTooLong(name.len()));
     }
-    let container = container_name(stack, service, u32::MAX);
-    if container.len() > LABEL_MAX_BYTES {
-        return Err(NameError::TooLong(container.len()));
+    name.split('.').try_for_each(|label| match label {
+        "" if !name.is_empty() => Err(NameError::BadCharacter('.')),
+        label => check_label(label),
+    })
+}
+
+/// Checks a service name: one or more labels, of which the first is not reserved. The stack's name does not matter.
+pub fn check_service(_stack: &str, service: &str) -> Result<(), NameError> {
+    check_dotted(service)?;
+    let first = service.split('.').next().unwrap_or(service).to_ascii_lowercase();
+    if RESERVED_SERVICES.contains(&first.as_str()) || first.bytes().all(|b| b.is_ascii_digit()) {
+        return Err(NameError::Reserved);
     }
     Ok(())
 }
@@ -65,9 +76,28 @@ pub fn check_port(name: &str) -> Result<(), NameError> {
     }
 }
 
-/// `<stack>-<service>-<n>`, n from 1.
+/// `<stack>-<service>-<n>`, n from 1. It is one DNS label: dots become `-`, and if stack and service are too long, they
+/// are shortened and get a hash. The part before the number does not depend on `n`.
 pub fn container_name(stack: &str, service: &str, n: u32) -> String {
-    format!("{stack}-{service}-{n}")
+    format!("{}-{n}", container_prefix(stack, service))
+}
+
+fn container_prefix(stack: &str, service: &str) -> String {
+    /// Leaves room for `-` and a number of eight characters.
+    const PREFIX_MAX_BYTES: usize = LABEL_MAX_BYTES - 9;
+    let prefix = format!("{stack}-{}", service.replace('.', "-"));
+    if prefix.len() <= PREFIX_MAX_BYTES {
+        return prefix;
+    }
+    let suffix = format!("-{:08x}", stable_hash(&prefix.to_ascii_lowercase()) >> 32);
+    prefix.chars().take(PREFIX_MAX_BYTES - suffix.len()).chain(suffix.chars()).collect()
+}
+
+/// A hash for generated names that is the same in every release (64-bit FNV-1a, with the low half mixed into the high).
+pub fn stable_hash(text: &str) -> u64 {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, step);
+    hash ^ (hash << 32)
 }
 
 /// Full DNS name of a service without the root dot, lower case.
@@ -77,7 +107,7 @@ pub fn service_fqdn(environment: &str, stack: &str, service: &str) -> String {
 
 /// Two services whose container names could be equal: stack `a-b` service `c` beside stack `a` service `b-c`.
 pub fn containers_could_collide(one: (&str, &str), other: (&str, &str)) -> bool {
-    one != other && format!("{}-{}", one.0, one.1).eq_ignore_ascii_case(&format!("{}-{}", other.0, other.1))
+    one != other && container_prefix(one.0, one.1).eq_ignore_ascii_case(&container_prefix(other.0, other.1))
 }
 
 #[cfg(test)]
@@ -102,6 +132,24 @@ mod tests {
         assert_eq!(check_label("-a"), Err(NameError::BadCharacter('-')));
         assert_eq!(check_label("a b"), Err(NameError::BadCharacter(' ')));
         assert_eq!(check_label(""), Err(NameError::Empty));
+    }
+
+    #[test]
+    fn services_and_aliases_may_have_several_labels() {
+        assert_eq!((check_service("shop", "laravel.test"), check_dotted("xmpp.meet.jitsi")), (Ok(()), Ok(())));
+        assert_eq!(check_service("shop", "tasks.web"), Err(NameError::Reserved));
+        for name in ["a..b", ".a", "a."] {
+            assert_eq!(check_dotted(name), Err(NameError::BadCharacter('.')), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_container_name_is_always_one_label() {
+        assert_eq!(container_name("shop", "laravel.test", 2), "shop-laravel-test-2");
+        let [one, other] =
+            ["a", "b"].map(|end| container_name("shop", &format!("{}{end}", "x".repeat(62)), 10_000_000));
+        assert_eq!((check_label(&one), one.len()), (Ok(()), LABEL_MAX_BYTES));
+        assert!(one != other && one.ends_with("-10000000"), "{one} {other}");
     }
 
     #[test]

@@ -15,7 +15,8 @@ pub const NAMED_MAX: usize = 5;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Constraint {
-    /// `node.id`, `node.hostname`, `node.ip`, `node.platform.{os,arch}`, `node.labels.KEY` or `engine.labels.KEY`.
+    /// `node.id`, `node.hostname`, `node.ip`, `node.role`, `node.platform.{os,arch}`, `node.labels.KEY` or
+    /// `engine.labels.KEY`.
     pub key: String,
     pub equal: bool,
     /// Compared case-insensitively. For `node.ip` it can be a CIDR range.
@@ -37,9 +38,12 @@ impl Constraint {
             "node.platform.os" if self.equal != self.value.eq_ignore_ascii_case("linux") => {
                 Some("is linux on every host".to_owned())
             }
+            ROLE if !["manager", "worker"].iter().any(|role| self.value.eq_ignore_ascii_case(role)) => {
+                Some("must be compared with `manager` or `worker`".to_owned())
+            }
             key if is_property(key) => None,
             _ => Some(format!(
-                "is not a known host property: use {}, node.labels.<key> (set with `remuda host label`) or \
+                "is not a known host property: use {}, {ROLE}, node.labels.<key> (set with `remuda host label`) or \
                  engine.labels.<key>",
                 PROPERTIES.join(", ")
             )),
@@ -57,9 +61,12 @@ impl std::fmt::Display for Constraint {
 /// `engine.labels.KEY`.
 pub const PROPERTIES: [&str; 5] = ["node.id", "node.hostname", "node.ip", "node.platform.os", "node.platform.arch"];
 
+/// The property that is `manager` on hosts that run a server, and `worker` on the others.
+pub const ROLE: &str = "node.role";
+
 /// Hosts have this property, or can have it.
 pub fn is_property(key: &str) -> bool {
-    PROPERTIES.contains(&key) || is_label(key)
+    PROPERTIES.contains(&key) || key == ROLE || is_label(key)
 }
 
 /// `node.labels.KEY` or `engine.labels.KEY`.
@@ -241,7 +248,7 @@ mod tests {
         for known in ["node.hostname", "node.platform.arch", "node.labels.zone", "engine.labels.a.b"] {
             assert!(is_property(known), "{known}");
         }
-        for unknown in ["node.labels.", "engine.labels", "zone", "node.role", ""] {
+        for unknown in ["node.labels.", "engine.labels", "zone", "node.name", ""] {
             assert!(!is_property(unknown), "{unknown}");
         }
     }

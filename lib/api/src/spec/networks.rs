@@ -13,6 +13,9 @@ pub struct NetworkSpec {
     /// Name under which stacks share the network (`external: true`). Null if it is private to the stack.
     #[serde(default)]
     pub external: Option<String>,
+    /// Whether the stack only refers to the network (`external: true`). If false, `external` is a name that it defines.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub must_exist: bool,
 }
 
 /// A service's attachment to a network.

@@ -50,7 +50,7 @@ fn read_network(field: &Field, report: &mut Report) -> NetworkSpec {
         report.problem(place.clone(), message);
     }
     let external = if is_external { name.or_else(|| Some(field.key().to_owned())) } else { name };
-    NetworkSpec { internal: internal.is_some_and(|(internal, _)| internal), external }
+    NetworkSpec { internal: internal.is_some_and(|(internal, _)| internal), external, must_exist: is_external }
 }
 
 fn read_name(field: &Field, report: &mut Report) -> Option<String> {

@@ -132,7 +132,7 @@ networks:
     let aliases = vec!["cache".to_owned(), "store".to_owned()];
     assert_eq!(spec.services["web"].networks.keys().collect::<Vec<_>>(), ["front"]);
     assert_eq!(spec.services["db"].networks["back"], AttachmentSpec { aliases });
-    assert_eq!(spec.networks["back"], NetworkSpec { internal: true, external: None });
+    assert_eq!(spec.networks["back"], NetworkSpec { internal: true, ..NetworkSpec::default() });
     let names: Vec<_> = spec.networks.values().map(|network| network.external.as_deref()).collect();
     assert_eq!(names, [None, None, Some("by-name"), Some("agreed"), Some("shared")]);
 }
