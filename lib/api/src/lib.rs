@@ -23,6 +23,7 @@ pub mod image;
 pub mod link;
 pub mod moment;
 pub mod names;
+pub mod network;
 pub mod placement;
 pub mod resource;
 mod revision;
