@@ -30,6 +30,7 @@ mod revision;
 pub mod see;
 pub mod selector;
 pub mod spec;
+pub mod template;
 pub mod traffic;
 pub mod tunnel;
 pub mod units;
