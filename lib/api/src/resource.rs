@@ -1,5 +1,7 @@
 //! What the REST API shows and takes: field names are DESIGN.md section 5's contract.
 
+pub mod history;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -9,10 +11,12 @@ use crate::spec::{Protocol, PublishMode};
 use crate::update::Change;
 
 pub use crate::container_state::{ContainerState, Health};
+pub use history::PastContainer;
 
 /// A container. `host`, `ip` and `pid` are null until they are assigned. Times are in RFC 3339 format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Container {
+    /// `STACK-SERVICE-N`. A replacement keeps the name. While a replica has a second container, that one's name ends in a letter.
     pub name: String,
     pub stack: String,
     pub service: String,
@@ -28,6 +32,14 @@ pub struct Container {
     /// Time of the latest start, or null if it has not started.
     #[serde(default)]
     pub started: Option<String>,
+}
+
+impl Container {
+    /// The replica number: 2 for both `shop-web-2` and `shop-web-2a`.
+    pub fn replica(&self) -> u32 {
+        let name = self.name.trim_end_matches(|c: char| c.is_ascii_lowercase());
+        name.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or(0)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -84,7 +84,7 @@ impl Shared {
             state.containers.values().filter_map(|c| endpoint(state, c, &reachable)).collect();
         endpoints.sort_by_key(|endpoint| endpoint.id);
         Shared {
-            fleet: fleet(state),
+            fleet: Fleet { lists_images: true, ..fleet(state) },
             environment: environment(state),
             nodes: nodes(state),
             services: state.services.values().map(|service| self::service(state, service)).collect(),
@@ -139,7 +139,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         source_ranges: service.spec.traffic.source_ranges.clone(),
         leaving: service.removing,
         host_firewall: service.spec.traffic.host_firewall,
-        images: Vec::new(),
+        images: images(service),
         prefetch: None,
         dns: ServiceDns::told(&service.spec.dns),
         links: external
@@ -150,6 +150,17 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
             .chain(sidekicks)
             .collect(),
     }
+}
+
+/// The images of the service's current and kept revisions.
+fn images(service: &state::Service) -> Vec<String> {
+    let specs = service.history.iter().map(|revision| &revision.spec).chain([&service.spec]);
+    let listed = |spec: &ServiceSpec| {
+        let image = spec.image.as_ref()?;
+        let digest = spec.image_digest.as_ref().filter(|_| !image.contains('@'));
+        Some(digest.map_or_else(|| image.clone(), |digest| format!("{image}@{digest}")))
+    };
+    specs.filter_map(listed).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// With its stack, which hosts are told always.
@@ -217,7 +228,9 @@ fn attachments(service: &state::Service) -> impl Iterator<Item = (String, Vec<St
 /// The fleet-wide name of a stack's network, and whether it has a way out.
 fn full_network(state: &State, stack: &str, name: &str) -> (String, bool) {
     let spec: NetworkSpec = state.stacks.get(stack).and_then(|s| s.networks.get(name)).cloned().unwrap_or_default();
-    (spec.external.unwrap_or_else(|| format!("{stack}_{name}")), spec.internal)
+    let full_name = spec.external.unwrap_or_else(|| format!("{stack}_{name}"));
+    let is_internal = spec.internal || state.networks.get(&full_name).is_some_and(|network| network.internal);
+    (full_name, is_internal)
 }
 
 /// Services with a member in service on a host that nobody has a reason to avoid.
@@ -239,7 +252,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
     let Standing { serving, draining } = standing(state, container, reachable);
     Some(Endpoint {
         id: container.endpoint_id,
-        name: container.name.clone(),
+        name: state.public_name(container).into_owned(),
         service_id: container.service_id,
         node_id: container.node_id,
         ip,
@@ -247,7 +260,9 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         draining,
         host_network: container.ip.is_none(),
         silent: state.host_state(container.node_id) == HostState::Dead,
-        ..Endpoint::default()
+        replica: container.replica(),
+        hostname: container::host_name(state, container),
+        is_running: container.is_wanted() && container.is_running() && !state.is_down(container.node_id),
     })
 }
 

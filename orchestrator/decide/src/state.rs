@@ -9,12 +9,14 @@ mod container;
 mod environment;
 mod health;
 mod live;
+mod names;
+mod network;
 mod registry;
 mod ring;
 mod rollout;
+mod service;
 mod volume;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Bound;
@@ -25,8 +27,8 @@ use remuda_api::environment::{DEFAULT, EnvironmentSettings};
 use remuda_api::event::EventKind;
 use remuda_api::link::HostFacts;
 use remuda_api::moment::rfc3339;
-use remuda_api::resource::{Availability, Event, Health, HostState};
-use remuda_api::spec::{NetworkSpec, ServiceMode, ServiceSpec, VolumeSpec};
+use remuda_api::resource::{Availability, Event, HostState};
+use remuda_api::spec::{NetworkSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
 pub use answered::Answered;
@@ -36,10 +38,13 @@ pub use environment::Environment;
 pub(crate) use health::Asked;
 pub use health::{Checkers, Recreation};
 pub use live::{Copies, Live, Vote};
+pub use names::replica_name;
+pub use network::Network;
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
 pub use ring::Ring;
 pub use rollout::{About, Phase, REVISIONS_MAX, Revision, Rollout};
+pub use service::{Rest, Service};
 pub use volume::Volume;
 
 /// Events kept, oldest forgotten first: a day of a busy small fleet.
@@ -57,6 +62,8 @@ pub struct State {
     pub registries: BTreeMap<String, Arc<Registry>>,
     /// By full name.
     pub volumes: BTreeMap<String, Arc<Volume>>,
+    /// Networks that belong to no stack, by name.
+    pub networks: BTreeMap<String, Arc<Network>>,
     /// Secrets and configs, by id ([`Blob::id`]).
     pub blobs: BTreeMap<String, Arc<Blob>>,
     /// By container name.
@@ -214,100 +221,6 @@ pub struct Stack {
     pub generation: u64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Service {
-    pub id: u32,
-    pub stack: String,
-    pub name: String,
-    pub spec: ServiceSpec,
-    /// Declared replicas; means nothing for a global service.
-    pub scale: u32,
-    /// The service whose containers its own stand beside, and whose scale it has; 0 = it is nobody's sidekick.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub sidekick_of: u32,
-    pub vip: Option<Ipv4Addr>,
-    /// One per `spec.ports`; 0 for ports that are not published by ingress.
-    pub frontend_ids: Vec<u32>,
-    /// The revision that last changed what its containers are made of.
-    pub spec_revision: u64,
-    /// The revision that last changed anything of it.
-    pub generation: u64,
-    /// Its containers leave; forgotten with the last one.
-    pub removing: bool,
-    /// What it depends on was there once: later containers do not wait again.
-    pub released: bool,
-    /// Why it has no containers, although it may have; None = it is to run.
-    pub rest: Option<Rest>,
-    /// When an unhealthy container of it was replaced last.
-    pub recreation: Recreation,
-    /// Of a balancer: what the events said last.
-    pub announced: Health,
-    /// Who made its present spec, when and why.
-    pub about: About,
-    /// Those it had before, oldest first.
-    pub history: Vec<Revision>,
-    pub rollout: Rollout,
-}
-
-fn is_zero(id: &u32) -> bool {
-    *id == 0
-}
-
-/// Why a service is inactive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Rest {
-    /// `start_on_create: false`, and nobody has started it.
-    NotStarted,
-    /// Somebody stopped it.
-    Stopped,
-}
-
-impl Service {
-    /// It is to have containers.
-    pub fn is_active(&self) -> bool {
-        !self.removing && self.rest.is_none()
-    }
-    /// How many containers a replicated service is to have now.
-    pub fn wanted(&self) -> u32 {
-        if self.is_active() { self.scale } else { 0 }
-    }
-    pub fn is_global(&self) -> bool {
-        self.spec.mode == ServiceMode::Global
-    }
-    /// It as it was when containers of `spec_revision` were made; itself where nobody remembers.
-    pub fn as_of(&self, spec_revision: u64) -> Cow<'_, Service> {
-        let held = self.history.iter().rev().find(|held| held.spec_revision == spec_revision);
-        match held.filter(|_| spec_revision != self.spec_revision) {
-            Some(held) => Cow::Owned(Service { spec: held.spec.clone(), history: Vec::new(), ..self.clone() }),
-            None => Cow::Borrowed(self),
-        }
-    }
-    /// It as containers that are made now are to be: while a change is paused, as it was before.
-    pub fn as_made_now(&self) -> Cow<'_, Service> {
-        let from = if self.rollout.phase == Phase::Paused { self.rollout.from } else { self.spec_revision };
-        let made = self.as_of(from);
-        // One per host and so many are too different to mix.
-        let is_other = matches!(made, Cow::Owned(_)) && made.spec.mode == self.spec.mode;
-        if !is_other {
-            return Cow::Borrowed(self);
-        }
-        Cow::Owned(Service { spec_revision: from, ..made.into_owned() })
-    }
-    /// What its containers were made of when no change was under way.
-    pub fn settled_revision(&self) -> u64 {
-        match self.rollout.phase {
-            Phase::Updating | Phase::RollingBack | Phase::Paused if self.rollout.from != 0 => self.rollout.from,
-            _ => self.spec_revision,
-        }
-    }
-    /// `stack/service`, as people write it.
-    pub fn path(&self) -> String {
-        format!("{}/{}", self.stack, self.name)
-    }
-}
-
 /// A join token; its secret is known to nobody but who holds it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Token {
@@ -339,7 +252,22 @@ impl State {
     }
 
     pub fn is_avoided(&self, node_id: u32) -> bool {
-        self.live.get(&node_id).is_some_and(|live| live.is_avoided)
+        self.live.get(&node_id).is_some_and(|live| live.is_avoided || live.tunnel_fault.is_some())
+    }
+
+    /// Whether most peers cannot reach the host through the tunnel.
+    pub fn has_tunnel_fault(&self, node_id: u32) -> bool {
+        self.live.get(&node_id).is_some_and(|live| live.tunnel_fault.is_some())
+    }
+
+    /// Whether the host is dead or lost, so that its last report says nothing about its containers.
+    pub fn is_down(&self, node_id: u32) -> bool {
+        self.live.get(&node_id).is_some_and(|live| live.is_lost || live.state == HostState::Dead)
+    }
+
+    /// Whether the host's agent implements an optional part of the protocol.
+    pub fn has_feature(&self, node_id: u32, feature: &str) -> bool {
+        self.nodes.get(&node_id).is_some_and(|node| node.facts.features.iter().any(|known| known == feature))
     }
 
     pub fn node_by_name(&self, name: &str) -> Option<&Arc<Node>> {
@@ -357,7 +285,7 @@ impl State {
     /// Their names begin with those of stack and service, so no others are looked at.
     pub fn containers_of(&self, service_id: u32) -> impl Iterator<Item = &Arc<Container>> {
         let service = self.services.get(&service_id);
-        let prefix = service.map_or_else(String::new, |service| format!("{}-{}-", service.stack, service.name));
+        let prefix = service.map_or_else(String::new, |service| service.container_prefix());
         let from = self.containers.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         let named = from.take_while(move |(name, _)| name.starts_with(&prefix)).map(|(_, container)| container);
         named.filter(move |container| container.service_id == service_id)
@@ -373,7 +301,10 @@ impl State {
     /// Remembers that something happened.
     pub fn record(&mut self, now_ms: u64, kind: EventKind, object: impl Into<String>, message: impl Into<String>) {
         let id = self.events.back().map_or(1, |last| last.id + 1);
-        let (kind, object, message) = (kind.name().to_owned(), object.into(), message.into());
+        let (kind, mut object, message) = (kind.name().to_owned(), object.into(), message.into());
+        if kind.starts_with("container-") {
+            object.truncate(replica_name(&object).len());
+        }
         self.events.push_back(Arc::new(Event { id, time: rfc3339(now_ms), kind, object, message }));
         while self.events.len() > EVENTS_MAX {
             self.events.pop_front();

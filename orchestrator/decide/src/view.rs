@@ -22,7 +22,7 @@ pub fn container(state: &State, container: &state::Container) -> Container {
     let ip = container.ip.map(|ip| ip.to_string());
     let host_ip = || node.filter(|_| container.endpoint_id != 0).map(|node| node.facts.underlay_ip.clone());
     Container {
-        name: container.name.clone(),
+        name: state.public_name(container).into_owned(),
         stack: container.stack.clone(),
         service: container.service.clone(),
         host: node.map(|node| node.name.clone()),
@@ -160,7 +160,12 @@ pub fn service(state: &State, service: &state::Service) -> Service {
 
 /// A port it publishes on every host that a program of some host listens on as well, since after it was accepted.
 fn contended(state: &State, service: &state::Service) -> Option<String> {
-    let published = service.spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress).filter_map(HostPort::of);
+    let published = service
+        .spec
+        .ports
+        .iter()
+        .filter(|port| port.mode == PublishMode::Ingress && port.host_ip.is_none())
+        .filter_map(HostPort::of);
     let published: Vec<HostPort> = published.collect();
     let uses_host_network = |c: &state::Container| {
         state.services.get(&c.service_id).is_some_and(|service| service.spec.network_mode == NetworkMode::Host)

@@ -7,7 +7,7 @@ use remuda_api::engine::EngineSpec;
 use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, RestartPolicy, ServiceSpec};
 
 use super::{attachments, full_network};
-use crate::state::{self, Stage, State};
+use crate::state::{self, Stage, State, replica_name};
 use crate::workload::{blobs, volumes};
 
 /// The record of a container on its own host.
@@ -20,7 +20,12 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
         endpoint_id: container.endpoint_id,
         ip: container.ip.map(|ip| ip.to_string()).unwrap_or_default(),
         runtime: container.runtime.name().into(),
-        hostname: if body.hostname.is_empty() { container.name.clone() } else { body.hostname.clone() },
+        hostname: if body.hostname.is_empty() {
+            replica_name(&container.name).to_owned()
+        } else {
+            body.hostname.clone()
+        },
+        replica: container.replica(),
         spec_revision: container.spec_revision,
         // What did its work stays for who asks for its log, and is not started again, whatever becomes of it there.
         stop: container.stage == Stage::Stopping || container.is_done,
@@ -31,6 +36,17 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
         links: service.spec.links.iter().map(|link| super::link(service, link)).collect(),
         ..body
     })
+}
+
+/// The host name that the spec gives a container, with its domain name. Empty if the spec has none.
+pub(super) fn host_name(state: &State, container: &state::Container) -> String {
+    let Some(service) = state.services.get(&container.service_id) else { return String::new() };
+    let spec = service.spec_as_of(container.spec_revision);
+    let Some(name) = spec.hostname.clone() else { return String::new() };
+    match spec.engine.domainname.as_str() {
+        "" => name,
+        domain => format!("{name}.{domain}"),
+    }
 }
 
 /// What every container of a service is made of, but for its runtime, which is each container's own. Two services with
@@ -50,6 +66,9 @@ fn body_at(state: &State, service: &state::Service, seat: u32) -> Container {
         service: service.name.clone(),
         network_mode: network_mode(spec.network_mode).into(),
         image: text(&spec.image),
+        image_digest: text(&spec.image_digest),
+        image_is_pushed: spec.image_is_pushed,
+        link_local: spec.traffic.link_local,
         entrypoint: spec.entrypoint.clone().unwrap_or_default(),
         command: spec.command.clone().unwrap_or_default(),
         environment: pairs(&spec.environment),

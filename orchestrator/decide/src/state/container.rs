@@ -152,6 +152,7 @@ impl Container {
         match (self.stage, &self.status) {
             (Stage::Draining { .. }, _) => ContainerState::Draining,
             (Stage::Stopping, Some(status)) if status.state == "draining" => ContainerState::Draining,
+            (Stage::Stopping, Some(status)) if self.drains && status.state == "running" => ContainerState::Draining,
             (Stage::Stopping, Some(status)) if status.state == "stopped" => ContainerState::Stopped,
             (Stage::Stopping, _) => ContainerState::Stopping,
             (Stage::Wanted, _) if self.is_done => ContainerState::Complete,

@@ -44,6 +44,7 @@ pub fn writes(old: &State, new: &State) -> Result<Vec<Write>, RecordError> {
     table("service", number, &old.services, &new.services, &mut writes)?;
     table("registry", String::clone, &old.registries, &new.registries, &mut writes)?;
     table("volume", String::clone, &old.volumes, &new.volumes, &mut writes)?;
+    table("network", String::clone, &old.networks, &new.networks, &mut writes)?;
     table("blob", String::clone, &old.blobs, &new.blobs, &mut writes)?;
     table("container", String::clone, &old.containers, &new.containers, &mut writes)?;
     table("ring", number, &old.rings, &new.rings, &mut writes)?;
@@ -67,6 +68,7 @@ pub fn read(loaded: Loaded) -> Result<State, RecordError> {
             "service" => drop(state.services.insert(parse(key, id)?, get(key, value)?)),
             "registry" => drop(state.registries.insert(id.into(), get(key, value)?)),
             "volume" => drop(state.volumes.insert(id.into(), get(key, value)?)),
+            "network" => drop(state.networks.insert(id.into(), get(key, value)?)),
             "blob" => drop(state.blobs.insert(id.into(), get(key, value)?)),
             "container" => drop(state.containers.insert(id.into(), get(key, value)?)),
             "ring" => drop(state.rings.insert(parse(key, id)?, get(key, value)?)),

@@ -1,0 +1,115 @@
+//! The record of a service.
+
+use std::borrow::Cow;
+use std::net::Ipv4Addr;
+
+use remuda_api::resource::Health;
+use remuda_api::spec::{ServiceMode, ServiceSpec};
+use serde::{Deserialize, Serialize};
+
+use super::{About, Phase, Recreation, Revision, Rollout};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Service {
+    pub id: u32,
+    pub stack: String,
+    pub name: String,
+    pub spec: ServiceSpec,
+    /// Declared replicas; means nothing for a global service.
+    pub scale: u32,
+    /// The service whose containers its own stand beside, and whose scale it has; 0 = it is nobody's sidekick.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub sidekick_of: u32,
+    pub vip: Option<Ipv4Addr>,
+    /// One per `spec.ports`; 0 for ports that are not published by ingress.
+    pub frontend_ids: Vec<u32>,
+    /// The revision that last changed what its containers are made of.
+    pub spec_revision: u64,
+    /// The revision that last changed anything of it.
+    pub generation: u64,
+    /// Its containers leave; forgotten with the last one.
+    pub removing: bool,
+    /// What it depends on was there once: later containers do not wait again.
+    pub released: bool,
+    /// Why it has no containers, although it may have; None = it is to run.
+    pub rest: Option<Rest>,
+    /// When an unhealthy container of it was replaced last.
+    pub recreation: Recreation,
+    /// Of a balancer: what the events said last.
+    pub announced: Health,
+    /// Who made its present spec, when and why.
+    pub about: About,
+    /// Those it had before, oldest first.
+    pub history: Vec<Revision>,
+    pub rollout: Rollout,
+}
+
+fn is_zero(id: &u32) -> bool {
+    *id == 0
+}
+
+/// Why a service is inactive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Rest {
+    /// `start_on_create: false`, and nobody has started it.
+    NotStarted,
+    /// Somebody stopped it.
+    Stopped,
+}
+
+impl Service {
+    /// It is to have containers.
+    pub fn is_active(&self) -> bool {
+        !self.removing && self.rest.is_none()
+    }
+    /// How many containers a replicated service is to have now.
+    pub fn wanted(&self) -> u32 {
+        if self.is_active() { self.scale } else { 0 }
+    }
+    pub fn is_global(&self) -> bool {
+        self.spec.mode == ServiceMode::Global
+    }
+    /// It as it was when containers of `spec_revision` were made; itself where nobody remembers.
+    pub fn as_of(&self, spec_revision: u64) -> Cow<'_, Service> {
+        let held = self.history.iter().rev().find(|held| held.spec_revision == spec_revision);
+        match held.filter(|_| spec_revision != self.spec_revision) {
+            Some(held) => Cow::Owned(Service { spec: held.spec.clone(), history: Vec::new(), ..self.clone() }),
+            None => Cow::Borrowed(self),
+        }
+    }
+    /// The spec of [`Self::as_of`], without copying the service.
+    pub fn spec_as_of(&self, spec_revision: u64) -> &ServiceSpec {
+        let held = self.history.iter().rev().find(|held| held.spec_revision == spec_revision);
+        held.filter(|_| spec_revision != self.spec_revision).map_or(&self.spec, |held| &held.spec)
+    }
+    /// It as containers that are made now are to be: while a change is paused, as it was before.
+    pub fn as_made_now(&self) -> Cow<'_, Service> {
+        let from = if self.rollout.phase == Phase::Paused { self.rollout.from } else { self.spec_revision };
+        let made = self.as_of(from);
+        // One per host and so many are too different to mix.
+        let is_other = matches!(made, Cow::Owned(_)) && made.spec.mode == self.spec.mode;
+        if !is_other {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Service { spec_revision: from, ..made.into_owned() })
+    }
+    /// What its containers were made of when no change was under way.
+    pub fn settled_revision(&self) -> u64 {
+        match self.rollout.phase {
+            Phase::Updating | Phase::RollingBack | Phase::Paused if self.rollout.from != 0 => self.rollout.from,
+            _ => self.spec_revision,
+        }
+    }
+    /// The part of its containers' names that precedes the replica number.
+    pub fn container_prefix(&self) -> String {
+        let mut name = remuda_api::names::container_name(&self.stack, &self.name, 1);
+        name.pop();
+        name
+    }
+    /// `stack/service`, as people write it.
+    pub fn path(&self) -> String {
+        format!("{}/{}", self.stack, self.name)
+    }
+}
