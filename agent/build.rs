@@ -40,6 +40,15 @@ fn generate_client() {
                 .server_streaming()
                 .build(),
         )
+        .method(
+            method("manifest", "Manifest", &format!("{link}::ContentRequest"), &format!("{link}::ImageManifest"))
+                .build(),
+        )
+        .method(
+            method("download", "Download", &format!("{link}::ContentRequest"), &format!("{link}::Chunk"))
+                .server_streaming()
+                .build(),
+        )
         .build();
     tonic_build::manual::Builder::new().build_server(false).compile(&[service]);
 }

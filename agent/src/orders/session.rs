@@ -69,7 +69,7 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
         Some(OrderKind::RemoveVolume(order)) => remove_volume(agent, &order).await,
         Some(OrderKind::See(order)) => see(agent, &order, out).await,
         Some(OrderKind::Forward(order)) => forward(&agent.parts.runtimes, &order, input, out).await,
-        None => Err("this agent does not support the request: it is older than the server".to_owned()),
+        Some(OrderKind::Resolve(_)) | None => Err("this agent does not support the request: it is older than the server".to_owned()),
     }
 }
 

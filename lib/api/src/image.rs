@@ -1,7 +1,14 @@
-//! Images: resolving tags to digests, and pulling them ahead of an update.
+//! Images: resolving tags to digests, pulling them ahead of an update, and pushing them to the server.
+
+pub mod credentials;
+mod pushed;
+mod reference;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub use pushed::*;
+pub use reference::{Reference, is_digest, listed, pinned};
 
 /// In [`crate::link::HostFacts::features`]: the agent resolves, prefetches and receives images.
 pub const FEATURE: &str = "images";
@@ -22,6 +29,35 @@ impl ResolveImage {
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// Asks an agent for the digest of a tag. It answers with a [`Resolution`] as JSON in `Stdout`, or with `Error` if it
+/// cannot reach the registry.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ResolveOrder {
+    #[prost(string, tag = "1")]
+    pub image: String,
+    /// Ask the registry even if the answer would be [`Resolution::Local`].
+    #[prost(bool, tag = "2")]
+    pub ignores_local: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Resolution {
+    Found(Resolved),
+    /// The name has no registry, and the host has an image of that name that was built or loaded there.
+    Local,
+    /// The registry does not have the tag, denies access or limits the request rate.
+    Rejected(String),
+}
+
+/// What a tag refers to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resolved {
+    pub digest: String,
+    /// Sorted, as `OS/ARCHITECTURE`. Empty if unknown.
+    pub platforms: Vec<String>,
 }
 
 /// An image that some hosts must have before an update stops any container.

@@ -12,6 +12,8 @@
 //! | `Session` | bidirectional [`Frame`] <-> [`Frame`] | certificate; first frame names the order it answers |
 //! | `Leave` | unary [`LeaveRequest`] -> [`LeaveReply`] | certificate, void afterwards |
 //! | `Permit` | unary [`PermitRequest`] -> [`Permits`] | certificate |
+//! | `Manifest` | unary [`ContentRequest`] -> [`ImageManifest`] | certificate; only images of the host's environment |
+//! | `Download` | server stream [`ContentRequest`] -> [`Chunk`] | the same |
 
 mod orders;
 mod permit;
@@ -22,6 +24,7 @@ use crate::assignment::{Assignment, Delta};
 use crate::image::ImageStatus;
 use crate::tunnel::PeerPath;
 
+pub use crate::image::{Chunk, ContentRequest, ImageManifest};
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
 

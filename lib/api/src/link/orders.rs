@@ -9,7 +9,7 @@ pub struct Order {
     /// Names the session that answers it.
     #[prost(string, tag = "1")]
     pub id: String,
-    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub kind: Option<OrderKind>,
 }
 
@@ -30,6 +30,8 @@ pub enum OrderKind {
     See(SeeOrder),
     #[prost(message, tag = "8")]
     Forward(ForwardOrder),
+    #[prost(message, tag = "9")]
+    Resolve(crate::image::ResolveOrder),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -50,6 +52,9 @@ pub struct LogsOrder {
     /// Selects an ended container of the same replica by the endpoint id that it had. 0 selects the current one.
     #[prost(uint32, tag = "6")]
     pub past_endpoint_id: u32,
+    /// If not 0, selects the ended container with this name, `past_endpoint_id` and spec revision.
+    #[prost(uint64, tag = "7")]
+    pub past_spec_revision: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
