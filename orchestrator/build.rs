@@ -19,6 +19,8 @@ fn main() {
         .method(method("renew", "Renew", "RenewRequest", "Credentials").build())
         .method(method("leave", "Leave", "LeaveRequest", "LeaveReply").build())
         .method(method("permit", "Permit", "PermitRequest", "Permits").build())
+        .method(method("manifest", "Manifest", "ContentRequest", "ImageManifest").build())
+        .method(method("download", "Download", "ContentRequest", "Chunk").server_streaming().build())
         // `Assign` is served by src/link/assignments.rs.
         .method(method("report", "Report", "Report", "ReportEnd").client_streaming().build())
         .method(method("orders", "Orders", "OrdersRequest", "Order").server_streaming().build())

@@ -16,6 +16,8 @@ use anyhow::{Context, anyhow, ensure};
 use remuda_decide::state::{FleetRecord, State};
 
 use crate::fleet::Fleet;
+use crate::images::store::{ImageStore, collect_periodically};
+use crate::passwords;
 use crate::pki::{self, Ca};
 use crate::prefix6::{self, Ipv6Prefix};
 use crate::store::STORE_FILE;
@@ -101,7 +103,8 @@ impl Environments {
                 continue;
             }
             let folder = self.folder(named.id);
-            let opened = self.common.open(&folder, named.fleet(), state.fleet.prefix6.map(Ipv6Prefix::Given)).await;
+            let first = FleetRecord { tunnel_port: state.fleet.tunnel_port, ..named.fleet() };
+            let opened = self.common.open(&folder, first, state.fleet.prefix6.map(Ipv6Prefix::Given)).await;
             let fleet = opened.with_context(|| format!("environment {}", named.name))?;
             self.others().insert(named.id, fleet);
         }
@@ -146,8 +149,15 @@ impl Common {
         );
         let vault = Vault::open(folder).map_err(|why| anyhow!("{why}: restore this file from a backup"))?;
         let store = Arc::new(RedbStore::open(&folder.join(STORE_FILE))?);
+        if let Err(error) = passwords::migrate(&vault, &store).await {
+            tracing::error!(%error, "cannot encrypt the stored registry passwords; the next start tries again");
+        }
+        let images = Arc::new(ImageStore::open(folder)?);
         let fleet = Fleet::open(store, self.ca.clone(), vault, self.address.clone(), self.control_lost_timeout).await?;
-        let closed = fleet.vault.closed(&fleet.state());
+        tokio::spawn(collect_periodically(Arc::downgrade(fleet.images.get_or_init(|| images)), fleet.watch()));
+        let mut closed = fleet.vault.closed(&fleet.state());
+        let registries = passwords::unreadable(&fleet.vault, &fleet.state()).join(", ");
+        closed.extend((!registries.is_empty()).then(|| format!("the credentials for {registries}")));
         if !closed.is_empty() {
             tracing::error!(
                 "{} cannot decrypt {}: containers that use them will not start; restore the file from a backup, or \

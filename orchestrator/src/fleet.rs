@@ -4,7 +4,7 @@
 //! one always, and nobody who is slow holds up anybody.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use remuda_api::event::EventKind;
@@ -16,6 +16,7 @@ use remuda_decide::{persist, report, resume};
 use tokio::sync::{mpsc, watch};
 
 use crate::clock::{self, Clock};
+use crate::images::store::ImageStore;
 use crate::liveness::{self, Liveness};
 use crate::orders::Orders;
 use crate::pki::Ca;
@@ -49,6 +50,8 @@ pub struct Fleet {
     pub liveness: Liveness,
     pub streams: Streams,
     pub orders: Orders,
+    /// Set when the environment is opened.
+    pub images: OnceLock<Arc<ImageStore>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -99,6 +102,7 @@ impl Fleet {
             liveness,
             streams: Streams::default(),
             orders: Orders::default(),
+            images: OnceLock::new(),
         });
         tokio::spawn(write_reports(Arc::downgrade(&fleet), queue));
         tokio::spawn(liveness::watch(Arc::downgrade(&fleet)));

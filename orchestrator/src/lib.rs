@@ -8,6 +8,7 @@
 //! - [`pki`]: who may talk to whom; [`listen`]: the port; [`link`]: agents, told when [`publisher`] says; [`http`]: people
 //! - [`liveness`]: what the failure detector is fed with, and its verdicts written; [`streams`]: reports' streams
 //! - [`orders`]: logs, exec, look-ups
+//! - [`images`]: digests of tags, and pushed images; [`passwords`]: registry credentials
 //!
 //! This crate never touches the kernel, a container or a packet.
 
@@ -15,10 +16,12 @@ pub mod clock;
 pub mod environments;
 pub mod fleet;
 pub mod http;
+pub mod images;
 pub mod link;
 pub mod listen;
 pub mod liveness;
 pub mod orders;
+mod passwords;
 pub mod pki;
 pub mod prefix6;
 mod publisher;

@@ -4,6 +4,7 @@
 //! streams end at once. Each host speaks for itself and sees its own assignment only.
 
 mod assignments;
+mod images;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,8 +13,8 @@ use std::time::Duration;
 use futures::Stream;
 use remuda_api::event::EventKind;
 use remuda_api::link::{
-    Credentials, Frame, HostFacts, JoinRequest, LeaveReply, LeaveRequest, Order, OrdersRequest, PermitRequest, Permits,
-    RenewRequest, Report, ReportEnd, SERVICE,
+    Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LeaveReply, LeaveRequest, Order,
+    OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, SERVICE,
 };
 use remuda_api::resource::HostState;
 use remuda_decide::health;
@@ -26,6 +27,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::clock::rfc3339;
 use crate::environments::Environments;
 use crate::fleet::{ChangeError, Fleet};
+use crate::images::store::ImageStore;
 use crate::pki::token::{self, TokenError};
 use crate::pki::verifier::Peer;
 use crate::pki::{NodeCertificate, PkiError};
@@ -129,6 +131,17 @@ impl AgentLink for Link {
         Ok(Response::new(Permits { containers }))
     }
 
+    async fn manifest(&self, request: Request<ContentRequest>) -> Result<Response<ImageManifest>, Status> {
+        images::manifest(&*self.images(&request)?, &request.get_ref().digest).map(Response::new)
+    }
+
+    type DownloadStream = Outgoing<Chunk>;
+
+    async fn download(&self, request: Request<ContentRequest>) -> Result<Response<Self::DownloadStream>, Status> {
+        let chunks = images::blob(&*self.images(&request)?, &request.get_ref().digest).await?;
+        Ok(Response::new(Box::pin(chunks)))
+    }
+
     type OrdersStream = Outgoing<Order>;
 
     async fn orders(&self, request: Request<OrdersRequest>) -> Result<Response<Self::OrdersStream>, Status> {
@@ -156,6 +169,12 @@ impl Link {
     async fn assign(&self, request: Request<axum::body::Body>) -> Result<axum::response::Response, Status> {
         let (fleet, node_id) = self.authorise(&request)?;
         assignments::answer(fleet, node_id, request.into_inner()).await
+    }
+
+    /// The pushed images of the calling host's environment.
+    fn images<T>(&self, request: &Request<T>) -> Result<Arc<ImageStore>, Status> {
+        let (fleet, _) = self.authorise(request)?;
+        fleet.images.get().cloned().ok_or_else(|| Status::unavailable("the image store is not open"))
     }
 
     /// The host that calls and its fleet, if its certificate is good for more than renewing.
@@ -246,7 +265,8 @@ fn set_keys(state: &mut State, node_id: u32, keys: Vec<String>) {
 /// False for a report that only renews the lease.
 fn says_something(state: &State, node_id: u32, report: &Report) -> bool {
     let Some(live) = state.live.get(&node_id) else { return true };
-    let is_news = live.generation != report.generation || live.problems != report.problems;
+    let is_news =
+        live.generation != report.generation || live.problems != report.problems || live.prefetched != report.images;
     let is_back = report.generation > 0 && live.state != HostState::Ready;
     let has_content = !report.containers.is_empty() || !report.gone.is_empty() || report.facts.is_some();
     let is_found = health::is_news(live, report);

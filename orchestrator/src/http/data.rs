@@ -1,7 +1,8 @@
-//! Routes for volumes, secrets, configs and registry credentials.
+//! Routes for volumes, secrets, configs, images and registry credentials.
 
 mod blobs;
 pub(super) mod configs;
+pub(super) mod images;
 pub(super) mod registries;
 pub(super) mod secrets;
 pub(super) mod volumes;

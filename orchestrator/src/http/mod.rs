@@ -48,6 +48,10 @@
 //! | `GET /v1/registries`, `GET /v1/registries/{address}` | | `[Registry]`, `Registry`: never the password |
 //! | `PUT /v1/registries/{address}` | `RegistryLogin` | `Registry`; told to hosts with an engine |
 //! | `DELETE /v1/registries/{address}` | | 204 |
+//! | `GET /v1/images` | | `[Image]`: pushed images |
+//! | `PUT /v1/images/{name}` | `ImageManifest` | `ImagePushed`: the files to upload before repeating the request |
+//! | `DELETE /v1/images/{name}` | | 204; the content stays while a kept revision uses it |
+//! | `PUT /v1/image-blobs/{digest}` | a layer or configuration | 204; 422 unless it matches the digest |
 //! | `GET /v1/secrets`, `GET /v1/secrets/{name}` | | `[Blob]`, `Blob`: never what it holds |
 //! | `POST /v1/secrets` | `BlobCreate` | `Blob`; 409 where the name is taken: none ever changes |
 //! | `DELETE /v1/secrets/{name}` | | 204; 409 while a service has it |
@@ -105,7 +109,7 @@ pub use request::problem::{BODY_MAX_BYTES, Refusal};
 
 use crate::environments::Environments;
 use admin::{addresses, environment, environments, hosts, keys, metrics, system};
-use data::{configs, registries, secrets, volumes};
+use data::{configs, images, registries, secrets, volumes};
 use inspect::{events, exec, forward, logs, see};
 use request::{auth, once};
 use workloads::{containers, placement, rebalance, rollout, services, stacks};
@@ -175,6 +179,9 @@ fn with_key() -> Vec<Route> {
         ("/v1/keys/{name}", delete(keys::revoke)),
         ("/v1/registries", get(registries::list)),
         ("/v1/registries/{address}", put(registries::login).get(registries::show).delete(registries::logout)),
+        ("/v1/images", get(images::list)),
+        ("/v1/images/{name}", put(images::push).delete(images::remove)),
+        ("/v1/image-blobs/{digest}", put(images::upload)),
         ("/v1/secrets", get(secrets::list).post(secrets::create)),
         ("/v1/secrets/{name}", get(secrets::show).delete(secrets::remove)),
         ("/v1/configs", get(configs::list).post(configs::create)),

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use super::admin::{addresses, environment, environments, hosts, keys, metrics, system};
-use super::data::{configs, registries, secrets, volumes};
+use super::data::{configs, images, registries, secrets, volumes};
 use super::inspect::{events, exec, forward, logs, see};
 use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
 
@@ -60,6 +60,10 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         registries::show,
         registries::login,
         registries::logout,
+        images::list,
+        images::push,
+        images::remove,
+        images::upload,
         secrets::list,
         secrets::show,
         secrets::create,

@@ -22,6 +22,7 @@ use tonic::Status;
 
 use super::{MESSAGE_MAX_BYTES, Refusal};
 use crate::fleet::Fleet;
+use crate::passwords;
 
 /// The first byte before a message; its length follows, four bytes, big-endian.
 const NOT_COMPRESSED: u8 = 0;
@@ -61,7 +62,8 @@ async fn next(fleet: Arc<Fleet>, node_id: u32, held: Option<u64>) -> Result<Opti
     if fleet.watch().wait_for(|state| state.revision >= wanted).await.is_err() {
         return Err(Status::unavailable("the server is stopping"));
     }
-    fleet.publisher.reach(wanted, || fleet.state()).await.map_err(|fault| Status::internal(fault.to_string()))?;
+    let latest = || passwords::revealed(&fleet.vault, fleet.state());
+    fleet.publisher.reach(wanted, latest).await.map_err(|fault| Status::internal(fault.to_string()))?;
     match fleet.publisher.tell(node_id, held, &fleet.vault).await {
         Some((generation, message)) => Ok(Some((message, Some(generation)))),
         None => Err(Status::permission_denied("this host was removed from the fleet")),

@@ -41,6 +41,17 @@ impl RedbStore {
         file.with(|_| Ok(()))?;
         Ok(RedbStore { file: Arc::new(file), commits: broadcast::channel(WATCH_BACKLOG).0 })
     }
+
+    /// Applies `writes` by replacing the file with a new one, which has no trace of the old values. The revision stays.
+    pub(crate) async fn rewrite(&self, writes: Vec<Write>) -> Result<(), StoreError> {
+        let file = self.file.clone();
+        off_thread(move || {
+            let rewritten = file.with(|database| rewrite(&file.path, load(database)?, &writes))?;
+            *file.slot.lock().unwrap_or_else(PoisonError::into_inner) = Slot::Open(rewritten);
+            Ok(())
+        })
+        .await
+    }
 }
 
 impl Store for RedbStore {
@@ -183,6 +194,33 @@ fn commit(database: &Database, from: u64, writes: &[Write]) -> Result<Result<u64
     }
     transaction.commit()?;
     Ok(Ok(from + 1))
+}
+
+/// A crash at any point leaves the old or the new file at `path`. Both stay locked throughout.
+fn rewrite(path: &Path, loaded: Loaded, writes: &[Write]) -> Result<Database, redb::Error> {
+    let beside = path.with_extension("new");
+    let file = std::fs::OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&beside)?;
+    file.set_permissions(std::fs::metadata(path)?.permissions())?;
+    let database = Database::builder().set_cache_size(CACHE_BYTES).create_file(file)?;
+    initialise(&database)?;
+    let mut all: std::collections::BTreeMap<String, Vec<u8>> = loaded.records.into_iter().collect();
+    for write in writes {
+        match write {
+            Write::Put(key, value) => all.insert(key.clone(), value.clone()),
+            Write::Delete(key) => all.remove(key),
+        };
+    }
+    let transaction = database.begin_write()?;
+    transaction.open_table(NUMBERS)?.insert("revision", loaded.revision)?;
+    let mut records = transaction.open_table(RECORDS)?;
+    for (key, value) in &all {
+        records.insert(key.as_str(), value.as_slice())?;
+    }
+    drop(records);
+    transaction.commit()?;
+    std::fs::rename(&beside, path)?;
+    path.parent().map(|dir| std::fs::File::open(dir)?.sync_all()).transpose()?;
+    Ok(database)
 }
 
 fn damaged(path: &Path, why: impl ToString) -> StoreError {

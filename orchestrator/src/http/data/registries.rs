@@ -16,6 +16,7 @@ use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Body;
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
+use crate::passwords;
 
 /// Registries of one fleet: a bound on what every host is told.
 const REGISTRIES_MAX: usize = 100;
@@ -47,7 +48,7 @@ pub async fn show(
 
 /// Store credentials for a registry
 ///
-/// They are sent to hosts with a container engine. The password is never returned.
+/// They are sent to hosts with a container engine. The password is stored encrypted and is never returned.
 #[utoipa::path(put, path = "/v1/registries/{address}", tag = "registries", operation_id = "log_in",
     params(("address" = String, Path,)),
     request_body = RegistryLogin, responses((status = 200, body = Registry), (status = 422, body = Problem)))]
@@ -62,7 +63,8 @@ pub async fn login(
         return Err(Refusal::invalid(faults));
     }
     let RegistryLogin { username, password } = login;
-    let held = state::Registry { address: address.clone(), username, password };
+    let plain = state::Registry { address: address.clone(), username, password, encrypted_password: None };
+    let held = passwords::encrypted(&fleet.vault, plain);
     let answer = shown(&held);
     let outcome = fleet.change(move |state, now_ms| {
         if !state.registries.contains_key(&address) && state.registries.len() >= REGISTRIES_MAX {

@@ -20,6 +20,8 @@ use crate::http::request::problem::Body;
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
 use crate::http::request::tag::{IfMatch, Known, Tag};
+use crate::images::pin::Pinning;
+use crate::images::resolve;
 
 /// List stacks
 #[utoipa::path(get, path = "/v1/stacks", tag = "stacks", operation_id = "list_stacks",
@@ -60,7 +62,8 @@ pub async fn spec(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<Stri
 ///
 /// Responds once the change is stored on disk. A rejected request lists all validation errors.
 #[utoipa::path(put, path = "/v1/stacks/{stack}", tag = "stacks", operation_id = "apply_stack",
-    params(("stack" = String, Path,), IfMatch),
+    params(("stack" = String, Path,), IfMatch, ("resolve" = Option<Vec<String>>, Query,
+        description = "Resolve image tags only for these services, and for those whose image has changed.")),
     request_body = StackApply,
     responses((status = 200, body = StackApplied), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn apply(
@@ -68,16 +71,19 @@ pub async fn apply(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     known: Known,
+    query: Query,
     Body(mut wish): Body<StackApply>,
 ) -> Result<Json<StackApplied>, Refusal> {
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
+    let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
+    let inputs = Inputs { offered, pinning: pinning(&fleet, &wish, &query).await };
     if wish.dry_run {
         let held = fleet.state();
         known.check(&Tag::stack(&held, &name))?;
         // As a change would begin: what it does must not look as if it had been so in this revision.
         let mut draft = state::State { revision: held.revision + 1, ..(*held).clone() };
         let confirmed = prepare(&mut draft, &name, &wish, fleet.now_ms())?;
-        let mut declared = declare_stack(&mut draft, &name, &mut wish, &offered, &caller)?;
+        let mut declared = declare_stack(&mut draft, &name, &mut wish, &inputs, &caller)?;
         declared.changes.splice(..0, confirmed);
         let services = difference::stack(&held, &draft, &name, &wish.spec);
         let index = Some(view::stack_index(&held, &name));
@@ -87,7 +93,7 @@ pub async fn apply(
         known.check(&Tag::stack(state, &name))?;
         let confirmed = prepare(state, &name, &wish, now_ms)?;
         let before = state.clone();
-        let mut declared = declare_stack(state, &name, &mut wish, &offered, &caller)?;
+        let mut declared = declare_stack(state, &name, &mut wish, &inputs, &caller)?;
         declared.changes.splice(..0, confirmed);
         let cause = if wish.cause.is_empty() { declared.changes.join("; ") } else { wish.cause.clone() };
         revisions::remember(&before, state, &name, &caller.key, &cause, now_ms);
@@ -140,14 +146,34 @@ fn prepare(state: &mut state::State, name: &str, wish: &StackApply, now_ms: u64)
     Ok(if wish.confirm { revisions::give_up_old(state, &wish.spec, now_ms) } else { Vec::new() })
 }
 
+/// What a declaration needs besides the state and the request.
+struct Inputs {
+    offered: Offered,
+    pinning: Pinning,
+}
+
+/// Looks up the stack's images among the pushed ones, and then in their registries.
+async fn pinning(fleet: &Fleet, wish: &StackApply, query: &Query) -> Pinning {
+    let images = wish.spec.services.values().filter_map(|service| service.image.as_ref());
+    let pushed = images.filter_map(|image| Some((image.clone(), fleet.images.get()?.find(image)?))).collect();
+    let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
+    let (pinning, state) = (Pinning { mode: wish.resolve_image, only, pushed, ..Pinning::default() }, fleet.state());
+    let resolved = resolve::all(&fleet.orders, &state, pinning.orders(&state, &wish.spec)).await;
+    Pinning { resolved, ..pinning }
+}
+
 fn declare_stack(
     state: &mut state::State,
     name: &str,
     wish: &mut StackApply,
-    offered: &Offered,
+    inputs: &Inputs,
     caller: &Caller,
 ) -> Result<declare::Declared, Refusal> {
-    let mut faults = blobs::resolve(state, offered, &mut wish.spec);
+    let mut faults = blobs::resolve(state, &inputs.offered, &mut wish.spec);
+    let unpinned = inputs.pinning.apply(state, &mut wish.spec).unwrap_or_else(|rejected| {
+        faults.extend(rejected);
+        Vec::new()
+    });
     faults.extend(accept::stack(state, name, &wish.spec, wish.prune));
     faults.extend(accept::unconfirmed(state, &wish.spec));
     faults.extend(accept::host_access(state, &wish.spec, wish.prune, caller.host_access));
@@ -159,6 +185,7 @@ fn declare_stack(
     if wish.force {
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
     }
+    warnings.extend(unpinned);
     warnings.extend(view::resting(state, name));
     Ok(declare::Declared { warnings, ..declared })
 }

@@ -1,0 +1,11 @@
+//! Images on the server: pinning tags to digests, and storing the images that users push.
+//!
+//! [`pin`] decides which content each service gets, and [`resolve`] asks the registries through the hosts' engines.
+//! [`store`] keeps pushed images: their files in [`blobs`], and their names in [`catalog`].
+
+pub mod blobs;
+pub mod catalog;
+pub mod error;
+pub mod pin;
+pub mod resolve;
+pub mod store;
