@@ -63,7 +63,7 @@ pub async fn open(
 
 /// A container from where its host can be reached.
 fn has_power(state: &state::State, name: &str) -> bool {
-    let Some(container) = state.containers.get(name) else { return false };
+    let Some(container) = state.container_named(name) else { return false };
     let service = state.services.get(&container.service_id);
     let volumes = state.stacks.get(&container.stack).map(|stack| stack.volumes.clone()).unwrap_or_default();
     let stack = StackSpec { name: container.stack.clone(), volumes, ..StackSpec::default() };
