@@ -24,7 +24,7 @@ use crate::images::store::ImageStore;
     responses((status = 200, body = [Image])))]
 pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["limit", "after"])?;
-    page(&query, store(&fleet)?.list().into_iter(), |image| Place::named(&image.name), |image| image)
+    page(&query, store(&fleet)?.list(), |image| Place::named(&image.name), |image| image)
 }
 
 /// Store an image
