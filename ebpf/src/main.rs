@@ -6,7 +6,13 @@ mod bpf;
 
 #[cfg(target_arch = "bpf")]
 mod entry {
-    use crate::bpf::{failed, log, maps::Maps, open, skb::Skb, sock, xdp_md};
+    use crate::bpf::{
+        failed, log,
+        maps::Maps,
+        open,
+        skb::{Skb, TC_ACT_UNSPEC},
+        sock, xdp_md,
+    };
     use aya_ebpf::{
         macros::{btf_tracepoint, cgroup_sock, cgroup_sock_addr, classifier, xdp},
         programs::{BtfTracePointContext, SockAddrContext, SockContext, TcContext, XdpContext},
@@ -40,6 +46,36 @@ mod entry {
         let mut p = Skb::new(&c);
         log::begin(p.0, Hook::UplinkEgress);
         let v = pipeline::uplink_egress(&mut p, &Maps);
+        p.conclude(v)
+    }
+    #[classifier]
+    #[inline(always)]
+    pub fn uplink_ingress_l3(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = pipeline::uplink_ingress_l3(&mut p, &Maps);
+        conclude_l3(&mut p, Hook::UplinkIngress, v)
+    }
+    #[classifier]
+    #[inline(always)]
+    pub fn uplink_egress_l3(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = pipeline::uplink_egress_l3(&mut p, &Maps);
+        conclude_l3(&mut p, Hook::UplinkEgress, v)
+    }
+    /// The log reads Ethernet frames, so it skips a packet that passes without having been given a header.
+    #[inline(always)]
+    fn conclude_l3(p: &mut Skb, hook: Hook, v: Verdict) -> i32 {
+        if matches!(v, Verdict::Next) {
+            return TC_ACT_UNSPEC;
+        }
+        log::begin(p.0, hook);
+        p.conclude(v)
+    }
+    #[classifier]
+    #[inline(always)]
+    pub fn uplink_guarded(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = stages::uplink_guarded(&mut p, &Maps);
         p.conclude(v)
     }
     #[classifier]
@@ -180,6 +216,13 @@ mod entry {
     pub fn uplink_rare_v6(c: TcContext) -> i32 {
         let mut p = Skb::new(&c);
         let v = stages::uplink_rare_v6(&mut p, &Maps);
+        p.conclude(v)
+    }
+    #[classifier]
+    #[inline(always)]
+    pub fn outside_rare_v6(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = stages::outside_rare_v6(&mut p, &Maps);
         p.conclude(v)
     }
     #[classifier]

@@ -72,6 +72,8 @@ pub trait Tables: Addresses<V4> + Addresses<V6> {
     fn local_member(&self, key: &LocalsKey) -> Option<u32>;
     /// Do clients from outside reach this port of an endpoint?
     fn is_served(&self, key: &ServedKey) -> bool;
+    /// Is this the reply tuple of an outbound flow whose source port was published later?
+    fn is_outbound(&self, key: &FlowKey) -> bool;
     /// May this endpoint have per-packet VIP flows? Yes may be wrong, no never is.
     fn has_vip_flows(&self, endpoint_id: u32) -> bool;
     fn set_has_vip_flows(&self, endpoint_id: u32);

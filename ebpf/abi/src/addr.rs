@@ -132,6 +132,14 @@ pub const GATEWAY_MAC: Mac = endpoint_mac(GATEWAY_IP_BE);
 /// source its answers would not leave it.
 pub const HAIRPIN_OCTETS: [u8; 4] = [169, 254, 1, 2];
 pub const HAIRPIN_IP_BE: u32 = ip_be(HAIRPIN_OCTETS);
+/// The address at which the host's own network stack reaches published ports. It is routed through `remuda0`, where
+/// each packet is translated.
+pub const RELAY_OCTETS: [u8; 4] = [169, 254, 1, 3];
+pub const RELAY_IP_BE: u32 = ip_be(RELAY_OCTETS);
+/// Source MAC of the Ethernet header that the programs add on an interface that has none.
+pub const L3_MAC: Mac = endpoint_mac(0);
+/// Where Docker's embedded DNS server listens inside a container.
+pub const DOCKER_DNS_IP_BE: u32 = ip_be([127, 0, 0, 11]);
 /// The name server every endpoint is given, on its own host.
 pub const DNS_OCTETS: [u8; 4] = [169, 254, 169, 250];
 pub const DNS_IP_BE: u32 = ip_be(DNS_OCTETS);

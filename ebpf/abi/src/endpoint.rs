@@ -18,7 +18,7 @@ pub struct Endpoint {
     pub vni: u32,
     /// The only MAC source allowed in.
     pub mac: Mac,
-    /// [`ENDPOINT_HOST`], [`ENDPOINT_NO_EGRESS`], [`ENDPOINT_PUBLISHED`].
+    /// [`ENDPOINT_HOST`], [`ENDPOINT_NO_EGRESS`], [`ENDPOINT_PUBLISHED`], [`ENDPOINT_LINK_LOCAL`].
     pub flags: u32,
     pub mtu_bytes: u32,
 }
@@ -33,6 +33,8 @@ pub const ENDPOINT_PUBLISHED: u32 = 4;
 
 /// Has an address in the fleet's IPv6 prefix. Read by the agent alone.
 pub const ENDPOINT_V6: u32 = 16;
+/// May send to IPv4 link-local addresses, such as a cloud's instance metadata service.
+pub const ENDPOINT_LINK_LOCAL: u32 = 32;
 
 /// Key of map LOCAL4, and value of map LOCAL_IDS. With an IPv6 address: key of map HOSTS6.
 #[repr(C)]

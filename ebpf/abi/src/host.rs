@@ -60,6 +60,9 @@ pub const HOST_TELLS_FLOWS: u16 = 1 << 8;
 /// Some addresses in map RESCUES4 are of dead members. Without it, nobody looks there.
 pub const HOST_RESCUES: u16 = 1 << 9;
 
+/// The tunnel address belongs to an interface that carries only the tunnel, so published ports do not answer at it.
+pub const HOST_TUNNEL_ADDRESS_CLOSED: u16 = 1 << 13;
+
 /// There are more pools than [`Host::pools`] has room for: map ROUTES4 alone knows what is inside.
 pub const HOST_MORE_POOLS: u16 = 1 << 15;
 

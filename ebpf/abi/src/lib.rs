@@ -50,7 +50,7 @@ pub mod tunnel;
 
 pub use lb::{admission, clients, frontend, own, policy, port_ring, port_rules, rescue, traffic};
 
-/// The version of everything in this crate. Raised when a layout, a number or a meaning changes. Agents take over what
+/// The version of everything in this crate. Raised when a build must be able to tell who wrote the maps. Agents take over what
 /// another build pinned if they know it ([`ABI_OLDEST`]), and refuse it otherwise: nothing is reinterpreted.
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what

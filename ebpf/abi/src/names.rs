@@ -56,6 +56,8 @@ pub mod map {
     pub const ORIGINALS4: &str = "ORIGINALS4";
     /// LRU hash: [`crate::flow::FlowKey`] -> [`crate::flow::VipFlow`].
     pub const VIPFLOWS4: &str = "VIPFLOWS4";
+    /// Hash: [`crate::flow::FlowKey`] of the reply to an outbound flow whose source port is now published -> u32 (1).
+    pub const OUTBOUND4: &str = "OUTBOUND4";
     /// Array of [`crate::flow::VIP_USERS`]: endpoint id modulo that -> u32, 1 = has had VIPFLOWS4 entries.
     pub const VIPUSERS: &str = "VIPUSERS";
     /// Hash: network namespace cookie (u64) -> [`crate::socket::SocketEndpoint`].
@@ -156,6 +158,7 @@ pub mod map {
         CONNTRACK4,
         ORIGINALS4,
         VIPFLOWS4,
+        OUTBOUND4,
         VIPUSERS,
         NETNS,
         SEEN,
@@ -215,6 +218,9 @@ pub mod program {
     pub const UPLINK_XDP: &str = "uplink_xdp";
     /// tc, egress of every uplink.
     pub const UPLINK_EGRESS: &str = "uplink_egress";
+    /// tc, in place of [`UPLINK_INGRESS`] and [`UPLINK_EGRESS`] on an uplink without an Ethernet header.
+    pub const UPLINK_INGRESS_L3: &str = "uplink_ingress_l3";
+    pub const UPLINK_EGRESS_L3: &str = "uplink_egress_l3";
     /// tc, never attached: the stages of [`crate::stage::Stage`].
     pub const ENDPOINT_RARE: &str = "endpoint_rare";
     pub const UPLINK_RARE: &str = "uplink_rare";
@@ -237,6 +243,8 @@ pub mod program {
     pub const UPLINK_ICMP_V6: &str = "uplink_icmp_v6";
     pub const REFUSE_V6: &str = "refuse_v6";
     pub const UPLINK_SOURCE: &str = "uplink_source";
+    pub const UPLINK_GUARDED: &str = "uplink_guarded";
+    pub const OUTSIDE_RARE_V6: &str = "outside_rare_v6";
     pub const ENDPOINT_DNS: &str = "endpoint_dns";
     /// tc and XDP, never attached: they write the decision log and are loaded only if it is on.
     pub const LOG_TC: &str = "log_tc";

@@ -47,13 +47,19 @@ pub enum Stage {
     UplinkChanceV6 = 20,
     /// As [`Stage::HandedV6`], for packets with extension headers, and parts.
     HandedRareV6 = 21,
+    /// The uplink's main program, for a packet from an interface without an Ethernet header that was just given one.
+    UplinkIngress = 22,
+    /// From outside to a frontend with one of the flags [`crate::frontend::FRONTEND_GUARDED`].
+    UplinkGuarded = 23,
+    /// The part of [`Stage::UplinkRareV6`] for packets that are not in the tunnel.
+    OutsideRareV6 = 24,
 }
 
 /// Size of map STAGES.
 pub const STAGES: u32 = 32;
 
 impl Stage {
-    pub const ALL: [Stage; 22] = [
+    pub const ALL: [Stage; 25] = [
         Stage::EndpointRare,
         Stage::UplinkRare,
         Stage::EndpointV6,
@@ -76,6 +82,9 @@ impl Stage {
         Stage::EndpointDns,
         Stage::UplinkChanceV6,
         Stage::HandedRareV6,
+        Stage::UplinkIngress,
+        Stage::UplinkGuarded,
+        Stage::OutsideRareV6,
     ];
 
     #[inline(always)]
@@ -107,6 +116,9 @@ impl Stage {
             Stage::EndpointDns => program::ENDPOINT_DNS,
             Stage::UplinkChanceV6 => program::UPLINK_CHANCE_V6,
             Stage::HandedRareV6 => program::HANDED_RARE_V6,
+            Stage::UplinkIngress => program::UPLINK_INGRESS,
+            Stage::UplinkGuarded => program::UPLINK_GUARDED,
+            Stage::OutsideRareV6 => program::OUTSIDE_RARE_V6,
         }
     }
     /// Asked for only where the fleet has an IPv6 prefix.
@@ -114,7 +126,7 @@ impl Stage {
         matches!(self, Stage::EndpointV6 | Stage::EndpointRareV6 | Stage::EndpointIcmpV6 | Stage::RefuseV6)
             || matches!(self, Stage::UplinkIngressV6 | Stage::UplinkRareV6 | Stage::UplinkIcmpV6)
             || matches!(self, Stage::UplinkEgressV6 | Stage::TunnelV6 | Stage::HandedV6)
-            || matches!(self, Stage::UplinkChanceV6 | Stage::HandedRareV6)
+            || matches!(self, Stage::UplinkChanceV6 | Stage::HandedRareV6 | Stage::OutsideRareV6)
     }
     /// Is it an endpoint's, or for what is dropped anyway? Where such a stage is missing its packets are dropped; at an uplink they pass.
     #[inline(always)]

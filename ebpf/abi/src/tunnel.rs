@@ -19,6 +19,9 @@ pub const VXLAN_FLAGS: u32 = 0x0800_0000;
 /// skb mark of packets the programs themselves push or hand on: "REMU". What leaves for the tunnel
 /// port of a peer without it was made by somebody else.
 pub const TUNNEL_MARK: u32 = 0x5245_4d55;
+/// skb mark of a reply to a container's outbound flow that netfilter translated before the uplink's program saw it, as
+/// br_netfilter does on a bridge: "REMR". The agent's nftables table sets it.
+pub const NAT_REPLY_MARK: u32 = 0x5245_4d52;
 /// Longest way of a packet that looks for its owner.
 pub const HOPS_MAX: u8 = 4;
 

@@ -97,7 +97,7 @@ pub fn begin(skb: *mut __sk_buff, hook: Hook) {
 /// Stores `value` in `cb[WORD]` if the log is on.
 ///
 /// VERIFIER: this and [`end_tc`] are assembly so that LLVM sees no branch and no call. The same code in Rust changes
-/// register allocation enough to take `uplink_rare_v6`, which has 8 bytes to spare, over the stack limit.
+/// register allocation enough to take the largest programs, which have few bytes to spare, over the stack limit.
 #[inline(always)]
 fn note<const WORD: usize>(skb: *mut __sk_buff, value: u32) {
     // SAFETY: reads the switch and writes one word of a live context's control block.

@@ -90,6 +90,9 @@ static ORIGINALS4: LruHashMap<FlowKey, Original, 65536> = LruHashMap::new();
 /// Tuple -> per-packet VIP translation. Written by the programs; full: the least recently used goes.
 #[btf_map]
 static VIPFLOWS4: LruHashMap<FlowKey, VipFlow, 16384> = LruHashMap::new();
+/// Reply tuple of an outbound flow whose source port is now published -> 1. Written by the agent; full: the flow breaks.
+#[btf_map]
+static OUTBOUND4: HashMap<FlowKey, u32, { remuda_abi::frontend::OUTBOUND_MAX }, LAZY> = HashMap::new();
 /// Endpoint id modulo the size -> 1 if it has had per-packet VIP flows. Written by the programs.
 #[btf_map]
 static VIPUSERS: Array<u32, { VIP_USERS as usize }> = Array::new();
@@ -277,6 +280,11 @@ impl Tables for Maps {
     fn is_served(&self, key: &ServedKey) -> bool {
         // SAFETY: only asked whether it is there.
         unsafe { SERVED.get(key) }.is_some()
+    }
+    #[inline(always)]
+    fn is_outbound(&self, key: &FlowKey) -> bool {
+        // SAFETY: the value is not read.
+        unsafe { OUTBOUND4.get(key) }.is_some()
     }
     #[inline(always)]
     fn has_vip_flows(&self, endpoint_id: u32) -> bool {

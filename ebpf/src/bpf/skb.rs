@@ -10,13 +10,15 @@ use aya_ebpf::{
     bindings::{
         __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L2_ETH, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4, BPF_F_ADJ_ROOM_ENCAP_L4_UDP,
         BPF_F_ADJ_ROOM_FIXED_GSO, BPF_F_INGRESS, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM,
-        bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_fib_lookup as FibParams, bpf_redir_neigh, bpf_sock_tuple,
+        BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC,
+        bpf_fib_lookup as FibParams, bpf_redir_neigh, bpf_sock_tuple,
     },
     btf_maps::PerCpuArray,
     helpers::generated::{
         bpf_fib_lookup, bpf_l3_csum_replace, bpf_l4_csum_replace, bpf_redirect, bpf_redirect_neigh, bpf_redirect_peer,
-        bpf_sk_lookup_udp, bpf_sk_release, bpf_skb_adjust_room, bpf_skb_change_tail, bpf_skb_change_type,
-        bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes, bpf_skc_lookup_tcp, bpf_tcp_sock,
+        bpf_sk_lookup_udp, bpf_sk_release, bpf_skb_adjust_room, bpf_skb_change_head, bpf_skb_change_tail,
+        bpf_skb_change_type, bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes, bpf_skc_lookup_tcp,
+        bpf_tcp_sock,
     },
     macros::btf_map,
     programs::TcContext,
@@ -29,12 +31,13 @@ use remuda_ebpf::{
     verdict::Verdict,
 };
 
-const TC_ACT_UNSPEC: i32 = -1;
+pub const TC_ACT_UNSPEC: i32 = -1;
 const TC_ACT_SHOT: i32 = 2;
 const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 /// The inner header is IPv6 (BPF_F_ADJ_ROOM_DECAP_L3_IPV6, Linux 6.3).
 const DECAP_L3_IPV6: u64 = 1 << 8;
+const VLAN_ID_MASK: u32 = 0x0fff;
 const PACKET_HOST: u32 = 0;
 /// An Ethernet header of 14 bytes is pushed along (BPF_F_ADJ_ROOM_ENCAP_L2(14)).
 const ENCAP_L2_14: u64 = 14 << 56;
@@ -152,6 +155,16 @@ impl Hook for Skb {
     fn is_tagged(&self) -> bool {
         // SAFETY: as in data().
         unsafe { (*self.0).vlan_present != 0 }
+    }
+    #[inline(always)]
+    fn has_vlan_id(&self) -> bool {
+        // SAFETY: as in data().
+        self.is_tagged() && unsafe { (*self.0).vlan_tci } & VLAN_ID_MASK != 0
+    }
+    #[inline(always)]
+    fn ethernet_room(&mut self) -> Result<(), DropReason> {
+        // SAFETY: a live context; no pointers besides.
+        done(unsafe { bpf_skb_change_head(self.0, 14, 0) }).map_err(|_| DropReason::PushFailed)
     }
     #[inline(always)]
     fn mark(&self) -> u32 {
@@ -333,7 +346,8 @@ impl Skb {
         // SAFETY: f lives across the call and has the size given.
         let r = unsafe { bpf_fib_lookup(self.0.cast(), f, size_of::<FibParams>() as i32, 0) };
         // A neighbour not yet resolved is found by redirect_neigh.
-        match r == 0 || r == i64::from(aya_ebpf::bindings::BPF_FIB_LKUP_RET_NO_NEIGH) {
+        // The kernel's size check counts headers that are removed before the packet leaves, so the device decides.
+        match r == 0 || r == i64::from(BPF_FIB_LKUP_RET_NO_NEIGH) || r == i64::from(BPF_FIB_LKUP_RET_FRAG_NEEDED) {
             true => Ok(()),
             false => Err(DropReason::NoNextHop),
         }

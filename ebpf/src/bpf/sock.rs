@@ -17,7 +17,7 @@ use aya_ebpf::{
     programs::SockAddrContext,
 };
 use remuda_abi::{
-    addr::{PROTO_TCP, PROTO_UDP},
+    addr::{PROTO_TCP, PROTO_UDP, RELAY_IP_BE},
     counter::Counter,
     hash::socket_hash,
     log::Hook,
@@ -25,7 +25,7 @@ use remuda_abi::{
     traffic::Failure,
 };
 use remuda_ebpf::{
-    socket::{Choice, To, dial, dial6, meant},
+    socket::{Choice, To, datagram_peer, dial, dial6, meant},
     tables::Tables,
 };
 
@@ -65,18 +65,25 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, v6: bool) -> i32 {
             return reject::<LOG>(Hook::Connect, e, proto, Address { ip_be, port_be, is_native });
         }
         To::Backend { ip_be: real_ip_be, port_be: real_port_be, traffic, counted_id } => {
-            let note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be };
-            if counted_id != 0 {
-                count_open(c, counted_id);
+            let mut note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be };
+            if proto == PROTO_UDP
+                && let Some(frontend_ip_be) = datagram_peer(&Maps, e, meant_be, real_ip_be, bound_ip_be(c))
+            {
+                // The `endpoint` program chooses the backend and counts the flow.
+                (note.real_ip_be, note.real_port_be) = (frontend_ip_be, port_be);
+            } else {
+                if counted_id != 0 {
+                    count_open(c, counted_id);
+                }
+                Maps.flow_began(traffic);
             }
             if proto == PROTO_TCP {
                 remember_tcp(c, &note, traffic)
             } else {
                 remember_udp(c, note)
             }
-            Maps.flow_began(traffic);
             count(reason(ip_be, meant_be));
-            put(c, v6, real_ip_be, real_port_be);
+            put(c, v6, note.real_ip_be, note.real_port_be);
             log::socket::<LOG>(Hook::Connect, e.endpoint_id, proto, is_native, &note);
         }
     }
@@ -101,12 +108,12 @@ fn on_sendmsg<const LOG: bool>(c: &SockAddrContext, v6: bool) -> i32 {
             return reject::<LOG>(Hook::Sendmsg, e, PROTO_UDP, Address { ip_be, port_be, is_native });
         }
         To::Backend { ip_be: real_ip_be, port_be: real_port_be, traffic, .. } => {
-            let note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be };
-            if remember_datagram(c, cookie, note) {
+            let mut note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be };
+            if remember_datagram(c, cookie, meant_be, &mut note) {
                 Maps.flow_began(traffic);
             }
             count(reason(ip_be, meant_be));
-            put(c, v6, real_ip_be, real_port_be);
+            put(c, v6, note.real_ip_be, note.real_port_be);
             log::socket::<LOG>(Hook::Sendmsg, e.endpoint_id, PROTO_UDP, is_native, &note);
         }
     }
@@ -167,7 +174,7 @@ fn remember_tcp(c: &SockAddrContext, n: &Peer, traffic: u32) {
             real_ip_be: n.real_ip_be,
             dialled_port_be: n.dialled_port_be,
             real_port_be: n.real_port_be,
-            counts_for: traffic + 1,
+            counts_for: traffic.wrapping_add(1),
         };
         // SAFETY: a valid cell. Two sockets may share it: readers check cookie and address.
         unsafe { *seen = note }
@@ -209,13 +216,21 @@ fn remember_udp(c: &SockAddrContext, mut note: Peer) {
 }
 
 /// The socket's own note holds its first frontend; further ones (rare) go to REV. True if it is a new one.
+///
+/// A socket that is connected to this frontend accepts replies from no other address, so `note` becomes its connection.
 #[inline(always)]
-fn remember_datagram(c: &SockAddrContext, socket_cookie: u64, note: Peer) -> bool {
+fn remember_datagram(c: &SockAddrContext, socket_cookie: u64, meant_be: u32, note: &mut Peer) -> bool {
     let Some(first) = udp_note(c) else {
-        remember_udp(c, note);
+        remember_udp(c, *note);
         return true;
     };
-    if first == note {
+    if first == *note {
+        return false;
+    }
+    let is_same_frontend = first.dialled_ip_be == note.dialled_ip_be && first.dialled_port_be == note.dialled_port_be;
+    let is_per_packet = first.real_ip_be == meant_be || first.real_ip_be == RELAY_IP_BE;
+    if is_same_frontend && is_per_packet && first.real_port_be == first.dialled_port_be {
+        *note = first;
         return false;
     }
     let key = RevKey { socket_cookie, real_ip_be: note.real_ip_be, real_port_be: note.real_port_be, pad: 0 };
@@ -253,6 +268,13 @@ fn endpoint(c: &SockAddrContext) -> Option<&'static SocketEndpoint> {
 fn cookie(c: &SockAddrContext) -> u64 {
     // SAFETY: a live context.
     unsafe { bpf_get_socket_cookie(c.as_ptr()) }
+}
+
+/// The socket's local IPv4 address; 0 if it has none yet.
+#[inline(always)]
+fn bound_ip_be(c: &SockAddrContext) -> u32 {
+    // SAFETY: a live context, which always has a socket.
+    load(unsafe { &raw const (*(*c.sock_addr).__bindgen_anon_1.sk).src_ip4 })
 }
 
 /// By the socket's type, not its protocol: MPTCP says 262.

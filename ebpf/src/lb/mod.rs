@@ -1,18 +1,20 @@
 //! Which frontend a packet dials, and which backend serves it.
 
+pub(crate) mod guard;
 pub mod policy;
 pub mod socket;
 pub mod source;
 pub mod vip;
 
 use crate::{
-    packet::{parse::Flow, width::Width},
+    packet::{ETH_IPV4, parse::Flow, width::Width},
     tables::{Tables, TablesOf},
 };
 use remuda_abi::{
+    addr::RELAY_IP_BE,
     counter::DropReason,
     frontend::{Backend, FRONTEND_BY_PORT, FRONTEND_HERE, Frontend, FrontendKey, RingSlot, ring_slot},
-    host::Host,
+    host::{HOST_TUNNEL_ADDRESS_CLOSED, Host},
     route::{Route, RouteKind},
 };
 
@@ -24,7 +26,9 @@ pub fn published<W: Width, T: Tables>(t: &T, vni: u32, flow: &Flow<W>, dst: Opti
 /// ... if it is one of this host's.
 #[inline(always)]
 pub fn published_here<W: Width, T: Tables>(t: &T, host: &Host, flow: &Flow<W>, dst: Option<Route>) -> Option<Frontend> {
-    let is_here = is_own_address(host, dst);
+    let is_closed =
+        W::ETHER_TYPE == ETH_IPV4 && host.flags & HOST_TUNNEL_ADDRESS_CLOSED != 0 && flow.ip.dst_be == W::of_host(host);
+    let is_here = is_own_address(host, dst) && !is_closed;
     published_at(t, host.vni, flow.ip.proto, flow.dst_port_be(), is_here)
 }
 /// ... if the source is: replies leave with a frontend's address.
@@ -122,5 +126,11 @@ pub(crate) fn dialled<W: Width, T: TablesOf<W>>(
     if dst.is_some_and(|r| matches!(r.kind(), RouteKind::Vip)) {
         return vip(t, vni, W::inside(host, flow.ip.dst_be)?, flow.dst_port_be(), flow.ip.proto);
     }
-    published(t, vni, flow, dst).filter(|frontend| is_meant(host, frontend, dst))
+    // Only the host's own stack may use the relay address: it also leads to ports that are bound to loopback.
+    let is_relayed = W::ETHER_TYPE == ETH_IPV4
+        && W::fold(flow.ip.dst_be) == RELAY_IP_BE
+        && W::fold(flow.ip.src_be) == host.endpoint_ip_be;
+    let frontend = published_at(t, vni, flow.ip.proto, flow.dst_port_be(), is_relayed || is_host_address(dst))?;
+    let is_served = is_relayed || (is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be));
+    is_served.then_some(frontend)
 }

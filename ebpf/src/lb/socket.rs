@@ -3,13 +3,15 @@
 
 use crate::{
     lb::{
-        self,
+        self, guard,
         policy::{self, Dialler},
     },
     packet::width::V4,
     tables::{Addresses, Tables},
 };
 use remuda_abi::{
+    addr::{DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, RELAY_IP_BE},
+    admission::Budget,
     frontend::{Backend, Frontend, FrontendKey, Policy, backend_port_be},
     host::HOST_RESCUES,
     route::RouteKind,
@@ -71,6 +73,9 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
         let frontend = lb::vip(t, e.vni, ip_be, port_be, proto);
         return frontend.map_or(To::Refuse, |f| backend(t, e, &f, port_be, proto, choice));
     }
+    if ip_be == DOCKER_DNS_IP_BE && port_be == DNS_PORT.to_be() && e.flags & SOCKET_HOST == 0 {
+        return To::Backend { ip_be: DNS_IP_BE, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0 };
+    }
     if !t.is_published(proto, u16::from_be(port_be)) {
         return To::Leave;
     }
@@ -82,7 +87,7 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
         return To::Leave;
     }
     let key = FrontendKey::published(e.vni, port_be, proto);
-    match t.frontend(&key) {
+    match t.frontend(&key).filter(|f| guard::answers_at::<V4>(f, ip_be)) {
         Some(f) if is_loopback || t.host().is_some_and(|host| lb::is_meant(host, &f, route)) => {
             backend(t, e, &f, port_be, proto, choice)
         }
@@ -90,7 +95,42 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
     }
 }
 
-/// The same for an address in the fleet's IPv6 prefix, by its last word: only VIPs are dialled there, and only endpoints
+/// The cell of a connection that belongs to no frontend. It is beyond the end of map TRAFFIC, so nothing is counted.
+const NO_TRAFFIC_CELL: u32 = u32::MAX;
+
+/// The address that a UDP socket is connected to instead of `backend_ip_be`, which [`dial`] chose for `ip_be`.
+///
+/// A connected socket keeps its peer for life, so it stays connected to the frontend and the `endpoint` program
+/// translates each datagram. It then follows when the backend is replaced. Returns `None` if that program would not
+/// carry the datagrams. `bound_ip_be` is the socket's local address, or 0.
+#[inline(always)]
+pub fn datagram_peer<T: Tables>(
+    t: &T,
+    e: &SocketEndpoint,
+    ip_be: u32,
+    backend_ip_be: u32,
+    bound_ip_be: u32,
+) -> Option<u32> {
+    let host = t.host()?;
+    // Each such socket uses the endpoint's budget for new flows. Beyond half of that rate, sockets are connected to a
+    // backend, so that none of their datagrams is dropped.
+    let cost_ns = host.endpoint_flow_cost_ns.saturating_mul(2);
+    if backend_ip_be == DNS_IP_BE || (cost_ns != 0 && !t.admits(Budget::Datagram, e.endpoint_id, cost_ns)) {
+        return None;
+    }
+    if e.flags & SOCKET_HOST == 0 {
+        return Some(ip_be);
+    }
+    // The program translates only packets from the host's overlay address, and sends none back to the host's stack.
+    let has_other_source = bound_ip_be != 0 && bound_ip_be != host.endpoint_ip_be;
+    let is_container = matches!(Addresses::<V4>::route(t, e.vni, backend_ip_be)?.kind(), RouteKind::Block);
+    if has_other_source || !is_container {
+        return None;
+    }
+    Some(if ip_be & e.vip_mask_be == e.vip_net_be { ip_be } else { RELAY_IP_BE })
+}
+
+/// [`dial`] for an address in the fleet's IPv6 prefix, by its last word: only VIPs are dialled there, and only endpoints
 /// have an address in the prefix, so a backend in a host's own namespace is none.
 #[inline(always)]
 pub fn dial6<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, proto: u8, choice: Choice) -> To {

@@ -1,10 +1,10 @@
 //! Where a packet goes, and whether its source may say so. Decides only; the pipeline does.
 
 use crate::{
-    packet::{parse::Flow, verdict::Stop, width::*},
+    packet::{ETH_IPV4, parse::Flow, verdict::Stop, width::*},
     tables::Addresses,
 };
-use remuda_abi::{addr::DNS_PORT, counter::DropReason, endpoint::*, host::Host, route::*};
+use remuda_abi::{addr::DNS_PORT, counter::DropReason, endpoint::*, host::Host, route::*, stage::Stage};
 
 /// Where a packet from an endpoint goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,8 @@ pub fn from_endpoint<W: Width>(
         return Ok(To::Endpoint(local));
     }
     let Some(route) = route else {
-        if W::is_martian(flow.ip.dst_be) {
+        let may_be_link_local = from.flags & ENDPOINT_LINK_LOCAL != 0;
+        if W::is_martian(flow.ip.dst_be) && !(may_be_link_local && is_link_local::<W>(flow.ip.dst_be)) {
             return Err(DropReason::MartianDestination.into());
         }
         return to_outside(from, from_host);
@@ -52,10 +53,23 @@ pub fn from_endpoint<W: Width>(
         }
         RouteKind::Vip if !flow.is_translatable() => Err(DropReason::OtherProtocol.into()),
         RouteKind::Vip => Err(DropReason::NoSuchVip.into()),
+        // The host's firewall has accepted a packet for a published port and handed it back.
+        RouteKind::HostAddress | RouteKind::External
+            if W::ETHER_TYPE == ETH_IPV4 && !source_is_own && flow.has_ports =>
+        {
+            Err(Stop::Stage(Stage::UplinkGuarded))
+        }
         RouteKind::HostAddress if route.node_id == host.node_id => to_this_host(host, from_host, flow),
         RouteKind::HostAddress | RouteKind::External => to_outside(from, from_host),
         RouteKind::Dns => to_name_server(from_host, flow),
     }
+}
+
+/// Is this in 169.254.0.0/16, but outside 169.254.1.0/24, where Remuda has its own addresses?
+#[inline(always)]
+fn is_link_local<W: Width>(ip_be: W::Addr) -> bool {
+    let ip = u32::from_be(W::fold(ip_be));
+    W::ETHER_TYPE == ETH_IPV4 && ip >> 16 == 0xa9fe && ip >> 8 != 0x00a9_fe01
 }
 
 #[inline(always)]
@@ -127,7 +141,8 @@ pub fn source_of<W: Width>(t: &impl Addresses<W>, host: &Host, from: &Endpoint, 
 #[inline(always)]
 fn is_outside_or_host<W: Width>(t: &impl Addresses<W>, vni: u32, ip_be: W::Addr) -> bool {
     match t.route(vni, ip_be) {
-        None => !W::is_martian(ip_be),
+        // The host forwards the replies of link-local services to endpoints with ENDPOINT_LINK_LOCAL.
+        None => !W::is_martian(ip_be) || is_link_local::<W>(ip_be),
         Some(r) => matches!(r.kind(), RouteKind::HostAddress | RouteKind::External | RouteKind::Dns),
     }
 }

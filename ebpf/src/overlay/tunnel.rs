@@ -224,7 +224,7 @@ pub fn ingress_host<W: Width, T: Tables>(t: &T, host: &Host, a: &Arrived<W>) -> 
         true => host.node_underlay_ip_be,
         false => t.node_address(a.ingress_node_id).ok_or(DropReason::TunnelForeignIngress)?,
     };
-    if a.label.hops == 0 && underlay_ip_be != a.sender_underlay_ip_be {
+    if a.label.hops == 0 && a.ingress_node_id != a.sender.node_id {
         return Err(DropReason::TunnelForeignIngress.into());
     }
     Ok(Ingress { node_id: a.ingress_node_id, underlay_ip_be })

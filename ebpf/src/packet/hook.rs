@@ -22,6 +22,8 @@ pub trait Hook: Bytes {
     fn is_gso(&self) -> bool;
     /// Carries a VLAN tag beside the data.
     fn is_tagged(&self) -> bool;
+    /// Belongs to a VLAN. A priority tag (VLAN id 0) does not count.
+    fn has_vlan_id(&self) -> bool;
     fn mark(&self) -> u32;
     fn set_mark(&mut self, mark: u32);
     /// What an earlier program of this packet's way said of it.
@@ -30,6 +32,8 @@ pub trait Hook: Bytes {
     /// Makes the first `bytes` readable, or all if there are fewer. What fails here fails again in
     /// the bounds check of [`crate::packet`].
     fn pull(&mut self, bytes: u32);
+    /// Makes 14 zeroed bytes of room for an Ethernet header in front of a packet that starts with its IP header.
+    fn ethernet_room(&mut self) -> Result<(), DropReason>;
     /// Makes 50 zeroed bytes of room between Ethernet header and IP header.
     fn push_room(&mut self) -> Result<(), DropReason>;
     /// Takes the 50 bytes after the Ethernet header away.

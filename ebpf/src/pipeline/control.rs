@@ -3,7 +3,7 @@
 use crate::{
     conntrack::{self, fragment},
     icmp,
-    lb::{self, vip},
+    lb::{self, guard, vip},
     overlay::{
         nd, route,
         tunnel::{self, Arrived},
@@ -204,6 +204,9 @@ pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -
     // What is not about a published port is the kernel's, right or wrong.
     let Ok(Some(with)) = icmp::error(p, &flow) else { return Err(Stop::Pass) };
     let Some(frontend) = lb::published_here(t, host, &with, dst) else { return Err(Stop::Pass) };
+    if guard::is_for_host(t, host.vni, &frontend, &with) {
+        return Err(Stop::Pass);
+    }
     icmp::floor(p, &flow)?;
     published::error_from_outside(p, t, host, &mut flow, &with, &frontend)
 }

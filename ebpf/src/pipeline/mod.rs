@@ -3,6 +3,8 @@
 
 pub(crate) mod chance;
 pub(crate) mod control;
+pub(crate) mod guarded;
+pub(crate) mod l3;
 pub(crate) mod published;
 pub(crate) mod rare;
 pub mod stages;
@@ -70,6 +72,20 @@ pub fn uplink_xdp<H: Express, T: Tables + Ways>(p: &mut H, t: &T) -> Fate {
 #[inline(always)]
 pub fn uplink_egress<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::leaves(p, t);
+    conclude_leaving(p, t, outcome)
+}
+
+/// Ingress of an uplink without an Ethernet header.
+#[inline(always)]
+pub fn uplink_ingress_l3<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = l3::arrives(p);
+    conclude(p, t, outcome)
+}
+
+/// Egress of an uplink without an Ethernet header.
+#[inline(always)]
+pub fn uplink_egress_l3<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = l3::leaves(p, t);
     conclude_leaving(p, t, outcome)
 }
 

@@ -170,7 +170,7 @@ fn is_owner<W: Width>(host: &Host, a: &Arrived<W>) -> bool {
 
 /// May it be the first packet of a flow? Any but TCP's may.
 #[inline(always)]
-fn begins<W: Width>(flow: &Flow<W>, segment: Segment) -> bool {
+pub(crate) fn begins<W: Width>(flow: &Flow<W>, segment: Segment) -> bool {
     flow.ip.proto != PROTO_TCP || segment.flags & TCP_SYN != 0
 }
 

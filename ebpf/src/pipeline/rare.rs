@@ -3,10 +3,11 @@
 
 use crate::{
     conntrack::{client::Sockets, fragment},
-    icmp, lb,
+    icmp,
+    lb::{self, guard},
     overlay::{route, tunnel},
     packet::{
-        ETH_BYTES,
+        ETH_BYTES, ETH_IPV4,
         hook::Hook,
         parse::{self, Flow},
         verdict::{Stop, Verdict},
@@ -17,8 +18,9 @@ use crate::{
 };
 use remuda_abi::{
     counter::DropReason,
-    frontend::Policy,
+    frontend::{FRONTEND_GUARDED, Policy},
     host::{HOST_HAS_HOST_BACKENDS, Host},
+    stage::Stage,
     tunnel::Kind,
 };
 
@@ -67,6 +69,16 @@ pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -
         fragment::follow(t, host.vni, &mut arrived.inner)?;
         return uplink::by_kind(p, t, host, arrived, Sockets::Unasking);
     }
+    // VERIFIER: for IPv6, one program has no room on its stack for both halves.
+    if W::ETHER_TYPE != ETH_IPV4 {
+        return Ok(Verdict::Stage(Stage::OutsideRareV6));
+    }
+    from_outside::<W, H, T>(p, t, host)
+}
+
+/// From the underlay, and not in the tunnel.
+#[inline(always)]
+pub(crate) fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, host: &Host) -> Result<Verdict, Stop> {
     p.pull(W::HEADERS_BYTES);
     let mut flow = parse::flow::<W, H>(p, ETH_BYTES).map_err(|_| Stop::Pass)?;
     parse::unfold(p, ETH_BYTES, &mut flow).map_err(ours)?;
@@ -77,7 +89,11 @@ pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
     if flow.has_ports
         && let Some(frontend) = lb::published_here(t, host, &flow, dst)
+        && !guard::is_closed_to::<W>(&frontend)
     {
+        if W::ETHER_TYPE == ETH_IPV4 && frontend.flags & FRONTEND_GUARDED != 0 {
+            return Err(Stop::Stage(Stage::UplinkGuarded));
+        }
         let by_source = frontend.policy == Policy::Source as u8;
         return published::from_client(p, t, host, &mut flow, &frontend, Sockets::Unasking, by_source);
     }

@@ -9,10 +9,10 @@ use crate::{
         verdict::{Stop, Verdict},
         width::{V4, Width},
     },
-    pipeline::{self, chance, control, rare, uplink},
+    pipeline::{self, chance, control, guarded, l3, rare, uplink},
     tables::Tables,
 };
-use remuda_abi::{counter::DropReason, stage::Stage};
+use remuda_abi::{counter::DropReason, stage::Stage, tunnel::NAT_REPLY_MARK};
 
 /// The program a packet is handed to by [`Verdict::Stage`]; it reads the packet afresh.
 #[inline(always)]
@@ -40,6 +40,9 @@ pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
         Stage::RefuseV6 => refuse_v6(p, t),
         Stage::EndpointDns => endpoint_dns(p, t),
         Stage::UplinkChanceV6 => uplink_chance_v6(p, t),
+        Stage::UplinkIngress => pipeline::uplink_ingress(p, t),
+        Stage::OutsideRareV6 => outside_rare_v6(p, t),
+        Stage::UplinkGuarded => uplink_guarded(p, t),
     }
 }
 
@@ -68,12 +71,20 @@ pub fn uplink_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::from_uplink::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
+/// The part of [`uplink_rare_v6`] for packets that are not in the tunnel.
+#[inline(always)]
+pub fn outside_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let Some(host) = t.host() else { return Verdict::Next };
+    let outcome = rare::from_outside::<V6, H, T>(p, t, host);
+    conclude6(p, t, outcome)
+}
 
 /// What this host seldom sends.
 #[inline(always)]
 pub fn uplink_egress_rare<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::leaves::<V4, H, T>(p, t);
-    conclude_leaving(p, t, outcome)
+    let verdict = conclude_leaving(p, t, outcome);
+    l3::finish_leaving(p, verdict)
 }
 
 /// ICMP from an endpoint.
@@ -146,6 +157,13 @@ pub fn uplink_source<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     conclude(p, t, outcome)
 }
 
+/// To a published port that does not take every packet addressed to it.
+#[inline(always)]
+pub fn uplink_guarded<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = guarded::arrives(p, t);
+    conclude(p, t, outcome)
+}
+
 /// A query to the name server.
 #[inline(always)]
 pub fn endpoint_dns<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
@@ -171,7 +189,8 @@ pub fn uplink_ingress_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
 #[inline(always)]
 pub fn uplink_egress_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::leaves::<V6, H, T>(p, t);
-    conclude_with::<V6, H, T>(p, t, outcome, refuse::LEAVING)
+    let verdict = conclude_with::<V6, H, T>(p, t, outcome, refuse::LEAVING);
+    l3::finish_leaving(p, verdict)
 }
 
 /// IPv6 in a tunnel packet: kinds overlay and reply.
@@ -215,6 +234,8 @@ fn conclude_with<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, outcome: Result
         Ok(v) => v,
         Err(Stop::Pass) => Verdict::Next,
         Err(Stop::Stage(stage)) => Verdict::Stage(stage),
+        // On a bridge, br_netfilter translates the reply to a container's outbound flow before the hook sees it.
+        Err(Stop::Drop(DropReason::OutsideToOverlay)) if p.mark() == NAT_REPLY_MARK => Verdict::Next,
         Err(Stop::Drop(r)) => {
             t.count_drop(r);
             if refuse::is_answered(r) {

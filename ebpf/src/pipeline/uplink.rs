@@ -2,7 +2,7 @@
 
 use crate::{
     conntrack::{self, client::Sockets, fragment},
-    lb,
+    lb::{self, guard},
     overlay::{
         route,
         tunnel::{self, Arrived},
@@ -22,9 +22,9 @@ use remuda_abi::{
     counter::{Counter, DropReason},
     endpoint::ENDPOINT_HOST,
     flow::KEY_REPLY,
-    frontend::Policy,
+    frontend::{FRONTEND_GUARDED, Policy},
     host::{HOST_HAS_HOST_BACKENDS, Host},
-    route::RouteKind,
+    route::{Route, RouteKind},
     stage::Stage,
     tunnel::{Kind, TUNNEL_MARK},
 };
@@ -33,6 +33,10 @@ use remuda_abi::{
 #[inline(always)]
 pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
+    // The kernel hands the frame to its VLAN interface, which has its own hook.
+    if p.has_vlan_id() {
+        return Err(Stop::Pass);
+    }
     p.pull(V4::HEADERS_BYTES);
     match p.at::<Eth>(0).map_err(|_| Stop::Pass)?.kind.get() {
         ETH_IPV4 => (),
@@ -117,7 +121,11 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
     }
     if flow.has_ports
         && let Some(frontend) = lb::published_here(t, host, &flow, dst)
+        && !guard::is_closed_to::<W>(&frontend)
     {
+        if W::ETHER_TYPE == ETH_IPV4 && frontend.flags & FRONTEND_GUARDED != 0 {
+            return Err(Stop::Stage(Stage::UplinkGuarded));
+        }
         // IPv4's way has a program of its own; IPv6 is in one already.
         let (is_by_source, has_stage) = (frontend.policy == Policy::Source as u8, W::ETHER_TYPE == ETH_IPV4);
         if is_by_source && has_stage {
@@ -126,7 +134,19 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
         let sockets = if has_stage { Sockets::Unasked } else { conntrack::asked(p) };
         return published::from_client(p, t, host, &mut flow, &frontend, sockets, is_by_source && !has_stage);
     }
-    route::from_outside::<W>(t, host.vni, &flow, dst)?;
+    to_host(p, t, host, &flow, dst)
+}
+
+/// Passes a packet from outside to the host's stack, unless its addresses forbid that.
+#[inline(always)]
+pub(crate) fn to_host<W: Width, H: Hook, T: TablesOf<W>>(
+    p: &mut H,
+    t: &T,
+    host: &Host,
+    flow: &Flow<W>,
+    dst: Option<Route>,
+) -> Result<Verdict, Stop> {
+    route::from_outside::<W>(t, host.vni, flow, dst)?;
     // Sent on, it would come back by the router that brought it: unless the host has the address, it ends here.
     if dst.is_some_and(|r| matches!(r.kind(), RouteKind::External))
         && W::next_hop(p, flow.ip.src_be, flow.ip.dst_be).is_ok()

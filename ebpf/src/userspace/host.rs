@@ -135,6 +135,14 @@ impl Hook for Frame {
     fn is_tagged(&self) -> bool {
         self.is_tagged
     }
+    fn has_vlan_id(&self) -> bool {
+        self.is_tagged
+    }
+    fn ethernet_room(&mut self) -> Result<(), DropReason> {
+        self.start = self.start.checked_sub(14).ok_or(DropReason::PushFailed)?;
+        self.bytes_at(0, 14).ok_or(DropReason::PushFailed)?.fill(0);
+        Ok(())
+    }
     fn mark(&self) -> u32 {
         self.mark
     }

@@ -235,6 +235,9 @@ impl<S: Source> Tables for Live<S> {
     fn is_served(&self, key: &ServedKey) -> bool {
         self.get::<ServedKey, u32>(map::SERVED, key).is_some()
     }
+    fn is_outbound(&self, key: &FlowKey) -> bool {
+        self.get::<FlowKey, u32>(map::OUTBOUND4, key).is_some()
+    }
     fn has_vip_flows(&self, endpoint_id: u32) -> bool {
         self.get::<u32, u32>(map::VIPUSERS, &(endpoint_id & (VIP_USERS - 1))).is_some_and(|used| used != 0)
     }

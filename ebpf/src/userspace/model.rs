@@ -48,6 +48,7 @@ pub struct Model {
     pub owners: HashMap<OwnerKey, u32>,
     pub locals: HashMap<LocalsKey, u32>,
     pub served: HashMap<ServedKey, u32>,
+    pub outbound: HashMap<FlowKey, u32>,
     /// Sockets of this host's backends.
     pub sockets: Vec<Socket>,
     /// The flow maps take nothing new.
@@ -221,6 +222,9 @@ impl Tables for Model {
     }
     fn is_served(&self, key: &ServedKey) -> bool {
         self.served.contains_key(key)
+    }
+    fn is_outbound(&self, key: &FlowKey) -> bool {
+        self.outbound.contains_key(key)
     }
     fn has_vip_flows(&self, endpoint_id: u32) -> bool {
         self.vip_users.borrow().contains(&(endpoint_id % VIP_USERS))

@@ -103,7 +103,9 @@ impl Datapath {
         }
         let mut ebpf = load_object_with(sizes, globals)?;
         let stages = Stage::ALL.map(Stage::program);
-        for name in [program::ENDPOINT, program::UPLINK_INGRESS, program::UPLINK_EGRESS].iter().chain(&stages) {
+        let entries =
+            [program::ENDPOINT, program::UPLINK_EGRESS, program::UPLINK_INGRESS_L3, program::UPLINK_EGRESS_L3];
+        for name in entries.iter().chain(&stages) {
             let p: &mut SchedClassifier = ebpf.program_mut(name).context(*name)?.try_into()?;
             p.load().with_context(|| format!("the verifier refused {name}"))?;
         }

@@ -39,6 +39,7 @@ impl Datapath {
         store(&mut self.ebpf, map::DNS_ZONE, [(0, m.zone)].into_iter())?;
         fill(&mut self.ebpf, map::OWNERS, &m.owners)?;
         fill(&mut self.ebpf, map::LOCALS, &m.locals)?;
+        fill(&mut self.ebpf, map::OUTBOUND4, &m.outbound)?;
         fill(&mut self.ebpf, map::SERVED, &m.served)?;
         store(&mut self.ebpf, map::BACKENDS, m.backends.iter().map(|(id, b)| (*id, *b)))?;
         store(&mut self.ebpf, map::LISTS, (0..).zip(m.lists.iter().copied()))?;

@@ -3,7 +3,7 @@
 //! A token bucket without tokens: the generic cell rate algorithm (ITU-T I.371, annex A). A cell holds when the next flow
 //! is due; one that comes more than [`BURST_NS`] before that is refused, any other moves it on by what a flow costs.
 
-/// What a budget is for. Cells of map ADMISSION, per CPU: first the frontends', then the endpoints'.
+/// What a budget is for. Cells of map ADMISSION, per CPU: first the frontends', then the endpoints' two.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Budget {
@@ -11,12 +11,14 @@ pub enum Budget {
     Frontend = 0,
     /// New flows of an endpoint that need an entry of their own, by its id.
     Endpoint = 1,
+    /// UDP sockets of an endpoint that stay connected to a frontend, by its id.
+    Datagram = 2,
 }
 
 /// Cells of each budget; ids that fall into one cell share it.
 pub const CELLS: u32 = 4096;
 /// Size of map ADMISSION.
-pub const ADMISSION: u32 = 2 * CELLS;
+pub const ADMISSION: u32 = 3 * CELLS;
 /// So much of its rate a budget may use at once: a client that starts opens hundreds of connections together.
 pub const BURST_NS: u64 = 250_000_000;
 

@@ -52,7 +52,7 @@ pub struct Frontend {
     /// The port backends listen on; 0 = the backend's own, or if that is 0 too, the dialled one. Always
     /// set for a published port: a backend's host is told the endpoint, not the backend.
     pub target_port_be: u16,
-    /// [`FRONTEND_BY_PORT`], [`FRONTEND_DSR`], [`FRONTEND_RANGES`], [`FRONTEND_HERE`].
+    /// [`FRONTEND_BY_PORT`], [`FRONTEND_DSR`], [`FRONTEND_RANGES`], [`FRONTEND_HERE`], [`FRONTEND_GUARDED`].
     pub flags: u16,
     /// For so many seconds a client without flows keeps its backend; 0 = not at all. Policy [`Policy::Source`] only.
     pub affinity_s: u16,
@@ -61,8 +61,10 @@ pub struct Frontend {
     pub pad: u8,
     /// Index of this frontend's cell in map TRAFFIC; 0 = shared with all that have none of their own.
     pub traffic: u32,
+    /// With [`FRONTEND_BOUND`]: the only address at which the port answers.
+    pub host_ip_be: u32,
 }
-plain!(Frontend = 36 / 4);
+plain!(Frontend = 40 / 4);
 
 /// How a backend is chosen.
 #[repr(u8)]
@@ -109,6 +111,17 @@ pub const FRONTEND_DSR: u16 = 2;
 pub const FRONTEND_RANGES: u16 = 4;
 /// Only this host's own addresses lead there: others may have a container of their own behind the port.
 pub const FRONTEND_HERE: u16 = 8;
+/// The port answers only at [`Frontend::host_ip_be`].
+pub const FRONTEND_BOUND: u16 = 16;
+/// New connections from outside must pass the host's firewall first.
+pub const FRONTEND_FIREWALL: u16 = 32;
+/// Outbound flows were using the port as their source when it was published. Map OUTBOUND4 lists them.
+pub const FRONTEND_OUTBOUND: u16 = 64;
+/// Any of these flags sends a port's packets to [`crate::stage::Stage::UplinkGuarded`].
+pub const FRONTEND_GUARDED: u16 = FRONTEND_BOUND | FRONTEND_FIREWALL | FRONTEND_OUTBOUND;
+
+/// Size of map OUTBOUND4. A source port has one flow per destination, so this is the number of destinations.
+pub const OUTBOUND_MAX: usize = 16_384;
 
 /// Value of map BACKENDS, indexed by backend id; id 0 is "none" and never written. Written by the agent.
 #[repr(C)]

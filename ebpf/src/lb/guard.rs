@@ -1,0 +1,45 @@
+//! Checks for published ports that do not take every packet addressed to them
+//! ([`FRONTEND_GUARDED`](remuda_abi::frontend::FRONTEND_GUARDED)).
+
+use crate::{
+    packet::{ETH_IPV4, parse::Flow, width::Width},
+    tables::Tables,
+};
+use remuda_abi::{
+    flow::{FlowKey, KEY_ORIGINAL},
+    frontend::{FRONTEND_BOUND, FRONTEND_FIREWALL, FRONTEND_OUTBOUND, Frontend},
+};
+
+/// Does the port answer at this address?
+#[inline(always)]
+pub(crate) fn answers_at<W: Width>(frontend: &Frontend, ip_be: W::Addr) -> bool {
+    frontend.flags & FRONTEND_BOUND == 0 || (W::ETHER_TYPE == ETH_IPV4 && W::fold(ip_be) == frontend.host_ip_be)
+}
+
+/// Is the port closed to outside clients of this address family? Bound and firewalled ports serve IPv4 only.
+#[inline(always)]
+pub(crate) fn is_closed_to<W: Width>(frontend: &Frontend) -> bool {
+    W::ETHER_TYPE != ETH_IPV4 && frontend.flags & (FRONTEND_BOUND | FRONTEND_FIREWALL) != 0
+}
+
+/// Does a packet from outside belong to the host's stack, although it has the frontend's port number?
+#[inline(always)]
+pub(crate) fn is_for_host<W: Width, T: Tables>(t: &T, vni: u32, frontend: &Frontend, flow: &Flow<W>) -> bool {
+    if W::ETHER_TYPE != ETH_IPV4 {
+        return is_closed_to::<W>(frontend);
+    }
+    if !answers_at::<W>(frontend, flow.ip.dst_be) {
+        return true;
+    }
+    frontend.flags & FRONTEND_OUTBOUND != 0
+        && t.is_outbound(&FlowKey {
+            vni,
+            src_be: W::fold(flow.ip.src_be),
+            dst_be: W::fold(flow.ip.dst_be),
+            src_port_be: flow.src_port_be(),
+            dst_port_be: flow.dst_port_be(),
+            proto: flow.ip.proto,
+            direction: KEY_ORIGINAL,
+            pad: 0,
+        })
+}
