@@ -183,7 +183,7 @@ fn on_its_own_an_agent_keeps_off_a_veth_and_says_how_to_ask_for_it() -> Result<(
 }
 
 #[test]
-fn a_driver_without_native_xdp_is_named_and_generic_serves() -> Result<()> {
+fn a_driver_without_native_xdp_is_named_and_tc_serves() -> Result<()> {
     let pair = Pair::with_xdp(48, Xdp::Auto)?;
     let host = pair.host(1);
     // A bridge has no driver.
@@ -196,7 +196,7 @@ fn a_driver_without_native_xdp_is_named_and_generic_serves() -> Result<()> {
         kernel.observe().await.map(|_| kernel.xdp())
     })??;
     let bridge = found.iter().find(|uplink| uplink.interface == "br5").context("the bridge")?;
-    assert_eq!(bridge.mode, Mode::Generic, "{bridge:?}");
+    assert_eq!(bridge.mode, Mode::Off, "{bridge:?}");
     ensure!(bridge.why.contains("native XDP was rejected: the driver does not support it"), "{}", bridge.why);
     Ok(())
 }

@@ -1,7 +1,9 @@
 //! XDP on the uplinks: which mode each takes, and why.
 //!
-//! Native where the driver does it, else generic, else none: tc alone then serves everything, as it serves what XDP
-//! leaves. So no step here can make a packet homeless, and what does not work is a sentence, never an error.
+//! Native where the driver does it without losing an offload, else none: tc alone then serves everything, as it serves
+//! what XDP leaves. So no step here can make a packet homeless, and what does not work is a sentence, never an error.
+
+mod driver;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,6 +14,7 @@ use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::options::Xdp;
 use serde::Serialize;
 
+use self::driver::{NO_ETHERNET, driver_of};
 use super::state::OverlayState;
 use super::ways;
 use crate::bpf::maps::Maps;
@@ -105,7 +108,8 @@ pub(crate) fn defect(
     for device in devices.iter().filter(|device| config.uplinks.contains(&device.name)) {
         let now = look(kernel, device)?;
         let known = kernel.xdp.get(&device.name).filter(|uplink| uplink.index == device.index);
-        match judge(kernel.xdp_wanted, device.kind.as_str(), now, known.is_some_and(|uplink| uplink.is_refused)) {
+        match judge(kernel.xdp_wanted, &driver_of(device, devices), now, known.is_some_and(|uplink| uplink.is_refused))
+        {
             Judged::Good(mode, why) => {
                 let why = known.filter(|known| known.mode == mode).map_or(why, |known| known.why.clone());
                 let uplink = Uplink { is_refused: false, ..note(device, mode, why) };
@@ -171,17 +175,21 @@ fn foreign(id: u32) -> String {
     )
 }
 
-/// The modes to try, in this order; none, and why.
+/// The modes to try on an interface with this driver, in this order; none, and why.
 fn allowed(wanted: Xdp, kind: &str) -> (&'static [Mode], String) {
     match (wanted, kind) {
         (Xdp::Off, _) => (&[], "disabled by --xdp off".into()),
+        (_, NO_ETHERNET) => (&[], "the interface has no Ethernet header; tc handles all traffic".into()),
         (Xdp::Auto, "veth") => (
             &[],
             "the uplink is a veth, where native XDP disables segmentation offload and loses packets unless the \
              peer has GRO on; use --xdp native to force it"
                 .into(),
         ),
-        (Xdp::Auto, _) => (&[Mode::Native, Mode::Generic], String::new()),
+        (Xdp::Auto, _) if driver::loses_offloads(kind) => {
+            (&[], format!("native XDP turns off receive offloads in the {kind} driver; use --xdp native to force it"))
+        }
+        (Xdp::Auto, _) => (&[Mode::Native], "generic XDP turns off GRO; use --xdp generic to force it".into()),
         (Xdp::Native, _) => (&[Mode::Native], "--xdp native".into()),
         (Xdp::Generic, _) => (&[Mode::Generic], "--xdp generic".into()),
     }
@@ -189,7 +197,8 @@ fn allowed(wanted: Xdp, kind: &str) -> (&'static [Mode], String) {
 
 fn attach(kernel: &mut OverlayState, device: &Device) -> Result<Uplink, KernelError> {
     let now = look(kernel, device)?;
-    let (modes, why_not) = allowed(kernel.xdp_wanted, device.kind.as_str());
+    let devices = kernel.netlink.devices().attempt(|| "list devices")?;
+    let (modes, why_not) = allowed(kernel.xdp_wanted, &driver_of(device, &devices));
     match now {
         Now::Foreign(id) => {
             kernel.programs.detach_xdp(&device.name)?;
@@ -244,9 +253,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn on_its_own_it_tries_native_then_generic_but_neither_on_a_veth() {
-        assert_eq!(allowed(Xdp::Auto, "").0, [Mode::Native, Mode::Generic]);
-        assert_eq!(allowed(Xdp::Auto, "bond").0, [Mode::Native, Mode::Generic]);
+    fn auto_uses_only_native_mode_and_only_where_it_keeps_the_offloads() {
+        assert_eq!(allowed(Xdp::Auto, "ena").0, [Mode::Native]);
+        assert_eq!(allowed(Xdp::Auto, "bond").0, [Mode::Native]);
+        assert!(allowed(Xdp::Auto, "virtio_net").0.is_empty());
+        assert_eq!(allowed(Xdp::Native, "virtio_net").0, [Mode::Native]);
+        assert!(allowed(Xdp::Generic, NO_ETHERNET).0.is_empty());
         assert!(allowed(Xdp::Auto, "veth").0.is_empty() && allowed(Xdp::Auto, "veth").1.contains("--xdp native"));
         assert_eq!(allowed(Xdp::Native, "veth").0, [Mode::Native]);
         assert_eq!(allowed(Xdp::Generic, "veth").0, [Mode::Generic]);
@@ -256,7 +268,8 @@ mod tests {
     #[test]
     fn what_is_there_is_kept_if_it_may_be_and_what_was_refused_is_not_tried_again_and_again() {
         let good = |judged, mode| matches!(judged, Judged::Good(found, _) if found == mode);
-        assert!(good(judge(Xdp::Auto, "", Now::Ours(Mode::Generic), false), Mode::Generic));
+        assert!(good(judge(Xdp::Generic, "", Now::Ours(Mode::Generic), false), Mode::Generic));
+        assert!(matches!(judge(Xdp::Auto, "", Now::Ours(Mode::Generic), false), Judged::Bad(_)));
         assert!(good(judge(Xdp::Off, "", Now::Nothing, false), Mode::Off));
         assert!(good(judge(Xdp::Native, "", Now::Foreign(7), false), Mode::Off));
         assert_eq!(judge(Xdp::Native, "", Now::Nothing, true), Judged::Refused);
