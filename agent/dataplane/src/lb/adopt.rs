@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use aya::Pod;
 use aya::maps::IterableMap;
 use remuda_abi::frontend::{
-    BACKEND_DRAINING, BACKEND_HOST_NETWORK, Backend as BackendValue, FRONTEND_BY_PORT, FRONTEND_DSR, FRONTEND_RANGES,
-    Frontend as FrontendValue, FrontendKey as KeyValue, OwnerKey, Policy,
+    BACKEND_DRAINING, BACKEND_HOST_NETWORK, Backend as BackendValue, FRONTEND_BOUND, FRONTEND_BY_PORT, FRONTEND_DSR,
+    FRONTEND_FIREWALL, FRONTEND_RANGES, Frontend as FrontendValue, FrontendKey as KeyValue, OwnerKey, Policy,
 };
 use remuda_agent_model::action::{Backend, Frontend, FrontendSettings};
 
@@ -85,6 +85,8 @@ fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings)
             affinity_s: value.affinity_s,
             dsr: value.flags & FRONTEND_DSR != 0,
             ranges: Vec::new(),
+            host_ip: (value.flags & FRONTEND_BOUND != 0).then(|| ip_of(value.host_ip_be)),
+            host_firewall: value.flags & FRONTEND_FIREWALL != 0,
         },
     }
 }

@@ -15,8 +15,9 @@ use std::time::Instant;
 use aya::maps::{IterableMap, PerCpuValues};
 use remuda_abi::endpoint::LocalKey;
 use remuda_abi::frontend::{
-    BACKEND_DRAINING, BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend as BackendValue, FRONTEND_BY_PORT, FRONTEND_DSR,
-    FRONTEND_HERE, FRONTEND_RANGES, Frontend as FrontendValue, OwnerKey,
+    BACKEND_DRAINING, BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend as BackendValue, FRONTEND_BOUND, FRONTEND_BY_PORT,
+    FRONTEND_DSR, FRONTEND_FIREWALL, FRONTEND_HERE, FRONTEND_OUTBOUND, FRONTEND_RANGES, Frontend as FrontendValue,
+    OwnerKey,
 };
 use remuda_abi::host::{HOST_HAS_HOST_BACKENDS, Host};
 use remuda_abi::names::map;
@@ -31,7 +32,7 @@ use super::keys::key_value;
 use super::locals::{self, Locals};
 use super::refusals::Refusals;
 use super::rings::{self, Rings};
-use super::{adopt, clients, ports, state::LbState};
+use super::{adopt, clients, outbound, ports, state::LbState};
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::{Maps, Raw};
 use crate::bpf::{self, batch, mapped::Mapped};
@@ -52,6 +53,8 @@ pub(crate) struct Balance {
     pub(super) ranges: clients::Ranges,
     pub(super) locals: Locals,
     pub(crate) refusals: Refusals,
+    /// When [`outbound::sweep`] last ran.
+    pub(super) swept_at: Option<Instant>,
 }
 
 /// One result for each step, in order.
@@ -72,6 +75,7 @@ impl Balance {
             ranges: clients::observed_ranges(maps),
             locals: Locals::default(),
             refusals: Refusals::default(),
+            swept_at: None,
         };
         adopt::adopt(maps, &mut balance)?;
         balance.xdp_ports.mend(maps, &balance.held)?;
@@ -180,7 +184,9 @@ pub(crate) fn put_frontends(kernel: &mut LbState, frontends: &[&Frontend]) -> Re
 fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results, KernelError> {
     let vni = kernel.maps.vni()?;
     let mut lists = Lists::default();
-    let placed: Vec<_> = frontends.iter().map(|frontend| place(kernel, frontend, &mut lists)).collect();
+    let in_use = outbound::protect(kernel, vni, frontends);
+    let placed: Vec<_> =
+        frontends.iter().map(|frontend| place(kernel, frontend, in_use.contains(&frontend.key), &mut lists)).collect();
     lists.write(kernel)?;
     let mut unowned = own(kernel, frontends);
     let (mut at, mut keys, mut values) = (Vec::new(), Vec::new(), Vec::new());
@@ -282,14 +288,20 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
 }
 
 /// A list and, for what is served from outside, a ring, in regions of their own; those that are right already stay
-/// where they are.
-fn place(kernel: &mut LbState, frontend: &Frontend, lists: &mut Lists) -> Result<Placed, KernelError> {
+/// where they are. `has_outbound`: outbound flows use its port as their source.
+fn place(
+    kernel: &mut LbState,
+    frontend: &Frontend,
+    has_outbound: bool,
+    lists: &mut Lists,
+) -> Result<Placed, KernelError> {
     let old = kernel.balance.held.value(frontend.key);
     let was = old.unwrap_or_default();
     let mut value = FrontendValue {
         id: frontend.id,
         target_port_be: frontend.target_port.to_be(),
-        flags: flags_of(frontend),
+        flags: flags_of(frontend) | if has_outbound { FRONTEND_OUTBOUND } else { was.flags & FRONTEND_OUTBOUND },
+        host_ip_be: frontend.settings.host_ip.map_or(0, be),
         affinity_s: frontend.settings.affinity_s,
         policy: frontend.settings.policy as u8,
         ..FrontendValue::default()
@@ -494,7 +506,9 @@ fn flags_of(frontend: &Frontend) -> u16 {
     let dsr = if frontend.settings.dsr { FRONTEND_DSR } else { 0 };
     let ranges = if frontend.settings.ranges.is_empty() { 0 } else { FRONTEND_RANGES };
     let here = if matches!(frontend.key, FrontendKey::HostPort { .. }) { FRONTEND_HERE } else { 0 };
-    by_port | dsr | ranges | here
+    let bound = if frontend.settings.host_ip.is_some() { FRONTEND_BOUND } else { 0 };
+    let firewall = if frontend.settings.host_firewall { FRONTEND_FIREWALL } else { 0 };
+    by_port | dsr | ranges | here | bound | firewall
 }
 
 /// Has a ring, and hosts that answer in its name.

@@ -37,6 +37,11 @@ impl Held {
         self.values.get(&key).copied()
     }
 
+    /// The frontends whose value has this flag.
+    pub(crate) fn flagged(&self, flag: u16) -> Vec<FrontendKey> {
+        self.values.iter().filter(|(_, value)| value.flags & flag != 0).map(|(key, _)| *key).collect()
+    }
+
     /// The cells of TRAFFIC that frontends have.
     pub(crate) fn cells(&self) -> BTreeSet<u32> {
         self.values.values().map(|value| value.traffic).collect()

@@ -12,6 +12,8 @@ pub(crate) mod clients;
 mod held;
 mod keys;
 pub(crate) mod locals;
+pub(crate) mod nft;
+pub(crate) mod outbound;
 mod ports;
 pub mod refusals;
 pub(crate) mod rescues;

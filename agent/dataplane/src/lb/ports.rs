@@ -50,7 +50,7 @@ pub(super) fn is_published(kernel: &LbState, key: FrontendKey) -> bool {
 }
 
 /// Protocol and port; None for VIPs.
-fn port_of(key: FrontendKey) -> Option<(u8, u16)> {
+pub(super) fn port_of(key: FrontendKey) -> Option<(u8, u16)> {
     match key {
         FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
         FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => None,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use remuda_api::assignment::{Assignment, Container, Service, ServicePort};
+use remuda_api::assignment::{Assignment, Container, Endpoint, Service, ServicePort};
 
 use super::CheckedNode;
 use super::check::{Checker, Name};
@@ -34,6 +34,8 @@ pub(super) fn backends(
         let ip = at.ip("ip", &endpoint.ip);
         let Some(CheckedNode { node, .. }) = node.filter(|_| in_service) else { continue };
         at.range("id", id, 1..=remuda_abi::frontend::BACKEND_ID_MAX);
+        // The server names the host's public address. Behind 1:1 NAT, this host may reach it at its private one.
+        let ip = if endpoint.host_network && is_advertised(assignment, endpoint) { node.underlay_ip } else { ip };
         let backend = Backend {
             id,
             ip,
@@ -45,6 +47,11 @@ pub(super) fn backends(
         backends.insert(id, backend);
     }
     backends
+}
+
+/// Is the endpoint's address the one that its host advertises?
+fn is_advertised(assignment: &Assignment, endpoint: &Endpoint) -> bool {
+    assignment.nodes.iter().any(|node| node.id == endpoint.node_id && node.underlay_ip == endpoint.ip)
 }
 
 /// A frontend for each VIP, each port of a balancer's VIP, each port published on every host and each host port of this host's containers.
@@ -108,7 +115,13 @@ fn settings(service: &Service, name: Name, check: &mut Checker) -> FrontendSetti
     ranges.sort_unstable();
     ranges.dedup();
     let affinity_s = at.range("affinity_s", service.affinity_s, 0..=u32::from(u16::MAX)) as u16;
-    FrontendSettings { policy: policy(&service.balance), affinity_s, dsr: service.dsr, ranges }
+    let (policy, host_firewall) = (policy(&service.balance), service.host_firewall);
+    FrontendSettings { policy, affinity_s, dsr: service.dsr, ranges, host_ip: None, host_firewall }
+}
+
+/// The only address at which a port answers, if it names one.
+fn host_ip(port: &ServicePort, name: Name, check: &mut Checker) -> Option<Ipv4Addr> {
+    (!port.host_ip.is_empty()).then(|| check.record(name).ip("ports.host_ip", &port.host_ip))
 }
 
 /// A port of one container leaves nothing to choose; who may use it is said by its service, which has been checked.
@@ -117,7 +130,8 @@ fn host_port_settings(service: Option<&Service>) -> FrontendSettings {
     let mut ranges: Vec<_> = ranges.filter_map(|range| range.parse().ok()).collect();
     ranges.sort_unstable();
     ranges.dedup();
-    FrontendSettings { ranges, ..FrontendSettings::default() }
+    let host_firewall = service.is_some_and(|service| service.host_firewall);
+    FrontendSettings { ranges, host_firewall, ..FrontendSettings::default() }
 }
 
 fn policy(word: &str) -> Policy {
@@ -178,7 +192,8 @@ impl Frontends {
             let services = if is_balancer { port.backend_services.clone() } else { vec![service.id] };
             let [backends, draining, silent] =
                 [&self.members, &self.draining, &self.silent].map(|all| of(all, &services));
-            let (ring, settings) = (self.rings.get(&id).cloned(), outside.clone());
+            let ring = self.rings.get(&id).cloned();
+            let settings = FrontendSettings { host_ip: host_ip(port, name, check), ..outside.clone() };
             self.add(
                 Frontend { key, by_port: false, id, target_port, backends, draining, silent, ring, settings },
                 name,
@@ -226,7 +241,8 @@ impl Frontends {
             let only_if = |drains| if own == Some(drains) { vec![container.endpoint_id] } else { Vec::new() };
             let (backends, draining, silent) = (only_if(false), only_if(true), Vec::new());
             let key = FrontendKey::HostPort { protocol, port: published };
-            let (ring, settings) = (None, host_port_settings(service));
+            let ring = None;
+            let settings = FrontendSettings { host_ip: host_ip(port, name, check), ..host_port_settings(service) };
             self.add(
                 Frontend { key, by_port: false, id, target_port, backends, draining, silent, ring, settings },
                 name,

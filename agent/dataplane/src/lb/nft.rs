@@ -1,0 +1,102 @@
+//! The nftables rules that depend on the published ports, as text for the agent's IPv4 table.
+
+use std::net::Ipv4Addr;
+
+use remuda_abi::addr::{PROTO_TCP, PROTO_UDP, RELAY_OCTETS};
+use remuda_agent_model::action::HostConfig;
+use remuda_agent_model::devices::HOST_DEVICE;
+
+/// Source ports that can never be published.
+const RESERVED_PORTS: &str = "61000-65535";
+/// The names that Docker gives its bridges.
+const DOCKER_BRIDGES: [&str; 3] = ["docker0", "docker_gwbridge", "br-*"];
+const RELAY: Ipv4Addr = Ipv4Addr::new(RELAY_OCTETS[0], RELAY_OCTETS[1], RELAY_OCTETS[2], RELAY_OCTETS[3]);
+
+/// Masquerading rules for TCP and UDP packets that match `outside`.
+///
+/// As with Docker, a flow keeps its source port if that is free, and otherwise gets any port from 1024 up. The exception
+/// is a port at which the uplink's program would take the replies for requests.
+pub(crate) fn snat_rules(host: &HostConfig, outside: &str) -> String {
+    let moved = rules(&intercepted(host), |protocol, ports| {
+        format!("{outside} {protocol} sport {ports} masquerade to :{RESERVED_PORTS}")
+    });
+    format!("{moved}  {outside} meta l4proto {{ tcp, udp }} masquerade\n")
+}
+
+/// Complete chains, all named `ports_*`.
+pub(crate) fn chains(host: &HostConfig) -> String {
+    [snat_guard(host), relay(host), firewall(host)].concat()
+}
+
+/// Drops the first packet of a flow for which the kernel picked an intercepted port. Its conntrack entry is not confirmed
+/// yet, so the next packet gets another port.
+fn snat_guard(host: &HostConfig) -> String {
+    if host.overlay_pools.is_empty() {
+        return String::new();
+    }
+    let pools = set(&host.overlay_pools);
+    let is_new = format!("ct status & (snat | confirmed) == snat ct original ip saddr {pools}");
+    let drops = rules(&intercepted(host), |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
+    chain("ports_snat", "filter hook postrouting priority 110", &drops)
+}
+
+/// Leads plain Docker containers to the published ports of their own host, by way of the relay address.
+fn relay(host: &HostConfig) -> String {
+    // The relay address also leads to ports that are bound to loopback, so no other machine or container may name it.
+    let mut dnat = format!("  ip daddr {RELAY} drop\n");
+    // An uplink can have such a name too; the programs serve its published ports.
+    if !host.uplinks.is_empty() {
+        dnat += &format!("  iifname {} accept\n", interfaces(&host.uplinks));
+    }
+    for bridge in DOCKER_BRIDGES {
+        dnat += &rules(&host.relayed, |protocol, ports| {
+            format!("iifname {bridge:?} {protocol} dport {ports} fib daddr type local dnat to {RELAY}")
+        });
+    }
+    // The programs translate only packets from the host's overlay address. This precedes Docker's own masquerading.
+    let snat = format!("  ip daddr {RELAY} ct status dnat snat to {}\n", host.overlay_ip);
+    chain("ports_dnat", "nat hook prerouting priority -99", &dnat)
+        + &chain("ports_relay", "nat hook postrouting priority 99", &snat)
+}
+
+/// Hands the packets that every input chain has accepted back to the programs, through `remuda0`.
+fn firewall(host: &HostConfig) -> String {
+    if host.firewalled.is_empty() || host.uplinks.is_empty() {
+        return String::new();
+    }
+    let uplinks = interfaces(&host.uplinks);
+    let handed_back = rules(&host.firewalled, |protocol, ports| {
+        // Replies belong to a connection of the host itself that was open before the port was published.
+        let matches = format!("iifname {uplinks} {protocol} dport {ports}");
+        format!("{matches} ct direction reply accept\n  {matches} dup to {RELAY} device {HOST_DEVICE:?} drop")
+    });
+    chain("ports_firewall", "filter hook input priority 2147483000", &handed_back)
+}
+
+/// The ports whose packets the uplink's program keeps from the host's stack.
+fn intercepted(host: &HostConfig) -> Vec<(u8, u16)> {
+    let mut ports = host.published.clone();
+    ports.push((PROTO_UDP, host.tunnel_port));
+    ports
+}
+
+/// One line for each protocol that has ports. `rule` gets the protocol's name and its ports as a set.
+fn rules(ports: &[(u8, u16)], rule: impl Fn(&str, &str) -> String) -> String {
+    let line = |(number, name): (u8, &str)| {
+        let own: Vec<u16> = ports.iter().filter(|(protocol, _)| *protocol == number).map(|(_, port)| *port).collect();
+        (!own.is_empty()).then(|| format!("  {}\n", rule(name, &set(&own))))
+    };
+    [(PROTO_TCP, "tcp"), (PROTO_UDP, "udp")].into_iter().filter_map(line).collect()
+}
+
+fn chain(name: &str, hook: &str, rules: &str) -> String {
+    format!(" chain {name} {{\n  type {hook}; policy accept;\n{rules} }}\n")
+}
+
+fn interfaces(names: &[String]) -> String {
+    set(&names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>())
+}
+
+fn set(members: &[impl ToString]) -> String {
+    format!("{{ {} }}", members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+}
