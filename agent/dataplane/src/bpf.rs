@@ -30,6 +30,7 @@ const BPF_MAP_DELETE_ELEM: libc::c_int = 3;
 const BPF_OBJ_PIN: libc::c_int = 6;
 const BPF_OBJ_GET: libc::c_int = 7;
 const BPF_OBJ_GET_INFO_BY_FD: libc::c_int = 15;
+const BPF_PROG_QUERY: libc::c_int = 16;
 const BPF_MAP_LOOKUP_BATCH: libc::c_int = 24;
 const BPF_MAP_UPDATE_BATCH: libc::c_int = 26;
 const BPF_MAP_DELETE_BATCH: libc::c_int = 27;
@@ -38,6 +39,7 @@ const BPF_LINK_UPDATE: libc::c_int = 29;
 
 /// `enum bpf_attach_type`.
 const BPF_XDP: u32 = 37;
+const BPF_TCX_INGRESS: u32 = 46;
 /// linux/if_link.h.
 const XDP_FLAGS_SKB_MODE: u32 = 2;
 const XDP_FLAGS_DRV_MODE: u32 = 4;
@@ -142,20 +144,38 @@ pub(crate) fn update_link(link: &OwnedFd, program: impl AsFd) -> io::Result<()> 
 
 /// Attaches an XDP program to a device, in the driver or after it. Detached when the link is closed and not pinned.
 pub(crate) fn attach_xdp(program: impl AsFd, interface: u32, is_native: bool) -> io::Result<OwnedFd> {
+    create_link(program, interface, BPF_XDP, if is_native { XDP_FLAGS_DRV_MODE } else { XDP_FLAGS_SKB_MODE })
+}
+
+/// Attaches a program to a cgroup, beside those that are there. Detached when the link is closed and not pinned.
+pub(crate) fn attach_cgroup(program: impl AsFd, cgroup: impl AsFd, attach_type: u32) -> io::Result<OwnedFd> {
+    create_link(program, cgroup.as_fd().as_raw_fd() as u32, attach_type, 0)
+}
+
+/// `target` is an interface index or a file descriptor, depending on `attach_type`.
+fn create_link(program: impl AsFd, target: u32, attach_type: u32, flags: u32) -> io::Result<OwnedFd> {
     #[repr(C)]
     struct Attr {
         prog_fd: u32,
-        target_ifindex: u32,
+        target: u32,
         attach_type: u32,
         flags: u32,
         rest: [u64; 6],
     }
     let prog_fd = program.as_fd().as_raw_fd() as u32;
-    let flags = if is_native { XDP_FLAGS_DRV_MODE } else { XDP_FLAGS_SKB_MODE };
-    let mut attr = Attr { prog_fd, target_ifindex: interface, attach_type: BPF_XDP, flags, rest: [0; 6] };
+    let mut attr = Attr { prog_fd, target, attach_type, flags, rest: [0; 6] };
     let fd = bpf(BPF_LINK_CREATE, &mut attr)?;
     // SAFETY: the kernel just gave us this descriptor; nobody else knows it.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
+/// Asks for the tcx programs of the loopback interface. Fails with EINVAL if the kernel has no tcx.
+pub(crate) fn query_tcx() -> io::Result<()> {
+    const LOOPBACK_IFINDEX: u32 = 1;
+    // The target, the attach type, and room for the fields that the kernel writes back.
+    let mut attr = [0_u32; 16];
+    (attr[0], attr[1]) = (LOOPBACK_IFINDEX, BPF_TCX_INGRESS);
+    bpf(BPF_PROG_QUERY, &mut attr).map(drop)
 }
 
 /// What a link runs, and where. For tcx and XDP links `target` is the interface index (0 = gone).

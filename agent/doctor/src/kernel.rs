@@ -11,8 +11,10 @@ pub struct Facts {
     pub release: String,
     /// (major, minor); None = not understood.
     pub version: Option<(u32, u32)>,
-    /// The oldest that will do.
+    /// The oldest upstream release that has every required feature.
     pub version_min: (u32, u32),
+    /// For an older kernel: whether it accepts the programs all the same, or why not. None = not probed.
+    pub backports: Option<Result<(), String>>,
     pub has_btf: bool,
     /// `none`, `integrity` or `confidentiality`; empty = the kernel has no lockdown.
     pub lockdown: String,
@@ -53,12 +55,20 @@ fn root(facts: &Facts) -> Finding {
 fn version(facts: &Facts) -> Finding {
     let ((major, minor), release) = (facts.version_min, &facts.release);
     match facts.version {
-        Some(version) if version < facts.version_min => SECTION.fail(
-            "version",
-            format!("{release} is too old: its verifier rejects Remuda's eBPF programs"),
-            format!("install and boot kernel {major}.{minor} or newer (included in Debian 12 and Ubuntu 24.04)"),
-        ),
-        Some(_) => SECTION.ok("version", format!("{release} ({major}.{minor} or newer is required)")),
+        Some(version) if version < facts.version_min => match &facts.backports {
+            Some(Ok(())) => SECTION.ok("version", format!("{release} has the required features of {major}.{minor}")),
+            Some(Err(reason)) => SECTION.fail(
+                "version",
+                format!("{release} lacks required BPF features: {reason}"),
+                format!("install and boot kernel {major}.{minor} or newer (included in Debian 12 and Ubuntu 24.04)"),
+            ),
+            None => SECTION.warn(
+                "version",
+                format!("{release} is older than {major}.{minor}, and checking it for backports needs root"),
+                "sudo remuda doctor",
+            ),
+        },
+        Some(_) => SECTION.ok("version", format!("{release} (the features of {major}.{minor} are required)")),
         None => SECTION.warn(
             "version",
             format!("cannot parse kernel release {release:?}"),
@@ -127,7 +137,9 @@ fn programs(facts: &Facts) -> Vec<Finding> {
 fn tcx(facts: &Facts) -> Finding {
     match facts.has_tcx {
         true => SECTION.ok("tcx", "programs are attached with TCX links, which persist across agent restarts"),
-        false => SECTION.ok("tcx", "TCX requires Linux 6.6: programs are attached as netlink filters"),
+        false => {
+            SECTION.ok("tcx", "the kernel has no TCX (added in Linux 6.6): programs are attached as netlink filters")
+        }
     }
 }
 
@@ -209,11 +221,18 @@ mod tests {
     }
 
     #[test]
+    fn an_older_kernel_passes_if_it_accepts_the_programs() {
+        let backported = Facts { version: Some((5, 14)), backports: Some(Ok(())), ..good() };
+        assert_eq!(troubles(&judge(&backported)), []);
+    }
+
+    #[test]
     fn each_thing_that_is_missing_is_named() {
         let refused = vec![("tc", Some("EPERM".to_owned())), ("cgroup", None)];
         for (facts, trouble) in [
             (Facts { is_root: false, ..good() }, (Verdict::Warn, "root")),
-            (Facts { version: Some((5, 15)), ..good() }, (Verdict::Fail, "version")),
+            (Facts { version: Some((5, 15)), backports: Some(Err("no".into())), ..good() }, (Verdict::Fail, "version")),
+            (Facts { version: Some((5, 15)), ..good() }, (Verdict::Warn, "version")),
             (Facts { version: None, ..good() }, (Verdict::Warn, "version")),
             (Facts { has_btf: false, ..good() }, (Verdict::Fail, "btf")),
             (Facts { lockdown: "confidentiality".into(), ..good() }, (Verdict::Fail, "lockdown")),

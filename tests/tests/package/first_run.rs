@@ -27,9 +27,8 @@ fn a_rejected_init_or_join_changes_nothing_and_an_interrupted_one_can_be_repeate
     for host in [h1, h2] {
         host.sh(&format!("apt install -y {DEB}")).unwrap();
     }
-    // Both ways of asking for the kernel's version report an old one.
-    let old_kernel = "echo 5.10.0 >/tmp/release
-        unshare --mount sh -c 'mount --bind /tmp/release /proc/sys/kernel/osrelease; setarch --uname-2.6 remuda init'";
+    // The kernel reports an old version and, without these capabilities, does not load the programs.
+    let old_kernel = "setpriv --bounding-set -bpf,-sys_admin,-perfmon setarch --uname-2.6 remuda init";
     assert_rejected(h1, old_kernel, "6.1");
     assert_rejected(h1, "setpriv --reuid 1000 remuda init", "root");
 

@@ -4,6 +4,7 @@
 //! a newer agent replaces the program in it without a gap. Kernels before 6.6 have no such links for tc: there we use
 //! netlink filters of a fixed place, replaced in place and never removed by our own end.
 
+mod probe;
 mod socket_hooks;
 
 use std::fs;
@@ -14,12 +15,13 @@ use aya::maps::{MapData, ProgramArray};
 use aya::programs::links::FdLink;
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcError, TcHandle};
 use aya::programs::{LinkOrder, Program, ProgramError, SchedClassifier, TcAttachType, Xdp, tc};
-use aya::util::KernelVersion;
 use aya::{Ebpf, EbpfLoader};
 use remuda_abi::names::{global, map, program};
 use remuda_abi::stage::Stage;
 use remuda_ebpf_object::OBJECT;
 
+use self::probe::ENTRY_POINTS;
+pub use self::probe::{kernel_has_tcx, verify_on_this_kernel};
 use super::capacity::{self, FLOW_MAPS, FLOW_MAPS6};
 use super::decision_log::{self, DecisionLog};
 use super::maps::{Maps, open};
@@ -87,7 +89,7 @@ impl Programs {
         FLOW_MAPS6.iter().for_each(|name| resize(name, if has_v6 { flows } else { capacity::IDLE }));
         let takeover = Takeover::begin(&mut loader, pins, &layouts)?;
         let mut ebpf =
-            loader.load(OBJECT).attempt(|| "load the eBPF programs (requires Linux 6.1 or newer with BPF)")?;
+            loader.load(OBJECT).attempt(|| "load the eBPF programs (requires the BPF features of Linux 6.1)")?;
         let maps = Maps::of(&mut ebpf)?;
         let stages = open(&mut ebpf, map::STAGES)?;
         let (pinned, has_tcx) = (Pinned::none(pins), kernel_has_tcx());
@@ -122,7 +124,8 @@ impl Programs {
     }
 
     fn verify_all(&mut self) -> Result<(), KernelError> {
-        for name in [program::ENDPOINT, program::UPLINK_INGRESS, program::UPLINK_EGRESS] {
+        // The uplink's ingress program is loaded as a stage.
+        for name in ENTRY_POINTS {
             self.classifier(name)?.load().attempt(|| format!("load program {name}"))?;
             self.pin_program(name)?;
         }
@@ -234,7 +237,12 @@ impl Programs {
 
     /// Attaches a tc program to a device, or replaces what an earlier agent attached there.
     pub(crate) fn attach(&mut self, program: &str, device: &Device) -> Result<(), KernelError> {
-        if self.has_tcx { self.attach_link(program, device) } else { self.attach_filter(program, device) }
+        let wanted = variant_for(program, device);
+        // An older agent, or an earlier device of this name, may have left the other variant.
+        for other in [program].into_iter().chain(l3_variant(program)).filter(|other| *other != wanted) {
+            self.pinned.remove(&self.link_pin(other, device))?;
+        }
+        if self.has_tcx { self.attach_link(wanted, device) } else { self.attach_filter(wanted, device) }
     }
 
     fn attach_link(&mut self, program: &str, device: &Device) -> Result<(), KernelError> {
@@ -274,7 +282,9 @@ impl Programs {
 
     /// Detaches a program from a device by name; the device may be gone.
     pub(crate) fn detach(&mut self, program: &str, device_name: &str) -> Result<(), KernelError> {
-        self.pinned.remove(&self.pins.link(&link_name(program, device_name)))?;
+        for program in [program].into_iter().chain(l3_variant(program)) {
+            self.pinned.remove(&self.pins.link(&link_name(program, device_name)))?;
+        }
         if !self.has_tcx
             && let Ok(link) =
                 SchedClassifierLink::attached(device_name, direction(program), FILTER_PRIORITY, FILTER_HANDLE, None)
@@ -291,6 +301,7 @@ impl Programs {
         if !self.has_tcx {
             return true;
         }
+        let program = variant_for(program, device);
         let info = bpf::open_pinned(&self.link_pin(program, device)).and_then(|link| bpf::link_info(&link));
         info.is_ok_and(|i| i.target == device.index)
     }
@@ -320,9 +331,11 @@ impl Programs {
     /// Names of the devices a program is attached to, by its pins.
     pub(crate) fn attached_to(&self, program: &str) -> Vec<String> {
         let Ok(dir) = fs::read_dir(self.pins.links()) else { return Vec::new() };
-        dir.flatten()
-            .filter_map(|e| Some(e.file_name().to_str()?.strip_prefix(program)?.strip_prefix('@')?.to_string()))
-            .collect()
+        let device_of = |pin: &str| {
+            let (name, device) = pin.split_once('@')?;
+            (name == program || Some(name) == l3_variant(program)).then(|| device.to_owned())
+        };
+        dir.flatten().filter_map(|entry| device_of(entry.file_name().to_str()?)).collect()
     }
 
     fn pin_link(&mut self, link: FdLink, pin: &Path) -> Result<(), KernelError> {
@@ -358,13 +371,27 @@ fn give_back_memory() {
     let _ = unsafe { libc::malloc_trim(0) };
 }
 
-/// Pinned links for tc came with Linux 6.6.
-pub fn kernel_has_tcx() -> bool {
-    KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(6, 6, 0))
+/// The program that does the job of `program` on an uplink without an Ethernet header.
+fn l3_variant(program: &str) -> Option<&'static str> {
+    match program {
+        program::UPLINK_INGRESS => Some(program::UPLINK_INGRESS_L3),
+        program::UPLINK_EGRESS => Some(program::UPLINK_EGRESS_L3),
+        _ => None,
+    }
+}
+
+/// Of `program` and its variant, the one for this device.
+fn variant_for<'a>(program: &'a str, device: &Device) -> &'a str {
+    l3_variant(program).filter(|_| !has_ethernet_header(device)).unwrap_or(program)
+}
+
+pub(crate) fn has_ethernet_header(device: &Device) -> bool {
+    device.mac.len() == 6
 }
 
 fn direction(program: &str) -> TcAttachType {
-    if program == program::UPLINK_EGRESS { TcAttachType::Egress } else { TcAttachType::Ingress }
+    let is_egress = [program::UPLINK_EGRESS, program::UPLINK_EGRESS_L3].contains(&program);
+    if is_egress { TcAttachType::Egress } else { TcAttachType::Ingress }
 }
 
 /// bpffs refuses dots in names: a device such as `eth0.5` is pinned as `eth0:5`.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use aya::programs::ProgramType;
 use aya::sys::{BpfHelper, is_helper_supported, is_program_supported};
-use remuda_agent_dataplane::programs::kernel_has_tcx;
+use remuda_agent_dataplane::programs::{kernel_has_tcx, verify_on_this_kernel};
 
 use crate::kernel::Facts;
 use crate::preflight::{self, KERNEL_MIN};
@@ -19,9 +19,12 @@ pub(super) fn look() -> Facts {
     let release = nix::sys::utsname::uname().map(|uname| uname.release().to_string_lossy().into_owned());
     let release = release.unwrap_or_default();
     let is_root = nix::unistd::geteuid().is_root();
+    let version = preflight::kernel_version(&release);
+    let is_older = version.is_some_and(|version| version < KERNEL_MIN);
     Facts {
         is_root,
-        version: preflight::kernel_version(&release),
+        version,
+        backports: (is_root && is_older).then(|| verify_on_this_kernel().map_err(|error| error.to_string())),
         version_min: KERNEL_MIN,
         has_btf: Path::new(preflight::BTF).exists(),
         lockdown: lockdown(&std::fs::read_to_string("/sys/kernel/security/lockdown").unwrap_or_default()),

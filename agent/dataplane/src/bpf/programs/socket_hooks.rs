@@ -1,14 +1,15 @@
 //! Programs that are not a device's: the hooks of sockets, at the root of cgroup v2, and what hears of resets.
 
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
-use aya::programs::links::FdLink;
-use aya::programs::{CgroupAttachMode, CgroupSock, CgroupSockAddr};
+use aya::programs::{CgroupSock, CgroupSockAddr};
+use aya_obj::generated::bpf_attach_type::*;
 use remuda_abi::names::program;
 
 use super::super::resets;
 use super::Programs;
+use crate::bpf;
 use crate::error::{Attempt, KernelError};
 
 impl Programs {
@@ -37,17 +38,12 @@ impl Programs {
         let what =
             || format!("attach {name} to {} (a cgroup allows at most 64 programs of each type)", cgroup_root.display());
         let cgroup = fs::File::open(cgroup_root).attempt(what)?;
-        // Single: links are "multi" by nature, and the kernel refuses the flag that says so.
-        let link: FdLink = if name == program::SOCK_RELEASE {
-            let hook = self.release_hook()?;
-            let id = hook.attach(cgroup, CgroupAttachMode::Single).attempt(what)?;
-            hook.take_link(id).attempt(what)?.try_into().attempt(what)?
-        } else {
-            let hook = self.socket_hook(name)?;
-            let id = hook.attach(cgroup, CgroupAttachMode::Single).attempt(what)?;
-            hook.take_link(id).attempt(what)?.try_into().attempt(what)?
-        };
-        self.pin_link(link, &pin)
+        // aya chooses between a link and the older attachment by the kernel's version number, which backports defeat.
+        let attach_type = attach_type(name).attempt(what)?;
+        let link = bpf::attach_cgroup(self.program(name)?.fd().attempt(what)?, &cgroup, attach_type).attempt(what)?;
+        bpf::pin(&link, &pin).attempt(|| format!("pin link {}", pin.display()))?;
+        self.pinned.add(&pin);
+        Ok(())
     }
 
     pub(crate) fn sockets_attached(&self) -> bool {
@@ -63,4 +59,20 @@ impl Programs {
     pub(super) fn socket_hook(&mut self, name: &str) -> Result<&mut CgroupSockAddr, KernelError> {
         self.program(name)?.try_into().attempt(|| format!("program {name}"))
     }
+}
+
+/// The hook's number in `enum bpf_attach_type`.
+fn attach_type(name: &str) -> io::Result<u32> {
+    Ok(match name {
+        "connect4" => BPF_CGROUP_INET4_CONNECT,
+        "connect6" => BPF_CGROUP_INET6_CONNECT,
+        "sendmsg4" => BPF_CGROUP_UDP4_SENDMSG,
+        "sendmsg6" => BPF_CGROUP_UDP6_SENDMSG,
+        "recvmsg4" => BPF_CGROUP_UDP4_RECVMSG,
+        "recvmsg6" => BPF_CGROUP_UDP6_RECVMSG,
+        "getpeername4" => BPF_CGROUP_INET4_GETPEERNAME,
+        "getpeername6" => BPF_CGROUP_INET6_GETPEERNAME,
+        program::SOCK_RELEASE => BPF_CGROUP_INET_SOCK_RELEASE,
+        _ => return Err(io::Error::other("it is not a socket hook")),
+    } as u32)
 }

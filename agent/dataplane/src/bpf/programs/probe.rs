@@ -1,0 +1,66 @@
+//! Probes of the running kernel. Distributions backport BPF features, so its version number decides nothing.
+
+use aya::EbpfLoader;
+use aya::programs::Program;
+use aya::util::KernelVersion;
+use remuda_abi::names::program;
+use remuda_abi::stage::Stage;
+use remuda_ebpf_object::OBJECT;
+
+use crate::bpf;
+use crate::error::{Attempt, KernelError};
+
+/// The tc programs that are not stages.
+pub(super) const ENTRY_POINTS: [&str; 4] =
+    [program::ENDPOINT, program::UPLINK_EGRESS, program::UPLINK_INGRESS_L3, program::UPLINK_EGRESS_L3];
+
+/// Whether tc programs can be attached as links (tcx), which came with Linux 6.6.
+pub fn kernel_has_tcx() -> bool {
+    match bpf::query_tcx() {
+        Ok(()) => true,
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => false,
+        // The query needs privileges, and `remuda doctor` also runs without them.
+        Err(_) => KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(6, 6, 0)),
+    }
+}
+
+/// Loads every program that an IPv4 fleet needs, and unloads it again. Nothing is attached or pinned.
+///
+/// Needs root and takes about a second. The error names the first map or program that the kernel rejects.
+pub fn verify_on_this_kernel() -> Result<(), KernelError> {
+    let mut ebpf = EbpfLoader::new().load(OBJECT).attempt(|| "create the eBPF maps")?;
+    let stages = Stage::ALL.into_iter().filter(|stage| !stage.is_v6()).map(Stage::program);
+    // The socket hooks use the newest helpers and are quick to verify, so they go first.
+    let hooks = program::SOCKET.into_iter().chain([program::SOCK_RELEASE, program::UPLINK_XDP]);
+    for name in hooks.chain(ENTRY_POINTS).chain(stages) {
+        let loaded = match ebpf.program_mut(name) {
+            Some(Program::SchedClassifier(program)) => program.load(),
+            Some(Program::Xdp(program)) => program.load(),
+            Some(Program::CgroupSockAddr(program)) => program.load(),
+            Some(Program::CgroupSock(program)) => program.load(),
+            _ => return Err(KernelError::Unusable(format!("the embedded eBPF object has no program {name}"))),
+        };
+        loaded.map_err(|error| rejection(name, &error.to_string()))?;
+    }
+    Ok(())
+}
+
+/// The verifier's log is long. Its last line before the statistics is the reason.
+fn rejection(name: &str, log: &str) -> KernelError {
+    let is_statistics =
+        |line: &str| ["processed ", "verification time", "stack depth"].iter().any(|s| line.starts_with(s));
+    let reason = log.lines().rfind(|line| !line.trim().is_empty() && !is_statistics(line)).unwrap_or(log);
+    KernelError::Unusable(format!("the verifier rejected program {name}: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejection_quotes_only_the_verifiers_reason() {
+        let log = "0: (b7) r1 = 0\n1: (85) call 187\ninvalid func unknown#187\nprocessed 2 insns (limit 1000000)\n";
+        let text = rejection("connect4", log).to_string();
+        assert!(text.ends_with("program connect4: invalid func unknown#187"), "{text}");
+    }
+}
