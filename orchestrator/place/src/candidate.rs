@@ -23,6 +23,12 @@ pub struct Candidate {
     /// As the kernel names it; empty = not known.
     pub arch: String,
     pub underlay_ip: Option<Ipv4Addr>,
+    /// It runs a server.
+    pub is_manager: bool,
+    /// Its agent can receive images from the server.
+    pub receives_images: bool,
+    /// Most of its peers cannot reach it through the tunnel.
+    pub has_tunnel_fault: bool,
     pub cpu_milli: u64,
     pub memory_bytes: u64,
     pub runtimes: Vec<String>,
@@ -53,6 +59,8 @@ impl Candidate {
             engine_labels: facts.engine_labels.iter().map(pair).collect(),
             arch: facts.arch.clone(),
             underlay_ip: facts.underlay_ip.parse().ok(),
+            is_manager: facts.is_manager,
+            receives_images: facts.features.iter().any(|feature| feature == remuda_api::image::FEATURE),
             cpu_milli: facts.cpu_milli,
             memory_bytes: facts.memory_bytes,
             runtimes: facts.runtimes.clone(),

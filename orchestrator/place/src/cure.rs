@@ -57,6 +57,15 @@ fn steps(wish: &Wish, host: &Candidate) -> Option<Vec<Step>> {
     if !is_unsaid && !host.runtimes.iter().any(|known| known == wish.runtime.name()) {
         add(Effort::Other, format!("start a container engine on {name}"));
     }
+    if !rule::runs_platform(host, wish.platforms) {
+        return None;
+    }
+    if host.has_tunnel_fault && wish.pinned_node == 0 && wish.data.is_none() {
+        add(Effort::Other, format!("repair the tunnel to {name}: `remuda doctor --host {name}` shows the cause"));
+    }
+    if wish.is_image_pushed && !host.receives_images {
+        add(Effort::Other, format!("upgrade Remuda on {name}"));
+    }
     for constraint in wish.constraints.iter().filter(|constraint| !rule::meets(host, constraint)) {
         let (effort, words) = labelled(constraint, name)?;
         add(effort, words);
@@ -147,6 +156,7 @@ fn another_host(wish: &Wish) -> String {
     needs
         .extend((claim.memory_bytes > 0).then(|| format!("{} of memory", units::bytes_rounded_up(claim.memory_bytes))));
     needs.extend(wish.constraints.iter().map(ToString::to_string));
+    needs.extend((!wish.platforms.is_empty()).then(|| format!("platform {}", wish.platforms.join(" or "))));
     match needs.is_empty() {
         true => "add a host".to_owned(),
         false => format!("add a host with {}", needs.join(", ")),

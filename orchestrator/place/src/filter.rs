@@ -12,7 +12,11 @@ pub enum Lack {
     Other,
     NotReady(HostState),
     Availability(Availability),
+    Tunnel,
     Runtime,
+    Platform,
+    /// The agent is too old to receive a pushed image.
+    PushedImage,
     Constraint(usize),
     /// The host takes only containers with certain labels.
     Required,
@@ -35,6 +39,10 @@ pub fn lack(wish: &Wish, host: &Candidate) -> Option<Lack> {
     if host.availability != Availability::Active {
         return Some(Lack::Availability(host.availability));
     }
+    // A container that can run nowhere else is better off there than pending.
+    if host.has_tunnel_fault && wish.pinned_node == 0 && wish.data.is_none() {
+        return Some(Lack::Tunnel);
+    }
     let broken = || wish.rules.iter().position(|rule| !rule.affinity.soft && !rule.holds(host)).map(Lack::Rule);
     lack_of_kind(wish, host).or_else(broken).or_else(|| lack_of_room(wish, host))
 }
@@ -48,6 +56,12 @@ pub fn lack_of_kind(wish: &Wish, host: &Candidate) -> Option<Lack> {
     let is_unsaid = host.runtimes.is_empty() && wish.runtime == RuntimeKind::Process;
     if !is_unsaid && !host.runtimes.iter().any(|known| known == wish.runtime.name()) {
         return Some(Lack::Runtime);
+    }
+    if !rule::runs_platform(host, wish.platforms) {
+        return Some(Lack::Platform);
+    }
+    if wish.is_image_pushed && !host.receives_images {
+        return Some(Lack::PushedImage);
     }
     lack_of_label(wish, host).or_else(|| (!rule::is_let_in(wish.labels, host)).then_some(Lack::Required))
 }

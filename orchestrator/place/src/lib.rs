@@ -1,7 +1,7 @@
 //! Which host a container goes to: filter, score, explain, in one pass over the hosts.
 //!
 //! A host is left out by the first filter it fails ([`Lack`], in that order). Of the others the least [`Score`] wins:
-//! fewest soft rules given up, then the one that a rebalance
+//! no penalty for failing containers, then fewest soft rules given up, then the one that a rebalance
 //! chose, then the emptiest group of hosts that the service is spread over, then fewest containers
 //! of the service, then the least reserved, the fewest containers, one that has its image, the first name. So the counts of one service differ
 //! by at most one among hosts that can take it. What decided is told with the choice.
@@ -66,6 +66,12 @@ pub struct Wish<'a> {
     pub image: &'a str,
     /// Taken before all others if it fits: a rebalance chose it. 0 = none.
     pub toward: u32,
+    /// The platforms that its image runs on, such as `linux/arm64`. Empty means any.
+    pub platforms: &'a [String],
+    /// Its image comes from the server instead of a registry.
+    pub is_image_pushed: bool,
+    /// Hosts on which containers of the service keep failing. They are chosen only if no other host fits.
+    pub penalized: Vec<u32>,
 }
 
 impl<'a> Wish<'a> {
@@ -87,6 +93,9 @@ impl<'a> Wish<'a> {
             placement: Placement::Spread,
             image: "",
             toward: 0,
+            platforms: &[],
+            is_image_pushed: false,
+            penalized: Vec::new(),
         }
     }
 }

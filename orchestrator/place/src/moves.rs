@@ -111,7 +111,7 @@ impl Plan<'_> {
         best
     }
 
-    /// The score of where it is, without it, and of every other host that can take it and keeps as many soft rules.
+    /// The score of where it is, without it, and of every other host that can take it, has no penalty and keeps as many soft rules.
     fn compare<'h>(
         &'h self,
         wish: &Wish<'h>,
@@ -123,7 +123,7 @@ impl Plan<'_> {
         let stay = score(from);
         let others = (0..self.hosts.len()).filter(|at| *at != from && may(&self.hosts[*at]));
         let fitting = others.filter(|at| lack(wish, &self.hosts[*at]).is_none()).map(|at| (at, score(at)));
-        (stay, fitting.filter(|(_, score)| score.given_up <= stay.given_up).collect())
+        (stay, fitting.filter(|(_, score)| !score.is_penalized && score.given_up <= stay.given_up).collect())
     }
 
     /// Evens out how many containers hosts have, whosever they are.

@@ -52,6 +52,7 @@ pub(crate) fn meets(host: &Candidate, constraint: &Constraint) -> bool {
         "node.hostname" => host.name.eq_ignore_ascii_case(wanted),
         "node.id" => wanted.parse() == Ok(host.node_id),
         "node.ip" => wanted.parse().is_ok_and(|net: Ipv4Network| host.underlay_ip.is_some_and(|ip| net.contains(ip))),
+        "node.role" => wanted.eq_ignore_ascii_case(if host.is_manager { "manager" } else { "worker" }),
         "node.platform.os" => wanted.eq_ignore_ascii_case("linux"),
         "node.platform.arch" => arch(&host.arch).eq_ignore_ascii_case(arch(wanted)),
         key => is_value(label(host, key), wanted),
@@ -69,8 +70,21 @@ pub(crate) fn label<'a>(host: &'a Candidate, key: &str) -> Option<&'a String> {
 
 /// Images say `amd64` and `arm64` where kernels say `x86_64` and `aarch64`.
 fn arch(name: &str) -> &str {
-    let names = [("x86_64", "amd64"), ("aarch64", "arm64")];
+    let names = [("x86_64", "amd64"), ("aarch64", "arm64"), ("armv7l", "arm"), ("i686", "386")];
     names.iter().find(|(kernels, _)| name.eq_ignore_ascii_case(kernels)).map_or(name, |(_, images)| images)
+}
+
+/// Whether the host can run an image for one of `platforms`, each `OS[/ARCH[/VARIANT]]` or a bare architecture.
+pub(crate) fn runs_platform(host: &Candidate, platforms: &[String]) -> bool {
+    let own = arch(&host.arch);
+    let runs = |platform: &String| {
+        let mut parts = platform.split('/').skip_while(|part| part.eq_ignore_ascii_case("linux"));
+        parts
+            .next()
+            .map(arch)
+            .is_none_or(|wanted| wanted.eq_ignore_ascii_case(own) || (wanted, own) == ("386", "amd64"))
+    };
+    platforms.is_empty() || own.is_empty() || platforms.iter().any(runs)
 }
 
 /// This host takes containers with these labels.

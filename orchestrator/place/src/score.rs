@@ -9,6 +9,8 @@ use crate::{Candidate, Claim, Wish, explain, rule};
 /// How well a host fits: the least is the best. Compared field by field.
 #[derive(Clone, Copy, Debug)]
 pub struct Score<'a> {
+    /// Containers of the service keep failing on the host.
+    pub is_penalized: bool,
     /// Soft rules it does not keep: how many, and which, the first rule being the highest bit.
     pub given_up: (u32, u64),
     is_other: bool,
@@ -24,6 +26,7 @@ impl<'a> Score<'a> {
     pub(crate) fn of(wish: &Wish<'a>, host: &'a Candidate, spread: [u32; SPREAD_MAX]) -> Score<'a> {
         let (reserved, containers) = (reserved_permille(host), host.containers);
         Score {
+            is_penalized: wish.penalized.contains(&host.node_id),
             given_up: given_up(wish, host),
             is_other: wish.toward != host.node_id,
             spread,
@@ -38,7 +41,7 @@ impl<'a> Score<'a> {
     }
 
     fn key(&self) -> impl Ord + use<'a> {
-        (self.given_up, self.is_other, self.spread, self.of_service, self.fullness)
+        (self.is_penalized, self.given_up, self.is_other, self.spread, self.of_service, self.fullness)
     }
 
     /// Looked at only where all else is equal.
