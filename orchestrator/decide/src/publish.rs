@@ -14,6 +14,7 @@ use remuda_api::assignment::{
     Assignment, Attachment, Container, Endpoint, Environment, Fleet, Node, Registry, Service, ServiceDns, ServicePort,
 };
 use remuda_api::dns::Link;
+use remuda_api::image::Prefetch;
 use remuda_api::resource::HostState;
 use remuda_api::spec::{EndpointMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
 use remuda_api::traffic::Balance;
@@ -140,7 +141,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         leaving: service.removing,
         host_firewall: service.spec.traffic.host_firewall,
         images: images(service),
-        prefetch: None,
+        prefetch: prefetch(service),
         dns: ServiceDns::told(&service.spec.dns),
         links: external
             .services
@@ -150,6 +151,21 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
             .chain(sidekicks)
             .collect(),
     }
+}
+
+/// The image that an update needs hosts to pull.
+fn prefetch(service: &state::Service) -> Option<Prefetch> {
+    let pull = service.rollout.pull.as_ref().filter(|_| service.rollout.is_under_way())?;
+    let spec = &service.spec;
+    Some(Prefetch {
+        image: spec.image.clone()?,
+        digest: spec.image_digest.clone().unwrap_or_default(),
+        is_pushed: spec.image_is_pushed,
+        platform: spec.engine.platform.clone(),
+        pull: spec.engine.pull.clone(),
+        node_ids: pull.node_ids.iter().copied().collect(),
+        request: pull.request,
+    })
 }
 
 /// The images of the service's current and kept revisions.

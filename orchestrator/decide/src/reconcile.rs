@@ -9,11 +9,16 @@
 
 mod addresses;
 mod depends;
+mod failing;
 mod heir;
 mod leave;
 mod members;
 mod moving;
+mod numbers;
+mod one_shot;
 mod pending;
+mod prefetch;
+mod replace;
 pub mod revisions;
 mod seats;
 mod sidekicks;
@@ -24,8 +29,7 @@ mod update;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use remuda_api::names;
-use remuda_api::resource::{Availability, HostState};
+use remuda_api::resource::HostState;
 
 pub use leave::CONFIRM_TIMEOUT_MS;
 
@@ -34,6 +38,8 @@ pub use crate::workload::single;
 pub(crate) use addresses::taken_blocks;
 use leave::{advance_leaving, retire_surplus};
 use moving::{advance_moving, start_moving};
+pub(crate) use numbers::create;
+use numbers::{create_missing, reclaim_names};
 use pending::place_pending;
 use update::follow_specs;
 pub(crate) use update::revive;
@@ -42,14 +48,15 @@ pub use update::{confirm, go_back, pause, resume};
 use crate::health;
 use crate::network::balancer;
 use crate::publish::rings;
-use crate::state::{Claim, Container, Service, State};
+use crate::state::{Container, Service, State};
 use crate::workload::blobs;
-use crate::workload::place::{self, Candidate};
+use crate::workload::place;
 use crate::workload::{runtime, volumes};
 
 /// Brings the records in line with what is declared and with what hosts said.
 pub fn reconcile(state: &mut State, now_ms: u64) {
-    forget_lost(state);
+    one_shot::finish(state);
+    forget_lost(state, now_ms);
     single::note_ends(state, now_ms);
     untie(state);
     health::judge(state, now_ms);
@@ -57,11 +64,13 @@ pub fn reconcile(state: &mut State, now_ms: u64) {
     seats::assign(state);
     follow_specs(state, now_ms);
     retire_unfit(state, now_ms);
+    failing::follow(state, now_ms);
     start_moving(state, now_ms);
     retire_surplus(state, now_ms);
     create_missing(state, now_ms);
     sidekicks::follow(state, now_ms);
     seats::assign(state);
+    reclaim_names(state);
     depends::release_services(state);
     place_pending(state, now_ms);
     depends::release_containers(state);
@@ -72,6 +81,7 @@ pub fn reconcile(state: &mut State, now_ms: u64) {
     balancer::announce(state, now_ms);
     health::ask(state);
     rings::follow(state);
+    state.vacancies.clear();
 }
 
 /// Something will change at this time although nobody says anything (unix ms).
@@ -80,6 +90,7 @@ pub fn next_deadline_ms(state: &State) -> Option<u64> {
         leave::next_deadline_ms,
         moving::next_deadline_ms,
         update::next_deadline_ms,
+        failing::next_deadline_ms,
         health::next_deadline_ms,
         single::next_deadline_ms,
     ];
@@ -87,7 +98,13 @@ pub fn next_deadline_ms(state: &State) -> Option<u64> {
 }
 
 /// Containers of hosts that are no longer in the fleet.
-fn forget_lost(state: &mut State) {
+fn forget_lost(state: &mut State, now_ms: u64) {
+    let is_orphan = |c: &&Arc<Container>| c.node_id != 0 && !state.nodes.contains_key(&c.node_id);
+    let orphans = state.containers.values().filter(is_orphan).filter(|c| c.is_wanted() && !c.is_done);
+    for container in orphans.cloned().collect::<Vec<_>>() {
+        state.vacancies.push(container.vacancy());
+        state.add_to_history(&container, now_ms);
+    }
     heir::outlive_hosts(state);
     let State { nodes, containers, .. } = state;
     let exists = |id: u32| id == 0 || nodes.contains_key(&id);
@@ -131,7 +148,7 @@ fn is_outdone(container: &Container, service: &Service) -> bool {
 
 /// The n of `<stack>-<service>-<n>`.
 pub fn number(container: &Container) -> u32 {
-    container.name.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or(0)
+    container.replica()
 }
 
 fn wanted_counts(state: &State) -> BTreeMap<u32, u32> {
@@ -142,63 +159,6 @@ fn wanted_counts(state: &State) -> BTreeMap<u32, u32> {
     counts
 }
 
-fn create_missing(state: &mut State, now_ms: u64) {
-    let counts = wanted_counts(state);
-    for service in state.services.values().cloned().collect::<Vec<_>>() {
-        if !service.is_active() || !service.spec.has_containers() || service.sidekick_of != 0 {
-            continue;
-        }
-        if service.is_global() {
-            for node_id in hosts_without(state, &service) {
-                create(state, &service, node_id, 1, now_ms);
-            }
-            continue;
-        }
-        let mut next = 1;
-        for _ in counts.get(&service.id).copied().unwrap_or(0)..service.scale {
-            next = create(state, &service, 0, next, now_ms) + 1;
-        }
-    }
-}
-
-/// Hosts that a global service belongs on and is not on.
-fn hosts_without(state: &State, service: &Service) -> Vec<u32> {
-    let present: BTreeSet<u32> =
-        state.containers_of(service.id).filter(|c| c.is_wanted()).map(|c| c.pinned_node.max(c.node_id)).collect();
-    let claim = Claim::default();
-    let wish = place::wish(state, service, runtime::of(state, service), &claim, 0);
-    let belongs = |host: &Candidate| {
-        host.state == HostState::Ready
-            && host.availability == Availability::Active
-            && place::lack_of_kind(&wish, host).is_none()
-    };
-    let hosts = state.nodes.values().filter(|node| !present.contains(&node.id));
-    hosts.map(|node| place::host(node, state.host_state(node.id))).filter(belongs).map(|h| h.node_id).collect()
-}
-
-/// A new record under the lowest free number from `from` on; answers the number.
-pub(crate) fn create(state: &mut State, service: &Service, pinned_node: u32, from: u32, now_ms: u64) -> u32 {
-    let service = &*service.as_made_now();
-    let name_of = |n: u32| names::container_name(&service.stack, &service.name, n);
-    let number = (from..).find(|n| !state.containers.contains_key(&name_of(*n))).unwrap_or(u32::MAX);
-    let container = Container {
-        name: name_of(number),
-        stack: service.stack.clone(),
-        service: service.name.clone(),
-        service_id: service.id,
-        pinned_node,
-        heir_of: heir::inherited(state, service, pinned_node),
-        spec_revision: service.spec_revision,
-        created_ms: now_ms,
-        ..Container::default()
-    };
-    if let Some(held) = state.services.get_mut(&service.id).filter(|held| held.rollout.knows(&container.name)) {
-        Arc::make_mut(held).rollout.forget(&container.name);
-    }
-    state.containers.insert(container.name.clone(), Arc::new(container));
-    number
-}
-
 /// Services and stacks that are being removed and have no container left; a balancer goes after those it leads to.
 fn sweep(state: &mut State) {
     let mut busy: BTreeSet<u32> = state.containers.values().map(|container| container.service_id).collect();
@@ -206,8 +166,12 @@ fn sweep(state: &mut State) {
     let waits = |service: &&Arc<Service>| service.removing && balancer::targets(state, service).iter().any(leaving);
     let waiting: Vec<u32> = state.services.values().filter(waits).map(|service| service.id).collect();
     busy.extend(waiting);
+    let count = state.services.len();
     state.services.retain(|id, service| !service.removing || busy.contains(id));
-    let State { stacks, services, .. } = state;
+    let State { stacks, services, histories, .. } = state;
+    if services.len() != count {
+        histories.retain(|_, history| services.contains_key(&history.service_id));
+    }
     let living: BTreeSet<&str> = services.values().map(|service| service.stack.as_str()).collect();
     stacks.retain(|name, _| living.contains(name.as_str()));
 }

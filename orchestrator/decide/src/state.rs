@@ -7,7 +7,9 @@ mod answered;
 mod blob;
 mod container;
 mod environment;
+mod failure;
 mod health;
+mod history;
 mod live;
 mod names;
 mod network;
@@ -33,19 +35,21 @@ use serde::{Deserialize, Serialize};
 
 pub use answered::Answered;
 pub use blob::Blob;
-pub use container::{Container, Decided, Revived, Stage, Verdict};
+pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
 pub use environment::Environment;
+pub use failure::{Failing, Penalty};
 pub(crate) use health::Asked;
 pub use health::{Checkers, Recreation};
+pub use history::{History, Past};
 pub use live::{Copies, Live, Vote};
 pub use names::replica_name;
 pub use network::Network;
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
 pub use ring::Ring;
-pub use rollout::{About, Phase, REVISIONS_MAX, Revision, Rollout};
+pub use rollout::{About, Phase, Pull, REVISIONS_MAX, Revision, Rollout};
 pub use service::{Rest, Service};
-pub use volume::Volume;
+pub use volume::{Declaration, Volume};
 
 /// Events kept, oldest forgotten first: a day of a busy small fleet.
 pub const EVENTS_MAX: usize = 2_000;
@@ -66,8 +70,10 @@ pub struct State {
     pub networks: BTreeMap<String, Arc<Network>>,
     /// Secrets and configs, by id ([`Blob::id`]).
     pub blobs: BTreeMap<String, Arc<Blob>>,
-    /// By container name.
+    /// By key ([`Container::name`]). Use [`State::container_named`] for a name that a user gave.
     pub containers: BTreeMap<String, Arc<Container>>,
+    /// By replica name.
+    pub histories: BTreeMap<String, Arc<History>>,
     /// By frontend id.
     pub rings: BTreeMap<u32, Arc<Ring>>,
     /// By hex SHA-256 of the secret.
@@ -84,6 +90,8 @@ pub struct State {
     pub live: BTreeMap<u32, Live>,
     /// Not stored: which hosts check which containers.
     pub checkers: Arc<Checkers>,
+    /// Not stored: replicas that lost their container in this change.
+    pub vacancies: Vec<Vacancy>,
 }
 
 /// What belongs to the fleet as a whole.

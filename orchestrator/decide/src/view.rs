@@ -2,6 +2,7 @@
 
 mod change;
 mod containerless;
+mod history;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ use crate::state::{self, HostPort, Rest, State};
 use crate::workload::{place, volumes};
 
 pub use change::revisions;
+pub use history::history;
 
 pub fn container(state: &State, container: &state::Container) -> Container {
     let status = container.status.clone().unwrap_or_default();
@@ -106,7 +108,7 @@ pub fn service(state: &State, service: &state::Service) -> Service {
     if !service.spec.has_containers() {
         return containerless::service(state, service);
     }
-    let containers: Vec<_> = state.containers_of(service.id).collect();
+    let containers: Vec<_> = state.containers_of(service.id).filter(|container| counts(state, container)).collect();
     let wanted = containers.iter().filter(|container| container.is_wanted());
     let count = |test: &dyn Fn(&state::Container) -> bool| wanted.clone().filter(|c| test(c)).count() as u32;
     let behind = count(&|container| !container.is_current(service));
@@ -151,11 +153,29 @@ pub fn service(state: &State, service: &state::Service) -> Service {
             None => wanted
                 .clone()
                 .find_map(|c| reason(state, c).filter(|_| shown_health(state, c) != Health::Healthy))
+                .or_else(|| pulling(state, service))
                 .or_else(|| contended(state, service)),
         },
         change,
         labels: service.spec.service_labels.clone(),
     }
+}
+
+/// A global service counts only the hosts that are up, as in Swarm. Its sidekicks do the same.
+fn counts(state: &State, container: &state::Container) -> bool {
+    let primary = state.containers.get(&container.beside).map_or(container, |primary| primary);
+    container.is_done || !state.is_down(primary.pinned_node)
+}
+
+/// The hosts whose pull an update is waiting for.
+fn pulling(state: &State, service: &state::Service) -> Option<String> {
+    let awaited = service.rollout.awaited_hosts.iter().filter(|_| service.rollout.is_under_way());
+    let mut hosts = awaited.filter_map(|node_id| state.nodes.get(node_id));
+    let first = &hosts.next()?.name;
+    Some(match hosts.count() {
+        0 => format!("pulling the new image on {first}"),
+        more => format!("pulling the new image on {first} and {more} more"),
+    })
 }
 
 /// A port it publishes on every host that a program of some host listens on as well, since after it was accepted.
@@ -203,7 +223,11 @@ pub fn resting(state: &State, stack: &str) -> Vec<String> {
 fn desired(state: &State, service: &state::Service) -> u32 {
     match service.is_global() {
         _ if !service.is_active() => 0,
-        true => state.containers_of(service.id).filter(|container| container.is_wanted()).count() as u32,
+        true => state.containers_of(service.id).filter(|c| c.is_wanted() && counts(state, c)).count() as u32,
+        false if service.sidekick_of != 0 => {
+            let absent = state.containers_of(service.id).filter(|c| c.is_wanted() && !counts(state, c)).count();
+            service.wanted().saturating_sub(absent as u32)
+        }
         false => service.wanted(),
     }
 }
@@ -289,6 +313,8 @@ pub fn host(state: &State, node: &state::Node) -> Host {
 
 fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
     let live = state.live.get(&node.id).cloned().unwrap_or_default();
+    let penalized = state.services.values().filter(|s| s.penalties.get(&node.id).is_some_and(|one| one.is_confirmed));
+    let penalties = penalized.map(|service| format!("containers of {} keep failing on this host", service.path()));
     Host {
         name: node.name.clone(),
         node_id: node.id,
@@ -304,7 +330,7 @@ fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
         version: node.facts.product_version.clone(),
         engine: Some(node.facts.engine.clone()).filter(|engine| !engine.is_empty()),
         reason: Some(live.reason).filter(|reason| !reason.is_empty()),
-        problems: live.problems,
+        problems: live.problems.into_iter().chain(penalties).collect(),
         is_manager: node.facts.is_manager,
         conditions: live.tunnel_fault.into_iter().collect(),
     }

@@ -7,4 +7,5 @@ pub mod rollout;
 pub mod runtime;
 pub mod sidekicks;
 pub mod single;
+pub(crate) mod templates;
 pub mod volumes;

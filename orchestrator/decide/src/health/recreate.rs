@@ -22,6 +22,7 @@ use remuda_api::spec::RestartPolicy;
 use super::evidence::{Finding, Outside};
 use super::{inside, settled_ms};
 use crate::state::{Container, Recreation, Service, State, Verdict};
+use crate::workload::volumes;
 
 /// Wait between two replacements in one service, milliseconds, when the one before helped.
 const GAP_MIN_MS: u64 = 1_000;
@@ -64,6 +65,8 @@ pub(super) fn next_deadline_ms(state: &State) -> Option<u64> {
 /// Writes down that `name` is being replaced.
 pub(super) fn remember(state: &mut State, name: &str, now_ms: u64) {
     let Some(lost) = state.containers.get(name).cloned() else { return };
+    // The verdict was not stored yet when the container left.
+    state.add_to_history(&lost, now_ms);
     if let Some(service) = state.services.get_mut(&lost.service_id) {
         let service = Arc::make_mut(service);
         service.recreation = service.recreation.after(&lost.verdict, now_ms);
@@ -116,7 +119,18 @@ fn is_replaceable(state: &State, container: &Container) -> bool {
         let node = state.nodes.get(&container.pinned_node);
         node.is_some_and(|node| node.availability == Availability::Active)
     };
-    state.host_state(container.node_id) == HostState::Ready && (container.pinned_node == 0 || is_active())
+    // Checks from other hosts cannot pass through a broken tunnel, and a replacement would run on the same host.
+    let is_cut_off = state.has_tunnel_fault(container.node_id) && is_bound_to_host(state, container);
+    !is_cut_off
+        && state.host_state(container.node_id) == HostState::Ready
+        && (container.pinned_node == 0 || is_active())
+}
+
+fn is_bound_to_host(state: &State, container: &Container) -> bool {
+    let has_data = |service: &Arc<Service>| matches!(volumes::pin(state, service, container.seat), Ok(Some(_)));
+    container.pinned_node != 0
+        || !container.beside.is_empty()
+        || state.services.get(&container.service_id).is_some_and(has_data)
 }
 
 /// Since when an unhealthy container is known to be so (unix ms, may lie ahead): somebody could have said otherwise by

@@ -4,17 +4,27 @@ use std::collections::BTreeMap;
 
 use remuda_api::assignment::{Container, ServicePort};
 use remuda_api::engine::EngineSpec;
-use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, RestartPolicy, ServiceSpec};
+use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, RestartPolicy, RuntimeKind, ServiceSpec};
 
 use super::{attachments, full_network};
 use crate::state::{self, Stage, State, replica_name};
-use crate::workload::{blobs, volumes};
+use crate::workload::templates::Expander;
+use crate::workload::{blobs, sidekicks, volumes};
+
+/// One of Docker's default capabilities. Agents drop it unless the assignment adds it.
+const NET_RAW: &str = "NET_RAW";
 
 /// The record of a container on its own host.
 pub(super) fn told(state: &State, container: &state::Container) -> Option<Container> {
     let service = state.services.get(&container.service_id)?.as_of(container.spec_revision);
     let service = service.as_ref();
-    let body = body_at(state, service, container.seat);
+    let mut body = body_at(state, service, container.seat);
+    if let Some(expander) = Expander::of(state, service, &service.spec, container) {
+        expand(&mut body, &expander);
+    }
+    if container.runtime == RuntimeKind::Docker && has_net_raw(state, service) {
+        body.engine.get_or_insert_default().cap_add.push(NET_RAW.into());
+    }
     Some(Container {
         name: container.name.clone(),
         endpoint_id: container.endpoint_id,
@@ -38,11 +48,38 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
     })
 }
 
+fn expand(body: &mut Container, expander: &Expander) {
+    expander.expand(&mut body.hostname);
+    body.environment.iter_mut().for_each(|pair| expander.expand_value(pair));
+    for mount in body.engine.iter_mut().flat_map(|engine| &mut engine.mounts) {
+        expander.expand(&mut mount.source);
+        expander.expand(&mut mount.target);
+        mount.driver_options.iter_mut().for_each(|pair| expander.expand_value(pair));
+    }
+}
+
+/// Whether a container gets `NET_RAW` without asking. On the overlay the dataplane drops spoofed packets, but in the
+/// host's network namespace nothing does.
+fn has_net_raw(state: &State, service: &state::Service) -> bool {
+    let owner =
+        if service.spec.network_mode == NetworkMode::Shared { sidekicks::primary(state, service) } else { service };
+    // The primary's container can be of any kept revision.
+    let past = owner.history.iter().filter(|_| owner.id != service.id).map(|revision| &revision.spec);
+    let is_on_host = past.chain([&owner.spec]).any(|spec| spec.network_mode == NetworkMode::Host);
+    let mut listed = service.spec.engine.cap_add.iter().chain(&service.spec.engine.cap_drop);
+    let is_decided =
+        listed.any(|name| [NET_RAW, "ALL"].contains(&name.to_ascii_uppercase().trim_start_matches("CAP_")));
+    service.allows_net_raw && state.fleet.settings.host_access && !is_on_host && !is_decided
+}
+
 /// The host name that the spec gives a container, with its domain name. Empty if the spec has none.
 pub(super) fn host_name(state: &State, container: &state::Container) -> String {
     let Some(service) = state.services.get(&container.service_id) else { return String::new() };
     let spec = service.spec_as_of(container.spec_revision);
-    let Some(name) = spec.hostname.clone() else { return String::new() };
+    let Some(mut name) = spec.hostname.clone() else { return String::new() };
+    if let Some(expander) = Expander::of(state, service, spec, container) {
+        expander.expand(&mut name);
+    }
     match spec.engine.domainname.as_str() {
         "" => name,
         domain => format!("{name}.{domain}"),
@@ -52,7 +89,12 @@ pub(super) fn host_name(state: &State, container: &state::Container) -> String {
 /// What every container of a service is made of, but for its runtime, which is each container's own. Two services with
 /// equal bodies and runtimes need no restart between them.
 pub fn body(state: &State, service: &state::Service) -> Container {
-    body_at(state, service, 0)
+    let mut body = body_at(state, service, 0);
+    // Templates stay unexpanded here, so the same text must compare differently once it is a template.
+    if service.spec.templates {
+        body.labels.push("remuda.templates=true".into());
+    }
+    body
 }
 
 /// With the volumes of this seat.

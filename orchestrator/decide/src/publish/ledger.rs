@@ -52,6 +52,8 @@ struct Told {
     container: Arc<state::Container>,
     service: Arc<state::Service>,
     stack: Option<Arc<state::Stack>>,
+    /// The environment's setting, which decides on `NET_RAW`.
+    host_access: bool,
     encoded: Bytes,
     /// What it finds as files.
     blobs: Vec<Blob>,
@@ -207,8 +209,10 @@ impl Told {
     fn of(state: &State, container: &Arc<state::Container>, before: Option<&Told>) -> Told {
         let service = &state.services[&container.service_id];
         let stack = state.stacks.get(&service.stack);
+        let host_access = state.fleet.settings.host_access;
         let is_same = |before: &&Told| {
-            Arc::ptr_eq(&before.container, container)
+            before.host_access == host_access
+                && Arc::ptr_eq(&before.container, container)
                 && Arc::ptr_eq(&before.service, service)
                 && before.stack.as_ref().map(Arc::as_ptr) == stack.map(Arc::as_ptr)
         };
@@ -219,7 +223,14 @@ impl Told {
                 (told.encode_to_vec().into(), blobs::needed(std::slice::from_ref(&told)))
             }
         };
-        Told { container: container.clone(), service: service.clone(), stack: stack.cloned(), encoded, blobs }
+        Told {
+            container: container.clone(),
+            service: service.clone(),
+            stack: stack.cloned(),
+            host_access,
+            encoded,
+            blobs,
+        }
     }
 }
 

@@ -11,14 +11,16 @@ use remuda_api::spec::NetworkMode;
 
 use crate::state::{Container, Service, State};
 
-/// The address that a new container of `service` will get: that of one on its way out that has no heir yet.
-pub(super) fn inherited(state: &State, service: &Service, pinned_node: u32) -> Option<Ipv4Addr> {
+/// The address that a new container of `service` will get: that of one on its way out that has no heir yet,
+/// preferably of the same replica.
+pub(super) fn inherited(state: &State, service: &Service, pinned_node: u32, number: u32) -> Option<Ipv4Addr> {
     if !service.spec.retain_ip || service.spec.network_mode != NetworkMode::Managed {
         return None;
     }
     let is_promised = |ip| state.containers.values().any(|container| container.heir_of == Some(ip));
     let leaving = state.containers_of(service.id).filter(|c| !c.is_staying() && c.pinned_node == pinned_node);
-    leaving.filter_map(|container| container.ip).find(|ip| !is_promised(*ip))
+    let open = leaving.filter(|container| container.ip.is_some_and(|ip| !is_promised(ip)));
+    open.min_by_key(|container| container.replica() != number)?.ip
 }
 
 /// The address to place `container` with; None = any. Errors, in words, while another one still has it.
@@ -32,7 +34,9 @@ pub(super) fn address(state: &State, service: &Service, container: &Container) -
     }
     let Some(ip) = container.heir_of else { return Ok(None) };
     match state.containers.values().find(|other| other.ip == Some(ip)) {
-        Some(other) => Err(format!("waiting for {} to stop and release address {ip} (retain_ip)", other.name)),
+        Some(other) => {
+            Err(format!("waiting for {} to stop and release address {ip} (retain_ip)", state.public_name(other)))
+        }
         None => Ok(Some(ip)),
     }
 }
@@ -46,7 +50,11 @@ pub(super) fn keeps_address(state: &State, container: &Container) -> bool {
 pub(super) fn outlive_hosts(state: &mut State) {
     let is_orphan = |container: &Container| {
         let is_gone = container.node_id != 0 && !state.nodes.contains_key(&container.node_id);
-        is_gone && container.pinned_node == 0 && container.is_wanted() && keeps_address(state, container)
+        is_gone
+            && container.pinned_node == 0
+            && container.is_wanted()
+            && !container.is_done
+            && keeps_address(state, container)
     };
     for name in super::names_where(state, is_orphan) {
         let Some(held) = state.containers.get(&name) else { continue };
@@ -55,6 +63,7 @@ pub(super) fn outlive_hosts(state: &mut State) {
             stack: held.stack.clone(),
             service: held.service.clone(),
             service_id: held.service_id,
+            seat: held.seat,
             heir_of: held.ip,
             spec_revision: held.spec_revision,
             created_ms: held.created_ms,

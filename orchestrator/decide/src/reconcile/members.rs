@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use remuda_api::resource::{ContainerState, Health, HostState};
+use remuda_api::resource::{ContainerState, Health};
 
-use crate::state::{Container, Service, State};
+use crate::state::{Container, Service, State, replica_name};
 use crate::workload::rollout::Member;
 use crate::workload::sidekicks;
 
@@ -29,8 +29,9 @@ pub(super) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
         let all =
             || std::iter::once(container).chain(new.iter().copied().filter(|other| other.beside == container.name));
         let failed = |one: &Arc<Container>| {
-            failure(one)
-                .map(|why| if one.name == container.name { why } else { format!("sidekick {}: {why}", one.name) })
+            failure(one).map(|why| {
+                if one.name == container.name { why } else { format!("sidekick {}: {why}", replica_name(&one.name)) }
+            })
         };
         Member {
             name: container.name.clone(),
@@ -44,20 +45,20 @@ pub(super) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
 
 /// It counts towards its service's scale, and its host can do what it is told: one that is dead holds up no other.
 pub(super) fn is_counted(state: &State, container: &Container) -> bool {
-    let is_away = state.is_lost(container.node_id) || state.host_state(container.node_id) == HostState::Dead;
-    container.is_staying() && (container.node_id == 0 || !is_away)
+    let can_rerun = container.is_done && container.pinned_node == 0 && container.beside.is_empty();
+    container.is_staying() && (can_rerun || !state.is_down(container.node_id))
 }
 
 /// One without a place is made of whatever its service says then.
 pub(super) fn is_behind(container: &Container, service: &Service) -> bool {
-    container.node_id != 0 && container.spec_revision != service.spec_revision
+    (container.node_id != 0 || container.is_done) && container.spec_revision != service.spec_revision
 }
 
 /// What has done its work serves as well as it ever will.
 fn serves_since_ms(container: &Container) -> Option<u64> {
     let is_new = container.status.as_ref().is_some_and(|status| status.spec_revision == container.spec_revision);
     match container.state() {
-        ContainerState::Complete if is_new => Some(0),
+        ContainerState::Complete if is_new || container.is_done => Some(0),
         _ if is_new && container.is_serving() => Some(container.verdict.since_ms),
         _ => None,
     }

@@ -77,7 +77,10 @@ fn misplaced(state: &State) -> BTreeSet<String> {
 /// Lets those leave that are replaced, or that nothing will replace.
 pub(super) fn advance_moving(state: &mut State, now_ms: u64) {
     let mut spare: BTreeMap<(u32, bool), i64> = BTreeMap::new();
-    for name in names_where(state, is_moving) {
+    let mut moving = names_where(state, is_moving);
+    // Those whose own replacement serves go first, so that no replica is left without a container.
+    moving.sort_by_cached_key(|name| !state.containers_of_replica(name).any(|c| c.is_staying() && serves(state, c)));
+    for name in moving {
         let Some(container) = state.containers.get(&name).cloned() else { continue };
         let is_single =
             state.services.get(&container.service_id).is_some_and(|service| single::takes_turns(state, service));

@@ -12,8 +12,8 @@ use remuda_api::resource::Health;
 use remuda_api::spec::RuntimeKind;
 
 use super::addresses::Used;
-use super::{depends, heir, number, seats, single};
-use crate::state::{Claim, Container, Decided, Service, State, Verdict};
+use super::{depends, heir, number, numbers, seats, single};
+use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};
 use crate::workload::place::{self, Candidate, Wish};
 use crate::workload::sidekicks::Whole;
 use crate::workload::{runtime, volumes};
@@ -68,8 +68,8 @@ fn place_round(state: &mut State, now_ms: u64) -> bool {
                 state.edit_container(&container.name, |c| c.pending_reason.clone_from(&why));
             }
             // A host that still has a container of this name refuses this one only, and an address is one's own.
-            let is_its_own = || room.hosts.iter().any(|host| host.leftovers.contains(&container.name));
-            if is_like_others(&container) && !is_its_own() {
+            let is_its_own = || room.hosts.iter().any(|host| host.leftovers.contains(replica_name(&container.name)));
+            if is_like_others(&container) && !is_its_own() && numbers::is_free(state, &service, &container).is_ok() {
                 refused.insert(service.id, why);
             }
         }
@@ -92,7 +92,7 @@ fn host_of_primary(state: &State, container: &Container) -> Result<u32, String> 
     if is_there {
         Ok(node_id)
     } else {
-        Err(format!("waiting for its primary container {} to be scheduled", container.beside))
+        Err(format!("waiting for its primary container {} to be scheduled", replica_name(&container.beside)))
     }
 }
 
@@ -119,18 +119,16 @@ fn place_one(
     }
     single::has_room(state, service.id, now_ms)?;
     seats::is_free(state, service, container)?;
+    numbers::is_free(state, service, container)?;
     let claim = Claim::of(&service.spec);
     let host_of_primary = host_of_primary(state, container)?;
     let whole = Whole::of(state, service, container.seat)?;
     let runtime = *room.runtimes.entry(service.id).or_insert_with(|| runtime::of(state, service));
     let kept = heir::address(state, service, container)?;
     let wish = Wish {
-        name: &container.name,
-        data: whole.data,
-        rules: place::rules(state, service),
+        name: replica_name(&container.name),
         toward: container.toward,
-        constraints: &whole.constraints,
-        ..place::wish(state, service, runtime, &whole.claim, container.pinned_node.max(host_of_primary))
+        ..whole.wish(state, service, runtime, container.pinned_node.max(host_of_primary))
     };
     let place::Choice { node_id, decision } = place::place(&wish, &room.hosts)?;
     let (endpoint_id, ip) = room.used.address(state, node_id, service.spec.network_mode, kept)?;
@@ -150,7 +148,7 @@ fn place_one(
         (c.heir_of, c.toward) = (None, 0);
         c.spec_revision = service.spec_revision;
         if container.node_id != 0 {
-            c.status = None;
+            (c.status, c.failing) = (None, None);
             c.verdict = Verdict { health: Health::Initializing, since_ms: now_ms, ..Verdict::default() };
         }
     });
@@ -167,12 +165,13 @@ fn not_for_two(state: &State, service: &Service) -> Option<(String, &'static str
         false => return None,
     };
     let mut leaving = state.containers_of(service.id).filter(|other| !other.is_wanted() && other.is_alive());
-    leaving.find(|other| !state.is_lost(other.node_id)).map(|other| (other.name.clone(), what))
+    leaving.find(|other| !state.is_lost(other.node_id)).map(|other| (state.public_name(other).into_owned(), what))
 }
 
 /// Remembers what is still on the lost host, and says that the container moved.
 fn leave_behind(state: &mut State, container: &Container, to: u32, now_ms: u64) {
     let leftover = single::leftover(state, container);
+    state.add_to_history(container, now_ms);
     let name_of = |state: &State, id| state.nodes.get(&id).map(|node| node.name.clone()).unwrap_or_default();
     let (from, to) = (name_of(state, container.node_id), name_of(state, to));
     if let Some(node) = state.nodes.get_mut(&container.node_id) {

@@ -11,8 +11,9 @@ use sha2::{Digest, Sha256};
 
 pub use crate::workload::rollout::open_upgrade;
 
+use super::replace::Room;
 use crate::stack::declare;
-use crate::state::{About, Container, Phase, REVISIONS_MAX, Revision, Rollout, Service, State};
+use crate::state::{About, Container, Phase, REVISIONS_MAX, Revision, Rollout, Service, State, replica_name};
 use crate::workload::rollout;
 use crate::{reconcile, view};
 
@@ -51,6 +52,10 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
         trim(state, &mut service);
         let number = held.map_or(0, |held| held.about.number.max(1)) + 1;
         service.about = About { number, cause: cause.to_owned(), author: author.to_owned(), created_ms: now_ms };
+        // An automatic rollback has no author and changes no rights.
+        if !author.is_empty() {
+            service.allows_net_raw = !state.keys.values().any(|key| key.name == author && !key.host_access);
+        }
         state.services.insert(service.id, Arc::new(service));
     }
 }
@@ -151,7 +156,7 @@ pub fn restart(state: &mut State, service: &Service) -> Result<String, String> {
 /// Lets another container of the same spec take the place of this one; the line that says so. With `start-first` it serves
 /// until that one does. Errors, in words, where it does not stand for itself.
 pub fn restart_one(state: &mut State, container: &Container, now_ms: u64) -> Result<String, String> {
-    let name = &container.name;
+    let name = state.public_name(container).into_owned();
     let held = state.services.get(&container.service_id).filter(|service| service.is_active());
     let Some(service) = held.filter(|_| container.is_staying()).cloned() else {
         return Err(format!("`{name}` is already being stopped or replaced"));
@@ -160,7 +165,7 @@ pub fn restart_one(state: &mut State, container: &Container, now_ms: u64) -> Res
     if !container.beside.is_empty() {
         return Err(format!(
             "`{name}` is a sidekick of {0}: run `remuda restart {0}` to replace both",
-            container.beside
+            replica_name(&container.beside)
         ));
     }
     if service.spec.job {
@@ -170,9 +175,10 @@ pub fn restart_one(state: &mut State, container: &Container, now_ms: u64) -> Res
         return Err(format!("{path} is being updated: check the progress with `remuda rollout status {path}`"));
     }
     let is_start_first = rollout::pace(&service.spec, Phase::Updating).order == UpdateOrder::StartFirst;
-    match is_start_first && !service.is_global() && service.spec.network_mode != NetworkMode::Host {
-        true => state.edit_container(name, |container| container.is_superseded = true),
-        false => reconcile::leave(state, name, now_ms),
+    let may_be_two = !service.is_global() && service.spec.network_mode != NetworkMode::Host && !container.is_done;
+    match is_start_first && may_be_two && Room::of(state).allows_start_first(state, &service, container) {
+        true => state.edit_container(&container.name, |container| container.is_superseded = true),
+        false => reconcile::leave(state, &container.name, now_ms),
     }
     Ok(format!("{name}: replaced"))
 }

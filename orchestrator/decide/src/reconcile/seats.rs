@@ -1,5 +1,5 @@
-//! Volumes with `per_container`: a service of n containers has seats 1 to n, each with volumes of its own. Names of containers change
-//! when they are replaced, and seats do not: the successor takes the seat, once the one before has let go of its files.
+//! Volumes of single replicas: each seat of a service has volumes of its own. The seat is the replica number, except in services whose
+//! containers an earlier release renumbered. A successor takes the seat once the one before has let go of its files.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,9 +7,10 @@ use std::sync::Arc;
 use crate::state::{Container, Service, State};
 use crate::workload::volumes;
 
-/// Gives the lowest free seat to whoever needs one; a sidekick has that of its primary.
+/// Gives a seat to whoever needs one: the inherited one, else its number, else the lowest free one; a sidekick has that of its primary.
 pub(super) fn assign(state: &mut State) {
-    if !state.stacks.values().any(|stack| stack.volumes.values().any(|volume| volume.per_container)) {
+    let has_own = state.stacks.values().any(|stack| stack.volumes.values().any(|volume| volume.per_container));
+    if !has_own && !state.services.values().any(|service| service.spec.templates) {
         return;
     }
     let seated =
@@ -19,10 +20,15 @@ pub(super) fn assign(state: &mut State) {
             state.containers_of(service.id).filter(|c| c.is_staying()).cloned().collect();
         staying.sort_by_key(|container| super::number(container));
         // Who has no place yet has nothing to keep: one that was to leave may stay after all.
-        let (settled, open): (Vec<_>, Vec<_>) = staying.iter().partition(|c| c.seat != 0 && c.node_id != 0);
-        let taken: BTreeSet<u32> = settled.iter().map(|container| container.seat).collect();
-        let given = open.into_iter().zip((1..).filter(|seat| !taken.contains(seat)));
-        for (container, seat) in given.filter(|(container, seat)| container.seat != *seat) {
+        let (settled, mut open): (Vec<_>, Vec<_>) = staying.iter().partition(|c| c.seat != 0 && c.node_id != 0);
+        let mut taken: BTreeSet<u32> = settled.iter().map(|container| container.seat).collect();
+        open.retain(|container| container.seat == 0 || !taken.insert(container.seat));
+        // Containers of an earlier release can have numbers above the scale, which a new stack would not find again.
+        let is_usable = |number: u32| number <= service.scale || service.spec.templates;
+        let (own, other): (Vec<_>, Vec<_>) =
+            open.into_iter().partition(|c| is_usable(c.replica()) && taken.insert(c.replica()));
+        let own = own.into_iter().map(|container| (container, container.replica()));
+        for (container, seat) in own.chain(other.into_iter().zip((1..).filter(|seat| !taken.contains(seat)))) {
             state.edit_container(&container.name, |container| container.seat = seat);
         }
     }
@@ -43,7 +49,9 @@ pub(super) fn is_free(state: &State, service: &Service, container: &Container) -
     let may_run = |other: &Container| other.node_id != 0 && !other.is_shelved() && !state.is_lost(other.node_id);
     let mut others = state.containers_of(service.id).filter(|other| other.name != container.name);
     match others.find(|other| other.seat == container.seat && may_run(other)) {
-        Some(other) => Err(format!("waiting for {} to stop and release its volumes (per_container)", other.name)),
+        Some(other) => {
+            Err(format!("waiting for {} to stop and release its volumes (per_container)", state.public_name(other)))
+        }
         None => Ok(()),
     }
 }

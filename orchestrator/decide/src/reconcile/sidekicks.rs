@@ -21,8 +21,7 @@ pub(super) fn follow(state: &mut State, now_ms: u64) {
     let sidekicks = state.services.values().filter(|service| service.sidekick_of != 0 && service.is_active());
     for sidekick in sidekicks.cloned().collect::<Vec<_>>() {
         for primary in alone(state, &sidekick) {
-            let number = create(state, &sidekick, 0, number(&primary), now_ms);
-            let name = remuda_api::names::container_name(&sidekick.stack, &sidekick.name, number);
+            let name = create(state, &sidekick, 0, number(&primary), now_ms);
             state.edit_container(&name, |container| container.beside.clone_from(&primary.name));
         }
     }

@@ -11,11 +11,16 @@ use remuda_api::spec::{PortSpec, PublishMode, Resources, ServiceMode, ServiceSpe
 mod avoided;
 mod beside;
 mod data;
+mod failing;
 mod heir;
 mod held;
 mod interrupted;
 mod jobs;
 mod misplaced;
+mod numbers;
+mod one_shot;
+mod prefetch;
+mod published;
 mod rebalance;
 mod restart;
 mod seats;

@@ -11,10 +11,11 @@ use std::sync::Arc;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{Availability, FieldError};
 use remuda_api::spec::{NetworkMode, RestartPolicy};
-use remuda_api::update::{FailureAction, UpdateOrder, UpdateSpec};
+use remuda_api::update::{FailureAction, UpdateSpec};
 
 use super::members::{counted, is_behind, is_counted, members};
-use super::{names_where, single};
+use super::replace::{self, Method, Replacement};
+use super::{names_where, prefetch, single};
 use crate::reconcile::revisions;
 use crate::stack::accept;
 use crate::stack::declare::{self, Declared};
@@ -22,11 +23,12 @@ use crate::state::{Claim, Container, Phase, Revision, Revived, Rollout, Service,
 use crate::workload::leave::leave;
 use crate::workload::place::{self, Candidate};
 use crate::workload::rollout::{self, Step};
-use crate::workload::{runtime, sidekicks, volumes};
+use crate::workload::{runtime, volumes};
 
 /// Something will change at this time although nobody says anything (unix ms).
 pub(super) fn next_deadline_ms(state: &State) -> Option<u64> {
-    let under_way = state.services.values().filter(|service| service.rollout.is_under_way());
+    let is_timed = |rollout: &Rollout| rollout.is_under_way() && rollout.awaited_hosts.is_empty();
+    let under_way = state.services.values().filter(|service| is_timed(&service.rollout));
     let due = under_way.filter_map(|service| {
         let pace = rollout::pace(&service.spec, service.rollout.phase);
         match rollout::next(&service.rollout, &pace, &counted(state, service), 0) {
@@ -67,7 +69,7 @@ pub(super) fn follow_specs(state: &mut State, now_ms: u64) {
 }
 
 fn advance(state: &mut State, service: &Service, now_ms: u64) {
-    let mut rollout = service.rollout.clone();
+    let mut rollout = Rollout { awaited_hosts: BTreeSet::new(), ..service.rollout.clone() };
     if rollout.phase == Phase::Settled {
         rollout = Rollout { generation: service.generation, ..revisions::begun(state, service) };
     }
@@ -79,7 +81,7 @@ fn advance(state: &mut State, service: &Service, now_ms: u64) {
         Step::Wait(_) => set(state, service.id, rollout),
         Step::Replace(names) => {
             set(state, service.id, rollout);
-            give_way(state, service, &names, &pace, now_ms);
+            replace_batch(state, service, &names, &pace, now_ms);
         }
         Step::Finish => conclude(state, service, rollout, now_ms),
         Step::GiveUp(action, why) => give_up(state, service, rollout, action, &why, now_ms),
@@ -123,7 +125,7 @@ fn finish(state: &mut State, service: &Service, rollout: Rollout, now_ms: u64) {
     let is_news = rollout.phase == Phase::RollingBack && service.about.author.is_empty();
     let reason = if is_news { rollout.reason.clone() } else { String::new() };
     let (settled, failed) = (BTreeSet::new(), BTreeSet::new());
-    set(state, service.id, Rollout { phase, reason, settled, failed, ..rollout });
+    set(state, service.id, Rollout { phase, reason, settled, failed, pull: None, ..rollout });
     state.record(now_ms, kind, service.path(), words);
 }
 
@@ -155,42 +157,48 @@ fn pause_failed(state: &mut State, service: &Service, rollout: Rollout, now_ms: 
     set(state, service.id, Rollout { phase: Phase::Paused, ..rollout });
 }
 
-fn give_way(state: &mut State, service: &Service, names: &[String], pace: &UpdateSpec, now_ms: u64) {
+/// Replaces the named containers once their hosts have the new image.
+fn replace_batch(state: &mut State, service: &Service, names: &[String], pace: &UpdateSpec, now_ms: u64) {
+    let batch = replace::plan(state, service, names, pace.order);
+    let awaited = prefetch::request(state, service, &batch);
+    let Some(rollout) = state.services.get(&service.id).map(|held| held.rollout.clone()) else { return };
+    match awaited {
+        Ok(awaited_hosts) if awaited_hosts.is_empty() => give_way(state, service, &batch, now_ms),
+        Ok(awaited_hosts) => set(state, service.id, Rollout { awaited_hosts, ..rollout }),
+        // `continue` pauses too: it would stop containers that nothing can replace.
+        Err(why) => give_up(state, service, rollout, pace.failure_action, &why, now_ms),
+    }
+}
+
+fn give_way(state: &mut State, service: &Service, batch: &[Replacement], now_ms: u64) {
     let mut hosts = place::hosts(state);
-    let shares_network = sidekicks::shares_network(state, service);
-    for name in names {
-        let Some(container) = state.containers.get(name).cloned() else { continue };
-        let is_sidekick = service.sidekick_of != 0;
-        let is_kept = is_to_keep(service, &container);
-        let is_alone =
-            service.is_global() || is_sidekick || service.spec.network_mode == NetworkMode::Host || service.scale <= 1;
-        let may_be_two = !service.is_global() && !is_sidekick && !single::takes_turns(state, service);
-        let is_start_first = pace.order == UpdateOrder::StartFirst && may_be_two;
-        let is_in_place = !is_kept && !shares_network && (!container.is_serving() || (is_alone && !is_start_first));
-        match hosts.iter_mut().find(|host| host.node_id == container.node_id).filter(|_| is_in_place) {
-            Some(host) => change_in_place(state, service, &container, host, now_ms),
-            None if is_start_first && !is_kept => state.edit_container(name, |c| c.is_superseded = true),
-            None => {
+    for Replacement { container, method } in batch {
+        let name = &container.name;
+        let is_here = |host: &&mut Candidate| host.node_id == container.node_id && !state.is_down(host.node_id);
+        match (method, hosts.iter_mut().find(is_here)) {
+            (Method::InPlace, Some(host)) => change_in_place(state, service, container, host, now_ms),
+            (Method::StartFirst, _) => state.edit_container(name, |c| c.is_superseded = true),
+            _ => {
                 leave(state, name, now_ms);
-                state.edit_container(name, |c| c.is_kept = is_kept);
+                state.edit_container(name, |c| c.is_kept = *method == Method::Keep);
             }
         }
     }
 }
 
-/// An upgrade keeps what ran before it, and nothing that failed since.
-fn is_to_keep(service: &Service, container: &Container) -> bool {
-    let Rollout { keeps_old, from, .. } = service.rollout;
-    keeps_old && (from == 0 || from == container.spec_revision)
-}
-
 /// Its host makes it anew, if what its service now says can run there.
 fn change_in_place(state: &mut State, service: &Service, container: &Container, host: &mut Candidate, now_ms: u64) {
     let claim = Claim::of(&service.spec);
-    host.give_back(service.id, &container.claim);
+    // A finished container takes no room.
+    if !container.is_done {
+        host.give_back(service.id, &container.claim);
+    }
     if fits(state, service, container, &claim, host) && has_right_addresses(container, service) {
         host.take(service.id, &claim);
-        state.edit_container(&container.name, |c| (c.claim, c.spec_revision) = (claim, service.spec_revision));
+        state.add_to_history(container, now_ms);
+        state.edit_container(&container.name, |c| {
+            (c.claim, c.spec_revision, c.is_done, c.failing) = (claim, service.spec_revision, false, None);
+        });
         volumes::settle(state, service, container.seat, container.node_id);
     } else {
         host.occupy(&container.claim);
@@ -304,7 +312,7 @@ pub(crate) fn revive(state: &mut State, service_id: u32) {
     let Some(service) = state.services.get(&service_id).filter(is_free).cloned() else { return };
     let mut hosts = place::hosts(state);
     let kept: Vec<Arc<Container>> = state.containers_of(service_id).filter(|c| c.is_kept).cloned().collect();
-    let mut revived = 0;
+    let mut revived = Vec::new();
     for container in kept {
         let host = hosts.iter_mut().find(|host| host.node_id == container.node_id);
         let Some(host) = host.filter(|host| comes_back(state, &service, &container, host)) else { continue };
@@ -314,10 +322,12 @@ pub(crate) fn revive(state: &mut State, service_id: u32) {
             (c.stage, c.drains, c.is_kept) = (Stage::Wanted, false, false);
             c.revived = Some(Revived { started: status.started, restarts: status.restarts });
         });
-        revived += 1;
+        revived.push(container.replica());
     }
     let is_newer = |c: &Container| c.service_id == service_id && c.is_staying() && is_behind(c, &service);
-    for name in names_where(state, is_newer).into_iter().take(revived) {
+    let mut newer = names_where(state, is_newer);
+    newer.sort_by_cached_key(|name| !revived.contains(&state.containers[name].replica()));
+    for name in newer.into_iter().take(revived.len()) {
         state.edit_container(&name, |container| container.is_superseded = true);
     }
     let is_right_again = |c: &Container| c.service_id == service_id && c.is_superseded && !is_behind(c, &service);

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use remuda_api::engine::Mount;
 use remuda_api::event::EventKind;
-use remuda_api::names;
 use remuda_api::placement::{Beside, Move};
 use remuda_api::resource::{Availability, HostState};
 use remuda_api::spec::RestartPolicy;
@@ -42,7 +41,7 @@ pub fn plan(state: &State) -> Vec<Move> {
     let told = |step: place::Move| {
         let container = movable[step.piece].0;
         Move {
-            container: container.name.clone(),
+            container: state.public_name(container).into_owned(),
             stack: container.stack.clone(),
             service: container.service.clone(),
             from: host(container.node_id),
@@ -59,14 +58,13 @@ pub fn begin(state: &mut State, moves: Vec<Move>, now_ms: u64) -> Vec<Move> {
 
 fn begin_one(state: &mut State, step: &Move, now_ms: u64) -> Option<()> {
     let to = state.node_by_name(&step.to)?.id;
-    let container = state.containers.get(&step.container).filter(|held| is_settled(state, held))?.clone();
+    let container = state.container_named(&step.container).filter(|held| is_settled(state, held))?.clone();
     let is_there = state.nodes.get(&container.node_id).is_some_and(|node| node.name == step.from);
     let service = state.services.get(&container.service_id).filter(|_| is_there)?.clone();
-    state.edit_container(&step.container, |held| held.toward = to);
-    let number = reconcile::create(state, &service, 0, 1, now_ms);
-    let successor = names::container_name(&service.stack, &service.name, number);
+    state.edit_container(&container.name, |held| held.toward = to);
+    let successor = reconcile::create(state, &service, 0, container.replica(), now_ms);
     state.edit_container(&successor, |held| held.toward = to);
-    let message = format!("moving from {} to {} as {successor}", step.from, step.to);
+    let message = format!("moving from {} to {}", step.from, step.to);
     state.record(now_ms, EventKind::ContainerRebalanced, step.container.clone(), message);
     Some(())
 }
@@ -126,7 +124,7 @@ fn named(state: &State) -> BTreeSet<String> {
     for service in state.services.values().filter(|service| !service.spec.placement.affinities.is_empty()) {
         for rule in place::rules(state, service) {
             if let Beside::Container { name } = &rule.affinity.to {
-                names.insert(name.clone());
+                names.extend(state.container_named(name).map(|held| held.name.clone()));
             }
             if let Reach::Services(ids) = &rule.reach {
                 let theirs = state.containers.values().filter(|held| ids.contains(&held.service_id));

@@ -6,7 +6,7 @@ use remuda_api::moment::rfc3339;
 use remuda_api::placement::Why;
 
 use crate::reconcile::number;
-use crate::state::{Container, Service, State};
+use crate::state::{Container, Service, State, replica_name};
 use crate::workload::place::{self, Candidate, Claim, Wish};
 use crate::workload::{runtime, volumes};
 
@@ -36,7 +36,7 @@ fn one(state: &State, container: &Container, change: impl FnOnce(&Service) -> Ve
     let service = state.services.get(&container.service_id);
     let decided = container.decision.as_ref();
     Why {
-        container: container.name.clone(),
+        container: state.public_name(container).into_owned(),
         host: state.nodes.get(&container.node_id).map(|node| node.name.clone()),
         decided: decided.map(|decided| rfc3339(decided.at_ms)),
         decision: decided.map(|decided| decided.decision.clone()),
@@ -50,7 +50,7 @@ fn change(state: &State, service: &Service, container: &Container, hosts: &[Cand
     let Ok(data) = volumes::pin(state, service, container.seat) else { return Vec::new() };
     let claim = Claim::of(&service.spec);
     let wish = Wish {
-        name: &container.name,
+        name: replica_name(&container.name),
         data,
         rules: place::rules(state, service),
         ..place::wish(state, service, runtime::of(state, service), &claim, container.pinned_node)

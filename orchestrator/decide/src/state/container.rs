@@ -9,12 +9,13 @@ use remuda_api::resource::{ContainerState, Health};
 use remuda_api::spec::RuntimeKind;
 use serde::{Deserialize, Serialize};
 
-use super::{Claim, Service};
+use super::{Claim, Failing, Service};
 
 /// One container, from the wish for it until its host says it is gone.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Container {
+    /// The key: the name of its replica, followed by letters if another container of the replica had that key.
     pub name: String,
     pub stack: String,
     pub service: String,
@@ -48,7 +49,7 @@ pub struct Container {
     pub moving_since_ms: Option<u64>,
     /// A newer one is made in its place, and it serves until that one does.
     pub is_superseded: bool,
-    /// It did the work of a job: it takes nothing of its host any more, and nobody does that work again.
+    /// It did the work of a job or a one-shot service: it takes nothing of its host any more, and nobody does that work again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_done: bool,
     /// It is stopped and stays there: a change of its service may be taken back.
@@ -70,6 +71,17 @@ pub struct Container {
     pub status: Option<ContainerStatus>,
     /// The last verdict about it, kept so that a restarted server goes on from it.
     pub verdict: Verdict,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing: Option<Failing>,
+}
+
+/// What a replacement inherits from the container that it replaces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Vacancy {
+    pub service_id: u32,
+    pub replica: u32,
+    /// See [`Container::seat`].
+    pub seat: u32,
 }
 
 /// The last run of a container that was stopped on purpose: its end is no failure, and its next start no restart.
@@ -122,6 +134,10 @@ pub enum Stage {
 }
 
 impl Container {
+    pub(crate) fn vacancy(&self) -> Vacancy {
+        Vacancy { service_id: self.service_id, replica: self.replica(), seat: self.seat }
+    }
+
     pub fn is_wanted(&self) -> bool {
         self.stage == Stage::Wanted
     }

@@ -35,6 +35,21 @@ pub struct Rollout {
     /// No container that there is will do, whatever it is made of. Only within the change that begins it.
     #[serde(skip)]
     pub is_forced: bool,
+    /// The request to pull the new image before any container stops.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pull: Option<Pull>,
+    /// Hosts whose pull the next batch is waiting for.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaited_hosts: BTreeSet<u32>,
+}
+
+/// A request to some hosts to pull a service's image.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pull {
+    /// The store revision in which it was made. Hosts quote it in their answers.
+    pub request: u64,
+    pub node_ids: BTreeSet<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,14 @@
 //! The record of a service.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use remuda_api::resource::Health;
 use remuda_api::spec::{ServiceMode, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{About, Phase, Recreation, Revision, Rollout};
+use super::{About, Penalty, Phase, Recreation, Revision, Rollout};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -43,6 +44,12 @@ pub struct Service {
     /// Those it had before, oldest first.
     pub history: Vec<Revision>,
     pub rollout: Rollout,
+    /// Hosts that are ranked down for it, by node id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub penalties: BTreeMap<u32, Penalty>,
+    /// Its spec was last changed with a key that has host access, so its containers may have `NET_RAW` by default.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allows_net_raw: bool,
 }
 
 fn is_zero(id: &u32) -> bool {

@@ -27,4 +27,17 @@ pub struct Volume {
     pub host_path: String,
     /// As `remuda volume create` made it; None = a stack declares it.
     pub created: Option<VolumeSpec>,
+    /// How its stack declared it when it was created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub declaration: Option<Declaration>,
+}
+
+/// The entry of a stack's `volumes:` section that a volume was created from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Declaration {
+    /// The full name of the entry. The volumes of all replicas share it.
+    pub name: String,
+    /// SHA-256 of the driver and its options, in hex. The options can contain passwords.
+    pub digest: String,
 }

@@ -47,6 +47,7 @@ pub fn writes(old: &State, new: &State) -> Result<Vec<Write>, RecordError> {
     table("network", String::clone, &old.networks, &new.networks, &mut writes)?;
     table("blob", String::clone, &old.blobs, &new.blobs, &mut writes)?;
     table("container", String::clone, &old.containers, &new.containers, &mut writes)?;
+    table("history", String::clone, &old.histories, &new.histories, &mut writes)?;
     table("ring", number, &old.rings, &new.rings, &mut writes)?;
     table("token", String::clone, &old.tokens, &new.tokens, &mut writes)?;
     table("key", String::clone, &old.keys, &new.keys, &mut writes)?;
@@ -71,6 +72,7 @@ pub fn read(loaded: Loaded) -> Result<State, RecordError> {
             "network" => drop(state.networks.insert(id.into(), get(key, value)?)),
             "blob" => drop(state.blobs.insert(id.into(), get(key, value)?)),
             "container" => drop(state.containers.insert(id.into(), get(key, value)?)),
+            "history" => drop(state.histories.insert(id.into(), get(key, value)?)),
             "ring" => drop(state.rings.insert(parse(key, id)?, get(key, value)?)),
             "token" => drop(state.tokens.insert(id.into(), get(key, value)?)),
             "key" => drop(state.keys.insert(id.into(), get(key, value)?)),

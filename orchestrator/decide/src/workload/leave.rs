@@ -9,7 +9,9 @@ use crate::state::{Stage, State};
 /// something behind there.
 pub(crate) fn leave(state: &mut State, name: &str, now_ms: u64) {
     let revision = state.revision;
-    let Some(container) = state.containers.get(name) else { return };
+    let Some(container) = state.containers.get(name).cloned() else { return };
+    state.vacancies.push(container.vacancy());
+    state.add_to_history(&container, now_ms);
     if container.node_id == 0 {
         state.containers.remove(name);
         return;
@@ -24,6 +26,7 @@ pub(crate) fn leave(state: &mut State, name: &str, now_ms: u64) {
     let container = Arc::make_mut(container);
     container.stage = if serves { draining } else { Stage::Stopping };
     container.drains = serves;
+    container.failing = None;
 }
 
 /// Nobody is there to stop it: its host stops what it no longer is asked for, should it come back.

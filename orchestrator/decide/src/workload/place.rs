@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::placement::{Affinity, Beside, SERVICE_LABEL, STACK_LABEL};
 use remuda_api::resource::{Availability, HostState};
-use remuda_api::spec::RuntimeKind;
+use remuda_api::spec::{RuntimeKind, ServiceSpec};
 
 pub use remuda_place::*;
 
-use crate::state::{Node, Service, State};
+use crate::state::{Node, Service, State, replica_name};
 
 /// What a container of `service` asks of a host, wherever its data and whatever runs beside it.
 pub fn wish<'a>(
@@ -27,8 +27,16 @@ pub fn wish<'a>(
         pinned_node,
         placement: state.fleet.settings.placement,
         image: service.spec.image.as_deref().unwrap_or_default(),
+        platforms: if runtime == RuntimeKind::Docker { platforms(&service.spec) } else { &[] },
+        is_image_pushed: runtime == RuntimeKind::Docker && service.spec.image_is_pushed,
+        penalized: service.penalties.keys().copied().collect(),
         ..Wish::of(service.id, claim)
     }
+}
+
+/// The platform that the service asks for, or else those that its image supports.
+fn platforms(spec: &ServiceSpec) -> &[String] {
+    if spec.engine.platform.is_empty() { &spec.image_platforms } else { std::slice::from_ref(&spec.engine.platform) }
 }
 
 /// The affinities of `service` with where what they name is now. A global service has none: it is on every host.
@@ -55,7 +63,7 @@ fn reach(state: &State, affinity: &Affinity) -> Reach {
             let services = state.services.values().filter(|service| !service.removing && carries(service));
             Reach::Services(services.map(|service| service.id).collect::<BTreeSet<_>>())
         }
-        Beside::Container { name } => Reach::Node(state.containers.get(name).map_or(0, |held| held.node_id)),
+        Beside::Container { name } => Reach::Node(state.container_named(name).map_or(0, |held| held.node_id)),
     }
 }
 
@@ -77,7 +85,7 @@ pub fn host(node: &Node, state: HostState) -> Candidate {
         state: if node.ahead_generation == 0 { state } else { HostState::Joining },
         availability: node.availability,
         labels: node.labels.clone(),
-        leftovers: node.leftovers.iter().map(|leftover| leftover.name.clone()).collect(),
+        leftovers: node.leftovers.iter().map(|leftover| replica_name(&leftover.name).to_owned()).collect(),
         ..Candidate::of(&node.facts)
     }
 }
@@ -85,7 +93,11 @@ pub fn host(node: &Node, state: HostState) -> Candidate {
 /// Every host without what is placed on it, by id.
 pub fn empty_hosts(state: &State) -> BTreeMap<u32, Candidate> {
     let images = |id: u32| state.live.get(&id).map(|live| live.images.clone()).unwrap_or_default();
-    let empty = |node: &Node| Candidate { images: images(node.id), ..host(node, state.host_state(node.id)) };
+    let empty = |node: &Node| Candidate {
+        images: images(node.id),
+        has_tunnel_fault: state.has_tunnel_fault(node.id),
+        ..host(node, state.host_state(node.id))
+    };
     state.nodes.values().map(|node| (node.id, empty(node))).collect()
 }
 

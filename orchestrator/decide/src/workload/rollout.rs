@@ -7,7 +7,7 @@
 use remuda_api::spec::ServiceSpec;
 use remuda_api::update::{FailureAction, UpdateOrder, UpdateSpec};
 
-use crate::state::{Phase, Rollout, Service};
+use crate::state::{Phase, Rollout, Service, replica_name};
 
 /// One container that counts towards the scale of its service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub fn noted(held: &Rollout, pace: &UpdateSpec, members: &[Member], now_ms: u64)
             member.serves_since_ms.is_some_and(|since_ms| since_ms.saturating_add(pace.monitor_ms) <= now_ms);
         if let Some(why) = &member.failure {
             if rollout.failed.insert(member.name.clone()) {
-                rollout.reason = format!("{} failed: {why}", member.name);
+                rollout.reason = format!("{} failed: {why}", replica_name(&member.name));
             }
         } else if is_settled {
             rollout.settled.insert(member.name.clone());
@@ -108,7 +108,9 @@ pub fn next(rollout: &Rollout, pace: &UpdateSpec, members: &[Member], now_ms: u6
 
 /// Those that do not serve go first and cost nothing; then by name.
 fn batch(mut behind: Vec<&Member>, parallelism: u32) -> Vec<String> {
-    behind.sort_by_key(|member| (member.serves_since_ms.is_some(), member.name.len(), member.name.clone()));
+    behind.sort_by_key(|member| {
+        (member.serves_since_ms.is_some(), replica_name(&member.name).len(), member.name.clone())
+    });
     let idle = behind.iter().filter(|member| member.serves_since_ms.is_none()).count();
     let count = match parallelism {
         0 => behind.len(),

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::placement::Constraint;
-use remuda_api::spec::{NetworkMode, ServiceMode, ServiceSpec, StackSpec};
+use remuda_api::spec::{NetworkMode, RuntimeKind, ServiceMode, ServiceSpec, StackSpec};
 
 use crate::state::{Claim, Service, State};
-use crate::workload::place::Pin;
+use crate::workload::place::{self, Pin, Wish};
 use crate::workload::volumes;
 
 /// The stack as it is declared: a sidekick has the scale of its primary, whatever the file says.
@@ -73,5 +73,21 @@ impl Whole {
             };
         }
         Ok(whole)
+    }
+
+    /// The scheduling request for a container of `service` together with its sidekicks.
+    pub(crate) fn wish<'a>(
+        &'a self,
+        state: &State,
+        service: &'a Service,
+        runtime: RuntimeKind,
+        pinned_node: u32,
+    ) -> Wish<'a> {
+        Wish {
+            data: self.data.clone(),
+            rules: place::rules(state, service),
+            constraints: &self.constraints,
+            ..place::wish(state, service, runtime, &self.claim, pinned_node)
+        }
     }
 }

@@ -68,8 +68,8 @@ pub(crate) fn has_room(state: &State, service_id: u32, now_ms: u64) -> Result<()
     };
     let placed =
         state.containers_of(service.id).filter(runs).map(|held| (held.name.as_str(), held.node_id, held.is_wanted()));
-    let prefix = format!("{}-{}", service.stack, service.name);
-    let is_its = |left: &&Leftover| left.name.rsplit_once('-').is_some_and(|(of, _)| of == prefix);
+    let prefix = service.container_prefix();
+    let is_its = |left: &&Leftover| left.name.strip_prefix(&prefix).is_some_and(|number| !number.contains('-'));
     let left = state.nodes.values().flat_map(|node| {
         let left = node.leftovers.iter().filter(is_its);
         let left = left.filter(move |left| may_run(state, node.id, left.runs_for_ms, now_ms));

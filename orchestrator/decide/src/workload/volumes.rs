@@ -6,6 +6,7 @@
 //! brings to any host holds nobody. An external volume holds them where one of the fleet has this name and a host;
 //! whether one of another origin is there, the engine of the host says.
 
+mod changed;
 pub mod options;
 
 use std::collections::BTreeSet;
@@ -18,6 +19,8 @@ use remuda_api::spec::{ServiceSpec, VolumeSpec};
 use crate::state::{Container, Service, State, Volume};
 use crate::workload::place::Pin;
 use crate::workload::sidekicks;
+use crate::workload::templates::{self, Scope};
+pub use changed::changed_options;
 use options::{LOCAL, Place};
 
 /// Its data is on the host that made it.
@@ -35,8 +38,8 @@ pub fn keys(spec: &ServiceSpec) -> BTreeSet<&str> {
 fn meant(state: &State, service: &Service, seat: u32, key: &str) -> (String, VolumeSpec) {
     let of_stack = state.stacks.get(&service.stack).and_then(|stack| stack.volumes.get(key));
     let spec = of_stack.cloned().unwrap_or_default();
-    let name = spec.full_name(&service.stack, key);
-    if is_each(state, service, &spec) {
+    let name = templates::volume_name(service, spec.full_name(&service.stack, key), seat);
+    if spec.per_container && !sidekicks::primary(state, service).is_global() {
         return (format!("{name}_{}_{seat}", sidekicks::primary(state, service).name), spec);
     }
     let created = state.volumes.get(&name).and_then(|volume| volume.created.clone());
@@ -44,23 +47,47 @@ fn meant(state: &State, service: &Service, seat: u32, key: &str) -> (String, Vol
 }
 
 /// Each seat has its own; who runs once per host has that anyway.
-fn is_each(state: &State, service: &Service, spec: &VolumeSpec) -> bool {
-    spec.per_container && !sidekicks::primary(state, service).is_global()
+fn is_each(state: &State, service: &Service, key: &str, spec: &VolumeSpec) -> bool {
+    let is_numbered = || templates::scope(service, &spec.full_name(&service.stack, key)) == Scope::Replica;
+    (spec.per_container || (service.spec.templates && is_numbered())) && !sidekicks::primary(state, service).is_global()
 }
 
 /// Its containers, or those beside them, have volumes of their own.
 pub fn has_seats(state: &State, service: &Service) -> bool {
     let Some(stack) = state.stacks.get(&service.stack) else { return false };
     let has_any = |one: &Service| {
-        keys(&one.spec).into_iter().any(|key| stack.volumes.get(key).is_some_and(|spec| is_each(state, one, spec)))
+        keys(&one.spec).into_iter().any(|key| stack.volumes.get(key).is_some_and(|spec| is_each(state, one, key, spec)))
     };
     has_any(service) || sidekicks::of(state, service).any(|sidekick| has_any(sidekick))
 }
 
 /// Volumes that a container of a service mounts by name; with `seat` 0 only those that all share.
 fn mounted(state: &State, service: &Service, seat: u32) -> Vec<(String, VolumeSpec)> {
-    let all = keys(&service.spec).into_iter().map(|key| meant(state, service, seat, key));
-    all.filter(|(_, spec)| seat != 0 || !is_each(state, service, spec)).collect()
+    mounted_by_key(state, service, seat).into_iter().map(|(_, name, spec)| (name, spec)).collect()
+}
+
+/// The same with their keys. A volume whose name is still a template is not tracked.
+fn mounted_by_key<'a>(state: &State, service: &'a Service, seat: u32) -> Vec<(&'a str, String, VolumeSpec)> {
+    let tracked = |key: &'a str| {
+        let (name, spec) = meant(state, service, seat, key);
+        let is_known = templates::scope(service, &name) == Scope::Service;
+        (is_known && (seat != 0 || !is_each(state, service, key, &spec))).then_some((key, name, spec))
+    };
+    keys(&service.spec).into_iter().filter_map(tracked).collect()
+}
+
+/// Whether a container would leave data behind if it moved to another host: a local or external volume, an anonymous
+/// volume or a writable bind mount.
+pub(crate) fn has_local_data(state: &State, service: &Service, seat: u32) -> bool {
+    service.spec.engine.mounts.iter().any(|mount| match mount.kind.as_str() {
+        "volume" if mount.source.is_empty() => true,
+        "volume" => {
+            let (_, spec) = meant(state, service, seat, &mount.source);
+            spec.external || is_on_one_host(&spec)
+        }
+        "bind" => !mount.read_only,
+        _ => false,
+    })
 }
 
 /// A volume that no stack has to declare: whoever mounts one of this name gets it. Its data begins where it is mounted first.
@@ -169,9 +196,10 @@ pub fn pin(state: &State, service: &Service, seat: u32) -> Result<Option<Pin>, S
 pub fn settle(state: &mut State, service: &Service, seat: u32, node_id: u32) {
     let is_global = sidekicks::primary(state, service).is_global();
     let host = state.nodes.get(&node_id).map(|node| node.name.clone()).unwrap_or_default();
-    for (name, spec) in mounted(state, service, seat) {
+    for (key, name, spec) in mounted_by_key(state, service, seat) {
         // Somebody may have removed it and its record since it was declared.
         let held = remember(state, &service.stack, name, &spec);
+        changed::note(held, &service.stack, key, &spec);
         let decides = !is_global && is_on_one_host(&spec);
         let is_anothers = spec.external && !held.is_external;
         if decides && held.node_id == 0 {
@@ -221,7 +249,10 @@ pub fn view(state: &State, volume: &Volume) -> resource::Volume {
         stack: Some(volume.stack.clone()).filter(|stack| !stack.is_empty()),
         driver: volume.driver.clone(),
         host: (volume.node_id != 0).then(|| volume.host.clone()),
-        used_by: used_by(state, &volume.name).into_iter().map(|container| container.name.clone()).collect(),
+        used_by: used_by(state, &volume.name)
+            .into_iter()
+            .map(|container| state.public_name(container).into_owned())
+            .collect(),
     }
 }
 

@@ -47,11 +47,15 @@ fn what_is_made_anew_gets_the_address_once_the_old_one_is_gone() {
     let old = state.containers["s-web-1"].ip;
     leave(&mut state, "s-web-1", 0);
     step(&mut state);
-    let heir = state.containers["s-web-3"].clone();
+    let heir = state.containers["s-web-1b"].clone();
     assert_eq!((heir.node_id, heir.heir_of), (0, old));
-    assert!(heir.pending_reason.contains("waiting for s-web-1 to stop and release address"), "{}", heir.pending_reason);
+    assert!(
+        heir.pending_reason.contains("waiting for s-web-1a to stop and release address"),
+        "{}",
+        heir.pending_reason
+    );
     settle(&mut state);
-    assert_eq!((state.containers["s-web-3"].ip, addresses(&state)), (old, before));
+    assert_eq!((state.containers["s-web-1"].ip, addresses(&state)), (old, before));
     assert!(kept_blocks(&state).is_empty(), "it is in its host's block");
 }
 

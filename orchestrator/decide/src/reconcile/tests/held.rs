@@ -39,7 +39,9 @@ fn who_gets_the_name_of_one_that_failed_has_not_failed() {
     let failed = service.rollout.failed.first().expect("one").clone();
     leave(&mut play.state, &failed, play.now_ms);
     play.pass(2_000);
-    declare::scale(&mut play.state, service.id, 5);
+    // The replacement took the replica's other key, so the next one gets the key that failed.
+    let replacement = play.state.container_named("s-web-1").expect("replaced").name.clone();
+    leave(&mut play.state, &replacement, play.now_ms);
     play.pass(2_000);
     let rollout = play.web().rollout.clone();
     assert!(play.state.containers.contains_key(&failed) && !rollout.knows(&failed), "{rollout:?}");

@@ -12,7 +12,7 @@ fn a_successor_that_goes_with_its_host_is_made_again_before_the_next_one_gives_w
     let mut play = Play::new(quick(), 6);
     play.declare(quick(), 6, "2");
     step(&mut play.state);
-    let gone = play.state.containers["s-web-7"].node_id;
+    let gone = play.state.containers["s-web-1b"].node_id;
     let elsewhere = play.state.containers.values().filter(|c| c.node_id != gone && c.is_serving()).count();
     play.state.nodes.remove(&gone);
     step(&mut play.state);
@@ -31,9 +31,9 @@ fn one_that_is_to_be_kept_has_its_port_until_its_host_says_that_it_stays_stopped
     revisions::remember(&before, &mut state, "s", "admin", "", 0);
     revisions::keep_old(&before, &mut state, "s", true);
     step(&mut state);
-    assert_eq!(state.containers["s-web-2"].node_id, 0, "its host may be starting the first one");
+    assert_eq!(state.containers["s-web-1b"].node_id, 0, "its host may be starting the first one");
     settle(&mut state);
-    assert_eq!(state.containers["s-web-2"].node_id, 1);
+    assert_eq!(state.containers["s-web-1b"].node_id, 1);
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_successor_on_a_dead_host_stands_in_for_nobody() {
     let mut play = Play::new(update, 1);
     play.declare(update, 1, "2");
     play.pass(100);
-    let node_id = play.state.containers["s-web-2"].node_id;
+    let node_id = play.state.containers["s-web-1b"].node_id;
     play.state.live.get_mut(&node_id).expect("known").state = HostState::Dead;
     reconcile(&mut play.state, play.now_ms);
     assert!(play.state.containers["s-web-1"].is_serving());

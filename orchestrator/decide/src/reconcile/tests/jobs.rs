@@ -79,7 +79,7 @@ fn another_spec_begins_the_work_anew_once_the_old_one_has_ended() {
     let waits = state
         .containers
         .values()
-        .any(|c| c.pending_reason == "waiting for s-work-2 to stop, because both would run the same job");
+        .any(|c| c.pending_reason == "waiting for s-work-2a to stop, because both would run the same job");
     assert!(new(&state) == 0 && waits, "{:#?}", state.containers);
     settle(&mut state);
     assert_eq!((new(&state), state.containers.len()), (2, 2));

@@ -12,8 +12,8 @@ fn restarted(update: UpdateSpec) -> (usize, bool) {
     assert_eq!(revisions::restart_one(&mut play.state, &first, play.now_ms), Ok(format!("{}: replaced", first.name)));
     play.pass(3_000);
     assert_eq!(play.state.containers.len(), 3);
-    let held = play.state.containers.get(&first.name);
-    (play.least, held.is_none_or(|held| held.created_ms > first.created_ms))
+    let held = play.state.container_named(&first.name);
+    (play.least, held.is_some_and(|held| held.created_ms > first.created_ms))
 }
 
 #[test]

@@ -79,6 +79,6 @@ fn a_sidekick_that_fails_holds_the_change_of_its_primary() {
     declare_unit(&mut play, 3, ["2", "bad"]);
     play.pass(10_000);
     let rollout = &play.web().rollout;
-    assert!(rollout.phase == Phase::Paused && rollout.reason.contains("sidekick s-data-4: exited"), "{rollout:?}");
+    assert!(rollout.phase == Phase::Paused && rollout.reason.contains("sidekick s-data-1: exited"), "{rollout:?}");
     assert_eq!(serving(&play.state), 4, "two of each are as they were");
 }

@@ -1,0 +1,26 @@
+//! Records of containers that keep failing and of the hosts where they do.
+
+use serde::{Deserialize, Serialize};
+
+/// A container has failed and has not served for long since.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failing {
+    /// The first failure (unix ms).
+    pub since_ms: u64,
+    /// It has failed for long enough to be moved.
+    pub is_overdue: bool,
+}
+
+/// A host is ranked down for a service, because a container of the service kept failing there.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Penalty {
+    /// When it began and when it expires (unix ms).
+    pub since_ms: u64,
+    pub until_ms: u64,
+    /// The spec that failed.
+    pub spec_revision: u64,
+    /// The same spec served on another host, so the spec is not at fault and the penalty outlasts an update.
+    pub is_confirmed: bool,
+}
