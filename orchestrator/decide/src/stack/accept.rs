@@ -194,6 +194,10 @@ fn stack_name(state: &State, name: &str, spec: &StackSpec, faults: &mut Faults) 
 fn service_names(state: &State, stack: &str, spec: &StackSpec, faults: &mut Faults) {
     let environment = &state.fleet.environment;
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
+    let kept = state.services_of(stack).filter(|held| !spec.services.contains_key(&held.name));
+    let mut containers: BTreeMap<String, &str> = kept
+        .map(|held| (names::container_name(stack, &held.name, 1).to_ascii_lowercase(), held.name.as_str()))
+        .collect();
     for name in spec.services.keys() {
         let field = format!("services.{}", shown(name));
         if let Err(why) = names::check_service(stack, name) {
@@ -210,6 +214,12 @@ fn service_names(state: &State, stack: &str, spec: &StackSpec, faults: &mut Faul
             );
         }
         let here = (stack, name.as_str());
+        if let Some(twin) = containers.insert(names::container_name(stack, name, 1).to_ascii_lowercase(), name)
+            && !twin.eq_ignore_ascii_case(name)
+        {
+            let advice = "rename one of the services";
+            faults.add(&field, format!("its container names would collide with those of `{}`: {advice}", shown(twin)));
+        }
         let others = state.services.values().map(|other| (other.stack.as_str(), other.name.as_str()));
         let colliding = |other: &(&str, &str)| other.0 != stack && names::containers_could_collide(here, *other);
         for (other_stack, other_name) in others.filter(colliding) {
@@ -225,10 +235,10 @@ fn service_names(state: &State, stack: &str, spec: &StackSpec, faults: &mut Faul
 fn networks(spec: &StackSpec, faults: &mut Faults) {
     for (name, network) in &spec.networks {
         let field = format!("networks.{}", shown(name));
-        if let Err(why) = names::check_label(name) {
+        if let Err(why) = names::check_dotted(name) {
             faults.add(&field, format!("`{}` {why}", shown(name)));
         }
-        if let Some(Err(why)) = network.external.as_deref().map(names::check_label) {
+        if let Some(Err(why)) = network.external.as_deref().map(names::check_dotted) {
             faults.add(format!("{field}.external"), why.to_string());
         }
     }

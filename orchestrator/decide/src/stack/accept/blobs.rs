@@ -1,13 +1,11 @@
 //! Files that containers find secrets and configs in: at a path of their own, and of something that is there.
 
-use remuda_api::blob::BlobKind;
+use remuda_api::blob::{BlobKind, FILES_PER_SERVICE_MAX as FILES_MAX};
 use remuda_api::spec::ServiceSpec;
 
 use super::{Faults, shown};
 use crate::state::State;
 
-/// Files of one service: more than anybody has, and a bound on what one request can make a host do.
-const FILES_MAX: usize = 200;
 const MODE_MAX: u32 = 0o7777;
 
 pub(super) fn check(state: &State, name: &str, service: &ServiceSpec, faults: &mut Faults) {

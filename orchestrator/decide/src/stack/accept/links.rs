@@ -63,7 +63,7 @@ fn each(field: &str, links: &[Link], are_named: bool, at: &At, faults: &mut Faul
 }
 
 fn label(field: &str, name: &str, faults: &mut Faults) {
-    if let Err(why) = names::check_label(name) {
+    if let Err(why) = names::check_dotted(name) {
         faults.add(field, format!("`{}` {why}", shown(name)));
     }
 }

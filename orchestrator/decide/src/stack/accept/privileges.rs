@@ -67,6 +67,9 @@ pub fn of(state: &State, name: &str, service: &ServiceSpec, stack: &StackSpec) -
             "uses the host network: it can listen on any host port and reach the host's loopback services",
         );
     }
+    if service.traffic.link_local {
+        found.add("traffic.link_local", "can reach link-local addresses, such as the cloud's metadata service");
+    }
     for (index, mount) in service.engine.mounts.iter().enumerate() {
         if let Some(words) = of_mount(state, mount, stack) {
             found.add(&format!("engine.mounts[{index}]"), words);
@@ -126,16 +129,25 @@ fn host_path(state: &State, key: &str, volume: &VolumeSpec, stack: &str) -> Opti
     if let Some(path) = volumes::options::host_path(volume) {
         return Some(path.to_owned());
     }
-    let name = volume.full_name(stack, key);
-    // Those of single containers have more behind their names.
-    let named = state
-        .volumes
-        .range(name.clone()..)
-        .take_while(|(held, _)| **held == name || (volume.per_container && held.starts_with(&name)));
+    // A template in an option could expand to a bind mount.
+    if volume.driver_options.values().any(|value| value.contains("{{")) {
+        return Some("chosen by a template".to_owned());
+    }
+    // Those of single containers have more behind their names, and a template can expand to anything.
+    let full = volume.full_name(stack, key);
+    let (name, is_prefix) = full.split_once("{{").map_or((&*full, volume.per_container), |(start, _)| (start, true));
+    let is_same = |other: &str| other == name || (is_prefix && other.starts_with(name));
+    let named = state.volumes.range(name.to_owned()..).take_while(|(held, _)| is_same(held));
     let made = named.map(|(_, held)| held.host_path.clone()).find(|path| !path.is_empty());
     let declared = || {
         let of_stack = |held: &Arc<Stack>| {
-            let twins = held.volumes.iter().filter(|(key, twin)| twin.full_name(&held.name, key) == name);
+            let twins = held.volumes.iter().filter(|(key, twin)| {
+                let other = twin.full_name(&held.name, key);
+                match other.split_once("{{") {
+                    Some((start, _)) => name.starts_with(start) || is_same(start),
+                    None => other == full || (name != full && is_same(&other)),
+                }
+            });
             twins.filter_map(|(_, twin)| volumes::options::host_path(twin)).map(str::to_owned).next()
         };
         state.stacks.values().find_map(of_stack)

@@ -16,11 +16,6 @@ const MEMORY_MAX_BYTES: u64 = 1 << 50;
 const DAY_MS: u64 = 86_400_000;
 /// Arguments and environment of a process share what execve takes (128 KiB per string, 2 MiB in all).
 const STRING_MAX_BYTES: usize = 128 << 10;
-const SIGNALS: [&str; 12] = [
-    "SIGTERM", "SIGINT", "SIGQUIT", "SIGKILL", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH", "SIGABRT", "SIGALRM",
-    "SIGCONT", "SIGPIPE",
-];
-
 pub(super) fn check(name: &str, service: &ServiceSpec, stack: &StackSpec, faults: &mut Faults) {
     let at = |field: &str| format!("services.{}.{field}", shown(name));
     if let ServiceMode::Replicated { replicas: Some(replicas) } = service.mode
@@ -76,7 +71,11 @@ fn strings(service: &ServiceSpec, at: &At, faults: &mut Faults) {
         ("hostname", &service.hostname),
     ];
     let single = single.into_iter().filter_map(|(field, value)| value.as_ref().map(|value| (field, value)));
-    let pairs = [("environment", &service.environment), ("labels", &service.labels)];
+    let pairs = [
+        ("environment", &service.environment),
+        ("labels", &service.labels),
+        ("service_labels", &service.service_labels),
+    ];
     for (field, value) in words.chain(single) {
         check_string(&at(field), value, faults);
     }
@@ -107,7 +106,7 @@ fn networks(service: &ServiceSpec, stack: &StackSpec, at: &At, faults: &mut Faul
             faults.add(&field, "there is no such network in this stack: add it under `networks:`");
         }
         for alias in &how.aliases {
-            if let Err(why) = names::check_label(alias) {
+            if let Err(why) = names::check_dotted(alias) {
                 faults.add(format!("{field}.aliases"), format!("`{}` {why}", shown(alias)));
             }
         }
@@ -116,7 +115,7 @@ fn networks(service: &ServiceSpec, stack: &StackSpec, at: &At, faults: &mut Faul
         faults.add(at("networks"), "cannot be combined with this network_mode: remove one of them");
     }
     if !service.network_mode.is_reachable() {
-        if service.ports.iter().any(|port| port.published.is_some()) {
+        if service.ports.iter().any(|port| port.published.is_some() || port.auto_publish) {
             faults.add(at("ports"), "cannot be published, because this network_mode gives the containers no address");
         }
         if service.endpoint_mode == EndpointMode::Vip {
@@ -158,6 +157,5 @@ fn amounts(resource: &str, amount: u64, limit: u64) -> (String, String) {
 }
 
 fn is_signal(signal: &str) -> bool {
-    let full = if signal.starts_with("SIG") { signal.to_owned() } else { format!("SIG{signal}") };
-    SIGNALS.contains(&full.as_str()) || signal.parse::<u8>().is_ok_and(|number| (1..=64).contains(&number))
+    names::signal(signal).is_some() || signal.parse::<u8>().is_ok_and(|number| (1..=64).contains(&number))
 }

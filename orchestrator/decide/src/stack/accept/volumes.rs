@@ -2,6 +2,7 @@
 
 use remuda_api::engine::Mount;
 use remuda_api::spec::{ServiceSpec, StackSpec};
+use remuda_api::template;
 
 use super::{Faults, shown};
 
@@ -14,7 +15,8 @@ pub(super) fn check(spec: &StackSpec, faults: &mut Faults) {
     for (key, volume) in &spec.volumes {
         let field = format!("volumes.{}", shown(key));
         let name = volume.full_name(&spec.name, key);
-        if let Err(why) = check_name(&name) {
+        let example = template::validate(&name).map_err(|why| format!("the name is not a valid template: {why}"));
+        if let Err(why) = example.and_then(|example| check_name(&example)) {
             faults.add(&field, why);
         }
     }
@@ -33,6 +35,12 @@ fn mounts(name: &str, service: &ServiceSpec, spec: &StackSpec, faults: &mut Faul
         let at = |field: &str| format!("{base}[{index}].{field}");
         if let Some((field, why)) = fault(mount, spec) {
             faults.add(at(field), why);
+        }
+        let volume = spec.volumes.get(&mount.source).filter(|_| mount.kind == "volume");
+        if !service.templates && volume.and_then(|volume| volume.name.as_ref()).is_some_and(|name| name.contains("{{"))
+        {
+            faults
+                .add(at("source"), "the name of this volume is a template, and the service does not expand templates");
         }
         if !mount.target.starts_with('/') {
             faults.add(at("target"), format!("`{}` is not an absolute path", shown(&mount.target)));

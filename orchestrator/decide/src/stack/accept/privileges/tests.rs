@@ -146,3 +146,27 @@ fn a_volume_is_what_it_was_made_as_under_its_full_name() {
     let words = of(&state, "web", &service, &stack).remove(0).words;
     assert_eq!(words, "mounts host path /etc: it can read those files (volume sly)");
 }
+
+#[test]
+fn reaching_link_local_addresses_needs_host_access() {
+    let mut service = image(EngineSpec::default());
+    service.traffic.link_local = true;
+    let fields: Vec<String> = found(&service).into_iter().map(|(field, _)| field).collect();
+    assert_eq!(fields, ["services.web.traffic.link_local"]);
+}
+
+#[test]
+fn a_volume_template_that_could_lead_to_a_host_path_needs_host_access() {
+    let mut state = State::default();
+    state.volumes.insert("host-etc".into(), Volume { host_path: "/etc".into(), ..Volume::default() }.into());
+    let needs_access = |volume: VolumeSpec| {
+        let stack = StackSpec { volumes: BTreeMap::from([("data".to_owned(), volume)]), ..StackSpec::default() };
+        !of_volumes(&state, &stack).is_empty()
+    };
+    let named = |name: &str| VolumeSpec { name: Some(name.into()), ..VolumeSpec::default() };
+    assert!(!needs_access(named("data-{{.Task.Slot}}")));
+    assert!(needs_access(named(r#"host{{"-etc"}}"#)));
+    let options = [("type", "nfs"), ("device", ":/export"), ("o", r#"{{"bind"}}"#)];
+    let driver_options = options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    assert!(needs_access(VolumeSpec { driver_options, ..VolumeSpec::default() }));
+}
