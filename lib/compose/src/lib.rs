@@ -27,7 +27,8 @@ mod storage;
 mod variables;
 mod yaml;
 
-pub use document::limits::{FILE_MAX_BYTES, FILES_MAX_BYTES};
+pub use container::build::Build;
+pub use document::limits::{FILE_MAX_BYTES, FILES_MAX_BYTES, SHIPPED_FILES_MAX, SHIPPED_MOUNT_MAX_BYTES};
 pub use document::problem::{Notice, Position, Problem};
 pub use document::quantity;
 pub use document::sources::{Dialect, SourceFile, Sources};
@@ -35,6 +36,7 @@ pub use locate::{Located, locate};
 pub use print::{print, print_two};
 pub use project::project_name::name_in;
 pub use stack::contents::{Loaded, Missing, ReadBytes};
+pub use storage::shipping::{LocalFile, ReadTree, Shippable};
 pub use variables::dotenv;
 
 /// Reads the files of a stack.
@@ -47,10 +49,22 @@ pub fn load(sources: &Sources) -> Result<Loaded, Vec<Problem>> {
 
 /// Like [`load`], with the rules of `dialect` where `docker compose` and `docker stack` differ.
 pub fn load_as(sources: &Sources, dialect: Dialect) -> Result<Loaded, Vec<Problem>> {
+    read(sources, dialect, false)
+}
+
+/// Like [`load_as`], for a stack that is only displayed. As in `docker compose config`, errors that Docker detects only
+/// when it deploys, such as a port that is published twice, are warnings.
+pub fn load_for_display(sources: &Sources, dialect: Dialect) -> Result<Loaded, Vec<Problem>> {
+    read(sources, dialect, true)
+}
+
+fn read(sources: &Sources, dialect: Dialect, is_for_display: bool) -> Result<Loaded, Vec<Problem>> {
     let mut context = document::context::Context::new(sources);
     context.dialect = dialect;
-    let spec = stack::read(&mut context);
+    context.report.is_for_display = is_for_display;
+    let (spec, builds) = stack::read(&mut context);
+    let shippable = storage::shipping::select(&spec, &mut context);
     let missing = stack::contents::missing(&context);
     let notices = context.report.finish(&context.files)?;
-    Ok(Loaded { spec, notices, missing })
+    Ok(Loaded { spec, notices, missing, builds, shippable })
 }

@@ -10,24 +10,28 @@ use remuda_api::blob::BlobKind;
 use remuda_api::names;
 use remuda_api::spec::{Protocol, StackSpec};
 
-use crate::document::context::{Context, Dependency};
+use crate::container::build::Build;
+use crate::document::context::{Context, Dependency, Published};
 use crate::document::field::Field;
 use crate::document::limits::{FILE_MAX_BYTES, FILES_MAX, FILES_MAX_BYTES};
 use crate::document::problem::{Problem, shown};
 use crate::document::report::Place;
-use crate::document::sources::SourceFile;
+use crate::document::sources::{Dialect, SourceFile};
 use crate::document::value::Node;
-use crate::network::{links, networks};
+use crate::network::{links, networks, ports};
 use crate::project::format::Format;
-use crate::project::profiles;
 use crate::project::{self, Project};
+use crate::project::{profiles, project_name};
 use crate::scheduling::{depends_on, sidekicks};
 use crate::storage::{blobs, volumes, volumes_from};
+use crate::variables::templates;
 use crate::yaml::parse;
 use crate::{keys, rancher};
 
-/// The stack the files describe; what is wrong goes to the report, and the result then means nothing.
-pub(crate) fn read(context: &mut Context) -> StackSpec {
+/// The stack the files describe, and how to build its images; what is wrong goes to the report, and the result then
+/// means nothing.
+pub(crate) fn read(context: &mut Context) -> (StackSpec, Vec<Build>) {
+    let mut builds = Vec::new();
     let (files, rancher) = (context.sources.files, context.sources.rancher);
     let is_readable = check_files(files, rancher, context)
         && (rancher.is_none() || rancher::questions::answer(files.len() as u32, context));
@@ -35,13 +39,13 @@ pub(crate) fn read(context: &mut Context) -> StackSpec {
     let project = if is_readable { project::read(files.len() as u32, context) } else { None };
     check_name(project.as_ref(), context);
     if !is_readable {
-        return spec;
+        return (spec, builds);
     }
     let rancher = rancher.and_then(|_| parse::parse(files.len() as u32, context));
     if let Some(project) = project {
-        read_project(&project, rancher.as_deref(), &mut spec, context);
+        read_project(&project, rancher.as_deref(), &mut spec, &mut builds, context);
     }
-    spec
+    (spec, builds)
 }
 
 /// True if the files are few and small enough to be read; reported if not.
@@ -69,18 +73,24 @@ fn check_files(files: &[SourceFile], rancher: Option<&SourceFile>, context: &mut
     true
 }
 
-fn read_project(project: &Project, rancher: Option<&Node>, spec: &mut StackSpec, context: &mut Context) {
+fn read_project(
+    project: &Project,
+    rancher: Option<&Node>,
+    spec: &mut StackSpec,
+    builds: &mut Vec<Build>,
+    context: &mut Context,
+) {
     let (root, format) = (Field::root(&project.root), project.format);
     let rancher = rancher.map(Field::root);
     let section = rancher.as_ref().and_then(|rancher| rancher::section(rancher, &mut context.report));
     let overlays = section.as_ref().map(|section| rancher::services(section, &mut context.report)).unwrap_or_default();
     let known_before = context.report.has_problems();
     if format == Format::V1 {
-        read_services(&root, format, &overlays, spec, context);
+        read_services(&root, format, &overlays, spec, builds, context);
     } else {
         for section in keys::acted(&root, &keys::FILE, &mut context.report) {
             match section.key() {
-                "services" => read_services(&section, format, &overlays, spec, context),
+                "services" => read_services(&section, format, &overlays, spec, builds, context),
                 "networks" => networks::read_all(&section, &mut spec.networks, context),
                 "volumes" => volumes::read_all(&section, &mut spec.volumes, context),
                 "secrets" => spec.secrets = blobs::read_all(BlobKind::Secret, &section, context),
@@ -101,8 +111,10 @@ fn read_project(project: &Project, rancher: Option<&Node>, spec: &mut StackSpec,
         rancher::check_names(&overlays, names, &mut context.report);
     }
     rancher::balancer::check_targets(spec, context);
-    networks::warn_about_isolation(spec, context);
     check_networks(spec, context);
+    networks::use_host_network(spec);
+    networks::warn_about_isolation(spec, context);
+    ports::keep_private_without_address(spec);
     volumes::check_uses(spec, format, context);
     blobs::check_uses(spec, context);
     links::check(spec, rancher::is_alias, context);
@@ -111,6 +123,7 @@ fn read_project(project: &Project, rancher: Option<&Node>, spec: &mut StackSpec,
     check_published(context);
     check_dependencies(spec, context);
     depends_on::run_one_shots_once(spec, &context.references.without_restart);
+    templates::mark(spec, context);
 }
 
 /// The stack's name is one, and the files have no other.
@@ -121,7 +134,7 @@ fn check_name(project: Option<&Project>, context: &mut Context) {
     if let Some(field) = members.iter().find(|field| field.key() == "name" && !field.node.is_blank())
         && let Some(name) = field.text("the name of the stack", &mut context.report)
     {
-        if name == context.stack {
+        if project_name::normalised(name) == context.stack || name == context.stack {
             place = field.place();
         } else {
             let message = "the stack name from `-s` or COMPOSE_PROJECT_NAME takes precedence";
@@ -138,6 +151,7 @@ fn read_services(
     format: Format,
     overlays: &BTreeMap<&str, Field>,
     spec: &mut StackSpec,
+    builds: &mut Vec<Build>,
     context: &mut Context,
 ) {
     let mut names_lower = HashMap::new();
@@ -146,8 +160,8 @@ fn read_services(
         if format == Format::V1 && (name == "version" || name.starts_with("x-")) {
             continue;
         }
-        if let Some(message) = service_name_error(context.stack, name) {
-            entry.problem_at_key(message, &mut context.report);
+        if let Err(error) = names::check_service(context.stack, name) {
+            entry.problem_at_key(format!("service name {} {error}", shown(name)), &mut context.report);
         }
         if let Some(first) = names_lower.insert(name.to_ascii_lowercase(), entry.key_span) {
             let line = context.line(first, entry.key_span);
@@ -163,26 +177,10 @@ fn read_services(
         }
         let overlay = overlays.get(name);
         let merged = rancher::merge(&entry, overlay, format, &mut context.report);
-        let mut service = service::read(&entry.over(&merged.read), format, context);
+        let mut service = service::read(&entry.over(&merged.read), format, builds, context);
         rancher::complete(&entry, &merged, overlay, &mut service, context);
         spec.services.insert(name.to_owned(), service);
     }
-}
-
-fn service_name_error(stack: &str, name: &str) -> Option<String> {
-    let error = names::check_service(stack, name).err()?;
-    let excess_bytes = names::container_name(stack, name, u32::MAX).len().saturating_sub(names::LABEL_MAX_BYTES);
-    if excess_bytes == 0 || names::check_label(name).is_err() {
-        return Some(format!("service name {} {error}", shown(name)));
-    }
-    let together_bytes = stack.len() + name.len();
-    Some(format!(
-        "stack name {} and service name {} are {together_bytes} bytes long together, and container names allow {}: \
-         shorten the service name, or choose a shorter stack name with `-s`",
-        shown(stack),
-        shown(name),
-        together_bytes - excess_bytes
-    ))
 }
 
 /// Networks that services name exist.
@@ -195,7 +193,7 @@ fn check_networks(spec: &StackSpec, context: &mut Context) {
             Some(near) => format!("did you mean {}?", shown(near)),
             None => "add it under the top-level `networks:`".to_owned(),
         };
-        context.report.problem(place, format!("unknown network {}: {advice}", shown(&name)));
+        context.undefined(place, format!("unknown network {}: {advice}", shown(&name)));
     }
 }
 
@@ -203,13 +201,13 @@ fn check_networks(spec: &StackSpec, context: &mut Context) {
 fn check_published(context: &mut Context) {
     let mut published = std::mem::take(&mut context.references.published);
     published.sort_by(|one, other| one.place.cmp(&other.place));
-    let mut first_by_port: HashMap<(u16, Protocol), usize> = HashMap::new();
-    for (index, port) in published.iter().enumerate() {
-        let first = *first_by_port.entry((port.port, port.protocol)).or_insert(index);
-        if first == index {
+    let mut by_port: HashMap<(u16, Protocol), Vec<&Published>> = HashMap::new();
+    for port in &published {
+        let earlier = by_port.entry((port.port, port.protocol)).or_default();
+        let Some(first) = earlier.iter().find(|other| conflict(port, other)) else {
+            earlier.push(port);
             continue;
-        }
-        let first = &published[first];
+        };
         let message = format!(
             "port {}/{} is already published by service {} at {}: publish another port",
             port.port,
@@ -217,13 +215,22 @@ fn check_published(context: &mut Context) {
             shown(&first.service),
             context.line(first.place.span, port.place.span),
         );
-        context.report.problem(port.place.clone(), message);
+        context.report.deploy_problem(port.place.clone(), message);
     }
+}
+
+/// Whether two uses of one port exclude each other. The scheduler keeps services with the same `mode: host` port apart.
+fn conflict(one: &Published, other: &Published) -> bool {
+    let is_same_address = one.host_ip.zip(other.host_ip).is_none_or(|(one, other)| one == other);
+    is_same_address && !(one.is_host_mode && other.is_host_mode && one.service != other.service)
 }
 
 /// Services that others depend on exist, and no service waits for itself.
 fn check_dependencies(spec: &mut StackSpec, context: &mut Context) {
-    let dependencies = std::mem::take(&mut context.references.depends_on);
+    let mut dependencies = std::mem::take(&mut context.references.depends_on);
+    // `docker stack` does not check `depends_on`, so its files may have entries that cannot be met.
+    let is_swarm = context.dialect == Dialect::Swarm;
+    dependencies.iter_mut().for_each(|dependency| dependency.is_required &= !is_swarm);
     let mut edges: BTreeMap<&str, Vec<&Dependency>> = BTreeMap::new();
     for dependency in &dependencies {
         if spec.services.contains_key(&dependency.to) {
@@ -233,6 +240,11 @@ fn check_dependencies(spec: &mut StackSpec, context: &mut Context) {
         }
     }
     for (dependency, circle) in depends_on::circles(&edges) {
+        if is_swarm && let Some(service) = spec.services.get_mut(&dependency.from) {
+            service.depends_on.remove(&dependency.to);
+            context.report.notice(dependency.place.clone(), format!("this circular dependency is ignored: {circle}"));
+            continue;
+        }
         context.report.problem(
             dependency.place.clone(),
             format!("circular dependency: {circle}: remove one of these `depends_on`"),

@@ -2,5 +2,6 @@
 
 pub(crate) mod blobs;
 pub(crate) mod mounts;
+pub(crate) mod shipping;
 pub(crate) mod volumes;
 pub(crate) mod volumes_from;

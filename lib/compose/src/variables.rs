@@ -4,3 +4,4 @@ pub mod dotenv;
 pub(crate) mod env_file;
 pub(crate) mod environment;
 pub(crate) mod interpolate;
+pub(crate) mod templates;

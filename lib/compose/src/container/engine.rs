@@ -23,7 +23,7 @@ mod sysctl;
 mod text;
 mod ulimit;
 
-pub(crate) use host_name::read_hostname;
+pub(crate) use host_name::{read as read_extra_hosts, read_hostname};
 use text::{joined, read_word};
 
 /// Reads `entry` if it is one of the engine's keys.
@@ -82,5 +82,6 @@ pub(crate) fn report_lack(entry: &Field, report: &mut Report) {
 
 fn read_groups(field: &Field, report: &mut Report) -> Vec<String> {
     let items = field.items("a list of group names or IDs", report);
-    items.iter().map(|item| read_word(item, "a group name or ID", report)).collect()
+    let items = items.iter().filter(|item| !item.node.is_blank());
+    items.map(|item| read_word(item, "a group name or ID", report)).collect()
 }

@@ -1,6 +1,7 @@
 //! What travels along while a stack is read: inputs, the report, budgets, and what to check once all services are known.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use remuda_api::blob::{BlobKind, Content};
@@ -72,6 +73,24 @@ pub(crate) struct References {
     pub targets: Vec<Target>,
     /// Services that set no restart policy.
     pub without_restart: BTreeSet<String>,
+    /// Services by their `container_name`.
+    pub container_names: HashMap<String, String>,
+    /// Services that set `x-remuda.templates`.
+    pub templates: HashMap<String, bool>,
+    /// The different templates that were checked.
+    pub template_texts: BTreeSet<String>,
+    /// Absolute sources of bind mounts that were written relative to the project, and where.
+    pub relative_binds: Vec<(String, Place)>,
+    /// Services that set `x-remuda.ship_mounts`.
+    pub shipping: HashMap<String, (Shipping, Place)>,
+}
+
+/// Which bind mounts with a relative source a service copies to its hosts.
+pub(crate) enum Shipping {
+    Nothing,
+    All,
+    /// These paths in the container, in addition to the read-only mounts.
+    Targets(Vec<String>),
 }
 
 /// A service of this stack that a balancer leads to.
@@ -123,6 +142,9 @@ pub(crate) struct Dependency {
 pub(crate) struct Published {
     pub port: u16,
     pub protocol: Protocol,
+    /// `None` is every address.
+    pub host_ip: Option<IpAddr>,
+    pub is_host_mode: bool,
     pub service: String,
     pub place: Place,
 }
@@ -231,6 +253,14 @@ impl<'a> Context<'a> {
         match self.files.get(span.file as usize) {
             Some(file) if span.file != seen_from.file => format!("line {} of {}", span.line, shown(&file.name)),
             _ => format!("line {}", span.line),
+        }
+    }
+
+    /// Reports a reference to something that the files do not define. `docker stack` finds it only when it deploys.
+    pub(crate) fn undefined(&mut self, place: Place, message: String) {
+        match self.dialect {
+            Dialect::Compose => self.report.problem(place, message),
+            Dialect::Swarm => self.report.deploy_problem(place, message),
         }
     }
 

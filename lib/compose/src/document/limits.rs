@@ -67,3 +67,12 @@ pub(crate) const SHOWN_MAX_CHARS: usize = 60;
 
 /// Longest mark under a value, characters.
 pub(crate) const SPAN_MAX_CHARS: u32 = 200;
+
+/// Most files that one bind mount copies to the hosts. Each becomes a config and a mount of its own.
+pub const SHIPPED_FILES_MAX: usize = 64;
+
+/// Most data that one bind mount copies to the hosts, in bytes.
+pub const SHIPPED_MOUNT_MAX_BYTES: usize = 1024 * 1024;
+
+/// Most data that all bind mounts of a stack copy, in bytes. In base64 it takes two thirds of the largest request.
+pub(crate) const SHIPPED_STACK_MAX_BYTES: usize = 2 * 1024 * 1024;

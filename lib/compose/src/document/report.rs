@@ -12,6 +12,8 @@ use crate::document::value::Span;
 pub(crate) struct Report {
     problems: BTreeSet<(Place, String)>,
     dropped_count: usize,
+    /// The stack is only displayed. See [`Report::deploy_problem`].
+    pub is_for_display: bool,
     /// Message -> its first place and how many places there are.
     notices: BTreeMap<String, (Place, usize)>,
 }
@@ -41,6 +43,14 @@ impl Report {
             self.dropped_count += 1;
         } else {
             self.problems.insert((place(), message.into()));
+        }
+    }
+
+    /// Reports an error that Docker detects only when it deploys. It is a warning if the stack is only displayed.
+    pub(crate) fn deploy_problem(&mut self, place: Place, message: impl Into<String>) {
+        match self.is_for_display {
+            true => self.notice(place, format!("deploying this file will fail: {}", message.into())),
+            false => self.problem(place, message),
         }
     }
 
@@ -91,6 +101,12 @@ impl Report {
 /// Where this is in its file.
 pub(crate) fn position(files: &[File], span: Span) -> Position {
     Locator::new(files).at(span)
+}
+
+/// The positions of several spans, in one pass over each file if they are sorted.
+pub(crate) fn positions(files: &[File], spans: impl Iterator<Item = Span>) -> Vec<Position> {
+    let mut locator = Locator::new(files);
+    spans.map(|span| locator.at(span)).collect()
 }
 
 fn times(message: String, count: usize) -> String {

@@ -7,13 +7,19 @@ use crate::document::field::Field;
 use crate::document::problem::shown;
 use crate::document::quantity;
 use crate::document::report::Report;
+use crate::document::sources::Dialect;
 use crate::document::value::Value;
 use crate::keys;
 
 const EXPECTED: &str = "a shell command, or a list that begins with CMD, CMD-SHELL or NONE";
 
 /// The command; None when there is none or it is switched off, which switches off the image's own too.
-pub(crate) fn read(field: &Field, engine: &mut EngineSpec, report: &mut Report) -> Option<HealthCommand> {
+pub(crate) fn read(
+    field: &Field,
+    engine: &mut EngineSpec,
+    dialect: Dialect,
+    report: &mut Report,
+) -> Option<HealthCommand> {
     let mut entries = keys::acted(field, &keys::HEALTHCHECK, report);
     // An empty list selects the image's own check.
     entries
@@ -21,6 +27,10 @@ pub(crate) fn read(field: &Field, engine: &mut EngineSpec, report: &mut Report) 
     let (mut command, mut test, mut is_off) = (HealthCommand::new(Vec::new()), None, false);
     for entry in &entries {
         match entry.key() {
+            "test" if dialect == Dialect::Swarm && has_unknown_kind(entry) => {
+                let meaning = "as in Swarm, a list that does not begin with CMD, CMD-SHELL or NONE is not run";
+                keys::not_yet(entry.place(), "test", meaning, report);
+            }
             "test" => test = read_test(entry, report),
             // Zero selects the default, as in Docker.
             "retries" if entry.node.is_zero() => {}
@@ -50,6 +60,12 @@ pub(crate) fn read(field: &Field, engine: &mut EngineSpec, report: &mut Report) 
     }
 }
 
+fn has_unknown_kind(test: &Field) -> bool {
+    let Value::List(items) = &test.node.value else { return false };
+    let first = items.first().map(|item| &item.value);
+    matches!(first, Some(Value::Text { text, .. }) if !matches!(&**text, "CMD" | "CMD-SHELL" | "NONE"))
+}
+
 fn read_time(entry: &Field, command: &mut HealthCommand, report: &mut Report) {
     let (slot, range_ms) = match entry.key() {
         "interval" => (&mut command.interval_ms, limits::INTERVAL_MS),
@@ -61,6 +77,14 @@ fn read_time(entry: &Field, command: &mut HealthCommand, report: &mut Report) {
     if matches!(&entry.node.value, Value::Text { text, .. } if quantity::parse_duration_ms(text) == Some(0) && !text.contains(|c| matches!(c, '1'..='9')))
     {
         // Zero selects the default, as in Docker.
+        return;
+    }
+    if let Value::Text { text, .. } = &entry.node.value
+        && quantity::parse_duration_ms(text).is_some_and(|ms| ms > *range_ms.end())
+    {
+        let message = format!("this duration is reduced to the limit of {} h", range_ms.end() / 3_600_000);
+        report.notice(entry.place(), message);
+        *slot = *range_ms.end();
         return;
     }
     *slot = quantity::duration_ms(entry, range_ms, report).unwrap_or(*slot);

@@ -34,6 +34,7 @@ const EMPTY_IS_UNSET: &[&str] = &[
     "pid",
     "platform",
     "protocol",
+    "pull_policy",
     "published",
     "restart",
     "runtime",

@@ -39,7 +39,7 @@ macro_rules! tables {
     )* };
 }
 
-const NOTHING_BUILT: &str = "the image is not built, so it must already be in a registry or on the host";
+const NOT_PASSED: &str = "it is not passed to `docker build` (build the image yourself, and use `remuda image push`)";
 const NOTHING_MOUNTED: &str = "the image is not mounted in the container";
 const NO_MODEL: &str = "no model is started, and services receive no model endpoint";
 const NOT_RUN: &str = "the hook command does not run";
@@ -47,7 +47,6 @@ const NO_DEVICE: &str = "the container does not get these devices, and they do n
 const OWN_ADDRESSES: &str = "Remuda assigns addresses automatically, so the container will not have this address";
 const OWN_NETWORK: &str =
     "every network uses Remuda's built-in overlay, and the container has one interface for all of them";
-const OWN_NAMES: &str = "containers are named `<stack>-<service>-<number>`, so this name will not resolve";
 const WINDOWS: &str = "it applies only to Windows containers";
 const NO_REAL_TIME: &str = "the container gets no real-time CPU allocation";
 const DRIVER_OF_VOLUMES: &str = "volumes do not use this driver unless you set `driver` under the top-level `volumes:`";
@@ -87,8 +86,8 @@ tables! {
         noted("annotations", "the annotations are not set on containers (use `labels` instead)"),
         noted("attach", "it does not affect log output (pass service names to `remuda logs` instead)"),
         noted_in("blkio_config", Map(&BLKIO), "disk I/O is not limited or weighted"),
-        noted_in("build", Map(&BUILD), NOTHING_BUILT),
-        noted("container_name", OWN_NAMES),
+        now_in("build", Map(&BUILD)),
+        now("container_name"),
         noted("cpu_count", WINDOWS), noted("cpu_percent", WINDOWS),
         noted("cpu_rt_period", NO_REAL_TIME), noted("cpu_rt_runtime", NO_REAL_TIME),
         noted_in("credential_spec", Map(&CREDENTIAL_SPEC), WINDOWS),
@@ -118,8 +117,8 @@ tables! {
         now_in("ulimits", Named(&ULIMIT)), now("pid"), now("ipc"), now("cgroup_parent"),
         now("cpu_quota"), now("cpu_shares"), now("cpuset"), now("mem_limit"), now("mem_reservation"),
         now("memswap_limit"), outside(now("log_driver")), outside(now("log_opt")),
-        noted("build", NOTHING_BUILT), outside(noted("dockerfile", NOTHING_BUILT)),
-        noted("container_name", OWN_NAMES),
+        now("build"), outside(now("dockerfile")),
+        now("container_name"),
         now_in("extends", Map(&EXTENDS)),
         noted("mac_address", OWN_ADDRESSES),
         noted("mem_swappiness", SWAPPINESS),
@@ -141,7 +140,7 @@ tables! {
     DEPLOY, "a map with keys such as `replicas:`": [
         now("mode"), now("replicas"), now("endpoint_mode"), now_in("resources", Map(&RESOURCES)),
         now_in("placement", Map(&PLACEMENT)), now_in("restart_policy", Map(&RESTART_POLICY)),
-        noted("labels", "the labels are not stored, so a proxy such as Traefik will not route to this service"),
+        now("labels"),
         now_in("rollback_config", Map(&UPDATE)), now_in("update_config", Map(&UPDATE)),
     ];
     RESOURCES, "a map with `limits:` and `reservations:`": [
@@ -207,9 +206,11 @@ tables! {
         now("metadata"), now_in("upgrade_strategy", Map(&rancher::UPGRADE_STRATEGY)),
         now("balance"), now("affinity_timeout"), now("dsr"), now("source_ranges"), now("weight"),
         now_in("dns", Map(&SERVICE_DNS)), now("sidekicks"), now("on_partition"),
+        now("host_firewall"), now("link_local"), now("templates"), now("ship_mounts"),
     ];
+    PORT_EXTENSION, "a map with `publish:`": [now("publish")];
     SERVICE_DNS, "a map with keys such as `order:` or `ttl:`": [
-        now("order"), now("limit"), now("ttl"), now("when_empty"), now("rescue"),
+        now("order"), now("limit"), now("ttl"), now("when_empty"), now("rescue"), now("include_unhealthy"),
     ];
     HEALTH_CHECK, "a map with `port:`": [
         now("port"), now("request_line"), now("interval"), now("response_timeout"), now("healthy_threshold"),
@@ -225,12 +226,13 @@ tables! {
     ];
     RATE, "a map": [part("path"), part("rate")];
     WEIGHT, "a map": [part("path"), part("weight")];
-    BUILD, "a map": [
-        part("additional_contexts"), part("args"), part("cache_from"), part("cache_to"), part("context"),
-        part("dockerfile"), part("dockerfile_inline"), part("entitlements"), part("extra_hosts"), part("isolation"),
-        part("labels"), part("network"), part("no_cache"), part("platforms"), part("privileged"),
-        part("provenance"), part("pull"), part("sbom"), part_in("secrets", List(&MOUNTED)), part("shm_size"),
-        part("ssh"), part("tags"), part("target"), part_in("ulimits", Named(&ULIMIT)),
+    BUILD, "a directory, or a map with `context:`": [
+        now("context"), now("dockerfile"), now("dockerfile_inline"), now("args"), now("target"), now("labels"),
+        now("additional_contexts"), now("cache_from"), now("cache_to"), now("entitlements"), now("extra_hosts"),
+        now("network"), now("no_cache"), now("platforms"), now("pull"), now("shm_size"), now("ssh"), now("tags"),
+        noted("isolation", WINDOWS), outside(noted("no_cache_filter", NOT_PASSED)), noted("privileged", NOT_PASSED),
+        noted("provenance", NOT_PASSED), noted("sbom", NOT_PASSED), noted_in("secrets", List(&MOUNTED), NOT_PASSED),
+        noted_in("ulimits", Named(&ULIMIT), NOT_PASSED),
     ];
     MOUNTED, "the name of a secret or config, or a map with `source:`": [
         now("source"), now("target"), now("uid"), now("gid"), now("mode"),

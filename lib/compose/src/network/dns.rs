@@ -19,6 +19,7 @@ pub(crate) fn read(field: &Field, report: &mut Report) -> DnsSpec {
             }
             "limit" => dns.limit = number(&entry, "a number of addresses", 1, REPLICAS_MAX, report),
             "ttl" => dns.ttl_s = number(&entry, "seconds", 0, TTL_MAX_S, report),
+            "include_unhealthy" => dns.include_unhealthy = entry.boolean(report).unwrap_or(false),
             "rescue" => dns.rescue = entry.boolean(report).unwrap_or(false),
             _ => dns.when_empty = entry.choice(WHEN_EMPTY, report).unwrap_or_default(),
         }

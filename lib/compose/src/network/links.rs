@@ -9,6 +9,7 @@ use crate::document::context::{Context, Dependency, Link};
 use crate::document::field::Field;
 use crate::document::problem::{plain_shown, shown};
 use crate::document::report::{Place, Report};
+use crate::document::sources::Dialect;
 use crate::keys;
 use crate::scheduling::depends_on;
 
@@ -49,7 +50,8 @@ fn note(item: &Field, from: &str, stack: &str, text: &str, context: &mut Context
 
 /// Services of this stack that links lead to exist; those of others may come later.
 pub(crate) fn check(spec: &mut StackSpec, is_alias: fn(&ServiceSpec) -> bool, context: &mut Context) {
-    if context.sources.rancher.is_none() {
+    let is_swarm = context.dialect == Dialect::Swarm;
+    if context.sources.rancher.is_none() && !is_swarm {
         check_circles(context);
     }
     for link in std::mem::take(&mut context.references.links) {
@@ -57,7 +59,12 @@ pub(crate) fn check(spec: &mut StackSpec, is_alias: fn(&ServiceSpec) -> bool, co
             return;
         }
         if link.to.stack.is_empty() && !spec.services.contains_key(&link.to.service) {
-            report_unknown(&link, spec, &mut context.report);
+            if is_swarm {
+                let message = format!("this link is ignored: there is no service {}", shown(&link.to.service));
+                context.report.notice(link.place, message);
+            } else {
+                report_unknown(&link, spec, &mut context.report);
+            }
         } else if let Some(from) = spec.services.get_mut(&link.from) {
             give(link, is_alias(from), from, &mut context.report);
         }
@@ -136,7 +143,7 @@ fn give(link: Link, is_alias: bool, from: &mut ServiceSpec, report: &mut Report)
 
 /// Why nobody could ask for `name`.
 fn unseen(name: &str, mode: NetworkMode) -> Option<String> {
-    match names::check_label(name) {
+    match names::check_dotted(name) {
         Err(why) => Some(why.to_string()),
         Ok(()) if mode != NetworkMode::Managed => Some("requires a service on the overlay network".to_owned()),
         Ok(()) => None,

@@ -19,7 +19,7 @@ const COMPARED_GROUPS_MAX: usize = 64;
 pub(crate) fn read_all(section: &Field, networks: &mut BTreeMap<String, NetworkSpec>, context: &mut Context) {
     let report = &mut context.report;
     for entry in section.entries("a map from network names to networks", report) {
-        if let Err(error) = names::check_label(entry.key()) {
+        if let Err(error) = names::check_dotted(entry.key()) {
             entry.problem_at_key(format!("network name {} {error}", shown(entry.key())), report);
         }
         networks.insert(entry.key().to_owned(), read_network(&entry, report));
@@ -55,7 +55,7 @@ fn read_network(field: &Field, report: &mut Report) -> NetworkSpec {
 
 fn read_name(field: &Field, report: &mut Report) -> Option<String> {
     let name = field.text("the name of a network", report)?;
-    if let Err(error) = names::check_label(name) {
+    if let Err(error) = names::check_dotted(name) {
         field.problem(format!("network name {} {error}", shown(name)), report);
         return None;
     }
@@ -94,12 +94,61 @@ fn read_aliases(field: &Field, report: &mut Report) -> Vec<String> {
         let Some(name) = item.text("a name", report) else {
             continue;
         };
-        match names::check_label(name) {
+        match names::check_dotted(name) {
             Ok(()) => aliases.push(name.to_owned()),
-            Err(error) => item.problem(format!("alias {} {error}", shown(name)), report),
+            Err(error) => report.notice(item.place(), format!("this alias will not resolve: {} {error}", shown(name))),
         }
     }
     aliases
+}
+
+/// Reads `container_name`, which becomes an alias on every network of the service. Containers keep Remuda's own names.
+pub(crate) fn read_container_name(field: &Field, own_name: &str, service: &mut ServiceSpec, context: &mut Context) {
+    let Some(name) = field.line("the name of a container", &mut context.report) else { return };
+    context.references.container_names.insert(name.to_owned(), own_name.to_owned());
+    if name.eq_ignore_ascii_case(own_name) {
+        return;
+    }
+    let why = match names::check_dotted(name) {
+        Err(error) => format!("{} {error}", shown(name)),
+        Ok(()) if service.network_mode != NetworkMode::Managed => {
+            "the service is not on the overlay network".to_owned()
+        }
+        Ok(()) => {
+            if service.networks.is_empty() {
+                service.networks.insert("default".to_owned(), AttachmentSpec::default());
+            }
+            let lacking = service.networks.values_mut().filter(|how| !how.aliases.iter().any(|alias| alias == name));
+            return lacking.for_each(|how| how.aliases.push(name.to_owned()));
+        }
+    };
+    keys::not_yet(
+        field.key_place(),
+        "container_name",
+        &format!("it is only a DNS name, and {why}"),
+        &mut context.report,
+    );
+}
+
+/// Swarm has no `network_mode: host`. A service joins the external network `host` instead.
+pub(crate) fn use_host_network(spec: &mut StackSpec) {
+    let is_host = |network: &NetworkSpec| network.must_exist && network.external.as_deref() == Some("host");
+    let hosts: BTreeSet<String> =
+        spec.networks.iter().filter(|(_, one)| is_host(one)).map(|(key, _)| key.clone()).collect();
+    let mut still_used = BTreeSet::new();
+    for service in spec.services.values_mut() {
+        let joined: Vec<String> = match service.networks.is_empty() && service.network_mode == NetworkMode::Managed {
+            true => vec!["default".to_owned()],
+            false => service.networks.keys().cloned().collect(),
+        };
+        if service.has_containers() && matches!(&joined[..], [only] if hosts.contains(only)) {
+            service.networks.clear();
+            service.network_mode = NetworkMode::Host;
+        } else {
+            still_used.extend(joined);
+        }
+    }
+    spec.networks.retain(|key, _| !hosts.contains(key) || still_used.contains(key));
 }
 
 /// Warns if two services share no network. Docker would isolate them from each other, and Remuda does not.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use remuda_api::names;
-use remuda_api::spec::{PortSpec, Protocol, PublishMode};
+use remuda_api::spec::{NetworkMode, PortSpec, Protocol, PublishMode, StackSpec};
 
 use crate::document::context::{Context, Published};
 use crate::document::field::Field;
@@ -35,7 +35,7 @@ pub(crate) fn read(field: &Field, service: &str, context: &mut Context) -> Vec<P
     ports
 }
 
-/// Ports as asked for. `published`, if given, is as long as `target`.
+/// Ports as asked for. `published`, if given, is as long as `target`, or else a range to choose one port from.
 #[derive(Debug, PartialEq)]
 struct Request {
     target: RangeInclusive<u16>,
@@ -44,10 +44,14 @@ struct Request {
     mode: PublishMode,
     name: Option<String>,
     app_protocol: Option<String>,
+    /// `None` is every address.
+    host_ip: Option<IpAddr>,
+    /// Set by `x-remuda: {publish: false}`.
+    is_private: bool,
 }
 
-/// What makes two entries the same port: target, published port, protocol, host mode and name.
-type Identity = (u16, Option<u16>, Protocol, bool, Option<String>);
+/// What makes two entries the same port: target, published port, protocol, host mode, name and address.
+type Identity = (u16, Option<u16>, Protocol, bool, Option<String>, Option<IpAddr>);
 
 /// The ports of `request` that are not in `seen`. Files repeat a port to publish it on both `0.0.0.0` and `[::]`.
 fn write_out(
@@ -66,39 +70,57 @@ fn write_out(
     };
     context.ports_left = left;
     let (place, mut ports) = (field.place(), Vec::new());
+    let first = request.published.as_ref().map(|range| first_port(range, request, &place, context));
     for (offset, target) in (0u16..).zip(request.target.clone()) {
-        let published = request.published.as_ref().map(|range| range.start() + offset);
-        let Request { protocol, mode, .. } = *request;
+        let published = first.map(|first| first + offset);
+        let Request { protocol, mode, host_ip, .. } = *request;
         let (name, app_protocol) = (request.name.clone(), request.app_protocol.clone());
-        if !seen.insert((target, published, protocol, mode == PublishMode::Host, name.clone())) {
+        let is_host_mode = mode == PublishMode::Host;
+        if !seen.insert((target, published, protocol, is_host_mode, name.clone(), host_ip)) {
             continue;
         }
-        ports.push(PortSpec { target, published, protocol, mode, name, app_protocol, ..Default::default() });
+        let auto_publish = published.is_none() && !request.is_private;
+        let address = host_ip.map(|ip| ip.to_string());
+        ports.push(PortSpec { target, published, protocol, mode, name, app_protocol, auto_publish, host_ip: address });
         if let Some(port) = published {
-            note(port, protocol, service, &place, context);
+            let (service, place) = (service.to_owned(), place.clone());
+            context.references.published.push(Published { port, protocol, host_ip, is_host_mode, service, place });
         }
     }
     ports
 }
 
-fn note(port: u16, protocol: Protocol, service: &str, place: &Place, context: &mut Context) {
-    let published = Published { port, protocol, service: service.to_owned(), place: place.clone() };
-    context.references.published.push(published);
+/// The first published port. For `8000-8010:80`, Docker takes any free port of the range on each host. Here every host
+/// publishes the same one: the first that the file has not used yet.
+fn first_port(range: &RangeInclusive<u16>, request: &Request, place: &Place, context: &mut Context) -> u16 {
+    if range.len() == request.target.len() {
+        return *range.start();
+    }
+    let earlier = context.references.published.iter().filter(|other| other.protocol == request.protocol);
+    let taken: HashSet<u16> = earlier.map(|other| other.port).collect();
+    let port = range.clone().find(|port| !taken.contains(port)).unwrap_or(*range.start());
+    let message = format!("only port {port} of this range is published, and it serves all replicas");
+    context.report.notice(place.clone(), message);
+    port
+}
+
+/// Chooses no host port for a service that has no address of its own or no traffic. Docker ignores such ports too.
+pub(crate) fn keep_private_without_address(spec: &mut StackSpec) {
+    let services = spec.services.values_mut();
+    let services =
+        services.filter(|service| service.external.is_some() || service.network_mode != NetworkMode::Managed);
+    for port in services.flat_map(|service| &mut service.ports).filter(|port| port.auto_publish) {
+        (port.auto_publish, port.host_ip) = (false, None);
+    }
 }
 
 fn read_short(field: &Field, report: &mut Report) -> Option<Request> {
     let text = field.text(keys::PORT.expected, report)?;
-    match short(text) {
-        Ok((request, ip)) => Some(unpublish(field, request, ip, report)),
-        Err(message) => {
-            field.problem(format!("{} {message}", shown(text)), report);
-            None
-        }
-    }
+    short(text).map_err(|message| field.problem(format!("{} {message}", shown(text)), report)).ok()
 }
 
 /// The parts of the short form; an error reads after the port as written.
-fn short(text: &str) -> Result<(Request, Option<IpAddr>), String> {
+fn short(text: &str) -> Result<Request, String> {
     let (rest, protocol) = split_protocol(text);
     let protocol = PROTOCOLS.iter().find(|(name, _)| protocol.eq_ignore_ascii_case(name));
     let protocol = protocol.ok_or(UNKNOWN_PROTOCOL)?.1;
@@ -113,10 +135,11 @@ fn short(text: &str) -> Result<(Request, Option<IpAddr>), String> {
         Some((published, None)) => (None, published),
     };
     let target = range(target)?;
-    let published = if published.is_empty() { None } else { Some(range(published)?) };
+    let published = if matches!(published, "" | "0") { None } else { Some(range(published)?) };
     check_lengths(&target, published.as_ref())?;
     let (name, app_protocol) = (None, None);
-    Ok((Request { target, published, protocol, mode: PublishMode::default(), name, app_protocol }, ip))
+    let (mode, host_ip) = (PublishMode::default(), ip.filter(|ip| !ip.is_unspecified()));
+    Ok(Request { target, published, protocol, mode, name, app_protocol, host_ip, is_private: false })
 }
 
 /// Reads `expose`, ports and ranges such as `3000-3005/tcp`, as ports that are not published. Services reach all ports of each
@@ -127,7 +150,8 @@ pub(crate) fn read_exposed(field: &Field, ports: &mut Vec<PortSpec>, context: &m
         let (targets, protocol) = match exposed(text) {
             Ok(read) => read,
             Err(message) => {
-                item.problem(format!("{} {message}", shown(text)), &mut context.report);
+                // Docker does not check these entries, and they open nothing.
+                context.report.notice(item.place(), format!("this entry is ignored: {} {message}", shown(text)));
                 continue;
             }
         };
@@ -189,34 +213,15 @@ fn check_lengths(target: &RangeInclusive<u16>, published: Option<&RangeInclusive
         return Ok(());
     };
     match (published.len(), target.len()) {
-        (one, other) if one == other => Ok(()),
-        (many, 1) => Err(format!(
-            "lets Docker choose any of {many} published ports, which is not supported because every host must \
-             publish the same port: specify one port"
-        )),
+        (one, other) if one == other || other == 1 => Ok(()),
         (one, other) => Err(format!("maps {one} published ports to {other}: make both ranges the same length")),
     }
 }
 
-/// A port for one host address only is not published: every host would answer on all of its addresses.
-fn unpublish(field: &Field, request: Request, ip: Option<IpAddr>, report: &mut Report) -> Request {
-    match ip {
-        Some(ip) if !ip.is_unspecified() && request.published.is_some() => {
-            let message = format!(
-                "publishing on {ip} only is not supported, so this port is not published and only other services can \
-                 reach it (remove the address to publish it on every host)"
-            );
-            report.notice(field.place(), message);
-            Request { published: None, ..request }
-        }
-        _ if request.published.is_none() && request.name.is_none() && request.app_protocol.is_none() => {
-            let message = "this port is not published, because Remuda does not choose a host port as Docker does: write \
-                           `PUBLISHED:TARGET` to publish it, or use `expose`";
-            report.notice(field.place(), message.to_owned());
-            request
-        }
-        _ => request,
-    }
+/// Reads `x-remuda` of a port. It is how a port that has a name is written if it is not published.
+fn is_private(port: &Field, report: &mut Report) -> bool {
+    let Some(extension) = port.entry("x-remuda") else { return false };
+    keys::acted(&extension, &keys::PORT_EXTENSION, report).iter().any(|entry| entry.boolean(report) == Some(false))
 }
 
 fn read_long(field: &Field, report: &mut Report) -> Option<Request> {
@@ -230,6 +235,7 @@ fn read_long(field: &Field, report: &mut Report) -> Option<Request> {
                 has_target = true;
                 target = read_range(&entry, report).filter(|range| is_single(range, &entry, report));
             }
+            "published" if entry.node.is_zero() || matches!(entry.node.value, Value::Null) => {}
             "published" => published = Some(read_range(&entry, report)),
             "protocol" => protocol = read_protocol(&entry, report),
             "mode" => mode = entry.choice(MODES, report),
@@ -246,8 +252,11 @@ fn read_long(field: &Field, report: &mut Report) -> Option<Request> {
         field.problem(message, report);
         return None;
     }
-    let request = Request { target, published, protocol: protocol?, mode: mode?, name, app_protocol };
-    Some(unpublish(field, request, ip, report))
+    let (is_private, host_ip) = (is_private(field, report), ip.filter(|ip| !ip.is_unspecified()));
+    if is_private && (published.is_some() || host_ip.is_some()) {
+        field.problem("`publish: false` cannot be combined with `published` or `host_ip`: keep one of them", report);
+    }
+    Some(Request { target, published, protocol: protocol?, mode: mode?, name, app_protocol, host_ip, is_private })
 }
 
 fn read_protocol(field: &Field, report: &mut Report) -> Option<Protocol> {
@@ -309,7 +318,7 @@ mod tests {
 
     fn parsed(text: &str) -> String {
         match short(text) {
-            Ok((Request { target, published, protocol, .. }, ip)) => {
+            Ok(Request { target, published, protocol, host_ip: ip, .. }) => {
                 let published = published.map_or("none".to_owned(), |range| format!("{range:?}"));
                 format!(
                     "{published} to {target:?} {} {}",
@@ -334,6 +343,8 @@ mod tests {
             ("127.0.0.1::80", "none to 80..=80 tcp 127.0.0.1"),
             ("[::1]:8001:80", "8001..=8001 to 80..=80 tcp ::1"),
             (":80", "none to 80..=80 tcp any"),
+            ("0:80", "none to 80..=80 tcp any"),
+            ("8000-8003:80", "8000..=8003 to 80..=80 tcp any"),
         ] {
             assert_eq!(parsed(text), meaning, "{text}");
         }
@@ -343,7 +354,6 @@ mod tests {
     fn what_is_no_port_says_why() {
         for (text, part) in [
             ("0", "from 1 to 65535"),
-            ("0:80", "from 1 to 65535"),
             ("70000:80", "from 1 to 65535"),
             ("99999999999999999999", "from 1 to 65535"),
             ("", "is not a valid port"),
@@ -354,7 +364,6 @@ mod tests {
             ("web:80:80", "is not a valid port"),
             ("80/sctp", "unsupported protocol"),
             ("90-80", "backwards"),
-            ("8000-8003:80", "any of 4"),
             ("8000-8001:80-82", "same length"),
         ] {
             assert!(parsed(text).contains(part), "{text}: {}", parsed(text));

@@ -1,4 +1,4 @@
-//! `balance`, `affinity_timeout`, `dsr` and `source_ranges` of `x-remuda`.
+//! `balance`, `affinity_timeout`, `dsr`, `source_ranges`, `host_firewall` and `link_local` of `x-remuda`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -21,6 +21,8 @@ pub(crate) fn read(entry: &Field, traffic: &mut TrafficSpec, report: &mut Report
             traffic.affinity_timeout_s = ms.and_then(|ms| u32::try_from(ms.div_ceil(1_000)).ok());
         }
         "dsr" => traffic.dsr = entry.boolean(report),
+        "host_firewall" => traffic.host_firewall = entry.boolean(report).unwrap_or(false),
+        "link_local" => traffic.link_local = entry.boolean(report).unwrap_or(false),
         "source_ranges" => traffic.source_ranges = read_ranges(entry, report),
         _ => return false,
     }
@@ -74,14 +76,14 @@ fn network(address: IpAddr, bits: u32) -> IpAddr {
 
 /// What must hold between these keys, once all of the service is read.
 pub(crate) fn check(entry: &Field, service: &ServiceSpec, report: &mut Report) {
-    let is_published = service.ports.iter().any(|port| port.published.is_some());
+    let is_published = service.ports.iter().any(|port| port.published.is_some() || port.auto_publish);
     match entry.key() {
         "affinity_timeout" if service.traffic.balance != Balance::Source => {
             let message = "requires `balance: source`: add that, or remove this key";
             entry.problem_at_key(message, report);
         }
-        "source_ranges" if !is_published => {
-            let message = "`source_ranges` has no effect, because the service publishes no port".to_owned();
+        key @ ("source_ranges" | "host_firewall") if !is_published => {
+            let message = format!("`{key}` has no effect, because the service publishes no port");
             report.notice(entry.key_place(), message);
         }
         _ => {}

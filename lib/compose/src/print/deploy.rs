@@ -4,7 +4,7 @@ use remuda_api::spec::{EndpointMode, RestartPolicy, ServiceMode, ServiceSpec};
 use remuda_api::update::UpdateSpec;
 use serde_json::{Map, Value, json};
 
-use super::words::{Object, cores, duration, size};
+use super::words::{Object, cores, duration, pairs, size};
 
 pub(super) fn print(service: &ServiceSpec) -> Value {
     let mut printed = Object::default();
@@ -17,6 +17,7 @@ pub(super) fn print(service: &ServiceSpec) -> Value {
         EndpointMode::List => printed.put("endpoint_mode", "dnsrr"),
         EndpointMode::Vip => printed.put("endpoint_mode", "vip"),
     }
+    printed.put_some("labels", pairs(&service.service_labels));
     printed.put_some("resources", resources(service));
     printed.put_some("placement", placement(service));
     printed.put("restart_policy", restart(service));
@@ -28,9 +29,10 @@ pub(super) fn print(service: &ServiceSpec) -> Value {
 
 /// All that `deploy` says of a service without containers.
 pub(super) fn print_global(service: &ServiceSpec, printed: &mut Object) {
-    if service.mode == ServiceMode::Global {
-        printed.put("deploy", json!({"mode": "global"}));
-    }
+    let mut deploy = Object::default();
+    deploy.put_some("mode", (service.mode == ServiceMode::Global).then_some("global"));
+    deploy.put_some("labels", pairs(&service.service_labels));
+    printed.put_some("deploy", deploy);
 }
 
 fn resources(service: &ServiceSpec) -> Value {

@@ -59,6 +59,8 @@ fn traffic(traffic: &TrafficSpec, printed: &mut Object) {
         printed.put("dsr", dsr);
     }
     printed.put_some("source_ranges", traffic.source_ranges.clone());
+    printed.put_some("host_firewall", traffic.host_firewall);
+    printed.put_some("link_local", traffic.link_local);
 }
 
 fn dns(dns: &DnsSpec) -> Value {
@@ -75,6 +77,7 @@ fn dns(dns: &DnsSpec) -> Value {
     if dns.when_empty == WhenEmpty::LastResort {
         printed.put("when_empty", "last_resort");
     }
+    printed.put_some("include_unhealthy", dns.include_unhealthy);
     if dns.rescue {
         printed.put("rescue", true);
     }

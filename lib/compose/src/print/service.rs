@@ -82,7 +82,8 @@ fn exposed_from(ports: &[PortSpec]) -> usize {
 fn port(port: &PortSpec) -> Value {
     let mut printed = Object::default();
     printed.put("target", port.target);
-    printed.put_some("published", port.published);
+    printed.put_some("published", port.published.filter(|_| !port.auto_publish));
+    printed.put_some("host_ip", port.host_ip.clone());
     printed.put("protocol", port.protocol.name());
     let mode = match port.mode {
         PublishMode::Ingress => "ingress",
@@ -91,6 +92,9 @@ fn port(port: &PortSpec) -> Value {
     printed.put("mode", mode);
     printed.put_some("name", port.name.clone());
     printed.put_some("app_protocol", port.app_protocol.clone());
+    if port.published.is_none() && !port.auto_publish {
+        printed.put("x-remuda", json!({"publish": false}));
+    }
     printed.into()
 }
 

@@ -6,7 +6,9 @@ use serde_json::{Map, Value, json};
 
 use super::service;
 use super::words::{self, Object, escaped};
+use crate::document::sources::Dialect;
 use crate::network::links;
+use crate::variables::templates;
 
 /// The stack as the tree of a Compose file, `$` in values doubled.
 pub fn print(spec: &StackSpec) -> Value {
@@ -17,8 +19,14 @@ pub fn print(spec: &StackSpec) -> Value {
         let found = spec.services.iter().find(|(_, service)| service.sidekicks.contains(name));
         found.map_or("", |(primary, _)| primary.as_str())
     };
-    let services =
-        spec.services.iter().map(|(name, service)| (name.clone(), service::print(service, || primary(name))));
+    let services = spec.services.iter().map(|(name, service)| {
+        let mut printed = service::print(service, || primary(name));
+        let is_evident = |dialect| templates::are_used(service, spec, dialect) == service.templates;
+        if !is_evident(Dialect::Compose) || !is_evident(Dialect::Swarm) {
+            printed["x-remuda"]["templates"] = service.templates.into();
+        }
+        (name.clone(), printed)
+    });
     file.put("services", services.collect::<Map<_, _>>());
     let networks = spec.networks.iter().map(|(name, network)| (name.clone(), print_network(network)));
     file.put_some("networks", networks.collect::<Map<_, _>>());
@@ -52,6 +60,7 @@ fn print_network(network: &NetworkSpec) -> Value {
     if let Some(name) = &network.external {
         printed.put("name", name.as_str());
     }
+    printed.put_some("external", network.must_exist);
     printed.put("internal", network.internal);
     printed.into()
 }

@@ -13,7 +13,7 @@ pub(crate) enum Format {
     Sections,
 }
 
-/// The format of the file whose root is `root`. Reports a version that exists in no format.
+/// The format of the file whose root is `root`. Warns about a version that exists in no format.
 pub(crate) fn detect(root: &Field, report: &mut Report) -> Format {
     let is_sectioned = root.node.get("services").is_some();
     let entries = root.entries(FILE.expected, report);
@@ -25,7 +25,7 @@ pub(crate) fn detect(root: &Field, report: &mut Report) -> Format {
             return Format::V1;
         }
         if !matches!(major, Some("1" | "2" | "3")) {
-            entry.expected("a Compose version, 2.x or 3.x (or remove the key, which is optional)", report);
+            report.notice(entry.place(), "this is not a known Compose version, and the key is ignored".to_owned());
         }
     }
     match version.is_none() && !is_sectioned && has_top_level_service(root.node) {

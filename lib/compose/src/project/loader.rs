@@ -8,6 +8,7 @@ use crate::document::field::Field;
 use crate::document::limits::{COPY_BYTES, FILES_MAX};
 use crate::document::problem::shown;
 use crate::document::report::Place;
+use crate::document::sources::Dialect;
 use crate::document::value::{Node, Value};
 use crate::project::format::{self, Format};
 use crate::yaml::parse;
@@ -64,8 +65,24 @@ impl Loader<'_, '_> {
     }
 
     pub(super) fn alone(&mut self, file: u32) -> Option<Project> {
-        let root = parse::parse(file, self.context)?;
+        let mut documents = parse::documents(file, self.context)?.into_iter();
+        let mut root = documents.next()?;
         let format = format::detect(&Field::root(&root), &mut self.context.report);
+        // `docker compose` merges the documents of a file as it merges files. `docker stack` reads only the first.
+        for over in documents {
+            let (place, mut copied) = (Place { span: over.span, field: String::new() }, 0);
+            if self.context.dialect == Dialect::Swarm {
+                self.context
+                    .report
+                    .notice(place, "as in Swarm, only the first document of the file is read".to_owned());
+                break;
+            }
+            root = merge::files(&root, &over, format, &mut copied);
+            if !self.context.spend(copied * COPY_BYTES) {
+                self.context.report.problem(place, TOO_MUCH);
+                return None;
+            }
+        }
         Some(Project { root, format })
     }
 

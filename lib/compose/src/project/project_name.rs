@@ -17,7 +17,16 @@ use crate::yaml::{brackets, events, parse};
 pub fn name_in(files: &[SourceFile], env: &BTreeMap<String, String>) -> Option<String> {
     let written = files.iter().rev().find_map(|file| written_in(&file.text))?;
     let name = interpolate::expand(&written, &|name| env.get(name), FILE_MAX_BYTES).ok()?.text;
-    Some(name).filter(|name| !name.is_empty())
+    Some(normalised(&name)).filter(|name| !name.is_empty())
+}
+
+/// `name` if it is a valid stack name, and otherwise Docker's form of it: lower case, without other characters.
+pub(crate) fn normalised(name: &str) -> String {
+    let kept: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c)).collect();
+    match kept.trim_start_matches(['-', '_']) {
+        kept if kept == name || kept.is_empty() => name.to_owned(),
+        kept => kept.to_ascii_lowercase(),
+    }
 }
 
 /// As it stands there. The rest of the file is scanned, not built.

@@ -2,12 +2,15 @@
 
 use remuda_api::spec::{EndpointMode, REPLICAS_MAX, RestartLimits, RestartPolicy, ServiceMode, ServiceSpec};
 
+use crate::document::context::Context;
 use crate::document::field::Field;
 use crate::document::limits::{ATTEMPTS_MAX, CPU_MAX_MILLI, MEMORY_MAX_BYTES, PIDS_MAX, RESTART_MAX_MS};
 use crate::document::quantity;
 use crate::document::report::Report;
+use crate::document::value::Value;
 use crate::keys;
 use crate::scheduling::{placement, update};
+use crate::variables::environment;
 
 const ENDPOINT_MODES: &[(&str, EndpointMode)] = &[("vip", EndpointMode::Vip), ("dnsrr", EndpointMode::List)];
 /// A global service; a job.
@@ -17,11 +20,21 @@ const MODES: &[(&str, (bool, bool))] = &[
     ("replicated-job", (false, true)),
     ("global-job", (true, true)),
 ];
-const CONDITIONS: &[(&str, RestartPolicy)] =
-    &[("any", RestartPolicy::Always), ("on-failure", RestartPolicy::OnFailure), ("none", RestartPolicy::Never)];
+const CONDITIONS: &[(&str, RestartPolicy)] = &[
+    ("any", RestartPolicy::Always),
+    ("on-failure", RestartPolicy::OnFailure),
+    ("none", RestartPolicy::Never),
+    ("always", RestartPolicy::Always),
+    ("unless-stopped", RestartPolicy::Always),
+    ("no", RestartPolicy::Never),
+];
 
 /// Reads everything under `deploy` but its restart policy.
-pub(crate) fn read(field: &Field, service: &mut ServiceSpec, report: &mut Report) {
+pub(crate) fn read(field: &Field, service: &mut ServiceSpec, context: &mut Context) {
+    if let Some(labels) = field.entry("labels") {
+        service.service_labels = environment::read_labels(&labels, context);
+    }
+    let report = &mut context.report;
     let (mut is_global, mut replicas) = (false, None);
     for entry in keys::acted(field, &keys::DEPLOY, report) {
         match entry.key() {
@@ -41,7 +54,12 @@ pub(crate) fn read(field: &Field, service: &mut ServiceSpec, report: &mut Report
     if is_global {
         service.mode = ServiceMode::Global;
         if let Some(replicas) = &replicas {
-            replicas.problem_at_key("a global service runs one container on every host: remove `replicas`", report);
+            keys::not_yet(
+                replicas.key_place(),
+                "replicas",
+                "a global service runs one container on every host",
+                report,
+            );
         }
     }
 }
@@ -78,20 +96,20 @@ fn read_attempts(field: &Field, report: &mut Report) -> Option<u32> {
     attempts.filter(|attempts| *attempts > 0)
 }
 
-/// A job is started again while it fails, unless it says otherwise; one that is to be started again for ever never ends.
+/// A job is started again while it fails, unless it says otherwise. As in Swarm, `any` means `on-failure` for a job.
 pub(crate) fn check_job(entries: &[Field], service: &mut ServiceSpec, report: &mut Report) {
     if !service.job || service.restart != RestartPolicy::Always {
         return;
     }
     service.restart = RestartPolicy::OnFailure;
-    let message = "a job cannot restart after it succeeds: use `on-failure`, or remove this key";
+    let message = "a job cannot restart after it succeeds, so this is treated as `on-failure`";
     for entry in entries {
         match entry.key() {
-            "restart" => entry.problem(message, report),
+            "restart" => report.notice(entry.place(), message.to_owned()),
             "deploy" => {
                 for policy in entry.members().iter().filter(|entry| entry.key() == "restart_policy") {
                     let condition = policy.members().into_iter().find(|entry| entry.key() == "condition");
-                    condition.iter().for_each(|condition| condition.problem(message, report));
+                    condition.iter().for_each(|condition| report.notice(condition.place(), message.to_owned()));
                 }
             }
             _ => {}
@@ -114,6 +132,7 @@ fn read_resources(field: &Field, service: &mut ServiceSpec, report: &mut Report)
             };
             let amount = match entry.key() {
                 _ if entry.node.is_zero() => None,
+                "pids" if matches!(&entry.node.value, Value::Text { text, .. } if &**text == "-1") => None,
                 "cpus" => quantity::cpu_milli(&entry, CPU_MAX_MILLI, report),
                 "memory" => quantity::size_bytes(&entry, MEMORY_MAX_BYTES, report),
                 _ => entry.integer(1..=PIDS_MAX, report),
@@ -122,14 +141,13 @@ fn read_resources(field: &Field, service: &mut ServiceSpec, report: &mut Report)
         }
     }
     for (what, limit, reserve) in [
-        ("cpus", resources.limit_cpu_milli, resources.reserve_cpu_milli),
-        ("memory", resources.limit_memory_bytes, resources.reserve_memory_bytes),
+        ("cpus", resources.limit_cpu_milli, &mut resources.reserve_cpu_milli),
+        ("memory", resources.limit_memory_bytes, &mut resources.reserve_memory_bytes),
     ] {
-        if limit > 0 && reserve > limit {
-            field.problem_at_key(
-                format!("reserves more {what} than the limit allows: lower the reservation or raise the limit"),
-                report,
-            );
+        if limit > 0 && *reserve > limit {
+            *reserve = limit;
+            let message = format!("reserves more {what} than the limit allows, so the reservation is reduced to it");
+            report.notice(field.key_place(), message);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `deploy.placement`: which hosts a service may run on, and over which it is spread.
 
-use remuda_api::placement::{Constraint, SPREAD_MAX, is_label};
+use remuda_api::placement::{Constraint, ROLE, SPREAD_MAX, is_label, is_property};
 use remuda_api::spec::{REPLICAS_MAX, ServiceSpec};
 
 use crate::document::field::Field;
@@ -59,13 +59,17 @@ fn read_constraint(field: &Field, report: &mut Report) -> Option<Constraint> {
             return None;
         }
     };
-    if key == "node.role" && matches!(value, "manager" | "worker") {
-        let message = "this `node.role` constraint is ignored: hosts have no roles, so the service can run on any \
-            host (label hosts with `remuda host label` and use `node.labels.<key>` instead)";
-        report.notice(field.place(), message.to_owned());
-        return None;
+    // Swarm ignores the case of a property, but not that of a label's name.
+    let lower = key.to_ascii_lowercase();
+    let key = if is_property(&lower) && !is_label(&lower) { lower.as_str() } else { key };
+    let role = value.to_ascii_lowercase();
+    let value = if key == ROLE { role.as_str() } else { value };
+    if value.is_empty() {
+        let message = format!("expected a value after {} (is a variable not set?)", shown(text.trim()));
+        report.deploy_problem(field.place(), message);
+        return Some(Constraint { key: key.to_owned(), equal, value: String::new() });
     }
-    if value.is_empty() || value.len() > LABEL_MAX_BYTES || key.len() > LABEL_MAX_BYTES {
+    if value.len() > LABEL_MAX_BYTES || key.len() > LABEL_MAX_BYTES {
         field.expected(CONSTRAINT, report);
         return None;
     }

@@ -32,7 +32,12 @@ pub(crate) fn note(name: &str, primary: &str, place: Place, context: &mut Contex
 
 /// Gives every primary its sidekicks, in the order they are written.
 pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
-    let noted = std::mem::take(&mut context.references.sidekicks);
+    let mut noted = std::mem::take(&mut context.references.sidekicks);
+    for sidekick in noted.iter_mut().filter(|sidekick| !spec.services.contains_key(&sidekick.primary)) {
+        if let Some(service) = context.references.container_names.get(&sidekick.primary) {
+            sidekick.primary.clone_from(service);
+        }
+    }
     let mut primaries: BTreeMap<&str, &str> = BTreeMap::new();
     let leading: BTreeSet<&str> = noted.iter().map(|sidekick| sidekick.primary.as_str()).collect();
     for Sidekick { name, primary, place } in &noted {
@@ -45,6 +50,9 @@ pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
                     "it has no active profile (enable one with `--profile`)".to_owned()
                 }
                 Some(near) => format!("did you mean {}?", shown(near)),
+                None if place.field.ends_with(".network_mode") => {
+                    "sharing the network of a container outside this stack is not supported".to_owned()
+                }
                 None => "add it, or remove it here".to_owned(),
             };
             context.report.problem(place.clone(), format!("unknown service {}: {message}", shown(unknown)));

@@ -3,9 +3,11 @@
 use remuda_api::blob::{BlobKind, Content};
 use remuda_api::spec::StackSpec;
 
+use crate::container::build::Build;
 use crate::document::context::{Source, Wanted};
 use crate::document::problem::{Notice, Position, Problem, escaped, shown};
 use crate::storage::blobs::size_fault;
+use crate::storage::shipping::{self, ReadTree, Shippable};
 
 use crate::document::{context, report};
 
@@ -20,6 +22,10 @@ pub struct Loaded {
     pub notices: Vec<Notice>,
     /// What secrets and configs hold comes from elsewhere: [`Loaded::fill`] fetches it.
     pub missing: Vec<Missing>,
+    /// Build instructions of the services that have `build`, in the order of the file.
+    pub builds: Vec<Build>,
+    /// Bind mounts that [`Loaded::ship`] copies from the project.
+    pub shippable: Vec<Shippable>,
 }
 
 /// A secret or config that services use and whose content is still to be fetched.
@@ -36,6 +42,13 @@ pub(crate) fn missing(context: &context::Context) -> Vec<Missing> {
 }
 
 impl Loaded {
+    /// Replaces bind mounts of small project files with configs that hold those files. Call it before [`Loaded::fill`].
+    ///
+    /// Returns a warning for each mount that stays a bind mount. If the file asked for the copy, that is an error.
+    pub fn ship(&mut self, read: &ReadTree) -> Result<Vec<Notice>, Vec<Problem>> {
+        shipping::ship(&mut self.spec, std::mem::take(&mut self.shippable), read)
+    }
+
     /// The stack with all that its secrets and configs hold.
     ///
     /// Errors with everything that cannot be had.

@@ -8,6 +8,7 @@ use crate::document::report::Report;
 use crate::health::health_check;
 use crate::network::{dns, traffic};
 use crate::scheduling::{partition, sidekicks};
+use crate::storage::shipping;
 use crate::{keys, rancher};
 
 const RUNTIMES: &[(&str, RuntimeKind)] = &[("process", RuntimeKind::Process), ("docker", RuntimeKind::Docker)];
@@ -19,6 +20,11 @@ pub(crate) fn read(field: &Field, name: &str, service: &mut ServiceSpec, context
             "runtime" => service.runtime = entry.choice(RUNTIMES, &mut context.report),
             "dns" => service.dns = dns::read(&entry, &mut context.report),
             "sidekicks" => sidekicks::read(&entry, name, context),
+            "ship_mounts" => shipping::read(&entry, name, context),
+            "templates" => {
+                let choice = entry.boolean(&mut context.report);
+                context.references.templates.extend(choice.map(|choice| (name.to_owned(), choice)));
+            }
             "on_partition" => service.on_partition = partition::read(&entry, &mut context.report),
             _ if traffic::read(&entry, &mut service.traffic, &mut context.report) => {}
             _ => rancher::service::read_key(&entry, service, context),

@@ -5,12 +5,14 @@ use remuda_api::engine::EngineSpec;
 
 use remuda_api::spec::{NetworkMode, RestartPolicy, RuntimeKind, ServiceSpec};
 
+use crate::container::build::{self, Build};
 use crate::container::{command, engine, resources, signal};
 use crate::document::context::Context;
 use crate::document::field::Field;
 use crate::document::limits::{ATTEMPTS_MAX, GRACE_MAX_MS};
 use crate::document::problem::shown;
 use crate::document::report::Report;
+use crate::document::sources::Dialect;
 use crate::document::value::Value;
 use crate::document::{path, quantity};
 use crate::health::health_command;
@@ -30,10 +32,12 @@ const RESTARTS: &[(&str, RestartPolicy)] = &[
     ("unless-stopped", RestartPolicy::Always),
     ("on-failure", RestartPolicy::OnFailure),
     ("no", RestartPolicy::Never),
+    ("none", RestartPolicy::Never),
+    ("any", RestartPolicy::Always),
 ];
 
-/// The service under `field`; problems go to the report.
-pub(crate) fn read(field: &Field, format: Format, context: &mut Context) -> ServiceSpec {
+/// The service under `field`; problems go to the report, and build instructions to `builds`.
+pub(crate) fn read(field: &Field, format: Format, builds: &mut Vec<Build>, context: &mut Context) -> ServiceSpec {
     let mut service = ServiceSpec::default();
     if matches!(field.node.value, Value::Null) {
         field.problem_at_key(format!("expected {}, found nothing", keys::SERVICE.expected), &mut context.report);
@@ -43,7 +47,8 @@ pub(crate) fn read(field: &Field, format: Format, context: &mut Context) -> Serv
         Format::V1 => &keys::SERVICE_V1,
         Format::Sections => &keys::SERVICE,
     };
-    let entries = keys::acted(field, table, &mut context.report);
+    let mut entries = keys::acted(field, table, &mut context.report);
+    drop_overridden(&mut entries, context);
     context.mounted.clear();
     let volumes_before = context.references.volumes.len();
     for entry in &entries {
@@ -63,9 +68,12 @@ pub(crate) fn read(field: &Field, format: Format, context: &mut Context) -> Serv
     if !has("restart") && field.node.get("deploy").and_then(|deploy| deploy.get("restart_policy")).is_none() {
         context.references.without_restart.insert(field.key().to_owned());
     }
-    if let Some(build) = field.entry("build").filter(|_| !has("image") && service.runtime != Some(RuntimeKind::Process))
-    {
-        use_built_image(&build, field.key(), &mut service, context);
+    match entries.iter().find(|entry| entry.key() == "build") {
+        Some(entry) if service.runtime == Some(RuntimeKind::Process) => {
+            keys::not_yet(entry.key_place(), "build", "the `process` runtime runs no image", &mut context.report);
+        }
+        Some(entry) => builds.push(build::read(entry, field, &mut service, context)),
+        None => {}
     }
     if matches!(field.node.value, Value::Map(_)) {
         check_whole(field, &entries, &service, &mut context.report);
@@ -73,19 +81,24 @@ pub(crate) fn read(field: &Field, format: Format, context: &mut Context) -> Serv
     service
 }
 
-/// Gives a service that has `build` and no `image` the image name that `docker compose build` produces.
-fn use_built_image(build: &Field, name: &str, service: &mut ServiceSpec, context: &mut Context) {
-    let image = format!("{}-{name}", context.stack).to_ascii_lowercase();
-    let message = format!(
-        "this service has no `image:`, so it starts only on hosts that have the image {}: run `docker compose -p {} \
-         build` on them, or push the image and set `image:`",
-        shown(&image),
-        context.stack.to_ascii_lowercase()
-    );
-    context.report.notice(build.key_place(), message);
-    service.image = Some(image);
-    // An image of this name in a public registry would be an unrelated one.
-    service.engine.pull = "never".to_owned();
+/// Removes keys that Docker does not read because of another key of the service.
+fn drop_overridden(entries: &mut Vec<Field>, context: &mut Context) {
+    let is_empty = |entry: &Field| match &entry.node.value {
+        Value::List(items) => items.is_empty(),
+        Value::Map(members) => members.is_empty(),
+        value => entry.node.is_blank() || matches!(value, Value::Null),
+    };
+    let has = |key: &str| entries.iter().any(|entry| entry.key() == key && !is_empty(entry));
+    let (has_build, has_networks) = (has("build"), has("networks"));
+    entries.retain(|entry| match entry.key() {
+        "image" => !(has_build && is_empty(entry)),
+        "networks" => has_networks,
+        "network_mode" if has_networks && context.dialect == Dialect::Swarm => {
+            keys::not_yet(entry.key_place(), "network_mode", "Swarm uses `networks` instead", &mut context.report);
+            false
+        }
+        _ => true,
+    });
 }
 
 fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut Context) {
@@ -102,7 +115,7 @@ fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut 
             service.network_mode = read_network_mode(entry, name, context).unwrap_or_default();
         }
         "depends_on" => depends_on::read(entry, name, service, context),
-        "deploy" => deploy::read(entry, service, report),
+        "deploy" => deploy::read(entry, service, context),
         "scale" => deploy::read_scale(entry, service, report),
         "restart" => read_restart(entry, service, report),
         "stop_grace_period" => {
@@ -113,7 +126,9 @@ fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut 
         "user" => service.user = entry.line("a user name or ID such as `1000:1000`", report).map(str::to_owned),
         "working_dir" => service.working_dir = read_directory(entry, report),
         "hostname" => service.hostname = engine::read_hostname(entry, report),
-        "healthcheck" => service.healthcheck = health_command::read(entry, &mut service.engine, report),
+        "healthcheck" => {
+            service.healthcheck = health_command::read(entry, &mut service.engine, context.dialect, report)
+        }
         "links" => links::read(entry, name, context),
         "volumes_from" => volumes_from::read(entry, name, context),
         "secrets" => service.secrets = blobs::read_files(BlobKind::Secret, entry, context),
@@ -139,6 +154,7 @@ fn read_together(field: &Field, entries: &[Field], service: &mut ServiceSpec, co
                 let ports = if is_reachable { &mut service.ports } else { &mut unreachable };
                 ports::read_exposed(entry, ports, context);
             }
+            "container_name" => networks::read_container_name(entry, field.key(), service, context),
             "env_file" => {
                 for (name, value) in env_file::read(entry, context) {
                     service.environment.entry(name).or_insert(value);
@@ -189,14 +205,15 @@ fn leave_no_engine(entries: &[Field], service: &mut ServiceSpec, context: &mut C
 fn read_image(entry: &Field, report: &mut Report) -> Option<String> {
     let expected = "an image such as `nginx:1.27`";
     let image = entry.line(expected, report)?;
-    if image.ends_with([':', '@', '/']) {
+    if image.ends_with([':', '@', '/']) || image.starts_with(['/', ':']) {
         let message = format!(
-            "{} is missing a name, tag or digest at the end: add it, or give its variable a default \
+            "{} is missing a name, tag or digest at the {}: add it, or give its variable a default \
              (`${{TAG:-latest}}`)",
-            shown(image)
+            shown(image),
+            if image.ends_with([':', '@', '/']) { "end" } else { "start" }
         );
-        entry.problem(message, report);
-        return None;
+        report.deploy_problem(entry.place(), message);
+        return Some(image.to_owned());
     }
     let is_plain = image.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-/:@+".contains(&b));
     if !is_plain || !image.as_bytes()[0].is_ascii_alphanumeric() || image.len() > IMAGE_MAX_BYTES {
@@ -216,7 +233,7 @@ fn read_network_mode(entry: &Field, name: &str, context: &mut Context) -> Option
         _ => {
             // Compose 1 calls a service a container.
             let Some(primary) = mode.strip_prefix("service:").or_else(|| mode.strip_prefix("container:")) else {
-                entry.expected(expected, &mut context.report);
+                entry.expected(&format!("{expected} (to join a network, use `networks:`)"), &mut context.report);
                 return None;
             };
             sidekicks::note(name, primary.trim(), entry.place(), context);
@@ -225,7 +242,7 @@ fn read_network_mode(entry: &Field, name: &str, context: &mut Context) -> Option
     }
 }
 
-/// One of four words; `on-failure:3` tries three times, `on-failure:0` without end.
+/// One of [`RESTARTS`]; `on-failure:3` tries three times, `on-failure:0` without end.
 fn read_restart(entry: &Field, service: &mut ServiceSpec, report: &mut Report) {
     if let Value::Text { text, .. } = &entry.node.value
         && let Some(count) = text.strip_prefix("on-failure:")
@@ -279,7 +296,7 @@ fn check_whole(field: &Field, entries: &[Field], service: &ServiceSpec, report: 
             NetworkMode::Shared => "this service shares the network of another service: move the ports to that service",
             _ => "a container with `network_mode: none` cannot have ports: remove one of the two keys",
         };
-        ports.problem_at_key(message, report);
+        report.deploy_problem(ports.key_place(), message);
     }
     check_replicas(find("scale"), find("deploy"), report);
     for extension in field.members().iter().filter(|entry| entry.key() == "x-remuda") {

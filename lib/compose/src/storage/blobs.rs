@@ -149,7 +149,7 @@ pub(crate) fn check_uses(spec: &StackSpec, context: &mut Context) {
                 Some(near) => format!("did you mean {}?", shown(near)),
                 None => format!("add it under the top-level `{}:`", kind.plural()),
             };
-            context.report.problem(place, format!("unknown {} {}: {advice}", kind.name(), shown(&name)));
+            context.undefined(place, format!("unknown {} {}: {advice}", kind.name(), shown(&name)));
         }
         used.insert((kind, name));
     }

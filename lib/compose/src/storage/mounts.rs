@@ -90,7 +90,7 @@ fn read_mode(mode: &str, mount: &mut Mount, field: &Field, report: &mut Report) 
                 Some(near) if near != mode => format!("did you mean `{near}`?"),
                 _ => "expected `ro`, `rw`, `nocopy`, `z`, `Z` or a propagation mode such as `rslave`".to_owned(),
             };
-            field.problem(format!("unknown mode {} after the second `:`: {advice}", shown(mode)), report);
+            report.notice(field.place(), format!("unknown mode {} is ignored, as in Docker: {advice}", shown(mode)));
         }
     }
 }

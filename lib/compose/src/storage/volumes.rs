@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use remuda_api::spec::{StackSpec, VolumeSpec};
+use remuda_api::template;
 
 use crate::document::context::Context;
 use crate::document::field::Field;
@@ -12,7 +13,7 @@ use crate::document::value::Value;
 use crate::keys;
 use crate::project::format::Format;
 use crate::storage::mounts::is_volume_name;
-use crate::variables::environment;
+use crate::variables::{environment, templates};
 
 /// Longest name of a volume, bytes: it becomes a folder's.
 const NAME_MAX_BYTES: usize = 255;
@@ -63,7 +64,13 @@ fn read_external(entry: &Field, volume: &mut VolumeSpec, report: &mut Report) {
 
 fn read_name(field: &Field, report: &mut Report) -> Option<String> {
     let name = field.line("the name of a volume", report)?;
-    check_name(field, name, false, report).then(|| name.to_owned())
+    match template::validate(name) {
+        Ok(example) => check_name(field, &example, false, report).then(|| name.to_owned()),
+        Err(why) => {
+            field.problem(templates::invalid(name, &why), report);
+            None
+        }
+    }
 }
 
 /// The driver under `driver` or `volume_driver`; `local` is the default.
@@ -105,6 +112,6 @@ pub(crate) fn check_uses(spec: &mut StackSpec, format: Format, context: &mut Con
             Some(near) => format!("did you mean {}?", shown(near)),
             None => "add it under the top-level `volumes:` (a host directory begins with `./` or `/`)".to_owned(),
         };
-        context.report.problem(volume.place, format!("unknown volume {name}: {advice}"));
+        context.undefined(volume.place, format!("unknown volume {name}: {advice}"));
     }
 }

@@ -11,7 +11,7 @@ use crate::document::sources::Dialect;
 use crate::document::value::Value;
 use crate::keys;
 use crate::variables::dotenv::{self, Style};
-use crate::variables::environment;
+use crate::variables::templates;
 
 /// A file counts for each service that names it.
 const TOO_LARGE: &str = "the env and label files of all services are too large in total: use fewer or smaller files";
@@ -33,7 +33,7 @@ pub(crate) fn read(field: &Field, context: &mut Context) -> BTreeMap<String, Str
         for (name, value) in pairs_of(&item, &request, context) {
             let value = value.or_else(|| context.variable(&name, item.node.span).cloned());
             if let Some(value) = value {
-                environment::warn_about_template(&value, field, &mut context.report);
+                templates::check(&value, field, context);
                 pairs.insert(name, value);
             }
         }

@@ -7,15 +7,22 @@ use crate::document::field::Field;
 use crate::document::problem::shown;
 use crate::document::report::Report;
 use crate::document::value::Value;
+use crate::variables::templates;
 
-/// Variables of the containers. A name alone takes the value it has where the command is typed, and is left out when it
-/// has none there.
+/// Variables of the containers, which may be Swarm templates.
 pub(crate) fn read_environment(field: &Field, context: &mut Context) -> BTreeMap<String, String> {
+    let variables = read_variables(field, context);
+    variables.values().for_each(|value| templates::check(value, field, context));
+    variables
+}
+
+/// Variables or build arguments. A name alone takes the value it has where the command is typed, and is left out when it
+/// has none there.
+pub(crate) fn read_variables(field: &Field, context: &mut Context) -> BTreeMap<String, String> {
     let mut variables = BTreeMap::new();
     for (name, value) in read_pairs(field, "NAME=value", context) {
         let value = value.or_else(|| context.variable(&name, field.node.span).cloned());
         if let Some(value) = value {
-            warn_about_template(&value, field, &mut context.report);
             if !context.spend(value.len()) {
                 field.problem(
                     "the values taken from the environment are too large: use shorter values",
@@ -29,15 +36,24 @@ pub(crate) fn read_environment(field: &Field, context: &mut Context) -> BTreeMap
     variables
 }
 
-/// Warns if Swarm would expand `value` as a template.
-pub(crate) fn warn_about_template(value: &str, field: &Field, report: &mut Report) {
-    let mut actions = value.split("{{").skip(1).filter_map(|rest| Some(rest.split_once("}}")?.0));
-    let uses_swarm_data = |action: &str| [".Service", ".Node", ".Task"].iter().any(|name| action.contains(name));
-    if actions.any(|action| action.starts_with('.') || uses_swarm_data(action)) {
-        let message =
-            "Swarm templates such as `{{.Node.Hostname}}` are not expanded: the container receives the literal text";
-        report.notice(field.key_place(), message.to_owned());
+/// The value of a map entry. Docker prints an unquoted YAML boolean or number in its own spelling. Booleans follow it.
+/// Numbers keep their spelling, because Docker's result (`18` for `022`, `3.1` for `3.10`) is almost never intended.
+fn read_value(entry: &Field, report: &mut Report) -> Option<String> {
+    let text = entry.text("text, a number, `true` or `false`", report)?;
+    if !matches!(entry.node.value, Value::Text { plain: true, .. }) || entry.node.has_variables {
+        return Some(text.to_owned());
     }
+    if matches!(text, "True" | "TRUE" | "False" | "FALSE") {
+        return Some(text.to_ascii_lowercase());
+    }
+    let float = || text.parse::<f64>().ok().filter(|number| number.is_finite() && text.contains(['.', 'e', 'E']));
+    let number = entry.node.integer().map(|number| number.to_string()).or_else(|| Some(float()?.to_string()));
+    if number.is_some_and(|number| number != text) {
+        let message = "this number keeps its spelling, whereas Docker would rewrite it (`3.10` as `3.1`, `022` as \
+                       `18`): quote it to get the same value in both";
+        report.notice(entry.place(), message.to_owned());
+    }
+    Some(text.to_owned())
 }
 
 /// Labels of the containers; a name alone has the empty value.
@@ -54,7 +70,7 @@ fn read_pairs(field: &Field, form: &str, context: &mut Context) -> Vec<(String, 
         for entry in field.members() {
             let value = match entry.node.value {
                 Value::Null => None,
-                _ => entry.text("text, a number, `true` or `false`", report).map(str::to_owned),
+                _ => read_value(&entry, report),
             };
             if is_good(&entry, entry.key(), value.as_deref(), report) {
                 pairs.push((entry.key().to_owned(), value));
@@ -86,12 +102,16 @@ fn read_pairs(field: &Field, form: &str, context: &mut Context) -> Vec<(String, 
 }
 
 fn is_good(field: &Field, name: &str, value: Option<&str>, report: &mut Report) -> bool {
-    let is_name = !name.is_empty() && !name.contains(['=', '\0']) && !name.chars().any(char::is_whitespace);
+    if name.trim().is_empty() {
+        report.notice(field.place(), "this entry has no name and is ignored (is a variable not set?)".to_owned());
+        return false;
+    }
+    let is_name = !name.contains(['=', '\0']);
     if !is_name {
-        field.problem(
-            format!("{} is not a valid name: it must not be empty or contain spaces or `=`", shown(name)),
-            report,
-        );
+        field.problem(format!("{} is not a valid name: it must not contain `=` or a zero byte", shown(name)), report);
+    } else if name.contains(char::is_whitespace) {
+        let message = format!("the name {} contains white space, which is kept as in Docker", shown(name));
+        report.notice(field.place(), message);
     }
     let has_zero = value.is_some_and(|value| value.contains('\0'));
     if has_zero {

@@ -26,8 +26,8 @@ use crate::yaml::{brackets, events};
 const RESET: &str = "!reset";
 const OVERRIDE: &str = "!override";
 
-/// The tree of file `file` of the context; None when it is no YAML or breaks a limit (reported).
-pub(crate) fn parse(file: u32, context: &mut Context) -> Option<Rc<Node>> {
+/// The tree of each document of file `file`, at least one; None when it is no YAML or breaks a limit (reported).
+pub(crate) fn documents(file: u32, context: &mut Context) -> Option<Vec<Rc<Node>>> {
     let File { text, defaults, .. } = context.files[file as usize].clone();
     let mut builder = Builder::new(file, &text, defaults);
     if let Some(at) = brackets::first_overfull(&text) {
@@ -42,7 +42,18 @@ pub(crate) fn parse(file: u32, context: &mut Context) -> Option<Rc<Node>> {
         return None;
     }
     let start = Span { file, line: 1, column: 1, ..Span::default() };
-    builder.root.or_else(|| Some(Rc::new(Node::new(start, Value::Null))))
+    builder.roots.retain(|root| !matches!(root.value, Value::Null));
+    Some(if builder.roots.is_empty() { vec![Rc::new(Node::new(start, Value::Null))] } else { builder.roots })
+}
+
+/// The tree of a Rancher file, which has one document.
+pub(crate) fn parse(file: u32, context: &mut Context) -> Option<Rc<Node>> {
+    let roots = documents(file, context)?;
+    if let Some(second) = roots.get(1) {
+        let message = "a second document begins here, and this file can have only one: remove the `---`";
+        context.report.problem(Place { span: second.span, field: String::new() }, message);
+    }
+    roots.into_iter().next()
 }
 
 /// Parsing cannot go on; the reason has been reported.
@@ -55,8 +66,7 @@ struct Builder<'t> {
     defaults: Rc<BTreeMap<String, String>>,
     frames: Vec<Frame>,
     anchors: HashMap<usize, Rc<Node>>,
-    root: Option<Rc<Node>>,
-    documents: u32,
+    roots: Vec<Rc<Node>>,
     /// Last line reported for a tab, so that it is reported once.
     tab_line: u32,
 }
@@ -79,13 +89,12 @@ enum Items {
 impl<'t> Builder<'t> {
     fn new(file: u32, text: &'t str, defaults: Rc<BTreeMap<String, String>>) -> Self {
         let (lines, frames) = (Lines::new(file, text), Vec::new());
-        Self { file, lines, defaults, frames, anchors: HashMap::new(), root: None, documents: 0, tab_line: 0 }
+        Self { file, lines, defaults, frames, anchors: HashMap::new(), roots: Vec::new(), tab_line: 0 }
     }
 
     fn event(&mut self, event: Event, span: ScanSpan, context: &mut Context) -> Result<(), Stop> {
         let span = self.span(span);
         match event {
-            Event::DocumentStart(..) => self.document(span, context),
             Event::Scalar(text, style, anchor, tag) => {
                 // The lines of a block scalar are text, and it begins with them.
                 if !matches!(style, ScalarStyle::Literal | ScalarStyle::Folded) {
@@ -108,19 +117,6 @@ impl<'t> Builder<'t> {
             Event::SequenceEnd | Event::MappingEnd => self.close(context),
             _ => Ok(()),
         }
-    }
-
-    fn document(&mut self, span: Span, context: &mut Context) -> Result<(), Stop> {
-        self.documents += 1;
-        if self.documents < 2 {
-            return Ok(());
-        }
-        self.problem(
-            span,
-            "a second document begins here, and only one per file is supported: remove the `---`, or split the file",
-            context,
-        );
-        Err(Stop)
     }
 
     fn scalar(
@@ -240,7 +236,7 @@ impl<'t> Builder<'t> {
         }
         let fault = match self.frames.last_mut() {
             None => {
-                self.root.get_or_insert(node);
+                self.roots.push(node);
                 return;
             }
             Some(Frame { items: Items::List(items), .. }) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use remuda_api::spec::{NetworkMode, RuntimeKind, ServiceMode, ServiceSpec, StackSpec};
-use remuda_compose::{Loaded, Problem, SourceFile, Sources, load, print, print_two};
+use remuda_compose::{Dialect, Loaded, Problem, SourceFile, Sources, load, load_as, print, print_two};
 
 pub const STACK: &str = "shop";
 /// A Compose file for a Rancher file to lie over.
@@ -35,11 +35,15 @@ pub fn bombs() -> [(&'static str, String); 2] {
 }
 
 pub fn try_load(text: &str) -> Result<Loaded, Vec<Problem>> {
+    try_load_as(text, Dialect::Compose)
+}
+
+pub fn try_load_as(text: &str, dialect: Dialect) -> Result<Loaded, Vec<Problem>> {
     let env = [("TAG", "1.27"), ("PORT", "8080"), ("SECRET", "s3cret"), ("EMPTY", ""), ("HOME", "/home/me")];
     let env = env.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let file = SourceFile { path: "compose.yml".to_owned(), text: text.to_owned() };
     let env = BTreeMap::from(env);
-    load(&Sources { directory: "/srv/app", ..Sources::new(&[file], &env, STACK) })
+    load_as(&Sources { directory: "/srv/app", ..Sources::new(&[file], &env, STACK) }, dialect)
 }
 
 pub fn loaded(text: &str) -> Loaded {

@@ -87,9 +87,9 @@ fn tmpfs_is_one_path_or_a_list_with_options() {
 #[test]
 fn relative_paths_say_once_where_they_begin() {
     let text = web_file("volumes: ['./a:/a', '~/b:/b']");
-    let expected = "4:15: services.web.volumes[0]: bind mount sources are not copied to hosts and must exist on the \
-                    host that runs the container (relative paths resolve against /srv/app, and `~` against your \
-                    home directory) (2 occurrences)";
+    let expected = "4:15: services.web.volumes[0]: this bind mount is not copied to hosts, so its source must exist \
+                    on the host that runs the container (relative paths resolve against /srv/app, and `~` against \
+                    your home directory) (2 occurrences)";
     assert_eq!(notices(&text), [expected]);
     assert_eq!(notices(&web_file("volumes: ['/a:/a']")), Vec::<String>::new());
 }
@@ -312,7 +312,6 @@ fn what_is_wrong_is_said_where_it_stands() {
         ("logging: {driver: []}", "4:23:", "a log driver"),
         ("logging: {options: {a: [b]}}", "4:28:", "found a list"),
         ("links: [bd]", "4:13: services.web.links[0]", "unknown service `bd`"),
-        ("expose: [http]", "4:14: services.web.expose[0]", "is not a valid port"),
         ("env_file: []\nlabel_file: {a: b}", "5:17:", "a path, or a list of them"),
         ("env_file: gone.env", "4:15:", "file `/srv/app/gone.env` does not exist"),
         ("env_file: [{pth: a}]", "4:16:", "has no `path:`"),

@@ -156,8 +156,7 @@ fn ports_may_repeat_and_have_empty_parts() {
 }
 
 #[test]
-fn a_port_without_a_host_port_gets_a_warning_and_expose_is_printed_as_expose() {
-    assert_warns("ports: ['80']", "this port is not published");
+fn expose_is_printed_as_expose() {
     let printed = print(&spec(&web_file("ports: ['8080:80']\nexpose: [81, 53/udp]")));
     assert_eq!(printed["services"]["web"]["expose"], json!(["81/tcp", "53/udp"]));
     assert_eq!(notices(&printed.to_string()), [""; 0]);
@@ -227,19 +226,10 @@ fn spreading_over_something_other_than_a_label_is_ignored_with_a_warning() {
 }
 
 #[test]
-fn every_spelling_of_a_swarm_template_gets_a_warning() {
-    for template in ["{{.Node.ID}}", "{{ .Task.Slot }}", r#"{{ index .Service.Labels "a" }}_db"#] {
-        assert_warns(&format!("environment: {{A: '{template}'}}"), "Swarm templates");
-    }
-    assert_eq!(notices(&web_file("environment: {A: '{{ user }}'}")), [""; 0]);
-}
-
-#[test]
 fn a_service_with_only_build_uses_the_local_image_that_compose_builds() {
     let file = "services: {App: {build: ., command: serve}}";
     let app = &spec(file).services["App"];
     assert_eq!((app.image.as_deref(), app.engine.pull.as_str(), app.runtime), (Some("shop-app"), "never", None));
-    assert!(notices(file).iter().any(|notice| notice.contains("only on hosts that have the image `shop-app`")));
 }
 
 #[test]
@@ -257,9 +247,9 @@ fn a_service_that_others_wait_for_to_complete_is_not_restarted_by_default() {
 }
 
 #[test]
-fn a_name_that_is_too_long_only_with_the_stack_name_says_so() {
+fn stack_and_service_names_may_be_longer_than_one_label_together() {
     let file = |len: usize| format!("services: {{{}: {{image: x}}}}", "a".repeat(len));
-    let found = problems(&file(48));
-    assert!(found.len() == 1 && found[0].contains("52 bytes long together, and container names allow 51"), "{found:?}");
-    assert_eq!(problems(&file(47)), [""; 0]);
+    assert_eq!(problems(&file(63)), [""; 0]);
+    let found = problems(&file(64));
+    assert!(found.len() == 1 && found[0].contains("is 64 bytes long"), "{found:?}");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::{self, loaded, notices, spec, web};
+use crate::common::{self, notices, spec, web};
 use remuda_api::spec::{
     AttachmentSpec, DependsOn, EndpointMode, NetworkMode, NetworkSpec, Protocol, PublishMode, RestartPolicy,
     RuntimeKind, ServiceMode, ServiceSpec,
@@ -85,19 +85,6 @@ fn ports_short_long_and_ranges() {
         (Some(8443), 443, Tcp, Host),
     ];
     assert_eq!(ports, expected);
-}
-
-#[test]
-fn a_port_for_one_host_address_stays_inside_and_says_so() {
-    let text = common::web_file("ports: ['127.0.0.1:5432:5432', '0.0.0.0:80:80']");
-    let loaded = loaded(&text);
-    let ports = &loaded.spec.services["web"].ports;
-    assert_eq!((ports[0].published, ports[1].published), (None, Some(80)));
-    assert!(
-        notices(&text)[0].starts_with("4:13: services.web.ports[0]: publishing on 127.0.0.1 only"),
-        "{:?}",
-        notices(&text)
-    );
 }
 
 #[test]
@@ -280,7 +267,6 @@ services:
             "1:1: name: `name` is ignored: the stack name from `-s` or COMPOSE_PROJECT_NAME takes precedence",
             "5:5: services.web.mac_address: `mac_address` is ignored: Remuda assigns addresses automatically, so the container will not have this address (2 occurrences)",
             "6:5: services.web.gpus: `gpus` is ignored: the container does not get these devices, and they do not affect scheduling",
-            "10:5: services.db.container_name: `container_name` is ignored: containers are named `<stack>-<service>-<number>`, so this name will not resolve",
         ]
     );
 }

@@ -2,9 +2,11 @@
 
 mod bad;
 mod blobs;
+mod build;
 mod common;
 mod containers;
 mod corpus;
+mod differential;
 mod dns;
 mod docker;
 mod files;
@@ -13,9 +15,13 @@ mod health;
 mod hostile;
 mod memory;
 mod partition;
+mod ports;
 mod rancher;
 mod rancher_bad;
 mod selectors;
 mod several;
+mod shipping;
+mod swarm;
 mod together;
+mod tolerated;
 mod traffic;

@@ -2,19 +2,20 @@
 
 use std::net::IpAddr;
 
-use remuda_api::names;
+use remuda_api::{names, template};
 
 use crate::document::field::Field;
 use crate::document::problem::shown;
 use crate::document::report::Report;
 use crate::document::value::Value;
+use crate::variables::templates;
 
 const EXPECTED: &str = "a list of `name:address`, or a map from names to addresses";
 /// Stands for the host that runs the container; its agent knows the address.
 const GATEWAY: &str = "host-gateway";
 
 /// `name:address` for each, from `name:address`, `name=address` or a map.
-pub(super) fn read(field: &Field, report: &mut Report) -> Vec<String> {
+pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<String> {
     let mut lines = Vec::new();
     if let Value::Map(_) = field.node.value {
         for entry in field.members() {
@@ -26,12 +27,16 @@ pub(super) fn read(field: &Field, report: &mut Report) -> Vec<String> {
         }
         return lines;
     }
-    for item in field.items(EXPECTED, report) {
+    for item in field.items(EXPECTED, report).into_iter().filter(|item| !item.node.is_blank()) {
         let Some(text) = item.line("`name:address`", report) else {
             continue;
         };
         // An address may hold colons, a name none.
         match text.split_once('=').or_else(|| text.split_once(':')) {
+            // Docker writes the names to /etc/hosts as they are, so one entry can have several.
+            Some((names, address)) if names.trim().contains(' ') => {
+                lines.extend(names.split_whitespace().filter_map(|name| line(name, address, &item, report)));
+            }
             Some((name, address)) => lines.extend(line(name, address, &item, report)),
             None => item.expected("`name:address` such as `db:10.0.0.7`", report),
         }
@@ -87,13 +92,9 @@ const HOSTNAME_MAX_BYTES: usize = 64;
 
 pub(crate) fn read_hostname(entry: &Field, report: &mut Report) -> Option<String> {
     let name = entry.line("a host name", report)?;
-    if name.contains("{{") {
-        let message = format!(
-            "{} is a Swarm template, which is not supported: set a fixed host name, or remove the key",
-            shown(name)
-        );
-        entry.problem(message, report);
-        return None;
+    let example = template::validate(name).map_err(|why| entry.problem(templates::invalid(name, &why), report)).ok()?;
+    if example != name {
+        return Some(name.to_owned());
     }
     if name.len() > HOSTNAME_MAX_BYTES {
         let message =
@@ -101,9 +102,8 @@ pub(crate) fn read_hostname(entry: &Field, report: &mut Report) -> Option<String
         entry.problem(message, report);
         return None;
     }
-    if let Some(error) = name.split('.').find_map(|label| names::check_label(label).err()) {
-        entry.problem(format!("host name {} {error}", shown(name)), report);
-        return None;
+    if let Some(error) = name_error(name) {
+        report.notice(entry.place(), format!("this host name will not resolve: {} {error}", shown(name)));
     }
     Some(name.to_owned())
 }

@@ -14,12 +14,8 @@ pub(super) fn read_pull_policy(field: &Field, report: &mut Report) -> String {
     match policy {
         "always" | "never" | "missing" => return policy.to_owned(),
         "if_not_present" => return "missing".to_owned(),
-        "build" => keys::not_yet(
-            field.place(),
-            policy,
-            "the image is not built, so it must already be in a registry or on the host",
-            report,
-        ),
+        // The build instructions carry it.
+        "build" => {}
         "daily" | "weekly" | "refresh" => {
             keys::not_yet(
                 field.place(),

@@ -5,6 +5,7 @@ use crate::document::context::Context;
 use crate::document::field::Field;
 use crate::document::path;
 use crate::document::problem::shown;
+use crate::keys;
 
 const NAMES: [&str; 4] = ["no-new-privileges", "seccomp", "apparmor", "label"];
 const EXPECTED: &str = "an option such as `no-new-privileges:true` or `seccomp:unconfined`";
@@ -23,6 +24,15 @@ fn read_one(field: &Field, context: &mut Context) -> Option<String> {
     let end = text.find([':', '=']).unwrap_or(text.len());
     let (name, value) = (&text[..end], text.get(end + 1..).unwrap_or_default());
     let is_alone = name == "no-new-privileges" && end == text.len();
+    if matches!(name, "systempaths" | "writable-cgroups") {
+        keys::not_yet(
+            field.place(),
+            name,
+            "the container keeps Docker's masked and read-only paths",
+            &mut context.report,
+        );
+        return None;
+    }
     if !NAMES.contains(&name) {
         let advice = advice(name, NAMES.into_iter(), &format!("expected {EXPECTED}"), &context.report);
         field.problem(format!("unknown security option {}: {advice}", shown(name)), &mut context.report);

@@ -44,5 +44,5 @@ fn check(key: &str, field: &Field, report: &mut Report) {
          `sysctl -w`",
         shown(key)
     );
-    field.problem_at_key(message, report);
+    report.deploy_problem(field.key_place(), message);
 }

@@ -25,7 +25,8 @@ pub(crate) fn read(field: &Field, context: &mut Context) -> Option<Mount> {
     };
     let target =
         read_path(target, &mut context.report).and_then(|text| path::in_container(text, target, &mut context.report));
-    let mut mount = read_source(kind?, field, find("source"), context)?;
+    let source = find("source").filter(|source| kind == Some(BIND) || !source.node.is_blank());
+    let mut mount = read_source(kind?, field, source, context)?;
     mount.target = target?;
     for entry in &entries {
         read_key(entry, &mut mount, &mut context.report);
@@ -96,7 +97,7 @@ fn read_key(entry: &Field, mount: &mut Mount, report: &mut Report) {
             entry.choice(&CONSISTENCIES.map(|name| (name, ())), report);
         }
         kind @ (BIND | VOLUME | TMPFS) if kind != mount.kind && !matches!(entry.node.value, Value::Null) => {
-            entry.problem_at_key(format!("requires `type: {kind}`: remove it, or change the `type`"), report);
+            keys::not_yet(entry.key_place(), kind, &format!("it requires `type: {kind}`"), report);
         }
         BIND => read_bind(entry, mount, report),
         VOLUME => {

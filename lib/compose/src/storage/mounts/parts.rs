@@ -6,6 +6,8 @@ use crate::document::context::{Context, VolumeUse};
 use crate::document::field::Field;
 use crate::document::path;
 use crate::document::problem::shown;
+use crate::storage::shipping;
+use crate::variables::templates;
 
 pub(super) const BIND: &str = "bind";
 
@@ -50,24 +52,14 @@ pub(super) fn source_of(source: Option<&str>, field: &Field, context: &mut Conte
     }
 }
 
-pub(super) fn bind_of(source: &str, field: &Field, context: &mut Context) -> Option<Mount> {
-    if !source.starts_with('/') {
-        let message = format!(
-            "bind mount sources are not copied to hosts and must exist on the host that runs the container (relative \
-             paths resolve against {}, and `~` against your home directory)",
-            context.directory(field.node.span)
-        );
+pub(super) fn bind_of(text: &str, field: &Field, context: &mut Context) -> Option<Mount> {
+    templates::check(text, field, context);
+    let source = path::on_host(text, field, context)?;
+    if text.starts_with('~') {
+        let message = shipping::not_copied(&context.directory(field.node.span));
         context.report.notice(field.place(), message);
-    }
-    let climbs = source.starts_with('.') && source.split('/').any(|part| part == "..");
-    let source = path::on_host(source, field, context)?;
-    if climbs && !context.may_read(&format!("{source}/")) {
-        let advice = "use the absolute path, or allow its directory with `--allow-folder`";
-        field.problem(
-            format!("resolves to {}, outside the project directory: {advice}", shown(&source)),
-            &mut context.report,
-        );
-        return None;
+    } else if !text.starts_with('/') {
+        context.references.relative_binds.push((source.clone(), field.place()));
     }
     Some(Mount { kind: BIND.to_owned(), source, ..Mount::default() })
 }

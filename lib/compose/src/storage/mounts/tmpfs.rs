@@ -7,7 +7,7 @@ use crate::document::context::Context;
 use crate::document::field::Field;
 use crate::document::limits::MEMORY_MAX_BYTES;
 use crate::document::path;
-use crate::document::problem::shown;
+use crate::document::problem::{plain_shown, shown};
 use crate::document::quantity;
 use crate::document::report::Report;
 use crate::keys;
@@ -39,6 +39,9 @@ fn read_option(option: &str, mount: &mut Mount, field: &Field, report: &mut Repo
     match name {
         "rw" | "noexec" | "nosuid" | "nodev" => {}
         "ro" => mount.read_only = true,
+        "size" if value.ends_with('%') || value == "0" => {
+            keys::not_yet(field.place(), &plain_shown(option), "the tmpfs can use half of the host's memory", report);
+        }
         "size" => match quantity::parse_size_bytes(value).filter(|bytes| (1..=MEMORY_MAX_BYTES).contains(bytes)) {
             Some(bytes) => mount.tmpfs_bytes = bytes,
             None => field.problem(format!("{}: expected a size such as `size=64m`", shown(option)), report),
@@ -47,7 +50,8 @@ fn read_option(option: &str, mount: &mut Mount, field: &Field, report: &mut Repo
             Some(mode) => mount.tmpfs_mode = mode,
             None => field.problem(format!("{}: expected an octal mode such as `mode=1777`", shown(option)), report),
         },
-        "exec" | "suid" | "dev" | "uid" | "gid" | "nr_inodes" | "nr_blocks" | "noatime" | "relatime" => {
+        "exec" | "suid" | "dev" | "uid" | "gid" | "nr_inodes" | "nr_blocks" | "mpol" | "defaults" | "sync"
+        | "async" | "atime" | "noatime" | "diratime" | "nodiratime" | "relatime" | "norelatime" | "strictatime" => {
             keys::not_yet(field.place(), name, "the tmpfs is mounted with Docker's default for this option", report);
         }
         _ => {
