@@ -31,20 +31,19 @@ impl Job {
         self.make_volumes().await?;
         self.place_files().await?;
         if self.spec.network_mode != "managed" {
-            return self.put_unit(None).await;
+            return self.put_unit().await;
         }
         let holder = self.record().and_then(|record| record.holder).filter(Container::stays);
-        let mut removed = None;
         // By the kernel's word: the engine's may be from before it was away.
         let (id, lives) = match holder {
             Some(holder) => (holder.id.clone(), holder.lives()),
             None => {
-                removed = self.remove_unit_of_another_holder().await?;
+                self.remove_unit_of_another_holder().await?;
                 (self.create_holder().await?, false)
             }
         };
         // It has to run only when the other starts.
-        let (holder, unit) = tokio::join!(self.start_holder(id, lives), self.put_unit(removed));
+        let (holder, unit) = tokio::join!(self.start_holder(id, lives), self.put_unit());
         unit.and(holder)
     }
 
@@ -53,14 +52,12 @@ impl Job {
     }
 
     /// The engine binds a container to the id of its holder: with another one of the same name it never starts.
-    /// Returns the id of the removed container.
-    async fn remove_unit_of_another_holder(&self) -> Result<Option<String>, Trouble> {
+    async fn remove_unit_of_another_holder(&self) -> Result<(), Trouble> {
         match self.record().and_then(|record| record.unit).filter(|unit| !unit.lives()) {
             Some(unit) => {
-                self.shared.remove_container(&unit.id).await.map_err(Trouble::of("remove the leftover container"))?;
-                Ok(Some(unit.id))
+                self.shared.remove_container(&unit.id).await.map_err(Trouble::of("remove the leftover container"))
             }
-            None => Ok(None),
+            None => Ok(()),
         }
     }
 
@@ -89,9 +86,8 @@ impl Job {
         created.map_err(Trouble::of("create the holder container"))
     }
 
-    /// An inspection that was under way can put the `removed` container back into the record, so it is ignored.
-    async fn put_unit(&self, removed: Option<String>) -> Result<(), Trouble> {
-        match self.record().and_then(|record| record.unit).filter(|unit| Some(&unit.id) != removed.as_ref()) {
+    async fn put_unit(&self) -> Result<(), Trouble> {
+        match self.record().and_then(|record| record.unit) {
             Some(unit) if unit.phase == Phase::Dead => {
                 self.shared.remove_container(&unit.id).await.map_err(Trouble::of("remove the leftover container"))?;
             }

@@ -159,7 +159,7 @@ impl Shared {
         match self.change(|docker| async move { docker.remove_container(id, options).await }).await {
             Err(error) if !error.is_missing() => Err(error),
             _ => {
-                self.table.drop_containers(|container| container.id == id);
+                self.table.drop_container(id);
                 Ok(())
             }
         }

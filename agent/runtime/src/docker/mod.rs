@@ -23,6 +23,7 @@ mod mounts;
 mod pull;
 mod record;
 mod reference;
+mod removals;
 mod shared;
 mod state;
 mod streams;

@@ -1,7 +1,7 @@
 //! The handles that the tasks of the Docker runtime share.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use remuda_agent_model::action::UnitSpec;
@@ -52,8 +52,6 @@ pub(super) struct Shared {
     pub(super) contents: Contents,
     pub(super) placed: Placed,
     pub(super) looks: Looks,
-    /// Number of the last question that was asked; see [`Shared::question`].
-    pub(super) questions: AtomicU64,
     /// The engine has told of all its containers since it was last away.
     pub(super) is_seen: AtomicBool,
     /// Taken to import the holders' image: once is enough.
@@ -76,7 +74,7 @@ impl Shared {
     pub(super) fn new(options: DockerOptions, table: Table, kept: Kept, contents: Contents) -> Shared {
         let DockerOptions { engine, fleet, node_id, host, problems } = options;
         let owner = Owner { fleet, node_id };
-        let (pulls, looks, questions, is_seen, importing, places, tasks, placed) = Default::default();
+        let (pulls, looks, is_seen, importing, places, tasks, placed) = Default::default();
         Shared {
             engine,
             owner,
@@ -88,7 +86,6 @@ impl Shared {
             contents,
             placed,
             looks,
-            questions,
             is_seen,
             importing,
             places,

@@ -10,18 +10,29 @@ use tokio::sync::watch;
 use super::container::Container;
 use super::labels::Role;
 use super::record::{Failure, Record, Work, WorkKind};
+use super::removals::Removals;
 use crate::interface::Changes;
 
 pub(super) struct Table {
     records: Mutex<BTreeMap<String, Record>>,
     /// Number of the last work that was begun.
     last_work: AtomicU64,
+    /// The last number that [`Table::next_sequence`] returned.
+    last_sequence: AtomicU64,
+    /// Locked before `records`, and held while containers are added or dropped.
+    removals: Mutex<Removals>,
     changes: Changes,
 }
 
 impl Table {
     pub(super) fn new(changes: Changes) -> Table {
-        Table { records: Mutex::default(), last_work: AtomicU64::new(0), changes }
+        let (records, last_work, last_sequence, removals) = Default::default();
+        Table { records, last_work, last_sequence, removals, changes }
+    }
+
+    /// Numbers a request to Docker, or a removal, in the order in which they began.
+    pub(super) fn next_sequence(&self) -> u64 {
+        self.last_sequence.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     pub(super) fn get(&self, name: &str) -> Option<Record> {
@@ -56,8 +67,13 @@ impl Table {
         }
     }
 
-    /// The engine told this; what it told later is kept.
+    /// The engine told this; what it told later is kept. An inspection that began before the container was removed is
+    /// ignored.
     pub(super) fn put(&self, role: Role, spec: UnitSpec, container: Container) {
+        let removals = self.removals();
+        if removals.is_stale(&container.id, container.asked) {
+            return;
+        }
         let name = spec.name.clone();
         self.change(&name, |held| {
             let record = held.get_or_insert_with(|| Record::new(Arc::new(spec.clone())));
@@ -65,15 +81,25 @@ impl Table {
         });
     }
 
+    /// Drops a removed container. Its first inspection may still be in flight, so it need not be in the table.
+    pub(super) fn drop_container(&self, id: &str) {
+        let mut removals = self.removals();
+        removals.add(id, self.next_sequence());
+        drop(removals);
+        self.drop_containers(|container| container.id == id);
+    }
+
     /// The engine has these no more.
     pub(super) fn drop_containers(&self, is_gone: impl Fn(&Container) -> bool) {
+        let mut removals = self.removals();
         let names: Vec<_> = self.lock().keys().cloned().collect();
         for name in names {
             self.change(&name, |held| {
                 let Some(record) = held else { return };
                 for role in [Role::Holder, Role::Unit] {
-                    let container = record.container_mut(role);
-                    *container = container.take().filter(|container| !is_gone(container));
+                    if let Some(gone) = record.container_mut(role).take_if(|container| is_gone(container)) {
+                        removals.add(&gone.id, self.next_sequence());
+                    }
                 }
                 held.take_if(|record| record.is_over());
             });
@@ -141,8 +167,78 @@ impl Table {
         }
     }
 
+    fn removals(&self) -> MutexGuard<'_, Removals> {
+        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Record>> {
         // Every change is whole: a panic elsewhere cannot have left half of one.
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::container::Phase;
+    use super::super::tests::spec;
+    use super::*;
+
+    /// The result of an inspection that begins now.
+    fn inspect(table: &Table, id: &str) -> Container {
+        Container {
+            id: id.into(),
+            phase: Phase::Exited,
+            pid: 0,
+            pid_began: 0,
+            started_ms: 1,
+            finished_ms: 2,
+            exit_code: 0,
+            is_out_of_memory: false,
+            error: String::new(),
+            stop_signal: String::new(),
+            health: None,
+            last_lines: Vec::new(),
+            asked: table.next_sequence(),
+        }
+    }
+
+    fn id_of(table: &Table, role: Role) -> Option<String> {
+        Some(table.get(&spec().name)?.container(role)?.id.clone())
+    }
+
+    #[test]
+    fn an_inspection_that_began_before_a_removal_does_not_restore_the_container() {
+        let removals: [fn(&Table); 2] = [|table| table.drop_container("old"), |table| table.drop_containers(|_| true)];
+        for role in [Role::Unit, Role::Holder] {
+            for remove in removals {
+                let table = Table::new(Changes::default());
+                table.put(role, spec(), inspect(&table, "old"));
+                let late = inspect(&table, "old");
+                remove(&table);
+                table.put(role, spec(), late.clone());
+                assert_eq!(table.all(), []);
+                table.put(role, spec(), inspect(&table, "new"));
+                table.put(role, spec(), late);
+                assert_eq!(id_of(&table, role).as_deref(), Some("new"));
+            }
+        }
+    }
+
+    #[test]
+    fn a_removal_rejects_the_first_inspection_of_that_container_only() {
+        let table = Table::new(Changes::default());
+        let (unit, holder) = (inspect(&table, "unit"), inspect(&table, "holder"));
+        table.drop_container("unit");
+        table.put(Role::Unit, spec(), unit);
+        table.put(Role::Holder, spec(), holder);
+        assert_eq!((id_of(&table, Role::Unit), id_of(&table, Role::Holder)), (None, Some("holder".into())));
+    }
+
+    #[test]
+    fn a_container_that_gets_its_name_back_is_adopted_again() {
+        let table = Table::new(Changes::default());
+        table.drop_container("renamed");
+        table.put(Role::Unit, spec(), inspect(&table, "renamed"));
+        assert_eq!(id_of(&table, Role::Unit).as_deref(), Some("renamed"));
     }
 }

@@ -101,7 +101,7 @@ impl Shared {
             return;
         }
         if action == "destroy" {
-            return self.table.drop_containers(|container| container.id == id);
+            return self.table.drop_container(&id);
         }
         let will_be_looked_at = self.table.all().iter().any(|record| {
             let is_it = |container: &&Container| container.id == id;

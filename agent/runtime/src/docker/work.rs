@@ -1,7 +1,6 @@
 //! Work on units: one task each, so that nothing waits for an engine that is slow or hangs.
 
 use std::future::Future;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -70,7 +69,7 @@ impl Shared {
 
     /// Taken when a question is asked: of two answers, that with the higher number is newer. A clock may be set back.
     pub(super) fn question(&self) -> u64 {
-        self.questions.fetch_add(1, Ordering::Relaxed) + 1
+        self.table.next_sequence()
     }
 
     /// What the engine says of a container, by id or name; None = there is none, or it is not ours. The table learns it.
@@ -82,7 +81,7 @@ impl Shared {
                 let id = told.id.clone();
                 let Some((role, spec, mut container)) = Container::read(told, &self.owner, asked) else {
                     // It was ours until somebody gave it another name.
-                    self.table.drop_containers(|container| id.as_ref() == Some(&container.id));
+                    id.iter().for_each(|id| self.table.drop_container(id));
                     return Ok(None);
                 };
                 if role == Role::Unit && container.has_failed() {
@@ -92,7 +91,7 @@ impl Shared {
                 Ok(Some(container))
             }
             Err(error) if error.is_missing() => {
-                self.table.drop_containers(|container| container.id == id);
+                self.table.drop_container(id);
                 Ok(None)
             }
             Err(error) => Err(error),
