@@ -16,13 +16,13 @@ pub struct Upstreams {
 }
 
 impl Upstreams {
-    /// The host's own resolvers: `/etc/resolv.conf`, and where that names systemd-resolved's stub, the real ones
-    /// behind it.
+    /// The host's own resolvers: those in `/etc/resolv.conf`. That includes systemd-resolved's stub, which alone knows
+    /// the server for each zone.
     pub fn host() -> Upstreams {
         Upstreams::from_files("/etc/resolv.conf".into(), "/run/systemd/resolve/resolv.conf".into())
     }
 
-    /// The same from other files: `resolved` is read instead when `resolv_conf` names the stub 127.0.0.53.
+    /// The same from other files: `resolved` lists the servers behind the stub, and is used only to avoid a loop.
     pub fn from_files(resolv_conf: PathBuf, resolved: PathBuf) -> Upstreams {
         Upstreams { files: Some(Files { resolv_conf, resolved }), held: Mutex::default() }
     }
@@ -96,13 +96,15 @@ impl Files {
         let named = nameservers(&text);
         let is_stub = named.iter().any(|server| RESOLVED_STUBS.contains(&server.ip()));
         let behind = if is_stub { nameservers(&read_start(&self.resolved)) } else { Vec::new() };
-        let servers = if behind.is_empty() { named } else { behind };
+        // A stub that forwards to this server would send our own queries back.
+        let is_loop = behind.iter().any(|server| ours.contains(server));
+        let servers = if is_loop { behind } else { named };
         let addresses = servers.into_iter().filter(|server| !ours.contains(server)).take(UPSTREAMS_MAX).collect();
         Held { addresses, searched: searched(&text), read_from: None }
     }
 }
 
-/// systemd-resolved's own listeners: it would answer, with one hop and one cache more.
+/// systemd-resolved's own listeners.
 const RESOLVED_STUBS: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53)), IpAddr::V4(Ipv4Addr::new(127, 0, 0, 54))];
 /// More than glibc's three, for resolved's per-link lists; an answer from the ninth would come too late anyway.
@@ -182,9 +184,16 @@ mod tests {
     }
 
     #[test]
-    fn behind_the_stub_of_systemd_resolved_the_real_servers_are_asked() {
+    fn the_stub_of_systemd_resolved_is_queried_so_that_split_dns_works() {
         let (_dir, upstreams) = host("nameserver 127.0.0.53\n", Some("nameserver 192.0.2.7\nnameserver 192.0.2.8\n"));
-        assert_eq!(asked(&upstreams), ["192.0.2.7", "192.0.2.8"]);
+        assert_eq!(asked(&upstreams), ["127.0.0.53"]);
+    }
+
+    #[test]
+    fn a_stub_that_forwards_to_this_server_is_bypassed() {
+        let behind = "nameserver 169.254.169.250\nnameserver 192.0.2.8\n";
+        let (_dir, upstreams) = host("nameserver 127.0.0.53\n", Some(behind));
+        assert_eq!(asked(&upstreams), ["192.0.2.8"]);
     }
 
     #[test]
