@@ -8,6 +8,7 @@ mod contents;
 pub mod docker;
 mod exec;
 mod exit;
+mod hosts;
 mod interface;
 mod log;
 pub mod process;

@@ -12,6 +12,7 @@ use remuda_api::engine::EngineSpec;
 use super::files;
 use super::labels::{Owner, Role, labels};
 use super::mounts::{Mounts, mounts};
+use crate::hosts::own_names;
 use crate::interface::AS_IT_IS;
 
 /// How much of a container's log the engine keeps: 3 x 10 MB is what a host with 200 units can spare (6 GB).
@@ -174,7 +175,8 @@ fn extra_hosts(spec: &UnitSpec) -> Vec<String> {
         hosts.push(gateway.zip(spec.host_ip).map_or_else(|| asked.clone(), |(name, ip)| format!("{name}{ip}")));
     }
     if let Some(ip) = spec.ip {
-        hosts.push(format!("{}:{ip}", spec.hostname));
+        // Docker copies the text before the colon to one line of the file, spaces included.
+        hosts.push(format!("{}:{ip}", own_names(spec)));
         hosts.extend((spec.hostname != spec.name).then(|| format!("{}:{ip}", spec.name)));
     }
     hosts

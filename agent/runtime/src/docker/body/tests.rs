@@ -25,7 +25,7 @@ fn a_managed_unit_joins_its_holder_which_has_all_that_belongs_to_the_network() {
     assert_eq!(host(&holder).network_mode.as_deref(), Some("none"));
     assert_eq!((holder.hostname.as_deref(), holder.domainname.as_deref()), (Some("shop-web-1"), Some("example.org")));
     assert_eq!(host(&holder).dns, Some(vec!["169.254.169.250".to_owned()]));
-    let hosts = ["db:10.0.0.9", "host.docker.internal:10.42.0.1", "shop-web-1:10.42.0.5"];
+    let hosts = ["db:10.0.0.9", "host.docker.internal:10.42.0.1", "shop-web-1.example.org shop-web-1:10.42.0.5"];
     assert_eq!(host(&holder).extra_hosts, Some(hosts.map(str::to_owned).to_vec()));
     assert_eq!(host(&holder).sysctls, Some(HashMap::from([("net.core.somaxconn".into(), "1024".into())])));
     assert_eq!((holder.image.as_deref(), holder.stop_signal.as_deref()), (Some(IMAGE), Some("SIGKILL")));

@@ -7,6 +7,7 @@ use std::path::Path;
 use nix::mount::{MsFlags, mount};
 
 use super::{Unit, words};
+use crate::hosts::own_names;
 use crate::interface::AS_IT_IS;
 
 /// Writes the files in the unit's directory. In host networking the host's own resolver and hosts stay.
@@ -69,7 +70,7 @@ fn contents(unit: &Unit) -> Vec<(&'static str, String)> {
     }
     let mut hosts = String::from("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n");
     if let Some(ip) = spec.ip {
-        hosts.push_str(&format!("{ip} {} {}\n", spec.hostname, spec.name));
+        hosts.push_str(&format!("{ip} {} {}\n", own_names(spec), spec.name));
     }
     files.push(("hosts", hosts));
     if matches!(spec.network_mode.as_str(), "managed" | "shared") {
