@@ -6,7 +6,10 @@
 //! | an alias | askers on the network that carries it | the same |
 //! | `service.stack` | everyone of the environment | the same |
 //! | `vip.service[.stack]` | as above | the VIP |
-//! | `tasks.service[.stack]` | as above | members, always |
+//! | `tasks.service[.stack]` | as above | members, never the VIP; all running containers with `include_unhealthy` |
+//! | `peers.service[.stack]` | as above | all running containers, whatever their health |
+//! | `stack_service`, also after `tasks.` and the other prefixes | everyone | as `service.stack` |
+//! | a container's `hostname` | its stack; else askers on one of its networks | the healthy containers with that name, else the running ones |
 //! | `_port._tcp.service[.stack]`, or `_udp` | as above | SRV: each member's own name, or the VIP's, with its address; a port by its number or name |
 //! | `_port._https.service[.stack]` | as above | HTTPS: the service's full name, where TLS is spoken at that port |
 //! | a link of the asker's | the asker alone | the service it leads to |
@@ -49,6 +52,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use self::meaning::{Found, Listed, find};
+use self::whom::overlaps_public_name;
 use crate::view::manner::Manner;
 use crate::view::{Asker, Member, Service, View, Web};
 use crate::wire::binding::Binding;
@@ -90,6 +94,11 @@ pub(crate) fn in_order(view: &View, asker: &Asker, query: &Query) -> Decision {
         return Decision::Answer(Answer::bare(rcode));
     }
     let labels: Vec<&[u8]> = query.name.labels().collect();
+    // An alias such as `example.com` replaces the addresses of that name, but not its MX or TXT records.
+    let is_for_addresses = [A, AAAA, ANY, CNAME, HTTPS, SVCB].contains(&query.kind);
+    if !is_for_addresses && !asker.is_internal && overlaps_public_name(view, asker, &labels) {
+        return Decision::Forward;
+    }
     let (found, soa_labels) = find(view, asker, &labels);
     match found {
         // We cannot speak for that zone; without SOA nobody caches it (RFC 2308, 5).

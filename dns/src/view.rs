@@ -15,11 +15,13 @@ use ipnetwork::{IpNetwork, Ipv6Network};
 use remuda_api::assignment::{Assignment, Service as ServiceRecord};
 
 mod askers;
+pub(crate) mod hostnames;
 mod links;
 pub mod manner;
 mod service;
 
 pub use askers::Asker;
+use hostnames::{Hostnames, NamedContainer};
 pub(crate) use links::{Link, is_alias};
 pub(crate) use service::{Member, Port, Service, Speaks, Web};
 
@@ -44,8 +46,9 @@ pub struct View {
     stacks: HashMap<Label, Stack>,
     /// Full network name → bare name (service or alias) → services.
     networks: HashMap<Label, HashMap<Label, Vec<usize>>>,
-    /// Container name → its address while it serves.
+    /// Container name → its address while it serves, or while it runs if its service includes unhealthy containers.
     containers: HashMap<Label, Option<IpAddr>>,
+    hostnames: Hostnames,
     /// Address → full name without the final dot.
     reverse: HashMap<IpAddr, Arc<str>>,
     askers: HashMap<IpAddr, Asker>,
@@ -55,7 +58,7 @@ pub struct View {
     complaints: Vec<String>,
 }
 
-/// A name or part of one: lower case, no dots.
+/// A name or part of one, in lower case. Only the name of a service, alias, link or network can contain dots.
 pub(crate) type Label = Box<[u8]>;
 
 /// What the agent knows that the assignment does not say.
@@ -109,6 +112,9 @@ impl View {
         for endpoint in &was.endpoints {
             let name = label(&endpoint.name);
             self.containers.remove(&name);
+            if let Some(at) = self.positions.get(&endpoint.service_id) {
+                self.hostnames.remove(&endpoint.hostname, *at);
+            }
             if let Some(stack) = stacks.get(&endpoint.service_id) {
                 self.of_stack(stack, |stack| {
                     stack.containers.remove(&name);
@@ -187,6 +193,20 @@ impl View {
         at.sort_unstable();
         at.dedup();
         at.into_iter().map(|at| &self.services[at]).collect()
+    }
+
+    /// Containers with this host name in the client's own stack or, if there are none, on its networks.
+    pub(crate) fn containers_by_hostname(&self, asker: &Asker, hostname: &[u8]) -> Vec<&NamedContainer> {
+        let all = self.hostnames.get(hostname);
+        let names = |container: &NamedContainer| self.services[container.service_index].names();
+        let is_own = |container: &&NamedContainer| asker.stack.as_deref() == Some(names(container).0.as_bytes());
+        let shares_network = |container: &&NamedContainer| {
+            let networks = asker.networks.iter().filter_map(|network| self.networks.get(network));
+            let mut same_name = networks.filter_map(|services| services.get(names(container).1.as_bytes()));
+            same_name.any(|indexes| indexes.contains(&container.service_index))
+        };
+        let own: Vec<_> = all.iter().filter(is_own).collect();
+        if own.is_empty() { all.iter().filter(shares_network).collect() } else { own }
     }
 
     /// The container's address while it serves (inner), if there is such a container (outer).

@@ -75,10 +75,16 @@ fn why(
         !service.vip.is_empty()
             && answer.answers.iter().any(|record| record.split_whitespace().any(|w| w == service.vip))
     };
+    let has_last_resort = service.and_then(|service| service.dns.as_ref()).is_some_and(|dns| dns.last_resort);
+    // During a start-first update, the name in DNS can differ from the container's name on its host.
+    let local = source.told.rest().containers.iter().find(|container| container.endpoint_id == endpoint.id);
     match (serves, is_answered) {
         (true, true) => String::new(),
+        (false, true) if endpoint.is_running && !has_last_resort => {
+            "it is running, and this name includes containers that are not healthy".to_owned()
+        }
         (false, true) => "no container is serving, so this one is a last resort".to_owned(),
-        _ if is_seen_gone => seen(source.containers, &endpoint.name),
+        _ if is_seen_gone => seen(source.containers, local.map_or(&endpoint.name, |local| &local.name)),
         _ if endpoint.silent => "its host is not responding".to_owned(),
         _ if endpoint.draining => "it is draining and gets no new connections".to_owned(),
         (false, _) => "it is not serving".to_owned(),

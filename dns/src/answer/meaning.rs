@@ -1,6 +1,6 @@
 //! What a question's labels mean to who asks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use remuda_api::dns::AddressOrder;
@@ -8,6 +8,7 @@ use remuda_api::spec::Protocol;
 
 use super::reverse;
 use super::whom::{Part, Whom, whom};
+use crate::view::hostnames;
 use crate::view::manner::Manner;
 use crate::view::{Asker, Member, Port, Service, View, Web};
 use crate::wire::message::SERVER_LABEL;
@@ -103,6 +104,7 @@ fn relative<'v>(view: &'v View, labels: &[&[u8]]) -> Found<'v> {
 fn found<'v>(view: &View, whom: Whom<'v, '_>) -> Found<'v> {
     match whom {
         Whom::Container(_, ip) => Found::Addresses(ip.into_iter().collect()),
+        Whom::Hostname(containers) => Found::Addresses(hostnames::addresses(&containers)),
         Whom::Services(part, services) => part_of(view, part, &services),
     }
 }
@@ -123,7 +125,8 @@ fn part_of<'v>(view: &View, part: Part, services: &[&'v Service]) -> Found<'v> {
             Found::Members(if is_served { listed } else { Listed::new(services, |service| &service.spare) })
         }
         (Part::Vip, _) => addresses(services, |service| service.vip.as_slice()),
-        (Part::Tasks, _) => addresses(services, |service| &service.members),
+        (Part::Tasks, _) => distinct(services.iter().flat_map(|service| service.tasks())),
+        (Part::Peers, _) => distinct(services.iter().flat_map(|service| service.peers())),
         (Part::Replica(n), _) => {
             let replicas: Vec<_> = services.iter().filter_map(|service| view.replica(service, n)).collect();
             match replicas.is_empty() {
@@ -169,6 +172,12 @@ fn ports<'v>(services: &[&'v Service], called: &[u8], protocol: Protocol) -> Fou
 
 fn addresses<'v>(services: &[&'v Service], pick: fn(&Service) -> &[Member]) -> Found<'v> {
     Found::Addresses(members(services, pick).into_iter().map(|member| member.ip).collect())
+}
+
+/// Containers on their host's network share an address.
+fn distinct<'v>(ips: impl Iterator<Item = IpAddr>) -> Found<'v> {
+    let mut seen = HashSet::new();
+    Found::Addresses(ips.filter(|ip| seen.insert(*ip)).collect())
 }
 
 /// Each address once.

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use remuda_api::spec::Protocol;
 
+use crate::view::hostnames::NamedContainer;
 use crate::view::{Asker, Service, View};
 
 /// Whom a name is about.
@@ -15,6 +16,8 @@ pub(crate) enum Whom<'v, 'l> {
     Services(Part<'l>, Vec<&'v Service>),
     /// The container of this name, with its address while it serves.
     Container(&'l [u8], Option<IpAddr>),
+    /// The containers that have this host name; there is at least one.
+    Hostname(Vec<&'v NamedContainer>),
 }
 
 /// What is asked of a service, by what stands before its name.
@@ -23,6 +26,8 @@ pub(crate) enum Part<'l> {
     Plain,
     Vip,
     Tasks,
+    /// All running containers, whatever their health.
+    Peers,
     /// One container, by its number.
     Replica(u32),
     /// By number or name, without the `_`. `None`: no port has such a name.
@@ -38,13 +43,61 @@ pub(crate) fn whom<'v, 'l>(view: &'v View, asker: &Asker, labels: &[&'l [u8]]) -
     match labels {
         [inside @ .., environment, b"remuda", b"internal"] if **environment == *view.environment => match inside {
             [name] => Some(Whom::Container(name, view.container(name)?)),
-            _ => in_stack(view, inside).or_else(|| sidekick(view, None, inside)),
+            _ => in_stack(view, inside).or_else(|| sidekick(view, None, inside)).or_else(|| qualified(view, inside)),
         },
         [.., b"remuda", b"internal"] => None,
-        _ => in_asker_scope(view, asker, labels)
-            .or_else(|| in_stack(view, labels))
-            .or_else(|| sidekick(view, Some(asker), labels)),
+        _ => standard(view, asker, labels).or_else(|| docker_style(view, asker, labels)),
     }
+}
+
+/// Whether the name is ours only as an alias, service name or host name with dots, such as `mail.example.com`. The
+/// same name can exist in the public DNS.
+pub(crate) fn overlaps_public_name(view: &View, asker: &Asker, labels: &[&[u8]]) -> bool {
+    labels.len() > 1
+        && !labels.ends_with(&[b"remuda", b"internal"])
+        && standard(view, asker, labels).is_none()
+        && matches!(docker_style(view, asker, labels), Some(Whom::Hostname(_) | Whom::Services(Part::Plain, _)))
+}
+
+/// Remuda's own forms of a name. They take precedence over those of [`docker_style`].
+fn standard<'v, 'l>(view: &'v View, asker: &Asker, labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>> {
+    in_asker_scope(view, asker, labels)
+        .or_else(|| in_stack(view, labels))
+        .or_else(|| sidekick(view, Some(asker), labels))
+        .or_else(|| qualified(view, labels))
+}
+
+/// `[PART.]SERVICE.STACK`, where the part can be `peers` and the service name can contain dots.
+fn qualified<'v, 'l>(view: &'v View, labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>> {
+    let (stack, before) = labels.split_last().filter(|(stack, _)| view.has_stack(stack))?;
+    splits(before).find_map(|(part, name)| Some(Whom::Services(part, view.services_called(&name, stack)?)))
+}
+
+/// Names that Docker or Swarm resolve: services, aliases and links with dots, `STACK_SERVICE`, and host names.
+fn docker_style<'v, 'l>(view: &'v View, asker: &Asker, labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>> {
+    splits(labels).find_map(|(part, name)| {
+        match view.bare_services(asker, &name).or_else(|| view.swarm_services(&name)) {
+            Some(services) => Some(Whom::Services(part, services)),
+            None if part == Part::Plain => {
+                let containers = view.containers_by_hostname(asker, &name);
+                (!containers.is_empty()).then_some(Whom::Hostname(containers))
+            }
+            None => None,
+        }
+    })
+}
+
+/// Each way to read `labels` as a part followed by a name with any number of dots, the longest name first.
+fn splits<'l>(labels: &[&'l [u8]]) -> impl Iterator<Item = (Part<'l>, Vec<u8>)> {
+    const PART_LABELS_MAX: usize = 2;
+    (0..labels.len().min(PART_LABELS_MAX + 1)).filter_map(move |at| {
+        let part = match &labels[..at] {
+            // Not in `Part::read`, so that a service or sidekick that is called `peers` keeps its name.
+            [b"peers"] => Part::Peers,
+            before => Part::read(before)?,
+        };
+        Some((part, labels[at..].join(&b'.')))
+    })
 }
 
 /// Names whose last label is a stack.
@@ -123,6 +176,7 @@ mod tests {
                     format!("{part:?} of {}", names.map(|(stack, name)| format!("{stack}/{name}")).collect::<String>())
                 }
                 Some(Whom::Container(name, ip)) => format!("{} {ip:?}", String::from_utf8_lossy(name)),
+                Some(Whom::Hostname(containers)) => format!("{containers:?}"),
                 None => "nobody".into(),
             }
         };

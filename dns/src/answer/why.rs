@@ -33,8 +33,9 @@ pub(crate) fn is_unserved(view: &View, asker: &Asker, query: &Query) -> bool {
     let labels: Vec<&[u8]> = query.name.labels().collect();
     match whom(view, asker, &labels) {
         Some(Whom::Services(part @ (Part::Plain | Part::Tasks), services)) => services.iter().all(|service| {
-            let addresses = if matches!(part, Part::Plain) { service.plain() } else { &service.members };
-            addresses.is_empty() && service.alias.is_none()
+            let is_empty =
+                if part == Part::Plain { service.plain().is_empty() } else { service.tasks().next().is_none() };
+            is_empty && service.alias.is_none()
         }),
         Some(Whom::Container(_, ip)) => ip.is_none(),
         _ => false,

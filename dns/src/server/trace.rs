@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use remuda_api::dns::DnsWay;
-use remuda_api::names::container_name;
 
 use crate::answer::ready::is_kept;
 use crate::answer::reply::{Reply, Transport};
@@ -39,11 +38,15 @@ impl Server {
         };
         let (services, containers) = match whom(&view, asker, &query.name.labels().collect::<Vec<_>>()) {
             Some(Whom::Services(Part::Replica(n), services)) => {
-                let names = services.iter().map(names);
-                (Vec::new(), names.map(|(stack, name)| container_name(&stack, &name, n)).collect())
+                let names = services.iter().filter_map(|service| view.replica_name(service, n));
+                (Vec::new(), names.map(|name| String::from_utf8_lossy(&name).into_owned()).collect())
             }
             Some(Whom::Services(_, services)) => (services.iter().map(names).collect(), Vec::new()),
             Some(Whom::Container(name, _)) => (Vec::new(), vec![String::from_utf8_lossy(name).into_owned()]),
+            Some(Whom::Hostname(all)) => (
+                Vec::new(),
+                all.iter().map(|container| String::from_utf8_lossy(&container.name).into_owned()).collect(),
+            ),
             None => (Vec::new(), Vec::new()),
         };
         Ok(Trace { way, services, containers })

@@ -46,7 +46,15 @@ impl View {
 
     /// Does what `asker` hears of `name` alone change with services that do not bear it?
     pub(crate) fn leads_on(&self, asker: &Asker, name: &[u8]) -> bool {
-        asker.has_link(name) || self.bearers(asker, name).iter().any(|service| service.is_alias)
+        let bearers = self.bearers(asker, name);
+        // Without a service of that name it can be a host name or `STACK_SERVICE`.
+        asker.has_link(name) || bearers.is_empty() || bearers.iter().any(|service| service.is_alias)
+    }
+
+    /// The services behind Swarm's `STACK_SERVICE`. Both parts can contain underscores; the shortest stack name wins.
+    pub(crate) fn swarm_services(&self, name: &[u8]) -> Option<Vec<&Service>> {
+        let mut underscores = (0..name.len()).filter(|at| name[*at] == b'_');
+        underscores.find_map(|at| self.services_called(&name[at + 1..], &name[..at]))
     }
 
     fn bearers(&self, asker: &Asker, name: &[u8]) -> Vec<&Service> {

@@ -7,6 +7,7 @@ use remuda_api::assignment::{Endpoint, Service as ServiceRecord};
 use remuda_api::names::container_name;
 use remuda_api::spec::Protocol;
 
+use super::hostnames::NamedContainer;
 use super::links::is_alias;
 use super::{Label, Link, Local, View, label};
 use crate::view::manner::Manner;
@@ -24,6 +25,12 @@ pub(crate) struct Service {
     /// sooner ([`Local::gone`]) may be a bad check as well as an end.
     pub(crate) spare: Vec<Member>,
     has_last_resort: bool,
+    /// Containers that run but are not among `members`.
+    unready_ips: Vec<IpAddr>,
+    /// Whether `tasks.` and container names also resolve to containers that run but do not serve.
+    includes_unhealthy: bool,
+    /// Replica number and name of each container. Empty if the server is too old to send the numbers.
+    replicas: Vec<(u32, Label)>,
     pub(crate) manner: Manner,
     pub(crate) ports: Vec<Port>,
     /// Where web clients go that know its name alone.
@@ -126,13 +133,32 @@ impl Service {
             _ => &self.members,
         }
     }
+
+    /// The addresses behind `peers.`: all running containers, whatever their health.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = IpAddr> {
+        self.members.iter().map(|member| member.ip).chain(self.unready_ips.iter().copied())
+    }
+
+    /// The addresses behind `tasks.`.
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = IpAddr> {
+        self.peers().take(if self.includes_unhealthy { usize::MAX } else { self.members.len() })
+    }
 }
 
 impl View {
     /// The address of the `n`th replica while it serves (inner), if there is one (outer).
     pub(crate) fn replica(&self, service: &Service, n: u32) -> Option<Option<IpAddr>> {
-        let name = container_name(&service.stack, &service.name, n);
-        self.container_of(name.as_bytes(), service.stack.as_bytes())
+        self.container_of(&self.replica_name(service, n)?, service.stack.as_bytes())
+    }
+
+    /// The name of the container that stands for replica `n`. A replica has two during a start-first update: one with an
+    /// address is preferred, and then the one without a suffix.
+    pub(crate) fn replica_name(&self, service: &Service, n: u32) -> Option<Label> {
+        if service.replicas.is_empty() {
+            return Some(label(&container_name(&service.stack, &service.name, n)));
+        }
+        let names = service.replicas.iter().filter(|(replica, _)| *replica == n).map(|(_, name)| name);
+        names.min_by_key(|name| (self.container(name).flatten().is_none(), name.len())).cloned()
     }
 
     pub(super) fn take_services(&mut self, records: &[ServiceRecord]) {
@@ -178,6 +204,9 @@ impl View {
             spare: Vec::new(),
             // Those of a service that leaves are on their way out.
             has_last_resort: !record.leaving && record.dns.as_ref().is_some_and(|asked| asked.last_resort),
+            unready_ips: Vec::new(),
+            includes_unhealthy: record.dns.as_ref().is_some_and(|asked| asked.include_unhealthy),
+            replicas: Vec::new(),
             manner: record.dns.as_ref().map(Manner::read).unwrap_or_default(),
             web: web(&ports),
             ports,
@@ -207,6 +236,7 @@ impl View {
             return;
         };
         self.stacks.entry(label(stack)).or_default().containers.insert(label(&endpoint.name));
+        self.index_container(endpoint, at, ip, serves);
         let Some(ip) = ip else { return };
         let name: Arc<str> = self.full_name(&endpoint.name, stack).into();
         if !endpoint.host_network {
@@ -223,6 +253,25 @@ impl View {
         // Overlay addresses are unique; only members on their host's network may share one.
         if !endpoint.host_network || list.iter().all(|member| member.ip != ip) {
             list.push(Member { ip, name, is_near });
+        }
+    }
+
+    /// Adds a container to its replica number, its host name and the peers of its service.
+    fn index_container(&mut self, endpoint: &Endpoint, service_index: usize, ip: Option<IpAddr>, is_serving: bool) {
+        let service = &mut self.services[service_index];
+        let ip = ip.filter(|_| is_serving || endpoint.is_running && !endpoint.silent);
+        if endpoint.replica != 0 {
+            service.replicas.push((endpoint.replica, label(&endpoint.name)));
+        }
+        if !is_serving {
+            service.unready_ips.extend(ip);
+            if service.includes_unhealthy {
+                self.containers.insert(label(&endpoint.name), ip);
+            }
+        }
+        if !endpoint.hostname.is_empty() && endpoint.hostname != endpoint.name {
+            let container = NamedContainer { service_index, name: label(&endpoint.name), ip, is_serving };
+            self.hostnames.add(&endpoint.hostname, container);
         }
     }
 }
