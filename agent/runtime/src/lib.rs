@@ -11,6 +11,7 @@ mod exit;
 mod hosts;
 mod interface;
 mod log;
+mod past_logs;
 pub mod process;
 
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use remuda_agent_model::action::Action;
 use remuda_agent_model::observed::Unit;
-use remuda_api::assignment::{Blob, Registry};
+use remuda_api::assignment::{Blob, Container, Registry};
 use tokio::sync::{mpsc, watch};
 
 use self::contents::Contents;
@@ -28,6 +29,7 @@ pub use self::exec::{ExecInput, ExecOutput, ExecSession, NotStarted};
 pub use self::interface::RuntimeError;
 use self::interface::{Changes, Command, Runtime};
 pub use self::log::{LogChunk, Stream};
+use self::past_logs::{Key, PastLogs};
 use self::process::ProcessRuntime;
 
 /// Every unit of this host.
@@ -37,6 +39,8 @@ pub struct Runtimes {
     docker: Option<DockerRuntime>,
     contents: Contents,
     changes: Changes,
+    past_logs: PastLogs,
+    data_dir: PathBuf,
 }
 
 impl Runtimes {
@@ -45,7 +49,8 @@ impl Runtimes {
         let mut runtimes = Self::with_program(data_dir, Path::new("/proc/self/exe")).await?;
         if let Some(options) = docker {
             let (changes, contents) = (runtimes.changes.clone(), runtimes.contents.clone());
-            runtimes.docker = Some(DockerRuntime::open(data_dir, options, changes, contents).await?);
+            let past_logs = runtimes.past_logs.clone();
+            runtimes.docker = Some(DockerRuntime::open(data_dir, options, changes, contents, past_logs).await?);
         }
         Ok(runtimes)
     }
@@ -54,11 +59,21 @@ impl Runtimes {
     pub async fn with_program(data_dir: &Path, program: &Path) -> Result<Runtimes, RuntimeError> {
         let (changes, contents) = (Changes::default(), Contents::default());
         let process = ProcessRuntime::open(data_dir, program, changes.clone(), contents.clone()).await?;
-        Ok(Runtimes { process, docker: None, contents, changes })
+        let (past_logs, data_dir) = (PastLogs::open(data_dir), data_dir.to_owned());
+        Ok(Runtimes { process, docker: None, contents, changes, past_logs, data_dir })
+    }
+
+    /// The agent's data directory.
+    pub fn data_dir(&self) -> &Path {
+        &self.data_dir
     }
 
     /// What is known of every unit. One whose holder was killed is gone, and so is its namespace.
     pub async fn observe(&self) -> BTreeMap<String, Unit> {
+        self.units()
+    }
+
+    fn units(&self) -> BTreeMap<String, Unit> {
         let mut units = self.process.observe();
         units.extend(self.docker.iter().flat_map(Runtime::observe));
         units
@@ -66,6 +81,12 @@ impl Runtimes {
 
     /// Does `CreateUnit`, `StartUnit`, `StopUnit` or `RemoveUnit`; nothing for other actions.
     pub async fn apply(&self, action: &Action) -> Result<(), RuntimeError> {
+        // The Docker runtime saves the log in its background task, because Docker can be slow.
+        if let Action::RemoveUnit(name) = action
+            && let Some(unit) = self.process.observe().get(name)
+        {
+            self.save_log(unit).await;
+        }
         let Action::CreateUnit(spec) = action else {
             return match action.unit() {
                 Some(name) => self.of(name).apply(action).await,
@@ -101,7 +122,39 @@ impl Runtimes {
 
     /// The last `tail` lines (0 = all kept), then new ones while `follow` and anybody listens.
     pub async fn logs(&self, name: &str, follow: bool, tail: u32) -> Result<mpsc::Receiver<LogChunk>, RuntimeError> {
-        self.of(name).logs(name, follow, tail).await
+        match self.of(name).logs(name, follow, tail).await {
+            // A finished container may have been pruned.
+            Err(error) => self.past_logs.read_assigned(name, tail).await.ok_or(error),
+            log => log,
+        }
+    }
+
+    /// The last `tail` lines (0 = all saved) of a removed container. The log is empty if none is saved.
+    pub async fn past_logs(
+        &self,
+        name: &str,
+        endpoint_id: u32,
+        spec_revision: u64,
+        tail: u32,
+    ) -> Result<mpsc::Receiver<LogChunk>, RuntimeError> {
+        let log = self.past_logs.read(name, endpoint_id, spec_revision, tail).await;
+        log.map_err(|error| RuntimeError::new(name, format!("read the saved log: {error}")))
+    }
+
+    /// Saves the end of a container's log, so that it outlives the container. `RemoveUnit` does this by itself.
+    pub async fn save_log(&self, unit: &Unit) {
+        let open = async { self.of(&unit.name).logs(&unit.name, false, past_logs::LINES_MAX).await.ok() };
+        self.past_logs.save(Key::of_unit(unit), open).await;
+    }
+
+    /// Sets the containers that are assigned to this host. Only their logs are saved when they are removed.
+    pub fn assign(&self, containers: &[Container]) {
+        self.past_logs.assign(containers, &self.units().values().map(Key::of_unit).collect());
+    }
+
+    /// Deletes the saved logs of every service for which `exists(stack, service)` is false.
+    pub fn retain_past_logs(&self, exists: impl Fn(&str, &str) -> bool) {
+        self.past_logs.retain(exists);
     }
 
     /// Runs a command in a running unit; `terminal` is (rows, columns).

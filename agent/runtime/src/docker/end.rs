@@ -9,8 +9,10 @@ use super::engine::EngineError;
 use super::labels::Role;
 use super::record::Record;
 use super::shared::{Job, Shared};
+use super::streams::logs;
 use super::trouble::Trouble;
 use super::work::backoff;
+use crate::past_logs::{Key, LINES_MAX};
 
 /// The kernel may need a moment for large units; then they are killed again.
 const KILL_AGAIN: Duration = Duration::from_secs(10);
@@ -108,6 +110,7 @@ impl Job {
             self.shared.table.forget(&self.spec.name);
             return Ok(());
         }
+        self.save_log().await;
         let mut tries = 0;
         while let Err(error) = self.remove_once().await {
             self.shared.problems.set(&removal_of(&self.spec.name), error.to_string());
@@ -117,6 +120,14 @@ impl Job {
         self.shared.problems.clear(&removal_of(&self.spec.name));
         self.shared.table.forget(&self.spec.name);
         Ok(())
+    }
+
+    async fn save_log(&self) {
+        let unit = self.record().and_then(|record| record.unit);
+        let Some(unit) = unit.filter(|unit| unit.started_ms != 0) else { return };
+        let _place = self.shared.place().await;
+        let open = async { logs::read(&self.shared.engine, &unit.id, false, LINES_MAX).await.ok() };
+        self.shared.past_logs.save(Key::of_spec(&self.spec), open).await;
     }
 
     async fn remove_once(&self) -> Result<(), EngineError> {

@@ -61,6 +61,7 @@ pub(super) use self::tests::spec as test_spec;
 use super::contents::Contents;
 use super::exec::{ExecSession, NotStarted};
 use super::interface::{Changes, Command, Log, Runtime, RuntimeError};
+use super::past_logs::PastLogs;
 
 /// How long a starting agent waits for an engine that answers to tell of every container.
 const ADOPTION_LIMIT: Duration = Duration::from_secs(30);
@@ -115,10 +116,11 @@ impl DockerRuntime {
         options: DockerOptions,
         changes: Changes,
         contents: Contents,
+        past_logs: PastLogs,
     ) -> Result<DockerRuntime, RuntimeError> {
         let kept = Kept::at(data_dir);
         let known = kept.load();
-        let shared = Arc::new(Shared::new(options, Table::new(changes), kept, contents));
+        let shared = Arc::new(Shared::new(options, Table::new(changes), kept, contents, past_logs));
         shared.table.remember(known.records());
         if shared.engine.state().borrow().is_there() {
             match tokio::time::timeout(ADOPTION_LIMIT, shared.list()).await {

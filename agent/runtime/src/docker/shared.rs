@@ -14,6 +14,7 @@ use super::labels::Owner;
 use super::state::{Kept, Looks, Placed, Pulls};
 use super::table::Table;
 use crate::contents::Contents;
+use crate::past_logs::PastLogs;
 
 /// Containers the engine creates, starts or removes for us at the same time: with more it only switches between them.
 const AT_ONCE: usize = 8;
@@ -51,6 +52,7 @@ pub(super) struct Shared {
     /// Of secrets and configs, and which units have files of them.
     pub(super) contents: Contents,
     pub(super) placed: Placed,
+    pub(super) past_logs: PastLogs,
     pub(super) looks: Looks,
     /// The engine has told of all its containers since it was last away.
     pub(super) is_seen: AtomicBool,
@@ -71,7 +73,13 @@ pub(super) struct Job {
 }
 
 impl Shared {
-    pub(super) fn new(options: DockerOptions, table: Table, kept: Kept, contents: Contents) -> Shared {
+    pub(super) fn new(
+        options: DockerOptions,
+        table: Table,
+        kept: Kept,
+        contents: Contents,
+        past_logs: PastLogs,
+    ) -> Shared {
         let DockerOptions { engine, fleet, node_id, host, problems } = options;
         let owner = Owner { fleet, node_id };
         let (pulls, looks, is_seen, importing, places, tasks, placed) = Default::default();
@@ -85,6 +93,7 @@ impl Shared {
             pulls,
             contents,
             placed,
+            past_logs,
             looks,
             is_seen,
             importing,

@@ -11,7 +11,7 @@ use remuda_sys::directory::Watch;
 use tokio::sync::mpsc;
 
 use super::hold::log_files;
-use crate::log::{LogChunk, Stream};
+use crate::log::LogChunk;
 
 /// Lines on their way to a reader; a slow one makes the reading wait, never the unit.
 const LINES_IN_FLIGHT: usize = 256;
@@ -66,7 +66,7 @@ impl Reader {
         for path in log_files(&self.path) {
             let mut file = (BufReader::new(File::open(&path)?), Vec::new());
             while let Some(line) = next_line(&mut file)? {
-                last.extend(parse(&line));
+                last.extend(LogChunk::parse(&line));
                 if last.len() > limit {
                     last.pop_front();
                 }
@@ -84,7 +84,7 @@ impl Reader {
         loop {
             if let Some(file) = &mut self.file {
                 while let Some(line) = next_line(file)? {
-                    lines.extend(parse(&line));
+                    lines.extend(LogChunk::parse(&line));
                 }
             }
             match File::open(&self.path) {
@@ -112,18 +112,6 @@ fn next_line((reader, partial): &mut (BufReader<File>, Vec<u8>)) -> io::Result<O
     Ok(Some(std::mem::take(partial)))
 }
 
-/// `TIME o TEXT\n`; a damaged line is left out.
-fn parse(line: &[u8]) -> Option<LogChunk> {
-    let mut parts = line.splitn(3, |b| *b == b' ');
-    let time_ms = std::str::from_utf8(parts.next()?).ok()?.parse().ok()?;
-    let stream = match parts.next()? {
-        b"o" => Stream::Stdout,
-        b"e" => Stream::Stderr,
-        _ => return None,
-    };
-    Some(LogChunk { stream, time_ms, bytes: parts.next()?.to_vec() })
-}
-
 /// Tells when anything in the log's directory was written, rotated or removed.
 fn watch(log: &Path) -> io::Result<Watch> {
     let events = AddWatchFlags::IN_MODIFY
@@ -136,19 +124,20 @@ fn watch(log: &Path) -> io::Result<Watch> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::Stream;
 
     #[test]
     fn a_line_is_read_with_its_time_and_stream() {
-        let line = parse(b"1700000000123 e something  broke\n");
+        let line = LogChunk::parse(b"1700000000123 e something  broke\n");
         let wanted =
             LogChunk { stream: Stream::Stderr, time_ms: 1_700_000_000_123, bytes: b"something  broke\n".to_vec() };
         assert_eq!(line, Some(wanted));
-        assert_eq!(parse(b"nonsense\n"), None);
+        assert_eq!(LogChunk::parse(b"nonsense\n"), None);
     }
 
     #[test]
     fn released_log_lines_are_read() {
-        let chunk = parse(&remuda_compat::agent::files()["units/local-exited-1/log"]).expect("a line");
+        let chunk = LogChunk::parse(&remuda_compat::agent::files()["units/local-exited-1/log"]).expect("a line");
         assert_eq!((chunk.stream, chunk.bytes.as_slice()), (Stream::Stdout, &b"goodbye\n"[..]));
     }
 }
