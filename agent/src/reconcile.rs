@@ -1,6 +1,7 @@
 //! The one loop: desired, observe, plan, do, until nothing is left; then wait for the next reason to look.
 
 mod breaks;
+mod ended;
 mod failures;
 mod parts;
 pub(crate) mod progress;
@@ -24,6 +25,7 @@ use crate::plan::{Differences, History};
 use crate::source::Assignments;
 use crate::told::Told;
 use breaks::Breaks;
+use ended::EndedContainers;
 use failures::Failures;
 use progress::Progress;
 use round::Round;
@@ -47,6 +49,7 @@ pub struct Reconciler {
     requests: mpsc::Receiver<Request>,
     shown: watch::Sender<Arc<Shown>>,
     history: History,
+    ended: EndedContainers,
     failures: Failures,
     current: Current,
     breaks: Breaks,
@@ -113,6 +116,7 @@ impl Reconciler {
         let (history, failures, current) = (History::default(), Failures::default(), Current::default());
         let (began, watchdog) = (Instant::now(), Watchdog::of_environment());
         let (breaks, is_round_owed) = (Breaks::default(), false);
+        let ended = EndedContainers::load(parts.runtimes.clone());
         (
             Reconciler {
                 parts,
@@ -120,6 +124,7 @@ impl Reconciler {
                 requests,
                 shown,
                 history,
+                ended,
                 failures,
                 current,
                 breaks,
@@ -160,7 +165,7 @@ impl Reconciler {
                 () = tokio::time::sleep(wait.min(LOOK_EVERY)) => Look::All,
                 request = self.requests.recv() => match request {
                     Some(Request::Leave(reply)) => {
-                        let left = self.leave().await;
+                        let left = self.leave().await.inspect(|()| self.ended.clear());
                         // Should it have failed, what was told counts again.
                         (self.current.is_leaving, self.current.told) = (false, None);
                         let is_over = left.is_ok();
@@ -240,7 +245,9 @@ impl Reconciler {
             let registries = held.told.rest().environment.as_ref().map(|environment| &environment.registries);
             self.parts.runtimes.log_in(registries.map_or(&[], Vec::as_slice));
             self.parts.runtimes.learn(&held.told.rest().blobs);
+            self.parts.runtimes.assign(&held.told.rest().containers);
         }
+        self.ended.delete_orphaned_logs(&held.told, self.current.told.as_ref());
         self.current.told = Some(held.told.clone());
         self.current.desired =
             Some(if self.current.is_leaving { Arc::new(held.desired.emptied()) } else { held.desired.clone() });

@@ -10,6 +10,7 @@ pub mod desired;
 pub mod devices;
 pub mod observed;
 pub mod options;
+pub mod outcomes;
 pub mod plan;
 pub mod shelf;
 pub mod shown;

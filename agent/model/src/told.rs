@@ -200,6 +200,11 @@ impl Told {
         touched
     }
 
+    /// Whether a service of `before` has been removed.
+    pub fn lacks_service_of(&self, before: &Told) -> bool {
+        self.services.difference(&before.services).any(|id| self.services.get(id).is_none())
+    }
+
     /// Since `before`.
     pub fn departures(&self, before: &Told) -> Departures {
         let (come, others): (Vec<u32>, Vec<u32>) =

@@ -80,6 +80,7 @@ impl Reconciler {
     async fn look(&mut self, look: Look, whole: &Desired) -> Result<Found, String> {
         let since = self.parts.freshness.look();
         let mut units = self.parts.runtimes.observe().await;
+        self.ended.restore(whole, &mut units);
         join(&mut units, &self.parts.health.borrow());
         let unlisted = whole.unlisted(&units);
         self.parts.freshness.looked(&unlisted, since);
@@ -87,6 +88,7 @@ impl Reconciler {
         let mut observed = self.observe(look, whole, units, &unlisted).await?;
         let at_ms = now_ms();
         self.history.note(&whole.units, &observed.units, at_ms);
+        self.ended.record(whole, &observed.units, &self.history, &self.parts.problems);
         self.history.note_drains(&whole.units, &observed.units, self.began.elapsed().as_millis() as u64);
         if look != Look::Forwarding {
             self.find_plugged(whole, &mut observed.units, at_ms);

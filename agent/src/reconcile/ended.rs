@@ -1,0 +1,98 @@
+//! The reconcile loop's records of containers that have ended: their outcomes and their logs.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use remuda_agent_model::outcomes::Outcomes;
+use remuda_sys::durable;
+
+use crate::desired::Desired;
+use crate::observed::Unit;
+use crate::plan::History;
+use crate::problems::Problems;
+use crate::runtime::Runtimes;
+use crate::told::Told;
+
+/// In the data directory. It exists only while there are outcomes.
+const FILE: &str = "outcomes.json";
+/// The subject of the problem that is reported while the file cannot be written.
+const PROBLEM: &str = "finished containers";
+
+pub(super) struct EndedContainers {
+    runtimes: Arc<Runtimes>,
+    path: PathBuf,
+    outcomes: Outcomes,
+    is_unsaved: bool,
+}
+
+impl EndedContainers {
+    pub(super) fn load(runtimes: Arc<Runtimes>) -> EndedContainers {
+        let path = runtimes.data_dir().join(FILE);
+        let read = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Outcomes>(&bytes)?));
+        let outcomes = read.unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!("cannot read {}: {error}; pruned one-shot containers may run again", path.display());
+            }
+            Outcomes::default()
+        });
+        EndedContainers { runtimes, path, outcomes, is_unsaved: false }
+    }
+
+    /// Deletes the saved logs of services that the new assignment no longer has.
+    pub(super) fn delete_orphaned_logs(&self, told: &Told, before: Option<&Told>) {
+        if before.is_none_or(|before| told.lacks_service_of(before)) {
+            let services: HashSet<(&str, &str)> =
+                told.services().map(|service| (service.stack.as_str(), service.name.as_str())).collect();
+            self.runtimes.retain_past_logs(|stack, service| services.contains(&(stack, service)));
+        }
+    }
+
+    /// Adds the finished containers that the runtime no longer has to `units`.
+    pub(super) fn restore(&self, desired: &Desired, units: &mut BTreeMap<String, Unit>) {
+        self.outcomes.restore(&desired.units, units);
+    }
+
+    /// Stores new outcomes, and saves the logs of containers that have just finished.
+    pub(super) fn record(
+        &mut self,
+        desired: &Desired,
+        units: &BTreeMap<String, Unit>,
+        history: &History,
+        problems: &Problems,
+    ) {
+        let recorded = self.outcomes.record(&desired.units, units, history);
+        for unit in recorded.finished {
+            let runtimes = self.runtimes.clone();
+            tokio::spawn(async move { runtimes.save_log(&unit).await });
+        }
+        if recorded.is_changed || self.is_unsaved {
+            let saved = self.save();
+            self.is_unsaved = saved.is_err();
+            match saved {
+                Ok(()) => problems.clear(PROBLEM),
+                Err(error) => problems.set(PROBLEM, format!("write {}: {error}", self.path.display())),
+            }
+        }
+    }
+
+    /// Deletes all outcomes and logs when the host leaves the fleet.
+    pub(super) fn clear(&mut self) {
+        self.runtimes.retain_past_logs(|_, _| false);
+        self.outcomes = Outcomes::default();
+        if let Err(error) = self.save() {
+            tracing::warn!("cannot delete {}: {error}; remove it manually", self.path.display());
+        }
+    }
+
+    fn save(&self) -> io::Result<()> {
+        if !self.outcomes.is_empty() {
+            return durable::write(&self.path, &serde_json::to_vec(&self.outcomes)?, 0o600);
+        }
+        match std::fs::remove_file(&self.path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
