@@ -94,6 +94,7 @@ fn a_host_name_resolves_in_its_stack_and_on_shared_networks() {
             (APP, "front", "forwarded"),
             (WEB, "idler", "NOERROR [SOA of idler.]"),
             (APP, "mail.example.test", "NOERROR 10.42.1.71"),
+            (APP, "mail", "NOERROR 10.42.1.71"),
             (WEB, "mail.example.test", "forwarded"),
             (WEB, "web", HEALTHY_WEB),
         ],

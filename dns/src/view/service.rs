@@ -271,7 +271,7 @@ impl View {
         }
         if !endpoint.hostname.is_empty() && endpoint.hostname != endpoint.name {
             let container = NamedContainer { service_index, name: label(&endpoint.name), ip, is_serving };
-            self.hostnames.add(&endpoint.hostname, container);
+            self.hostnames.add(&endpoint.hostname, &container);
         }
     }
 }
