@@ -4,7 +4,8 @@
 //! storing a change costs what changed. Records that were not flushed survive the agent's end, and only the machine's
 //! not: then its maps are gone, too, and the assignment is a moment old.
 //!
-//! What secrets and configs hold is left out: units that run have it in memory, and go on with it.
+//! What secrets and configs hold is left out: units that run have it in memory, and go on with it. Registry credentials
+//! are left out too; the server sends both again on every connection.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -12,7 +13,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use prost::Message;
-use remuda_api::assignment::{Assignment, Delta};
+use remuda_api::assignment::{Assignment, Delta, Environment};
 use remuda_sys::durable;
 
 /// Inside the data directory: the whole, and the deltas since.
@@ -56,7 +57,8 @@ impl Store {
     /// Replaces what is stored by the whole.
     pub fn save(&mut self, assignment: &Assignment) -> io::Result<()> {
         self.deltas = None;
-        let open = Assignment { blobs: Vec::new(), ..assignment.clone() };
+        let environment = without_credentials(assignment.environment.as_ref());
+        let open = Assignment { blobs: Vec::new(), environment, ..assignment.clone() };
         durable::write(&self.data_dir.join(FILE), &open.encode_to_vec(), 0o600)?;
         // Should we die before: deltas that do not follow are passed over.
         let file = self.open_deltas()?;
@@ -113,11 +115,18 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+fn without_credentials(environment: Option<&Environment>) -> Option<Environment> {
+    environment.map(|environment| Environment { registries: Vec::new(), ..environment.clone() })
+}
+
 /// Length and digest, little-endian, then the delta.
 fn record(delta: &Delta) -> Vec<u8> {
-    let bytes = match delta.blobs.is_empty() {
+    let bytes = match delta.blobs.is_empty() && delta.environment.is_none() {
         true => delta.encode_to_vec(),
-        false => Delta { blobs: Vec::new(), ..delta.clone() }.encode_to_vec(),
+        false => {
+            let environment = without_credentials(delta.environment.as_ref());
+            Delta { blobs: Vec::new(), environment, ..delta.clone() }.encode_to_vec()
+        }
     };
     let head = [(bytes.len() as u32).to_le_bytes().as_slice(), &digest(&bytes).to_le_bytes()].concat();
     [head, bytes].concat()
@@ -145,7 +154,7 @@ fn digest(bytes: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use remuda_api::assignment::Blob;
+    use remuda_api::assignment::{Blob, Registry};
 
     use super::*;
     use remuda_agent_model::desired::fixtures::two_hosts;
@@ -198,6 +207,27 @@ mod tests {
             assert!(!bytes.is_empty() && !bytes.windows(7).any(|bytes| bytes == b"hunter2"), "{file}");
         }
         assert_eq!(stored(folder.path()), Some(Assignment { blobs: Vec::new(), ..second }));
+    }
+
+    #[test]
+    fn registry_passwords_are_not_stored() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let logged_in = |generation: u64, username: &str| {
+            let mut assignment = Assignment { generation, ..two_hosts() };
+            let registry =
+                Registry { address: "localhost".into(), username: username.into(), password: "hunter2".into() };
+            assignment.environment.get_or_insert_default().registries = vec![registry];
+            assignment
+        };
+        let (first, second) = (logged_in(7, "ann"), logged_in(8, "bob"));
+        let (mut store, _) = Store::open(folder.path());
+        store.save(&first).expect("saved");
+        assert!(store.add(&first.delta_to(&second)).expect("added"));
+        for file in [FILE, DELTAS_FILE] {
+            let bytes = std::fs::read(folder.path().join(file)).expect("written");
+            assert!(!bytes.is_empty() && !bytes.windows(7).any(|bytes| bytes == b"hunter2"), "{file}");
+        }
+        assert_eq!(stored(folder.path()), Some(Assignment { generation: 8, ..two_hosts() }));
     }
 
     #[test]
