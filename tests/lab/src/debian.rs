@@ -32,14 +32,32 @@ pub const APPLICATIONS: Tree = Tree {
     packages: &["nginx-light", "redis-server", "curl"],
 };
 
+/// The contents of the images of the application tests, which run under `--full`.
+pub const WORDPRESS: Tree =
+    essential(&["wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "curl"]);
+pub const MARIADB: Tree = essential(&["mariadb-server"]);
+pub const ETCD: Tree = essential(&["etcd-server", "etcd-client"]);
+
+/// The code name of Debian 12.
+const SUITE: &str = "bookworm";
+
+const fn essential<'a>(packages: &'a [&'a str]) -> Tree<'a> {
+    Tree { variant: "essential", architecture: crate::image::ARCHITECTURE, packages }
+}
+
 impl Tree<'_> {
     /// The cached tree, made first if it is missing. Do not change its files.
     pub fn cached(&self) -> Result<PathBuf> {
+        self.cached_from(SUITE)
+    }
+
+    /// Like [`Tree::cached`], for the Debian release with the code name `suite`.
+    pub fn cached_from(&self, suite: &str) -> Result<PathBuf> {
         let key = Sha256::digest(format!("{} {} {:?}", self.variant, self.architecture, self.packages));
-        let path = Path::new(CACHE).join(format!("bookworm-{key:.12x}"));
+        let path = Path::new(CACHE).join(format!("{suite}-{key:.12x}"));
         if !path.exists() {
             let partial = path.with_extension(format!("partial-{}", std::process::id()));
-            self.make(&partial)?;
+            self.make_from(suite, &partial)?;
             fs::rename(&partial, &path).with_context(|| format!("creating {}", path.display()))?;
         }
         Ok(path)
@@ -47,14 +65,18 @@ impl Tree<'_> {
 
     /// Makes the tree in `dir`, which must not exist, from today's packages.
     pub fn make(&self, dir: &Path) -> Result<()> {
+        self.make_from(SUITE, dir)
+    }
+
+    fn make_from(&self, suite: &str, dir: &Path) -> Result<()> {
         let packages = self.packages.join(",");
-        println!("making a Debian 12 tree for {} with {packages}", self.architecture);
+        println!("making a Debian {suite} tree for {} with {packages}", self.architecture);
         fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
         // In a mount namespace, so that an interrupted run leaves no /proc or /sys mounted in the tree.
         let mut command = Command::new("unshare");
         command.args(["--mount", "mmdebstrap"]);
         command.args(["--variant", self.variant, "--architectures", self.architecture, "--include", &packages]);
-        command.args(["--skip=check/qemu", "--dpkgopt=force-unsafe-io", "bookworm"]).arg(dir);
+        command.args(["--skip=check/qemu", "--dpkgopt=force-unsafe-io", suite]).arg(dir);
         let output = command.output().context("cannot start mmdebstrap")?;
         ensure!(output.status.success(), "mmdebstrap failed:\n{}", String::from_utf8_lossy(&output.stderr));
         Ok(())
