@@ -1,0 +1,5 @@
+//! Real applications, in images made from Debian packages. Each keeps its data through an update and the loss of a host.
+
+mod etcd;
+mod support;
+mod wordpress;
