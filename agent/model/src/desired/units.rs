@@ -63,7 +63,7 @@ fn unit(container: &Container, host: &HostConfig, at: &mut Record) -> DesiredUni
             name: container.name.clone(),
             spec_revision: container.spec_revision,
             runtime: runtime(container, at),
-            image: container.image.clone(),
+            image: remuda_api::image::pinned(&container.image, &container.image_digest, container.image_is_pushed),
             entrypoint: container.entrypoint.clone(),
             command: container.command.clone(),
             environment: container.environment.clone(),
