@@ -49,6 +49,12 @@ pub fn package_tests() -> Result<()> {
     [debian::HOST, debian::APPLICATIONS].iter().try_for_each(|tree| tree.cached().map(drop))
 }
 
+/// The Debian trees that the images of WordPress, MariaDB and etcd are made from.
+pub fn application_tests() -> Result<()> {
+    debian_trees()?;
+    [debian::WORDPRESS, debian::MARIADB, debian::ETCD].iter().try_for_each(|tree| tree.cached().map(drop))
+}
+
 /// The program that makes Debian root file systems.
 pub fn debian_trees() -> Result<()> {
     apt::install(&[Package::new("mmdebstrap", "mmdebstrap", "root file systems of images and test hosts")])

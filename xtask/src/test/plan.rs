@@ -7,6 +7,7 @@ use super::sandbox::Sandbox;
 use super::{checks, released};
 use crate::{cargo, dist, setup, vm};
 use anyhow::{Context, Result, ensure};
+use remuda_lab::engine::docker26;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
@@ -68,6 +69,28 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
             }
         }
     }
+    if selection.is_full {
+        jobs.extend(on_engine_26(selection, programs)?);
+    }
+    Ok(jobs)
+}
+
+/// The selected Docker tests once more, with Engine 26 in place of the installed one.
+fn on_engine_26(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
+    let mut jobs = Vec::new();
+    for group in [Group::Engine, Group::Scenarios].into_iter().filter(|group| selection.groups.contains(group)) {
+        setup::debian_trees()?;
+        let env = [environment(selection, group)?, vec![("PATH", docker26::path()?.into())]].concat();
+        let program = suite(programs, group)?;
+        let mut names = list(program, selection)?;
+        names.retain(|name| group == Group::Engine || name.starts_with("docker::"));
+        let tests_per_job = if group == Group::Engine { names.len().max(1) } else { 1 };
+        for names in names.chunks(tests_per_job) {
+            let flags = selection.libtest_flags().chain(["--test-threads=1", "--exact"].map(str::to_owned));
+            let name = format!("Engine 26 {}", if group == Group::Engine { "all" } else { &names[0] });
+            jobs.push(sandboxed(group, &name, program, flags.chain(names.iter().cloned()).collect(), &env));
+        }
+    }
     Ok(jobs)
 }
 
@@ -94,6 +117,9 @@ fn environment(selection: &Selection, group: Group) -> Result<Env> {
     }
     if selection.is_full && group == Group::Faults && is_missing(RELEASED_ENV) {
         env.push((RELEASED_ENV, released::build()?));
+    }
+    if selection.is_full && group == Group::Scenarios {
+        setup::application_tests()?;
     }
     if group == Group::Package {
         setup::package_tests()?;
