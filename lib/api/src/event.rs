@@ -40,9 +40,15 @@ kinds! {
         HostMoved = "host-moved";
         /// An operation keeps failing on a host.
         HostProblem = "host-problem";
+        /// The tunnel between a host and other hosts does not work. The event names them and the likely cause.
+        HostTunnelFailed = "host-tunnel-failed";
+        /// A host no longer has a tunnel fault.
+        HostTunnelCleared = "host-tunnel-cleared";
+        /// The fleet's MTU was lowered to the path MTU between two hosts, or was reset.
+        PathMtuChanged = "path-mtu-changed";
         /// A host left the fleet or was removed.
         HostRemoved = "host-removed";
-        /// Alarm: too many hosts failed at once, so rescheduling is suspended.
+        /// Alarm: too many hosts failed at once, so rescheduling is suspended, or the tunnel fails on most hosts.
         Brake = "brake";
         /// Alarm: a host has been control-lost for longer than the timeout.
         ControlLost = "control-lost";
@@ -122,6 +128,10 @@ kinds! {
         VolumeCreated = "volume-created";
         /// A volume was removed, or its data on a lost host was abandoned.
         VolumeRemoved = "volume-removed";
+        /// A network was created with `remuda network create`.
+        NetworkCreated = "network-created";
+        /// A network was removed with `remuda network rm`.
+        NetworkRemoved = "network-removed";
         /// An external address for published ports was added.
         AddressAdded = "address-added";
         /// An external address was removed.
