@@ -18,6 +18,9 @@ use crate::follow::progress::containers;
 use crate::output::listing::{Format, OutputArgs, first_line, json, out, outln, print, word};
 use crate::output::swarm_rows::NodeRow;
 
+/// Conditions that are printed below the table. A fault of the network can give every host one.
+const CONDITIONS_SHOWN: usize = 3;
+
 #[derive(clap::Args)]
 pub struct ListArgs {
     #[command(flatten)]
@@ -102,12 +105,17 @@ To restrict a service to hosts with a label, add a constraint to its Compose fil
 /// `as_swarm`: the table has Swarm's columns.
 pub async fn list(args: ListArgs, as_swarm: bool, client: &Client) -> Outcome {
     let hosts: Vec<Host> = client.get(&["hosts"]).await?;
-    match as_swarm && args.output.output == Format::Table {
-        true => print(&hosts.iter().map(NodeRow).collect::<Vec<_>>(), args.output.output)?,
-        false => print(&hosts, args.output.output)?,
+    show(&hosts, args.output, as_swarm)
+}
+
+/// Prints the hosts, followed by notes on those that need attention.
+pub fn show(hosts: &[Host], output: OutputArgs, as_swarm: bool) -> Outcome {
+    match as_swarm && output.output == Format::Table {
+        true => print(&hosts.iter().map(NodeRow).collect::<Vec<_>>(), output.output)?,
+        false => print(hosts, output.output)?,
     }
-    if args.output.output == Format::Table {
-        alarms(&hosts).iter().for_each(|line| errln!("{line}"));
+    if output.output == Format::Table {
+        alarms(hosts).iter().for_each(|line| errln!("{line}"));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -123,6 +131,12 @@ fn alarms(hosts: &[Host]) -> Vec<String> {
         hosts.iter().filter(|host| !host.problems.is_empty()).map(|host| host.name.as_str()).collect();
     if !sick.is_empty() {
         lines.push(format!("note: problems on {} (see `remuda hosts -o wide`)", sick.join(", ")));
+    }
+    let conditions = hosts.iter().flat_map(|host| host.conditions.iter().map(|found| (&host.name, &found.message)));
+    let mut notes = conditions.map(|(host, message)| format!("note: {host}: {message}"));
+    lines.extend(notes.by_ref().take(CONDITIONS_SHOWN));
+    if notes.next().is_some() {
+        lines.push("note: more hosts have a condition (see `remuda hosts -o wide`)".to_owned());
     }
     lines
 }
