@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use remuda_agent_gossip::roster::Roster;
+use remuda_agent_gossip::tunnel::targets::{self, Target};
 pub use remuda_agent_gossip::*;
 use remuda_agent_model::shown::Shown;
 use tokio::sync::watch;
@@ -13,16 +14,24 @@ use crate::problems::Problems;
 /// Starts gossip and probes; they follow the assignment.
 pub(crate) fn spawn(tasks: &mut JoinSet<()>, shown: watch::Receiver<Arc<Shown>>, peers: Peers, problems: Problems) {
     let (send, rosters) = watch::channel(None);
-    tasks.spawn(follow(shown, peers.clone(), send));
+    let (send_targets, targets) = watch::channel(Vec::new());
+    tasks.spawn(follow(shown, peers.clone(), send, send_targets));
+    tasks.spawn(tunnel::run(targets, peers.clone()));
     tasks.spawn(gossip::run(rosters.clone(), peers.clone(), problems.clone()));
     tasks.spawn(probe::run(rosters, peers, problems));
 }
 
 /// Most assignments change containers; the roster is told only when hosts changed.
-async fn follow(mut shown: watch::Receiver<Arc<Shown>>, peers: Peers, rosters: watch::Sender<Option<Arc<Roster>>>) {
+async fn follow(
+    mut shown: watch::Receiver<Arc<Shown>>,
+    peers: Peers,
+    rosters: watch::Sender<Option<Arc<Roster>>>,
+    targets: watch::Sender<Vec<Target>>,
+) {
     let mut last = None;
     loop {
-        let assignment = shown.borrow_and_update().told.as_ref().map(|told| told.rest().clone());
+        let now = shown.borrow_and_update().clone();
+        let assignment = now.told.as_ref().map(|told| told.rest().clone());
         let is_same = match (&assignment, &last) {
             (Some(assignment), Some(last)) => Arc::ptr_eq(assignment, last),
             (assignment, _) => assignment.is_none(),
@@ -39,6 +48,12 @@ async fn follow(mut shown: watch::Receiver<Arc<Shown>>, peers: Peers, rosters: w
             });
             last = assignment;
         }
+        let nearest = |roster: &Roster| targets::nearest(roster, &now.observed.kernel, tunnel::EACH_SIDE);
+        let wanted = rosters.borrow().as_deref().map(nearest).unwrap_or_default();
+        if *targets.borrow() != wanted {
+            targets.send_replace(wanted);
+        }
+        drop(now);
         if shown.changed().await.is_err() {
             return;
         }

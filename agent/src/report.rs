@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use remuda_agent_model::shown::Shown;
+use remuda_api::image::ImageStatus;
 use remuda_api::link::{CheckResult, ContainerStatus, HostFacts, REPORT_INTERVAL_MS, Report};
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
@@ -24,10 +25,15 @@ const FACTS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Reports for as long as the agent runs.
 pub(super) async fn run(identity: Arc<Identity>, seen: Seen) {
+    run_with_images(identity, seen, watch::channel(Vec::new()).1).await;
+}
+
+/// The same, with the state of the images that this host prefetches.
+pub(super) async fn run_with_images(identity: Arc<Identity>, seen: Seen, images: watch::Receiver<Vec<ImageStatus>>) {
     let mut patience = Patience::default();
     loop {
         let (send, receive) = mpsc::channel(REPORTS_MAX);
-        let feed = tokio::spawn(feed(send, seen.clone()));
+        let feed = tokio::spawn(feed(send, seen.clone(), images.clone()));
         match identity.client().report(ReceiverStream::new(receive)).await {
             Ok(_) => patience.succeeded(),
             Err(status) => tracing::debug!("report: {status}"), // the assignment stream names the problem
@@ -81,7 +87,7 @@ async fn changed(engine: &mut Option<watch::Receiver<EngineState>>) {
 }
 
 /// Everything first, then changes, until the stream is gone.
-async fn feed(send: mpsc::Sender<Report>, mut seen: Seen) {
+async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Receiver<Vec<ImageStatus>>) {
     let began = Instant::now();
     let mut told = Told::default();
     let mut tick = tokio::time::interval(Duration::from_millis(REPORT_INTERVAL_MS));
@@ -91,6 +97,8 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen) {
         let mut report = told.report(&seen.shown.borrow_and_update(), seen.problems.lines());
         told.add_checks(&mut report, &seen.checks.borrow_and_update());
         report.peers = seen.peers.take_seen();
+        report.tunnels = seen.peers.paths();
+        report.images.clone_from(&images.borrow_and_update());
         report.facts = told.changed_facts(seen.facts.borrow_and_update().clone());
         report.made_ms = Some(made_ms);
         if send.send(report).await.is_err() {
@@ -101,6 +109,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen) {
             changed = seen.shown.changed() => if changed.is_err() { return },
             changed = seen.checks.changed() => if changed.is_err() { return },
             Ok(()) = seen.facts.changed() => {}
+            Ok(()) = images.changed() => {}
         }
     }
 }
@@ -185,7 +194,7 @@ mod tests {
         let (_find, checks) = watch::channel(Results::new());
         let seen = Seen { shown, checks, peers: Peers::default(), problems: Problems::default(), facts };
         let (send, mut reports) = mpsc::channel(REPORTS_MAX);
-        let feed = tokio::spawn(feed(send, seen));
+        let feed = tokio::spawn(feed(send, seen, watch::channel(Vec::new()).1));
         for _ in 0..3 {
             let report = tokio::time::timeout(LIMIT, reports.recv()).await.expect("not held up");
             assert_eq!(report.expect("a report").facts, None);

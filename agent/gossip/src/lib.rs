@@ -3,7 +3,7 @@
 //! Reading order: [`roster`] (who the peers are), [`seal`] (one datagram), [`window`] (each counter once), [`talks`]
 //! (who is believed, what proves a round trip), [`swim`] (whom to ping when), all pure; [`gossip`] does it over UDP
 //! 8445; [`probe`] asks the host endpoints of the next three hosts through the overlay, which their kernel answers
-//! without their agent.
+//! without their agent. [`tunnel`] tests whether the overlay carries full-size packets.
 
 pub mod gossip;
 pub mod probe;
@@ -11,14 +11,17 @@ pub mod roster;
 pub mod seal;
 pub mod swim;
 pub mod talks;
+pub mod tunnel;
 pub mod window;
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use remuda_api::link::PeerSeen;
+use remuda_api::tunnel::PeerPath;
 use tokio::sync::{Notify, watch};
 
 use roster::Roster;
@@ -27,6 +30,9 @@ use seal::Refusal;
 /// After so long without a word from anyone, this host was probably cut off: when a peer is heard again, the way to
 /// the orchestrator is tried at once. Longer than a lost ping, shorter than what makes a host suspect.
 const SILENCE: Duration = Duration::from_millis(1500);
+
+/// Limits the memory for sources of rejected tunnel packets, which anyone on the underlay can send.
+const STRANGERS_MAX: usize = 1_024;
 
 /// The roster of the moment; None before the first assignment.
 pub type Rosters = watch::Receiver<Option<Arc<Roster>>>;
@@ -48,6 +54,9 @@ struct Seen {
     gossip: BTreeMap<u16, Sign>,
     probe: BTreeMap<u16, Sign>,
     last_word: Option<Instant>,
+    paths: Vec<PeerPath>,
+    /// The outer source and time of the last rejected tunnel packet, by its inner source.
+    strangers: BTreeMap<Ipv4Addr, (Ipv4Addr, Instant)>,
 }
 
 /// The newest proof of one kind that a peer lives.
@@ -112,6 +121,33 @@ impl Peers {
     /// The peer's host endpoint answered a probe sent at this time.
     fn answered(&self, node_id: u16, lived_after: Instant) {
         put(&mut self.seen().probe, node_id, lived_after);
+    }
+
+    /// The current results of the tunnel probes.
+    pub fn paths(&self) -> Vec<PeerPath> {
+        self.seen().paths.clone()
+    }
+
+    fn set_paths(&self, paths: Vec<PeerPath>) {
+        self.seen().paths = paths;
+    }
+
+    /// Records a tunnel packet that was dropped because `outer_source` is not a host of the fleet. If `inner_source`
+    /// belongs to a peer whose probes fail, that peer is probably behind NAT.
+    pub fn note_stranger(&self, inner_source: Ipv4Addr, outer_source: Ipv4Addr) {
+        let strangers = &mut self.seen().strangers;
+        if strangers.len() >= STRANGERS_MAX {
+            strangers.clear();
+        }
+        strangers.insert(inner_source, (outer_source, Instant::now()));
+    }
+
+    fn stranger(&self, inner_source: Ipv4Addr) -> Option<(Ipv4Addr, Instant)> {
+        self.seen().strangers.get(&inner_source).copied()
+    }
+
+    fn last_gossip(&self, node_id: u16) -> Option<Instant> {
+        self.seen().gossip.get(&node_id).map(|sign| sign.lived_after)
     }
 
     pub fn counts(&self) -> &Counts {

@@ -25,10 +25,10 @@ const WAITING_MAX: usize = 16;
 /// So many rounds in a row that could not be sent are a problem; `remuda0` may come a little later than its host.
 const FAILURES_MAX: u32 = 6;
 
-const ECHO_REPLY: u8 = 0;
-const ECHO_REQUEST: u8 = 8;
+pub(crate) const ECHO_REPLY: u8 = 0;
+pub(crate) const ECHO_REQUEST: u8 = 8;
 const PROBE_BYTES: usize = 16;
-const PROTOCOL_ICMP: u8 = 1;
+pub(crate) const PROTOCOL_ICMP: u8 = 1;
 
 /// Probes for as long as the agent runs.
 pub async fn run(rosters: Rosters, peers: Peers, problems: Problems) {
@@ -173,7 +173,7 @@ impl Probes {
 }
 
 /// Source and message of an ICMP packet.
-fn icmp(packet: &[u8]) -> Option<(Ipv4Addr, &[u8])> {
+pub(crate) fn icmp(packet: &[u8]) -> Option<(Ipv4Addr, &[u8])> {
     let header = packet.first_chunk::<20>()?;
     let header_bytes = usize::from(header[0] & 0xf) * 4;
     if header[0] >> 4 != 4 || header_bytes < header.len() || header[9] != PROTOCOL_ICMP {
@@ -184,7 +184,7 @@ fn icmp(packet: &[u8]) -> Option<(Ipv4Addr, &[u8])> {
 }
 
 /// RFC 1071, of an even number of bytes.
-fn checksum(bytes: &[u8]) -> u16 {
+pub(crate) fn checksum(bytes: &[u8]) -> u16 {
     let sum: u32 = bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
     let folded = (sum & 0xffff) + (sum >> 16);
     !((folded & 0xffff) + (folded >> 16)) as u16

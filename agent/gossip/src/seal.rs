@@ -11,7 +11,7 @@
 //! (RFC 8439) is safe. The receiver's node id is authenticated too, though not sent: a datagram opens nowhere else.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::hkdf;
+use ring::{hkdf, hmac};
 
 /// Longer datagrams are neither sent nor read: below every MTU the overlay supports.
 pub const DATAGRAM_MAX_BYTES: usize = 1400;
@@ -142,6 +142,12 @@ impl FleetKey {
             *byte = (digit(0)? << 4 | digit(1)?) as u8;
         }
         Some(FleetKey(key))
+    }
+
+    /// A key for another use of the fleet's secret. Each use has its own `label`.
+    pub fn derive(&self, label: &[u8]) -> hmac::Key {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), label);
+        hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref())
     }
 
     /// The key of everything this sender sends during this boot.

@@ -10,6 +10,7 @@ mod early;
 mod flows;
 mod hop;
 mod names;
+pub(crate) mod nat;
 mod packet;
 mod trace;
 pub(crate) mod traffic;
@@ -19,7 +20,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use remuda_abi::event::EventKind;
+use remuda_agent_gossip::Peers;
+use remuda_agent_model::options::AgentOptions;
 use remuda_agent_model::shown::Shown;
+use remuda_agent_runtime::Runtimes;
 use remuda_api::assignment::Assignment;
 use remuda_api::see::{FlowFilter, Question};
 use serde::Serialize;
@@ -42,6 +46,25 @@ pub(crate) struct Observer {
     pub(crate) uplinks: Vec<String>,
     pub(crate) shown: watch::Receiver<Arc<Shown>>,
     pub(crate) lately: drops::Lately,
+}
+
+impl Observer {
+    pub(crate) fn new(
+        node_id: u16,
+        uplinks: Vec<String>,
+        shown: watch::Receiver<Arc<Shown>>,
+        lately: drops::Lately,
+        _host: HostHandles,
+    ) -> Observer {
+        Observer { node_id, uplinks, shown, lately }
+    }
+}
+
+/// The handles that checks with real packets need.
+pub(crate) struct HostHandles {
+    pub(crate) options: Arc<AgentOptions>,
+    pub(crate) runtimes: Arc<Runtimes>,
+    pub(crate) peers: Peers,
 }
 
 /// Answers with lines of JSON until there is no more to say, or nobody listens.

@@ -4,6 +4,8 @@
 //! answers with JSON lines, one per object: [`Hop`], [`Flow`], [`Drop`], [`Traffic`] or [`AskedName`]. Addresses and ports are text and
 //! numbers as people write them.
 
+pub mod doctor;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
