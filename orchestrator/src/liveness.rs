@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use remuda_api::event::EventKind;
 use remuda_api::link::Report;
+use remuda_decide::detector::tunnel::{Failure, Pair, TunnelJudge};
 use remuda_decide::detector::{self, Alarm, Detector};
 use remuda_decide::reconcile;
 use remuda_decide::report::{self, Standing};
@@ -20,6 +21,7 @@ pub struct Liveness {
     /// The wall clock at `started`, for times in messages.
     started_unix_ms: u64,
     detector: Mutex<Detector>,
+    tunnels: Mutex<TunnelJudge>,
 }
 
 impl Liveness {
@@ -27,7 +29,12 @@ impl Liveness {
     pub fn of(state: &State, control_lost_timeout: Duration) -> Liveness {
         let mut detector = Detector::new(control_lost_timeout.as_millis() as u64);
         state.nodes.values().for_each(|node| detector.restore(node.id, node.loss, 0));
-        Liveness { started: Instant::now(), started_unix_ms: crate::clock::now_ms(), detector: Mutex::new(detector) }
+        Liveness {
+            started: Instant::now(),
+            started_unix_ms: crate::clock::now_ms(),
+            detector: Mutex::new(detector),
+            tunnels: Mutex::default(),
+        }
     }
 
     pub fn connected(&self, node_id: u32) {
@@ -38,6 +45,7 @@ impl Liveness {
     /// assignment is not judged yet.
     pub fn reported(&self, node_id: u32, report: &Report) {
         let now_ms = self.now_ms();
+        self.tunnels().reported(node_id, &report.tunnels, now_ms);
         let mut detector = self.detector();
         let is_applied = report.has_applied();
         if is_applied {
@@ -47,8 +55,20 @@ impl Liveness {
         detector.vouched(node_id, report.made_ms, &report.peers, now_ms);
     }
 
+    /// Why the tunnel between two hosts is known not to work. If they do not probe each other, a fault of either
+    /// host counts.
+    pub fn tunnel_failure(&self, state: &State, one: u32, other: u32) -> Option<Failure> {
+        let tunnels = self.tunnels();
+        match tunnels.pair(state, one, other, self.now_ms()) {
+            Pair::Works => None,
+            Pair::Failed(failure) => Some(failure),
+            Pair::Unknown => tunnels.fault(other).or(tunnels.fault(one)).cloned(),
+        }
+    }
+
     /// Lets time pass.
     fn tick(&self, state: &State) -> Vec<Alarm> {
+        self.tunnels().tick(state, self.now_ms());
         let mut detector = self.detector();
         detector.retain(|node_id| state.nodes.contains_key(&node_id));
         detector.tick(self.now_ms())
@@ -68,6 +88,10 @@ impl Liveness {
 
     fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
+    }
+
+    fn tunnels(&self) -> MutexGuard<'_, TunnelJudge> {
+        self.tunnels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn detector(&self) -> MutexGuard<'_, Detector> {
@@ -112,6 +136,7 @@ pub async fn watch(fleet: Weak<Fleet>) {
         }
         let is_due = due.1.is_some_and(|deadline_ms| deadline_ms <= fleet.now_ms());
         let is_idle = alarms.is_empty() && !is_due && fleet.liveness.news(&state).is_empty();
+        let is_idle = is_idle && !fleet.liveness.tunnels().has_news(&state);
         if is_idle || writing.is_some() {
             continue;
         }
@@ -127,6 +152,7 @@ async fn write(fleet: Arc<Fleet>, alarms: Vec<Alarm>) -> Vec<Alarm> {
         for (node_id, standing) in judge.liveness.news(state) {
             report::host_state(state, node_id, standing, now_ms);
         }
+        judge.liveness.tunnels().apply(state, now_ms);
         for alarm in &raised {
             let (kind, object, message) = said(state, alarm);
             state.record(now_ms, kind, object, message);

@@ -19,6 +19,7 @@ mod brake;
 mod host;
 #[cfg(test)]
 mod tests;
+pub mod tunnel;
 mod words;
 
 use std::collections::BTreeMap;

@@ -3,27 +3,37 @@
 use std::collections::BTreeMap;
 
 use remuda_api::assignment::{Fleet, Node};
+use remuda_api::tunnel::OVERHEAD_BYTES;
 
 use crate::state::{self, State};
 
 /// Where every host's resolver listens.
 pub const DNS_IP: &str = "169.254.169.250";
 pub const TUNNEL_PORT: u32 = 4789;
-/// Outer Ethernet, IPv4, UDP and VXLAN headers.
-const TUNNEL_OVERHEAD_BYTES: u32 = 50;
 /// A host that does not say has Ethernet's.
 const UPLINK_MTU_DEFAULT_BYTES: u32 = 1500;
+
+impl State {
+    pub fn tunnel_port(&self) -> u32 {
+        self.fleet.tunnel_port.map_or(TUNNEL_PORT, u32::from)
+    }
+
+    /// The size of the largest tunnel packet in bytes: the smallest uplink MTU, or the path MTU if that is smaller.
+    pub fn tunnel_mtu(&self) -> u32 {
+        let uplinks = self.nodes.values().map(|node| node.facts.uplink_mtu).filter(|mtu| *mtu != 0);
+        uplinks.min().unwrap_or(UPLINK_MTU_DEFAULT_BYTES).min(self.fleet.path_mtu.unwrap_or(u32::MAX))
+    }
+}
 
 pub(super) fn fleet(state: &State) -> Fleet {
     let texts = |pools: &[ipnetwork::Ipv4Network]| pools.iter().map(ToString::to_string).collect();
     let facts = || state.nodes.values().map(|node| &node.facts);
-    let uplink = facts().map(|facts| facts.uplink_mtu).filter(|mtu| *mtu != 0).min();
     Fleet {
         overlay_pools: texts(&state.fleet.overlay_pools),
         vip_pools: texts(&state.fleet.vip_pools),
         dns_ip: DNS_IP.into(),
-        tunnel_port: state.fleet.tunnel_port.map_or(TUNNEL_PORT, u32::from),
-        endpoint_mtu: uplink.unwrap_or(UPLINK_MTU_DEFAULT_BYTES).saturating_sub(TUNNEL_OVERHEAD_BYTES),
+        tunnel_port: state.tunnel_port(),
+        endpoint_mtu: state.tunnel_mtu().saturating_sub(OVERHEAD_BYTES),
         wire_version: facts().map(|facts| facts.wire_version.max(1)).min().unwrap_or(1),
         gossip_key: state.fleet.gossip_key.clone(),
         overlay_prefix6: state.fleet.prefix6.map_or_else(String::new, |prefix| prefix.to_string()),

@@ -35,6 +35,10 @@ pub struct Live {
     pub images: Arc<BTreeSet<String>>,
     /// Set while most of its peers cannot reach it through the tunnel.
     pub tunnel_fault: Option<Condition>,
+    /// Set while a tunnel path of this host fails, but the host stays in service.
+    pub tunnel_warning: Option<Condition>,
+    /// It stays in service only because the tunnel fails on most hosts.
+    pub is_tunnel_held: bool,
     /// Its answers to prefetch requests, from its last report.
     pub prefetched: Vec<ImageStatus>,
 }

@@ -9,6 +9,11 @@ pub(super) const WINDOW_MS: u64 = 60_000;
 /// Fewer than this never brake: half of a small fleet may well fail.
 const HOSTS_MIN: usize = 3;
 
+/// Whether `failed` out of `hosts` are so many that the network is the more likely cause.
+pub(super) fn is_mass_failure(failed: usize, hosts: usize) -> bool {
+    failed >= HOSTS_MIN && failed * 2 > hosts
+}
+
 #[derive(Default)]
 pub(super) struct Brake {
     /// It holds whatever is lost until then.
@@ -30,7 +35,7 @@ impl Brake {
         let fallen: Vec<u32> = fallen.map(|(node_id, _)| *node_id).collect();
         let of = hosts.values().filter(|host| host.is_recent(now_ms)).count();
         let holds_on = self.until_ms.is_some_and(|until_ms| now_ms < until_ms);
-        if fallen.len() >= HOSTS_MIN && fallen.len() * 2 > of {
+        if is_mass_failure(fallen.len(), of) {
             self.until_ms = Some(now_ms + WINDOW_MS);
             return Pull { holds: true, alarm: (!holds_on).then_some(fallen) };
         }
