@@ -47,6 +47,11 @@ enum Format {
     Json,
 }
 
+/// Checks this host, or the hosts that the flags select.
+pub fn dispatch(args: Args, _connection: &crate::client::connection::ConnectionArgs) -> Outcome {
+    run(args)
+}
+
 pub fn run(args: Args) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().cannot("start")?;
     // The name says nothing about the host's health, and one that no fleet takes is said when joining.
