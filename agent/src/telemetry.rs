@@ -4,6 +4,7 @@ mod catalog;
 mod endpoint;
 mod metrics;
 mod snapshot;
+mod tunnel;
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -77,6 +77,21 @@ pub const PEER_PROBES_ANSWERED: Metric =
     Metric::counter("remuda_peer_probes_answered_total", &[], "Probes that other hosts answered in time.");
 pub const GOSSIP_DROPPED: Metric =
     Metric::counter("remuda_gossip_dropped_total", &["reason"], "Gossip datagrams that were rejected, by reason.");
+pub const TUNNEL_FAULT: Metric = Metric::gauge(
+    "remuda_tunnel_fault",
+    &["peer", "cause"],
+    "1 for each probed peer to which the tunnel does not work, with the likely cause as seen from this host.",
+);
+pub const TUNNEL_MTU_BYTES: Metric = Metric::gauge(
+    "remuda_tunnel_mtu_bytes",
+    &["peer"],
+    "Size of the largest tunnel probe that a peer answers, in bytes.",
+);
+pub const TUNNEL_RTT_SECONDS: Metric = Metric::gauge(
+    "remuda_tunnel_rtt_seconds",
+    &["peer"],
+    "Round-trip time of the last tunnel probe to a peer, in seconds.",
+);
 pub const DNS_QUERIES: Metric = Metric::counter(
     "remuda_dns_queries_total",
     &["transport"],
@@ -140,6 +155,9 @@ pub const ALL: &[Metric] = &[
     PEER_PROBES_SENT,
     PEER_PROBES_ANSWERED,
     GOSSIP_DROPPED,
+    TUNNEL_FAULT,
+    TUNNEL_MTU_BYTES,
+    TUNNEL_RTT_SECONDS,
     DNS_QUERIES,
     DNS_ANSWERS,
     DNS_ANSWERED_TYPES,

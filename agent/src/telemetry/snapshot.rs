@@ -10,7 +10,7 @@ use remuda_dns::Stats;
 use remuda_dns::histogram::Times;
 use remuda_sys::metrics::{Scrape, Value};
 
-use super::{catalog, metrics};
+use super::{catalog, metrics, tunnel};
 use crate::freshness::Freshness;
 use crate::kernel::xdp::{Mode, Uplink};
 use crate::options::FlowRates;
@@ -56,6 +56,8 @@ impl Snapshot {
         let FlowRates { port, container } = self.flow_rates;
         scrape.family(&catalog::NEW_FLOWS_MAX, [(["port"], u64::from(port)), (["container"], u64::from(container))]);
         add_peers(&mut scrape, self.peers.counts());
+        let nodes = self.shown.told.as_ref().map(|told| told.rest().nodes.as_slice());
+        tunnel::add(&mut scrape, &self.peers.paths(), nodes.unwrap_or_default());
         if let Some(stats) = &self.dns {
             add_dns(&mut scrape, stats);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use http::header;
+use remuda_api::tunnel::Cause;
 use remuda_decide::state::{self, Loss};
 use remuda_sys::metrics::{CONTENT_TYPE, Metric, Scrape};
 use serde::Serialize;
@@ -37,6 +38,16 @@ const RING_OWNERS_FORGOTTEN: Metric = Metric::gauge(
 );
 const HOSTS: Metric = Metric::gauge("remuda_hosts", &["state"], "Number of hosts, by state.");
 const CONTAINERS: Metric = Metric::gauge("remuda_containers", &["state"], "Number of containers, by state.");
+const TUNNEL_FAULTS: Metric = Metric::gauge(
+    "remuda_hosts_tunnel_faults",
+    &["cause"],
+    "Number of hosts that have a tunnel condition, by its likely cause.",
+);
+const PATH_MTU: Metric = Metric::gauge(
+    "remuda_path_mtu_bytes",
+    &[],
+    "The smallest discovered path MTU that limits an environment, in bytes. It is 0 if there is none.",
+);
 
 /// Read Prometheus metrics
 ///
@@ -53,6 +64,11 @@ pub async fn read(State(environments): State<Arc<Environments>>) -> impl IntoRes
     scrape.family(&HOSTS, count_by_state(hosts));
     let containers = states.iter().flat_map(|state| state.containers.values()).map(|container| container.state());
     scrape.family(&CONTAINERS, count_by_state(containers));
+    let hosts = || states.iter().flat_map(|state| state.live.values());
+    let conditions = || hosts().filter_map(|live| live.tunnel_fault.as_ref().or(live.tunnel_warning.as_ref()));
+    let count = |cause: Cause| conditions().filter(|condition| condition.kind == cause.condition_kind()).count() as u64;
+    scrape.family(&TUNNEL_FAULTS, Cause::ALL.map(|cause| ([cause.name()], count(cause))));
+    scrape.single(&PATH_MTU, states.iter().filter_map(|state| state.fleet.path_mtu).min().map_or(0, u64::from));
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], scrape.encode())
 }
 
@@ -72,7 +88,8 @@ mod tests {
     #[test]
     fn the_reference_lists_every_server_metric() {
         let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
-        let metrics: Vec<Metric> = TOTALS.iter().map(|(metric, _)| *metric).chain([HOSTS, CONTAINERS]).collect();
+        let metrics: Vec<Metric> =
+            TOTALS.iter().map(|(metric, _)| *metric).chain([HOSTS, CONTAINERS, TUNNEL_FAULTS, PATH_MTU]).collect();
         assert_eq!(remuda_sys::metrics::reference::check_page(&page, "server", &metrics), Ok(()));
     }
 }
