@@ -119,6 +119,7 @@ async fn serve(
     let peers = identity.as_ref().map_or_else(Peers::default, |identity| Peers::new(identity.is_back()));
     let agent = Agent {
         node_id,
+        options: Arc::new(options.clone()),
         flow_rates: options.flow_rates,
         parts,
         shown,
@@ -209,6 +210,7 @@ async fn watch_and_work(
     tasks.spawn(flows::reap_flows(agent.parts.kernel.clone()));
     if let Some(identity) = identity.clone() {
         spawn_link(&mut tasks, host, identity, &agent);
+        tasks.spawn(see::nat::watch(agent.lately.clone(), agent.peers.clone()));
         peers::spawn(&mut tasks, agent.shown.clone(), agent.peers.clone(), agent.parts.problems.clone());
     }
     let (node_id, name) = (agent.node_id, &host.options.name);

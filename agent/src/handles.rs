@@ -11,13 +11,14 @@ use crate::link::Identity;
 use crate::options::FlowRates;
 use crate::peers::Peers;
 use crate::reconcile::{Parts, Request};
-use crate::see::Observer;
 use crate::see::drops::Lately;
+use crate::see::{HostHandles, Observer};
 
 /// What every task of the agent may see.
 #[derive(Clone)]
 pub struct Agent {
     pub node_id: u16,
+    pub options: Arc<crate::options::AgentOptions>,
     /// What floods are held to.
     pub flow_rates: FlowRates,
     pub parts: Parts,
@@ -38,12 +39,9 @@ pub struct Agent {
 impl Agent {
     /// The handles that questions about packets need.
     pub(crate) fn observer(&self) -> Observer {
-        Observer {
-            node_id: self.node_id,
-            uplinks: self.parts.uplinks.clone(),
-            shown: self.shown.clone(),
-            lately: self.lately.clone(),
-        }
+        let (options, runtimes) = (self.options.clone(), self.parts.runtimes.clone());
+        let host = HostHandles { options, runtimes, peers: self.peers.clone() };
+        Observer::new(self.node_id, self.parts.uplinks.clone(), self.shown.clone(), self.lately.clone(), host)
     }
 
     /// What kernel maps did not take: map, reason, how often.
