@@ -89,7 +89,7 @@ const OTHER_NAMES: &str = "services:
     command: [sleep, '86400']
     deploy: {replicas: 2}
     labels: {io.rancher.sidekicks: api}
-    ports: [{target: 8443, name: secure, app_protocol: https}]
+    ports: [{target: 8443, name: secure, app_protocol: https, x-remuda: {publish: false}}]
   api:
     command: [sleep, '86400']
     expose: [9000]
