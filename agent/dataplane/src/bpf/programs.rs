@@ -4,8 +4,10 @@
 //! a newer agent replaces the program in it without a gap. Kernels before 6.6 have no such links for tc: there we use
 //! netlink filters of a fixed place, replaced in place and never removed by our own end.
 
+mod filter_query;
 mod probe;
 mod socket_hooks;
+pub(crate) mod variants;
 
 use std::fs;
 use std::io;
@@ -22,6 +24,7 @@ use remuda_ebpf_object::OBJECT;
 
 use self::probe::ENTRY_POINTS;
 pub use self::probe::{kernel_has_tcx, verify_on_this_kernel};
+use self::variants::{l3_variant, variant_for};
 use super::capacity::{self, FLOW_MAPS, FLOW_MAPS6};
 use super::decision_log::{self, DecisionLog};
 use super::maps::{Maps, open};
@@ -296,10 +299,10 @@ impl Programs {
     }
 
     /// Whether our link of this program is on this very device (not on a namesake before it).
-    /// Always true for netlink filters, which cannot be told from here.
+    /// For netlink filters: whether a filter is in our place.
     pub(crate) fn is_attached(&self, program: &str, device: &Device) -> bool {
         if !self.has_tcx {
-            return true;
+            return filter_query::exists(device.index, direction(program), FILTER_PRIORITY, FILTER_HANDLE.into());
         }
         let program = variant_for(program, device);
         let info = bpf::open_pinned(&self.link_pin(program, device)).and_then(|link| bpf::link_info(&link));
@@ -369,24 +372,6 @@ fn give_back_memory() {
     // SAFETY: takes no pointer, and leaves alone what is allocated, whatever other threads do.
     #[cfg(target_env = "gnu")]
     let _ = unsafe { libc::malloc_trim(0) };
-}
-
-/// The program that does the job of `program` on an uplink without an Ethernet header.
-fn l3_variant(program: &str) -> Option<&'static str> {
-    match program {
-        program::UPLINK_INGRESS => Some(program::UPLINK_INGRESS_L3),
-        program::UPLINK_EGRESS => Some(program::UPLINK_EGRESS_L3),
-        _ => None,
-    }
-}
-
-/// Of `program` and its variant, the one for this device.
-fn variant_for<'a>(program: &'a str, device: &Device) -> &'a str {
-    l3_variant(program).filter(|_| !has_ethernet_header(device)).unwrap_or(program)
-}
-
-pub(crate) fn has_ethernet_header(device: &Device) -> bool {
-    device.mac.len() == 6
 }
 
 fn direction(program: &str) -> TcAttachType {

@@ -3,7 +3,7 @@
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixDatagram;
 
-use crate::bpf::programs::has_ethernet_header;
+use crate::bpf::programs::variants::has_ethernet_header;
 use crate::netlink::Device;
 
 /// Stands for the driver of an interface without an Ethernet header, where the XDP program cannot read packets.
