@@ -5,6 +5,8 @@ mod backend;
 mod chance;
 mod chance6;
 mod crowd;
+mod datagram;
+mod guarded;
 mod place;
 mod policy;
 mod published;

@@ -28,10 +28,10 @@ use std::{
     time::Duration,
 };
 
-const TIMEOUT: Option<Duration> = Some(Duration::from_secs(3));
+pub(super) const TIMEOUT: Option<Duration> = Some(Duration::from_secs(3));
 
 /// Hooks attached; this thread's namespace holds C2 and H1 on its loopback and is an endpoint (or the host).
-fn attach(flags: u32) -> Datapath {
+pub(super) fn attach(flags: u32) -> Datapath {
     let mut d = Datapath::load();
     let script = "link set lo up\naddr add 10.42.1.3/32 dev lo\naddr add 10.42.1.2/32 dev lo\n";
     crate::scratch::ip_batch(script).unwrap();
@@ -78,13 +78,13 @@ fn netns_cookie() -> u64 {
     cookie
 }
 
-fn at(ip: Ip, port: u16) -> SocketAddr {
+pub(super) fn at(ip: Ip, port: u16) -> SocketAddr {
     (ip, port).into()
 }
-fn mapped(ip: Ip, port: u16) -> SocketAddr {
+pub(super) fn mapped(ip: Ip, port: u16) -> SocketAddr {
     (std::net::Ipv4Addr::from(ip).to_ipv6_mapped(), port).into()
 }
-fn served_by(backend: Ip, port: u16, dialled: SocketAddr) {
+pub(super) fn served_by(backend: Ip, port: u16, dialled: SocketAddr) {
     let listener = TcpListener::bind(at(backend, port)).unwrap();
     let mut client = TcpStream::connect_timeout(&dialled, TIMEOUT.unwrap()).unwrap();
     let (mut server, _) = listener.accept().unwrap();
@@ -153,7 +153,7 @@ fn without_a_backend_or_a_service_the_program_hears_at_once() {
 }
 
 #[test]
-fn udp_sees_the_vip_connected_or_not_and_with_several_frontends() {
+fn unconnected_udp_sees_the_vip_also_with_several_frontends() {
     let _d = attach(0);
     let server = UdpSocket::bind(at(C2, 53)).unwrap();
     server.set_read_timeout(TIMEOUT).unwrap();
@@ -167,12 +167,6 @@ fn udp_sees_the_vip_connected_or_not_and_with_several_frontends() {
     client.set_read_timeout(TIMEOUT).unwrap();
     client.send_to(b"1", at(VIP_C2, 53)).unwrap();
     assert_eq!(echo(&client), at(VIP_C2, 53));
-    let connected = UdpSocket::bind("0.0.0.0:0").unwrap();
-    connected.set_read_timeout(TIMEOUT).unwrap();
-    connected.connect(at(VIP_C2_TOO, 53)).unwrap();
-    connected.send(b"2").unwrap();
-    assert_eq!(echo(&connected), at(VIP_C2_TOO, 53));
-    assert_eq!(connected.peer_addr().unwrap(), at(VIP_C2_TOO, 53));
     let mapped_client = UdpSocket::bind("[::]:0").unwrap();
     mapped_client.set_read_timeout(TIMEOUT).unwrap();
     mapped_client.send_to(b"3", mapped(VIP_C2, 53)).unwrap();
@@ -214,13 +208,15 @@ fn who_dials_a_dead_member_meets_another_and_believes_in_the_dead_one() {
     served_by(C2, 5432, at(VACANT, 5432));
     served_by(C2, 5432, mapped(VACANT, 5432));
     served_by(C2, 5432, at(C2, 5432));
-    let server = UdpSocket::bind(at(C2, 53)).unwrap();
-    server.set_read_timeout(TIMEOUT).unwrap();
+    // A connected socket sends to the VIP, which the `endpoint` program would translate.
+    crate::scratch::ip_batch("addr add 10.43.0.10/32 dev lo\n").unwrap();
     for (is_connected, own, dialled) in [
         (false, "0.0.0.0:0", at(VACANT, 53)),
         (true, "0.0.0.0:0", at(VACANT, 53)),
         (false, "[::]:0", mapped(VACANT, 53)),
     ] {
+        let server = UdpSocket::bind(at(if is_connected { VIP_C2 } else { C2 }, 53)).unwrap();
+        server.set_read_timeout(TIMEOUT).unwrap();
         let client = UdpSocket::bind(own).unwrap();
         client.set_read_timeout(TIMEOUT).unwrap();
         if is_connected {
@@ -287,11 +283,11 @@ fn least_spreads_evenly_and_a_closed_connection_counts_no_more() {
     assert!(got[0].abs_diff(got[1]) <= 16, "{got:?}");
     drop(clients);
     assert_eq!(open_flows(&d), [0, 0]);
-    // A socket that connects anew is counted once, a datagram of an unconnected one not at all.
+    // The `endpoint` program chooses the backend of a connected UDP socket, so no UDP socket is counted.
     let server = UdpSocket::bind(at(C2, 53)).unwrap();
     let udp = UdpSocket::bind("0.0.0.0:0").unwrap();
     (0..5).for_each(|_| udp.connect(at(VIP_C2, 53)).unwrap());
-    assert_eq!(open_flows(&d).iter().sum::<i64>(), 1);
+    assert_eq!(open_flows(&d).iter().sum::<i64>(), 0);
     drop(udp);
     UdpSocket::bind("0.0.0.0:0").unwrap().send_to(b"?", at(VIP_C2, 53)).unwrap();
     assert_eq!(open_flows(&d), [0, 0]);

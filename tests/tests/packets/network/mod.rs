@@ -1,7 +1,10 @@
 //! The overlay network: ARP, routing, source checks, the tunnel and the uplink.
 
 pub mod arp;
+mod l3;
+mod link_local;
 mod overlay;
+mod setups;
 mod spoof;
 mod tunnel;
 mod uplink;

@@ -1,0 +1,146 @@
+//! Published ports together with the host's own stack: its firewall, its sockets, Docker's bridges and outbound NAT.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use remuda_agent::action::{Action, FrontendKey, FrontendSettings, HostConfig};
+use remuda_lab::netns;
+use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
+
+use crate::pair::{Pair, VIP, address, backend_id, frontend, underlay};
+
+const TARGET: u16 = 80;
+const LIMIT: Duration = Duration::from_secs(60);
+const OUTSIDE: [u8; 4] = [192, 0, 2, 100];
+
+fn mirror(pair: &Pair, host: u8, n: u8) -> Result<Mirror> {
+    Mirror::start(&pair.container(host, n), &format!("h{host}c{n}"), ([0, 0, 0, 0], TARGET).into())
+}
+
+/// The TCP and UDP frontends of `port`, with container `n` of host 2 as their backend.
+fn published(port: u16, n: u8, settings: &FrontendSettings) -> [Action; 2] {
+    [6, 17].map(|protocol| {
+        let id = u32::from(protocol) << 16 | u32::from(port);
+        let mut action = frontend(FrontendKey::Published { protocol, port }, id, TARGET, &[backend_id(2, n)]);
+        if let Action::PutFrontend(frontend) = &mut action {
+            frontend.settings = settings.clone();
+        }
+        action
+    })
+}
+
+/// Publishes `port` on both hosts, in the order of an agent's plan.
+fn publish(pair: &Pair, port: u16, settings: &FrontendSettings) -> Result<()> {
+    let ports = vec![(6, port), (17, port)];
+    let (firewalled, relayed) = if settings.host_firewall { (ports.clone(), vec![]) } else { (vec![], ports.clone()) };
+    for host in [1, 2] {
+        let (firewalled, relayed) = (firewalled.clone(), relayed.clone());
+        let config = HostConfig { published: ports.clone(), firewalled, relayed, ..pair.config(host) };
+        pair.apply(host, &[&[Action::SetHost(config)][..], &published(port, 1, settings)].concat())?;
+    }
+    Ok(())
+}
+
+fn run(namespace: &str, script: &str) -> Result<String> {
+    netns::output(namespace, &["sh", "-ec", script])
+}
+
+fn server_of(socket: &UdpSocket) -> Result<String> {
+    socket.send(b"?")?;
+    let mut reply = [0; 64];
+    socket.recv(&mut reply)?;
+    Ok(String::from_utf8_lossy(&reply[..4]).into_owned())
+}
+
+#[test]
+fn connected_udp_sockets_follow_when_their_backend_is_replaced() -> Result<()> {
+    let pair = Pair::new(120)?;
+    pair.up()?;
+    let _mirrors = [mirror(&pair, 2, 1)?, mirror(&pair, 2, 2)?];
+    let vip = |n| anyhow::Ok(frontend(FrontendKey::Vip(VIP.parse()?), 7, 0, &[backend_id(2, n)]));
+    publish(&pair, 8080, &FrontendSettings::default())?;
+    pair.apply(1, &[vip(1)?])?;
+    let connect = |namespace: &str, to: (&str, u16)| {
+        netns::inside(namespace, || {
+            let socket = UdpSocket::bind("0.0.0.0:0")?;
+            socket.set_read_timeout(Some(LIMIT))?;
+            socket.connect(to).map(|()| socket)
+        })
+    };
+    let sockets = [connect(&pair.container(1, 1), (VIP, TARGET))??, connect(&pair.host(1), ("127.0.0.1", 8080))??];
+    for socket in &sockets {
+        assert_eq!(server_of(socket)?, "h2c1");
+    }
+    let [tcp, udp] = published(8080, 2, &FrontendSettings::default());
+    let gone = Action::BreakFlows { peers: vec![SocketAddrV4::new(address(2, 1), 0)] };
+    pair.apply(1, &[vip(2)?, tcp, udp, Action::RemoveBackend { id: backend_id(2, 1) }, gone])?;
+    for socket in &sockets {
+        assert_eq!(server_of(socket)?, "h2c2");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_container_on_a_docker_bridge_reaches_the_published_ports_of_its_host() -> Result<()> {
+    let pair = Pair::new(121)?;
+    pair.up()?;
+    let _mirror = mirror(&pair, 2, 1)?;
+    let (host, plain) = (pair.host(1), format!("{}plain", pair.host(1)));
+    netns::add(&plain)?;
+    run(&host, &format!("ip link add docker0 up type veth peer name eth0 netns {plain}"))?;
+    run(&host, "ip addr add 172.29.0.1/24 dev docker0")?;
+    run(&plain, "ip link set eth0 up; ip addr add 172.29.0.2/24 dev eth0; ip route add default via 172.29.0.1")?;
+    publish(&pair, 8080, &FrontendSettings::default())?;
+    for to in ["192.0.2.1:8080", "172.29.0.1:8080"] {
+        assert_eq!(ask_tcp(&plain, to)?.server, "h2c1");
+        assert_eq!(ask_udp(&plain, to)?.peer.to_string(), to);
+    }
+    Ok(())
+}
+
+#[test]
+fn the_hosts_input_chain_decides_who_reaches_a_firewalled_port() -> Result<()> {
+    let pair = Pair::new(122)?;
+    pair.up()?;
+    let _mirror = mirror(&pair, 2, 1)?;
+    publish(&pair, 8080, &FrontendSettings { host_firewall: true, ..FrontendSettings::default() })?;
+    for host in [1, 2] {
+        let (namespace, to) = (pair.host(host), format!("{}:8080", underlay(host)));
+        let chain = "chain input { type filter hook input priority 0; tcp dport 8080 reject with tcp reset; }";
+        run(&namespace, &format!("nft 'table inet wall {{ {chain}; }}'"))?;
+        ensure!(ask_tcp(&pair.client(), &to).is_err(), "the firewall of host {host} was bypassed");
+        run(&namespace, "nft flush chain inet wall input")?;
+        for answer in [ask_tcp(&pair.client(), &to)?, ask_udp(&pair.client(), &to)?] {
+            assert_eq!((answer.server.as_str(), answer.client.ip()), ("h2c1", OUTSIDE.into()));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn an_outbound_connection_survives_when_its_source_port_is_published() -> Result<()> {
+    let pair = Pair::new(123)?;
+    pair.up()?;
+    let _mirror = mirror(&pair, 2, 1)?;
+    let database = SocketAddr::from((OUTSIDE, 5432));
+    let listener = netns::inside(&pair.client(), || TcpListener::bind(database))??;
+    let mut client = netns::inside(&pair.container(1, 1), || TcpStream::connect_timeout(&database, LIMIT))??;
+    let (mut server, from) = listener.accept()?;
+    assert_eq!(from, (underlay(1), client.local_addr()?.port()).into(), "the container's own source port is kept");
+
+    publish(&pair, from.port(), &FrontendSettings::default())?;
+    pair.agent(1, async |mut kernel| kernel.reap_flows())??;
+    client.set_read_timeout(Some(LIMIT))?;
+    server.write_all(b"!")?;
+    client.read_exact(&mut [0])?;
+    assert_eq!(ask_tcp(&pair.client(), &from.to_string())?.server, "h2c1");
+
+    // A new flow from the published port number leaves with another one.
+    let outside = netns::inside(&pair.client(), || UdpSocket::bind(database))??;
+    outside.set_read_timeout(Some(LIMIT))?;
+    netns::inside(&pair.container(1, 2), || UdpSocket::bind(("0.0.0.0", from.port()))?.send_to(b"?", database))??;
+    assert_ne!(outside.recv_from(&mut [0])?.1.port(), from.port());
+    Ok(())
+}

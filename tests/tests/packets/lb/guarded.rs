@@ -1,0 +1,97 @@
+//! Published ports that are bound to one address, are behind the host's firewall, or are in use by outbound flows; and
+//! the relay address.
+
+use crate::{datapath::*, frame::*, frame6::tcp6, world::*};
+use remuda_abi::{
+    addr::*,
+    counter::{Counter, DropReason},
+    flow::{FlowKey, KEY_ORIGINAL},
+    frontend::*,
+};
+
+const SYN: u8 = 0x02;
+const NEW_LOCAL_FLOW: [Counter; 3] = [Counter::PublishedLocal, Counter::FlowsCreated, Counter::Delivered];
+
+/// Gives every protocol's frontend at these ports the flag and address.
+fn guarded(flags: u16, host_ip: Ip) -> Datapath {
+    let mut d = Datapath::load();
+    let is_chosen = |key: &FrontendKey| key.addr_be == 0 && [AT_C1, AT_H2].contains(&u16::from_be(key.port_be));
+    for (_, frontend) in d.model.frontends.iter_mut().filter(|(key, _)| is_chosen(key)) {
+        (frontend.flags, frontend.host_ip_be) = (flags, ip_be(host_ip));
+    }
+    d.write_tables().unwrap();
+    d
+}
+
+fn syn(dialled: Ip, port: u16) -> Frame {
+    tcp(OUTSIDE, 50_000, dialled, port).flags(SYN)
+}
+
+/// As the host's stack sends it through `remuda0`.
+fn from_host(d: &mut Datapath, frame: Frame) -> Case {
+    d.from(d.at.remuda0_peer, frame.source_mac(endpoint_mac(ip_be(HOST))))
+}
+
+#[test]
+fn a_bound_port_answers_at_its_address_only() {
+    let mut d = guarded(FRONTEND_BOUND, EXTERNAL);
+    d.arrives(syn(EXTERNAL, AT_C1)).counters(NEW_LOCAL_FLOW);
+    d.arrives(syn(H1, AT_C1)).passed();
+    d.arrives(syn(H1, AT_C1).options(1)).passed();
+    d.arrives(tcp6(OUTSIDE6, 50_000, H1_6, AT_C1)).passed();
+    d.meets_xdp(syn(H1, AT_H2)).verdict(XDP_PASSED).untouched();
+}
+
+#[test]
+fn a_port_bound_to_loopback_is_closed_to_the_outside_and_to_containers() {
+    let mut d = guarded(FRONTEND_BOUND, [127, 0, 0, 1]);
+    d.arrives(syn(H1, AT_C1)).passed();
+    d.from(d.at.c2, tcp(C2, 50_000, H1, AT_C1).flags(SYN)).counters([Counter::SentToHost]);
+    d.from(d.at.c2, tcp(C2, 50_000, RELAY_OCTETS, AT_C1).flags(SYN)).dropped(DropReason::MartianDestination);
+}
+
+#[test]
+fn the_hosts_stack_reaches_a_published_port_at_the_relay_address() {
+    let mut d = Datapath::load();
+    let at_backend = udp(HOST, 50_000, C1, 53).source_mac(GATEWAY_MAC).destination_mac(endpoint_mac(ip_be(C1)));
+    from_host(&mut d, udp(HOST, 50_000, RELAY_OCTETS, AT_C1)).verdict(REDIRECTED).packet(at_backend);
+    let reply =
+        udp(RELAY_OCTETS, AT_C1, HOST, 50_000).source_mac(GATEWAY_MAC).destination_mac(endpoint_mac(ip_be(HOST)));
+    d.from(d.at.c1, udp(C1, 53, HOST, 50_000)).verdict(REDIRECTED).packet(reply);
+    from_host(&mut d, udp(OUTSIDE, 50_000, RELAY_OCTETS, AT_C1)).dropped(DropReason::MartianDestination);
+    from_host(&mut d, udp(HOST, 50_000, RELAY_OCTETS, 9)).dropped(DropReason::MartianDestination);
+}
+
+#[test]
+fn a_firewalled_port_serves_a_new_flow_only_when_the_host_hands_it_back() {
+    let mut d = guarded(FRONTEND_FIREWALL, [0; 4]);
+    d.arrives(syn(H1, AT_C1)).passed();
+    d.arrives(udp(OUTSIDE, 50_000, H1, AT_C1)).passed();
+    d.arrives(tcp6(OUTSIDE6, 50_000, H1_6, AT_C1)).passed();
+    d.meets_xdp(syn(H1, AT_H2)).verdict(XDP_PASSED).untouched();
+    from_host(&mut d, syn(H1, AT_C1)).verdict(REDIRECTED).counters(NEW_LOCAL_FLOW);
+    d.arrives(tcp(OUTSIDE, 50_000, H1, AT_C1)).counters([Counter::PublishedLocal, Counter::Delivered]);
+    from_host(&mut d, syn(H1, AT_H2)).counters([Counter::Pushed, Counter::PublishedPushed]);
+    from_host(&mut d, syn(H1, AT_DSR)).dropped(DropReason::HostLoop);
+}
+
+#[test]
+fn replies_to_an_outbound_flow_reach_the_host_although_its_source_port_is_published() {
+    let mut d = guarded(FRONTEND_OUTBOUND, [0; 4]);
+    let reply = FlowKey {
+        vni: VNI,
+        src_be: ip_be(OUTSIDE),
+        dst_be: ip_be(H1),
+        src_port_be: 5432_u16.to_be(),
+        dst_port_be: AT_C1.to_be(),
+        proto: PROTO_TCP,
+        direction: KEY_ORIGINAL,
+        pad: 0,
+    };
+    d.model.outbound.insert(reply, 1);
+    d.write_tables().unwrap();
+    d.arrives(tcp(OUTSIDE, 5432, H1, AT_C1)).passed();
+    let too_big = icmp_error(STRANGER, H1, (3, 4), 1300, &tcp(H1, AT_C1, OUTSIDE, 5432).ip());
+    d.arrives(too_big).passed();
+    d.arrives(syn(H1, AT_C1)).counters(NEW_LOCAL_FLOW);
+}
