@@ -68,7 +68,7 @@ pub async fn container(
 
 /// Read the logs of a service
 ///
-/// Each line starts with `container | `. Following also picks up new containers.
+/// Each line starts with `container | `. Replaced containers come first. Following also picks up new containers.
 #[utoipa::path(get, path = "/v1/services/{stack}/{service}/logs", tag = "services", operation_id = "read_service_logs",
     params(("stack" = String, Path,), ("service" = String, Path,), Wanted),
     responses((status = 200, content_type = "text/plain", body = String), (status = 404, body = Problem),
@@ -89,7 +89,7 @@ pub async fn service(
 
 /// Read the logs of a stack
 ///
-/// Each line starts with `container | `. Following also picks up new containers.
+/// Each line starts with `container | `. Replaced containers come first. Following also picks up new containers.
 #[utoipa::path(get, path = "/v1/stacks/{stack}/logs", tag = "stacks", operation_id = "read_stack_logs",
     params(("stack" = String, Path,), Wanted),
     responses((status = 200, content_type = "text/plain", body = String), (status = 404, body = Problem)))]

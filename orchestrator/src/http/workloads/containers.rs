@@ -46,7 +46,13 @@ pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Resu
             && (healths.is_empty() || healths.contains(&view::shown_health(&state, container)))
     };
     let place = |container: &&Arc<state::Container>| {
-        Place::named(&container.stack).then(&container.service).numbered(reconcile::number(container).into())
+        // The second container of a replica is listed after all first ones, so that every row has its own cursor.
+        let name = state.public_name(container);
+        let service = match &name[state::replica_name(&name).len()..] {
+            "" => container.service.clone(),
+            letters => format!("{}+{letters}", container.service),
+        };
+        Place::named(&container.stack).then(&service).numbered(reconcile::number(container).into())
     };
     page(&query, state.containers.values().filter(is_wanted), place, |container| view::container(&state, container))
 }
@@ -109,13 +115,13 @@ pub async fn dns(
 
 /// Hosts are told who serves, and not what keeps the others from it.
 fn complete(state: &state::State, member: &mut DnsMember) {
-    let Some(container) = state.containers.get(&member.name) else { return };
+    let Some(container) = state.container_named(&member.name) else { return };
     let known = view::container(state, container);
     (member.state, member.health, member.reason) = (Some(known.state), Some(known.health), known.reason);
 }
 
 pub(crate) fn find(state: &state::State, name: &str) -> Result<Arc<state::Container>, Refusal> {
-    state.containers.get(name).cloned().ok_or_else(|| Refusal::not_found("container", name))
+    state.container_named(name).cloned().ok_or_else(|| Refusal::not_found("container", name))
 }
 
 /// Opens a session with the host that runs this container.

@@ -8,6 +8,7 @@ use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::apply::StackApplied;
 use remuda_api::event::EventKind;
+use remuda_api::resource::PastContainer;
 use remuda_api::resource::{Problem, Scale, Service, ServiceState};
 use remuda_api::spec::ServiceSpec;
 use remuda_decide::{accept, declare, revisions, state, view};
@@ -51,6 +52,20 @@ pub async fn show(
     let state = fleet.state();
     let service = find(&state, &path)?;
     Ok(Tag::service(&state, &service).on(view::service(&state, &service)))
+}
+
+/// List a service's past containers
+///
+/// Returns up to four containers per replica that were replaced or removed, sorted by replica and then newest first.
+#[utoipa::path(get, path = "/v1/services/{stack}/{service}/history", tag = "services", operation_id = "list_past_containers",
+    params(("stack" = String, Path,), ("service" = String, Path,)),
+    responses((status = 200, body = [PastContainer]), (status = 404, body = Problem)))]
+pub async fn history(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(path): Path<(String, String)>,
+) -> Result<Json<Vec<PastContainer>>, Refusal> {
+    let state = fleet.state();
+    Ok(Json(view::history(&state, &*find(&state, &path)?)))
 }
 
 /// Show a service's spec

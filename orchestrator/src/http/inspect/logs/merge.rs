@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use futures::StreamExt;
-use remuda_api::resource::ContainerState;
-use remuda_decide::state::{Container, Service, State};
+use remuda_api::resource::history;
+use remuda_api::resource::{ContainerState, HostState};
+use remuda_decide::state::{Container, Past, Service, State};
 use tokio::task::JoinSet;
 
 use super::reader::{Options, Out, Reader};
@@ -40,6 +41,20 @@ impl Scope {
         begun.sort_by_key(|container| (container.service_id, remuda_decide::reconcile::number(container)));
         begun
     }
+
+    /// The removed containers whose hosts can return a log, grouped by replica and oldest first.
+    fn past(&self, state: &State) -> Vec<Vec<Past>> {
+        let can_answer = |past: &Past| {
+            state.host_state(past.node_id) == HostState::Ready && state.has_feature(past.node_id, history::FEATURE)
+        };
+        let mut replicas: BTreeMap<(u32, u32), Vec<Past>> = BTreeMap::new();
+        for service in self.services(state) {
+            for (replica, past) in state.past_of(service).into_iter().filter(|(_, past)| can_answer(past)) {
+                replicas.entry((service.id, replica)).or_default().push(past.clone());
+            }
+        }
+        replicas.into_values().collect()
+    }
 }
 
 fn has_begun(container: &Container) -> bool {
@@ -50,6 +65,19 @@ fn has_begun(container: &Container) -> bool {
 
 /// Writes everything to `out`; returns at its end, or when nobody reads any more.
 pub async fn merge(fleet: Arc<Fleet>, scope: Scope, options: Options, out: Out) {
+    let replicas = scope.past(&fleet.state());
+    let read_past = |containers: Vec<Past>| {
+        let (fleet, out) = (fleet.clone(), out.clone());
+        async move {
+            for past in containers {
+                Reader::of_past(fleet.clone(), &past, options, out.clone()).run(None).await;
+            }
+        }
+    };
+    tokio::select! {
+        () = futures::stream::iter(replicas).for_each_concurrent(AT_ONCE, read_past) => {}
+        () = out.closed() => return,
+    }
     match options.follow {
         true => follow(fleet, scope, options, out).await,
         false => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use remuda_api::link::{FrameKind, LogsOrder, OrderKind};
 use remuda_api::moment::rfc3339;
-use remuda_decide::state::Container;
+use remuda_decide::state::{Container, Past, replica_name};
 use tokio::sync::mpsc;
 
 use super::lines::{Line, Lines};
@@ -49,6 +49,8 @@ pub struct Reader {
     node_id: u32,
     /// Names are given again.
     created_ms: u64,
+    /// The endpoint id and spec revision of a container that has been removed.
+    past: Option<(u32, u64)>,
     options: Options,
     /// Lines begin with the container's name.
     is_named: bool,
@@ -68,7 +70,32 @@ enum End {
 impl Reader {
     pub fn new(fleet: Arc<Fleet>, container: &Container, options: Options, out: Out) -> Reader {
         let (node_id, created_ms, container) = (container.node_id, container.created_ms, container.name.clone());
-        Reader { fleet, container, node_id, created_ms, options, is_named: false, out, lines: Lines::default() }
+        Reader {
+            fleet,
+            container,
+            node_id,
+            created_ms,
+            past: None,
+            options,
+            is_named: false,
+            out,
+            lines: Lines::default(),
+        }
+    }
+
+    /// Reads the log that a host kept of a removed container. Lines begin with the name of its replica.
+    pub fn of_past(fleet: Arc<Fleet>, past: &Past, options: Options, out: Out) -> Reader {
+        Reader {
+            fleet,
+            container: past.name.clone(),
+            node_id: past.node_id,
+            created_ms: past.created_ms,
+            past: Some((past.endpoint_id, past.spec_revision)),
+            options: Options { follow: false, ..options },
+            is_named: true,
+            out,
+            lines: Lines::default(),
+        }
     }
 
     pub fn named(self) -> Reader {
@@ -124,7 +151,11 @@ impl Reader {
             0 => self.options,
             last_ms => Options { tail: 0, since_ms: last_ms, ..self.options },
         };
-        match self.fleet.orders.open(self.node_id, options.order(self.container.clone())).await {
+        let mut order = options.order(self.container.clone());
+        if let (OrderKind::Logs(order), Some(past)) = (&mut order, self.past) {
+            (order.past_endpoint_id, order.past_spec_revision) = past;
+        }
+        match self.fleet.orders.open(self.node_id, order).await {
             Ok(session) => self.copy(session, &[]).await,
             Err(error) => End::Failed(format!("{}: {error}", containers::unreachable_host(&self.fleet, self.node_id))),
         }
@@ -154,7 +185,7 @@ impl Reader {
 
     /// Errors when nobody reads any more.
     async fn pass_on(&self, line: &Line) -> Result<(), ()> {
-        let name = if self.is_named { format!("{} | ", self.container) } else { String::new() };
+        let name = if self.is_named { format!("{} | ", replica_name(&self.container)) } else { String::new() };
         let time = line.time_ms.filter(|_| self.options.timestamps).map(|time_ms| rfc3339(time_ms) + " ");
         let text = [name.as_bytes(), time.unwrap_or_default().as_bytes(), &line.text, b"\n"].concat();
         self.out.send(Ok(text.into())).await.map_err(drop)
