@@ -29,6 +29,11 @@ fn names(crowd: &Crowd) -> Vec<String> {
     crowd.members().unwrap().into_iter().map(|member| member.name).collect()
 }
 
+/// A replacement keeps its name, so only the address tells it from its predecessor.
+fn identities(crowd: &Crowd) -> Vec<String> {
+    crowd.members().unwrap().into_iter().map(|member| format!("{} {}", member.name, member.ip)).collect()
+}
+
 fn state(crowd: &Crowd) -> String {
     let services = crowd.fleet.list(&["services", STACK]).unwrap();
     let web = services.iter().find(|service| service["name"] == "web").unwrap();
@@ -65,17 +70,18 @@ fn meanwhile(crowd: &Crowd, what: &str, change: impl FnOnce()) -> usize {
 #[test]
 fn e28_e29_e30_a_service_gets_another_spec_and_its_old_one_back_and_no_request_fails() {
     let crowd = super::crowd_with("f-update", 3, REPLICAS, &version(1));
-    // Names do not identify containers here: in a slow update, a new one takes the name of an old one that has gone.
+    // Names do not identify containers here: a replacement keeps the name.
     let pids = || -> Vec<u32> {
         let all = crowd.pids().unwrap();
         names(&crowd).iter().map(|name| all[name]).collect()
     };
-    let first = pids();
+    let (first, first_names) = (pids(), names(&crowd));
     let change = || crowd.change(REPLICAS, BACKEND, &version(2)).unwrap();
     let fewest = meanwhile(&crowd, "update of 6 replicas", change);
     assert!(fewest >= REPLICAS - 1, "an answer named {fewest} of {REPLICAS}");
     let second = pids();
     assert_eq!((second.len(), second.iter().any(|pid| first.contains(pid))), (6, false));
+    assert_eq!(names(&crowd), first_names);
 
     let history = crowd.fleet.list(&["rollout", "history", WEB]).unwrap();
     let numbers: Vec<&Value> = history.iter().map(|revision| &revision["revision"]).collect();
@@ -91,7 +97,7 @@ fn e28_e29_e30_a_service_gets_another_spec_and_its_old_one_back_and_no_request_f
 
 /// As Rancher does it: the old containers stay until somebody says what becomes of them.
 fn upgrade(crowd: &Crowd) {
-    let before = names(crowd);
+    let before = identities(crowd);
     let up = |words: &[&str], version_: u32| {
         let path = crowd.fleet.file("upgrade.yml", &crowd.file(6, BACKEND, &version(version_))).unwrap();
         crowd.fleet.remuda(&[&["up", "-s", STACK, "-f", &path.display().to_string()], words].concat())
@@ -103,7 +109,7 @@ fn upgrade(crowd: &Crowd) {
         assert!(refused.contains("up -c") && refused.contains("up -r"), "{refused}");
         up(&["-r"], 3).unwrap();
     });
-    assert_eq!((names(crowd), state(crowd)), (before, "active".into()));
+    assert_eq!((identities(crowd), state(crowd)), (before, "active".into()));
     up(&["-u"], 5).unwrap();
     up(&["-c"], 5).unwrap();
     let refused = up(&["-r"], 5).unwrap_err().to_string();
@@ -114,7 +120,7 @@ fn upgrade(crowd: &Crowd) {
 
 /// A program that ends at once replaces one container, and the change is taken back by the fleet.
 fn fail(crowd: &Crowd) {
-    let before = names(crowd);
+    let before = identities(crowd);
     let bad = "    x-remuda: {upgrade_strategy: {batch_size: 1}}";
     let text = crowd.file(6, "/bin/sh', '-c', 'echo no configuration; exit 3", bad);
     let asked = "      replicas: 6\n";
@@ -123,7 +129,7 @@ fn fail(crowd: &Crowd) {
     let path = crowd.fleet.file("bad.yml", &text).unwrap();
     let told = crowd.fleet.remuda(&["up", "-s", STACK, "-f", &path.display().to_string()]).unwrap_err().to_string();
     assert!(told.contains("rolled back") && told.contains("no configuration"), "{told}");
-    let after = names(crowd);
+    let after = identities(crowd);
     assert_eq!((after.len(), after.iter().filter(|name| before.contains(name)).count() >= 5), (6, true));
 }
 
