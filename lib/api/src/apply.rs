@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::image::ResolveImage;
+use crate::resource::Port;
 use crate::spec::StackSpec;
 
 /// Request body of `PUT /v1/stacks/{name}`.
@@ -68,6 +69,9 @@ pub struct ServiceChange {
     pub replaces_containers: bool,
     /// The fields that differ, if the action is `changed`.
     pub fields: Vec<FieldChange>,
+    /// The ports that become reachable from outside the fleet, with the numbers that the server chose. Omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub opened_ports: Vec<Port>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

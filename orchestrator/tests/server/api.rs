@@ -66,7 +66,9 @@ async fn malformed_json_unknown_fields_and_unknown_paths_are_4xx_with_problems()
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_wrong_with_a_stack_is_told_at_once() {
     let fleet = Fleet::start().await;
-    let _host = fleet.host_with(HostFacts { listening: vec!["9100/tcp node_exporter".into()], ..facts() }).await;
+    let _host = fleet
+        .host_with(HostFacts { listening: vec!["22/tcp sshd".into(), "9100/tcp node_exporter".into()], ..facts() })
+        .await;
     fleet.api.until_ready(1).await;
     fleet.api.up("first", json!({"web": {"command": ["x"], "ports": [{"target": 80, "published": 8080}]}})).await;
     fleet.api.up("a-b", json!({"c": {"command": ["x"]}})).await;
@@ -80,7 +82,7 @@ async fn everything_wrong_with_a_stack_is_told_at_once() {
         "e": {"command": ["x"], "ports": [{"target": 80, "published": 81}], "networks": {"front": {}}},
         "f": {"command": ["x"], "network_mode": "none", "ports": [{"target": 80, "published": 82}]},
         "g": {"command": ["x"], "mode": {"kind": "replicated", "replicas": 1_000_000_000}},
-        "h": {"command": ["x"], "constraints": [{"key": "node.role", "equal": true, "value": "manager"}],
+        "h": {"command": ["x"], "constraints": [{"key": "node.role", "equal": true, "value": "leader"}],
             "resources": {"reserve_memory_bytes": 2, "limit_memory_bytes": 1}},
         "H": {"command": ["x"]},
     });
@@ -111,7 +113,7 @@ async fn everything_wrong_with_a_stack_is_told_at_once() {
         ]
     );
     let text = serde_json::to_string(&problem).expect("text");
-    for words in ["b -> c -> b", "node_exporter on host h1", "service `web` of stack `first`", "reserved for ssh"] {
+    for words in ["b -> c -> b", "node_exporter on host h1", "service `web` of stack `first`", "sshd on host h1"] {
         assert!(text.contains(words), "{words} in {text}");
     }
     let (status, body) = fleet.api.put_stack("a", json!({"b-c": {"command": ["x"]}})).await;

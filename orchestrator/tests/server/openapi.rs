@@ -6,6 +6,8 @@ use crate::common::Fleet;
 use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::blob::{Blob, BlobCreate};
 use remuda_api::environment::*;
+use remuda_api::image::{Image, ImageManifest, ImagePushed};
+use remuda_api::network::{Network, NetworkCreate};
 use remuda_api::placement::{Rebalance, Rebalanced, Why};
 use remuda_api::resource::*;
 use remuda_api::see::{Answers, AskedName, Drop, Flow, Trace, Traffic};
@@ -58,8 +60,14 @@ const TYPES: &[(&str, Check)] = &[
     ("Event", check::<Event>),
     ("Host", check::<Host>),
     ("HostPatch", check::<HostPatch>),
+    ("Image", check::<Image>),
+    ("ImageManifest", check::<ImageManifest>),
+    ("ImagePushed", check::<ImagePushed>),
     ("KeyCreate", check::<KeyCreate>),
     ("KeyCreated", check::<KeyCreated>),
+    ("Network", check::<Network>),
+    ("NetworkCreate", check::<NetworkCreate>),
+    ("PastContainer", check::<PastContainer>),
     ("Problem", check::<Problem>),
     ("Rebalance", check::<Rebalance>),
     ("Rebalanced", check::<Rebalanced>),

@@ -1,5 +1,11 @@
 //! Writes an accepted wish into the state: stacks, services, scale. What follows from it is [`crate::reconcile`]'s.
 
+#[cfg(test)]
+mod host_tests;
+pub mod networks;
+pub mod ports;
+mod room;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -44,6 +50,8 @@ pub fn stack(state: &mut State, spec: &StackSpec, prune: bool) -> Result<Declare
         }
     }
     volumes::declare(state, &spec.name);
+    declared.warnings.extend(networks::missing(state, spec));
+    declared.warnings.extend(room::warnings(state, &spec.name));
     if !declared.changes.is_empty()
         && let Some(stack) = state.stacks.get_mut(&spec.name)
     {

@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 
 use remuda_api::apply::{ChangeAction, FieldChange, ServiceChange};
-use remuda_api::spec::StackSpec;
+use remuda_api::resource::Port;
+use remuda_api::spec::{PortSpec, StackSpec};
 use serde_json::{Map, Value};
 
 use crate::state::{Service, State};
@@ -28,7 +29,8 @@ pub fn stack(before: &State, after: &State, stack: &str, spec: &StackSpec) -> Ve
 /// None = it was on its way out before, and still is.
 fn service(old: Option<&Service>, new: &Service, is_named: bool) -> Option<ServiceChange> {
     let change = |action, replaces_containers, fields| {
-        Some(ServiceChange { service: new.name.clone(), action, replaces_containers, fields })
+        let opened_ports = opened_ports(old, new);
+        Some(ServiceChange { service: new.name.clone(), action, replaces_containers, fields, opened_ports })
     };
     match old {
         Some(old) if old.removing && new.removing => None,
@@ -45,6 +47,20 @@ fn service(old: Option<&Service>, new: &Service, is_named: bool) -> Option<Servi
         }
         _ => change(ChangeAction::Created, false, Vec::new()),
     }
+}
+
+/// The published ports of `new` that `old` did not publish in the same way.
+fn opened_ports(old: Option<&Service>, new: &Service) -> Vec<Port> {
+    let published = |service: &Service| -> Vec<Port> {
+        let ports = service.spec.ports.iter().filter(|port| port.published.is_some() && !service.removing);
+        let view = |port: &PortSpec| {
+            let PortSpec { published, target, protocol, mode, .. } = *port;
+            Port { published, target, protocol, mode, host_ip: port.host_ip.clone() }
+        };
+        ports.map(view).collect()
+    };
+    let before = old.map(published).unwrap_or_default();
+    published(new).into_iter().filter(|port| !before.contains(port)).collect()
 }
 
 /// What differs between two services, `scale` first.

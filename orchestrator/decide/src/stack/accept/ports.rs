@@ -1,24 +1,15 @@
 //! Which ports may be published: none twice in the fleet, none of ours, none of a host's own.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use remuda_api::names;
-use remuda_api::spec::{PortSpec, PublishMode, StackSpec};
+use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, ServiceSpec, StackSpec};
 
 use super::{Faults, shown};
-use crate::state::{HostPort, Service, State};
+use crate::stack::declare::ports::{address, has_address, outdated_host, reserved};
+use crate::state::{HostPort, Node, Service, State};
 use crate::workload::place;
-
-/// Ports that the fleet itself or its operators need, and what for.
-const RESERVED: [(u16, &str); 5] = [
-    (22, "ssh"),
-    (8443, "the API and agent connections"),
-    (8444, "agent metrics"),
-    (8445, "gossip between agents"),
-    (4789, "the overlay tunnel"),
-];
-/// Source ports of what leaves the fleet: an answer must not look like a request.
-const SNAT_FIRST: u16 = 61_000;
 
 pub(super) fn check(state: &State, stack: &str, spec: &StackSpec, prune: bool, faults: &mut Faults) {
     let foreign = published_elsewhere(state, stack, spec, prune);
@@ -26,32 +17,43 @@ pub(super) fn check(state: &State, stack: &str, spec: &StackSpec, prune: bool, f
     let mut seen: BTreeMap<HostPort, (String, PublishMode)> = BTreeMap::new();
     for (name, service) in &spec.services {
         let before = state.service(stack, name);
+        if let Some(why) = ignored_firewall(state, service) {
+            faults.add(format!("services.{name}.traffic.host_firewall"), why);
+        }
         for (index, port) in service.ports.iter().enumerate() {
             let base = format!("services.{name}.ports[{index}]");
             if port.target == 0 {
                 faults.add(format!("{base}.target"), "0 is not a valid port: use 1 to 65535");
             }
             check_words(port, &base, faults);
+            if let Some(why) = unbindable(state, port) {
+                faults.add(format!("{base}.host_ip"), why);
+            }
             let Some(published) = HostPort::of(port) else { continue };
+            let note = if port.host_ip.is_some() { "; a port can be published only once, at any address" } else { "" };
             let field = format!("{base}.published");
-            if let Some(why) = forbidden(published) {
+            if let Some(why) = reserved(state, port) {
                 faults.add(&field, why);
             }
             if let Some((holder, mode)) = seen.insert(published, (name.clone(), port.mode))
                 && (holder == *name || mode == PublishMode::Ingress || port.mode == PublishMode::Ingress)
             {
-                faults.add(&field, format!("{published} is already published by service `{holder}` of this stack"));
+                faults
+                    .add(&field, format!("{published} is already published by service `{holder}` of this stack{note}"));
             }
             if let Some((holder, mode)) = foreign.get(&published)
                 && (*mode == PublishMode::Ingress || port.mode == PublishMode::Ingress)
             {
-                faults.add(&field, format!("{published} is already published by {holder}"));
+                faults.add(&field, format!("{published} is already published by {holder}{note}"));
             }
-            let is_ours = before.is_some_and(|service| publishes(&service.spec.ports, published));
+            let is_ours = before.is_some_and(|service| publishes(&service.spec.ports, port));
+            let is_affected = |node: &Node| address(port).is_none_or(|ip| has_address(state, node, ip));
             if port.mode == PublishMode::Ingress
                 && !is_ours
-                && let Some(holder) = held.get(&published)
+                && let Some((node, process)) =
+                    held.get(&published).into_iter().flatten().find(|held| is_affected(held.0))
             {
+                let holder = format!("{process} on host {}", node.name);
                 faults.add(&field, format!("{published} is in use by {holder}: stop it or publish another port"));
             }
         }
@@ -71,19 +73,35 @@ fn check_words(port: &PortSpec, base: &str, faults: &mut Faults) {
     }
 }
 
-fn publishes(ports: &[PortSpec], wanted: HostPort) -> bool {
-    ports.iter().filter_map(HostPort::of).any(|port| port == wanted)
+/// Whether `ports` already cover the port and the addresses of `wanted`.
+fn publishes(ports: &[PortSpec], wanted: &PortSpec) -> bool {
+    let covers = |port: &PortSpec| port.host_ip.is_none() || port.host_ip == wanted.host_ip;
+    ports.iter().any(|port| HostPort::of(port) == HostPort::of(wanted) && covers(port))
 }
 
-fn forbidden(published: HostPort) -> Option<String> {
-    if published.port == 0 {
-        return Some("0 is not a valid port: use 1 to 60999".into());
+/// The error for a `host_ip` that hosts cannot bind.
+fn unbindable(state: &State, port: &PortSpec) -> Option<String> {
+    let text = port.host_ip.as_deref()?;
+    match text.parse::<Ipv4Addr>() {
+        _ if port.published.is_none() => Some("has no effect, because the port is not published: remove it".into()),
+        Ok(ip) if !ip.is_unspecified() && !ip.is_multicast() && !ip.is_broadcast() => {
+            let host = outdated_host(state)?;
+            Some(format!("the agent on host {host} would publish the port at all addresses: upgrade it first"))
+        }
+        _ => Some(format!("`{}` is not an IPv4 address of a host: omit it to use all addresses", shown(text))),
     }
-    if published.port >= SNAT_FIRST {
-        return Some(format!("{published} is in the range {SNAT_FIRST}-65535, which is reserved for outbound NAT"));
+}
+
+/// The error for a `host_firewall` setting that would have no effect.
+fn ignored_firewall(state: &State, service: &ServiceSpec) -> Option<String> {
+    match (service.traffic.host_firewall, service.network_mode) {
+        (false, _) => None,
+        (true, NetworkMode::Host) => {
+            Some("cannot be combined with `network_mode: host`: use `mode: host` ports, which pass the firewall".into())
+        }
+        (true, _) => outdated_host(state)
+            .map(|host| format!("the agent on host {host} would bypass the firewall: upgrade it first")),
     }
-    let reserved = RESERVED.iter().find(|(port, _)| *port == published.port);
-    reserved.map(|(port, purpose)| format!("{port} is reserved for {purpose}: publish another port"))
 }
 
 /// Published by services that stay beside `spec`: those of other stacks, and those of its own that it does not name
@@ -112,12 +130,12 @@ fn published_elsewhere(
     found
 }
 
-/// Ports with a listener of a host's own: `sshd on h1`.
-fn held_by_hosts(state: &State) -> BTreeMap<HostPort, String> {
-    let mut held = BTreeMap::new();
+/// Ports with a listener of a host's own, with each such host and process.
+fn held_by_hosts(state: &State) -> BTreeMap<HostPort, Vec<(&Node, String)>> {
+    let mut held: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for node in state.nodes.values() {
         for (port, process) in place::listening(&node.facts) {
-            held.entry(port).or_insert_with(|| format!("{process} on host {}", node.name));
+            held.entry(port).or_default().push((&**node, process));
         }
     }
     held

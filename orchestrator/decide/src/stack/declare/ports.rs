@@ -1,0 +1,199 @@
+//! Published ports before a declaration: the reserved ones, and the choice of a port for `ports: ["80"]`.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+
+use remuda_api::link::HostFacts;
+use remuda_api::network::HOST_IP_FEATURE;
+use remuda_api::resource::FieldError;
+use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
+
+use crate::publish::TUNNEL_PORT;
+use crate::state::{HostPort, Node, State};
+use crate::workload::place;
+
+/// The ports that the server chooses from. Swarm uses the same range, so existing firewall rules still apply.
+pub const AUTOMATIC: RangeInclusive<u16> = 30_000..=32_767;
+/// Source ports of outbound NAT. A reply to one of them must not look like a request for a published port.
+const SNAT_FIRST: u16 = 61_000;
+const GOSSIP_PORT: u16 = 8445;
+/// The agent's metrics listen on loopback, where a host also reaches its published ports.
+const METRICS_PORT: u16 = 8444;
+const SSH: HostPort = HostPort { protocol: Protocol::Tcp, port: 22 };
+
+/// The result of [`prepare`].
+#[derive(Debug, Default, PartialEq)]
+pub struct Prepared {
+    pub faults: Vec<FieldError>,
+    pub warnings: Vec<String>,
+}
+
+/// Gives every port with `auto_publish` a number, and checks the ports against the server's `api_address` (`ADDR:PORT`).
+///
+/// A port keeps the number that it has. A port that is stored as private stays private unless `publish_private` is set,
+/// because release 0.1.0 exported `expose` as a `ports` item.
+pub fn prepare(state: &State, spec: &mut StackSpec, publish_private: bool, api_address: &str) -> Prepared {
+    let api: Option<SocketAddr> = api_address.parse().ok();
+    let (mut prepared, outdated) = (Prepared::default(), outdated_host(state));
+    for (name, service) in &mut spec.services {
+        let unbound = unpublish_unbindable(&mut service.ports, outdated);
+        prepared.warnings.extend(unbound.iter().map(|port| format!("service {name} does not publish {port}")));
+        let Some(stored) = state.service(&spec.name, name) else { continue };
+        let private = keep_stored(&stored.spec.ports, &mut service.ports, publish_private);
+        if !private.is_empty() {
+            prepared.warnings.push(format!(
+                "service {name} keeps {} private, as deployed: to publish it on a port that Remuda chooses, pass \
+                 --publish-private-ports; to silence this warning, move it from `ports` to `expose`",
+                private.join(", ")
+            ));
+        }
+    }
+    choose(state, spec, api, &mut prepared.faults);
+    for (name, service) in &spec.services {
+        for (index, port) in service.ports.iter().enumerate() {
+            if let Some(api) = api.filter(|api| takes_api_port(state, port, *api)) {
+                let message =
+                    format!("{} is reserved for the API and agent connections: publish another port", api.port());
+                prepared.faults.push(FieldError { field: field(name, index), message });
+            }
+            prepared.warnings.extend(warning(state, port).map(|warning| format!("service {name} {warning}")));
+        }
+    }
+    prepared
+}
+
+/// Why no service may publish `port`, if Remuda uses it on every host.
+pub(crate) fn reserved(state: &State, port: &PortSpec) -> Option<String> {
+    let published = HostPort::of(port)?;
+    let tunnel_port = state.fleet.tunnel_port.map_or(TUNNEL_PORT, u32::from);
+    let purpose = match (published.protocol, published.port) {
+        (_, 0) => return Some(format!("0 is not a valid port: use 1 to {}", SNAT_FIRST - 1)),
+        (_, SNAT_FIRST..) => {
+            return Some(format!("{published} is in the range {SNAT_FIRST}-65535, which is reserved for outbound NAT"));
+        }
+        (Protocol::Udp, number) if u32::from(number) == tunnel_port => "the overlay tunnel",
+        (Protocol::Udp, GOSSIP_PORT) => "gossip between agents",
+        (Protocol::Tcp, METRICS_PORT) if address(port).is_none_or(|ip| ip.is_loopback()) => "agent metrics",
+        _ => return None,
+    };
+    Some(format!("{published} is reserved for {purpose}: publish another port"))
+}
+
+/// The only address at which `port` is published. `None` means all addresses.
+pub(crate) fn address(port: &PortSpec) -> Option<IpAddr> {
+    port.host_ip.as_deref()?.parse().ok()
+}
+
+/// Whether `node` has the address `ip`. Every host has the loopback addresses and the fleet's external ones.
+pub(crate) fn has_address(state: &State, node: &Node, ip: IpAddr) -> bool {
+    let mut own = node.facts.frontend_ips.iter().chain([&node.facts.underlay_ip, &node.facts.private_ip]);
+    ip.is_loopback() || state.fleet.external_ips.contains(&ip) || own.any(|text| text.parse() == Ok(ip))
+}
+
+/// A host whose agent ignores `host_ip` and `host_firewall`.
+pub(crate) fn outdated_host(state: &State) -> Option<&str> {
+    let is_outdated = |facts: &HostFacts| !facts.features.iter().any(|feature| feature == HOST_IP_FEATURE);
+    state.nodes.values().find(|node| is_outdated(&node.facts)).map(|node| node.name.as_str())
+}
+
+fn field(service: &str, index: usize) -> String {
+    format!("services.{service}.ports[{index}].published")
+}
+
+fn needs_number(port: &PortSpec) -> bool {
+    port.auto_publish && port.published.is_none()
+}
+
+/// Makes a port private if hosts cannot limit it to its `host_ip`. Returns the address and the reason for each.
+///
+/// Neither case is an error: files often list a port at both `127.0.0.1` and `[::1]`, and a file that worked before must
+/// keep working while agents are upgraded.
+fn unpublish_unbindable(ports: &mut Vec<PortSpec>, outdated_host: Option<&str>) -> Vec<String> {
+    let reason = |port: &PortSpec| match address(port).filter(|ip| !ip.is_unspecified())? {
+        IpAddr::V6(ip) => Some(format!("{ip}, because a port can be limited only to an IPv4 address")),
+        IpAddr::V4(ip) => Some(format!("{ip}, because the agent on host {} must be upgraded first", outdated_host?)),
+    };
+    let removed: Vec<PortSpec> = ports.extract_if(.., |port| reason(port).is_some()).collect();
+    let mut lines = Vec::new();
+    for port in removed {
+        lines.extend(reason(&port).map(|reason| format!("{}/{} at {reason}", port.target, port.protocol.name())));
+        if !ports.iter().any(|other| (other.target, other.protocol) == (port.target, port.protocol)) {
+            ports.push(PortSpec { published: None, auto_publish: false, host_ip: None, ..port });
+        }
+    }
+    lines
+}
+
+/// Copies earlier choices from `stored` to `wanted`. Returns the ports that stay private, such as `80/tcp`.
+fn keep_stored(stored: &[PortSpec], wanted: &mut [PortSpec], publish_private: bool) -> Vec<String> {
+    let mut taken: BTreeSet<HostPort> = wanted.iter().filter_map(HostPort::of).collect();
+    let mut private = Vec::new();
+    for port in wanted.iter_mut().filter(|port| needs_number(port)) {
+        let (target, protocol) = (port.target, port.protocol);
+        let same = || stored.iter().filter(|old| (old.target, old.protocol) == (target, protocol));
+        let chosen = same().filter(|old| old.auto_publish).filter_map(HostPort::of).find(|old| !taken.contains(old));
+        if let Some(chosen) = chosen {
+            port.published = Some(chosen.port);
+            taken.insert(chosen);
+        } else if !publish_private && same().any(|old| old.published.is_none()) {
+            (port.auto_publish, port.host_ip) = (false, None);
+            private.push(format!("{target}/{}", protocol.name()));
+        }
+    }
+    private
+}
+
+/// Assigns the lowest free numbers, so that a plan shows the ports that the deployment gets.
+fn choose(state: &State, spec: &mut StackSpec, api: Option<SocketAddr>, faults: &mut Vec<FieldError>) {
+    if !spec.services.values().flat_map(|service| &service.ports).any(needs_number) {
+        return;
+    }
+    let mut used = numbers_in_use(state, spec);
+    used.extend(api.map(|api| api.port()));
+    let mut free = AUTOMATIC.filter(|number| !used.contains(number));
+    for (name, service) in &mut spec.services {
+        for (index, port) in service.ports.iter_mut().enumerate().filter(|(_, port)| needs_number(port)) {
+            port.published = free.next();
+            if port.published.is_none() {
+                let (first, last) = AUTOMATIC.into_inner();
+                let message = format!("all ports from {first} to {last} are in use: specify a published port");
+                faults.push(FieldError { field: field(name, index), message });
+                break;
+            }
+        }
+    }
+}
+
+/// Includes the ports of earlier revisions, so that a rollback finds its port free.
+fn numbers_in_use(state: &State, spec: &StackSpec) -> BTreeSet<u16> {
+    let stored = state.services.values();
+    let stored = stored.flat_map(|service| service.history.iter().map(|old| &old.spec).chain([&service.spec]));
+    let published = stored.chain(spec.services.values()).flat_map(|spec| &spec.ports).filter_map(|port| port.published);
+    let listening = state.nodes.values().flat_map(|node| place::listening(&node.facts).into_keys());
+    published.chain(listening.map(|listener| listener.port)).chain(state.fleet.tunnel_port).collect()
+}
+
+/// A `mode: host` port is safe if the scheduler knows the server's listener, because it then picks another host.
+fn takes_api_port(state: &State, port: &PortSpec, api: SocketAddr) -> bool {
+    let listener = HostPort { protocol: Protocol::Tcp, port: api.port() };
+    let hides_server = |node: &Node| {
+        let runs_server = node.facts.is_manager || has_address(state, node, api.ip());
+        runs_server && !place::listening(&node.facts).contains_key(&listener)
+    };
+    HostPort::of(port) == Some(listener)
+        && (port.mode == PublishMode::Ingress || state.nodes.values().any(|node| hides_server(node)))
+}
+
+fn warning(state: &State, port: &PortSpec) -> Option<String> {
+    let published = HostPort::of(port)?;
+    match address(port) {
+        Some(ip) if !ip.is_loopback() && !state.nodes.values().any(|node| has_address(state, node, ip)) => {
+            Some(format!("publishes {published} at {ip}, but no host has that address"))
+        }
+        None if published == SSH && port.mode == PublishMode::Ingress => Some(format!(
+            "publishes {SSH} on every host: an SSH server on that port will be unreachable, also on hosts that join later"
+        )),
+        _ => None,
+    }
+}
