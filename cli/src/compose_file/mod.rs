@@ -17,6 +17,7 @@ mod choice;
 mod project;
 mod rejection;
 mod source_line;
+mod tree;
 mod variables;
 
 use choice::{Chosen, choose, is_stdin};
@@ -58,12 +59,16 @@ pub fn stack_name(text: &str) -> Result<String, String> {
 
 /// The stack the files describe, without what files and variables say that its secrets and configs hold.
 pub fn load(args: &FileArgs) -> Result<StackSpec, Failure> {
-    Ok(Given::find(args)?.read()?.0.spec)
+    Ok(Given::find(args)?.read(remuda_compose::load_for_display)?.0.spec)
 }
 
 /// The same with all of that, to be declared, and the files it came from.
 pub fn load_whole(args: &FileArgs) -> Result<(StackSpec, Given), Failure> {
-    let (loaded, given) = Given::find(args)?.read()?;
+    let (mut loaded, given) = Given::find(args)?.read(remuda_compose::load_as)?;
+    match loaded.ship(&|path| tree::read(&given.project, path)) {
+        Ok(notices) => notices.iter().for_each(|notice| errln!("warning: {notice}")),
+        Err(problems) => return Err(given.refuse(&problems)),
+    }
     let filled = loaded.fill(&|path| given.project.read_bytes(path));
     match filled {
         Ok(spec) => Ok((spec, given)),
@@ -94,8 +99,10 @@ impl Given {
     fn find(args: &FileArgs) -> Result<Self, Failure> {
         let here = Project::new(Path::new(""), &args.allowed_folders)?;
         let has_env_files = !args.env_files.is_empty();
+        let skips_dot_env = has_env_files || args.dialect == Dialect::Swarm;
         let env = match has_env_files {
             true => variables::with_files(&read_all(&args.env_files, "check --env-file FILE")?, environment())?,
+            false if skips_dot_env => environment(),
             false => here.with_dot_env(environment())?,
         };
         let Chosen { compose, rancher, is_found } = choose(args, &env)?;
@@ -110,7 +117,13 @@ impl Given {
         }
         let files = read_all(&all, "check -f FILE")?;
         let project = Project::new(&first, &args.allowed_folders)?;
-        let mut env = if has_env_files { env } else { project.with_dot_env(env)? };
+        let mut env = if skips_dot_env { env } else { project.with_dot_env(env)? };
+        let has_dot_env = |project: &Project| Path::new(&project.directory).join(".env").is_file();
+        if skips_dot_env && !has_env_files && (has_dot_env(&here) || has_dot_env(&project)) {
+            errln!(
+                "warning: like `docker stack`, this command does not read .env: export its variables, or use `remuda up`"
+            );
+        }
         let stack = match &args.stack {
             Some(stack) => stack.clone(),
             None => variables::stack(&files[..compose_count], &project.directory, &env)?,
@@ -123,8 +136,8 @@ impl Given {
     }
 
     /// Notices are printed, problems are printed all at once.
-    fn read(self) -> Result<(Loaded, Self), Failure> {
-        match self.with_sources(|sources| remuda_compose::load_as(sources, self.dialect)) {
+    fn read(self, load: fn(&Sources, Dialect) -> Result<Loaded, Vec<Problem>>) -> Result<(Loaded, Self), Failure> {
+        match self.with_sources(|sources| load(sources, self.dialect)) {
             Ok(loaded) => {
                 loaded.notices.iter().for_each(|notice| errln!("warning: {notice}"));
                 Ok((loaded, self))
