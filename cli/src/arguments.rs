@@ -14,7 +14,7 @@ use crate::client::connection::ConnectionArgs;
 use crate::command::compat::{node, rm, service, stack, swarm};
 use crate::command::deploy::{down, export, rebalance, rollout, run, scale, start, up, wait};
 use crate::command::fleet::{env, host, key, token};
-use crate::command::network::{address, dns, drops, flows, top, trace};
+use crate::command::network::{address, dns, drops, flows, named, top, trace};
 use crate::command::observe::{events, exec, inspect, logs, port_forward, ps, services, why};
 use crate::command::storage::{config, registry, secret, volume};
 use crate::command::tool::{completion, context, man, version};
@@ -167,6 +167,9 @@ same file does not start a service that was stopped with this command.")]
   remuda volume rm shop_data"
     )]
     Volume(volume::Command),
+    /// Manage networks that stacks share
+    #[command(subcommand, arg_required_else_help = true, after_help = named::EXAMPLES)]
+    Network(named::Command),
     /// Manage secrets
     #[command(
         subcommand,

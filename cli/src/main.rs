@@ -27,7 +27,11 @@ use crate::common::failure::{Context, Failure, Outcome};
 
 fn main() -> ExitCode {
     let cli = parse().unwrap_or_else(|error| exit_with(&error));
-    run(cli).unwrap_or_else(Failure::report)
+    let is_plan = matches!(&cli.command, Command::Up(args) if args.plan);
+    run(cli).unwrap_or_else(|failure| {
+        let code = failure.report();
+        if is_plan { ExitCode::FAILURE } else { code }
+    })
 }
 
 fn parse() -> Result<Cli, clap::Error> {
@@ -38,17 +42,26 @@ fn parse() -> Result<Cli, clap::Error> {
 
 /// Prints the help or a usage error. clap repeats an invalid argument as it is, so control characters are escaped here.
 fn exit_with(error: &clap::Error) -> ! {
+    let code = if error.use_stderr() && asks_for_plan() { 1 } else { error.exit_code() };
     if error.use_stderr() && std::env::args_os().any(|word| word.to_string_lossy().contains(escape::is_unsafe)) {
         eprint!("{}", escape::text(&error.render().to_string()));
-        std::process::exit(error.exit_code());
+    } else {
+        // Nothing more can be reported if the output is closed.
+        let _ = error.print();
     }
-    error.exit()
+    std::process::exit(code)
+}
+
+/// Whether an invalid command line is `up --plan`. It exits with 2 if there are changes, so its errors exit with 1.
+fn asks_for_plan() -> bool {
+    let mut after_up = std::env::args_os().skip_while(|word| word != "up");
+    after_up.any(|word| word.to_string_lossy().split('=').next() == Some("--plan"))
 }
 
 /// Roles first, each with a runtime of its own; then what users ask for.
 fn run(cli: Cli) -> Outcome {
     match cli.command {
-        Command::Local(command) if !command.is_report() => command.run(),
+        Command::Local(command) if !command.is_report() => command.run(&cli.connection),
         command => {
             end_with_the_pipe();
             tell(command, &cli.connection)
@@ -62,7 +75,7 @@ fn tell(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Completion(args) => command::tool::completion::run(args, Cli::command()),
         Command::Config(args) if args.command.is_none() => command::storage::config::run(args),
         Command::Context(command) => command::tool::context::run(command, connection),
-        Command::Local(command) => command.run(),
+        Command::Local(command) => command.run(connection),
         Command::Man(args) => command::tool::man::run(args, Cli::command()),
         command => ask(command, connection),
     }
@@ -101,6 +114,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Export(args) => command::deploy::export::run(args, &client()?).await,
         Command::PortForward(args) => command::observe::port_forward::run(args, &client()?).await,
         Command::Volume(command) => command::storage::volume::run(command, &client()?).await,
+        Command::Network(command) => command::network::named::run(command, connection).await,
         Command::Secret(command) => command::storage::secret::run(command, &client()?).await,
         Command::Config(config::Args { command: Some(command), .. }) => config::ask(command, &client()?).await,
         Command::Registry(command) => command::storage::registry::run(command, connection).await,

@@ -2,6 +2,8 @@
 
 use std::ffi::OsString;
 
+use crate::client::connection::ConnectionArgs;
+use crate::command::network::doctor;
 use crate::common::failure::{Failure, Outcome};
 
 #[derive(clap::Subcommand)]
@@ -12,8 +14,8 @@ pub enum HostCommand {
     Join(AnyArgs),
     #[command(hide = true)]
     Leave(AnyArgs),
-    #[command(hide = true)]
-    Doctor(AnyArgs),
+    /// Check the hosts of a fleet for problems, and suggest fixes
+    Doctor(doctor::Args),
     #[command(hide = true)]
     Server(AnyArgs),
     #[command(hide = true)]
@@ -28,12 +30,16 @@ pub struct AnyArgs {
 }
 
 impl HostCommand {
-    pub fn run(self) -> Outcome {
+    pub fn run(self, connection: &ConnectionArgs) -> Outcome {
         let name = match self {
             Self::Init(_) => "init",
             Self::Join(_) => "join",
             Self::Leave(_) => "leave",
-            Self::Doctor(_) => "doctor",
+            Self::Doctor(args) if args.is_remote() => return doctor::run(&args, connection),
+            Self::Doctor(_) => {
+                return Err(Failure::usage("this client-only build cannot check the local host")
+                    .advice("use --fleet or --host NAME"));
+            }
             Self::Server(_) => "server",
             Self::Agent(_) => "agent",
         };
@@ -43,6 +49,6 @@ impl HostCommand {
     }
 
     pub fn is_report(&self) -> bool {
-        false
+        matches!(self, Self::Doctor(_))
     }
 }

@@ -1,5 +1,6 @@
 //! The commands that run or set up Remuda on the local host.
 
+use crate::client::connection::ConnectionArgs;
 use crate::command::local::{agent, doctor, hold, leave, server};
 use crate::command::setup::{init, join};
 use crate::common::failure::{Context, Outcome};
@@ -15,7 +16,7 @@ pub enum HostCommand {
     /// Remove this host from its fleet, with its containers and network
     #[command(after_help = leave::EXAMPLES)]
     Leave(leave::Args),
-    /// Check this host for problems and suggest fixes
+    /// Check this host or the whole fleet for problems, and suggest fixes
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(doctor::Args),
     /// Run the server, and an agent for this host, in the foreground
@@ -31,12 +32,12 @@ pub enum HostCommand {
 
 impl HostCommand {
     /// Runs the command on a runtime of its own.
-    pub fn run(self) -> Outcome {
+    pub fn run(self, connection: &ConnectionArgs) -> Outcome {
         match self {
             Self::Init(args) => block_on(init::run(args)),
             Self::Join(args) => block_on(join::run(args)),
             Self::Leave(args) => leave::run(args),
-            Self::Doctor(args) => doctor::run(args),
+            Self::Doctor(args) => doctor::dispatch(args, connection),
             Self::Server(args) => server::run(args),
             Self::Agent(args) => agent::run(args),
             Self::Hold(args) => hold::run(args),

@@ -31,12 +31,13 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// Every answer that is no stream comes within this, the largest stack included.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 /// Listings that come page by page, and how many rows a page has.
-const LISTINGS: [&str; 11] = [
+const LISTINGS: [&str; 12] = [
     "stacks",
     "services",
     "containers",
     "hosts",
     "volumes",
+    "networks",
     "keys",
     "registries",
     "secrets",

@@ -58,6 +58,7 @@ impl Known {
             ([target.name(), format!("{}_{}", s.stack, s.name)], 2, target)
         });
         let containers = self.containers.iter().map(|c| {
+            // While a replica has two containers, only the one whose name ends in the number has this spelling.
             let number = c.name.rsplit('-').next().unwrap_or_default();
             ([c.name.clone(), format!("{}_{}.{number}", c.stack, c.service)], 1, Target::Container(c.name.clone()))
         });

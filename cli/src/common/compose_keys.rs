@@ -7,6 +7,7 @@ const SERVICE_KEYS: &[(&str, &[&str])] = &[
     ("mode.replicas", &["deploy.replicas", "scale"]),
     ("mode", &["deploy.mode"]),
     ("job", &["deploy.mode"]),
+    ("service_labels", &["deploy.labels"]),
     ("endpoint_mode", &["deploy.endpoint_mode"]),
     ("resources.reserve_cpu_milli", &["deploy.resources.reservations.cpus"]),
     ("resources.reserve_memory_bytes", &["deploy.resources.reservations.memory", "mem_reservation"]),

@@ -177,6 +177,13 @@ async fn watch(
         if verdict == Verdict::DoneButLate {
             display.say(&format!("note: {}", late(&progress)));
         }
+        if matches!(verdict, Verdict::Done | Verdict::DoneButLate) {
+            for service in progress.iter().flat_map(|progress| &progress.services) {
+                for host in &service.dead_hosts {
+                    display.say(&format!("note: host {host} is dead; it runs {} when it returns", service.name));
+                }
+            }
+        }
         *last = Some(progress);
         match verdict {
             Verdict::Done | Verdict::DoneButLate => return Ok(Ok(())),

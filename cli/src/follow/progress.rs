@@ -62,6 +62,8 @@ pub struct ServiceProgress {
     pub last_lines: Option<(String, Vec<String>)>,
     /// How often its containers have been started again so far.
     pub restarts: u32,
+    /// Of a global service: the dead hosts whose containers are not waited for.
+    pub dead_hosts: Vec<String>,
     /// The fleet ended the change that is followed: how, and why.
     pub given_up: Option<(ChangeState, String)>,
 }
@@ -168,7 +170,12 @@ fn measure_service(stack: &str, name: &str, want: Want, generation: u64, seen: &
     let mut progress = ServiceProgress { name: format!("{stack}/{name}"), desired, ..ServiceProgress::default() };
     // A job is as wanted once its work is done; to run is enough for who waits for no more.
     let is_job = want == Want::Healthy && service.is_some_and(|service| service.completed.is_some());
-    for container in seen.containers.iter().filter(|c| c.stack == stack && c.service == name) {
+    let mut containers: Vec<&Container> =
+        seen.containers.iter().filter(|c| c.stack == stack && c.service == name).collect();
+    if want != Want::Gone && service.is_some_and(|service| service.kind.starts_with("global")) {
+        progress.skip_dead_hosts(&mut containers, &seen.hosts);
+    }
+    for container in containers {
         progress.count(container, want, is_job);
     }
     if let Some(service) = service.filter(|service| want != Want::Gone && is_without_containers(service)) {
@@ -178,6 +185,8 @@ fn measure_service(stack: &str, name: &str, want: Want, generation: u64, seen: &
         let is_changing = matches!(service.state, ServiceState::Updating | ServiceState::RollingBack);
         if is_changing && progress.is_done() {
             progress.others.insert(word(&service.state), 1);
+            // The old containers still run, so only the service has the reason, such as an image that is being pulled.
+            progress.reasons.extend(service.reason.as_deref().map(|reason| (first_line(reason), service.desired)));
         }
         progress.given_up = service.change.as_ref().and_then(|change| given_up(change, generation));
     }
@@ -199,6 +208,20 @@ fn given_up(change: &Change, generation: u64) -> Option<(ChangeState, String)> {
 }
 
 impl ServiceProgress {
+    /// As in Swarm, a global service counts only the hosts that are up. If none is, it is still waited for.
+    fn skip_dead_hosts(&mut self, containers: &mut Vec<&Container>, hosts: &[Host]) {
+        let dead: Vec<&String> =
+            hosts.iter().filter(|host| host.state == HostState::Dead).map(|host| &host.name).collect();
+        let is_lost = |container: &&Container| container.host.as_ref().is_some_and(|host| dead.contains(&host));
+        if !containers.iter().any(is_lost) || containers.iter().all(is_lost) {
+            return;
+        }
+        self.dead_hosts =
+            containers.extract_if(.., |container| is_lost(container)).filter_map(|c| c.host.clone()).collect();
+        self.dead_hosts.dedup();
+        self.desired = self.desired.min(containers.len() as u32);
+    }
+
     /// Of a service without containers: what it says of itself.
     fn count_whole(&mut self, service: &Service, want: Want) {
         self.done = if want == Want::Running { service.running } else { service.healthy };
@@ -221,10 +244,12 @@ impl ServiceProgress {
         }
         let state = match container.state {
             ContainerState::Running if !is_job => word(&container.health),
+            // One word for both phases, or the line would alternate between them during an update.
+            ContainerState::Draining => word(&ContainerState::Stopping),
             state => word(&state),
         };
         // A reason that only repeats the state adds nothing.
-        let reason = container.reason.as_ref().filter(|reason| **reason != state);
+        let reason = container.reason.as_ref().filter(|reason| **reason != state && **reason != word(&container.state));
         *self.others.entry(state).or_default() += 1;
         // Why something that shall go has not come up is of no interest.
         if let (Some(reason), false) = (reason, want == Want::Gone) {

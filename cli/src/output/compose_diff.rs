@@ -24,7 +24,18 @@ pub struct Specs {
 pub fn changes(service: &ServiceChange, specs: &Specs) -> Vec<FieldChange> {
     let mut changes: Vec<FieldChange> = Vec::new();
     for group in service.fields.chunk_by(|one, other| top_level(&one.field) == top_level(&other.field)) {
-        let mut found = compare_field(&service.service, &group[0], specs).unwrap_or_default();
+        match top_level(&group[0].field) {
+            "image_digest" => {
+                changes.push(FieldChange { field: "image digest".into(), ..group[0].clone() });
+                continue;
+            }
+            // The server derives these from the digest.
+            "image_is_pushed" | "image_platforms" if service.fields.iter().any(|f| f.field == "image_digest") => {
+                continue;
+            }
+            _ => {}
+        }
+        let mut found = compare_field(&service.service, group, specs).unwrap_or_default();
         if found.is_empty() {
             found.extend(group.iter().map(without_compose_form));
         }
@@ -51,8 +62,9 @@ fn hidden(field: String) -> FieldChange {
     FieldChange { field, old: Value::Null, new: Value::Null }
 }
 
-/// How the Compose form of service `name` changes if only the top-level field of `change` gets its new value.
-fn compare_field(name: &str, change: &FieldChange, specs: &Specs) -> Option<Vec<FieldChange>> {
+/// How the Compose form of service `name` changes if only the top-level field of `group` gets its new value.
+fn compare_field(name: &str, group: &[FieldChange], specs: &Specs) -> Option<Vec<FieldChange>> {
+    let change = group.first()?;
     let field = top_level(&change.field);
     if field == "scale" {
         return Some(vec![FieldChange { field: compose_keys::of_service_field(field).remove(0), ..change.clone() }]);
@@ -60,6 +72,8 @@ fn compare_field(name: &str, change: &FieldChange, specs: &Specs) -> Option<Vec<
     let before = specs.deployed.services.get(name)?;
     let mut after = serde_json::to_value(before).ok()?;
     match serde_json::to_value(specs.desired.services.get(name)?).ok()?.get(field) {
+        // The server keeps some ports private that the file would publish, so its values count.
+        _ if field == "ports" => group.iter().try_for_each(|change| set_port_field(&mut after[field], change))?,
         Some(value) => after[field] = value.clone(),
         None => drop(after.as_object_mut()?.remove(field)),
     }
@@ -67,6 +81,20 @@ fn compare_field(name: &str, change: &FieldChange, specs: &Specs) -> Option<Vec<
     let mut found = Vec::new();
     compare("", &printed(name, before, &specs.deployed), &printed(name, &after, &specs.desired), &mut found);
     Some(found)
+}
+
+/// Applies a change of `ports` or `ports[N].KEY` to the list `ports`.
+fn set_port_field(ports: &mut Value, change: &FieldChange) -> Option<()> {
+    let Some((index, key)) = change.field.strip_prefix("ports[").and_then(|rest| rest.split_once("].")) else {
+        *ports = change.new.clone();
+        return Some(());
+    };
+    let port = ports.get_mut(index.parse::<usize>().ok()?)?.as_object_mut()?;
+    match &change.new {
+        Value::Null => port.remove(key),
+        value => port.insert(key.to_owned(), value.clone()),
+    };
+    Some(())
 }
 
 /// The Compose form of one service. Its primary service is included because a sidekick's `network_mode` names it.

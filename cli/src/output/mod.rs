@@ -2,6 +2,7 @@
 
 pub mod age;
 pub mod compose_diff;
+pub mod docker;
 pub mod listing;
 pub mod merged;
 pub mod pcap;

@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 
 use remuda_api::apply::{ChangeAction, FieldChange, ServiceChange, StackApplied};
+use remuda_api::resource::Port;
+use remuda_api::spec::PublishMode;
 
 use crate::common::escape::{self, errln};
 use crate::common::failure::{EXIT_USAGE, Outcome};
@@ -38,6 +40,27 @@ pub fn notes(applied: &StackApplied, is_pruning: bool) {
     }
 }
 
+/// The changes that were made, one line each, followed by the ports that they opened.
+pub fn applied_text(applied: &StackApplied) -> String {
+    applied.changes.iter().cloned().chain(opened_ports(applied)).map(|line| line + "\n").collect()
+}
+
+/// One line for each port that becomes reachable from outside the fleet.
+pub fn opened_ports(applied: &StackApplied) -> Vec<String> {
+    let ports = applied.services.iter().flat_map(|change| change.opened_ports.iter().map(move |port| (change, port)));
+    ports.map(|(change, port)| format!("{}: {}", change.service, opened(port))).collect()
+}
+
+/// `publishes 30000->80/tcp on all addresses of every host`.
+fn opened(port: &Port) -> String {
+    let place = match (port.host_ip.as_deref(), port.mode) {
+        (None, PublishMode::Ingress) => "on all addresses of every host".to_owned(),
+        (None, PublishMode::Host) => "on all addresses of the hosts that run it".to_owned(),
+        (Some(ip), _) => format!("on {ip} only"),
+    };
+    format!("publishes {}->{}/{} {place}", port.published.unwrap_or_default(), port.target, port.protocol.name())
+}
+
 /// What would change, as a person reads it.
 pub fn text(applied: &StackApplied, specs: &Specs) -> String {
     if applied.changes.is_empty() {
@@ -66,7 +89,8 @@ fn service(change: &ServiceChange, specs: &Specs) -> Option<String> {
         (ChangeAction::Kept | ChangeAction::Unchanged, _) => return None,
     };
     let fields: String = compose_diff::changes(change, specs).iter().map(field).collect();
-    Some(format!("{}: {what}\n{fields}", change.service))
+    let ports: String = change.opened_ports.iter().map(|port| format!("  {}\n", opened(port))).collect();
+    Some(format!("{}: {what}\n{fields}{ports}", change.service))
 }
 
 fn field(change: &FieldChange) -> String {
@@ -84,7 +108,8 @@ mod tests {
     use super::*;
 
     fn change(service: &str, action: ChangeAction, fields: Vec<FieldChange>) -> ServiceChange {
-        ServiceChange { service: service.into(), action, replaces_containers: !fields.is_empty(), fields }
+        let replaces_containers = !fields.is_empty();
+        ServiceChange { service: service.into(), action, replaces_containers, fields, opened_ports: Vec::new() }
     }
 
     #[test]

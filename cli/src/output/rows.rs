@@ -2,6 +2,7 @@
 
 use remuda_api::blob::Blob;
 use remuda_api::environment::Environment;
+use remuda_api::network::Network;
 use remuda_api::resource::{Address, ApiKey, Container, Event, Host, Port, Registry, Service, Stack, Volume};
 use remuda_api::spec::PublishMode;
 use remuda_api::update::Revision;
@@ -77,8 +78,10 @@ impl Row for Revision {
 }
 
 /// `8080->80/tcp`; `80/tcp` when not published; `8080->80/tcp (host)` where only the container's host answers.
+/// A port at one address begins with it: `127.0.0.1:8080->80/tcp`.
 fn port(port: &Port) -> String {
-    let published = port.published.map(|published| format!("{published}->")).unwrap_or_default();
+    let address = port.host_ip.as_ref().map(|ip| format!("{ip}:")).unwrap_or_default();
+    let published = port.published.map(|published| format!("{address}{published}->")).unwrap_or_default();
     let mode = if port.mode == PublishMode::Host { " (host)" } else { "" };
     format!("{published}{}/{}{mode}", port.target, port.protocol.name())
 }
@@ -112,10 +115,13 @@ impl Row for Host {
     const COLUMNS: &'static [&'static str] =
         &["NAME", "UNDERLAY", "STATE", "AVAILABILITY", "CPU", "MEMORY", "CONTAINERS"];
     const WIDE: &'static [&'static str] = &["REASON", "PROBLEMS", "ID", "CIDRS", "LABELS", "GENERATION", "VERSION"];
-    const BEYOND: &'static [&'static str] = &["generation", "version", "engine", "reason", "problems"];
+    const BEYOND: &'static [&'static str] =
+        &["generation", "version", "engine", "reason", "problems", "is_manager", "conditions"];
     const MULTILINE: &'static [&'static str] = &["REASON"];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let conditions = self.conditions.iter().map(|condition| &condition.message);
+        let faults: Vec<String> = conditions.chain(&self.problems).cloned().collect();
         vec![
             self.name.clone(),
             self.underlay_ip.clone(),
@@ -125,7 +131,7 @@ impl Row for Host {
             memory_words(self.memory),
             self.containers.to_string(),
             self.reason.as_deref().map(plain).unwrap_or_default(),
-            problems(&self.problems),
+            problems(&faults),
             self.node_id.to_string(),
             self.cidrs.join(", "),
             labels.join(", "),
@@ -153,6 +159,20 @@ impl Row for Volume {
             all => all.join(", "),
         };
         vec![self.name.clone(), or_dash(&self.host), used, or_dash(&self.stack), self.driver.clone()]
+    }
+}
+
+impl Row for Network {
+    const COLUMNS: &'static [&'static str] = &["NAME", "STACK", "INTERNAL", "USED BY"];
+    const WIDE: &'static [&'static str] = &["CREATED", "LABELS"];
+    fn cells(&self, is_wide: bool) -> Vec<String> {
+        let used = match self.used_by.as_slice() {
+            [first, _, others @ ..] if !is_wide => format!("{first} and {} more", others.len() + 1),
+            all => all.join(", "),
+        };
+        let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let internal = if self.internal { "yes" } else { "no" };
+        vec![self.name.clone(), or_dash(&self.stack), internal.into(), used, or_dash(&self.created), labels.join(", ")]
     }
 }
 

@@ -46,7 +46,7 @@ impl Row for TaskRow<'_> {
     const BEYOND: &'static [&'static str] = <Container as Row>::BEYOND;
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         let Container { name, stack, service, host, state, reason, .. } = self.container;
-        let number = name.rsplit('-').next().unwrap_or_default();
+        let number = self.container.replica();
         vec![
             name.clone(),
             format!("{stack}_{service}.{number}"),
@@ -106,8 +106,7 @@ impl Row for NodeRow<'_> {
             self.0.name.clone(),
             status.into(),
             availability.into(),
-            // No host is one: the server is no part of the fleet.
-            String::new(),
+            if self.0.is_manager { "Leader" } else { "" }.into(),
             engine.strip_prefix("docker ").unwrap_or(engine).into(),
         ]
     }
@@ -116,7 +115,10 @@ impl Row for NodeRow<'_> {
 /// `*:8080->80/tcp`.
 fn published(ports: &[Port], mode: PublishMode) -> String {
     let own = ports.iter().filter(|port| port.mode == mode);
-    let words = own.filter_map(|port| Some(format!("*:{}->{}/{}", port.published?, port.target, port.protocol.name())));
+    let words = own.filter_map(|port| {
+        let address = port.host_ip.as_deref().unwrap_or("*");
+        Some(format!("{address}:{}->{}/{}", port.published?, port.target, port.protocol.name()))
+    });
     words.collect::<Vec<_>>().join(", ")
 }
 

@@ -6,4 +6,5 @@ pub mod rm;
 pub mod service;
 pub mod stack;
 pub mod swarm;
+mod tasks;
 pub mod update;

@@ -6,32 +6,34 @@ use std::process::ExitCode;
 use remuda_api::resource::{Availability, Host, HostPatch};
 use reqwest::Method;
 
+use super::tasks::{self, TaskOptions};
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
-use crate::command::fleet::host::{self, ListArgs, host_named, label_changes};
-use crate::command::observe::ps;
+use crate::command::fleet::host::{self, host_named, label_changes};
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{OutputArgs, outln};
+use crate::output::docker::{ListOptions, help};
+use crate::output::listing::outln;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// List hosts (same as `remuda hosts`)
     #[command(
         visible_alias = "list",
-        after_help = "Examples:
+        after_help = help::<Host>("Examples:
   remuda node ls
-  remuda node ls -o wide           also show why a host is not ready"
+  remuda node ls --filter role=worker --format '{{.Hostname}}'
+  remuda node ls -o wide           also show why a host is not ready")
     )]
-    Ls(ListArgs),
-    /// List the containers on a host (same as `remuda ps --host NAME`)
-    #[command(after_help = "Examples:
+    Ls(ListOptions),
+    /// List the containers on a host, and the ones that ran there
+    #[command(after_help = tasks::help("Examples:
   remuda node ps h1
-  remuda node ps h1 -o json | jq length")]
+  remuda node ps h1 -o json | jq length"))]
     Ps {
         /// Name or unique prefix
         name: String,
         #[command(flatten)]
-        output: OutputArgs,
+        options: TaskOptions,
     },
     /// Show details of a host (same as `remuda host inspect`)
     #[command(after_help = "Examples:
@@ -86,11 +88,11 @@ enum Wanted {
 pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     let client = || Client::new(connection.connection()?);
     match command {
-        Command::Ls(args) => host::list(args, true, &client()?).await,
-        Command::Ps { name, output } => {
+        Command::Ls(options) => list(&options, &client()?).await,
+        Command::Ps { name, options } => {
             let client = client()?;
             let host = host_named(&client, &name).await?;
-            ps::print_tasks(&[("host", &host)], output, &client).await
+            tasks::list("host", &host, &options, &client).await
         }
         Command::Inspect { name } => host::inspect(&name, &client()?).await,
         Command::Update(args) => {
@@ -98,6 +100,15 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
             update(&args.name, &patch, &client()?).await
         }
         Command::Rm { name, force } => host::remove(&name, !force, &client()?).await,
+    }
+}
+
+async fn list(options: &ListOptions, client: &Client) -> Outcome {
+    let mut hosts: Vec<Host> = client.get(&["hosts"]).await?;
+    options.retain(&mut hosts)?;
+    match options.print_custom(&hosts)? {
+        true => Ok(ExitCode::SUCCESS),
+        false => host::show(&hosts, options.output, true),
     }
 }
 

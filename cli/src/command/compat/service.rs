@@ -5,39 +5,42 @@ use std::time::Duration;
 
 use remuda_api::resource::{Container, Service};
 
+use super::tasks::{self, TaskOptions};
 use super::update;
 use crate::client::connection::ConnectionArgs;
 use crate::client::name::{self, Known, ServiceName};
 use crate::client::{Client, Refusal};
 use crate::command::deploy::{rollout, scale};
-use crate::command::observe::services::{self, ServicesArgs};
-use crate::command::observe::{inspect, logs, ps};
+use crate::command::observe::{inspect, logs, services};
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
 use crate::follow::converge::{Aim, Goal};
 use crate::follow::progress::{Scope, Want};
-use crate::output::listing::{OutputArgs, outln};
+use crate::output::docker::{ListOptions, help};
+use crate::output::listing::outln;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// List services (same as `remuda services`)
     #[command(
         visible_alias = "list",
-        after_help = "Examples:
+        after_help = help::<Service>("Examples:
   remuda service ls
-  remuda service ls -o wide"
+  remuda service ls -o wide
+  remuda service ls --filter label=traefik.enable=true --format '{{.Name}} {{.Replicas}}'")
     )]
-    Ls(ListArgs),
-    /// List the containers of services (same as `remuda ps STACK/SERVICE`)
-    #[command(after_help = "Examples:
+    Ls(ListOptions),
+    /// List the containers of services, and the ones that they replaced
+    #[command(after_help = tasks::help("Examples:
   remuda service ps shop_web
-  remuda service ps shop_web shop_api -o json")]
+  remuda service ps shop_web --filter desired-state=running --format '{{.Node}}'
+  remuda service ps shop_web shop_api -o json      only the current containers"))]
     Ps {
         /// Service, as STACK_SERVICE, STACK/SERVICE or a unique prefix
         #[arg(required = true, value_name = "SERVICE")]
         services: Vec<String>,
         #[command(flatten)]
-        output: OutputArgs,
+        options: TaskOptions,
     },
     /// Show details of services (same as `remuda inspect`)
     #[command(after_help = "Examples:
@@ -84,12 +87,6 @@ keep the service, run `remuda scale shop/web=0`."
 }
 
 #[derive(clap::Args)]
-pub struct ListArgs {
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-#[derive(clap::Args)]
 pub struct RollbackArgs {
     #[command(flatten)]
     follow: rollout::Follow,
@@ -111,8 +108,8 @@ pub struct RmArgs {
 pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     let client = || Client::new(connection.connection()?);
     match command {
-        Command::Ls(ListArgs { output }) => services::as_swarm(ServicesArgs { stack: None, output }, &client()?).await,
-        Command::Ps { services, output } => containers(&services, output, &client()?).await,
+        Command::Ls(options) => services::as_swarm(None, &options, &client()?).await,
+        Command::Ps { services, options } => containers(&services, &options, &client()?).await,
         Command::Inspect { services } => inspect_all(services, &client()?).await,
         Command::Logs(args) => logs::run(args, &client()?).await,
         Command::Scale(args) => scale::run(args, connection).await,
@@ -130,14 +127,15 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
 }
 
 /// Of each service in the order typed.
-async fn containers(typed: &[String], output: OutputArgs, client: &Client) -> Outcome {
+async fn containers(typed: &[String], options: &TaskOptions, client: &Client) -> Outcome {
     let known = Known::ask(client).await?;
-    let mut found: Vec<&Container> = Vec::new();
+    let (mut found, mut services): (Vec<Container>, Vec<Service>) = (Vec::new(), Vec::new());
     for name in typed {
         let (stack, service) = name::service_named(&known.services, name)?;
-        found.extend(known.containers.iter().filter(|c| c.stack == stack && c.service == service));
+        found.extend(known.containers.iter().filter(|c| c.stack == stack && c.service == service).cloned());
+        services.extend(known.services.iter().filter(|s| s.stack == stack && s.name == service).cloned());
     }
-    ps::show_tasks(&found.into_iter().cloned().collect::<Vec<_>>(), &known.services, output)
+    tasks::show(&found, &services, None, options, client).await
 }
 
 async fn inspect_all(typed: Vec<String>, client: &Client) -> Outcome {

@@ -3,18 +3,19 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use remuda_api::resource::{Service, Stack};
 use remuda_compose::Dialect;
 
+use super::tasks::{self, TaskOptions};
 use crate::client::Client;
 use crate::client::connection::ConnectionArgs;
 use crate::command::deploy::{down, up};
-use crate::command::observe::services::{ServicesArgs, StacksArgs};
 use crate::command::observe::{ps, services};
 use crate::command::storage::config;
 use crate::common::failure::Outcome;
 use crate::compose_file::{FileArgs, stack_name};
 use crate::follow::Follow;
-use crate::output::listing::OutputArgs;
+use crate::output::docker::{ListOptions, help};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -30,30 +31,33 @@ pub enum Command {
     /// List stacks (same as `remuda stacks`)
     #[command(
         visible_alias = "list",
-        after_help = "Examples:
+        after_help = help::<Stack>("Examples:
   remuda stack ls
-  remuda stack ls -o json | jq -r '.[].name'"
+  remuda stack ls --format '{{.Name}}'
+  remuda stack ls -o json | jq -r '.[].name'")
     )]
-    Ls(StacksArgs),
-    /// List the containers of a stack (same as `remuda ps STACK`)
-    #[command(after_help = "Examples:
+    Ls(ListOptions),
+    /// List the containers of a stack, and the ones that they replaced
+    #[command(after_help = tasks::help("Examples:
   remuda stack ps shop
-  remuda stack ps shop -o wide           include the last log lines of failed containers")]
+  remuda stack ps shop -f node=h1 --format 'table {{.Name}}\\t{{.CurrentState}}'
+  remuda stack ps shop -o wide           include the last log lines of failed containers"))]
     Ps {
         /// Name or unique prefix
         stack: String,
         #[command(flatten)]
-        output: OutputArgs,
+        options: TaskOptions,
     },
     /// List the services of a stack (same as `remuda services STACK`)
-    #[command(after_help = "Examples:
+    #[command(after_help = help::<Service>("Examples:
   remuda stack services shop
-  remuda stack services shop -o json | jq '.[] | .name, .ports'")]
+  remuda stack services shop --filter mode=global --quiet
+  remuda stack services shop -o json | jq '.[] | .name, .ports'"))]
     Services {
         /// Name or unique prefix
         stack: String,
         #[command(flatten)]
-        output: OutputArgs,
+        options: ListOptions,
     },
     /// Remove stacks and wait for their containers to stop (same as `remuda down`)
     #[command(
@@ -90,6 +94,9 @@ pub struct DeployArgs {
     /// Remove services that are no longer in the Compose file
     #[arg(long)]
     prune: bool,
+    /// Let an item such as `ports: ["80"]` publish a port that is deployed as private
+    #[arg(long)]
+    publish_private_ports: bool,
     #[command(flatten)]
     follow: Follow,
     /// Accepted for compatibility; hosts always use the credentials from `remuda registry login`
@@ -114,15 +121,13 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     let client = || Client::new(connection.connection()?);
     match command {
         Command::Deploy(args) => up::run(args.up(), connection).await,
-        Command::Ls(args) => services::stacks(args, &client()?).await,
-        Command::Ps { stack, output } => {
+        Command::Ls(options) => services::stacks_as_swarm(&options, &client()?).await,
+        Command::Ps { stack, options } => {
             let client = client()?;
             let stack = ps::stack_named(&client, &stack).await?;
-            ps::print_tasks(&[("stack", &stack)], output, &client).await
+            tasks::list("stack", &stack, &options, &client).await
         }
-        Command::Services { stack, output } => {
-            services::as_swarm(ServicesArgs { stack: Some(stack), output }, &client()?).await
-        }
+        Command::Services { stack, options } => services::as_swarm(Some(&stack), &options, &client()?).await,
         Command::Rm(args) => remove(args, &client()?).await,
         Command::Config { files } => config::run(files.config()),
     }
@@ -142,6 +147,7 @@ impl DeployArgs {
             files: FileArgs { stack: Some(self.stack), ..self.files.ours() },
             follow: self.follow,
             prune: self.prune,
+            publish_private_ports: self.publish_private_ports,
             ..up::Args::default()
         }
     }

@@ -7,6 +7,7 @@ use reqwest::Method;
 
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
 use crate::follow::converge::Goal;
@@ -40,6 +41,12 @@ pub struct Args {
     /// Remove a container label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    /// Add or update a label of the service itself (`deploy.labels`); no container is replaced
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
+    service_label_add: Vec<(String, String)>,
+    /// Remove a label of the service itself
+    #[arg(long, value_name = "KEY")]
+    service_label_rm: Vec<String>,
     /// Replace the containers even if the service is unchanged
     #[arg(long)]
     force: bool,
@@ -71,6 +78,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         }
         other => other.into_stack_failure(),
     })?;
+    applied.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
     if applied.changes.is_empty() && args.force {
         let empty = serde_json::Map::new();
         let path = ["services", &stack, &service, "restart"];
@@ -99,6 +107,7 @@ fn change(service: &mut ServiceSpec, args: &Args) -> Result<(), Failure> {
     let pairs = [
         (&mut service.environment, &args.env_add, &args.env_rm, "variable"),
         (&mut service.labels, &args.label_add, &args.label_rm, "label"),
+        (&mut service.service_labels, &args.service_label_add, &args.service_label_rm, "service label"),
     ];
     for (held, added, removed, what) in pairs {
         if let Some(unknown) = removed.iter().find(|name| !held.contains_key(*name)) {

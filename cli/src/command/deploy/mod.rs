@@ -1,5 +1,6 @@
 //! Commands that create, change and remove stacks and services.
 
+mod attach;
 pub mod down;
 pub mod export;
 pub mod rebalance;

@@ -12,17 +12,21 @@ use remuda_compose::{SourceFile, Sources};
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 
+use super::attach;
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity::duration_words;
 use crate::follow::Follow;
 use crate::follow::converge::Goal;
 use crate::output::listing::{out_raw, outln, plain};
+use crate::output::plan;
 
 pub const EXAMPLES: &str = "Examples:
   remuda run --name shop/web -p 8080:80 --replicas 3 nginx:1.27
   remuda run --name shop/migrate --rm -e DB=db.shop example/app ./migrate
+  remuda run --name tools/probe --rm --network public curlimages/curl http://web
   remuda run --name tools/date --rm --process date    run a program installed on the host, without an image
 
 With --rm, the command runs once, its output is printed and the service is removed. The exit code is 1 if it fails.
@@ -39,6 +43,9 @@ pub struct Args {
     /// Publish a container port on every host, such as 8080:80
     #[arg(short, long, value_name = "PORTS")]
     publish: Vec<String>,
+    /// Attach to a network instead of the stack's default one, or use `host` or `none`; can be repeated
+    #[arg(long = "network", value_name = "NETWORK")]
+    networks: Vec<String>,
     /// Number of replicas
     #[arg(long, value_name = "N", conflicts_with = "rm")]
     replicas: Option<u32>,
@@ -61,7 +68,7 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
         return Err(Failure::usage(format!("service name `{}` does not include a stack", args.name))
             .advice("use --name STACK/SERVICE"));
     };
-    let spec = spec(&args, stack, name)?;
+    let mut spec = spec(&args, stack, name)?;
     let client = &Client::new(connection.connection()?)?;
     match client.look_up::<Value>(&["services", stack, name]).await {
         Err(Refusal::NotFound(_)) => {}
@@ -72,9 +79,12 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
             )));
         }
     }
+    attach::attach(&mut spec, &args.networks, client).await?;
     let body = StackApply { spec, cause: "remuda run".into(), ..StackApply::default() };
     let applied: StackApplied =
         client.send(Method::PUT, &["stacks", stack], &body).await.map_err(Refusal::into_stack_failure)?;
+    applied.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
+    plan::opened_ports(&applied).iter().for_each(|port| errln!("{stack}/{port}"));
     if args.rm {
         let outcome = once(stack, name, args.follow.timeout, client).await;
         // Whatever became of it; and the name is free again for who runs the next one.
@@ -90,6 +100,11 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
 
 /// The service as a Compose file has it, read as one: what may stand there and what it means is said in one place.
 fn spec(args: &Args, stack: &str, name: &str) -> Result<StackSpec, Failure> {
+    // clap takes an unknown flag for the first word, because the command's own flags may follow it.
+    if let Some(flag) = args.words.first().filter(|word| word.starts_with('-')) {
+        return Err(Failure::usage(format!("unknown option `{flag}`"))
+            .advice("see `remuda run --help`; other settings need a Compose file"));
+    }
     let (image, command) = args.words.split_at(usize::from(!args.process));
     let mut service = Map::new();
     let mut put = |key: &str, value: Value| service.insert(key.to_owned(), value);
@@ -98,6 +113,9 @@ fn spec(args: &Args, stack: &str, name: &str) -> Result<StackSpec, Failure> {
     }
     if !command.is_empty() {
         put("command", json!(command));
+    }
+    if let Some(mode) = attach::mode(&args.networks)? {
+        put("network_mode", json!(mode));
     }
     put("environment", json!(args.env));
     put("ports", json!(args.publish));

@@ -32,7 +32,10 @@ pub struct Args {
     /// Remove services that are no longer in the Compose file
     #[arg(long)]
     pub prune: bool,
-    /// Show the changes without applying them; the exit code is 2 if there are any
+    /// Let an item such as `ports: ["80"]` publish a port that is deployed as private
+    #[arg(long)]
+    pub publish_private_ports: bool,
+    /// Show the changes without applying them; the exit code is 2 if there are any, and 1 on an error
     #[arg(long, conflicts_with = "detach")]
     pub plan: bool,
     /// Apply only if the stack's index still matches the one printed by --plan; 0 requires that the stack does not exist
@@ -135,6 +138,7 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         confirm: args.confirm_upgrade,
         force: args.force_upgrade || args.force_recreate,
         cause: args.cause.clone(),
+        publish_private_ports: args.publish_private_ports,
         ..Default::default()
     };
     match client.send(Method::PUT, &["stacks", &stack], &body).await {
@@ -190,7 +194,7 @@ fn show(applied: &StackApplied, args: &Args) -> Result<(), Failure> {
     match applied.changes.is_empty() {
         _ if args.output == Format::Json => {}
         true => out("no changes\n")?,
-        false => out(&applied.changes.iter().map(|change| format!("{change}\n")).collect::<String>())?,
+        false => out(&plan::applied_text(applied))?,
     }
     plan::notes(applied, args.prune);
     Ok(())

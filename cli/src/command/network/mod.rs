@@ -1,8 +1,10 @@
-//! Commands that manage external addresses and diagnose the network.
+//! Commands that manage networks and external addresses, and diagnose the network.
 
 pub mod address;
 pub mod dns;
+pub mod doctor;
 pub mod drops;
 pub mod flows;
+pub mod named;
 pub mod top;
 pub mod trace;

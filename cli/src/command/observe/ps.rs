@@ -11,7 +11,6 @@ use crate::command::fleet::host::host_named;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::output::listing::{Format, OutputArgs, last_lines, print};
-use crate::output::swarm_rows::TaskRow;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -42,7 +41,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
 }
 
 /// As a listing; what failed ones said last is beside it.
-fn show(containers: &[Container], output: OutputArgs) -> Outcome {
+pub fn show(containers: &[Container], output: OutputArgs) -> Outcome {
     print(containers, output.output)?;
     if output.output == Format::Table {
         last_words(containers).iter().for_each(|line| errln!("{line}"));
@@ -50,29 +49,8 @@ fn show(containers: &[Container], output: OutputArgs) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The same with Swarm's columns. `services` are those that there are.
-pub fn show_tasks(containers: &[Container], services: &[Service], output: OutputArgs) -> Outcome {
-    if output.output != Format::Table {
-        return show(containers, output);
-    }
-    let service = |container: &Container| {
-        services.iter().find(|service| service.stack == container.stack && service.name == container.service)
-    };
-    let rows = containers.iter().map(|container| TaskRow { container, service: service(container) });
-    print(&rows.collect::<Vec<_>>(), output.output)?;
-    last_words(containers).iter().for_each(|line| errln!("{line}"));
-    Ok(ExitCode::SUCCESS)
-}
-
-/// The containers that `query` asks for, with Swarm's columns.
-pub async fn print_tasks(query: &[(&str, &str)], output: OutputArgs, client: &Client) -> Outcome {
-    let containers: Vec<Container> =
-        client.look_up_query(&["containers"], query).await.map_err(Refusal::into_failure)?;
-    show_tasks(&containers, &client.get::<Vec<Service>>(&["services"]).await?, output)
-}
-
 /// What failed containers wrote last, of each service one.
-fn last_words(containers: &[Container]) -> Vec<String> {
+pub fn last_words(containers: &[Container]) -> Vec<String> {
     let mut told = BTreeSet::new();
     let failed = containers.iter().filter(|container| container.state == ContainerState::Failed);
     let words = failed.filter_map(|container| {

@@ -8,6 +8,7 @@ use super::ps::stack_named;
 use crate::client::Client;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
+use crate::output::docker::ListOptions;
 use crate::output::listing::{Format, OutputArgs, print};
 use crate::output::rows::StackRow;
 use crate::output::status;
@@ -36,13 +37,15 @@ pub async fn services(args: ServicesArgs, client: &Client) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The same; the table has Swarm's columns.
-pub async fn as_swarm(args: ServicesArgs, client: &Client) -> Outcome {
-    if args.output.output != Format::Table {
-        return services(args, client).await;
+/// The same with Docker's flags; the table has Swarm's columns.
+pub async fn as_swarm(stack: Option<&str>, options: &ListOptions, client: &Client) -> Outcome {
+    let mut services = chosen(stack, client).await?;
+    options.retain(&mut services)?;
+    match options.output.output {
+        _ if options.print_custom(&services)? => {}
+        Format::Table => print(&services.iter().map(ServiceRow).collect::<Vec<_>>(), Format::Table)?,
+        format => print(&services, format)?,
     }
-    let services = chosen(args.stack.as_deref(), client).await?;
-    print(&services.iter().map(ServiceRow).collect::<Vec<_>>(), args.output.output)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -57,12 +60,25 @@ async fn chosen(stack: Option<&str>, client: &Client) -> Result<Vec<Service>, Fa
 }
 
 pub async fn stacks(args: StacksArgs, client: &Client) -> Outcome {
-    let stacks: Vec<Stack> = client.get(&["stacks"]).await?;
-    let services: Vec<Service> = match args.output.output {
+    show_stacks(&client.get::<Vec<Stack>>(&["stacks"]).await?, args.output, client).await
+}
+
+/// The same with Docker's flags.
+pub async fn stacks_as_swarm(options: &ListOptions, client: &Client) -> Outcome {
+    let mut stacks: Vec<Stack> = client.get(&["stacks"]).await?;
+    options.retain(&mut stacks)?;
+    match options.print_custom(&stacks)? {
+        true => Ok(ExitCode::SUCCESS),
+        false => show_stacks(&stacks, options.output, client).await,
+    }
+}
+
+async fn show_stacks(stacks: &[Stack], output: OutputArgs, client: &Client) -> Outcome {
+    let services: Vec<Service> = match output.output {
         Format::Json => Vec::new(),
         Format::Table | Format::Wide => client.get(&["services"]).await?,
     };
     let rows: Vec<StackRow> = stacks.iter().map(|stack| StackRow { stack, services: &services }).collect();
-    print(&rows, args.output.output)?;
+    print(&rows, output.output)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -13,7 +13,8 @@ use crate::client::name;
 use crate::client::{Client, Refusal};
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity::memory_words;
-use crate::output::listing::{OutputArgs, json, out, outln, print};
+use crate::output::docker::ListOptions;
+use crate::output::listing::{json, out, outln, print};
 
 #[derive(clap::Args)]
 pub struct CreateArgs {
@@ -49,9 +50,12 @@ pub async fn create(kind: BlobKind, args: CreateArgs, client: &Client) -> Outcom
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn list(kind: BlobKind, output: OutputArgs, client: &Client) -> Outcome {
-    let blobs: Vec<Blob> = client.get(&[kind.plural()]).await?;
-    print(&blobs, output.output)?;
+pub async fn list(kind: BlobKind, options: &ListOptions, client: &Client) -> Outcome {
+    let mut blobs: Vec<Blob> = client.get(&[kind.plural()]).await?;
+    options.retain(&mut blobs)?;
+    if !options.print_custom(&blobs)? {
+        print(&blobs, options.output.output)?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -2,14 +2,15 @@
 
 use std::process::ExitCode;
 
-use remuda_api::blob::BlobKind;
+use remuda_api::blob::{Blob, BlobKind};
 use remuda_api::spec::StackSpec;
 
 use super::blob::{self, CreateArgs, NameArgs, RmArgs};
 use crate::client::Client;
 use crate::common::failure::{Failure, Outcome};
 use crate::compose_file::{self, FileArgs};
-use crate::output::listing::{OutputArgs, json, out};
+use crate::output::docker::{ListOptions, help};
+use crate::output::listing::{json, out};
 use crate::output::yaml;
 
 #[derive(Default, clap::Args)]
@@ -48,11 +49,11 @@ with `file:` or `content:`. `remuda up` uploads those and replaces the container
     /// List configs and the services that use them
     #[command(
         visible_alias = "list",
-        after_help = "Examples:
+        after_help = help::<Blob>("Examples:
   remuda config ls
-  remuda config ls -o json | jq -r '.[] | select(.used_by == []) | .name'"
+  remuda config ls -o json | jq -r '.[] | select(.used_by == []) | .name'")
     )]
-    Ls(OutputArgs),
+    Ls(ListOptions),
     /// Show the details and content of a config
     #[command(after_help = "Examples:
   remuda config inspect nginx.conf
@@ -78,7 +79,7 @@ pub fn run(args: Args) -> Outcome {
 pub async fn ask(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Create(args) => blob::create(BlobKind::Config, args, client).await,
-        Command::Ls(output) => blob::list(BlobKind::Config, output, client).await,
+        Command::Ls(options) => blob::list(BlobKind::Config, &options, client).await,
         Command::Inspect(args) => blob::inspect(BlobKind::Config, &args, client).await,
         Command::Rm(args) => blob::remove(BlobKind::Config, &args, client).await,
     }

@@ -1,11 +1,11 @@
 //! `remuda secret …`: what containers find as files and nobody reads here.
 
-use remuda_api::blob::BlobKind;
+use remuda_api::blob::{Blob, BlobKind};
 
 use super::blob::{self, CreateArgs, NameArgs, RmArgs};
 use crate::client::Client;
 use crate::common::failure::Outcome;
-use crate::output::listing::OutputArgs;
+use crate::output::docker::{ListOptions, help};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -21,12 +21,12 @@ with `file:`. `remuda up` uploads those and replaces the containers when the con
     /// List secrets and the services that use them
     #[command(
         visible_alias = "list",
-        after_help = "Examples:
+        after_help = help::<Blob>("Examples:
   remuda secret ls
   remuda secret ls -o wide
-  remuda secret ls -o json | jq -r '.[] | select(.used_by == []) | .name'"
+  remuda secret ls -o json | jq -r '.[] | select(.used_by == []) | .name'")
     )]
-    Ls(OutputArgs),
+    Ls(ListOptions),
     /// Show details of a secret, without its value
     #[command(after_help = "Examples:
   remuda secret inspect db_password
@@ -45,7 +45,7 @@ with `file:`. `remuda up` uploads those and replaces the containers when the con
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Create(args) => blob::create(BlobKind::Secret, args, client).await,
-        Command::Ls(output) => blob::list(BlobKind::Secret, output, client).await,
+        Command::Ls(options) => blob::list(BlobKind::Secret, &options, client).await,
         Command::Inspect(args) => blob::inspect(BlobKind::Secret, &args, client).await,
         Command::Rm(args) => blob::remove(BlobKind::Secret, &args, client).await,
     }

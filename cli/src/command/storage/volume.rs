@@ -9,17 +9,18 @@ use crate::client::name;
 use crate::client::{Client, Refusal};
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::docker::{ListOptions, help};
+use crate::output::listing::{outln, print};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// List volumes with their hosts and users
     #[command(
         visible_alias = "list",
-        after_help = "Examples:
+        after_help = help::<Volume>("Examples:
   remuda volume ls
   remuda volume ls shop -o wide
-  remuda volume ls -o json | jq -r '.[] | select(.used_by == []) | .name'"
+  remuda volume ls -o json | jq -r '.[] | select(.used_by == []) | .name'")
     )]
     Ls(ListArgs),
     /// Create a volume that does not belong to a stack
@@ -67,7 +68,7 @@ pub struct ListArgs {
     #[arg(value_name = "STACK")]
     stack: Option<String>,
     #[command(flatten)]
-    output: OutputArgs,
+    options: ListOptions,
 }
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
@@ -86,8 +87,11 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 /// A stack that is gone may have left volumes: its name is not looked up.
 async fn list(args: ListArgs, client: &Client) -> Outcome {
     let query: Vec<(&str, &str)> = args.stack.as_deref().map(|stack| ("stack", stack)).into_iter().collect();
-    let volumes: Vec<Volume> = client.look_up_query(&["volumes"], &query).await.map_err(Refusal::into_failure)?;
-    print(&volumes, args.output.output)?;
+    let mut volumes: Vec<Volume> = client.look_up_query(&["volumes"], &query).await.map_err(Refusal::into_failure)?;
+    args.options.retain(&mut volumes)?;
+    if !args.options.print_custom(&volumes)? {
+        print(&volumes, args.options.output.output)?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 

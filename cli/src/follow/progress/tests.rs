@@ -140,7 +140,25 @@ fn a_scale_down_waits_for_what_is_leaving() {
         containers: vec![container("web", 1, UP, None), container("web", 2, ContainerState::Draining, None)],
         hosts: vec![],
     };
-    assert_eq!(measure(&scope(), Want::Healthy, 0, &seen).missing(), "shop/web: 1 of 1 (1 draining)");
+    assert_eq!(measure(&scope(), Want::Healthy, 0, &seen).missing(), "shop/web: 1 of 1 (1 stopping)");
+}
+
+#[test]
+fn a_global_service_does_not_wait_for_a_dead_host() {
+    let lost =
+        Container { host: Some("h2".into()), ..container("web", 2, ContainerState::Failed, Some("host is dead")) };
+    let mut seen = Seen {
+        services: vec![service("web", 2)],
+        containers: vec![container("web", 1, UP, None), lost],
+        hosts: vec![host(7), Host { name: "h2".into(), state: HostState::Dead, ..host(1) }],
+    };
+    let progress = |seen: &Seen| measure(&scope(), Want::Healthy, 7, seen);
+    assert_eq!(progress(&seen).missing(), "shop/web: 1 of 2 (1 failed)", "a replicated service needs a replacement");
+    seen.services[0].kind = "global".into();
+    assert!(progress(&seen).is_done());
+    assert_eq!(progress(&seen).services[0].dead_hosts, ["h2"]);
+    seen.hosts[0].state = HostState::Dead;
+    assert!(!progress(&seen).is_done(), "no host runs it");
 }
 
 #[test]

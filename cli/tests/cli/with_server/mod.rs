@@ -2,9 +2,12 @@
 
 mod escaping;
 mod large;
+mod listings;
 mod lost;
 mod messages;
+mod networks;
 mod plan;
+mod ports;
 mod without_file;
 
 use std::net::{Ipv4Addr, SocketAddr};

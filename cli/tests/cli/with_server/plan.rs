@@ -3,6 +3,21 @@
 use serde_json::Value;
 
 use super::Fleet;
+use crate::common::{Folder, remuda_in};
+
+#[test]
+fn a_plan_that_cannot_be_made_exits_with_1() {
+    let empty = Folder::new();
+    for (words, error) in [
+        (&["up", "--plan", "-s", "demo"][..], "no Compose file"),
+        (&["up", "--plan", "-s", "a.b"], "letters, digits"),
+        (&["up", "-s", "a", "-d", "--plan"], "cannot be used with"),
+    ] {
+        let said = remuda_in(&empty, words, &[]);
+        assert!(said.code == 1 && said.err.contains(error), "{words:?}: {}: {}", said.code, said.err);
+    }
+    assert_eq!(remuda_in(&empty, &["up", "--plan", "--help"], &[]).code, 0);
+}
 
 #[test]
 fn a_plan_says_what_would_change_and_changes_nothing() {
@@ -73,7 +88,7 @@ fn a_plan_names_the_fields_that_differ_with_both_values_and_is_the_same_twice() 
     assert_eq!(changes[1]["fields"][0]["new"], 3);
     assert_eq!(fleet.list(&["events"]), events, "nothing was changed");
     assert_eq!(fleet.list(&["ps"]).len(), 2);
-    let bad = fleet.folder.file("bad.yaml", "services:\n  web: {command: [a], ports: ['8443:80']}\n");
+    let bad = fleet.folder.file("bad.yaml", "services:\n  web: {command: [a], ports: ['4789:80/udp']}\n");
     assert_eq!(fleet.remuda(&["up", "-f", &bad, "-s", "shop", "--plan"]).code, 1, "it would be refused");
 }
 

@@ -1,0 +1,64 @@
+//! `--filter`, `--format` and `--quiet` on listings, and the service labels that they read.
+
+use serde_json::Value;
+
+use super::Fleet;
+
+fn deploy(fleet: &Fleet, tier: &str) -> String {
+    let text = format!(
+        "services:
+  api: {{command: [api], deploy: {{mode: global, labels: {{team: shop}}}}}}
+  web: {{command: [web], deploy: {{replicas: 2, labels: {{team: shop, tier: {tier}}}}}}}
+"
+    );
+    fleet.done(&["stack", "deploy", "-d", "-c", &fleet.folder.file("compose.yaml", text), "shop"]).out
+}
+
+#[test]
+fn listings_take_dockers_filters_and_templates() {
+    let fleet = Fleet::new();
+    deploy(&fleet, "front");
+    fleet.done(&["volume", "create", "cache"]);
+    fleet.told(&["secret", "create", "-l", "team=shop", "key", "-"], "value");
+    for (command, expected) in [
+        ("service ls -q", "shop/api\nshop/web\n"),
+        ("service ls -q -f name=shop_w -f name=shop_a", "shop/api\nshop/web\n"),
+        ("service ls -q -f label=team=shop -f label=tier", "shop/web\n"),
+        ("service ls -q -f name=shop_web -f mode=global", ""),
+        ("service ls -q -f label=com.docker.stack.namespace=shop -f mode=global", "shop/api\n"),
+        ("stack services shop -f name=shop_web --format {{.Name}}={{.Replicas}}", "shop_web=0/2\n"),
+        ("stack ls --format json", "{\"Name\":\"shop\",\"Services\":\"2\"}\n"),
+        (r"stack ls --format table{{.Name}}\t{{.Services}}", "NAME   SERVICES\nshop   2\n"),
+        ("service ps shop_web -f desired-state=running --format {{.Name}}", "shop_web.1\nshop_web.2\n"),
+        ("stack ps shop -q -f name=shop_web.2", "shop-web-2\n"),
+        ("node ls -q -f role=manager", ""),
+        ("volume ls -q -f dangling=true", "cache\n"),
+        ("secret ls -f label=team --format {{.Name}}:{{.Labels}}", "key:team=shop\n"),
+    ] {
+        assert_eq!(fleet.done(&command.split(' ').collect::<Vec<_>>()).out, expected, "{command}");
+    }
+    assert_eq!(fleet.list(&["service", "ls", "--filter", "mode=global"]).len(), 1);
+    for (flag, value, error) in [
+        ("--filter", "colour=red", "use one of: id, label, mode, name"),
+        ("--filter", "mode=daemon", "invalid value `daemon`"),
+        ("--format", "{{.Nmae}}", "the fields are .ID, .Name"),
+    ] {
+        let said = fleet.remuda(&["service", "ls", flag, value]);
+        assert!(said.code == 2 && said.out.is_empty() && said.err.contains(error), "{value}: {}", said.err);
+    }
+}
+
+#[test]
+fn service_labels_are_shown_and_change_without_replacing_containers() {
+    let fleet = Fleet::new();
+    deploy(&fleet, "front");
+    let containers = fleet.list(&["ps"]);
+    assert_eq!(deploy(&fleet, "edge"), "web: changed in place\n");
+    let update = fleet.done(&["service", "update", "-d", "--service-label-rm", "team", "shop_web"]);
+    assert_eq!(update.out, "web: changed in place\n");
+    assert_eq!(fleet.list(&["ps"]), containers);
+    let web: Value = serde_json::from_str(&fleet.done(&["service", "inspect", "shop_web"]).out).expect("an object");
+    assert_eq!(web["labels"], serde_json::json!({"tier": "edge"}));
+    assert!(fleet.done(&["export", "shop"]).out.contains("tier: edge"));
+    assert_eq!(fleet.done(&["service", "ls", "--format", r#"{{.Label "tier"}}"#]).out, "\nedge\n");
+}
