@@ -141,7 +141,7 @@ fn may_go(state: &state::State, volume: &state::Volume) -> Result<(), Refusal> {
     let users = volumes::used_by(state, &volume.name);
     let is_given_up = volume.node_id != 0 && !state.nodes.contains_key(&volume.node_id);
     if !users.is_empty() && !is_given_up {
-        let shown: Vec<&str> = users.iter().take(SHOWN_MAX).map(|container| container.name.as_str()).collect();
+        let shown: Vec<_> = users.iter().take(SHOWN_MAX).map(|container| state.public_name(container)).collect();
         let more = users.len().saturating_sub(SHOWN_MAX);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let why = format!(

@@ -176,6 +176,7 @@ fn declare_stack(
     });
     faults.extend(accept::stack(state, name, &wish.spec, wish.prune));
     faults.extend(accept::unconfirmed(state, &wish.spec));
+    faults.extend(remuda_decide::volumes::changed_options(state, &wish.spec));
     faults.extend(accept::host_access(state, &wish.spec, wish.prune, caller.host_access));
     if !faults.is_empty() {
         return Err(Refusal::invalid(faults));
