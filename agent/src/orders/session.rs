@@ -79,7 +79,11 @@ async fn remove_volume(agent: &Agent, order: &RemoveVolumeOrder) -> Result<i32, 
 }
 
 async fn logs(agent: &Agent, order: &LogsOrder, out: &Out) -> Result<i32, String> {
-    let logs = agent.parts.runtimes.logs(&order.container, order.follow, order.tail).await;
+    let runtimes = &agent.parts.runtimes;
+    let logs = match order.past_spec_revision {
+        0 => runtimes.logs(&order.container, order.follow, order.tail).await,
+        revision => runtimes.past_logs(&order.container, order.past_endpoint_id, revision, order.tail).await,
+    };
     let mut chunks = logs.map_err(|error| error.to_string())?;
     loop {
         let chunk = tokio::select! {
