@@ -1,0 +1,32 @@
+//! Gets the image of a unit that is being created.
+
+use super::engine::LOOK_LIMIT;
+use super::images::ImageRequest;
+use super::shared::Job;
+use super::trouble::Trouble;
+
+impl Job {
+    /// Gets the image if the engine lacks it and the pull policy allows it.
+    pub(super) async fn pull_missing(&self) -> Result<(), Trouble> {
+        self.ensure_image(&self.spec.engine.pull).await
+    }
+
+    /// Checks the registry for a newer image, unless the image is pinned.
+    pub(super) async fn pull_newest(&self) -> Result<(), Trouble> {
+        self.ensure_image("always").await
+    }
+
+    /// The entrypoint of the image, which is pulled first if necessary.
+    pub(super) async fn entrypoint_of_image(&self) -> Result<Option<Vec<String>>, Trouble> {
+        let image = self.spec.image.as_str();
+        self.ensure_image(if self.spec.engine.pull == "never" { "never" } else { "missing" }).await?;
+        let found = self.shared.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image).await }).await;
+        let found = found.map_err(Trouble::of(format!("inspect image {image}")))?;
+        Ok(found.config.and_then(|config| config.entrypoint))
+    }
+
+    async fn ensure_image(&self, pull: &str) -> Result<(), Trouble> {
+        let request = ImageRequest { image: &self.spec.image, platform: &self.spec.engine.platform, pull };
+        self.shared.images.ensure(request, |status| self.say(status)).await
+    }
+}
