@@ -167,6 +167,13 @@ impl Identity {
             .max_decoding_message_size(MESSAGE_MAX_BYTES)
     }
 
+    /// A client with a new connection, for transfers that would delay other requests. It sends no pings, because their
+    /// answers can wait behind the data on a slow link.
+    pub(crate) fn bulk_client(&self) -> anyhow::Result<Client> {
+        let keys = self.keys.clone();
+        Ok(Client::new(channel_to(endpoint(&self.server)?, &self.server, self.is_back(), move || keys.tls())))
+    }
+
     /// Renews at two thirds of the certificate's life, at once if that is over, for as long as the agent runs.
     pub(crate) async fn renew_in_time(self: Arc<Self>, problems: Problems) {
         const ABOUT: &str = "certificate";
@@ -274,13 +281,23 @@ fn channel<F>(server: &str, is_back: Arc<Notify>, config: F) -> anyhow::Result<C
 where
     F: Fn() -> anyhow::Result<rustls::ClientConfig> + Send + Sync + 'static,
 {
-    let endpoint = Endpoint::try_from(format!("https://{server}"))
-        .with_context(|| format!("{server} is not a valid server address: expected ADDRESS:PORT"))?
-        .connect_timeout(CONNECT_TIMEOUT)
+    let endpoint = endpoint(server)?
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .tcp_nodelay(true);
+        .keep_alive_while_idle(true);
+    Ok(channel_to(endpoint, server, is_back, config))
+}
+
+fn endpoint(server: &str) -> anyhow::Result<Endpoint> {
+    let endpoint = Endpoint::try_from(format!("https://{server}"))
+        .with_context(|| format!("{server} is not a valid server address: expected ADDRESS:PORT"))?;
+    Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true))
+}
+
+fn channel_to<F>(endpoint: Endpoint, server: &str, is_back: Arc<Notify>, config: F) -> Channel
+where
+    F: Fn() -> anyhow::Result<rustls::ClientConfig> + Send + Sync + 'static,
+{
     let (config, server) = (Arc::new(config), server.to_owned());
     let connector = service_fn(move |_| {
         let (config, server, is_back) = (config.clone(), server.clone(), is_back.clone());
@@ -296,7 +313,7 @@ where
             Ok::<_, io::Error>(TokioIo::new(stream))
         }
     });
-    Ok(endpoint.connect_with_connector_lazy(connector))
+    endpoint.connect_with_connector_lazy(connector)
 }
 
 async fn dial(server: &str) -> io::Result<TcpStream> {
