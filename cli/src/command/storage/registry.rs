@@ -1,13 +1,19 @@
 //! `remuda registry …`: credentials for pulling images.
 
+mod credentials;
+
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Read};
 use std::process::ExitCode;
 
+use remuda_api::image::Reference;
 use remuda_api::resource::{Registry, RegistryLogin};
+use remuda_api::spec::StackSpec;
 use reqwest::Method;
 
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
+use crate::common::escape;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::listing::{OutputArgs, outln, print};
 
@@ -20,7 +26,9 @@ pub enum Command {
     #[command(after_help = "Examples:
   remuda registry login registry.example:5000 -u ann --password-stdin < password.txt
   pass show registry | remuda registry login docker.io -u ann --password-stdin
+  remuda registry login registry.example:5000      use the credentials from `docker login` or a credential helper
 
+The server stores the password encrypted.
 Hosts use the credentials from their next image pull. The password is never displayed or logged.")]
     Login(LoginArgs),
     /// List registries that have stored credentials
@@ -44,11 +52,11 @@ Hosts use the credentials from their next image pull. The password is never disp
 pub struct LoginArgs {
     /// Registry address, HOST[:PORT], as used in image names; docker.io for Docker Hub
     address: String,
-    /// Username
-    #[arg(short, long, value_name = "USER")]
-    username: String,
+    /// Username; without it, the credentials come from Docker's configuration on this machine
+    #[arg(short, long, value_name = "USER", requires = "password_stdin")]
+    username: Option<String>,
     /// Read the password from standard input
-    #[arg(long, required = true)]
+    #[arg(long, requires = "username")]
     password_stdin: bool,
 }
 
@@ -62,11 +70,35 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
 }
 
 async fn login(args: LoginArgs, client: &Client) -> Outcome {
-    let body = RegistryLogin { username: args.username, password: password()? };
+    let body = match args.username {
+        Some(username) => RegistryLogin { username, password: password()? },
+        None => credentials::find(&args.address)?.ok_or_else(|| {
+            Failure::usage(format!("Docker has no credentials for {} on this machine", args.address))
+                .advice("run `docker login` first, or pass --username and --password-stdin")
+        })?,
+    };
     let path = ["registries", args.address.as_str()];
     let held: Registry = client.send(Method::PUT, &path, &body).await.map_err(Refusal::into_failure)?;
     outln!("{}: logged in as {}", held.address, held.username)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Stores this machine's credentials for the registries of the stack's images. Those of another user are not replaced.
+pub async fn send_local_credentials(client: &Client, spec: &StackSpec) -> Result<(), Failure> {
+    let images = spec.services.values().filter_map(|service| service.image.as_deref());
+    let addresses: BTreeSet<&str> = images.map(|image| Reference::of(image).registry()).collect();
+    let stored: Vec<Registry> = client.get(&["registries"]).await?;
+    for address in addresses {
+        let Some(login) = credentials::find(address)? else { continue };
+        let known = stored.iter().find(|known| Reference::is_same_registry(&known.address, address));
+        if let Some(other) = known.filter(|known| known.username != login.username) {
+            let user = escape::line(&other.username);
+            eprintln!("warning: the fleet stays logged in to {address} as {user}; see `remuda registry login`");
+            continue;
+        }
+        client.send::<Registry>(Method::PUT, &["registries", address], &login).await.map_err(Refusal::into_failure)?;
+    }
+    Ok(())
 }
 
 /// Standard input without the line end that editors and `echo` add.

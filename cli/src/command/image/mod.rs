@@ -1,0 +1,84 @@
+//! `remuda image …`: images that hosts download from the server instead of a registry.
+
+mod archive;
+mod build;
+mod docker;
+mod push;
+
+use std::process::ExitCode;
+
+use remuda_api::image::Image;
+use remuda_api::units;
+
+pub use self::build::{DeployArgs, Resolve, build_for};
+use crate::client::connection::ConnectionArgs;
+use crate::client::{Client, Refusal};
+use crate::common::failure::Outcome;
+use crate::output::listing::{OutputArgs, Row, outln, print};
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Upload images from the local Docker to the server
+    #[command(after_help = "Examples:
+  docker build -t shop/web:2 . && remuda image push shop/web:2
+  remuda service update --image shop/web:2 shop_web
+
+Only the layers that the server lacks are uploaded. From the next deployment on, services with this image name use the
+pushed image instead of a registry, and hosts download it from the server when they need it.")]
+    Push {
+        /// Image, as NAME or NAME:TAG
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+    },
+    /// List pushed images
+    #[command(
+        visible_alias = "list",
+        after_help = "Examples:
+  remuda image ls
+  remuda image ls -o json | jq -r '.[].name'"
+    )]
+    Ls(OutputArgs),
+    /// Remove pushed images from the server
+    #[command(
+        visible_alias = "remove",
+        after_help = "Examples:
+  remuda image rm shop/web:1
+
+Running services are not affected: the server keeps the content until no kept revision uses it."
+    )]
+    Rm {
+        /// Image, as NAME or NAME:TAG
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+    },
+}
+
+pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
+    let client = Client::new(connection.connection()?)?;
+    match command {
+        Command::Push { names } => {
+            for name in names {
+                outln!("{}", push::push(&client, &name).await?)?;
+            }
+        }
+        Command::Ls(output) => print(&client.get::<Vec<Image>>(&["images"]).await?, output.output)?,
+        Command::Rm { names } => {
+            for name in names {
+                client.delete(&["images", &push::checked_name(&name)?]).await.map_err(Refusal::into_failure)?;
+                outln!("{name}: removed")?;
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Row for Image {
+    const COLUMNS: &'static [&'static str] = &["NAME", "ID", "PLATFORM", "SIZE", "PUSHED"];
+    const WIDE: &'static [&'static str] = &["AUTHOR"];
+
+    fn cells(&self, is_wide: bool) -> Vec<String> {
+        let id = if is_wide { &self.id } else { push::short_id(&self.id) };
+        let size = units::bytes_rounded_up(self.size_bytes);
+        [&self.name, id, &self.platform, &size, &self.pushed, &self.author].map(str::to_owned).into()
+    }
+}
