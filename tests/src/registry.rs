@@ -2,10 +2,10 @@
 //! protocol that a pull needs, with a password if it has one, and with blobs that come when the test lets them.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
@@ -29,7 +29,7 @@ const HELD_BYTES: usize = 3 << 20;
 pub struct Registry {
     address: SocketAddr,
     shelf: Arc<Shelf>,
-    server: JoinHandle<()>,
+    servers: Vec<JoinHandle<()>>,
 }
 
 struct Shelf {
@@ -43,23 +43,35 @@ struct Shelf {
     is_open: watch::Sender<bool>,
     /// Names of manifests that were asked for, in order.
     asked: Mutex<Vec<String>>,
+    /// The status with which every request fails, and how many have failed so.
+    outage: Mutex<Option<(StatusCode, usize)>>,
 }
 
 impl Registry {
     /// Empty; with `user:password` nobody else is let in.
     pub async fn start(password: Option<&str>) -> Result<Registry> {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let address = listener.local_addr()?;
+        Registry::serve(vec![TcpListener::bind("127.0.0.1:0")?], password)
+    }
+
+    /// The same on listeners that have one address in different network namespaces. Needs a Tokio runtime.
+    pub fn serve(listeners: Vec<TcpListener>, password: Option<&str>) -> Result<Registry> {
+        let address = listeners.first().context("a registry needs a listener")?.local_addr()?;
         let shelf = Arc::new(Shelf {
             password: password.map(str::to_owned),
             manifests: Mutex::default(),
             blobs: Mutex::default(),
             is_open: watch::Sender::new(true),
             asked: Mutex::default(),
+            outage: Mutex::default(),
         });
         let app = Router::new().route("/v2/", get(hello)).route("/v2/{*path}", get(read)).with_state(shelf.clone());
-        let server = tokio::spawn(async move { drop(axum::serve(listener, app).await) });
-        Ok(Registry { address, shelf, server })
+        let mut servers = Vec::new();
+        for listener in listeners {
+            listener.set_nonblocking(true)?;
+            let server = axum::serve(tokio::net::TcpListener::from_std(listener)?, app.clone());
+            servers.push(tokio::spawn(async move { drop(server.await) }));
+        }
+        Ok(Registry { address, shelf, servers })
     }
 
     /// `127.0.0.1:PORT`: the first part of its images' names.
@@ -95,9 +107,24 @@ impl Registry {
         self.shelf.is_open.send_replace(false);
     }
 
+    /// The number of blob requests that are in progress or held.
+    pub fn held(&self) -> usize {
+        self.shelf.is_open.receiver_count()
+    }
+
     /// What was held goes on.
     pub fn let_go(&self) {
         self.shelf.is_open.send_replace(true);
+    }
+
+    /// Makes every request fail with this HTTP status. `None` ends the outage.
+    pub fn fail_with(&self, status: Option<u16>) {
+        *locked(&self.shelf.outage) = status.and_then(|status| Some((StatusCode::from_u16(status).ok()?, 0)));
+    }
+
+    /// The number of requests that failed in the current outage.
+    pub fn failed(&self) -> usize {
+        locked(&self.shelf.outage).map_or(0, |(_, count)| count)
     }
 
     /// How often any manifest was asked for by somebody who was let in.
@@ -108,7 +135,7 @@ impl Registry {
 
 impl Drop for Registry {
     fn drop(&mut self) {
-        self.server.abort();
+        self.servers.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -130,6 +157,11 @@ async fn read(State(shelf): State<Arc<Shelf>>, Path(path): Path<String>, headers
 
 impl Shelf {
     fn refusal(&self, headers: &HeaderMap) -> Option<Response> {
+        if let Some((status, count)) = locked(&self.outage).as_mut() {
+            *count += 1;
+            let code = if *status == StatusCode::TOO_MANY_REQUESTS { "TOOMANYREQUESTS" } else { "UNAVAILABLE" };
+            return Some(refused(*status, code, status.canonical_reason().unwrap_or_default()));
+        }
         let wanted = format!("Basic {}", STANDARD.encode(self.password.as_ref()?));
         let has_it = headers.get(header::AUTHORIZATION).is_some_and(|said| said.as_bytes() == wanted.as_bytes());
         let mut refusal = refused(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", "authentication required");

@@ -7,6 +7,7 @@ mod engine;
 mod environments;
 mod fleet;
 mod health;
+mod images;
 mod join;
 mod liveness;
 mod logs;

@@ -10,7 +10,8 @@ use remuda_tests::registry::Registry;
 
 use crate::host::{Host, create, failure_of, remove, said, shared, spec, until, working};
 
-const PASSWORD: &str = "reader:let me in";
+/// At any offset, its standard base64 encoding has `+` and `/`, which the engine does not accept.
+const PASSWORD: &str = "reader:let me in???>>>~~~";
 
 fn of(name: &str, image: &str) -> UnitSpec {
     UnitSpec { image: image.into(), ..spec(name, &["echo", "from a registry"]) }
@@ -38,7 +39,7 @@ async fn an_image_is_fetched_by_whoever_may_and_the_others_are_told_why_not() ->
         remove(&runtimes, name).await?;
     }
     assert_eq!(registry.asked(), 0, "nobody was let in");
-    runtimes.log_in(&login(&registry, "let me in"));
+    runtimes.log_in(&login(&registry, "let me in???>>>~~~"));
     assert_eq!(said(&runtimes, of("c-1", &image)).await?, ["from a registry"]);
     let asked = registry.asked();
     assert_eq!(said(&runtimes, of("d-1", &image)).await?, ["from a registry"]);
@@ -93,5 +94,26 @@ async fn a_pull_says_how_far_it_is_and_is_made_once_for_all_who_wait() -> Result
         until(&runtimes, name, |unit| unit.is_some_and(|u| u.state == UnitState::Created)).await.context("pulled")?;
     }
     assert!(registry.asked() <= 2, "by tag, and by its digest: {} times", registry.asked());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rate_limited_pull_is_retried_and_a_cached_image_runs_during_an_outage() -> Result<()> {
+    let engine = shared().await?;
+    let registry = Registry::start(None).await?;
+    let image = registry.put("team/limited", "1", image::busybox()?)?;
+    let host = Host::of(&engine)?;
+    let runtimes = host.runtimes().await?;
+    registry.fail_with(Some(429));
+    runtimes.apply(&Action::CreateUnit(Box::new(of("a-1", &image)))).await?;
+    working(&runtimes, "a-1", "rate-limited").await?;
+    registry.fail_with(None);
+    until(&runtimes, "a-1", |unit| unit.is_some_and(|u| u.state == UnitState::Created)).await.context("pulled")?;
+    for (name, status) in [("b-1", 503), ("c-1", 429)] {
+        registry.fail_with(Some(status));
+        let engine = EngineSpec { pull: "always".into(), ..EngineSpec::default() };
+        assert_eq!(said(&runtimes, UnitSpec { engine, ..of(name, &image) }).await?, ["from a registry"]);
+        assert!(registry.failed() > 0, "the registry was not asked");
+    }
     Ok(())
 }

@@ -3,12 +3,15 @@
 //! Figures are printed (`cargo xtask bench docker` measures them); what is asserted is that a thing happens, and what must not.
 
 mod adoption;
+mod applications;
 mod beside;
 mod catalog;
 mod data;
 mod hms;
+mod images;
 mod scale;
 mod secrets;
+mod semantics;
 mod swarm_app;
 mod trouble;
 

@@ -14,7 +14,7 @@ const FILE: &str = "services:
     image: some/web
     command: ['--exit', '3', 'first words', 'no database at db:5432']
   missing:
-    image: nosuch/thing:1
+    image: localhost/nosuch:1
 ";
 
 #[test]
@@ -24,8 +24,8 @@ fn images_and_programs_that_fail_say_why_and_the_others_are_used_as_ever() {
     fleet.remuda(&["up", "-d", "-f", &path.display().to_string(), "-s", "app"]).unwrap();
     let reason = reason(&fleet, "ends", "no database");
     assert!(reason.contains("no database at db:5432") && reason.contains('3'), "{reason}");
-    let reason = self::reason(&fleet, "missing", "nosuch/thing");
-    assert!(reason.contains("nosuch/thing:1"), "{reason}");
+    let reason = self::reason(&fleet, "missing", "localhost/nosuch");
+    assert!(reason.contains("localhost/nosuch:1"), "{reason}");
     fleet.netns("app-web-1").unwrap();
     super::pages(&fleet, 8080);
     a_terminal_is_one(&fleet);
