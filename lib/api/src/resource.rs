@@ -137,7 +137,7 @@ pub struct Host {
     /// Whether the host runs a server.
     #[serde(default)]
     pub is_manager: bool,
-    /// Faults that keep new containers off the host, such as a tunnel that does not work.
+    /// Faults of the host, such as a tunnel that does not work. The message states whether the host gets new containers.
     #[serde(default)]
     pub conditions: Vec<Condition>,
 }

@@ -14,7 +14,7 @@ use remuda_api::assignment::{
     Assignment, Attachment, Container, Endpoint, Environment, Fleet, Node, Registry, Service, ServiceDns, ServicePort,
 };
 use remuda_api::dns::Link;
-use remuda_api::image::Prefetch;
+use remuda_api::image::{self, Prefetch};
 use remuda_api::resource::HostState;
 use remuda_api::spec::{EndpointMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
 use remuda_api::traffic::Balance;
@@ -171,12 +171,7 @@ fn prefetch(service: &state::Service) -> Option<Prefetch> {
 /// The images of the service's current and kept revisions.
 fn images(service: &state::Service) -> Vec<String> {
     let specs = service.history.iter().map(|revision| &revision.spec).chain([&service.spec]);
-    let listed = |spec: &ServiceSpec| {
-        let image = spec.image.as_ref()?;
-        let digest = spec.image_digest.as_ref().filter(|_| !image.contains('@'));
-        Some(digest.map_or_else(|| image.clone(), |digest| format!("{image}@{digest}")))
-    };
-    specs.filter_map(listed).collect::<BTreeSet<_>>().into_iter().collect()
+    specs.filter_map(image::listed).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// With its stack, which hosts are told always.

@@ -332,6 +332,6 @@ fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
         reason: Some(live.reason).filter(|reason| !reason.is_empty()),
         problems: live.problems.into_iter().chain(penalties).collect(),
         is_manager: node.facts.is_manager,
-        conditions: live.tunnel_fault.into_iter().collect(),
+        conditions: live.tunnel_fault.into_iter().chain(live.tunnel_warning).collect(),
     }
 }

@@ -21,7 +21,7 @@ use remuda_api::spec::RestartPolicy;
 
 use super::evidence::{Finding, Outside};
 use super::{inside, settled_ms};
-use crate::state::{Container, Recreation, Service, State, Verdict};
+use crate::state::{Container, Penalty, Recreation, Service, State, Verdict};
 use crate::workload::volumes;
 
 /// Wait between two replacements in one service, milliseconds, when the one before helped.
@@ -32,6 +32,8 @@ const GAP_MAX_MS: u64 = 60_000;
 const HELPED_AFTER_MS: u64 = 60_000;
 /// No replacement for so long, milliseconds, and the next one is the first one again.
 const FORGIVEN_AFTER_MS: u64 = 30 * 60_000;
+/// After so many replacements in a row that did not help, the host of the next one is ranked down.
+const PENALTY_AFTER_COUNT: u32 = 3;
 
 impl Recreation {
     /// The next replacement may be at this time (unix ms).
@@ -67,9 +69,15 @@ pub(super) fn remember(state: &mut State, name: &str, now_ms: u64) {
     let Some(lost) = state.containers.get(name).cloned() else { return };
     // The verdict was not stored yet when the container left.
     state.add_to_history(&lost, now_ms);
+    let works_elsewhere = state.containers_of(lost.service_id).any(|c| c.is_serving() && c.node_id != lost.node_id);
+    let is_movable = !is_bound_to_host(state, &lost);
     if let Some(service) = state.services.get_mut(&lost.service_id) {
         let service = Arc::make_mut(service);
         service.recreation = service.recreation.after(&lost.verdict, now_ms);
+        // If all replicas are unhealthy, the host is probably not the cause.
+        if service.recreation.in_vain >= PENALTY_AFTER_COUNT && is_movable && (works_elsewhere || service.scale == 1) {
+            service.penalties.entry(lost.node_id).or_insert(Penalty::new(lost.spec_revision, true, now_ms));
+        }
     }
     state.record(
         now_ms,

@@ -20,10 +20,6 @@ use crate::workload::volumes;
 const MOVE_AFTER_MS: u64 = 30_000;
 /// A container that serves for this long has recovered. Agents reset their back-off after the same time.
 const RECOVERED_AFTER_MS: u64 = 10_000;
-/// Duration of the penalty for a program that exits, as in Swarm. The cause is often not the host.
-const EXIT_PENALTY_MS: u64 = 5 * 60_000;
-/// Duration of the penalty for a container that the host cannot start at all, for example for lack of its image.
-const START_PENALTY_MS: u64 = 30 * 60_000;
 
 pub(super) fn follow(state: &mut State, now_ms: u64) {
     let next = state.containers.values().map(|container| (container, failing(container, now_ms)));
@@ -91,8 +87,7 @@ fn may_move(state: &State, container: &Container) -> bool {
 fn penalize(state: &mut State, container: &Container, now_ms: u64) {
     let is_new = |service: &&mut Arc<Service>| !service.penalties.contains_key(&container.node_id);
     let Some(service) = state.services.get_mut(&container.service_id).filter(is_new) else { return };
-    let until_ms = now_ms + if has_started(container) { EXIT_PENALTY_MS } else { START_PENALTY_MS };
-    let penalty = Penalty { since_ms: now_ms, until_ms, spec_revision: container.spec_revision, is_confirmed: false };
+    let penalty = Penalty::new(container.spec_revision, has_started(container), now_ms);
     Arc::make_mut(service).penalties.insert(container.node_id, penalty);
 }
 

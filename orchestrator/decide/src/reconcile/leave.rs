@@ -100,13 +100,15 @@ fn surplus(state: &State, service: &Service, wanted: &[Arc<Container>], twins: &
     let rank = |container: &Container| {
         let is_nowhere = container.node_id == 0 || state.is_lost(container.node_id);
         let load = per_host[&container.node_id];
+        let is_twin = twins.contains(container.name.as_str());
         // The work that is done is not done again for want of its record.
         (
-            twins.contains(container.name.as_str()),
+            is_twin,
             ordinal(service, container.vacancy()).saturating_sub(service.wanted()),
             !container.is_done,
             is_nowhere,
             !container.is_serving(),
+            is_twin && container.spec_revision != service.spec_revision,
             load,
             number(container),
             container.created_ms,

@@ -46,12 +46,22 @@ pub(super) fn start_moving(state: &mut State, now_ms: u64) {
     let misplaced = misplaced(state);
     let must_go =
         |c: &Container| c.is_superseded || is_drained(state, c) || is_rebalanced(c) || misplaced.contains(&c.name);
+    let must_go = |c: &Container| must_go(c) || is_past_return(state, c);
     // A sidekick goes where its primary does.
     let must_go = |c: &Container| must_go(c) && !c.is_done && c.beside.is_empty();
     let changed = names_where(state, |c| c.is_wanted() && must_go(c) != c.moving_since_ms.is_some());
     for name in changed {
         state.edit_container(&name, |c| c.moving_since_ms = c.moving_since_ms.is_none().then_some(now_ms));
     }
+}
+
+/// A move is no longer cancelled once the replacement serves: the old container leaves as soon as the service can spare it.
+fn is_past_return(state: &State, container: &Container) -> bool {
+    let replaces = |other: &Arc<Container>| {
+        let is_current = state.services.get(&other.service_id).is_some_and(|service| other.is_current(service));
+        other.is_staying() && is_current && serves(state, other)
+    };
+    container.moving_since_ms.is_some() && state.containers_of_replica(&container.name).any(replaces)
 }
 
 /// Containers on hosts that the constraints they were made with do not allow: these or the hosts' labels have changed.

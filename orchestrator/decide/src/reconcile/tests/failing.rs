@@ -1,6 +1,7 @@
 //! Containers that keep failing, and hosts that are dead or cut off.
 
 use remuda_api::engine::{EngineSpec, Mount};
+use remuda_api::health::HealthCommand;
 use remuda_api::resource::{Condition, Health, ServiceState};
 
 use super::updates::{Play, quick};
@@ -62,6 +63,20 @@ fn a_container_that_fails_everywhere_tries_each_host_once() {
     declare_service(&mut state, "web", ServiceSpec { user: Some("app".into()), ..service(3, 0, None) });
     run(&mut state, &[], 300..310);
     assert_eq!([1, 2, 3].map(|id| on_host(&state, id).len()), [1, 1, 1], "the spec was at fault, not the hosts");
+}
+
+#[test]
+fn replacements_that_stay_unhealthy_on_one_host_go_to_another() {
+    let healthcheck = Some(HealthCommand::new(vec!["check".into()]));
+    let mut state = three_hosts(ServiceSpec { healthcheck, ..service(3, 0, None) });
+    for second in 1..40 {
+        run(&mut state, &[], second..second + 1);
+        for container in state.containers.values_mut().map(Arc::make_mut) {
+            let health = if container.node_id == 2 { "unhealthy" } else { "healthy" };
+            container.status.as_mut().expect("reported").health = health.into();
+        }
+    }
+    assert_eq!((on_host(&state, 2).len(), serving(&state)), (0, 3));
 }
 
 #[test]

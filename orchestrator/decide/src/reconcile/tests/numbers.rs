@@ -66,6 +66,24 @@ fn a_replacement_does_not_fill_a_gap_in_the_numbers() {
 }
 
 #[test]
+fn a_cancelled_drain_leaves_one_container_per_replica() {
+    for has_replacement_started in [false, true] {
+        let mut play = Play::new(quick(), 3);
+        let host = play.state.containers["s-web-1"].node_id;
+        Arc::make_mut(play.state.nodes.get_mut(&host).expect("known")).availability = Availability::Drain;
+        step(&mut play.state);
+        if has_replacement_started {
+            everyone_reports(&mut play.state);
+        }
+        Arc::make_mut(play.state.nodes.get_mut(&host).expect("known")).availability = Availability::Active;
+        step(&mut play.state);
+        assert_eq!(play.state.containers["s-web-1"].is_wanted(), !has_replacement_started);
+        play.pass(1_000);
+        assert_eq!(names(&play.state), ["s-web-1", "s-web-2", "s-web-3"]);
+    }
+}
+
+#[test]
 fn an_upgrade_gives_the_names_to_the_new_containers() {
     let mut play = Play::new(quick(), 2);
     let before = play.state.clone();
