@@ -3,15 +3,20 @@
 //! Reading order: [`trace`] (one packet) with [`hop`] and [`early`] (through one program of tc and XDP, explained and done),
 //! [`words`] and [`packet`]; [`flows`], [`drops`], [`traffic`], [`asked`] (names that containers ask for);
 //! [`names`] says whose an address is. Nothing here changes what packets meet.
+//!
+//! [`checkup`], [`reach`] and [`live`] send real packets, for `remuda doctor --fleet` and `remuda trace --live`.
 
 mod asked;
+mod checkup;
 pub(crate) mod drops;
 mod early;
 mod flows;
 mod hop;
+mod live;
 mod names;
 pub(crate) mod nat;
 mod packet;
+mod reach;
 mod trace;
 pub(crate) mod traffic;
 mod words;
@@ -20,16 +25,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use remuda_abi::event::EventKind;
-use remuda_agent_gossip::Peers;
-use remuda_agent_model::options::AgentOptions;
 use remuda_agent_model::shown::Shown;
-use remuda_agent_runtime::Runtimes;
 use remuda_api::assignment::Assignment;
 use remuda_api::see::{FlowFilter, Question};
 use serde::Serialize;
 use tokio::sync::{broadcast, mpsc, watch};
 
 use crate::kernel::live::LiveMaps;
+pub(crate) use checkup::HostHandles;
 pub(crate) use names::Names;
 use trace::Scene;
 
@@ -46,6 +49,7 @@ pub(crate) struct Observer {
     pub(crate) uplinks: Vec<String>,
     pub(crate) shown: watch::Receiver<Arc<Shown>>,
     pub(crate) lately: drops::Lately,
+    host: HostHandles,
 }
 
 impl Observer {
@@ -54,17 +58,10 @@ impl Observer {
         uplinks: Vec<String>,
         shown: watch::Receiver<Arc<Shown>>,
         lately: drops::Lately,
-        _host: HostHandles,
+        host: HostHandles,
     ) -> Observer {
-        Observer { node_id, uplinks, shown, lately }
+        Observer { node_id, uplinks, shown, lately, host }
     }
-}
-
-/// The handles that checks with real packets need.
-pub(crate) struct HostHandles {
-    pub(crate) options: Arc<AgentOptions>,
-    pub(crate) runtimes: Arc<Runtimes>,
-    pub(crate) peers: Peers,
 }
 
 /// Answers with lines of JSON until there is no more to say, or nobody listens.
@@ -102,6 +99,19 @@ pub(crate) async fn answer(agent: &Observer, question: &str, lines: &mpsc::Sende
             say_all(lines, traffic.await?).await
         }
         Question::Names => say_all(lines, look(agent, |_, names, told| asked::asked(names, told)).await?).await,
+        Question::Checkup(options) => {
+            let shown = agent.shown.borrow().clone();
+            say(lines, &checkup::checkup(&agent.host, &shown, &options).await?).await
+        }
+        Question::Links { peer_ip } => {
+            let shown = agent.shown.borrow().clone();
+            say_all(lines, checkup::links(&agent.host, &shown, 0, peer_ip.as_deref()).await?).await
+        }
+        Question::Send { container, packet, traced } => {
+            let netns = agent.host.runtimes.namespace(&container);
+            let netns = netns.ok_or_else(|| format!("{container} has no network namespace on this host"))?;
+            say(lines, &live::send(&netns, &packet, &traced).await?).await
+        }
     }
 }
 

@@ -25,6 +25,13 @@ pub enum Question {
     },
     /// Which names are asked for most; counted for some seconds from now on, then answered by [`AskedName`]s.
     Names,
+    /// Runs the checks of `remuda doctor`; answered by one [`doctor::Checkup`].
+    Checkup(doctor::CheckupOptions),
+    /// Measures the tunnel to the peers that the host probes, or to the one of them with this underlay address;
+    /// answered by [`doctor::Link`]s.
+    Links { peer_ip: Option<String> },
+    /// Sends a real packet from a container; answered by one [`LiveResult`]. `traced` is [`Trace::first_frame`].
+    Send { container: String, packet: Dial, traced: String },
 }
 
 /// Where a traced packet begins.
@@ -57,7 +64,7 @@ pub struct Dial {
 #[serde(default)]
 pub struct Hop {
     pub host: String,
-    /// The program: `connect4`, `endpoint` or `uplink_ingress`.
+    /// The program: `connect4`, `endpoint` or `uplink_ingress`. It is `tunnel` if the packet is lost between hosts.
     pub program: String,
     /// The interface that it is attached to. Empty for a socket hook.
     pub interface: String,
@@ -119,6 +126,50 @@ pub struct Trace {
     /// Verdict of the last hop.
     pub verdict: TraceVerdict,
     pub reason: Option<String>,
+    /// The result of a real packet. Present with `live`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub live: Option<LiveResult>,
+}
+
+impl Trace {
+    pub fn of(hops: Vec<Hop>) -> Trace {
+        let (verdict, reason) = hops.last().map(|last| (last.verdict, last.reason.clone())).unwrap_or_default();
+        Trace { hops, verdict, reason, live: None }
+    }
+
+    /// The packet as it leaves its source, in hex. Empty if the socket refuses the connection.
+    pub fn first_frame(&self) -> String {
+        self.hops.iter().map(|hop| &hop.bytes_in).find(|bytes| !bytes.is_empty()).cloned().unwrap_or_default()
+    }
+}
+
+impl Hop {
+    /// The end of a trace that reaches a tunnel which is known not to work.
+    pub fn lost_in_tunnel(host: &str, reason: String, why: &str) -> Hop {
+        let (host, program, says) = (host.to_owned(), "tunnel".to_owned(), format!("lost: {why}"));
+        Hop { host, program, says, verdict: TraceVerdict::Dropped, reason: Some(reason), ..Hop::default() }
+    }
+}
+
+/// What happened to a real packet.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct LiveResult {
+    pub outcome: LiveOutcome,
+    pub message: String,
+    /// Time until the reply. Null without one.
+    pub rtt_ms: Option<f64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum LiveOutcome {
+    Answered,
+    /// The destination rejected the packet.
+    Refused,
+    /// A UDP datagram got no reply, but the address answers a ping.
+    Unconfirmed,
+    /// No reply arrived, or the packet could not be sent.
+    Failed,
 }
 
 /// Which flows; empty = all.

@@ -100,6 +100,14 @@ To restrict a service to hosts with a label, add a constraint to its Compose fil
         #[arg(required = true, value_name = "KEY=VALUE|KEY-")]
         labels: Vec<String>,
     },
+    /// Discard the discovered path MTU, after the network between the hosts has been repaired
+    #[command(after_help = "Examples:
+  remuda host reset-mtu
+  remuda doctor --fleet        shows the MTU of each path
+
+If a path between hosts has a smaller MTU than their interfaces, Remuda lowers the MTU of all containers and keeps it
+there. If the path is still narrow after a reset, large packets are lost for a few seconds until it is lowered again.")]
+    ResetMtu,
 }
 
 /// `as_swarm`: the table has Swarm's columns.
@@ -170,6 +178,11 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
                 confirm(&name, &client).await?;
             }
             remove(&name, dead, &client).await
+        }
+        Command::ResetMtu => {
+            client()?.delete(&["path-mtu"]).await.map_err(Refusal::into_failure)?;
+            outln!("the path MTU will be measured again")?;
+            Ok(ExitCode::SUCCESS)
         }
         Command::Label { name, labels } => {
             let changes = label_changes(&labels)?;

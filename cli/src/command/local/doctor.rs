@@ -1,13 +1,20 @@
 //! `remuda doctor`: what would stop or slow us on this host, each with its cure.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use ipnetwork::Ipv4Network;
 use remuda_agent::AssignmentSource;
 use remuda_agent::doctor::{Finding, Verdict, judge, look};
+use remuda_api::see::Question;
+use remuda_api::see::doctor::{CheckVerdict, Link};
+use remuda_api::tunnel::Cause;
 
 use super::agent::HostArgs;
+use crate::client::admin;
+use crate::client::connection::ConnectionArgs;
+use crate::command::network::doctor::{self as fleet, Format};
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::listing::{json, out, plain};
 
@@ -16,11 +23,18 @@ pub const EXAMPLES: &str = "Examples:
   sudo remuda doctor --verbose           also show the checks that passed
   remuda doctor -o json | jq -r '.[] | select(.verdict == \"fail\") | .cure'
   sudo remuda doctor && remuda agent --server 192.0.2.1:8443 --token-file token
+  remuda doctor --fleet                  check every host, and the tunnel between them
+  remuda doctor --host h2 --egress 192.0.2.7:5432 --resolve db.example.com
 
-The command changes nothing and needs no server. It exits with 1 if a check fails, and with 0 if there are
-only warnings.";
+The command changes nothing. Without --fleet or --host, it checks this host and needs no server. With them, it runs
+from any machine, and also tests DNS and egress from a container on each host. It exits with 1 if a check fails or a
+host does not respond, and with 0 if there are only warnings.";
+
+/// A measurement takes at most six seconds.
+const LINKS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
+#[command(mut_group("remote", |remote| remote.conflicts_with_all(["HostArgs", "data_dir", "pools"])))]
 pub struct Args {
     #[command(flatten)]
     host: HostArgs,
@@ -30,45 +44,69 @@ pub struct Args {
     /// The fleet's overlay and VIP pools, to check against this host's routes; repeatable
     #[arg(long = "pool", value_name = "CIDR", default_values = ["10.42.0.0/16", "10.43.0.0/16"])]
     pools: Vec<Ipv4Network>,
-    /// Also show the checks that passed
-    #[arg(short, long)]
-    verbose: bool,
-    /// Output format
-    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
-    output: Format,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
-enum Format {
-    /// One line per check, followed by its fix
-    #[default]
-    Text,
-    /// An array of all checks
-    Json,
+    #[command(flatten)]
+    common: fleet::Args,
 }
 
 /// Checks this host, or the hosts that the flags select.
-pub fn dispatch(args: Args, _connection: &crate::client::connection::ConnectionArgs) -> Outcome {
-    run(args)
+pub fn dispatch(args: Args, connection: &ConnectionArgs) -> Outcome {
+    if args.common.is_remote() { fleet::run(&args.common, connection) } else { run(args) }
 }
 
-pub fn run(args: Args) -> Outcome {
+fn run(args: Args) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().cannot("start")?;
     // The name says nothing about the host's health, and one that no fleet takes is said when joining.
     let host = HostArgs { name: args.host.name.clone().or_else(|| Some("this-host".into())), ..args.host.clone() };
     let options = host.options(args.data_dir.clone(), AssignmentSource::File(PathBuf::new()))?;
     let facts = runtime.block_on(look::look(&options, &args.pools));
+    let mut findings = judge(&facts);
+    if facts.fleet.agent.is_some() {
+        findings.extend(tunnel_findings(runtime.block_on(links(&args.data_dir))));
+    }
     runtime.shutdown_background();
-    show(&judge(&facts), &args)
+    show(&findings, &args)
+}
+
+/// Has the agent measure the tunnel to the peers that it probes.
+async fn links(data_dir: &Path) -> Result<Vec<Link>, String> {
+    let (mut links, question) = (Vec::new(), Question::Links { peer_ip: None });
+    let socket = data_dir.join(admin::SOCKET);
+    let asked = admin::ask_about(&socket, &question, |line| {
+        links.extend(serde_json::from_str::<Link>(line));
+        true
+    });
+    let answer = tokio::time::timeout(LINKS_TIMEOUT, asked).await;
+    answer.map_err(|_| "the agent did not respond".to_owned())?.map_err(|error| error.to_string())?;
+    Ok(links)
+}
+
+/// A peer that does not answer at all may just be down. That is a failure of this host only if no peer answers.
+fn tunnel_findings(links: Result<Vec<Link>, String>) -> Vec<Finding> {
+    let finding = |verdict, message, cure| Finding { section: "fleet", check: "tunnel", verdict, message, cure };
+    let links = match links {
+        Ok(links) => links,
+        Err(why) => {
+            let cure = "see the other findings, or run `remuda doctor --fleet`".to_owned();
+            return vec![finding(Verdict::Warn, format!("not verified: {why}"), Some(cure))];
+        }
+    };
+    let has_working_peer = links.iter().any(|link| link.verdict == CheckVerdict::Ok);
+    let verdict = |link: &Link| match link.verdict {
+        CheckVerdict::Ok => Verdict::Ok,
+        CheckVerdict::Warn => Verdict::Warn,
+        CheckVerdict::Fail if has_working_peer && link.cause == Some(Cause::Unreachable) => Verdict::Warn,
+        CheckVerdict::Fail => Verdict::Fail,
+    };
+    links.into_iter().map(|link| finding(verdict(&link), link.message, link.cure)).collect()
 }
 
 fn show(findings: &[Finding], args: &Args) -> Outcome {
-    match args.output {
+    match args.common.output {
         Format::Json => out(&json(&findings)?)?,
-        Format::Text => out(&text(findings, args.verbose))?,
+        Format::Text => out(&text(findings, args.common.verbose))?,
     }
     match findings.iter().any(|found| found.verdict == Verdict::Fail) {
-        true if args.output == Format::Json => Ok(ExitCode::FAILURE),
+        true if args.common.output == Format::Json => Ok(ExitCode::FAILURE),
         true => Err(Failure::shown()),
         false => Ok(ExitCode::SUCCESS),
     }

@@ -1,5 +1,7 @@
 //! `remuda trace`: what becomes of a packet, host by host, and why.
 
+mod live;
+
 use std::io::IsTerminal;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
@@ -27,11 +29,13 @@ pub const EXAMPLES: &str = "Examples:
   remuda trace -6 --from shop-api-1 --to web.shop:80        use IPv6
   remuda trace --from outside --at h1 --to '[2001:db8::11]:8080'
   remuda trace --from shop-api-1 --to web.shop:80 --pcap trace.pcap -o wide
+  remuda trace --from shop-api-1 --to web.shop:80 --live    confirm the result with a real connection
   remuda trace --local --from shop-api-1 --to 10.43.0.3:80  query this host's agent directly, without the server
 
 The trace runs a synthetic packet through the loaded eBPF programs; the packet is never delivered. Each line shows
 one map lookup, in order, and -o wide adds the map entries. The exit code is 1 if the packet is dropped or rejected,
-or if the name does not resolve.";
+if it would cross a tunnel that is known not to work, or if the name does not resolve. With --live, it is also 1 if
+the real packet is refused or gets no reply.";
 
 /// Whom a packet from outside comes from, unless it is said: documentation's own networks (RFC 5737, RFC 3849).
 const ANY_CLIENT: &str = "198.51.100.1";
@@ -58,6 +62,9 @@ pub struct Args {
     /// Source port [default: any free port]
     #[arg(long, value_name = "PORT", default_value_t = 0, hide_default_value = true)]
     source_port: u16,
+    /// Also send a real packet from the container along the traced path, and wait for the reply
+    #[arg(long)]
+    live: bool,
     /// Write the packet at each step to a pcap file, for tcpdump or Wireshark
     #[arg(long, value_name = "FILE")]
     pcap: Option<PathBuf>,
@@ -86,6 +93,10 @@ impl Protocol {
 }
 
 pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
+    if args.live && client_of(&args.from, args.ipv6)?.is_some() {
+        return Err(Failure::usage("--live cannot send a packet from outside")
+            .advice("connect to the port from an external machine, or use --from CONTAINER"));
+    }
     let trace = match Source::of(&args.local, connection)? {
         Source::Server(client) => by_server(&args, &client).await?,
         source => by_agent(&args, &source).await?,
@@ -98,7 +109,7 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
         format => out_raw(&text(&trace, format == Format::Wide, std::io::stdout().is_terminal()))?,
     }
     let arrives = !matches!(trace.verdict, TraceVerdict::Dropped | TraceVerdict::Refused);
-    Ok(if arrives { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if arrives && !live::has_failed(&trace) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 async fn by_server(args: &Args, client: &Client) -> Result<Trace, Failure> {
@@ -127,6 +138,7 @@ async fn by_server(args: &Args, client: &Client) -> Result<Trace, Failure> {
         }
     }
     query.push(("to", &address));
+    query.extend(args.live.then_some(("live", "true")));
     client.look_up_query(&["trace"], &query).await.map_err(Refusal::into_failure)
 }
 
@@ -141,12 +153,17 @@ async fn by_agent(args: &Args, source: &Source) -> Result<Trace, Failure> {
     let packet =
         Dial { to: to.to_owned(), port, protocol: args.proto.name().to_owned(), source_port: args.source_port };
     let begin = match outside {
-        Some(client) => Begin::Outside { client: client.to_owned(), packet },
-        None => Begin::Container { container: args.from.clone(), packet },
+        Some(client) => Begin::Outside { client: client.to_owned(), packet: packet.clone() },
+        None => Begin::Container { container: args.from.clone(), packet: packet.clone() },
     };
-    let hops: Vec<Hop> = source.rows(&Question::Trace(begin), "trace", &[]).await?;
-    let last = hops.last().cloned().unwrap_or_default();
-    Ok(Trace { hops, verdict: last.verdict, reason: last.reason })
+    let mut hops: Vec<Hop> = source.rows(&Question::Trace(begin), "trace", &[]).await?;
+    hops.extend(live::lost_in_tunnel(source, hops.last()).await);
+    let mut trace = Trace::of(hops);
+    if args.live {
+        let send = Question::Send { container: args.from.clone(), packet, traced: trace.first_frame() };
+        trace.live = source.rows(&send, "trace", &[]).await?.pop();
+    }
+    Ok(trace)
 }
 
 fn is_ipv6(args: &Args, to: &str) -> bool {
@@ -255,7 +272,7 @@ fn text(trace: &Trace, is_wide: bool, is_terminal: bool) -> String {
     for hop in &trace.hops {
         text.push_str(&hop_text(hop, is_wide, is_terminal));
     }
-    text
+    text + &live::text(trace)
 }
 
 fn hop_text(hop: &Hop, is_wide: bool, is_terminal: bool) -> String {

@@ -10,6 +10,7 @@ use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::link::{LeaveOrder, OrderKind};
 use remuda_api::resource::{Availability, FieldError, Host, HostPatch, HostState, Problem};
+use remuda_decide::detector::tunnel;
 use remuda_decide::{reconcile, state, view};
 
 use crate::fleet::Fleet;
@@ -157,6 +158,19 @@ pub async fn remove(
         true => Ok(StatusCode::NO_CONTENT),
         false => Err(Refusal::not_found("host", &name)),
     }
+}
+
+/// Discard the discovered path MTU
+///
+/// Containers get the MTU of the hosts' interfaces again. If a path is still narrow, the MTU is lowered again within
+/// seconds.
+#[utoipa::path(delete, path = "/v1/path-mtu", tag = "hosts", operation_id = "reset_path_mtu", responses((status = 204)))]
+pub async fn reset_path_mtu(Extension(fleet): Extension<Arc<Fleet>>) -> Result<StatusCode, Refusal> {
+    let reset = fleet.change(|state, now_ms| {
+        tunnel::reset_path_mtu(state, now_ms);
+        Ok::<_, Refusal>(StatusCode::NO_CONTENT)
+    });
+    Ok(reset.await?.0)
 }
 
 /// What runs there and must not run twice would begin elsewhere while it still ends here.

@@ -12,9 +12,9 @@ use futures::StreamExt;
 use futures::future::join_all;
 use http::StatusCode;
 use remuda_api::link::{FrameKind, OrderKind, SeeOrder};
-use remuda_api::resource::Problem;
+use remuda_api::resource::{HostState, Problem};
 use remuda_api::see::{
-    Answers, AskedName, Begin, Dial, Drop, Flow, FlowFilter, Hop, Question, Trace, TraceVerdict, Traffic,
+    Answers, AskedName, Begin, Dial, Drop, Flow, FlowFilter, Hop, LiveResult, Question, Trace, TraceVerdict, Traffic,
 };
 use remuda_decide::state;
 use serde::de::DeserializeOwned;
@@ -23,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::fleet::Fleet;
 use crate::http::request::problem::Refusal;
-use crate::http::request::query::Query;
+use crate::http::request::query::{Query, wrong};
 use crate::http::workloads::containers;
 use crate::orders::Session;
 
@@ -35,6 +35,8 @@ const ANSWER_MAX_BYTES: usize = 64 << 20;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// `remuda up` asks for traffic before it changes anything: a host that hangs must not hold it up.
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(3);
+/// Several checks wait for replies that may not come. The client gives up after 30 seconds.
+const CHECKUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Lines on their way to a follower before hosts wait.
 const LINES_BACKLOG: usize = 256;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -48,10 +50,11 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
         ("to" = Option<String>, Query, description = "Destination address. For an external packet, the default is the host's address."),
         ("port" = Option<u16>, Query,),
         ("protocol" = Option<String>, Query, description = "tcp, udp or icmp. The default is tcp."),
-        ("source_port" = Option<u16>, Query,)),
+        ("source_port" = Option<u16>, Query,),
+        ("live" = Option<bool>, Query, description = "Also send a real packet. Requires `from`.")),
     responses((status = 200, body = Trace), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Json<Trace>, Refusal> {
-    let query = query.only(&["from", "client", "at", "to", "port", "protocol", "source_port"])?;
+    let query = query.only(&["from", "client", "at", "to", "port", "protocol", "source_port", "live"])?;
     let text = |key: &str| query.text(key).unwrap_or_default().to_owned();
     let packet = Dial {
         to: text("to"),
@@ -77,7 +80,34 @@ pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
         }
         _ => return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, "specify exactly one of `from` and `client`")),
     };
-    Ok(Json(follow_packet(&fleet, node_id, begin).await?))
+    let source = match (query.flag("live")?, &begin) {
+        (false, _) => None,
+        (true, Begin::Container { container, packet }) => Some((container.clone(), packet.clone())),
+        (true, _) => return Err(wrong("live", "requires `from`: the server cannot send as an external client")),
+    };
+    let mut trace = follow_packet(&fleet, node_id, begin).await?;
+    if let Some((container, packet)) = source {
+        let send = Question::Send { container, packet, traced: trace.first_frame() };
+        trace.live = ask::<LiveResult>(&fleet, node_id, &send).await?.pop();
+    }
+    Ok(Json(trace))
+}
+
+/// The host with this underlay address. A private address can exist in several networks, so the sender's comes first.
+fn host_at<'a>(state: &'a state::State, sender: &state::Node, ip: &str) -> Option<&'a Arc<state::Node>> {
+    let is_near = |node: &state::Node| node.facts.private_network == sender.facts.private_network;
+    let private = state.nodes.values().find(|node| node.facts.private_ip == ip && is_near(node));
+    private.or_else(|| state.nodes.values().find(|node| node.facts.underlay_ip == ip))
+}
+
+/// The last hop of a packet that is known not to reach the next host.
+fn lost_between(fleet: &Fleet, state: &state::State, from: &state::Node, to: &state::Node) -> Option<Hop> {
+    if state.host_state(to.id) == HostState::Dead {
+        return Some(Hop::lost_in_tunnel(&from.name, "host-dead".into(), &format!("{} is dead", to.name)));
+    }
+    let failure = fleet.liveness.tunnel_failure(state, from.id, to.id)?;
+    let why = format!("the tunnel to {} does not work: {}", to.name, failure.explain(state));
+    Some(Hop::lost_in_tunnel(&from.name, failure.cause.condition_kind(), &why))
 }
 
 async fn follow_packet(fleet: &Fleet, mut node_id: u32, mut begin: Begin) -> Result<Trace, Refusal> {
@@ -100,11 +130,15 @@ async fn follow_packet(fleet: &Fleet, mut node_id: u32, mut begin: Begin) -> Res
         let next = hops.last().and_then(|hop| Some((hop.next_underlay_ip.clone()?, hop.bytes_out.clone())));
         let Some((ip, packet)) = next else { break };
         let state = fleet.state();
-        let Some(node) = state.nodes.values().find(|node| node.facts.underlay_ip == ip) else { break };
+        let Some(sender) = state.nodes.get(&node_id) else { break };
+        let Some(node) = host_at(&state, sender, &ip) else { break };
+        if let Some(lost) = lost_between(fleet, &state, sender, node) {
+            hops.push(lost);
+            break;
+        }
         (node_id, begin) = (node.id, Begin::Arrives { packet });
     }
-    let last = hops.last().cloned().unwrap_or_default();
-    Ok(Trace { hops, verdict: last.verdict, reason: last.reason })
+    Ok(Trace::of(hops))
 }
 
 /// List tracked flows
@@ -168,7 +202,7 @@ pub async fn names(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
 type Hosts = Vec<(u32, String)>;
 
 /// The named host, or all of them; by name.
-fn hosts(fleet: &Fleet, query: &Query) -> Result<Hosts, Refusal> {
+pub(super) fn hosts(fleet: &Fleet, query: &Query) -> Result<Hosts, Refusal> {
     let state = fleet.state();
     let id_and_name = |node: &Arc<state::Node>| (node.id, node.name.clone());
     if let Some(name) = query.text("host") {
@@ -223,7 +257,11 @@ async fn ask<T: DeserializeOwned>(fleet: &Fleet, node_id: u32, question: &Questi
         }
         Ok(bytes)
     };
-    let limit = if matches!(question, Question::Traffic { .. }) { TRAFFIC_TIMEOUT } else { ANSWER_TIMEOUT };
+    let limit = match question {
+        Question::Traffic { .. } => TRAFFIC_TIMEOUT,
+        Question::Checkup(_) => CHECKUP_TIMEOUT,
+        _ => ANSWER_TIMEOUT,
+    };
     let late = |_| NoAnswer::Said(format!("the host did not finish its response within {} s", limit.as_secs()));
     let bytes = tokio::time::timeout(limit, collected).await.map_err(late)??;
     let rows = serde_json::Deserializer::from_slice(&bytes).into_iter::<T>().collect::<Result<_, _>>();
@@ -247,7 +285,7 @@ async fn next(session: &mut Session) -> Result<Option<Vec<u8>>, NoAnswer> {
     }
 }
 
-async fn ask_all<T: DeserializeOwned>(fleet: &Fleet, hosts: Hosts, question: &Question) -> Answers<T> {
+pub(super) async fn ask_all<T: DeserializeOwned>(fleet: &Fleet, hosts: Hosts, question: &Question) -> Answers<T> {
     let asked = hosts.into_iter().map(|(id, name)| async move { (name, ask::<T>(fleet, id, question).await) });
     let mut answers = Answers { rows: Vec::new(), unanswered: Vec::new() };
     for (name, answered) in join_all(asked).await {

@@ -1,0 +1,88 @@
+//! Runs the checks of `remuda doctor` inside the agent, together with those that send real packets.
+
+use std::sync::Arc;
+
+use remuda_agent_doctor::{Finding, Verdict, judge, look};
+use remuda_agent_gossip::roster::Roster;
+use remuda_agent_gossip::{Peers, tunnel};
+use remuda_agent_model::options::{AgentOptions, AssignmentSource};
+use remuda_agent_model::shown::Shown;
+use remuda_agent_runtime::Runtimes;
+use remuda_api::see::doctor::{Check, CheckVerdict, Checkup, CheckupOptions, Link};
+
+use super::reach::{self, Client};
+
+/// Limits one measurement to a few thousand packets.
+const PEERS_MAX: usize = 256;
+const NOT_SET_UP: &str = "the dataplane of this host is not set up yet";
+
+/// The handles that checks with real packets need.
+pub(crate) struct HostHandles {
+    pub(crate) options: Arc<AgentOptions>,
+    pub(crate) runtimes: Arc<Runtimes>,
+    pub(crate) peers: Peers,
+}
+
+pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &CheckupOptions) -> Result<Checkup, String> {
+    let config = &shown.desired.as_ref().ok_or("this host has no assignment yet")?.host;
+    let client = client(&host.runtimes, shown);
+    let (links, dns, egress) = tokio::join!(
+        links(host, shown, options.peers_max, None),
+        reach::dns(client.as_ref(), config.dns_ip, options.resolve.as_deref()),
+        reach::egress(client.as_ref(), options.egress),
+    );
+    // This reads many files and runs programs, so it comes after the latency measurements and has its own thread.
+    let (agent, runtime) = (host.options.clone(), tokio::runtime::Handle::current());
+    let pools = [config.overlay_pools.as_slice(), &config.vip_pools].concat();
+    let findings = tokio::task::spawn_blocking(move || judge(&runtime.block_on(look::look(&agent, &pools)))).await;
+    let findings = findings.map_err(|error| format!("the checks ended early: {error}"))?;
+    let mut checks: Vec<Check> = findings.into_iter().map(check).chain(dns).chain([egress]).collect();
+    let links = links.unwrap_or_else(|why| {
+        let failed = Check::new("fleet", "tunnel", CheckVerdict::Fail, why);
+        checks.push(failed.with_fix("see this host's other findings and the agent's log"));
+        Vec::new()
+    });
+    Ok(Checkup { host: host.options.name.clone(), checks, links })
+}
+
+/// Measures the tunnel to the nearest peers, or only to the one of them with the underlay address `peer_ip`.
+/// The peers that the host probes continuously are always included. The hosts in an assignment file need not exist,
+/// so they are not probed.
+pub(super) async fn links(
+    host: &HostHandles,
+    shown: &Shown,
+    peers_max: usize,
+    peer_ip: Option<&str>,
+) -> Result<Vec<Link>, String> {
+    if matches!(host.options.source, AssignmentSource::File(_)) {
+        return Ok(Vec::new());
+    }
+    let assignment = shown.told.as_ref().ok_or(NOT_SET_UP)?.rest();
+    let (roster, config) = Roster::of(assignment).zip(shown.observed.kernel.host.as_ref()).ok_or(NOT_SET_UP)?;
+    let each_side = (peers_max.min(PEERS_MAX) / 2).max(tunnel::EACH_SIDE);
+    let mut targets = tunnel::targets::nearest(&roster, &shown.observed.kernel, each_side);
+    targets.retain(|target| peer_ip.is_none_or(|ip| target.underlay_ip.to_string() == ip));
+    let paths = tunnel::measure(&targets, &host.peers).await;
+    let paths = paths.map_err(|error| format!("this host cannot send probes through the tunnel: {error}"))?;
+    let links = paths.iter().filter_map(|path| {
+        let node = assignment.nodes.iter().find(|node| node.id == path.node_id)?;
+        let target = targets.iter().find(|target| u32::from(target.node_id) == path.node_id)?;
+        Some(Link::of(path, &node.name, target.underlay_ip.to_string(), config.tunnel_port.into()))
+    });
+    Ok(links.collect())
+}
+
+/// Any connected container that may reach the outside.
+fn client(runtimes: &Runtimes, shown: &Shown) -> Option<Client> {
+    let mut plugged = shown.observed.kernel.endpoints.values().filter(|plugged| !plugged.no_egress);
+    plugged.find_map(|plugged| Some(Client { netns: runtimes.namespace(&plugged.name)?, name: plugged.name.clone() }))
+}
+
+fn check(finding: Finding) -> Check {
+    let verdict = match finding.verdict {
+        Verdict::Ok => CheckVerdict::Ok,
+        Verdict::Warn => CheckVerdict::Warn,
+        Verdict::Fail => CheckVerdict::Fail,
+    };
+    Check { cure: finding.cure, ..Check::new(finding.section, finding.check, verdict, finding.message) }
+}
