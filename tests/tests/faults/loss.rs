@@ -35,6 +35,8 @@ fn neither_30_percent_loss_for_10_s_nor_a_pause_of_1500_ms_is_a_death() {
     );
     assert_eq!(kinds.get("host-dead"), None, "a death that was none: {kinds:?}");
     assert_eq!(kinds.get("container-moved"), None, "something was moved: {kinds:?}");
+    assert_eq!(kinds.get("host-tunnel-failed"), None, "a false tunnel fault: {kinds:?}");
+    assert_eq!(kinds.get("path-mtu-changed"), None, "loss was taken for a small MTU: {kinds:?}");
     assert_eq!(crowd.pids().unwrap(), before, "something was restarted");
     super::end(crowd);
 }

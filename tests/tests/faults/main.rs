@@ -19,6 +19,7 @@ mod loss;
 mod released;
 mod server;
 mod single;
+mod tunnel;
 mod updates;
 mod upgrade;
 

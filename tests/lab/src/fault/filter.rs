@@ -6,6 +6,7 @@ use super::say;
 use crate::{Host, Lab, netns};
 use anyhow::{Context, Result, bail};
 use std::io::Write;
+use std::net::Ipv4Addr;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -32,8 +33,13 @@ static NEXT: AtomicU32 = AtomicU32::new(1);
 impl Filter {
     /// `which`: an nftables expression in each direction that selects packets; `dropped`: how many of 100.
     fn begin(host: &Host, direction: Direction, which: [&str; 2], dropped: u8) -> Result<Filter> {
+        Filter::install(host, |table| rules(table, &host.link, direction, which, dropped))
+    }
+
+    /// `rules` returns the nftables table with the given name.
+    fn install(host: &Host, rules: impl FnOnce(&str) -> String) -> Result<Filter> {
         let table = format!("fault_{}_{}", host.link, NEXT.fetch_add(1, Ordering::Relaxed));
-        nft(&host.link_netns, &rules(&table, &host.link, direction, which, dropped))?;
+        nft(&host.link_netns, &rules(&table))?;
         Ok(Filter { switch: host.link_netns.clone(), table })
     }
 
@@ -101,6 +107,26 @@ impl Lab {
         let ip = &self.host(other)?.underlay_ip;
         let which = [format!("ip daddr {ip}"), format!("ip saddr {ip}")];
         Filter::begin(self.host(host)?, Direction::Both, [&which[0], &which[1]], 100)
+    }
+
+    /// Drops UDP packets for this port, to and from the host.
+    pub fn block_udp_port(&self, host: &str, port: u16) -> Result<Filter> {
+        let which = format!("udp dport {port}");
+        Filter::begin(self.host(host)?, Direction::Both, [&which, &which], 100)
+    }
+
+    /// Drops UDP packets of more than `mtu` bytes without an ICMP error, to and from the host.
+    pub fn drop_large_udp(&self, host: &str, mtu: u16) -> Result<Filter> {
+        let which = format!("ip protocol udp ip length > {mtu}");
+        Filter::begin(self.host(host)?, Direction::Both, [&which, &which], 100)
+    }
+
+    /// Rewrites the source address of the host's UDP packets for this port, as masquerading does.
+    pub fn translate_source(&self, host: &str, port: u16, source: Ipv4Addr) -> Result<Filter> {
+        let host = self.host(host)?;
+        let hook = format!("type filter hook ingress device \"{}\" priority 0", host.link);
+        let chain = format!("chain ingress {{ {hook}; udp dport {port} ip saddr set {source}; }}");
+        Filter::install(host, |table| format!("table netdev {table} {{\n{chain}\n}}\n"))
     }
 }
 
