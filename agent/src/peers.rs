@@ -38,6 +38,10 @@ async fn follow(
         };
         if !is_same {
             let roster = assignment.as_deref().and_then(Roster::of);
+            let roster = match &now.desired {
+                Some(desired) => roster.map(|roster| roster.with_tunnel_addresses(desired)),
+                None => roster,
+            };
             roster.iter().for_each(|roster| peers.keep(roster));
             rosters.send_if_modified(|held| {
                 let is_news = held.as_deref() != roster.as_ref();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use remuda_agent_model::desired::first_address;
+use remuda_agent_model::desired::{Desired, first_address};
 use remuda_api::assignment::{Assignment, Node};
 
 use super::seal::FleetKey;
@@ -42,6 +42,15 @@ impl Roster {
         let underlay_ip = peers.remove(&node_id)?.underlay_ip;
         let key = assignment.fleet.as_ref().and_then(|fleet| FleetKey::parse(&fleet.gossip_key));
         Some(Roster { own: Place { node_id, underlay_ip, key }, peers })
+    }
+
+    /// The same roster with the addresses that the tunnel uses. Behind 1:1 NAT, these differ from the advertised ones.
+    pub fn with_tunnel_addresses(mut self, desired: &Desired) -> Roster {
+        self.own.underlay_ip = desired.host.underlay_ip;
+        for (node_id, peer) in &mut self.peers {
+            peer.underlay_ip = desired.nodes.get(node_id).map_or(peer.underlay_ip, |node| node.underlay_ip);
+        }
+        self
     }
 
     /// The hosts whose host endpoint this one probes: the next ones in the circle of node ids.
