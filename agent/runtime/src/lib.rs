@@ -179,6 +179,11 @@ impl Runtimes {
         self.docker.iter().for_each(|docker| docker.log_in(registries));
     }
 
+    /// The images of the container engine, if this agent uses one.
+    pub fn images(&self) -> Option<docker::Images> {
+        self.docker.as_ref().map(DockerRuntime::images)
+    }
+
     /// What secrets and configs of this host's units hold, from now on.
     pub fn learn(&self, blobs: &[Blob]) {
         self.contents.learn(blobs);

@@ -178,5 +178,7 @@ impl Job {
 const PULL_ALWAYS: &str = "io.rancher.container.pull_image=always";
 
 fn is_image_missing(error: &EngineError) -> bool {
-    matches!(error, EngineError::Refused { code: 404, words } if words.to_ascii_lowercase().contains("no such image"))
+    let EngineError::Refused { code: 404, words } = error else { return false };
+    // The engine may have the image for another platform.
+    ["no such image", "the specified platform"].iter().any(|sign| words.to_ascii_lowercase().contains(sign))
 }

@@ -7,7 +7,7 @@
 //!
 //! Reading order: [`DockerRuntime`] -> [`mod@engine`] (how it is asked) -> [`watch`] (what is) with [`container`], [`record`]
 //! and [`table`] (how that is known), [`kept`] -> [`work`] (one task per unit): [`create`] with [`body`], [`mounts`],
-//! [`volumes`], [`files`], [`pull`], [`mod@reference`]; [`end`] -> [`streams`] (logs and commands), [`image_health`].
+//! [`volumes`], [`files`], [`images_of_unit`] with [`images`]; [`end`] -> [`streams`] (logs and commands), [`image_health`].
 
 mod body;
 mod container;
@@ -17,12 +17,12 @@ mod engine;
 mod files;
 mod hold_image;
 mod image_health;
+mod images;
+mod images_of_unit;
 mod kept;
 mod labels;
 mod mounts;
-mod pull;
 mod record;
-mod reference;
 mod removals;
 mod shared;
 mod state;
@@ -50,6 +50,7 @@ use remuda_api::assignment::Registry;
 use self::container::Container;
 pub use self::engine::{Engine, EngineError, EngineState};
 use self::hold_image::HoldImage;
+pub use self::images::{ImageRequest, ImageSource, Images, Needed};
 use self::record::{Record, WorkKind};
 pub use self::shared::DockerOptions;
 use self::shared::{Job, Shared};
@@ -135,7 +136,11 @@ impl DockerRuntime {
     }
 
     pub(super) fn log_in(&self, registries: &[Registry]) {
-        self.shared.pulls.log_in(registries);
+        self.shared.images.log_in(registries);
+    }
+
+    pub(super) fn images(&self) -> Images {
+        self.shared.images.clone()
     }
 
     pub(super) async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
@@ -147,6 +152,7 @@ impl DockerRuntime {
     pub(super) async fn leave(&self) -> Result<(), RuntimeError> {
         let state = self.shared.engine.state().borrow().clone();
         if state.is_there() {
+            self.shared.images.leave().await;
             let removed = HoldImage::remove(&self.shared.engine).await;
             removed.map_err(|error| RuntimeError::new(HoldImage::name(), error.to_string()))?;
         }

@@ -10,8 +10,9 @@ use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
 use super::engine::Engine;
+use super::images::Images;
 use super::labels::Owner;
-use super::state::{Kept, Looks, Placed, Pulls};
+use super::state::{Kept, Looks, Placed};
 use super::table::Table;
 use crate::contents::Contents;
 use crate::past_logs::PastLogs;
@@ -48,7 +49,7 @@ pub(super) struct Shared {
     pub(super) host: String,
     pub(super) table: Table,
     pub(super) problems: Problems,
-    pub(super) pulls: Pulls,
+    pub(super) images: Images,
     /// Of secrets and configs, and which units have files of them.
     pub(super) contents: Contents,
     pub(super) placed: Placed,
@@ -82,7 +83,8 @@ impl Shared {
     ) -> Shared {
         let DockerOptions { engine, fleet, node_id, host, problems } = options;
         let owner = Owner { fleet, node_id };
-        let (pulls, looks, is_seen, importing, places, tasks, placed) = Default::default();
+        let images = Images::new(engine.clone(), kept.path.with_file_name("images.json"));
+        let (looks, is_seen, importing, places, tasks, placed) = Default::default();
         Shared {
             engine,
             owner,
@@ -90,7 +92,7 @@ impl Shared {
             problems,
             table,
             kept,
-            pulls,
+            images,
             contents,
             placed,
             past_logs,
