@@ -1,8 +1,9 @@
-//! Routes for volumes, secrets, configs, images and registry credentials.
+//! Routes for volumes, secrets, configs, images, networks and registry credentials.
 
 mod blobs;
 pub(super) mod configs;
 pub(super) mod images;
+pub(super) mod networks;
 pub(super) mod registries;
 pub(super) mod secrets;
 pub(super) mod volumes;

@@ -24,6 +24,7 @@
 //! | `DELETE /v1/services/{stack}/{service}` | | `StackApplied`: it turns `removing`, then vanishes |
 //! | `GET /v1/services/{stack}/{service}/spec` | | `ServiceSpec` as accepted, `replicas` = declared scale |
 //! | `GET /v1/services/{stack}/{service}/logs?…` | | the same of one service |
+//! | `GET /v1/services/{stack}/{service}/history` | | `[PastContainer]`, by replica, newest first |
 //! | `GET /v1/services/{stack}/{service}/why` | | `[Why]`, one per container |
 //! | `POST /v1/services/{stack}/{service}/start`, `…/stop` | | `StackApplied`; stopped = inactive, declaration and scale kept |
 //! | `POST /v1/services/{stack}/{service}/restart` | | `StackApplied`; its containers are replaced as by an update |
@@ -45,6 +46,9 @@
 //! | `GET /v1/volumes[?stack=]` | | `[Volume]` |
 //! | `POST /v1/volumes` | `VolumeCreate` | `Volume`; made where it is mounted first |
 //! | `DELETE /v1/volumes/{name}[?force_move=true]` | | 204; 409 while a container mounts it, 503 while its host is away; forced: gives up the data of a dead host |
+//! | `GET /v1/networks`, `GET /v1/networks/{name}` | | `[Network]`, `Network` |
+//! | `POST /v1/networks` | `NetworkCreate` | `Network` |
+//! | `DELETE /v1/networks/{name}` | | 204; 409 while a service is attached |
 //! | `GET /v1/registries`, `GET /v1/registries/{address}` | | `[Registry]`, `Registry`: never the password |
 //! | `PUT /v1/registries/{address}` | `RegistryLogin` | `Registry`; told to hosts with an engine |
 //! | `DELETE /v1/registries/{address}` | | 204 |
@@ -109,7 +113,7 @@ pub use request::problem::{BODY_MAX_BYTES, Refusal};
 
 use crate::environments::Environments;
 use admin::{addresses, environment, environments, hosts, keys, metrics, system};
-use data::{configs, images, registries, secrets, volumes};
+use data::{configs, images, networks, registries, secrets, volumes};
 use inspect::{events, exec, forward, logs, see};
 use request::{auth, once};
 use workloads::{containers, placement, rebalance, rollout, services, stacks};
@@ -155,6 +159,7 @@ fn with_key() -> Vec<Route> {
         ("/v1/services/{stack}/{service}", get(services::show).delete(services::remove)),
         ("/v1/services/{stack}/{service}/spec", get(services::spec)),
         ("/v1/services/{stack}/{service}/logs", get(logs::service)),
+        ("/v1/services/{stack}/{service}/history", get(services::history)),
         ("/v1/services/{stack}/{service}/why", get(placement::service)),
         ("/v1/services/{stack}/{service}/start", post(services::start)),
         ("/v1/services/{stack}/{service}/stop", post(services::stop)),
@@ -175,6 +180,8 @@ fn with_key() -> Vec<Route> {
         ("/v1/hosts/{name}", get(hosts::show).patch(hosts::change).delete(hosts::remove)),
         ("/v1/volumes", get(volumes::list).post(volumes::create)),
         ("/v1/volumes/{name}", delete(volumes::remove)),
+        ("/v1/networks", get(networks::list).post(networks::create)),
+        ("/v1/networks/{name}", get(networks::show).delete(networks::remove)),
         ("/v1/keys", get(keys::list).post(keys::create)),
         ("/v1/keys/{name}", delete(keys::revoke)),
         ("/v1/registries", get(registries::list)),

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use super::admin::{addresses, environment, environments, hosts, keys, metrics, system};
-use super::data::{configs, images, registries, secrets, volumes};
+use super::data::{configs, images, networks, registries, secrets, volumes};
 use super::inspect::{events, exec, forward, logs, see};
 use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
 
@@ -30,6 +30,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         services::list,
         services::show,
         services::spec,
+        services::history,
         services::scale,
         services::remove,
         rollout::revisions,
@@ -80,6 +81,10 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         environments::list,
         environments::create,
         environments::remove,
+        networks::list,
+        networks::show,
+        networks::create,
+        networks::remove,
         volumes::list,
         volumes::create,
         volumes::remove,

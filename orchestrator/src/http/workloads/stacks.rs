@@ -76,7 +76,7 @@ pub async fn apply(
 ) -> Result<Json<StackApplied>, Refusal> {
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
-    let inputs = Inputs { offered, pinning: pinning(&fleet, &wish, &query).await };
+    let inputs = Inputs { offered, pinning: pinning(&fleet, &wish, &query).await, api_address: fleet.address.clone() };
     if wish.dry_run {
         let held = fleet.state();
         known.check(&Tag::stack(&held, &name))?;
@@ -150,6 +150,7 @@ fn prepare(state: &mut state::State, name: &str, wish: &StackApply, now_ms: u64)
 struct Inputs {
     offered: Offered,
     pinning: Pinning,
+    api_address: String,
 }
 
 /// Looks up the stack's images among the pushed ones, and then in their registries.
@@ -169,7 +170,9 @@ fn declare_stack(
     inputs: &Inputs,
     caller: &Caller,
 ) -> Result<declare::Declared, Refusal> {
+    let ports = declare::ports::prepare(state, &mut wish.spec, wish.publish_private_ports, &inputs.api_address);
     let mut faults = blobs::resolve(state, &inputs.offered, &mut wish.spec);
+    faults.extend(ports.faults);
     let unpinned = inputs.pinning.apply(state, &mut wish.spec).unwrap_or_else(|rejected| {
         faults.extend(rejected);
         Vec::new()
@@ -186,6 +189,8 @@ fn declare_stack(
     if wish.force {
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
     }
+    warnings.extend(ports.warnings);
+    warnings.append(&mut declared.warnings);
     warnings.extend(unpinned);
     warnings.extend(view::resting(state, name));
     Ok(declare::Declared { warnings, ..declared })
