@@ -1,5 +1,6 @@
 //! Routes that observe a running fleet: events, logs, exec, port forwarding and packet diagnostics.
 
+pub(super) mod doctor;
 pub(super) mod events;
 pub(super) mod exec;
 pub(super) mod forward;

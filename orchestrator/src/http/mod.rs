@@ -75,7 +75,9 @@
 //! | `GET /v1/events?since=ID` | | `[Event]` with `id` > ID (default 0 = all kept) |
 //! | `GET /v1/events?follow=true&since=ID` | | server-sent events: `id: N`, `data: Event` |
 //! | `GET /v1/watch` | | server-sent events `data: {"generation":N}`: one at once, one after whatever is visible changed |
-//! | `GET /v1/trace?from=CONTAINER&to=IP[&port=&protocol=&source_port=]` | | `Trace`; or `client=IP&at=HOST` for a packet from outside |
+//! | `GET /v1/doctor[?host=&egress=&resolve=]` | | `Answers<Checkup>` |
+//! | `DELETE /v1/path-mtu` | | 204; the path MTU is discovered again |
+//! | `GET /v1/trace?from=CONTAINER&to=IP[&port=&protocol=&source_port=&live=]` | | `Trace`; or `client=IP&at=HOST` for a packet from outside |
 //! | `GET /v1/flows[?host=&service=&from=&to=]` | | `Answers<Flow>`; `follow=true`: server-sent events `data: Flow` |
 //! | `GET /v1/drops[?host=]` | | `Answers<Drop>`; `follow=true`: server-sent events `data: DroppedPacket` |
 //! | `GET /v1/traffic[?host=][&stack=]` | | `Answers<Traffic>` |
@@ -114,7 +116,7 @@ pub use request::problem::{BODY_MAX_BYTES, Refusal};
 use crate::environments::Environments;
 use admin::{addresses, environment, environments, hosts, keys, metrics, system};
 use data::{configs, images, networks, registries, secrets, volumes};
-use inspect::{events, exec, forward, logs, see};
+use inspect::{doctor, events, exec, forward, logs, see};
 use request::{auth, once};
 use workloads::{containers, placement, rebalance, rollout, services, stacks};
 
@@ -200,6 +202,8 @@ fn with_key() -> Vec<Route> {
         ("/v1/environments/{name}", delete(environments::remove)),
         ("/v1/tokens", post(system::create_token)),
         ("/v1/events", get(events::list)),
+        ("/v1/doctor", get(doctor::check)),
+        ("/v1/path-mtu", delete(hosts::reset_path_mtu)),
         ("/v1/trace", get(see::trace)),
         ("/v1/flows", get(see::flows)),
         ("/v1/drops", get(see::drops)),

@@ -10,7 +10,7 @@ use utoipa::OpenApi;
 
 use super::admin::{addresses, environment, environments, hosts, keys, metrics, system};
 use super::data::{configs, images, networks, registries, secrets, volumes};
-use super::inspect::{events, exec, forward, logs, see};
+use super::inspect::{doctor, events, exec, forward, logs, see};
 use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
 
 #[derive(OpenApi)]
@@ -51,6 +51,8 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         hosts::show,
         hosts::change,
         hosts::remove,
+        hosts::reset_path_mtu,
+        doctor::check,
         keys::list,
         keys::create,
         keys::revoke,
