@@ -1,5 +1,6 @@
 //! One order, one session: what the user gets to see, and what went wrong instead.
 
+use remuda_api::image::ResolveOrder;
 use remuda_api::link::{
     DnsOrder, ExecOrder, Frame, FrameKind, LeaveOrder, LogsOrder, Order, OrderKind, RemoveVolumeOrder, SeeOrder,
 };
@@ -69,12 +70,23 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
         Some(OrderKind::RemoveVolume(order)) => remove_volume(agent, &order).await,
         Some(OrderKind::See(order)) => see(agent, &order, out).await,
         Some(OrderKind::Forward(order)) => forward(&agent.parts.runtimes, &order, input, out).await,
-        Some(OrderKind::Resolve(_)) | None => Err("this agent does not support the request: it is older than the server".to_owned()),
+        Some(OrderKind::Resolve(order)) => resolve(agent, &order, out).await,
+        None => Err("this agent does not support the request: it is older than the server".to_owned()),
     }
 }
 
 async fn remove_volume(agent: &Agent, order: &RemoveVolumeOrder) -> Result<i32, String> {
     agent.parts.runtimes.remove_volume(&order.name).await.map_err(|error| error.to_string())?;
+    Ok(0)
+}
+
+async fn resolve(agent: &Agent, order: &ResolveOrder, out: &Out) -> Result<i32, String> {
+    let images = agent.parts.runtimes.images().ok_or("the agent does not use Docker")?;
+    let resolution = tokio::select! {
+        resolution = images.resolve(order) => resolution?,
+        () = out.closed() => return Ok(0),
+    };
+    out.send(FrameKind::Stdout(serde_json::to_vec(&resolution).map_err(|error| error.to_string())?)).await;
     Ok(0)
 }
 
