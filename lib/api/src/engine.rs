@@ -159,6 +159,21 @@ pub struct Mount {
     /// Volumes: driver options, as `key=value`. Assignments only.
     #[prost(string, repeated, tag = "12")]
     pub driver_options: Vec<String>,
+    /// tmpfs: further mount options, such as `exec` or `uid=1000`. Omitted if empty.
+    #[prost(string, repeated, tag = "13")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tmpfs_options: Vec<String>,
+}
+
+impl Mount {
+    /// Whether `option` may be in [`Mount::tmpfs_options`]. None of these gives access to the host.
+    pub fn is_tmpfs_option(option: &str) -> bool {
+        match option.split_once('=') {
+            Some(("uid" | "gid", id)) => id.parse::<u32>().is_ok() && !id.starts_with('+'),
+            Some(_) => false,
+            None => matches!(option, "exec" | "suid" | "noatime" | "nodiratime" | "relatime" | "strictatime"),
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, ToSchema)]

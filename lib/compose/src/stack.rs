@@ -120,6 +120,10 @@ fn read_project(
     links::check(spec, rancher::is_alias, context);
     sidekicks::resolve(spec, context);
     volumes_from::resolve(spec, context);
+    for service in spec.services.values_mut() {
+        // This is the order in which they are printed.
+        service.engine.mounts.sort_by_key(|mount| !mount.tmpfs_options.is_empty());
+    }
     check_published(context);
     check_dependencies(spec, context);
     depends_on::run_one_shots_once(spec, &context.references.without_restart);

@@ -6,7 +6,10 @@ use serde_json::{Map, Value, json};
 use super::words::{Object, size};
 
 pub(super) fn print(engine: &EngineSpec, printed: &mut Object) {
-    printed.put_some("volumes", engine.mounts.iter().map(mount).collect::<Vec<_>>());
+    // Only the `tmpfs` key can have mount options. The loader puts such mounts last.
+    let (plain, with_options): (Vec<_>, Vec<_>) = engine.mounts.iter().partition(|one| one.tmpfs_options.is_empty());
+    printed.put_some("volumes", plain.into_iter().map(mount).collect::<Vec<_>>());
+    printed.put_some("tmpfs", with_options.into_iter().map(tmpfs).collect::<Vec<_>>());
     for (key, is_set) in [
         ("read_only", engine.read_only),
         ("tty", engine.tty),
@@ -67,6 +70,16 @@ fn print_amounts(engine: &EngineSpec, printed: &mut Object) {
     }
     printed.put_some("cpu_shares", engine.cpu_shares);
     printed.put_some("oom_score_adj", engine.oom_score_adj);
+}
+
+fn tmpfs(mount: &Mount) -> String {
+    let common = [
+        mount.read_only.then(|| "ro".to_owned()),
+        (mount.tmpfs_bytes > 0).then(|| format!("size={}", size(mount.tmpfs_bytes))),
+        (mount.tmpfs_mode > 0).then(|| format!("mode={:o}", mount.tmpfs_mode)),
+    ];
+    let options: Vec<String> = common.into_iter().flatten().chain(mount.tmpfs_options.iter().cloned()).collect();
+    format!("{}:{}", mount.target, options.join(","))
 }
 
 fn mount(mount: &Mount) -> Value {

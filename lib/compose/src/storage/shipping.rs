@@ -199,7 +199,8 @@ fn replace(spec: &mut StackSpec, one: &Shippable, files: &[LocalFile], original:
     if files.iter().any(|file| !file.path.is_empty()) {
         // Like the bind mount, an empty file system hides what the image has in the directory.
         let (kind, target, read_only) = ("tmpfs".to_owned(), root.clone(), one.mount.read_only);
-        service.engine.mounts.push(Mount { kind, target, read_only, tmpfs_mode: 0o755, ..Mount::default() });
+        let at = service.engine.mounts.partition_point(|mount| mount.tmpfs_options.is_empty());
+        service.engine.mounts.insert(at, Mount { kind, target, read_only, tmpfs_mode: 0o755, ..Mount::default() });
     }
     let blobs = original.secrets.iter().chain(&original.configs).map(|file| &file.target);
     let others = original.engine.mounts.iter().map(|mount| &mount.target).chain(blobs);

@@ -117,3 +117,13 @@ fn what_docker_rejects_only_when_it_deploys_can_be_displayed() {
         assert_eq!(notices.iter().map(|notice| &notice.message).collect::<Vec<_>>(), [&expected], "{text}");
     }
 }
+
+#[test]
+fn a_tmpfs_keeps_its_owner_and_exec_options() {
+    let keys = "tmpfs: ['/run:size=16M,mode=1750,exec,uid=1000', '/tmp:exec,noexec']\nvolumes: [/a]";
+    let mounts = web(keys).engine.mounts;
+    let options: Vec<_> =
+        mounts.iter().map(|mount| format!("{} {}", mount.target, mount.tmpfs_options.join(","))).collect();
+    assert_eq!(options, ["/tmp ", "/a ", "/run exec,uid=1000"]);
+    assert_eq!(notices(&web_file(keys)), [""; 0]);
+}

@@ -37,7 +37,9 @@ fn read_one(field: &Field, report: &mut Report) -> Option<Mount> {
 fn read_option(option: &str, mount: &mut Mount, field: &Field, report: &mut Report) {
     let (name, value) = option.split_once('=').unwrap_or((option, ""));
     match name {
-        "rw" | "noexec" | "nosuid" | "nodev" => {}
+        _ if Mount::is_tmpfs_option(option) => mount.tmpfs_options.push(option.to_owned()),
+        "noexec" | "nosuid" => mount.tmpfs_options.retain(|earlier| *earlier != name[2..]),
+        "rw" | "nodev" => {}
         "ro" => mount.read_only = true,
         "size" if value.ends_with('%') || value == "0" => {
             keys::not_yet(field.place(), &plain_shown(option), "the tmpfs can use half of the host's memory", report);
@@ -50,8 +52,8 @@ fn read_option(option: &str, mount: &mut Mount, field: &Field, report: &mut Repo
             Some(mode) => mount.tmpfs_mode = mode,
             None => field.problem(format!("{}: expected an octal mode such as `mode=1777`", shown(option)), report),
         },
-        "exec" | "suid" | "dev" | "uid" | "gid" | "nr_inodes" | "nr_blocks" | "mpol" | "defaults" | "sync"
-        | "async" | "atime" | "noatime" | "diratime" | "nodiratime" | "relatime" | "norelatime" | "strictatime" => {
+        "dev" | "uid" | "gid" | "nr_inodes" | "nr_blocks" | "mpol" | "defaults" | "sync" | "async" | "atime"
+        | "diratime" | "norelatime" => {
             keys::not_yet(field.place(), name, "the tmpfs is mounted with Docker's default for this option", report);
         }
         _ => {

@@ -14,7 +14,7 @@ use crate::state::{Stack, State};
 use crate::workload::volumes::options::Place;
 use crate::workload::{runtime, volumes};
 
-/// Capabilities a container has unless it says otherwise (docker's list, but for NET_RAW, which agents take away).
+/// Capabilities that every container has by default: Docker's list without NET_RAW, which depends on host access.
 const USUAL_CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",

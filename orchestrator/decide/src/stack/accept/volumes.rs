@@ -42,6 +42,10 @@ fn mounts(name: &str, service: &ServiceSpec, spec: &StackSpec, faults: &mut Faul
             faults
                 .add(at("source"), "the name of this volume is a template, and the service does not expand templates");
         }
+        let is_allowed = |option: &&String| mount.kind == "tmpfs" && Mount::is_tmpfs_option(option);
+        if let Some(option) = mount.tmpfs_options.iter().find(|option| !is_allowed(option)) {
+            faults.add(at("tmpfs_options"), format!("`{}` is not a supported option of this mount", shown(option)));
+        }
         if !mount.target.starts_with('/') {
             faults.add(at("target"), format!("`{}` is not an absolute path", shown(&mount.target)));
         }
