@@ -148,7 +148,6 @@ fn read_option(entry: &Field, build: &mut Build, context: &mut Context) {
 }
 
 fn words(field: &Field, context: &mut Context) -> Vec<String> {
-    let items = field.items("a list", &mut context.report);
-    let items = items.iter().filter(|item| !item.node.is_blank());
-    items.filter_map(|item| item.line("one line of text", &mut context.report).map(str::to_owned)).collect()
+    let items = field.given_items("a list", &mut context.report);
+    items.iter().filter_map(|item| item.line("one line of text", &mut context.report).map(str::to_owned)).collect()
 }

@@ -81,7 +81,6 @@ pub(crate) fn report_lack(entry: &Field, report: &mut Report) {
 }
 
 fn read_groups(field: &Field, report: &mut Report) -> Vec<String> {
-    let items = field.items("a list of group names or IDs", report);
-    let items = items.iter().filter(|item| !item.node.is_blank());
-    items.map(|item| read_word(item, "a group name or ID", report)).collect()
+    let items = field.given_items("a list of group names or IDs", report);
+    items.iter().map(|item| read_word(item, "a group name or ID", report)).collect()
 }

@@ -98,6 +98,11 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// [`Field::items`] without the blank ones, which typically come from `${VARIABLE:-}`.
+    pub(crate) fn given_items(&self, expected: &str, report: &mut Report) -> Vec<Field<'_>> {
+        self.items(expected, report).into_iter().filter(|item| !item.node.is_blank()).collect()
+    }
+
     /// The items of a list, or the one text that stands in place of it.
     pub(crate) fn one_or_more(&self, expected: &str, report: &mut Report) -> Vec<Field<'_>> {
         match &self.node.value {
@@ -187,12 +192,21 @@ impl<'a> Field<'a> {
 
     /// Reports "expected …, found …" at the value.
     pub(crate) fn expected(&self, expected: &str, report: &mut Report) {
+        self.problem(self.mismatch(expected), report);
+    }
+
+    /// [`Field::expected`] for a value that Docker checks only when it deploys.
+    pub(crate) fn expected_to_deploy(&self, expected: &str, report: &mut Report) {
+        report.deploy_problem(self.place(), self.mismatch(expected));
+    }
+
+    fn mismatch(&self, expected: &str) -> String {
         let found = match &self.node.value {
             Value::Text { text, .. } if text.is_empty() => "an empty value (is a variable not set?)".to_owned(),
             Value::Text { text, .. } => shown(text),
             _ => self.node.kind().to_owned(),
         };
-        self.problem(format!("expected {expected}, found {found}"), report);
+        format!("expected {expected}, found {found}")
     }
 
     pub(crate) fn problem(&self, message: impl Into<String>, report: &mut Report) {

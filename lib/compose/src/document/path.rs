@@ -62,8 +62,8 @@ pub(crate) fn in_container(text: &str, field: &Field, report: &mut Report) -> Op
     if !text.starts_with('/') {
         let message =
             format!("{} is not a valid container path: expected an absolute path such as `/data`", shown(text));
-        field.problem(message, report);
-        return None;
+        report.deploy_problem(field.place(), message);
+        return report.is_for_display.then(|| text.to_owned());
     }
     if path == "/" {
         field.problem("`/` is the container's whole file system: choose a path below it", report);

@@ -33,6 +33,7 @@ const EMPTY_IS_UNSET: &[&str] = &[
     "network_mode",
     "pid",
     "platform",
+    "propagation",
     "protocol",
     "pull_policy",
     "published",

@@ -21,7 +21,7 @@ pub(crate) fn read(field: &Field, service: &mut ServiceSpec, report: &mut Report
             }
             "preferences" => read_preferences(&entry, service, report),
             _ => {
-                for item in entry.items("a list of constraints such as `- node.labels.zone == a`", report) {
+                for item in entry.given_items("a list of constraints such as `- node.labels.zone == a`", report) {
                     service.constraints.extend(read_constraint(&item, report));
                 }
             }
@@ -55,7 +55,7 @@ fn read_constraint(field: &Field, report: &mut Report) -> Option<Constraint> {
         (Some((key, value)), None) => (key.trim(), value.trim(), true),
         (None, Some((key, value))) => (key.trim(), value.trim(), false),
         _ => {
-            field.expected(CONSTRAINT, report);
+            field.expected_to_deploy(CONSTRAINT, report);
             return None;
         }
     };
@@ -79,8 +79,8 @@ fn read_constraint(field: &Field, report: &mut Report) -> Option<Constraint> {
         None if key == "node.platform.os" => None,
         None => Some(constraint),
         Some(fault) => {
-            field.problem(format!("{} {fault}", shown(key)), report);
-            None
+            report.deploy_problem(field.place(), format!("{} {fault}", shown(key)));
+            Some(constraint)
         }
     }
 }

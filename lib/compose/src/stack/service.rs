@@ -117,7 +117,7 @@ fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut 
         "depends_on" => depends_on::read(entry, name, service, context),
         "deploy" => deploy::read(entry, service, context),
         "scale" => deploy::read_scale(entry, service, report),
-        "restart" => read_restart(entry, service, report),
+        "restart" => read_restart(entry, service, context.dialect, report),
         "stop_grace_period" => {
             let grace = quantity::duration_ms(entry, 0..=GRACE_MAX_MS, report);
             service.stop_grace_ms = grace.unwrap_or(service.stop_grace_ms);
@@ -233,7 +233,13 @@ fn read_network_mode(entry: &Field, name: &str, context: &mut Context) -> Option
         _ => {
             // Compose 1 calls a service a container.
             let Some(primary) = mode.strip_prefix("service:").or_else(|| mode.strip_prefix("container:")) else {
-                entry.expected(&format!("{expected} (to join a network, use `networks:`)"), &mut context.report);
+                if context.dialect == Dialect::Swarm {
+                    let meaning = "to join a network, use `networks:`";
+                    keys::not_yet(entry.place(), "network_mode", meaning, &mut context.report);
+                } else {
+                    let advice = "joining a network by its name is not supported here, so use `networks:`";
+                    entry.expected(&format!("{expected} ({advice})"), &mut context.report);
+                }
                 return None;
             };
             sidekicks::note(name, primary.trim(), entry.place(), context);
@@ -243,7 +249,7 @@ fn read_network_mode(entry: &Field, name: &str, context: &mut Context) -> Option
 }
 
 /// One of [`RESTARTS`]; `on-failure:3` tries three times, `on-failure:0` without end.
-fn read_restart(entry: &Field, service: &mut ServiceSpec, report: &mut Report) {
+fn read_restart(entry: &Field, service: &mut ServiceSpec, dialect: Dialect, report: &mut Report) {
     if let Value::Text { text, .. } = &entry.node.value
         && let Some(count) = text.strip_prefix("on-failure:")
         && let Ok(attempts) = count.parse::<u32>()
@@ -253,15 +259,23 @@ fn read_restart(entry: &Field, service: &mut ServiceSpec, report: &mut Report) {
         service.restart_limits.max_attempts = (attempts > 0).then_some(attempts);
         return;
     }
-    service.restart = entry.choice(RESTARTS, report).unwrap_or_default();
+    let expected = "`always` or `unless-stopped` or `on-failure` or `no`";
+    let Some(text) = entry.text(expected, report) else { return };
+    match RESTARTS.iter().find(|(name, _)| *name == text) {
+        Some((_, policy)) => service.restart = *policy,
+        // Swarm does not read this key.
+        None if dialect == Dialect::Swarm => {
+            keys::not_yet(entry.place(), "restart", &format!("expected {expected}"), report);
+        }
+        None => entry.expected_to_deploy(expected, report),
+    }
 }
 
 fn read_directory(entry: &Field, report: &mut Report) -> Option<String> {
     let expected = "an absolute path such as `/srv`";
     let text = entry.line(expected, report)?;
     if !text.starts_with('/') || text.len() > path::PATH_MAX_BYTES {
-        entry.expected(expected, report);
-        return None;
+        entry.expected_to_deploy(expected, report);
     }
     Some(text.to_owned())
 }

@@ -70,6 +70,8 @@ fn under_stack_keys_that_swarm_does_not_check_are_ignored_with_a_warning() {
         "depends_on: [gone]",
         "depends_on: [web]",
         "links: [gone]",
+        "restart: 'false'",
+        "network_mode: overlay",
         "network_mode: host\nnetworks: [default]",
         "healthcheck: {test: [curl, localhost]}",
     ] {

@@ -54,7 +54,7 @@ const NAMES: [&str; 42] = [
 /// The capabilities, upper case, without `CAP_`, each once.
 pub(super) fn read(field: &Field, report: &mut Report) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
-    for item in field.items("a list of capabilities such as `- NET_ADMIN`", report) {
+    for item in field.given_items("a list of capabilities such as `- NET_ADMIN`", report) {
         let Some(text) = item.line("a capability such as `NET_ADMIN`", report) else {
             continue;
         };

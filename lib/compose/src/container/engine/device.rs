@@ -16,7 +16,7 @@ const RULE: &str =
 /// The devices, in the short form `host[:container][:permissions]` or the long one.
 pub(super) fn read(field: &Field, report: &mut Report) -> Vec<Device> {
     let mut devices = Vec::new();
-    for item in field.items("a list of devices such as `- /dev/ttyUSB0`", report) {
+    for item in field.given_items("a list of devices such as `- /dev/ttyUSB0`", report) {
         devices.extend(match item.node.value {
             Value::Map(_) => read_long(&item, report),
             _ => read_short(&item, report),
@@ -63,7 +63,7 @@ fn device(host: &str, container: &str, permissions: &str, field: &Field, report:
         return None;
     }
     if !host.starts_with('/') || !is_permissions(permissions) {
-        field.expected("a device such as `/dev/ttyUSB0`, or `/dev/sda:/dev/xvda:rwm`", report);
+        field.expected_to_deploy("a device such as `/dev/ttyUSB0`, or `/dev/sda:/dev/xvda:rwm`", report);
         return None;
     }
     let container = path::in_container(container, field, report)?;

@@ -27,7 +27,7 @@ pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<String> {
         }
         return lines;
     }
-    for item in field.items(EXPECTED, report).into_iter().filter(|item| !item.node.is_blank()) {
+    for item in field.given_items(EXPECTED, report) {
         let Some(text) = item.line("`name:address`", report) else {
             continue;
         };
@@ -61,7 +61,7 @@ fn line(name: &str, address: &str, field: &Field, report: &mut Report) -> Option
                 "{} is not an IP address: expected an address such as `10.0.0.7`, or `{GATEWAY}`",
                 shown(address)
             );
-            field.problem(message, report);
+            report.deploy_problem(field.place(), message);
             None
         }
     }

@@ -18,7 +18,7 @@ pub(super) fn read_servers(field: &Field, report: &mut Report) -> Vec<String> {
                 report.notice(field.key_place(), NOT_OURS.to_owned());
                 servers.push(ip.to_string());
             }
-            Some(Err(_)) => item.expected(expected, report),
+            Some(Err(_)) => item.expected_to_deploy(expected, report),
             None => {}
         }
     }

@@ -13,7 +13,7 @@ const EXPECTED: &str = "an option such as `no-new-privileges:true` or `seccomp:u
 /// `name:value` each; a seccomp profile in a file becomes `seccomp=` with the file's text, as the engine takes it.
 pub(super) fn read(field: &Field, context: &mut Context) -> Vec<String> {
     let mut options = Vec::new();
-    for item in field.items("a list of options such as `- no-new-privileges:true`", &mut context.report) {
+    for item in field.given_items("a list of options such as `- no-new-privileges:true`", &mut context.report) {
         options.extend(read_one(&item, context));
     }
     options
@@ -38,6 +38,8 @@ fn read_one(field: &Field, context: &mut Context) -> Option<String> {
         field.problem(format!("unknown security option {}: {advice}", shown(name)), &mut context.report);
         return None;
     }
+    let switch = value.trim().to_ascii_lowercase();
+    let value = if name == "no-new-privileges" { switch.as_str() } else { value };
     let is_switch = name == "no-new-privileges" && !matches!(value, "" | "true" | "false");
     if (value.is_empty() && !is_alone) || is_switch {
         field.expected(EXPECTED, &mut context.report);

@@ -16,7 +16,7 @@ const EXPECTED: &str = "a path such as `/run`, or `/run:size=64m,mode=1770`";
 
 /// Reads one path or a list of them.
 pub(crate) fn read(field: &Field, mounts: &mut Vec<Mount>, context: &mut Context) {
-    for item in field.one_or_more(EXPECTED, &mut context.report) {
+    for item in field.one_or_more(EXPECTED, &mut context.report).into_iter().filter(|item| !item.node.is_blank()) {
         if let Some(mount) = read_one(&item, &mut context.report) {
             add(&item, mount, mounts, context);
         }
