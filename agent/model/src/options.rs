@@ -16,7 +16,13 @@ pub struct AgentOptions {
     pub data_dir: PathBuf,
     /// The tunnel address; None = the first address of the interface with the default route.
     pub advertise: Option<Ipv4Addr>,
-    /// Uplink interfaces; empty = those with a default route or the advertised address.
+    /// The local address that 1:1 NAT translates to `advertise`; None = that of the first uplink, if there is NAT.
+    pub private_ip: Option<Ipv4Addr>,
+    /// An upper limit for the MTU of the underlay, in bytes.
+    pub mtu_bytes: Option<u32>,
+    /// The UDP port that the fleet is expected to use for the tunnel; None = any.
+    pub tunnel_port: Option<u16>,
+    /// The interfaces that serve published ports; empty = all.
     pub uplinks: Vec<String>,
     /// `key=value`.
     pub labels: Vec<String>,
@@ -61,7 +67,7 @@ impl Default for FlowRates {
 /// Where packets for published ports meet the programs first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Xdp {
-    /// In the driver where it can, else in the kernel's generic XDP; on a veth in neither.
+    /// In the driver where that keeps the interface's offloads, otherwise tc alone.
     #[default]
     Auto,
     /// In the driver or not at all.

@@ -8,6 +8,7 @@ mod checks;
 #[doc(hidden)]
 pub mod fixtures;
 mod frontends;
+mod hosts;
 mod index;
 mod near;
 mod next;
@@ -17,7 +18,7 @@ mod units;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
 use remuda_api::assignment::Assignment;
@@ -28,10 +29,12 @@ use crate::action::{Backend, Frontend, FrontendKey, HostConfig, Node, Plug, Rout
 use crate::observed::{Unit, UnitState, Verdict};
 use crate::shelf::Shelf;
 use check::{Checker, Name};
+use hosts::{CheckedNode, by_family, hosts6, nodes, peers, routes};
 use index::{Taken, serves, taken};
 use rescues::{Rescues, rescues};
 
 pub use checks::Check;
+pub use hosts::{local_address, private_network, tunnel_address};
 pub use next::desired_after;
 
 /// Everything this host should hold.
@@ -123,7 +126,8 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
     let backends = frontends::backends(assignment, &nodes, &mut check);
     let mut frontends = frontends::frontends(assignment, &backends, &mut check);
     let units = units::units(assignment, &host, &mut check);
-    let checks = checks::checks(assignment, &mut check);
+    let mut checks = checks::checks(assignment, &mut check);
+    hosts::redirect_checks(&mut checks, &nodes);
     check.done()?;
     let taken = taken(assignment, &frontends);
     let serves = serves(host.node_id, &backends, &frontends);
@@ -237,38 +241,6 @@ fn without(
     rest
 }
 
-/// A host of the environment, checked.
-struct CheckedNode {
-    node: Node,
-    blocks: Vec<Ipv4Network>,
-    host_endpoint_id: u32,
-    frontend_ips: Vec<Ipv4Addr>,
-    frontend_ips6: Vec<Ipv6Addr>,
-}
-
-fn nodes(assignment: &Assignment, check: &mut Checker) -> BTreeMap<u16, CheckedNode> {
-    let mut nodes = BTreeMap::new();
-    for record in &assignment.nodes {
-        let name = format!("node {} ({})", record.id, record.name);
-        let mut at = check.record(name.as_str());
-        let node = Node { id: at.node_id("id", record.id), underlay_ip: at.ip("underlay_ip", &record.underlay_ip) };
-        let addresses: Vec<IpAddr> = record.frontend_ips.iter().map(|ip| at.address("frontend_ips", ip)).collect();
-        let (frontend_ips, frontend_ips6) = by_family(&addresses);
-        let checked = CheckedNode {
-            node,
-            blocks: record.blocks.iter().map(|block| at.network("blocks", block)).collect(),
-            host_endpoint_id: at.endpoint_id("host_endpoint_id", record.host_endpoint_id),
-            frontend_ips,
-            frontend_ips6,
-        };
-        if checked.blocks.is_empty() {
-            at.problem("blocks", "is empty: a host needs at least one address block");
-        }
-        nodes.insert(node.id, checked);
-    }
-    nodes
-}
-
 fn host(
     assignment: &Assignment,
     uplinks: &[String],
@@ -324,18 +296,11 @@ fn host(
         config.vip_pools = fleet.vip_pools.iter().map(|pool| at.network("vip_pools", pool)).collect();
         config.prefix6 = at.prefix6("overlay_prefix6", &fleet.overlay_prefix6);
         if config.prefix6.is_some() {
-            config.hosts6 = hosts6(nodes);
+            config.hosts6 = hosts6(nodes, config.node_id);
         }
         at.range("wire_version", fleet.wire_version, 1..=WIRE_VERSION);
     }
     config
-}
-
-fn hosts6(nodes: &BTreeMap<u16, CheckedNode>) -> Vec<(Ipv6Addr, u16)> {
-    let of = |(id, node): (&u16, &CheckedNode)| node.frontend_ips6.iter().map(|ip| (*ip, *id)).collect::<Vec<_>>();
-    let mut all: Vec<_> = nodes.iter().flat_map(of).collect();
-    all.sort_unstable();
-    all
 }
 
 /// 24 bits on the wire; 0 is "no environment".
@@ -356,36 +321,6 @@ fn external_ips(assignment: &Assignment, check: &mut Checker) -> (Vec<Ipv4Addr>,
     let mut at = check.record("environment");
     let all = environment.flat_map(|environment| &environment.external_ips);
     by_family(&all.map(|ip| at.address("external_ips", ip)).collect::<Vec<_>>())
-}
-
-fn by_family(addresses: &[IpAddr]) -> (Vec<Ipv4Addr>, Vec<Ipv6Addr>) {
-    let of4 = addresses.iter().filter_map(|ip| if let IpAddr::V4(ip) = ip { Some(*ip) } else { None });
-    let of6 = addresses.iter().filter_map(|ip| if let IpAddr::V6(ip) = ip { Some(*ip) } else { None });
-    (of4.collect(), of6.collect())
-}
-
-fn routes(
-    host: &HostConfig,
-    nodes: &BTreeMap<u16, CheckedNode>,
-    external_ips: &[Ipv4Addr],
-) -> BTreeMap<Ipv4Network, Route> {
-    let mut routes = BTreeMap::new();
-    routes.extend(host.overlay_pools.iter().map(|pool| (*pool, Route::Pool)));
-    routes.extend(host.vip_pools.iter().map(|pool| (*pool, Route::Vip)));
-    for CheckedNode { node, blocks, frontend_ips, .. } in nodes.values() {
-        let block = Route::Block { node_id: node.id, underlay_ip: node.underlay_ip };
-        routes.extend(blocks.iter().map(|prefix| (*prefix, block)));
-        let own = Route::HostAddress { node_id: node.id };
-        routes.extend(frontend_ips.iter().chain([&node.underlay_ip]).map(|ip| (Ipv4Network::from(*ip), own)));
-    }
-    // After the hosts' own: one that moves between hosts is nobody's, even while one of them holds it.
-    routes.extend(external_ips.iter().map(|ip| (Ipv4Network::from(*ip), Route::External)));
-    routes.insert(Ipv4Network::from(host.dns_ip), Route::Dns);
-    routes
-}
-
-fn peers(host: &HostConfig, nodes: &BTreeMap<u16, CheckedNode>) -> BTreeMap<u16, Node> {
-    nodes.iter().filter(|(id, _)| **id != host.node_id).map(|(id, checked)| (*id, checked.node)).collect()
 }
 
 #[cfg(test)]

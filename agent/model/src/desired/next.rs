@@ -70,7 +70,10 @@ fn is_same_fleet(one: &Assignment, other: &Assignment) -> bool {
 fn part(told: &Told, touched: &BTreeSet<u32>, with_endpoints: &BTreeSet<u32>, with_all_containers: bool) -> Assignment {
     let rest = told.rest();
     let mut part = told.part(touched, with_endpoints);
-    let nodes: BTreeSet<u32> = part.endpoints.iter().map(|e| e.node_id).chain([rest.node_id]).collect();
+    let mut nodes: BTreeSet<u32> = part.endpoints.iter().map(|e| e.node_id).chain([rest.node_id]).collect();
+    // The target of a check depends on the host at that address, if it is behind NAT.
+    let behind_nat = rest.nodes.iter().filter(|node| with_all_containers && !node.private_ip.is_empty());
+    nodes.extend(behind_nat.filter(|node| rest.checks.iter().any(|c| c.ip == node.underlay_ip)).map(|node| node.id));
     let node = |id: &u32| rest.nodes.binary_search_by_key(id, |node| node.id).ok().map(|at| rest.nodes[at].clone());
     part.nodes = nodes.iter().filter_map(node).collect();
     (part.fleet, part.environment) = (rest.fleet.clone(), rest.environment.clone());
