@@ -7,29 +7,35 @@ pub(crate) mod endpoint;
 mod host6;
 mod mss;
 pub(crate) mod state;
+mod uplinks;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use ipnetwork::Ipv4Network;
-use remuda_abi::addr::{GATEWAY_MAC, GATEWAY_OCTETS, endpoint_mac};
+use netlink_packet_route::link::{InfoData, InfoVeth};
+use remuda_abi::addr::{GATEWAY_MAC, GATEWAY_OCTETS, RELAY_OCTETS, endpoint_mac};
 use remuda_abi::admission::cost_ns;
 use remuda_abi::endpoint::{ENDPOINT_HOST, Endpoint, Local, LocalKey};
 use remuda_abi::host::{
-    ANSWERS_PER_TICK, HOST_MORE_POOLS, HOST_XDP_REDIRECTS, Host, POOLS, Pool, default_closed_ports,
+    ANSWERS_PER_TICK, HOST_MORE_POOLS, HOST_TUNNEL_ADDRESS_CLOSED, HOST_XDP_REDIRECTS, Host, POOLS, Pool,
+    default_closed_ports,
 };
 use remuda_abi::names::program;
 use remuda_abi::socket::{SOCKET_HOST, SocketEndpoint};
+use remuda_abi::tunnel::TUNNEL_BYTES;
 use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::devices::HOST_DEVICE;
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan};
 
 use self::state::HostState;
+use self::uplinks::Hooks;
 use crate::bpf::entries::be;
 use crate::bpf::maps::Raw;
 use crate::error::{Attempt, KernelError};
+use crate::firewall::{iptables, tables};
 use crate::netlink::namespace::netns_cookie;
-use crate::netlink::{Device, Netlink, existing};
+use crate::netlink::{Device, Netlink, NextHop, existing};
 use crate::overlay::xdp;
 use crate::settings;
 
@@ -45,18 +51,28 @@ const IP_FORWARD: &str = "net/ipv4/ip_forward";
 pub(crate) fn apply(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelError> {
     kernel.record.host = None;
     kernel.record.set(IP_FORWARD, "1")?;
-    host6::forward(kernel, config)?;
+    let hooks = uplinks::current(kernel, config)?;
+    host6::forward(kernel, config, hooks.names())?;
     reserve(kernel, config)?;
     let (device, peer) = wire(kernel.netlink, config)?;
-    put_maps(kernel, config, &device, &peer)?;
+    put_maps(kernel, config, &hooks, &device, &peer)?;
     kernel.programs.attach(program::ENDPOINT, &peer)?;
     claim_tunnel_port(kernel, config)?;
-    hook_uplinks(kernel, config)?;
-    xdp::apply(&mut kernel.overlay(), config)?;
+    hooks.attach(kernel)?;
+    xdp::apply(&mut kernel.overlay(), &hooks.config)?;
     kernel.programs.attach_sockets(cgroup::v2_root()?)?;
-    egress::apply(config, kernel.record)?;
+    kernel.record.firewall.apply(&hooks.tables())?;
     kernel.record.host = Some(config.clone());
     kernel.record.save()
+}
+
+/// The packet filter's part of [`apply`].
+pub(crate) fn repair_firewall(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelError> {
+    if kernel.record.firewall.is_current() {
+        return Ok(());
+    }
+    let tables = uplinks::current(kernel, config)?.tables();
+    if kernel.record.firewall.apply(&tables)? { kernel.record.save() } else { Ok(()) }
 }
 
 /// Everything of [`apply`] undone; whatever is missing is fine.
@@ -65,14 +81,14 @@ pub(crate) fn remove(kernel: &mut HostState) -> Result<(), KernelError> {
         kernel.netlink.delete(name).attempt(|| format!("delete device {name}"))?;
     }
     xdp::remove(&mut kernel.overlay())?;
-    for program in [program::UPLINK_INGRESS, program::UPLINK_EGRESS] {
-        let hooked = kernel.programs.attached_to(program);
-        let configured = kernel.uplinks();
-        for uplink in hooked.iter().chain(&configured) {
-            kernel.programs.detach(program, uplink)?;
-        }
+    for name in kernel.uplinks() {
+        kernel.record.hooks.entry(name).or_default();
     }
-    egress::remove(kernel.node_id, kernel.record)?;
+    uplinks::detach_except(kernel, &[])?;
+    kernel.record.firewall.remove(kernel.node_id)?;
+    if std::mem::take(&mut kernel.record.docker_rule) {
+        iptables::delete_docker_rules();
+    }
     kernel.record.restore()
 }
 
@@ -87,7 +103,10 @@ fn reserve(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelErro
 fn wire(netlink: &mut Netlink, config: &HostConfig) -> Result<(Device, Device), KernelError> {
     let mac = endpoint_mac(be(config.overlay_ip)).bytes();
     if netlink.device(HOST_DEVICE).attempt(|| "look up remuda0")?.is_none() {
-        let pair = LinkVeth::new(HOST_DEVICE, HOST_PEER).mtu(config.endpoint_mtu.into()).build();
+        // udev replaces the MAC address of a device that was created without one.
+        let peer = LinkUnspec::new_with_name(HOST_PEER).address(GATEWAY_MAC.bytes().to_vec()).build();
+        let pair = LinkVeth::new(HOST_DEVICE, HOST_PEER).address(mac.to_vec()).mtu(config.endpoint_mtu.into());
+        let pair = pair.set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
         netlink.create(pair).attempt(|| "create the veth pair remuda0 and remuda0p")?;
     }
     for (name, mac) in [(HOST_PEER, GATEWAY_MAC.bytes()), (HOST_DEVICE, mac)] {
@@ -157,11 +176,19 @@ fn route(netlink: &mut Netlink, device: u32, config: &HostConfig) -> std::io::Re
     wanted.into_iter().try_for_each(|pool| netlink.add_route(pool, GATEWAY, device, Some(config.overlay_ip), None))
 }
 
+/// Everything that is routed through `remuda0`: the pools, and the relay address of published ports.
 fn pools(config: &HostConfig) -> Vec<(Ipv4Addr, u8)> {
-    config.overlay_pools.iter().chain(&config.vip_pools).map(|p| (p.network(), p.prefix())).collect()
+    let pools = config.overlay_pools.iter().chain(&config.vip_pools).map(|p| (p.network(), p.prefix()));
+    pools.chain([(RELAY_OCTETS.into(), 32)]).collect()
 }
 
-fn put_maps(kernel: &mut HostState, config: &HostConfig, device: &Device, peer: &Device) -> Result<(), KernelError> {
+fn put_maps(
+    kernel: &mut HostState,
+    config: &HostConfig,
+    hooks: &Hooks,
+    device: &Device,
+    peer: &Device,
+) -> Result<(), KernelError> {
     let what = || "write this host's entries to the eBPF maps";
     let key = LocalKey { vni: config.vni, ip_be: be(config.overlay_ip) };
     let mac = endpoint_mac(key.ip_be);
@@ -176,7 +203,7 @@ fn put_maps(kernel: &mut HostState, config: &HostConfig, device: &Device, peer: 
     };
     kernel.maps.endpoints.insert(peer.index, Raw(endpoint), 0).attempt(what)?;
     host6::put_routes(kernel, config)?;
-    let host = encode(kernel, config, device)?;
+    let host = encode(kernel, config, hooks, device)?;
     kernel.maps.host.set(0, Raw(host), 0).attempt(what)?;
     let local = Local { ifindex: device.index, mac, id: config.endpoint_id, flags: ENDPOINT_HOST, netns_id: 0 };
     kernel.maps.local4.insert(Raw(key), Raw(local), 0).attempt(what)?;
@@ -232,10 +259,13 @@ fn inside(config: &HostConfig) -> ([Pool; POOLS], u16) {
 }
 
 /// The programs' view of `config`. The other flags and the ring generation belong to the balancer and are kept.
-fn encode(kernel: &mut HostState, config: &HostConfig, device: &Device) -> Result<Host, KernelError> {
+fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &Device) -> Result<Host, KernelError> {
     let now = kernel.maps.host.get(&0, 0).attempt(|| "read map HOST")?.0;
-    let uplinks: Vec<Device> = config.uplinks.iter().filter_map(|u| kernel.netlink.device(u).ok().flatten()).collect();
-    let redirects = if uplinks.iter().any(|uplink| uplink.kind == "veth") { HOST_XDP_REDIRECTS } else { 0 };
+    let redirects = if hooks.has_xdp_on_veth() { HOST_XDP_REDIRECTS } else { 0 };
+    // The fleet's MTU follows the narrowest path, which may be narrower than this host's interfaces.
+    let mtu_bytes = hooks.mtu_bytes.map_or(0, |mtu| mtu.min(u32::from(config.endpoint_mtu) + u32::from(TUNNEL_BYTES)));
+    let is_closed = kernel.interfaces.is_some_and(|interfaces| interfaces.is_tunnel_address_closed);
+    let closed = if is_closed { HOST_TUNNEL_ADDRESS_CLOSED } else { 0 };
     let (pools, more) = inside(config);
     Ok(Host {
         abi_version: remuda_abi::ABI_VERSION,
@@ -248,12 +278,11 @@ fn encode(kernel: &mut HostState, config: &HostConfig, device: &Device) -> Resul
         hash_seed: (config.hash_seed ^ (config.hash_seed >> 32)) as u32,
         tunnel_port_be: config.tunnel_port.to_be(),
         node_id: config.node_id,
-        uplink_mtu_bytes: uplinks
-            .iter()
-            .map(|uplink| uplink.mtu)
-            .min()
-            .map_or(0, |mtu| mtu.min(u16::MAX.into()) as u16),
-        flags: now.flags & !(HOST_MORE_POOLS | HOST_XDP_REDIRECTS) | more | redirects,
+        uplink_mtu_bytes: mtu_bytes.min(u16::MAX.into()) as u16,
+        flags: now.flags & !(HOST_MORE_POOLS | HOST_XDP_REDIRECTS | HOST_TUNNEL_ADDRESS_CLOSED)
+            | more
+            | redirects
+            | closed,
         ring_generation: now.ring_generation,
         prefix6_be: host6::prefix_be(config),
         node_ip6_be: host6::own_address(config),
@@ -272,6 +301,9 @@ fn claim_tunnel_port(kernel: &mut HostState, config: &HostConfig) -> Result<(), 
             config.tunnel_port
         )
     };
+    if kernel.netlink.device(GRO_DEVICE).attempt(what)?.is_some_and(|device| device.vxlan_port != config.tunnel_port) {
+        kernel.netlink.delete(GRO_DEVICE).attempt(what)?;
+    }
     if kernel.netlink.device(GRO_DEVICE).attempt(what)?.is_none() {
         let vxlan = LinkMessageBuilder::<LinkVxlan>::new(GRO_DEVICE)
             .collect_metadata(true)
@@ -287,21 +319,6 @@ fn claim_tunnel_port(kernel: &mut HostState, config: &HostConfig) -> Result<(), 
     kernel.netlink.set(LinkUnspec::new_with_name(GRO_DEVICE).up().build()).attempt(what)
 }
 
-fn hook_uplinks(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelError> {
-    for program in [program::UPLINK_INGRESS, program::UPLINK_EGRESS] {
-        for name in &config.uplinks {
-            let device = existing(kernel.netlink, name)?;
-            kernel.programs.attach(program, &device)?;
-        }
-        for name in kernel.programs.attached_to(program) {
-            if !config.uplinks.iter().any(|u| u.replace('.', ":") == name) {
-                kernel.programs.detach(program, &name)?;
-            }
-        }
-    }
-    Ok(())
-}
-
 /// What is wrong with the host, as one line; `None` when everything is as `config` says.
 pub(crate) fn defect(kernel: &mut HostState, config: &HostConfig) -> Result<Option<String>, KernelError> {
     let devices = kernel.netlink.devices().attempt(|| "list devices")?;
@@ -312,23 +329,23 @@ pub(crate) fn defect(kernel: &mut HostState, config: &HostConfig) -> Result<Opti
     if find(GRO_DEVICE).is_none() {
         return Ok(Some(format!("{GRO_DEVICE} is missing or down")));
     }
-    if encode(kernel, config, &device)? != kernel.maps.host.get(&0, 0).attempt(|| "read map HOST")?.0 {
+    if device.mac != endpoint_mac(be(config.overlay_ip)).bytes() || peer.mac != GATEWAY_MAC.bytes() {
+        return Ok(Some("the MAC address of remuda0 or remuda0p was changed".into()));
+    }
+    let hooks = Hooks::select(kernel, config, &devices)?;
+    if encode(kernel, config, &hooks, &device)? != kernel.maps.host.get(&0, 0).attempt(|| "read map HOST")?.0 {
         return Ok(Some("the eBPF programs have different settings".into()));
     }
-    if device.mtu != u32::from(config.endpoint_mtu) {
-        return Ok(Some(format!("remuda0 has MTU {}", device.mtu)));
+    if let Some(end) = [&device, &peer].into_iter().find(|end| end.mtu != u32::from(config.endpoint_mtu)) {
+        return Ok(Some(format!("{} has MTU {}", end.name, end.mtu)));
     }
-    let mut hooks = vec![(program::ENDPOINT, Some(peer)), (program::ENDPOINT, find(GRO_DEVICE))];
-    for uplink in &config.uplinks {
-        hooks.push((program::UPLINK_INGRESS, devices.iter().find(|d| d.name == *uplink).cloned()));
-        hooks.push((program::UPLINK_EGRESS, devices.iter().find(|d| d.name == *uplink).cloned()));
+    if ![Some(peer), find(GRO_DEVICE)].iter().flatten().all(|d| kernel.programs.is_attached(program::ENDPOINT, d)) {
+        return Ok(Some(format!("program {} is not attached to every interface", program::ENDPOINT)));
     }
-    for (program, device) in hooks {
-        if !device.is_some_and(|d| kernel.programs.is_attached(program, &d)) {
-            return Ok(Some(format!("program {program} is not attached to every interface")));
-        }
+    if let Some(defect) = hooks.defect(kernel) {
+        return Ok(Some(defect));
     }
-    if let Some(defect) = xdp::defect(&mut kernel.overlay(), config, &devices)? {
+    if let Some(defect) = xdp::defect(&mut kernel.overlay(), &hooks.config, &devices)? {
         return Ok(Some(defect));
     }
     wiring_defect(kernel, config, device.index)
@@ -343,6 +360,13 @@ fn wiring_defect(kernel: &mut HostState, config: &HostConfig, device: u32) -> Re
     if !pools(config).iter().all(|pool| routes.iter().any(|(destination, _)| destination == pool)) {
         return Ok(Some("a route through remuda0 is missing".into()));
     }
+    let neighbours = kernel.netlink.neighbours().attempt(|| "list neighbours")?;
+    if neighbours.get(&NextHop { interface: device, address: GATEWAY }) != Some(&GATEWAY_MAC.bytes()) {
+        return Ok(Some("the neighbour entry of remuda0's gateway is missing".into()));
+    }
+    if kernel.record.may_lack_reserved_ports() {
+        reserve(kernel, config)?;
+    }
     if settings::read(IP_FORWARD)? != "1" {
         return Ok(Some("ip_forward is off".into()));
     }
@@ -352,7 +376,7 @@ fn wiring_defect(kernel: &mut HostState, config: &HostConfig, device: u32) -> Re
     if !kernel.programs.sockets_attached() {
         return Ok(Some("socket hooks are missing".into()));
     }
-    if !egress::is_applied(config) {
+    if !tables::exist(&tables::name(config.node_id), config.prefix6.is_some()) {
         return Ok(Some("the nftables table is missing".into()));
     }
     Ok(None)

@@ -4,6 +4,7 @@
 //!
 //! - [`host`]: `remuda0`, uplink hooks, egress NAT and container interfaces
 //! - [`lb`], [`conntrack`], [`overlay`]: the load balancer, connection tracking and the path to other hosts
+//! - [`firewall`]: our nftables tables, and our rules in the host's own firewall
 //! - [`bpf`], [`netlink`]: loading, pinning and reading programs and maps; devices, routes and sockets
 //!
 //! [`observe`] and [`counts`] read the result. [`live`] reads the maps without the lock.
@@ -16,13 +17,16 @@ mod bpf;
 mod conntrack;
 mod counts;
 mod error;
+mod firewall;
 mod host;
+mod interfaces;
 mod lb;
 pub mod live;
 pub mod names;
 pub mod netlink;
 mod observe;
 mod overlay;
+mod repair;
 mod settings;
 
 use std::collections::{BTreeMap, HashMap};
@@ -46,8 +50,10 @@ pub use self::conntrack::flows::Breaker;
 use self::conntrack::reap::{self, Reaper};
 use self::error::Attempt;
 pub use self::error::KernelError;
+pub use self::firewall::firewalld;
 use self::host::endpoint;
 use self::host::state::HostState;
+pub use self::interfaces::Interfaces;
 use self::lb::audit::{self, Audit};
 use self::lb::balance::{self, Balance};
 pub use self::lb::refusals;
@@ -55,6 +61,7 @@ use self::lb::state::LbState;
 use self::lb::{clients, locals};
 use self::names::NameMaps;
 pub use self::netlink::namespace::inside;
+pub use self::netlink::netfilter::nat_failures;
 pub use self::netlink::watch::Watch;
 use self::netlink::{Netlink, sockets};
 use self::overlay::state::OverlayState;
@@ -92,6 +99,7 @@ pub struct KernelOptions {
 pub struct Kernel {
     node_id: u16,
     options_uplinks: Vec<String>,
+    interfaces: Option<Interfaces>,
     maps: Maps,
     programs: Programs,
     netlink: Netlink,
@@ -135,6 +143,7 @@ impl Kernel {
         let mut kernel = Kernel {
             node_id: options.node_id,
             options_uplinks: options.uplinks,
+            interfaces: None,
             maps,
             programs,
             netlink,
@@ -173,7 +182,7 @@ impl Kernel {
             if self.maps.endpoints.get(&device.index, 0).is_ok() {
                 self.programs.attach(program::ENDPOINT, &device)?;
             }
-            if uplinks.contains(&device.name) {
+            if uplinks.contains(&device.name) || self.record.hooks.get(&device.name) == Some(&device.index) {
                 self.programs.attach(program::UPLINK_INGRESS, &device)?;
                 self.programs.attach(program::UPLINK_EGRESS, &device)?;
             }
@@ -243,6 +252,7 @@ impl Kernel {
     /// Forgets flows whose time is over, in one part of each table; the next call goes on from there. Returns how many
     /// entries that were.
     pub fn reap_flows(&mut self) -> Result<usize, KernelError> {
+        lb::outbound::sweep(&mut self.lb())?;
         reap::reap(&mut self.maps, &mut self.reaper)
     }
 
@@ -281,7 +291,20 @@ impl Kernel {
     fn host_setup(&mut self) -> HostState<'_> {
         let Kernel { maps, programs, netlink, record, options_uplinks, xdp, ways, .. } = self;
         let (node_id, flow_rates, xdp_wanted) = (self.node_id, self.flow_rates, self.xdp_wanted);
-        HostState { node_id, maps, programs, netlink, record, options_uplinks, flow_rates, xdp_wanted, xdp, ways }
+        let interfaces = self.interfaces.as_ref();
+        HostState {
+            node_id,
+            maps,
+            programs,
+            netlink,
+            record,
+            options_uplinks,
+            interfaces,
+            flow_rates,
+            xdp_wanted,
+            xdp,
+            ways,
+        }
     }
 }
 

@@ -2,7 +2,9 @@
 //!
 //! Blocking on purpose: an answer takes microseconds, and the same code serves the threads that enter containers.
 
+pub mod inventory;
 pub(crate) mod namespace;
+pub(crate) mod netfilter;
 mod netlink6;
 pub(crate) mod sockets;
 pub(crate) mod watch;
@@ -12,7 +14,9 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use netlink_packet_route::address::AddressAttribute;
-use netlink_packet_route::link::{LinkAttribute, LinkFlags, LinkInfo, LinkMessage, LinkXdp, XdpAttached};
+use netlink_packet_route::link::{
+    InfoData, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage, LinkXdp, XdpAttached,
+};
 use netlink_packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourExtFlags, NeighbourMessage, NeighbourState,
 };
@@ -52,6 +56,8 @@ pub struct Device {
     pub(crate) is_up: bool,
     /// Index of the bridge or bond that this device is a port of; 0 = none.
     pub controller: u32,
+    /// The UDP port of a VXLAN device; otherwise 0.
+    pub(crate) vxlan_port: u16,
 }
 
 /// An XDP program on a device.
@@ -312,7 +318,7 @@ fn as_device(message: RouteNetlinkMessage) -> Option<Device> {
             LinkAttribute::Link(index) => device.peer_index = index,
             // The kernel gives it when a pair spans two namespaces; -1 = none.
             LinkAttribute::LinkNetNsId(id) => device.peer_netns_id = u32::try_from(id).map_or(0, |id| id + 1),
-            LinkAttribute::LinkInfo(parts) => device.kind = kind_of(&parts),
+            LinkAttribute::LinkInfo(parts) => (device.kind, device.vxlan_port) = (kind_of(&parts), vxlan_port(&parts)),
             _ => {}
         }
     }
@@ -343,6 +349,15 @@ fn kind_of(parts: &[LinkInfo]) -> String {
         _ => None,
     });
     kind.unwrap_or_default()
+}
+
+fn vxlan_port(parts: &[LinkInfo]) -> u16 {
+    let port = |option: &InfoVxlan| if let InfoVxlan::Port(port) = option { Some(*port) } else { None };
+    let of_part = |part: &LinkInfo| match part {
+        LinkInfo::Data(InfoData::Vxlan(options)) => options.iter().find_map(port),
+        _ => None,
+    };
+    parts.iter().find_map(of_part).unwrap_or(0)
 }
 
 fn destination_of(route: &RouteMessage) -> (Ipv4Addr, u8) {

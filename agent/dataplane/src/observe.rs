@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ipnetwork::Ipv4Network;
-use remuda_abi::endpoint::{ENDPOINT_HOST, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Local, LocalKey};
+use remuda_abi::addr::GATEWAY_MAC;
+use remuda_abi::endpoint::{ENDPOINT_HOST, ENDPOINT_LINK_LOCAL, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Local, LocalKey};
 use remuda_abi::names::program;
 use remuda_agent_model::action::{Node, Route};
 use remuda_agent_model::observed::{ObservedKernel, Plugged};
@@ -78,6 +79,7 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
             && local.ifindex == device.index
             && local.netns_id == device.peer_netns_id
             && device.is_up
+            && device.mac == GATEWAY_MAC.bytes()
             && device.mtu == entry.mtu_bytes
             && socket_ids.contains(&id)
             && kernel.programs.is_attached(program::ENDPOINT, device);
@@ -87,7 +89,7 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
             has_ipv6: entry.flags & ENDPOINT_V6 != 0,
             mtu: device.mtu.try_into().ok()?,
             no_egress: entry.flags & ENDPOINT_NO_EGRESS != 0,
-            link_local: false,
+            link_local: entry.flags & ENDPOINT_LINK_LOCAL != 0,
         };
         fits.then(|| (ip_of(entry.ip_be), plugged))
     });

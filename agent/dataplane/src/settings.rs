@@ -11,6 +11,7 @@ use remuda_sys::durable;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Attempt, KernelError};
+use crate::firewall::Firewall;
 
 /// Where a local endpoint's sockets live.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,18 @@ pub(crate) struct Record {
     pub(crate) namespaces: BTreeMap<Ipv4Addr, Namespace>,
     /// We put the accept rules into Docker's user chain.
     pub(crate) docker_rule: bool,
+    /// Our entries in the packet filter. Unlike `docker_rule`, this lists each rule.
+    #[serde(default, skip_serializing_if = "Firewall::is_empty")]
+    pub(crate) firewall: Firewall,
+    /// The interfaces that have the uplink programs: name and index.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) hooks: BTreeMap<String, u32>,
+    /// Indexes of optional interfaces that rejected the programs.
+    #[serde(skip)]
+    pub(crate) unhookable: BTreeSet<u32>,
+    /// `ip_local_reserved_ports` as it was when it last contained our ports.
+    #[serde(skip)]
+    reserved_list: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -111,6 +124,7 @@ impl Record {
         let ours: BTreeSet<u16> = wanted.difference(&foreign).copied().collect();
         let all: BTreeSet<u16> = foreign.union(&ours).copied().collect();
         if ports(&current) == all && self.reserved == ours {
+            self.reserved_list = Some(current);
             return Ok(());
         }
         self.reserved.extend(&ours);
@@ -118,6 +132,11 @@ impl Record {
         write(RESERVED_PORTS, &ranges(&all))?;
         self.reserved = ours;
         self.save()
+    }
+
+    /// Whether the list of reserved ports has changed since it was last found complete.
+    pub(crate) fn may_lack_reserved_ports(&self) -> bool {
+        read(RESERVED_PORTS).ok() != self.reserved_list
     }
 
     /// Puts back every value that is still as we left it.

@@ -7,7 +7,9 @@ use std::path::Path;
 
 use netlink_packet_route::link::{InfoData, InfoVeth, LinkAttribute};
 use remuda_abi::addr::{GATEWAY_MAC, endpoint_mac};
-use remuda_abi::endpoint::{ENDPOINT_HOST, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Endpoint, Local, LocalKey};
+use remuda_abi::endpoint::{
+    ENDPOINT_HOST, ENDPOINT_LINK_LOCAL, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Endpoint, Local, LocalKey,
+};
 use remuda_abi::names::program;
 use remuda_agent_model::action::Plug;
 use rtnetlink::{LinkUnspec, LinkVeth};
@@ -74,7 +76,9 @@ fn wire(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelE
 
     let key = LocalKey { vni: config.vni, ip_be: be(plug.ip) };
     let mac = endpoint_mac(key.ip_be);
-    let flags = if plug.no_egress { ENDPOINT_NO_EGRESS } else { 0 } | if plug.ip6.is_some() { ENDPOINT_V6 } else { 0 };
+    let flags = if plug.no_egress { ENDPOINT_NO_EGRESS } else { 0 }
+        | if plug.ip6.is_some() { ENDPOINT_V6 } else { 0 }
+        | if plug.link_local { ENDPOINT_LINK_LOCAL } else { 0 };
     let endpoint =
         Endpoint { ip_be: key.ip_be, id: plug.endpoint_id, vni: config.vni, mac, flags, mtu_bytes: plug.mtu.into() };
     kernel.maps.endpoints.insert(device.index, Raw(endpoint), 0).attempt(what)?;
@@ -118,8 +122,8 @@ fn create_pair(netlink: &mut Netlink, plug: &Plug, netns: &Path, name: &str) -> 
         .setns_by_fd(namespace.as_raw_fd())
         .build();
     inner.attributes.retain(|a| !matches!(a, LinkAttribute::IfAlias(_)));
-    let pair = LinkVeth::new(name, INSIDE).mtu(plug.mtu.into()).set_info_data(InfoData::Veth(InfoVeth::Peer(inner)));
-    netlink.create(pair.build())
+    let pair = LinkVeth::new(name, INSIDE).address(GATEWAY_MAC.bytes().to_vec()).mtu(plug.mtu.into());
+    netlink.create(pair.set_info_data(InfoData::Veth(InfoVeth::Peer(inner))).build())
 }
 
 /// A pair left there by an endpoint before this one.

@@ -37,14 +37,19 @@ pub(crate) fn own_address(config: &HostConfig) -> Ip6 {
 
 /// Before devices are made, so that they inherit it, and before the programs are told. A host that forwards takes no more router advertisements, unless it
 /// is told to: those of the uplinks it took before it takes still.
-pub(crate) fn forward(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelError> {
+pub(crate) fn forward<'a>(
+    kernel: &mut HostState,
+    config: &HostConfig,
+    uplinks: impl Iterator<Item = &'a str>,
+) -> Result<(), KernelError> {
     if config.prefix6.is_none() {
         return Ok(());
     }
     kernel.programs.serve_ipv6(kernel.maps)?;
-    for uplink in &config.uplinks {
-        let name = format!("net/ipv6/conf/{}/accept_ra", uplink.replace('.', "/"));
-        if settings::read(&name)? == "1" {
+    for uplink in uplinks {
+        let name = format!("net/ipv6/conf/{uplink}/accept_ra");
+        // An interface with an MTU below 1280 has no IPv6 settings.
+        if settings::read(&name).is_ok_and(|value| value == "1") {
             kernel.record.set(&name, "2")?;
         }
     }

@@ -7,6 +7,7 @@ use remuda_agent_model::options::{FlowRates, Xdp};
 
 use crate::bpf::maps::Maps;
 use crate::bpf::programs::Programs;
+use crate::interfaces::Interfaces;
 use crate::netlink::Netlink;
 use crate::overlay::state::OverlayState;
 use crate::overlay::xdp::Uplink;
@@ -20,6 +21,8 @@ pub(crate) struct HostState<'a> {
     pub(crate) netlink: &'a mut Netlink,
     pub(crate) record: &'a mut Record,
     pub(crate) options_uplinks: &'a [String],
+    /// None = the uplinks are those of the host's settings.
+    pub(crate) interfaces: Option<&'a Interfaces>,
     pub(crate) flow_rates: FlowRates,
     pub(crate) xdp_wanted: Xdp,
     pub(crate) xdp: &'a mut BTreeMap<String, Uplink>,

@@ -10,8 +10,12 @@ use super::sockets::messages;
 /// Groups and messages of rtnetlink(7).
 const LINK_GROUP: u32 = 1;
 const NEIGHBOUR_GROUP: u32 = 4;
+const ADDRESS4_GROUP: u32 = 0x10;
+const ADDRESS6_GROUP: u32 = 0x100;
 const ROUTE4_GROUP: u32 = 0x40;
 const RTM_DELLINK: u16 = 17;
+/// More notifications than fit the socket's buffer.
+const DISCARD_MAX: usize = 4096;
 
 /// Hears of changes in the network namespace it was opened in.
 pub struct Watch {
@@ -29,6 +33,21 @@ impl Watch {
     /// Of devices, routes and neighbours: everything that says where a packet leaves.
     pub fn ways() -> io::Result<Watch> {
         Self::open(LINK_GROUP | NEIGHBOUR_GROUP | ROUTE4_GROUP, None)
+    }
+
+    /// Watches devices, addresses and routes.
+    pub fn interfaces() -> io::Result<Watch> {
+        Self::open(LINK_GROUP | ADDRESS4_GROUP | ADDRESS6_GROUP | ROUTE4_GROUP, None)
+    }
+
+    /// Discards the queued notifications, for a caller that is about to read the whole state.
+    pub fn discard(&self) {
+        for _ in 0..DISCARD_MAX {
+            let received = self.socket.get_ref().recv_from_full();
+            if received.is_err_and(|error| error.raw_os_error() != Some(libc::ENOBUFS)) {
+                return;
+            }
+        }
     }
 
     fn open(groups: u32, kind: Option<u16>) -> io::Result<Watch> {

@@ -1,0 +1,132 @@
+//! Our rules in the `filter` table of iptables and ip6tables, which Docker and ufw use.
+
+use super::command::run;
+
+/// Outbound connections of containers, and their replies.
+const FORWARD_RULES: [&str; 2] = ["-i remuda0 -j ACCEPT", "-o remuda0 -j ACCEPT"];
+/// Queries to the DNS server, and probes from other hosts. Both use IPv4 only.
+const INPUT_RULES: [&str; 3] = [
+    "-i remuda0 -p udp -m udp --dport 53 -j ACCEPT",
+    "-i remuda0 -p tcp -m tcp --dport 53 -j ACCEPT",
+    "-i remuda0 -p icmp -j ACCEPT",
+];
+const DOCKER_CHAIN: &str = "DOCKER-USER";
+/// Rules at which a chain starts to log and reject everything that is left.
+const CATCH_ALLS: [&str; 4] = ["-j DROP", "-j REJECT", "-j ufw-after-", "-j ufw6-after-"];
+/// How long to wait for the lock of the legacy iptables, in seconds.
+const WAIT: [&str; 2] = ["-w", "2"];
+
+/// One rule to insert.
+#[derive(Debug, PartialEq, Eq)]
+struct Insertion {
+    chain: &'static str,
+    /// Starts at 1.
+    position: usize,
+    rule: &'static str,
+    /// The rule exists behind a catch-all rule, where it has no effect, and is deleted there first.
+    is_move: bool,
+}
+
+/// Adds the rules that are needed and missing. Returns each as `PROGRAM CHAIN RULE`.
+///
+/// Failures are only logged: the host may have no iptables, and `remuda doctor` reports blocked traffic.
+pub(super) fn admit(has_ipv6: bool) -> Vec<String> {
+    let mut added = Vec::new();
+    for (program, input_rules) in
+        [("iptables", &INPUT_RULES[..]), ("ip6tables", &[])].iter().take(1 + usize::from(has_ipv6))
+    {
+        let Ok(listing) = iptables(program, "-S") else { continue };
+        for Insertion { chain, position, rule, is_move } in plan(&listing, input_rules) {
+            let name = format!("{program} {chain} {rule}");
+            if is_move {
+                delete(&name);
+            }
+            match iptables(program, &format!("-I {chain} {position} {rule}")) {
+                Ok(_) => {
+                    tracing::info!("added the firewall rule `{name}`");
+                    added.push(name);
+                }
+                Err(error) => tracing::warn!(%error, "cannot add the firewall rule `{name}`"),
+            }
+        }
+    }
+    added
+}
+
+/// Deletes a rule that [`admit`] returned, if it still exists.
+pub(super) fn delete(name: &str) {
+    if let Some((program @ ("iptables" | "ip6tables"), rule)) = name.split_once(' ') {
+        let _ = iptables(program, &format!("-D {rule}"));
+    }
+}
+
+/// Deletes the rules of an agent that only recorded whether it had added any.
+pub(crate) fn delete_docker_rules() {
+    FORWARD_RULES.iter().for_each(|rule| delete(&format!("iptables {DOCKER_CHAIN} {rule}")));
+}
+
+fn iptables(program: &str, words: &str) -> std::io::Result<String> {
+    run(program, &WAIT.into_iter().chain(words.split(' ')).collect::<Vec<_>>(), "")
+}
+
+/// The insertions for the output of `iptables -S`. A built-in chain gets rules only if it denies by default, and they
+/// go after the administrator's own, so that a specific `DROP` still applies.
+fn plan(listing: &str, input_rules: &[&'static str]) -> Vec<Insertion> {
+    let mut insertions = before_catch_all(listing, "INPUT", input_rules);
+    if listing.lines().any(|line| line.strip_prefix("-N ") == Some(DOCKER_CHAIN)) {
+        let present = rules(listing, DOCKER_CHAIN);
+        let missing = FORWARD_RULES.into_iter().filter(|rule| !present.contains(rule));
+        insertions.extend(missing.map(|rule| Insertion { chain: DOCKER_CHAIN, position: 1, rule, is_move: false }));
+    }
+    if !rules(listing, "FORWARD").iter().any(|rule| rule.strip_prefix("-j ") == Some(DOCKER_CHAIN)) {
+        insertions.extend(before_catch_all(listing, "FORWARD", &FORWARD_RULES));
+    }
+    insertions
+}
+
+fn before_catch_all(listing: &str, chain: &'static str, wanted: &[&'static str]) -> Vec<Insertion> {
+    let present = rules(listing, chain);
+    let catch_all = present.iter().position(|rule| CATCH_ALLS.iter().any(|start| rule.starts_with(start)));
+    let policy = format!("-P {chain} DROP");
+    let Some(end) = catch_all.or_else(|| listing.lines().any(|line| line == policy).then_some(present.len())) else {
+        return Vec::new();
+    };
+    let missing = wanted.iter().filter(|rule| !present[..end].contains(rule));
+    missing.map(|&rule| Insertion { chain, position: end + 1, rule, is_move: present.contains(&rule) }).collect()
+}
+
+fn rules<'a>(listing: &'a str, chain: &str) -> Vec<&'a str> {
+    let start = format!("-A {chain} ");
+    listing.lines().filter_map(|line| line.strip_prefix(start.as_str())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn places(listing: &str) -> Vec<(&'static str, usize, bool)> {
+        plan(listing, &INPUT_RULES[..1]).iter().map(|step| (step.chain, step.position, step.is_move)).collect()
+    }
+
+    #[test]
+    fn an_open_firewall_gets_no_rules() {
+        assert_eq!(places("-P INPUT ACCEPT\n-P FORWARD ACCEPT\n-A INPUT -s 192.0.2.7/32 -j DROP\n"), []);
+    }
+
+    #[test]
+    fn rules_go_after_those_of_the_administrator_and_before_the_default_deny() {
+        let ufw = "-P INPUT DROP\n-P FORWARD DROP\n-A INPUT -j ufw-before-input\n-A INPUT -j ufw-after-input\n";
+        assert_eq!(places(ufw), [("INPUT", 2, false), ("FORWARD", 1, false), ("FORWARD", 1, false)]);
+        let rejecting = "-P INPUT ACCEPT\n-A INPUT -j REJECT --reject-with icmp-host-prohibited\n";
+        assert_eq!(places(rejecting), [("INPUT", 1, false)]);
+        assert_eq!(places(&format!("{rejecting}-A INPUT {}\n", INPUT_RULES[0])), [("INPUT", 1, true)]);
+        assert_eq!(places(&format!("-A INPUT {}\n{rejecting}", INPUT_RULES[0])), []);
+    }
+
+    #[test]
+    fn forwarding_is_admitted_in_dockers_chain_if_packets_reach_it() {
+        let docker = "-P FORWARD DROP\n-N DOCKER-USER\n-A DOCKER-USER -i remuda0 -j ACCEPT\n";
+        assert_eq!(places(&format!("{docker}-A FORWARD -j DOCKER-USER\n")), [(DOCKER_CHAIN, 1, false)]);
+        assert_eq!(places(docker), [(DOCKER_CHAIN, 1, false), ("FORWARD", 1, false), ("FORWARD", 1, false)]);
+    }
+}

@@ -1,0 +1,109 @@
+//! Read-only queries to nftables and conntrack over netlink. They take microseconds, whereas `nft` needs milliseconds
+//! to start.
+
+use std::io;
+
+use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
+use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
+
+use super::sockets::messages;
+
+/// The high byte of a message type is the subsystem (linux/netfilter/nfnetlink.h).
+const NFT_MSG_GETTABLE: u16 = 10 << 8 | 1;
+const NFT_MSG_GETCHAIN: u16 = 10 << 8 | 4;
+const NFT_MSG_GETGEN: u16 = 10 << 8 | 16;
+const IPCTNL_MSG_CT_GET_STATS_CPU: u16 = 1 << 8 | 4;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
+const NFTA_TABLE_NAME: u16 = 1;
+const NFTA_CHAIN_TABLE: u16 = 1;
+const NFTA_CHAIN_NAME: u16 = 3;
+const NFTA_GEN_ID: u16 = 1;
+const CTA_STATS_INSERT_FAILED: u16 = 9;
+/// `struct nfgenmsg`: family, version and resource.
+const FAMILY_HEADER_BYTES: usize = 4;
+
+/// Whether the table exists. `family` is an `NFPROTO_*` value.
+pub(crate) fn has_table(family: libc::c_int, table: &str) -> bool {
+    request(NFT_MSG_GETTABLE, 0, family, &[(NFTA_TABLE_NAME, table)]).is_ok()
+}
+
+/// Whether the chain exists.
+pub(crate) fn has_chain(family: libc::c_int, table: &str, chain: &str) -> bool {
+    request(NFT_MSG_GETCHAIN, 0, family, &[(NFTA_CHAIN_TABLE, table), (NFTA_CHAIN_NAME, chain)]).is_ok()
+}
+
+/// A number that changes with every change to any nftables table in this network namespace.
+pub(crate) fn generation() -> io::Result<u32> {
+    let replies = request(NFT_MSG_GETGEN, 0, libc::NFPROTO_UNSPEC, &[])?;
+    let found = replies.iter().find_map(|reply| number(reply, NFTA_GEN_ID));
+    found.ok_or_else(|| io::Error::other("the kernel returned no ruleset generation"))
+}
+
+/// The number of new connections that the kernel dropped because their conntrack entry clashed with another. This is
+/// what happens when source NAT finds no free port. The count covers the whole network namespace.
+pub fn nat_failures() -> io::Result<u64> {
+    let per_cpu = request(IPCTNL_MSG_CT_GET_STATS_CPU, NLM_F_DUMP, libc::NFPROTO_UNSPEC, &[])?;
+    Ok(per_cpu.iter().filter_map(|reply| number(reply, CTA_STATS_INSERT_FAILED)).map(u64::from).sum())
+}
+
+/// Sends one request with string attributes and returns the bodies of the replies.
+fn request(kind: u16, flags: u16, family: libc::c_int, attributes: &[(u16, &str)]) -> io::Result<Vec<Vec<u8>>> {
+    let mut body = vec![family as u8, 0, 0, 0];
+    for (attribute, text) in attributes {
+        body.extend((4 + text.len() as u16 + 1).to_ne_bytes());
+        body.extend(attribute.to_ne_bytes());
+        body.extend(text.as_bytes());
+        body.resize((body.len() + 1).next_multiple_of(4), 0);
+    }
+    let length = (16 + body.len() as u32).to_ne_bytes();
+    let message = [&length[..], &kind.to_ne_bytes(), &(NLM_F_REQUEST | flags).to_ne_bytes(), &[0; 8], &body].concat();
+    let mut socket = Socket::new(NETLINK_NETFILTER)?;
+    socket.bind_auto()?;
+    socket.connect(&SocketAddr::new(0, 0))?;
+    socket.send(&message, 0)?;
+    let mut replies = Vec::new();
+    loop {
+        let (bytes, _) = socket.recv_from_full()?;
+        for (kind, body) in messages(&bytes) {
+            match kind {
+                NLMSG_DONE => return Ok(replies),
+                NLMSG_ERROR => {
+                    let code = body.first_chunk().map_or(libc::EIO, |code| -i32::from_ne_bytes(*code));
+                    return Err(io::Error::from_raw_os_error(code));
+                }
+                _ => replies.push(body.to_vec()),
+            }
+        }
+        if flags & NLM_F_DUMP == 0 {
+            return Ok(replies);
+        }
+    }
+}
+
+/// The big-endian 32-bit attribute `wanted` of a reply.
+fn number(reply: &[u8], wanted: u16) -> Option<u32> {
+    let mut rest = reply.get(FAMILY_HEADER_BYTES..)?;
+    loop {
+        let [a, b, c, d] = *rest.first_chunk()?;
+        let (len, kind) = (usize::from(u16::from_ne_bytes([a, b])), u16::from_ne_bytes([c, d]));
+        let value = rest.get(4..len)?;
+        if kind & libc::NLA_TYPE_MASK as u16 == wanted {
+            return value.first_chunk().copied().map(u32::from_be_bytes);
+        }
+        rest = rest.get(len.next_multiple_of(4)..)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attribute_is_found_after_a_padded_one_and_not_in_a_truncated_reply() {
+        let header = |len: u16, kind: u16| [len.to_ne_bytes(), kind.to_ne_bytes()].concat();
+        let reply = [&[0; 4][..], &header(5, 3), b"x\0\0\0", &header(8, 9), &77_u32.to_be_bytes()].concat();
+        assert_eq!((number(&reply, 9), number(&reply, 1)), (Some(77), None));
+        assert_eq!(number(&reply[..reply.len() - 1], 9), None);
+    }
+}
