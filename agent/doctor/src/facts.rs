@@ -1,138 +1,49 @@
 //! This host's uplinks, addresses, routes and listening ports.
 
-use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::Ipv4Addr;
 
-use nix::ifaddrs::getifaddrs;
-use nix::net::if_::InterfaceFlags;
+use ipnetwork::Ipv4Network;
+use remuda_agent_dataplane::netlink::Netlink;
+use remuda_agent_dataplane::netlink::inventory::Inventory;
 use remuda_agent_model::options::AgentOptions;
 
 mod listening;
+mod network;
 
-/// Ports of our own are no listeners of the host.
 pub use listening::{Listener, listeners, listening};
-
-/// This host on the underlay.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Uplinks {
-    /// Interface names.
-    pub names: Vec<String>,
-    /// The tunnel address.
-    pub underlay_ip: Ipv4Addr,
-    /// Every global address on the uplinks.
-    pub frontend_ips: Vec<Ipv4Addr>,
-    /// ... of IPv6.
-    pub frontend_ips6: Vec<Ipv6Addr>,
-    /// The smallest of theirs, bytes.
-    pub mtu: u32,
-}
+pub use network::{Network, Uplinks};
 
 /// Finds the uplinks: those named, else the interfaces with a default route or the advertised address.
 ///
 /// Errors say what is missing and which option tells it.
 pub fn uplinks(options: &AgentOptions) -> Result<Uplinks, String> {
-    let interfaces = interfaces()?;
-    let holder = options.advertise.and_then(|ip| interfaces.iter().find(|(_, i)| i.ips.contains(&ip)));
-    if let (Some(ip), None) = (options.advertise, holder) {
-        return Err(format!("--advertise {ip}: no interface of this host has that address"));
-    }
-    let mut names = options.uplinks.clone();
-    if names.is_empty() {
-        names = default_route_interfaces(&proc_routes());
-        names.extend(holder.map(|(name, _)| name.clone()));
-        names.sort();
-        names.dedup();
-    }
-    if let Some(missing) = names.iter().find(|name| !interfaces.contains_key(*name)) {
-        return Err(format!("--uplink {missing}: this host has no such interface"));
-    }
-    let chosen: Vec<_> = names.iter().filter_map(|name| interfaces.get(name)).collect();
-    let frontend_ips: Vec<_> = chosen.iter().flat_map(|i| &i.ips).copied().filter(is_global).collect();
-    let underlay_ip = options.advertise.or(frontend_ips.first().copied()).ok_or(
-        "no interface has both a default route and an IPv4 address: set the uplink with --uplink and its \
-         address with --advertise",
-    )?;
-    let mtu = names.iter().filter_map(|name| mtu(name)).min().unwrap_or(MTU_ETHERNET_BYTES);
-    let frontend_ips6: Vec<_> = chosen.iter().flat_map(|i| &i.ips6).copied().filter(is_global6).collect();
-    Ok(Uplinks { names, underlay_ip, frontend_ips, frontend_ips6, mtu })
+    network(options).map(|network| network.uplinks)
 }
 
-/// Where nothing else is known.
-const MTU_ETHERNET_BYTES: u32 = 1500;
-
-#[derive(Default)]
-struct Interface {
-    ips: Vec<Ipv4Addr>,
-    ips6: Vec<Ipv6Addr>,
+/// Reads the host and assigns the roles of its interfaces. The errors are those of [`uplinks`].
+pub fn network(options: &AgentOptions) -> Result<Network, String> {
+    network_in(options, &inventory()?)
 }
 
-/// Interfaces that are up, by name.
-fn interfaces() -> Result<BTreeMap<String, Interface>, String> {
-    let mut interfaces: BTreeMap<String, Interface> = BTreeMap::new();
-    for address in getifaddrs().map_err(|error| format!("list interfaces: {error}"))? {
-        if !address.flags.contains(InterfaceFlags::IFF_UP) {
-            continue;
-        }
-        let ip = address.address.as_ref().and_then(|a| a.as_sockaddr_in().map(|a| a.ip()));
-        let ip6 = address.address.as_ref().and_then(|a| a.as_sockaddr_in6().map(|a| a.ip()));
-        let interface = interfaces.entry(address.interface_name).or_default();
-        interface.ips.extend(ip);
-        interface.ips6.extend(ip6);
-    }
-    Ok(interfaces)
+/// Like [`network()`], for a host that was already read.
+pub fn network_in(options: &AgentOptions, host: &Inventory) -> Result<Network, String> {
+    let AgentOptions { advertise, private_ip, mtu_bytes, ref uplinks, .. } = *options;
+    network::choose(network::Flags { advertise, private_ip, uplinks, mtu_bytes }, host)
 }
 
-fn is_global(ip: &Ipv4Addr) -> bool {
-    !ip.is_loopback() && !ip.is_link_local() && !ip.is_unspecified() && !ip.is_multicast()
+/// Reads the host's interfaces, addresses and routes.
+pub fn inventory() -> Result<Inventory, String> {
+    Netlink::open().and_then(|mut netlink| netlink.inventory()).map_err(|error| format!("list interfaces: {error}"))
 }
 
-fn is_global6(ip: &Ipv6Addr) -> bool {
-    !ip.is_loopback() && !ip.is_unicast_link_local() && !ip.is_unspecified() && !ip.is_multicast()
-}
-
-/// A line of `/proc/net/route` (proc(5)); its numbers are hexadecimal as they lie in memory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct ProcRoute {
-    interface: String,
-    destination: Ipv4Addr,
-    prefix_len: u32,
-}
-
-fn proc_routes() -> Vec<ProcRoute> {
-    parse_routes(&std::fs::read_to_string("/proc/net/route").unwrap_or_default())
-}
-
-fn parse_routes(text: &str) -> Vec<ProcRoute> {
-    let number = |field: &str| u32::from_str_radix(field, 16).ok();
-    let route = |line: &str| {
-        let fields: Vec<_> = line.split_whitespace().collect();
-        let destination = number(fields.get(1)?)?;
-        let mask = number(fields.get(7)?)?;
-        let interface = (*fields.first()?).to_owned();
-        Some(ProcRoute {
-            interface,
-            destination: Ipv4Addr::from(destination.to_ne_bytes()),
-            prefix_len: mask.count_ones(),
-        })
-    };
-    text.lines().skip(1).filter_map(route).collect()
-}
-
-fn default_route_interfaces(routes: &[ProcRoute]) -> Vec<String> {
-    routes.iter().filter(|route| route.prefix_len == 0).map(|route| route.interface.clone()).collect()
+/// The networks of this host, which no pool may overlap.
+pub fn host_networks() -> Vec<Ipv4Network> {
+    inventory().map(|host| network::host_networks(&host)).unwrap_or_default()
 }
 
 /// Routes of this host that are not ours, CIDR, without the default route.
 pub fn routes() -> Vec<String> {
-    foreign_routes(&proc_routes())
-}
-
-fn foreign_routes(routes: &[ProcRoute]) -> Vec<String> {
-    let foreign = routes.iter().filter(|route| route.prefix_len != 0 && !route.interface.starts_with("remuda"));
-    let mut list: Vec<_> = foreign.map(|route| format!("{}/{}", route.destination, route.prefix_len)).collect();
-    list.sort();
-    list.dedup();
-    list
+    host_networks().iter().map(ToString::to_string).collect()
 }
 
 /// Of the interface in this network namespace (`/sys/class/net` may show another's).
@@ -161,18 +72,6 @@ mod tests {
     use remuda_sys::machine::{cpu_milli, memory_bytes};
 
     use super::*;
-
-    const ROUTES: &str = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n\
-        eth0\t00000000\t014DA8C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\n\
-        eth0\t004DA8C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n\
-        remuda0\t00002A0A\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n";
-
-    #[test]
-    fn the_uplink_has_the_default_route_and_our_own_routes_are_not_told() {
-        let routes = parse_routes(ROUTES);
-        assert_eq!(default_route_interfaces(&routes), ["eth0"]);
-        assert_eq!(foreign_routes(&routes), ["192.168.77.0/24"]);
-    }
 
     #[test]
     fn the_loopback_interface_has_an_mtu() {

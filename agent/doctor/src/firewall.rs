@@ -5,12 +5,14 @@
 
 pub mod legacy;
 pub mod nft;
+pub mod published;
 mod walk;
 
-use remuda_abi::addr::{API_PORT, GOSSIP_PORT};
+use remuda_abi::addr::{API_PORT, DNS_PORT, GOSSIP_PORT};
 
+use self::walk::name;
 use super::{Finding, Section, Verdict};
-pub use walk::{Action, Base, Chain, Fate, Packet, Rule, Ruleset, Test, walk};
+pub use walk::{Action, Base, Chain, Fate, Packet, Rule, Ruleset, Test, walk, walk_family};
 
 const SECTION: Section = Section("network");
 /// Ours, and leads through nothing that drops.
@@ -21,6 +23,8 @@ const HOST_DEVICE: &str = "remuda0";
 const DOCKER_CHAIN: &str = "DOCKER-USER";
 /// What containers do outside, as an example.
 const HTTPS_PORT: u16 = 443;
+/// The only check that follows an IPv6 packet.
+const FORWARD6: &str = "firewall-forward6";
 
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
@@ -31,6 +35,10 @@ pub struct Facts {
     pub is_server_here: bool,
     /// `ufw` or `firewalld`, whose commands change the rules; empty = neither.
     pub manager: String,
+    /// The fleet has IPv6.
+    pub has_ipv6: bool,
+    /// The published ports that bypass the firewall: protocol and number.
+    pub bypassing_ports: Vec<(String, u16)>,
 }
 
 impl Facts {
@@ -53,14 +61,13 @@ pub fn judge(facts: &Facts, uplinks: &[String], is_agent_here: bool) -> Vec<Find
         chains: ruleset.chains.iter().filter(|chain| !chain.table.starts_with(OUR_TABLES)).cloned().collect(),
     };
     let uplink = uplinks.first().map_or("eth0", String::as_str);
-    let mut findings: Vec<Finding> = wants(uplink, facts.is_server_here)
-        .iter()
-        .filter_map(|want| troubled(want, &foreign, facts, is_agent_here))
-        .collect();
+    let mut findings: Vec<Finding> =
+        wants(uplink, facts).iter().filter_map(|want| troubled(want, &foreign, facts, is_agent_here)).collect();
     if findings.is_empty() {
         let count = foreign.chains.iter().filter(|chain| chain.base.is_some()).count();
         findings.push(SECTION.ok("firewall", format!("no rule in {count} other chains drops Remuda's traffic")));
     }
+    findings.push(published::judge(&facts.bypassing_ports, &foreign, uplink));
     findings
 }
 
@@ -74,7 +81,7 @@ struct Want {
     port: String,
 }
 
-fn wants(uplink: &str, is_server_here: bool) -> Vec<Want> {
+fn wants(uplink: &str, facts: &Facts) -> Vec<Want> {
     let input = |iif: &str, protocol: &str, port: Option<u16>| Packet::input(iif, protocol, port);
     let port = |port: u16, protocol: &str| format!("{port}/{protocol}");
     let mut wants = vec![
@@ -100,7 +107,23 @@ fn wants(uplink: &str, is_server_here: bool) -> Vec<Want> {
             port: String::new(),
         },
     ];
-    if is_server_here {
+    wants.extend([("firewall-dns", "udp"), ("firewall-dns-tcp", "tcp")].map(|(check, protocol)| Want {
+        check,
+        packet: input(HOST_DEVICE, protocol, Some(DNS_PORT)),
+        verdict: Verdict::Fail,
+        meaning: "containers cannot reach the DNS server on this host, so names do not resolve",
+        port: String::new(),
+    }));
+    if facts.has_ipv6 {
+        wants.push(Want {
+            check: FORWARD6,
+            packet: Packet::forward(HOST_DEVICE, uplink, "tcp", Some(HTTPS_PORT)),
+            verdict: Verdict::Fail,
+            meaning: "containers cannot reach external IPv6 networks",
+            port: String::new(),
+        });
+    }
+    if facts.is_server_here {
         wants.push(Want {
             check: "firewall-api",
             packet: input(uplink, "tcp", Some(API_PORT)),
@@ -113,40 +136,54 @@ fn wants(uplink: &str, is_server_here: bool) -> Vec<Want> {
 }
 
 fn troubled(want: &Want, ruleset: &Ruleset, facts: &Facts, is_agent_here: bool) -> Option<Finding> {
-    let (by, is_certain) = match walk(ruleset, &want.packet) {
+    let family = if want.check == FORWARD6 { "ip6" } else { "ip" };
+    let (by, is_certain) = match walk_family(ruleset, &want.packet, family) {
         Fate::Passes => return None,
         Fate::Dropped { by } => (by, true),
         Fate::Unsure { by } => (by, false),
     };
-    let is_forwarded = want.packet.oif.is_some();
-    if is_forwarded && !is_agent_here && facts.has_docker_rules() {
-        return Some(
-            SECTION.ok(want.check, format!("{by} drops forwarded traffic; the agent adds its own rule to DOCKER-USER")),
-        );
+    if want.packet.iif == HOST_DEVICE && !is_agent_here && is_shared(&by) {
+        return Some(SECTION.ok(want.check, format!("{by} drops it; the agent adds its own rule when it starts")));
     }
     let message = match is_certain {
         true => format!("{by} drops it: {}", want.meaning),
         false => format!("{by} drops it unless one of its exceptions matches: {}", want.meaning),
     };
-    let cure = cure(want, &facts.manager, &by);
+    // A command of ufw or firewalld has no effect on a table that somebody else wrote.
+    let is_foreign = !facts.manager.is_empty() && !is_shared(&by) && ruleset.chains.iter().any(|c| is_shared(&name(c)));
+    let cure = cure(want, if is_foreign { "" } else { &facts.manager }, &by);
     Some(match (want.verdict, is_certain) {
         (Verdict::Fail, true) => SECTION.fail(want.check, message, cure),
         _ => SECTION.warn(want.check, message, cure),
     })
 }
 
+/// Whether the chain that `by` names belongs to iptables or firewalld, where the agent admits its own traffic.
+fn is_shared(by: &str) -> bool {
+    let Some((_, chain)) = by.split_once("chain ") else { return false };
+    let of_iptables = chain.strip_prefix("ip filter ").or_else(|| chain.strip_prefix("ip6 filter "));
+    chain.starts_with("inet firewalld ")
+        || of_iptables.is_some_and(|name| {
+            ["INPUT", "FORWARD"].contains(&name) || name.contains("ufw") && name.contains("-reject-")
+        })
+}
+
 /// In the words of what manages the rules. `by` names the chain: `chain inet filter input`.
 fn cure(want: &Want, manager: &str, by: &str) -> String {
     let Packet { iif, oif, protocol, port, .. } = &want.packet;
     match (manager, oif, port) {
+        ("ufw", None, Some(port)) if iif == HOST_DEVICE => format!("ufw allow in on {iif} to any port {port}"),
         ("ufw", None, Some(_)) => format!("ufw allow {}", want.port),
         ("ufw", None, None) => format!("ufw allow in on {iif}"),
         ("ufw", Some(out), _) => format!("ufw route allow in on {iif} out on {out}"),
-        ("firewalld", None, Some(_)) => {
+        ("firewalld", None, Some(_)) if iif != HOST_DEVICE => {
             format!("firewall-cmd --permanent --add-port={} && firewall-cmd --reload", want.port)
         }
         ("firewalld", ..) => {
             format!("firewall-cmd --permanent --zone=trusted --add-interface={iif} && firewall-cmd --reload")
+        }
+        (_, None, Some(port)) if iif == HOST_DEVICE => {
+            format!("{} iifname \"{iif}\" {protocol} dport {port} accept", insert(by, "input"))
         }
         (_, None, Some(port)) => format!("{} {protocol} dport {port} accept", insert(by, "input")),
         (_, None, None) => format!("{} iifname \"{iif}\" accept", insert(by, "input")),
@@ -197,10 +234,17 @@ mod tests {
     #[test]
     fn a_closed_input_chain_keeps_gossip_and_probes_out() {
         let findings = of(&facts(CLOSED));
-        let expected = [(Verdict::Fail, "firewall-gossip"), (Verdict::Warn, "firewall-overlay")];
+        let expected = [
+            (Verdict::Fail, "firewall-gossip"),
+            (Verdict::Warn, "firewall-overlay"),
+            (Verdict::Fail, "firewall-dns"),
+            (Verdict::Fail, "firewall-dns-tcp"),
+        ];
         assert_eq!(troubles(&findings), expected, "8443 is let in");
         assert!(findings[0].message.starts_with("the policy of chain inet filter input drops it"), "{findings:#?}");
         assert_eq!(findings[0].cure.as_deref(), Some("nft insert rule inet filter input udp dport 8445 accept"));
+        let dns = r#"nft insert rule inet filter input iifname "remuda0" udp dport 53 accept"#;
+        assert_eq!(findings[2].cure.as_deref(), Some(dns));
     }
 
     #[test]
@@ -209,7 +253,8 @@ mod tests {
             let findings = of(&Facts { manager: manager.into(), ..facts(CLOSED) });
             findings.into_iter().filter_map(|found| found.cure).collect::<Vec<_>>()
         };
-        assert_eq!(cures("ufw"), ["ufw allow 8445/udp", "ufw allow in on remuda0"]);
+        let dns = "ufw allow in on remuda0 to any port 53";
+        assert_eq!(cures("ufw"), ["ufw allow 8445/udp", "ufw allow in on remuda0", dns, dns]);
         assert!(cures("firewalld")[0].contains("--add-port=8445/udp"));
     }
 
@@ -239,6 +284,19 @@ mod tests {
             r#""expr": [{"match": {"op": "==", "left": {"meta": {"key": "iifname"}}, "right": "remuda0"}}, {"accept": null}]"#,
         );
         assert_eq!(troubles(&judge(&facts(&with_rule), &["eth0".into()], true)), []);
+    }
+
+    #[test]
+    fn a_closed_ipv6_forward_chain_fails_only_a_fleet_with_ipv6() {
+        let closed = facts(&DOCKER.replace(r#""ip""#, r#""ip6""#));
+        assert_eq!(troubles(&judge(&closed, &[], true)), []);
+        assert_eq!(troubles(&judge(&Facts { has_ipv6: true, ..closed }, &[], true)), [(Verdict::Fail, FORWARD6)]);
+    }
+
+    #[test]
+    fn before_the_agent_runs_ufw_needs_only_the_documented_ports() {
+        let ruleset = Some(legacy::parse("-P INPUT DROP\n-P FORWARD DROP\n-A INPUT -p udp --dport 8445 -j ACCEPT"));
+        assert_eq!(troubles(&of(&Facts { ruleset, manager: "ufw".into(), ..Facts::default() })), []);
     }
 
     #[test]

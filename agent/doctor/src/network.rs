@@ -21,6 +21,12 @@ pub struct Facts {
     /// Errors say which option helps.
     pub uplinks: Option<Result<Vec<Uplink>, String>>,
     pub underlay_ip: Option<Ipv4Addr>,
+    /// The local address, if NAT translates it to `underlay_ip`.
+    pub private_ip: Option<Ipv4Addr>,
+    /// The interfaces that serve published ports.
+    pub published_on: Vec<String>,
+    /// None = the default.
+    pub tunnel_port: Option<u16>,
     /// What containers and VIPs get their addresses from.
     pub pools: Vec<Ipv4Network>,
     /// Of this host, without our own and the default route.
@@ -92,7 +98,9 @@ fn uplinks(facts: &Facts) -> Finding {
         Some(Ok(uplinks)) => {
             let names: Vec<&str> = uplinks.iter().map(|uplink| uplink.name.as_str()).collect();
             let ip = facts.underlay_ip.map(|ip| ip.to_string()).unwrap_or_default();
-            SECTION.ok("uplinks", format!("{} with {ip}", names.join(", ")))
+            let nat = facts.private_ip.map(|local| format!(" (through NAT from {local})")).unwrap_or_default();
+            let (names, published) = (names.join(", "), facts.published_on.join(", "));
+            SECTION.ok("uplinks", format!("{names} with {ip}{nat}; published ports answer on {published}"))
         }
         Some(Err(why)) => {
             SECTION.fail("uplinks", why, "pass --uplink INTERFACE and --advertise IP to both doctor and the agent")
@@ -166,7 +174,7 @@ fn mtu(uplink: &Uplink, endpoint_mtu: Option<u32>) -> Finding {
         Some(fleet) if fleet < own => SECTION.warn(
             "mtu",
             format!(
-                "{name}: MTU {mtu}, but containers get {fleet} because another host's uplink has MTU {}",
+                "{name}: MTU {mtu}, but containers get {fleet} because another host or a path between hosts has MTU {}",
                 fleet + TUNNEL_BYTES
             ),
             format!("raise the MTU of the other hosts to {mtu} if their network supports it"),
@@ -189,7 +197,8 @@ fn pools(facts: &Facts) -> Finding {
         Some((pool, route)) => SECTION.fail(
             "pools",
             format!("pool {pool} overlaps route {route} of this host: the server will reject this host"),
-            "choose other pools with --overlay-pool and --vip-pool when the server first starts",
+            "a new server chooses other pools by itself; to check those of a fleet, pass them with --pool; to \
+             join a fleet with this pool, remove the route",
         ),
         None => {
             let pools: Vec<String> = facts.pools.iter().map(ToString::to_string).collect();
@@ -282,13 +291,14 @@ fn trust(facts: &Facts) -> Finding {
         Some(ip) if !is_private(ip) => format!("{ip} is a public address, and the tunnel"),
         _ => "the tunnel".to_owned(),
     };
+    let port = facts.tunnel_port.unwrap_or(remuda_abi::addr::TUNNEL_PORT);
     SECTION.warn(
         "trust",
         format!(
-            "{place} trusts source addresses: anyone who can spoof a host's address on UDP 4789 can inject packets \
+            "{place} trusts source addresses: anyone who can spoof a host's address on UDP {port} can inject packets \
          into the overlay"
         ),
-        "allow only the fleet's hosts to reach UDP 4789 and 8445, using a private network or a firewall",
+        format!("allow only the fleet's hosts to reach UDP {port} and 8445, using a private network or a firewall"),
     )
 }
 
@@ -298,93 +308,4 @@ fn is_private(ip: Ipv4Addr) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::Verdict;
-    use super::super::tests::troubles;
-    use super::*;
-
-    const TRUST: (Verdict, &str) = (Verdict::Warn, "trust");
-
-    fn uplink() -> Uplink {
-        Uplink { name: "eth0".into(), mtu: 1500, has_gro: Some(true), ..Uplink::default() }
-    }
-
-    fn good() -> Facts {
-        let settings = [
-            ("net/ipv4/ip_forward", "1"),
-            ("net/ipv4/conf/all/rp_filter", "0"),
-            ("net/ipv4/conf/eth0/rp_filter", "1"),
-            ("net/ipv4/ip_local_port_range", "32768\t60999"),
-        ];
-        Facts {
-            uplinks: Some(Ok(vec![uplink()])),
-            underlay_ip: Some(Ipv4Addr::new(192, 168, 1, 5)),
-            pools: vec!["10.42.0.0/16".parse().expect("a pool")],
-            routes: vec!["192.168.1.0/24".parse().expect("a route")],
-            settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
-            has_nft: true,
-            ..Facts::default()
-        }
-    }
-
-    fn of_agent(mode: &str) -> Option<Xdp> {
-        Some(Xdp { interface: "eth0".into(), mode: mode.into(), why: "so the kernel says".into() })
-    }
-
-    #[test]
-    fn the_mode_of_each_uplink_is_told_with_its_reason() {
-        for (mode, words) in
-            [("native", "native XDP serves published ports"), ("off", "tc serves published ports without XDP")]
-        {
-            let found = xdp(&Uplink { xdp: of_agent(mode), ..uplink() }).expect("told");
-            assert_eq!(found.verdict, Verdict::Ok);
-            assert!(found.message.contains(words) && found.message.ends_with("so the kernel says"), "{found:?}");
-        }
-        assert_eq!(xdp(&uplink()), None, "no agent, no program");
-    }
-
-    fn with(name: &str, value: &str) -> Facts {
-        let mut facts = good();
-        facts.settings.insert(name.into(), value.into());
-        facts
-    }
-
-    #[test]
-    fn a_plain_host_is_told_only_whom_the_tunnel_trusts() {
-        assert_eq!(troubles(&judge(&good(), true)), [TRUST]);
-        assert_eq!(troubles(&judge(&with("net/ipv4/ip_forward", "0"), false)), [TRUST], "the agent turns it on");
-    }
-
-    #[test]
-    fn each_thing_in_the_way_is_named() {
-        let of = |uplink: Uplink| Facts { uplinks: Some(Ok(vec![uplink])), ..good() };
-        let two = vec![uplink(), Uplink { name: "eth1".into(), ..uplink() }];
-        let routes = |route: &str| Facts { routes: vec![route.parse().expect("a route")], ..good() };
-        for (facts, trouble) in [
-            (Facts { uplinks: Some(Err("no default route".into())), ..good() }, (Verdict::Fail, "uplinks")),
-            (of(Uplink { mtu: 1200, ..uplink() }), (Verdict::Warn, "mtu")),
-            (Facts { endpoint_mtu: Some(8950), ..good() }, (Verdict::Fail, "mtu")),
-            (Facts { endpoint_mtu: Some(1350), ..good() }, (Verdict::Warn, "mtu")),
-            (of(Uplink { has_gro: Some(false), ..uplink() }), (Verdict::Warn, "offloads")),
-            (of(Uplink { foreign_xdp: Some(7), xdp: of_agent("off"), ..uplink() }), (Verdict::Warn, "xdp")),
-            (of(Uplink { xdp: of_agent("generic"), ..uplink() }), (Verdict::Warn, "xdp")),
-            (of(Uplink { foreign_tc: vec!["cil_from_netdev".into()], ..uplink() }), (Verdict::Warn, "tc")),
-            (routes("10.42.7.0/24"), (Verdict::Fail, "pools")),
-            (routes("10.0.0.0/8"), (Verdict::Fail, "pools")),
-            (with("net/ipv4/ip_forward", "0"), (Verdict::Fail, "ip_forward")),
-            (with("net/ipv4/ip_local_port_range", "1024 65535"), (Verdict::Warn, "port-range")),
-            (Facts { uplinks: Some(Ok(two)), ..good() }, (Verdict::Warn, "rp_filter")),
-            (Facts { has_nft: false, ..good() }, (Verdict::Fail, "nft")),
-            (Facts { has_docker_rules: true, ..good() }, (Verdict::Fail, "iptables")),
-        ] {
-            assert_eq!(troubles(&judge(&facts, true)), [trouble, TRUST]);
-        }
-    }
-
-    #[test]
-    fn a_public_address_is_said_to_be_one() {
-        let said = |ip: [u8; 4]| trust(&Facts { underlay_ip: Some(ip.into()), ..good() }).message;
-        assert!(said([198, 51, 7, 7]).contains("public"));
-        assert!(!said([10, 0, 0, 7]).contains("public") && !said([100, 64, 0, 1]).contains("public"));
-    }
-}
+mod tests;

@@ -22,6 +22,8 @@ pub struct Facts {
     pub listeners: Vec<Listener>,
     /// The agent's idle device holds the tunnel's port.
     pub has_own_tunnel: bool,
+    /// None = the default.
+    pub tunnel_port: Option<u16>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,15 +43,21 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
         .filter_map(|(port, protocol, what, verdict)| taken(facts, *port, protocol, what, *verdict))
         .collect();
     if findings.is_empty() {
-        findings
-            .push(SECTION.ok("ports", "8443/tcp, 8444/tcp, 8445/udp, 4789/udp and 53/udp are free or used by Remuda"));
+        findings.push(SECTION.ok(
+            "ports",
+            format!(
+                "8443/tcp, 8444/tcp, 8445/udp, {}/udp and 53/udp are free or used by Remuda",
+                facts.tunnel_port.unwrap_or(TUNNEL_PORT)
+            ),
+        ));
     }
     findings
 }
 
 fn taken(facts: &Facts, port: u16, protocol: &str, what: &str, verdict: Verdict) -> Option<Finding> {
+    let number = facts.tunnel_port.filter(|_| port == TUNNEL_PORT).unwrap_or(port);
     let is_held = |held: &&Listener| {
-        held.port == port
+        held.port == number
             && held.protocol == protocol
             && held.program.as_deref() != Some(OURS)
             // A name server at one address is in nobody's way.
@@ -62,7 +70,7 @@ fn taken(facts: &Facts, port: u16, protocol: &str, what: &str, verdict: Verdict)
         None if port == TUNNEL_PORT => "the kernel (a VXLAN device of Docker Swarm, flannel or another overlay)".into(),
         None => "an unidentified program".into(),
     };
-    let message = format!("{port}/{protocol} is in use by {who}; Remuda needs it for {what}");
+    let message = format!("{number}/{protocol} is in use by {who}; Remuda needs it for {what}");
     let cure = cure(port, protocol);
     Some(match verdict {
         Verdict::Fail => SECTION.fail("ports", message, cure),
@@ -75,7 +83,7 @@ fn cure(port: u16, protocol: &str) -> String {
         DNS_PORT => "bind that program to specific addresses (dnsmasq: bind-interfaces; unbound: interface:)".into(),
         TUNNEL_PORT => {
             "find the device with `ip -d link show type vxlan`, then leave that overlay (docker swarm leave) or \
-             delete the device"
+             delete the device; or give `remuda init` and `remuda join` another port with --tunnel-port"
                 .into()
         }
         API_PORT => "stop it, or start the server with --listen ADDRESS:PORT".into(),
@@ -94,7 +102,7 @@ mod tests {
     fn held(port: u16, protocol: &str, program: Option<&str>) -> Facts {
         let listener =
             Listener { port, protocol: protocol.into(), program: program.map(Into::into), is_everywhere: true };
-        Facts { listeners: vec![listener], has_own_tunnel: false }
+        Facts { listeners: vec![listener], ..Facts::default() }
     }
 
     #[test]
@@ -116,6 +124,8 @@ mod tests {
     #[test]
     fn our_own_idle_device_and_a_name_server_at_one_address_are_no_trouble() {
         assert_eq!(troubles(&judge(&Facts { has_own_tunnel: true, ..held(4789, "udp", None) })), []);
+        let moved = |port| troubles(&judge(&Facts { tunnel_port: Some(4790), ..held(port, "udp", None) })).len();
+        assert_eq!([4789, 4790].map(moved), [0, 1]);
         let mut local = held(53, "udp", Some("systemd-resolve"));
         local.listeners[0].is_everywhere = false;
         assert_eq!(troubles(&judge(&local)), []);

@@ -9,7 +9,7 @@ use nix::fcntl::{Flock, FlockArg};
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{BPF_FS_MAGIC, statfs};
 
-/// Oldest kernel whose verifier takes our programs, and which has managed neighbours.
+/// Oldest upstream kernel with every required feature. Older ones are probed, because distributions backport features.
 pub(crate) const KERNEL_MIN: (u32, u32) = (6, 1);
 pub(crate) const BTF: &str = "/sys/kernel/btf/vmlinux";
 const BPFFS: &str = "/sys/fs/bpf";
@@ -60,9 +60,13 @@ fn root() -> Result<(), Obstacle> {
 fn kernel() -> Result<(), Obstacle> {
     let release = nix::sys::utsname::uname().map_err(|error| Obstacle(format!("uname: {error}")))?;
     let release = release.release().to_string_lossy().into_owned();
-    if kernel_version(&release).is_some_and(|version| version < KERNEL_MIN) {
+    if kernel_version(&release).is_some_and(|version| version < KERNEL_MIN)
+        && let Err(reason) = remuda_agent_dataplane::programs::verify_on_this_kernel()
+    {
         let (major, minor) = KERNEL_MIN;
-        return Err(Obstacle(format!("kernel {release} is too old: install {major}.{minor} or newer and boot it")));
+        return Err(Obstacle(format!(
+            "kernel {release} lacks required BPF features ({reason}): install {major}.{minor} or newer and boot it"
+        )));
     }
     Ok(())
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use remuda_abi::addr::{API_PORT, GOSSIP_PORT, METRICS_PORT, TUNNEL_PORT};
+use remuda_abi::addr::{GOSSIP_PORT, TUNNEL_PORT};
 
-/// `<port>/<protocol> <program>` of every listener that answers beyond loopback, sorted; ours are left out.
+/// `<port>/<protocol> <program>` of every listener that answers beyond loopback, sorted; gossip and tunnel are left out.
 pub fn listening() -> Vec<String> {
     let listeners = listeners(|port| !OUR_PORTS.contains(&port));
     let name = |listener: &Listener| listener.program.clone().unwrap_or_else(|| "an unknown program".into());
@@ -55,7 +55,7 @@ struct Line {
     is_everywhere: bool,
 }
 
-const OUR_PORTS: [u16; 4] = [API_PORT, METRICS_PORT, GOSSIP_PORT, TUNNEL_PORT];
+const OUR_PORTS: [u16; 2] = [GOSSIP_PORT, TUNNEL_PORT];
 
 /// States in `/proc/net/{tcp,udp}` (include/net/tcp_states.h).
 const TCP_LISTEN: &str = "0A";

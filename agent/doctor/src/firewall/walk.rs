@@ -102,8 +102,13 @@ pub enum Fate {
 
 /// Every base chain of its hooks must let it pass: an accept in one overrules no drop in another.
 pub fn walk(ruleset: &Ruleset, packet: &Packet) -> Fate {
+    walk_family(ruleset, packet, "ip")
+}
+
+/// Like [`walk`], for a packet of `family`: `ip` or `ip6`.
+pub fn walk_family(ruleset: &Ruleset, packet: &Packet, family: &str) -> Fate {
     let of_hook = |chain: &&Chain| {
-        matches!(chain.family.as_str(), "ip" | "inet")
+        [family, "inet"].contains(&chain.family.as_str())
             && chain.base.as_ref().is_some_and(|base| packet.hooks.contains(&base.hook.as_str()))
     };
     let fates = ruleset.chains.iter().filter(of_hook).map(|chain| base(ruleset, chain, packet));
@@ -130,7 +135,7 @@ fn base(ruleset: &Ruleset, chain: &Chain, packet: &Packet) -> Fate {
     if way.may_be_accepted { Fate::Unsure { by } } else { Fate::Dropped { by } }
 }
 
-fn name(chain: &Chain) -> String {
+pub(super) fn name(chain: &Chain) -> String {
     format!("chain {} {} {}", chain.family, chain.table, chain.name)
 }
 

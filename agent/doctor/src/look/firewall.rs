@@ -2,12 +2,14 @@
 
 use std::process::{Command, Stdio};
 
-use crate::firewall::{Facts, Ruleset, legacy, nft};
+use serde_json::Value;
+
+use crate::firewall::{Facts, Ruleset, legacy, nft, published};
 
 /// Holds the older iptables' tables that are in use (in this network namespace).
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
-pub(super) fn look(is_server_here: bool) -> Facts {
+pub(super) fn look(is_server_here: bool, assignment: &Value) -> Facts {
     let read = run("nft", &["-j", "list", "ruleset"]).and_then(|text| nft::parse(&text));
     let (mut ruleset, unread) = match read {
         Ok(ruleset) => (Some(ruleset), String::new()),
@@ -17,7 +19,8 @@ pub(super) fn look(is_server_here: bool) -> Facts {
         ruleset.chains.extend(older.chains);
     }
     let manager = ruleset.as_ref().map(manager).unwrap_or_default();
-    Facts { ruleset, unread, is_server_here, manager }
+    let has_ipv6 = assignment["fleet"]["overlay_prefix6"].as_str().is_some_and(|prefix| !prefix.is_empty());
+    Facts { ruleset, unread, is_server_here, manager, has_ipv6, bypassing_ports: published::bypassing(assignment) }
 }
 
 /// Tables of the older iptables, only if there are any: to ask otherwise would make them.

@@ -23,17 +23,19 @@ const OWN_TUNNEL_DEVICE: &str = "/proc/sys/net/ipv4/conf/remuda-gro";
 /// Looks at this host as an agent with these options would find it; `pools` are those of a fleet it may join.
 pub async fn look(options: &AgentOptions, pools: &[Ipv4Network]) -> Facts {
     let (fleet, assignment, xdp) = fleet::look(&options.data_dir).await;
-    let ports = ports();
+    let of_fleet = assignment["fleet"]["tunnel_port"].as_u64().and_then(|port| port.try_into().ok());
+    let tunnel_port = of_fleet.or(options.tunnel_port);
+    let ports = ports(tunnel_port);
     let is_server_here = ports
         .listeners
         .iter()
         .any(|held| held.port == remuda_abi::addr::API_PORT && held.program.as_deref() == Some("remuda"));
-    let firewall = firewall::look(is_server_here);
+    let firewall = firewall::look(is_server_here, &assignment);
     let network = network::look(options, pools, &assignment, xdp);
     Facts {
         kernel: kernel::look(),
         limits: limits::look(&options.data_dir),
-        network: judged::Facts { has_docker_rules: firewall.has_docker_rules(), ..network },
+        network: judged::Facts { has_docker_rules: firewall.has_docker_rules(), tunnel_port, ..network },
         firewall,
         ports,
         time: time::look(),
@@ -42,8 +44,8 @@ pub async fn look(options: &AgentOptions, pools: &[Ipv4Network]) -> Facts {
     }
 }
 
-fn ports() -> ports::Facts {
-    let is_watched = |port| ports::WATCHED.iter().any(|(watched, ..)| *watched == port);
+fn ports(tunnel_port: Option<u16>) -> ports::Facts {
+    let is_watched = |port| tunnel_port == Some(port) || ports::WATCHED.iter().any(|(watched, ..)| *watched == port);
     let listener = |held: facts::Listener| ports::Listener {
         port: held.port,
         protocol: held.protocol.into(),
@@ -52,6 +54,7 @@ fn ports() -> ports::Facts {
     };
     ports::Facts {
         listeners: facts::listeners(is_watched).into_iter().map(listener).collect(),
+        tunnel_port,
         has_own_tunnel: Path::new(OWN_TUNNEL_DEVICE).exists(),
     }
 }

@@ -21,13 +21,22 @@ const SETTINGS: [&str; 3] = ["net/ipv4/ip_forward", "net/ipv4/ip_local_port_rang
 /// `xdp` is what the agent says of its uplinks, null without one.
 pub(super) fn look(options: &AgentOptions, pools: &[Ipv4Network], assignment: &Value, xdp: Value) -> Facts {
     let modes: Vec<Xdp> = serde_json::from_value(xdp).unwrap_or_default();
-    let found = facts::uplinks(options);
+    let network = facts::network(options);
+    let private_ip = network.as_ref().ok().and_then(|network| network.private_ip);
+    let interfaces = network.as_ref().map(|network| network.interfaces.clone()).unwrap_or_default();
+    let found = network.map(|mut network| {
+        network.uplinks.names.extend(interfaces.tunnel.difference(&interfaces.primary).cloned());
+        network.uplinks
+    });
     let underlay_ip = found.as_ref().ok().map(|uplinks| uplinks.underlay_ip);
     let names = found.as_ref().map(|uplinks| uplinks.names.clone()).unwrap_or_default();
     let of_fleet = fleet_pools(assignment);
     Facts {
         uplinks: Some(found.map(|uplinks| uplinks.names.iter().map(|name| uplink(name, &modes)).collect())),
         underlay_ip,
+        private_ip,
+        published_on: interfaces.published.into_iter().collect(),
+        tunnel_port: options.tunnel_port,
         pools: if of_fleet.is_empty() { pools.to_vec() } else { of_fleet },
         routes: facts::routes().iter().filter_map(|route| route.parse().ok()).collect(),
         endpoint_mtu: fleet(assignment)["endpoint_mtu"].as_u64().and_then(|mtu| u32::try_from(mtu).ok()),
@@ -94,7 +103,9 @@ fn foreign_tc(name: &str) -> Vec<String> {
     let of = |direction| SchedClassifier::query_tcx(name, direction).map(|(_, programs)| programs).unwrap_or_default();
     let programs = [TcAttachType::Ingress, TcAttachType::Egress].into_iter().flat_map(of);
     let names = programs.map(|program| program.name_as_str().unwrap_or_default().to_owned());
-    names.filter(|name| ![program::UPLINK_INGRESS, program::UPLINK_EGRESS].contains(&name.as_str())).collect()
+    names
+        .filter(|name| ![program::UPLINK_INGRESS, program::UPLINK_EGRESS].iter().any(|ours| name.starts_with(ours)))
+        .collect()
 }
 
 /// ETHTOOL_GGRO of SIOCETHTOOL (linux/ethtool.h).
