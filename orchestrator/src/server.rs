@@ -1,5 +1,7 @@
 //! `remuda server`: opens the data directory, takes the port, serves until told to stop.
 
+mod network;
+
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -25,7 +27,9 @@ use crate::pki::{self, Ca, token};
 use crate::prefix6::Ipv6Prefix;
 use crate::{http, link, listen};
 
+pub use self::network::NetworkOptions;
 pub use crate::pki::token::join_command;
+pub use remuda_decide::pools::Pools;
 
 /// The first admin key, in the data directory.
 pub const ADMIN_KEY_FILE: &str = "admin.key";
@@ -47,6 +51,8 @@ pub struct ServerOptions {
     /// Used at first start; afterwards the store's own.
     pub overlay_pools: Vec<Ipv4Network>,
     pub vip_pools: Vec<Ipv4Network>,
+    /// Overrides the pools above while the fleet is unused, and sets the tunnel port.
+    pub network: NetworkOptions,
     /// None: as the store has it, at first none.
     pub ipv6_prefix: Option<Ipv6Prefix>,
     /// How long a host whose agent is silent keeps what runs there, as long as its kernel answers.
@@ -65,6 +71,7 @@ impl ServerOptions {
             tls_names: Vec::new(),
             overlay_pools: vec![pool([10, 42, 0, 0])],
             vip_pools: vec![pool([10, 43, 0, 0])],
+            network: NetworkOptions::default(),
             ipv6_prefix: None,
             control_lost_timeout: Duration::from_millis(detector::CONTROL_LOST_TIMEOUT_MS),
             ready: None,
@@ -127,7 +134,11 @@ impl Drop for Server {
 
 /// Opens everything and begins to serve. Errors are one sentence that says what to do.
 pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
-    check_pools(&options)?;
+    if options.overlay_pools.is_empty() || options.vip_pools.is_empty() {
+        bail!("a fleet needs at least one --overlay-pool and one --vip-pool");
+    }
+    check_pools(&options.overlay_pools, &options.vip_pools)?;
+    check_pools(&options.network.pools.overlay, &options.network.pools.vip)?;
     check_timeout(options.control_lost_timeout)?;
     for name in &options.tls_names {
         pki::names::check(name).map_err(|error| anyhow!("--tls-name {error}"))?;
@@ -139,23 +150,21 @@ pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
     let tls = listen::tls_with_names(&ca, options.advertise, &options.tls_names)?;
     let address = format!("{}:{}", options.advertise, listen.port());
     let (ca_path, key_path) = (ca.path().to_owned(), options.data_dir.join(ADMIN_KEY_FILE));
-    let ServerOptions { data_dir, overlay_pools, vip_pools, ipv6_prefix, control_lost_timeout, .. } = options;
+    let ServerOptions { data_dir, overlay_pools, vip_pools, network, ipv6_prefix, control_lost_timeout, .. } = options;
     let common = Common { data_dir, ca: Arc::new(ca), address: address.clone(), control_lost_timeout };
     let first = FleetRecord { overlay_pools, vip_pools, ..FleetRecord::default() };
     let environments = Environments::open(common, first, ipv6_prefix).await?;
+    network::settle(&environments, &network).await?;
     let token = prepare(&environments.default, &key_path).await?;
     let app = http::router(environments.clone()).merge(link::router(environments.clone()));
     let task = tokio::spawn(listen::serve(listener, tls, app));
     Ok(Server { ready: Ready { address, listen, token, ca_path, key_path }, environments, task })
 }
 
-fn check_pools(options: &ServerOptions) -> anyhow::Result<()> {
-    let overlay = options.overlay_pools.iter().map(|pool| ("--overlay-pool", *pool, Pool::Overlay));
-    let vip = options.vip_pools.iter().map(|pool| ("--vip-pool", *pool, Pool::Vip));
+fn check_pools(overlay: &[Ipv4Network], vip: &[Ipv4Network]) -> anyhow::Result<()> {
+    let overlay = overlay.iter().map(|pool| ("--overlay-pool", *pool, Pool::Overlay));
+    let vip = vip.iter().map(|pool| ("--vip-pool", *pool, Pool::Vip));
     let pools: Vec<_> = overlay.chain(vip).collect();
-    if options.overlay_pools.is_empty() || options.vip_pools.is_empty() {
-        bail!("a fleet needs at least one --overlay-pool and one --vip-pool");
-    }
     for (index, (option, pool, kind)) in pools.iter().enumerate() {
         kind.check(*pool).map_err(|why| anyhow!("{option} {why}"))?;
         if let Some((other_option, other, _)) = pools[..index].iter().find(|(_, other, _)| other.overlaps(*pool)) {

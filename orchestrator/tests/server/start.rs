@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use remuda_api::link::HostFacts;
 use remuda_orchestrator::{ServerOptions, start};
 
 fn options(dir: &Path) -> ServerOptions {
@@ -60,4 +61,38 @@ async fn pools_that_overlap_or_are_too_small_are_refused() {
         let words = refusal(options).await;
         assert!(words.contains(expected), "{words}");
     }
+}
+
+#[tokio::test]
+async fn pool_flags_apply_until_a_host_has_joined_and_are_rejected_afterwards() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let with = |overlay: &[&str], tunnel_port| {
+        let mut options = options(dir.path());
+        options.network.pools.overlay = overlay.iter().map(|pool| pool.parse().expect("a pool")).collect();
+        options.network.host_networks = vec!["10.0.0.0/8".parse().expect("a network")];
+        (options.network.has_agent, options.network.tunnel_port) = (true, tunnel_port);
+        options
+    };
+    let stored = |server: &remuda_orchestrator::Server| {
+        let fleet = server.environments.default.state().fleet.clone();
+        (fleet.pools().iter().map(ToString::to_string).collect::<Vec<_>>().join(" "), fleet.tunnel_port)
+    };
+    let server = start(with(&[], Some(4790))).await.expect("starts");
+    assert_eq!(stored(&server), ("172.28.0.0/16 172.29.0.0/16".into(), Some(4790)));
+    server.stop().await;
+
+    let server = start(with(&["172.20.0.0/16"], None)).await.expect("starts");
+    assert_eq!(stored(&server), ("172.20.0.0/16 172.29.0.0/16".into(), Some(4790)));
+    let join = |ip: &str| {
+        let facts =
+            HostFacts { name: "h1".into(), underlay_ip: ip.into(), protocol_version: 1, ..HostFacts::default() };
+        server.environments.default.change(move |state, now_ms| remuda_decide::join::join(state, &facts, now_ms))
+    };
+    let rejected = join("172.20.0.9").await.err().map(|error| error.to_string()).unwrap_or_default();
+    assert!(rejected.contains("172.20.0.9 lies in the fleet's pool 172.20.0.0/16"), "{rejected}");
+    join("10.0.0.11").await.expect("joins");
+    server.stop().await;
+
+    let words = refusal(with(&["172.21.0.0/16"], None)).await;
+    assert!(words.starts_with("--overlay-pool 172.21.0.0/16: this fleet uses 172.20.0.0/16"), "{words}");
 }

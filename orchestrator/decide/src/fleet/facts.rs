@@ -28,6 +28,11 @@ pub fn clean(facts: &HostFacts, pools: &[Ipv4Network]) -> HostFacts {
     HostFacts {
         name: shorten(&facts.name),
         underlay_ip: shorten(&facts.underlay_ip),
+        private_ip: Some(&facts.private_ip)
+            .filter(|ip| ip.parse::<Ipv4Addr>().is_ok() && is_frontend(ip))
+            .cloned()
+            .unwrap_or_default(),
+        features: list(&facts.features),
         frontend_ips: unique(facts.frontend_ips.iter().filter(is_frontend)),
         uplink_mtu: if UPLINK_MTU_BYTES.contains(&facts.uplink_mtu) { facts.uplink_mtu } else { 0 },
         cpu_milli: facts.cpu_milli.min(CPU_MAX_MILLI),

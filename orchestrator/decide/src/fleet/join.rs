@@ -32,9 +32,16 @@ pub enum JoinError {
     )]
     AddressTaken(Ipv4Addr, String),
     #[error(
-        "the fleet's pool {pool} overlaps this host's route {route}: start the fleet with another pool (`--overlay-pool`, `--vip-pool` of `remuda server` or `remuda env create`), or remove the route"
+        "the fleet's pool {pool} overlaps this host's route {route}, so containers could not reach that network: \
+         remove the route, or join an environment with other pools (`remuda env create --overlay-pool CIDR --vip-pool \
+         CIDR`), because a fleet's pools are fixed"
     )]
     Overlap { pool: Ipv4Network, route: Ipv4Network },
+    #[error(
+        "this host's address {ip} lies in the fleet's pool {pool}: give the host another address, or join an \
+         environment with other pools (`remuda env create --overlay-pool CIDR --vip-pool CIDR`)"
+    )]
+    AddressInPool { pool: Ipv4Network, ip: Ipv4Addr },
     #[error(
         "this agent uses protocol version {theirs} and the server uses {PROTOCOL_VERSION}, but they can differ by \
          at most one: install matching versions"
@@ -57,6 +64,7 @@ pub fn join_beside(
     elsewhere: impl Fn(u32) -> bool,
     now_ms: u64,
 ) -> Result<u32, JoinError> {
+    check_addresses(&state.fleet.pools(), facts)?;
     let facts = &facts::clean(facts, &state.fleet.pools());
     let ip = check(state, facts)?;
     let stale = state.node_by_name(&facts.name).map(|node| node.id);
@@ -92,6 +100,16 @@ pub fn join_beside(
     state.live.insert(id, Live::default());
     state.record(now_ms, EventKind::HostJoined, facts.name.clone(), format!("underlay address {ip}, block {block}"));
     Ok(id)
+}
+
+/// Runs before the facts are cleaned, which drops such addresses. A /32 address has no route that would overlap.
+fn check_addresses(pools: &[Ipv4Network], facts: &HostFacts) -> Result<(), JoinError> {
+    let addresses = [&facts.underlay_ip, &facts.private_ip].into_iter().chain(&facts.frontend_ips);
+    let mut clashes = addresses.filter_map(|text| {
+        let ip = text.parse().ok()?;
+        Some(JoinError::AddressInPool { pool: *pools.iter().find(|pool| pool.contains(ip))?, ip })
+    });
+    clashes.next().map_or(Ok(()), Err)
 }
 
 fn check(state: &State, facts: &HostFacts) -> Result<Ipv4Addr, JoinError> {
