@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::facts::{self, Host};
+use crate::facts::{self, Host, Network};
 use crate::freshness::Freshness;
 pub use crate::handles::Agent;
 use crate::health::rota::Verdicts;
@@ -29,8 +29,8 @@ use crate::report::{self, Seen};
 use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
 use crate::source::{Assignments, file, stored, stream};
-use crate::upkeep::{flows, pins, ways};
-use crate::{admin, external_dns, peers, permits, preflight, see, telemetry};
+use crate::upkeep::{flows, network, pins, ways};
+use crate::{admin, external_dns, images, peers, permits, preflight, see, telemetry};
 
 /// Requests come from people, one at a time.
 const REQUESTS_MAX: usize = 8;
@@ -44,7 +44,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Errors say what stands in the way and what to do; nothing is left behind then.
 pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
     preflight::machine()?;
-    let uplinks = facts::uplinks(&options).map_err(anyhow::Error::msg)?;
+    let network = facts::network(&options).map_err(anyhow::Error::msg)?;
+    let uplinks = network.uplinks.clone();
     let _lock = preflight::data_dir(&options.data_dir)?;
     let engine = docker::engine(&options.data_dir, options.docker.as_deref()).await;
     let host = Host { options, uplinks, engine };
@@ -56,12 +57,12 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
             AssignmentSource::File(path) => {
                 let assignments = file::follow(path, &host.uplinks.names, problems.clone(), freshness.clone())
                     .with_context(|| format!("watch the directory of {}", path.display()))?;
-                serve(&host, assignments, None, (problems, freshness)).await
+                serve(&host, network, assignments, None, (problems, freshness)).await
             }
             AssignmentSource::Server { address, token_file } => {
                 let identity = link::identity(&host, address, token_file.as_deref()).await?;
                 let assignments = stream::follow(&host, identity.clone(), problems.clone(), freshness.clone())?;
-                serve(&host, assignments, Some(identity), (problems, freshness)).await
+                serve(&host, network, assignments, Some(identity), (problems, freshness)).await
             }
         }
     };
@@ -92,6 +93,7 @@ const FILE_FLEET: &str = "file";
 /// Everything after the source is known: kernel, runtimes, names, the loop, and who may watch it.
 async fn serve(
     host: &Host,
+    network: Network,
     mut assignments: Assignments,
     identity: Option<Arc<Identity>>,
     (problems, freshness): (Problems, Freshness),
@@ -111,7 +113,7 @@ async fn serve(
     let (verdicts, health) = watch::channel(kept::load(&options.data_dir));
     let fleet = identity.as_ref().map_or_else(|| FILE_FLEET.to_owned(), |identity| identity.fleet());
     let (permits, permitted) = watch::channel(Permits::load(&options.data_dir));
-    let mut parts = parts(host, (fleet, node_id), (problems, freshness), health, zone).await?;
+    let mut parts = parts(host, &network, (fleet, node_id), (problems, freshness), health, zone).await?;
     parts.permits = identity.as_ref().map(|_| permitted);
     let (results, checks) = watch::channel(checks::Results::new());
     let (requests, asked) = mpsc::channel(REQUESTS_MAX);
@@ -144,12 +146,13 @@ async fn serve(
         Some(listener) => tasks.spawn(telemetry::serve_on(listener, agent.clone())),
         None => tasks.spawn(telemetry::serve(agent.clone())),
     };
-    watch_and_work(host, agent, reconciler, admin, identity, tasks).await;
+    watch_and_work(host, network, agent, reconciler, admin, identity, tasks).await;
     Ok(())
 }
 
 async fn parts(
     host: &Host,
+    network: &Network,
     (fleet, node_id): (String, u16),
     (problems, freshness): (Problems, Freshness),
     health: watch::Receiver<Verdicts>,
@@ -166,7 +169,8 @@ async fn parts(
         flows: options.conntrack_max,
         flow_rates: options.flow_rates,
     };
-    let kernel = Kernel::open_with_log(kernel, options.bpf_log).await.context("open the dataplane")?;
+    let mut kernel = Kernel::open_with_log(kernel, options.bpf_log).await.context("open the dataplane")?;
+    kernel.set_interfaces(network.interfaces.clone())?;
     let docker = engine.clone().map(|engine| DockerOptions {
         engine,
         fleet,
@@ -198,6 +202,7 @@ async fn first_node_id(assignments: &mut Assignments) -> anyhow::Result<u16> {
 /// Ends when the loop does: it has left the fleet. All other tasks end with it.
 async fn watch_and_work(
     host: &Host,
+    network: Network,
     agent: Agent,
     reconciler: Reconciler,
     admin: UnixListener,
@@ -208,8 +213,9 @@ async fn watch_and_work(
     tasks.spawn(see::drops::drain(agent.node_id, agent.lately.clone()));
     tasks.spawn(see::drops::tell_whether_anybody_listens(agent.lately.clone(), agent.parts.kernel.clone()));
     tasks.spawn(flows::reap_flows(agent.parts.kernel.clone()));
+    let network = follow_network(&mut tasks, network, &agent);
     if let Some(identity) = identity.clone() {
-        spawn_link(&mut tasks, host, identity, &agent);
+        spawn_link(&mut tasks, host, network, identity, &agent);
         tasks.spawn(see::nat::watch(agent.lately.clone(), agent.peers.clone()));
         peers::spawn(&mut tasks, agent.shown.clone(), agent.peers.clone(), agent.parts.problems.clone());
     }
@@ -225,17 +231,36 @@ async fn watch_and_work(
     }
 }
 
+/// Starts the tasks that follow the host's interfaces and firewall.
+fn follow_network(tasks: &mut JoinSet<()>, network: Network, agent: &Agent) -> watch::Sender<Network> {
+    let (network, options, shown) = (watch::Sender::new(network), agent.options.clone(), agent.shown.clone());
+    let (kernel, problems) = (agent.parts.kernel.clone(), agent.parts.problems.clone());
+    tasks.spawn(network::keep_firewall(kernel.clone(), problems.clone()));
+    tasks.spawn(network::Follower { options, kernel, shown, network: network.clone(), problems }.run());
+    network
+}
+
 /// Starts what needs the running agent: reports, orders, renewal.
-fn spawn_link(tasks: &mut JoinSet<()>, host: &Host, identity: Arc<Identity>, agent: &Agent) {
+fn spawn_link(
+    tasks: &mut JoinSet<()>,
+    host: &Host,
+    network: watch::Sender<Network>,
+    identity: Arc<Identity>,
+    agent: &Agent,
+) {
     let (agent, problems) = (agent.clone(), agent.parts.problems.clone());
+    let (current, facts) = watch::channel(None);
+    let gathered = report::facts_of(host.clone());
+    tasks.spawn(network::update_facts(agent.options.clone(), gathered, network.subscribe(), current));
     let seen = Seen {
         shown: agent.shown.clone(),
         checks: agent.checks.clone(),
         peers: agent.peers.clone(),
         problems: problems.clone(),
-        facts: report::facts_of(host.clone()),
+        facts,
     };
-    tasks.spawn(report::run(identity.clone(), seen));
+    let images = images::spawn(tasks, identity.clone(), &agent);
+    tasks.spawn(report::run_with_images(identity.clone(), seen, images));
     tasks.spawn(orders::run(identity.clone(), move |client, order| session::answer(client, agent.clone(), order)));
     tasks.spawn(identity.renew_in_time(problems));
 }
@@ -245,6 +270,7 @@ fn forget(options: &AgentOptions, identity: Option<&Identity>) {
     let forgotten = stored::forget(&options.data_dir)
         .and_then(|()| kept::forget(&options.data_dir))
         .and_then(|()| permits::forget(&options.data_dir))
+        .and_then(|()| facts::membership::forget(&options.data_dir))
         .and_then(|()| identity.map_or(Ok(()), Identity::forget));
     if let Err(error) = forgotten {
         tracing::warn!("{}: {error}; remove it manually", options.data_dir.display());

@@ -1,11 +1,16 @@
 //! What this host is and can, told at joining and whenever it changes.
 
-use remuda_agent_doctor::facts::routes;
-pub use remuda_agent_doctor::facts::{Listener, Uplinks, listeners, listening, uplinks};
+pub(crate) mod membership;
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+
+pub use remuda_agent_doctor::facts::{
+    Listener, Network, Uplinks, host_networks, listeners, listening, network, uplinks,
+};
 use remuda_api::link::{HostFacts, PROTOCOL_VERSION};
 pub(crate) use remuda_sys::machine::{cpu_milli, memory_bytes};
 
-use crate::options::AgentOptions;
+use crate::options::{AgentOptions, AssignmentSource};
 use crate::runtime::Engine;
 
 /// Where facts come from.
@@ -21,20 +26,31 @@ pub struct Host {
 impl Host {
     /// With the uplinks as they are now. Addresses come and go; while they cannot be read, the last known ones stand.
     pub fn facts_now(&self) -> HostFacts {
-        let uplinks = uplinks(&self.options).unwrap_or_else(|_| self.uplinks.clone());
-        Host { uplinks, ..self.clone() }.facts()
+        self.facts()
     }
 
     /// Everything the orchestrator is told.
     pub fn facts(&self) -> HostFacts {
         let mut facts = facts(&self.options, &self.uplinks);
-        self.tell_engine(&mut facts);
+        self.refresh(&mut facts);
         facts
+    }
+
+    /// Updates the facts that change while the agent runs and are cheap to read: the engine and the addresses.
+    pub fn refresh(&self, facts: &mut HostFacts) {
+        self.tell_engine(facts);
+        // A simulated host has no uplinks.
+        if !self.uplinks.names.is_empty()
+            && let Ok(network) = network(&self.options)
+        {
+            describe_network(&self.options, &network, facts);
+        }
     }
 
     /// An engine that was seen once is told of also while it does not answer: its containers stay where they are.
     pub fn tell_engine(&self, facts: &mut HostFacts) {
         let Some(engine) = &self.engine else { return };
+        facts.features = FEATURES.into_iter().chain([remuda_api::image::FEATURE]).map(str::to_owned).collect();
         let state = engine.state().borrow().clone();
         facts.runtimes = vec!["process".to_owned()];
         facts.runtimes.extend((!state.version.is_empty()).then(|| "docker".to_owned()));
@@ -43,6 +59,32 @@ impl Host {
         facts.engine = if is_known { state.version } else { String::new() };
         facts.engine_labels = state.labels.unwrap_or_default();
     }
+}
+
+/// Writes the host's addresses, MTU and routes into `facts`.
+pub(crate) fn describe_network(options: &AgentOptions, network: &Network, facts: &mut HostFacts) {
+    let Uplinks { underlay_ip, mtu, .. } = network.uplinks;
+    facts.underlay_ip = underlay_ip.to_string();
+    facts.private_ip = network.private_ip.map(|ip| ip.to_string()).unwrap_or_default();
+    facts.private_network = membership::load(&options.data_dir, network.private_ip.unwrap_or(underlay_ip));
+    facts.frontend_ips = network.published_ips.iter().map(ToString::to_string).collect();
+    facts.uplink_mtu = mtu;
+    facts.routes = network.routes.iter().take(ROUTES_MAX).map(ToString::to_string).collect();
+}
+
+/// The optional parts of the protocol that every agent of this version implements.
+const FEATURES: [&str; 2] = [remuda_api::network::HOST_IP_FEATURE, remuda_api::resource::history::FEATURE];
+/// The server keeps no more than this.
+const ROUTES_MAX: usize = 1_000;
+
+/// Whether this is the server's own agent: its data directory is inside the server's, and that server is on this host.
+fn is_manager(options: &AgentOptions) -> bool {
+    let AssignmentSource::Server { address, .. } = &options.source else { return false };
+    let is_here = |ip: IpAddr| ip.is_loopback() || UdpSocket::bind((ip, 0)).is_ok();
+    let has_store = options.data_dir.parent().is_some_and(|parent| parent.join("state.redb").exists());
+    has_store
+        && options.data_dir.ends_with("agent")
+        && address.parse().is_ok_and(|server: SocketAddr| is_here(server.ip()))
 }
 
 fn facts(options: &AgentOptions, uplinks: &Uplinks) -> HostFacts {
@@ -57,7 +99,6 @@ fn facts(options: &AgentOptions, uplinks: &Uplinks) -> HostFacts {
         cpu_milli: options.cpu_milli.unwrap_or_else(cpu_milli),
         memory_bytes: options.memory_bytes.unwrap_or_else(memory_bytes),
         labels: options.labels.clone(),
-        routes: routes(),
         product_version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol_version: PROTOCOL_VERSION,
         wire_version: crate::desired::WIRE_VERSION,
@@ -67,6 +108,8 @@ fn facts(options: &AgentOptions, uplinks: &Uplinks) -> HostFacts {
         engine: String::new(),
         arch: std::env::consts::ARCH.to_owned(),
         engine_labels: Vec::new(),
+        features: FEATURES.map(str::to_owned).to_vec(),
+        is_manager: is_manager(options),
         ..Default::default()
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::health::checks;
 use crate::kernel::{Kernel, xdp};
 use crate::link::Identity;
-use crate::options::FlowRates;
+use crate::options::{AgentOptions, FlowRates};
 use crate::peers::Peers;
 use crate::reconcile::{Parts, Request};
 use crate::see::drops::Lately;
@@ -18,7 +18,8 @@ use crate::see::{HostHandles, Observer};
 #[derive(Clone)]
 pub struct Agent {
     pub node_id: u16,
-    pub options: Arc<crate::options::AgentOptions>,
+    /// The flags that the agent was started with.
+    pub options: Arc<AgentOptions>,
     /// What floods are held to.
     pub flow_rates: FlowRates,
     pub parts: Parts,

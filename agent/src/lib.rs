@@ -18,6 +18,7 @@ pub mod freshness;
 mod handles;
 pub mod health;
 pub mod hollow;
+mod images;
 pub mod link;
 pub mod names;
 mod orders;

@@ -1,5 +1,6 @@
 //! Background tasks that maintain the dataplane between rounds of the reconcile loop.
 
 pub mod flows;
+pub mod network;
 pub mod pins;
 pub mod ways;

@@ -17,6 +17,8 @@ pub const EXAMPLES: &str = "Examples:
                                             the line that `remuda server` and `remuda token create` print
   remuda agent --server 192.0.2.1:8443      a host that has already joined needs no token
   remuda agent --server 192.0.2.1:8443 --token-file token --label zone=a --cpu 4 --memory 8G
+  remuda agent --server 192.0.2.1:8443 --token-file token --advertise 203.0.113.7
+                                            join from behind 1:1 NAT, as on a cloud instance
   remuda agent --server 192.0.2.1:8443 --dns-listen 0.0.0.0:53 --dns-allow 192.0.2.0/24
                                             let an office resolver query remuda.internal
   remuda agent --assignment host.yaml       run without a server; the file is reloaded when it changes
@@ -33,16 +35,28 @@ pub struct HostArgs {
     /// Name of this host in the fleet [default: its hostname]
     #[arg(long, value_name = "NAME", value_parser = host_name)]
     pub name: Option<String>,
-    /// Address at which other hosts reach this one, for the tunnel and the API [default: the address of the interface
-    /// with the default route]
+    /// Address at which other hosts reach this one, for the tunnel and the API. Behind 1:1 NAT, give the public
+    /// address [default: the address of the interface with the default route]
     #[arg(long, value_name = "IP")]
     pub advertise: Option<Ipv4Addr>,
-    /// Interface that serves published ports; repeatable [default: the interfaces with a default route or the
-    /// advertised address]
+    /// Local address that 1:1 NAT translates to --advertise [default: if --advertise is a public address on no
+    /// interface, the address of the interface with the default route]
+    #[arg(long, value_name = "IP", requires = "advertise")]
+    pub private_ip: Option<Ipv4Addr>,
+    /// Interface that serves published ports; repeatable. The tunnel and outbound traffic use other interfaces too
+    /// [default: every interface with an address, except Docker's bridges]
     #[arg(long = "uplink", value_name = "INTERFACE")]
     pub uplinks: Vec<String>,
+    /// MTU of the network between hosts, if it is smaller than that of the interface. Containers get 50 bytes less
+    /// than the smallest MTU in the fleet [default: the interface's MTU]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(MTU_MIN_BYTES..=65_535))]
+    pub mtu: Option<u32>,
+    /// UDP port of the tunnel. The server sets it for the whole fleet and stores it; on other hosts, the flag only
+    /// selects the port to check [default: 4789]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub tunnel_port: Option<u16>,
     /// XDP mode for published ports: `native` runs in the driver, `generic` in the network stack, `off` uses only tc,
-    /// and `auto` selects the first that each uplink supports
+    /// and `auto` selects native XDP where it keeps the interface's offloads, and otherwise tc
     #[arg(long, value_name = "MODE", value_enum, env = "REMUDA_XDP", default_value_t)]
     pub xdp: XdpMode,
     /// Host label for placement constraints; repeatable
@@ -91,6 +105,8 @@ pub struct HostArgs {
     pub bpf_log: bool,
 }
 
+/// IPv4's minimum of 576 bytes, plus the tunnel's headers.
+const MTU_MIN_BYTES: i64 = 626;
 /// More than a core can begin.
 const FLOW_RATE_MAX: i64 = 10_000_000;
 
@@ -175,6 +191,9 @@ impl HostArgs {
             name: self.name.clone().map_or_else(machine_name, Ok)?,
             data_dir,
             advertise: self.advertise,
+            private_ip: self.private_ip,
+            mtu_bytes: self.mtu,
+            tunnel_port: self.tunnel_port,
             uplinks: self.uplinks.clone(),
             labels: self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
             // Both are positive and far below 2^53, so nothing is lost.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ipnetwork::Ipv4Network;
 use remuda_agent::{AssignmentSource, facts};
 use remuda_orchestrator::pki::names::{self, InvalidName};
+use remuda_orchestrator::server::{NetworkOptions, Pools};
 use remuda_orchestrator::{Ipv6Prefix, Ready, ServerOptions};
 use tokio::sync::oneshot;
 
@@ -26,6 +27,7 @@ pub const EXAMPLES: &str = "Examples:
   remuda server --advertise 192.0.2.1 --name h1
   remuda server --no-agent                       run no containers on this host
   remuda server --overlay-pool 10.52.0.0/16 --vip-pool 10.53.0.0/16
+  remuda server --tunnel-port 4790               run beside Docker Swarm, which uses UDP port 4789
   remuda server --ipv6-prefix auto               enable IPv6 for containers, services and published ports
 
 To run the server as a systemd service, use `remuda init`.";
@@ -49,11 +51,13 @@ pub struct Args {
     /// Do not run an agent, and therefore no containers, on this host
     #[arg(long)]
     pub no_agent: bool,
-    /// Address range for containers; repeatable, and fixed at the first start
-    #[arg(long = "overlay-pool", value_name = "CIDR", default_value = "10.42.0.0/16")]
+    /// Address range for containers; repeatable, and fixed once a host has joined [default: 10.42.0.0/16, or another
+    /// range if that overlaps a network of this host]
+    #[arg(long = "overlay-pool", value_name = "CIDR")]
     pub overlay_pools: Vec<Ipv4Network>,
-    /// Address range for the virtual IPs (VIPs) of services; repeatable, and fixed at the first start
-    #[arg(long = "vip-pool", value_name = "CIDR", default_value = "10.43.0.0/16")]
+    /// Address range for the virtual IPs (VIPs) of services; repeatable, and fixed once a host has joined [default:
+    /// 10.43.0.0/16, or another range if that overlaps a network of this host]
+    #[arg(long = "vip-pool", value_name = "CIDR")]
     pub vip_pools: Vec<Ipv4Network>,
     /// Enable IPv6 for containers and services with this /96 prefix, or with a random one (`auto`). An IPv6 address is
     /// the prefix followed by the IPv4 address. The prefix cannot be changed later
@@ -81,8 +85,7 @@ async fn serve(args: Args, program: PathBuf, advertise: Ipv4Addr) -> Result<(), 
     let (tell, ready) = oneshot::channel();
     let options = ServerOptions {
         listen: args.listen,
-        overlay_pools: args.overlay_pools.clone(),
-        vip_pools: args.vip_pools.clone(),
+        network: args.network(),
         ipv6_prefix: args.ipv6_prefix,
         control_lost_timeout: args.control_lost_timeout,
         tls_names: args.tls_names.clone(),
@@ -92,7 +95,7 @@ async fn serve(args: Args, program: PathBuf, advertise: Ipv4Addr) -> Result<(), 
     let beside = args.clone();
     let agent = tokio::spawn(async move {
         match ready.await {
-            Ok(ready) if !beside.no_agent => keep_agent(&beside, program, advertise, &ready).await,
+            Ok(ready) if !beside.no_agent => keep_agent(&beside, program, &ready).await,
             _ => {}
         }
     });
@@ -108,7 +111,7 @@ async fn serve(args: Args, program: PathBuf, advertise: Ipv4Addr) -> Result<(), 
     ended.map_err(|error| Failure::multiline(&format!("{error:#}")))
 }
 
-async fn keep_agent(args: &Args, program: PathBuf, advertise: Ipv4Addr, ready: &Ready) {
+async fn keep_agent(args: &Args, program: PathBuf, ready: &Ready) {
     let api = format!("https://{}", local_address(ready.listen));
     let client = ConnectionArgs {
         context: None,
@@ -121,7 +124,7 @@ async fn keep_agent(args: &Args, program: PathBuf, advertise: Ipv4Addr, ready: &
     let data_dir = args.data_dir.join(AGENT_DIR);
     match client {
         Ok(client) => {
-            let arguments = args.agent_arguments(&data_dir, advertise, &ready.address);
+            let arguments = args.agent_arguments(&data_dir, local_address(ready.listen));
             Supervisor { program, arguments, data_dir, client }.keep().await;
         }
         Err(failure) => tracing::error!("cannot start the local agent: {failure}"),
@@ -153,11 +156,22 @@ impl Args {
         Ok(uplinks.underlay_ip)
     }
 
-    /// The command line of the agent beside this server.
-    fn agent_arguments(&self, data_dir: &Path, advertise: Ipv4Addr, server: &str) -> Vec<OsString> {
-        let mut words =
-            [flag("data-dir", data_dir), flag("server", server), flag("advertise", advertise.to_string())].concat();
-        words.extend(self.host.words_except(&["advertise"]));
+    /// The network flags, with the networks that this host has now.
+    pub fn network(&self) -> NetworkOptions {
+        NetworkOptions {
+            pools: Pools { overlay: self.overlay_pools.clone(), vip: self.vip_pools.clone() },
+            host_networks: facts::host_networks(),
+            has_agent: !self.no_agent,
+            tunnel_port: self.host.tunnel_port,
+        }
+    }
+
+    /// The command line of the agent beside this server. It names no address that the operator did not, so that the
+    /// agent can follow a change of the host's addresses.
+    fn agent_arguments(&self, data_dir: &Path, server: SocketAddr) -> Vec<OsString> {
+        let mut words = [flag("data-dir", data_dir), flag("server", server.to_string())].concat();
+        // The agent outlives the server, so its copy of the port could become outdated.
+        words.extend(self.host.words_except(&["tunnel-port"]));
         words.extend(self.log.iter().flat_map(|filter| flag("log", filter)));
         words
     }
@@ -178,12 +192,12 @@ mod tests {
 
     #[test]
     fn the_agent_beside_a_server_is_told_everything_about_its_host() {
-        let host = "--name h1 --uplink eth0 --xdp generic --label zone=a --cpu 0.5 --memory 2G --ring-arena 8M \
+        let host = "--name h1 --advertise 192.0.2.1 --uplink eth0 --mtu 1400 --xdp generic --label zone=a --cpu 0.5 --memory 2G --ring-arena 8M \
                     --docker none --conntrack-max 2048 --port-rate 0 --container-rate 9 --metrics-listen 0.0.0.0:9100";
-        let words = format!("server --data-dir /d --advertise 192.0.2.1 --listen 0.0.0.0:8443 {host} --log debug");
+        let words = format!("server --data-dir /d --listen 0.0.0.0:8443 {host} --log debug");
         let args = Program::<Args>::parse_from(words.split(' ')).args;
-        let arguments = args.agent_arguments(Path::new("/d/agent"), Ipv4Addr::new(192, 0, 2, 1), "192.0.2.1:8443");
-        let expected = format!("--data-dir /d/agent --server 192.0.2.1:8443 --advertise 192.0.2.1 {host} --log debug");
+        let arguments = args.agent_arguments(Path::new("/d/agent"), local_address(args.listen));
+        let expected = format!("--data-dir /d/agent --server 127.0.0.1:8443 {host} --log debug");
         assert_eq!(arguments, expected.split(' ').collect::<Vec<_>>());
         let agent = Program::<agent::Args>::parse_from([vec!["agent".into()], arguments].concat()).args;
         assert_eq!(format!("{:?}", agent.service.host), format!("{:?}", *args.host));

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ipnetwork::Ipv4Network;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use remuda_agent::{AgentOptions, AssignmentSource, admin};
@@ -52,11 +53,12 @@ pub async fn run(args: Args) -> Outcome {
     let data_dir = host::absolute(&server.data_dir)?;
     let agent_dir = data_dir.join(server::AGENT_DIR);
     let options = server.host.options(agent_dir.clone(), AssignmentSource::File(agent_dir.clone()))?;
-    let record = args.record(&data_dir, &options.name);
+    let pools = server.network().first_pools().map_err(Failure::usage)?;
+    let pools = [pools.overlay, pools.vip].concat();
+    let record = args.record(&data_dir, &options.name, &pools);
     let installation = host::installation(Some(&data_dir), &agent_dir)?;
     let start = decide::init(&installation, &record)?;
     let env = args.env(&data_dir, &options)?;
-    let pools = [&server.overlay_pools[..], &server.vip_pools[..]].concat();
     let warnings = if server.no_agent { Vec::new() } else { args.setup.check(&options, &pools).await? };
     let advertise = server.advertise()?;
     check_addresses(server, advertise, installation.server_unit.is_active)?;
@@ -94,8 +96,8 @@ pub async fn run(args: Args) -> Outcome {
 }
 
 impl Args {
-    fn record(&self, data_dir: &Path, name: &str) -> Record {
-        let pools = self.server.overlay_pools.iter().chain(&self.server.vip_pools).map(ToString::to_string);
+    fn record(&self, data_dir: &Path, name: &str, pools: &[Ipv4Network]) -> Record {
+        let pools = pools.iter().map(ToString::to_string);
         Record {
             api: format!("https://{}", server::local_address(self.server.listen)),
             data_dir: data_dir.to_owned(),
@@ -125,7 +127,8 @@ fn check_addresses(server: &server::Args, advertise: Ipv4Addr, is_running: bool)
     if listen.port() == 0 {
         return Err(Failure::usage("--listen needs a fixed port").advice("the default is 0.0.0.0:8443"));
     }
-    if !listen.ip().is_unspecified() && listen.ip() != advertise {
+    let is_private = server.host.private_ip.is_some_and(|ip| listen.ip() == ip);
+    if !listen.ip().is_unspecified() && listen.ip() != advertise && !is_private {
         return Err(Failure::usage(format!("--listen {listen} does not include the advertised address {advertise}"))
             .advice(format!("add --advertise {}, or listen on 0.0.0.0", listen.ip())));
     }

@@ -1,0 +1,53 @@
+//! Joins the private network of the hosts that this host reaches without NAT.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use remuda_agent_doctor::facts::Network;
+use remuda_agent_gossip::private::{self, Candidate};
+use remuda_agent_gossip::seal::FleetKey;
+use remuda_agent_model::shown::Shown;
+use remuda_api::assignment::Assignment;
+use tokio::sync::watch;
+
+use crate::facts::membership;
+
+/// Also the interval at which the assignment is checked for new candidates.
+const RETRY_FIRST: Duration = Duration::from_millis(500);
+/// Hosts in unrelated networks never answer, but a route or a firewall rule may be added later.
+const RETRY_LAST: Duration = Duration::from_secs(30);
+
+/// Stores each network that is found, and notifies the receivers of `network`, so that the server is informed.
+pub(crate) async fn keep(data_dir: PathBuf, shown: watch::Receiver<Arc<Shown>>, network: watch::Sender<Network>) {
+    let (mut tried, mut pause, mut due) = (Vec::new(), RETRY_FIRST, Instant::now());
+    loop {
+        tokio::time::sleep(RETRY_FIRST).await;
+        let assignment = shown.borrow().told.as_ref().map(|told| told.rest().clone());
+        let Some((key, local_ip, candidates)) = assignment.as_deref().and_then(plan) else { continue };
+        if candidates != tried {
+            (tried, pause) = (candidates, RETRY_FIRST);
+        } else if Instant::now() < due {
+            continue;
+        }
+        (due, pause) = (Instant::now() + pause, (pause * 2).min(RETRY_LAST));
+        let found = private::search(&key, local_ip, &tried).await;
+        match found.and_then(|found| found.map(|id| membership::store(&data_dir, local_ip, id)).transpose()) {
+            Ok(Some(())) => {
+                tracing::info!("found other hosts in the private network of {local_ip}; using private addresses");
+                network.send_modify(|_| {});
+            }
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, "cannot search for hosts in the private network of {local_ip}"),
+        }
+    }
+}
+
+/// None if there is nobody to challenge, as in every fleet without NAT.
+fn plan(assignment: &Assignment) -> Option<(FleetKey, Ipv4Addr, Vec<Candidate>)> {
+    let own = assignment.nodes.iter().find(|node| node.id == assignment.node_id)?;
+    let candidates = Some(private::candidates(own, &assignment.nodes)).filter(|found| !found.is_empty())?;
+    let key = FleetKey::parse(&assignment.fleet.as_ref()?.gossip_key)?;
+    Some((key, crate::desired::local_address(own).parse().ok()?, candidates))
+}
