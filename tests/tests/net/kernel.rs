@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::net::{SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddrV4, TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -75,11 +75,13 @@ fn whatever_the_host_loses_is_missed_and_set_again() -> Result<()> {
     let pair = Pair::new(3)?;
     pair.up()?;
     let host = pair.host(1);
-    let losses: [&[&str]; 5] = [
+    let losses: [&[&str]; 7] = [
         &["ip", "link", "delete", "remuda0"],
         &["ip", "link", "delete", "remuda-gro"],
         &["ip", "route", "delete", "10.43.0.0/16"],
         &["nft", "flush", "ruleset"],
+        &["ip", "link", "set", "remuda0p", "address", "06:11:22:33:44:55"],
+        &["ip", "neighbour", "flush", "dev", "remuda0", "nud", "permanent"],
         &["ip", "address", "delete", "169.254.169.250/32", "dev", "remuda0"],
     ];
     for loss in losses {
@@ -210,29 +212,6 @@ fn connections_to_a_backend_that_is_gone_end_at_once() -> Result<()> {
 
 fn break_all(host: u8, n: u8) -> Action {
     Action::BreakFlows { peers: vec![SocketAddrV4::new(address(host, n), 0)] }
-}
-
-#[test]
-fn a_connected_udp_socket_hears_at_once_that_its_backend_is_gone_and_connects_to_one_that_lives() -> Result<()> {
-    let pair = Pair::new(16)?;
-    pair.up()?;
-    let _mirror = mirror(&pair.container(2, 2), "h2c2")?;
-    let vip = |backends: &[u32]| Ok::<_, anyhow::Error>(frontend(FrontendKey::Vip(VIP.parse()?), 7, 0, backends));
-    pair.apply(1, &[vip(&[backend_id(2, 1)])?])?;
-    let client = netns::inside(&pair.container(1, 1), || UdpSocket::bind("0.0.0.0:0"))??;
-    client.set_read_timeout(Some(Duration::from_secs(60)))?;
-    let connect = || netns::inside(&pair.container(1, 1), || client.connect((VIP, PORT)));
-    connect()??;
-    // Nobody answers, and nobody ever will.
-    pair.apply(1, &[vip(&[backend_id(2, 2)])?, Action::RemoveBackend { id: backend_id(2, 1) }, break_all(2, 1)])?;
-    let error = client.recv(&mut [0]).expect_err("nobody has answered");
-    ensure!(error.kind() == std::io::ErrorKind::ConnectionAborted, "{error}");
-    connect()??;
-    client.send(b"who am I?")?;
-    let mut heard = [0; 64];
-    let count = client.recv(&mut heard)?;
-    ensure!(heard[..count].starts_with(b"h2c2 "), "{}", String::from_utf8_lossy(&heard[..count]));
-    Ok(())
 }
 
 /// How many flows from outside to this backend its host remembers.

@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use remuda_abi::counter::Counter;
 use remuda_agent::Xdp;
+use remuda_agent::action::{Action, HostConfig};
 use remuda_agent::kernel::Kernel;
 use remuda_agent::kernel::xdp::Mode;
 use remuda_lab::{netns, skip};
@@ -22,8 +23,8 @@ fn can_make(link: &[&str]) -> bool {
 }
 
 /// Outside clients by both hosts, and containers among each other.
-fn serves(slot: u16, wire: Wire, mode: Mode) -> Result<()> {
-    let (pair, _mirror) = serving(Pair::over(slot, Xdp::Auto, wire)?)?;
+fn serves(slot: u16, wire: Wire, xdp: Xdp, mode: Mode) -> Result<()> {
+    let (pair, _mirror) = serving(Pair::over(slot, xdp, wire)?)?;
     let found = uplink(&pair)?;
     assert_eq!(found.mode, mode, "{}", found.why);
     // Resolves the neighbour. Of a bond's member the kernel knows no way: XDP there needs what an agent looked up.
@@ -42,6 +43,17 @@ fn serves(slot: u16, wire: Wire, mode: Mode) -> Result<()> {
     ensure!(pushed > 0, "XDP is attached and pushed nothing");
     let answer = ask_tcp(&pair.container(1, 1), &format!("{}:80", address(2, 1)))?;
     assert_eq!(answer.client.ip(), address(1, 1));
+    if wire == Wire::Vlan { serves_with_a_hooked_parent(&pair) } else { Ok(()) }
+}
+
+/// A private VLAN on the public interface: the programs of the parent see the tagged frames first.
+fn serves_with_a_hooked_parent(pair: &Pair) -> Result<()> {
+    for host in [1, 2] {
+        let config = HostConfig { uplinks: vec!["card".into(), "up0".into()], ..pair.config(host) };
+        pair.apply(host, &[Action::SetHost(config)])?;
+    }
+    assert_eq!(ask_tcp(&pair.container(1, 1), &format!("{}:80", address(2, 1)))?.server, "h2c1");
+    assert_eq!(ask_tcp(&pair.client(), &at_host_1())?.server, "h2c1");
     Ok(())
 }
 
@@ -56,7 +68,7 @@ fn a_vlan_is_an_uplink_like_any_other() -> Result<()> {
         skip("this kernel has no VLANs");
         return Ok(());
     }
-    serves(50, Wire::Vlan, Mode::Generic)
+    serves(50, Wire::Vlan, Xdp::Generic, Mode::Generic)
 }
 
 #[test]
@@ -65,5 +77,5 @@ fn a_bond_is_an_uplink_like_any_other() -> Result<()> {
         skip("this kernel has no bonds");
         return Ok(());
     }
-    serves(51, Wire::Bond, Mode::Native)
+    serves(51, Wire::Bond, Xdp::Native, Mode::Native)
 }

@@ -1,0 +1,7 @@
+//! Fleets on the host networks of real installations. Each fleet combines several of them, to save time.
+
+mod addresses;
+mod nat;
+mod one_host;
+mod site;
+mod vpn;
