@@ -26,7 +26,7 @@ const HOST_GATEWAY: &str = "host-gateway";
 /// The unit's own container. It joins its holder's network namespace, or has the host's or none.
 pub(super) fn unit(spec: &UnitSpec, owner: &Owner) -> ContainerCreateBody {
     let engine = &spec.engine;
-    let Mounts { mut binds, mounts } = mounts(&engine.mounts);
+    let Mounts { mut binds, mounts, tmpfs } = mounts(&engine.mounts);
     binds.extend(files::binds(spec, owner));
     let network = Network::of(spec, Role::Unit);
     let no_healthcheck = spec.has_health_command || engine.no_healthcheck;
@@ -49,6 +49,7 @@ pub(super) fn unit(spec: &UnitSpec, owner: &Owner) -> ContainerCreateBody {
         host_config: Some(HostConfig {
             binds: list(&binds),
             mounts: list(&mounts),
+            tmpfs: Some(tmpfs).filter(|all| !all.is_empty()),
             network_mode: Some(network.mode),
             dns: network.dns,
             dns_search: network.dns_search,

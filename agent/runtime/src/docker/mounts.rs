@@ -1,5 +1,7 @@
 //! Mounts, in the engine's two ways of saying them.
 
+use std::collections::HashMap;
+
 use bollard::models::{
     Mount as EngineMount, MountBindOptions, MountBindOptionsPropagationEnum, MountTmpfsOptions, MountType,
     MountVolumeOptions,
@@ -11,16 +13,21 @@ use remuda_api::engine::Mount;
 pub(super) struct Mounts {
     pub(super) binds: Vec<String>,
     pub(super) mounts: Vec<EngineMount>,
+    /// Options by target, for tmpfs mounts with options that `Mounts` cannot express.
+    pub(super) tmpfs: HashMap<String, String>,
 }
 
 /// Only `Binds` make a missing folder on the host (`create_mountpoint` is newer than 20.10), and cannot name a path
-/// with a colon; everything else goes by `Mounts`.
+/// with a colon. Only `Tmpfs` takes options such as `exec`. Everything else goes by `Mounts`.
 pub(super) fn mounts(all: &[Mount]) -> Mounts {
     let mut said = Mounts::default();
     for mount in all {
         let has_colon = mount.source.contains(':') || mount.target.contains(':');
         match mount.kind.as_str() {
             "bind" if !mount.must_exist && !has_colon => said.binds.push(bind(mount)),
+            "tmpfs" if !mount.tmpfs_options.is_empty() => {
+                said.tmpfs.insert(mount.target.clone(), tmpfs_options(mount));
+            }
             _ => said.mounts.push(long(mount)),
         }
     }
@@ -34,6 +41,14 @@ fn bind(mount: &Mount) -> String {
         word => format!(",{word}"),
     };
     format!("{}:{}:{access}{propagation}", mount.source, mount.target)
+}
+
+fn tmpfs_options(mount: &Mount) -> String {
+    let mut options = vec![if mount.read_only { "ro" } else { "rw" }.to_owned()];
+    options.extend((mount.tmpfs_bytes > 0).then(|| format!("size={}", mount.tmpfs_bytes)));
+    options.extend((mount.tmpfs_mode > 0).then(|| format!("mode={:o}", mount.tmpfs_mode)));
+    options.extend(mount.tmpfs_options.iter().cloned());
+    options.join(",")
 }
 
 fn long(mount: &Mount) -> EngineMount {
@@ -83,6 +98,14 @@ mod tests {
         assert_eq!((long.typ, long.source.as_deref()), (Some(MountType::BIND), Some("/srv/b")));
         let options = long.bind_options.as_ref().and_then(|options| options.propagation);
         assert_eq!(options, Some(MountBindOptionsPropagationEnum::SHARED));
+    }
+
+    #[test]
+    fn a_tmpfs_with_mount_options_keeps_its_size_and_mode() {
+        let tmpfs_options = vec!["exec".into(), "uid=1000".into()];
+        let converted = mounts(&[Mount { tmpfs_bytes: 4096, tmpfs_mode: 0o1750, tmpfs_options, ..mount("tmpfs", "") }]);
+        assert_eq!(converted.tmpfs, HashMap::from([("/data".into(), "rw,size=4096,mode=1750,exec,uid=1000".into())]));
+        assert!(converted.mounts.is_empty());
     }
 
     #[test]
