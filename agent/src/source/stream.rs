@@ -64,7 +64,7 @@ struct Stream {
     store: Option<Store>,
     identity: Arc<Identity>,
     host: Host,
-    /// As it began, but for the engine; reports tell what changed since.
+    /// Refreshed before each connection; reports tell what changed since.
     facts: HostFacts,
     problems: Problems,
     freshness: Freshness,
@@ -123,7 +123,7 @@ impl Stream {
             true => 0,
             false => self.held().map_or(0, |held| held.told.generation),
         };
-        self.host.tell_engine(&mut self.facts);
+        self.host.refresh(&mut self.facts);
         let request = AssignRequest { held_generation, facts: Some(self.facts.clone()) };
         let mut client = self.identity.client();
         match self.is_played {
