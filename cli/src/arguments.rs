@@ -14,6 +14,7 @@ use crate::client::connection::ConnectionArgs;
 use crate::command::compat::{node, rm, service, stack, swarm};
 use crate::command::deploy::{down, export, rebalance, rollout, run, scale, start, up, wait};
 use crate::command::fleet::{env, host, key, token};
+use crate::command::image;
 use crate::command::network::{address, dns, drops, flows, named, top, trace};
 use crate::command::observe::{events, exec, inspect, logs, port_forward, ps, services, why};
 use crate::command::storage::{config, registry, secret, volume};
@@ -64,6 +65,7 @@ pub enum Command {
   remuda up -s shop                            use compose.yaml in the current directory
   remuda up -f compose.yaml -s shop --plan     preview the changes; exits with 2 if there are any
   remuda up -s shop --plan -o json | jq '.[] | select(.action != \"unchanged\")'
+  remuda up -s shop --build                    build the images with the local Docker first
   remuda up -f compose.yaml -s shop --prune    also remove services that are no longer in the file
   remuda up -f - -s shop -d < compose.yaml     read standard input and do not wait
   remuda up -f compose.yaml -s shop -u         upgrade, and keep the old containers stopped
@@ -191,6 +193,16 @@ same file does not start a service that was stopped with this command.")]
   remuda registry logout registry.example:5000"
     )]
     Registry(registry::Command),
+    /// Send images to the hosts without a registry
+    #[command(
+        subcommand,
+        arg_required_else_help = true,
+        after_help = "Examples:
+  remuda image push shop/web:2
+  remuda image ls
+  remuda image rm shop/web:1"
+    )]
+    Image(image::Command),
     /// Manage API keys
     #[command(
         subcommand,

@@ -117,6 +117,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Network(command) => command::network::named::run(command, connection).await,
         Command::Secret(command) => command::storage::secret::run(command, &client()?).await,
         Command::Config(config::Args { command: Some(command), .. }) => config::ask(command, &client()?).await,
+        Command::Image(command) => command::image::run(command, connection).await,
         Command::Registry(command) => command::storage::registry::run(command, connection).await,
         Command::Address(command) => command::network::address::run(command, &client()?).await,
         Command::Env(command) => command::fleet::env::run(command, &client()?).await,

@@ -7,7 +7,7 @@ pub const GROUPS: [(&str, &[&str]); 9] = [
     ("Common commands", &["up", "ps", "logs", "exec", "scale", "rollout", "down"]),
     ("Set up a host", &["init", "join", "leave", "doctor", "server", "agent"]),
     ("Manage stacks and services", &["stacks", "services", "run", "start", "stop", "restart", "rm", "wait", "export"]),
-    ("Manage configuration and data", &["config", "secret", "volume", "network", "registry"]),
+    ("Manage configuration and data", &["config", "secret", "volume", "network", "image", "registry"]),
     ("Manage the fleet", &["hosts", "host", "rebalance", "token", "key", "env", "address"]),
     ("Troubleshoot containers", &["why", "inspect", "events", "port-forward"]),
     ("Troubleshoot the network", &["dns", "trace", "flows", "drops", "top"]),

@@ -11,6 +11,7 @@ pub mod packets;
 pub mod session;
 pub mod sse;
 pub mod tls;
+mod transfer;
 
 use std::time::{Duration, Instant};
 

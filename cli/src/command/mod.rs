@@ -3,6 +3,7 @@
 pub mod compat;
 pub mod deploy;
 pub mod fleet;
+pub mod image;
 #[cfg(feature = "host")]
 pub mod local;
 pub mod network;

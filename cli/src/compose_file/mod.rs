@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use remuda_api::resource::FieldError;
 use remuda_api::spec::StackSpec;
-use remuda_compose::{Dialect, FILE_MAX_BYTES, FILES_MAX_BYTES, Loaded, Problem, SourceFile, Sources};
+use remuda_compose::{Build, Dialect, FILE_MAX_BYTES, FILES_MAX_BYTES, Loaded, Problem, SourceFile, Sources};
 
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure};
@@ -62,16 +62,17 @@ pub fn load(args: &FileArgs) -> Result<StackSpec, Failure> {
     Ok(Given::find(args)?.read(remuda_compose::load_for_display)?.0.spec)
 }
 
-/// The same with all of that, to be declared, and the files it came from.
-pub fn load_whole(args: &FileArgs) -> Result<(StackSpec, Given), Failure> {
+/// The same with all of that, to be declared, the images to build, and the files it came from.
+pub fn load_whole(args: &FileArgs) -> Result<(StackSpec, Vec<Build>, Given), Failure> {
     let (mut loaded, given) = Given::find(args)?.read(remuda_compose::load_as)?;
     match loaded.ship(&|path| tree::read(&given.project, path)) {
         Ok(notices) => notices.iter().for_each(|notice| errln!("warning: {notice}")),
         Err(problems) => return Err(given.refuse(&problems)),
     }
+    let builds = std::mem::take(&mut loaded.builds);
     let filled = loaded.fill(&|path| given.project.read_bytes(path));
     match filled {
-        Ok(spec) => Ok((spec, given)),
+        Ok(spec) => Ok((spec, builds, given)),
         Err(problems) => Err(given.refuse(&problems)),
     }
 }

@@ -10,6 +10,7 @@ use remuda_api::image::{Image, ImageManifest, ImagePushed};
 use remuda_api::network::{Network, NetworkCreate};
 use remuda_api::placement::{Rebalance, Rebalanced, Why};
 use remuda_api::resource::*;
+use remuda_api::see::doctor::Checkup;
 use remuda_api::see::{Answers, AskedName, Drop, Flow, Trace, Traffic};
 use remuda_api::spec::{ServiceSpec, StackSpec};
 use remuda_api::update::{Revision, RolloutOrder};
@@ -45,6 +46,7 @@ const TYPES: &[(&str, Check)] = &[
     ("Address", check::<Address>),
     ("AddressAdd", check::<AddressAdd>),
     ("Answers_AskedName", check::<Answers<AskedName>>),
+    ("Answers_Checkup", check::<Answers<Checkup>>),
     ("Answers_Drop", check::<Answers<Drop>>),
     ("Answers_Flow", check::<Answers<Flow>>),
     ("Answers_Traffic", check::<Answers<Traffic>>),

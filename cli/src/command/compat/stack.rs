@@ -10,6 +10,7 @@ use super::tasks::{self, TaskOptions};
 use crate::client::Client;
 use crate::client::connection::ConnectionArgs;
 use crate::command::deploy::{down, up};
+use crate::command::image;
 use crate::command::observe::{ps, services};
 use crate::command::storage::config;
 use crate::common::failure::Outcome;
@@ -99,9 +100,12 @@ pub struct DeployArgs {
     publish_private_ports: bool,
     #[command(flatten)]
     follow: Follow,
-    /// Accepted for compatibility; hosts always use the credentials from `remuda registry login`
+    /// Store the local Docker's credentials for the stack's registries on the server, as `remuda registry login` does
     #[arg(long)]
     with_registry_auth: bool,
+    /// When to ask the registry for the digests of image tags
+    #[arg(long, value_enum, default_value_t, value_name = "WHEN")]
+    resolve_image: image::Resolve,
     /// Stack name
     #[arg(value_parser = stack_name)]
     stack: String,
@@ -146,6 +150,9 @@ impl DeployArgs {
         up::Args {
             files: FileArgs { stack: Some(self.stack), ..self.files.ours() },
             follow: self.follow,
+            // Like `docker stack deploy`, it never builds.
+            images: image::DeployArgs { build: false, no_build: true, resolve_image: self.resolve_image },
+            sends_credentials: self.with_registry_auth,
             prune: self.prune,
             publish_private_ports: self.publish_private_ports,
             ..up::Args::default()

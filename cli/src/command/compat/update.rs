@@ -1,6 +1,6 @@
 //! `remuda service update`: one service changed by what is typed, not by its file.
 
-use remuda_api::apply::{StackApplied, StackApply};
+use remuda_api::apply::StackApply;
 use remuda_api::resource::{Service, Stack};
 use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
 use reqwest::Method;
@@ -70,7 +70,8 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     change(wanted, &args)?;
     let body =
         StackApply { spec, check_index: Some(held.generation), cause: args.cause.clone(), ..StackApply::default() };
-    let sent: Result<StackApplied, Refusal> = client.send(Method::PUT, &["stacks", &stack], &body).await;
+    // Only a new image is resolved: the tags of the stack's other services may have moved too.
+    let sent = client.apply_resolving(&stack, &body, args.image.is_some().then_some(service.as_str())).await;
     let mut applied = sent.map_err(|refusal| match refusal {
         Refusal::Changed(_) => {
             Failure::new(format!("cannot update {stack}/{service}: another client changed the stack at the same time"))

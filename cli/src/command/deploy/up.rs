@@ -13,6 +13,8 @@ use super::{rollout, upgraded};
 use crate::client::connection::ConnectionArgs;
 use crate::client::fault;
 use crate::client::{Client, Refusal};
+use crate::command::image;
+use crate::command::storage::registry;
 use crate::common::failure::{Failure, Outcome};
 use crate::compose_file::{self, FileArgs, Given};
 use crate::follow::Follow;
@@ -29,6 +31,11 @@ pub struct Args {
     pub files: FileArgs,
     #[command(flatten)]
     pub follow: Follow,
+    #[command(flatten)]
+    pub images: image::DeployArgs,
+    // Set by `stack deploy --with-registry-auth`.
+    #[arg(skip)]
+    pub sends_credentials: bool,
     /// Remove services that are no longer in the Compose file
     #[arg(long)]
     pub prune: bool,
@@ -47,7 +54,7 @@ pub struct Args {
     /// Stop the old containers but keep them until you confirm (-c) or roll back (-r)
     #[arg(short, long, visible_alias = "recreate", conflicts_with = "plan")]
     pub upgrade: bool,
-    /// Like --upgrade, but also replace the containers of unchanged services, for example after an image tag has moved
+    /// Like --upgrade, but also replace the containers of unchanged services
     #[arg(long, conflicts_with_all = ["plan", "rollback"])]
     pub force_upgrade: bool,
     /// Replace the containers of unchanged services too, without keeping the old ones
@@ -79,9 +86,13 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     if !is_change && (args.confirm_upgrade || args.rollback) {
         return answer(&args, &Client::new(connection.connection()?)?).await;
     }
-    let (spec, files) = compose_file::load_whole(&args.files)?;
+    let (spec, builds, files) = compose_file::load_whole(&args.files)?;
     let spec = with_options(spec, &args);
     let client = Client::new(connection.connection()?)?;
+    image::build_for(&client, &builds, args.images, args.plan).await?;
+    if args.sends_credentials {
+        registry::send_local_credentials(&client, &spec).await?;
+    }
     let stack = spec.name.clone();
     let services: Vec<String> = spec.services.keys().cloned().collect();
     let counting = match args.plan || args.follow.detach {
@@ -139,7 +150,7 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         force: args.force_upgrade || args.force_recreate,
         cause: args.cause.clone(),
         publish_private_ports: args.publish_private_ports,
-        ..Default::default()
+        resolve_image: args.images.resolve_image.into(),
     };
     match client.send(Method::PUT, &["stacks", &stack], &body).await {
         Err(Refusal::Changed(problem)) => {
