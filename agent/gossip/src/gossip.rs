@@ -117,6 +117,12 @@ impl<'a> Gossip<'a> {
     }
 
     fn receive(&mut self, from: SocketAddr, datagram: &[u8]) {
+        if crate::private::is_challenge(datagram) {
+            if let Some(answer) = crate::private::answer(&self.own, from, datagram) {
+                let _ = self.socket.try_send_to(&answer, from);
+            }
+            return;
+        }
         let (IpAddr::V4(ip), now) = (from.ip(), self.begin.elapsed()) else { return };
         match self.talks.receive(ip, datagram, now) {
             Ok(heard) => {

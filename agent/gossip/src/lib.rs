@@ -6,6 +6,7 @@
 //! without their agent. [`tunnel`] tests whether the overlay carries full-size packets.
 
 pub mod gossip;
+pub mod private;
 pub mod probe;
 pub mod roster;
 pub mod seal;
