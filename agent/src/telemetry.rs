@@ -78,6 +78,7 @@ async fn snapshot(agent: &Agent) -> Snapshot {
         ring_arena: agent.ring_arena().await,
         uplinks: agent.xdp().await,
         flow_rates: agent.flow_rates,
+        snat_failures: crate::kernel::nat_failures().ok(),
         peers: agent.peers.clone(),
         dns,
         freshness: agent.parts.freshness.clone(),

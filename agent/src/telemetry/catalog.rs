@@ -67,6 +67,11 @@ pub const NEW_FLOWS_MAX: Metric = Metric::gauge(
     &["of"],
     "Limit on new connections per second and CPU core, for one published port or one container. 0 means no limit.",
 );
+pub const SNAT_FAILURES: Metric = Metric::counter(
+    "remuda_snat_failures_total",
+    &[],
+    "Connections that the host's conntrack failed to insert, usually because NAT found no free source port.",
+);
 pub const GOSSIP_SENT: Metric =
     Metric::counter("remuda_gossip_sent_total", &[], "Gossip datagrams sent to other agents.");
 pub const GOSSIP_RECEIVED: Metric =
@@ -150,6 +155,7 @@ pub const ALL: &[Metric] = &[
     RING_ARENA_SLOTS,
     XDP_MODE,
     NEW_FLOWS_MAX,
+    SNAT_FAILURES,
     GOSSIP_SENT,
     GOSSIP_RECEIVED,
     PEER_PROBES_SENT,

@@ -30,6 +30,8 @@ pub(super) struct Snapshot {
     pub(super) ring_arena: Option<(u32, u32)>,
     pub(super) uplinks: Vec<Uplink>,
     pub(super) flow_rates: FlowRates,
+    /// None if the kernel does not report it.
+    pub(super) snat_failures: Option<u64>,
     pub(super) peers: Peers,
     /// None until the DNS server has started.
     pub(super) dns: Option<Stats>,
@@ -55,6 +57,9 @@ impl Snapshot {
         scrape.family(&catalog::XDP_MODE, modes);
         let FlowRates { port, container } = self.flow_rates;
         scrape.family(&catalog::NEW_FLOWS_MAX, [(["port"], u64::from(port)), (["container"], u64::from(container))]);
+        if let Some(count) = self.snat_failures {
+            scrape.single(&catalog::SNAT_FAILURES, count);
+        }
         add_peers(&mut scrape, self.peers.counts());
         let nodes = self.shown.told.as_ref().map(|told| told.rest().nodes.as_slice());
         tunnel::add(&mut scrape, &self.peers.paths(), nodes.unwrap_or_default());
@@ -112,7 +117,8 @@ mod tests {
 
     #[tokio::test]
     async fn exactly_the_metrics_of_the_catalog_are_exposed() {
-        let snapshot = Snapshot { ring_arena: Some((1, 2)), dns: Some(idle_dns()), ..Snapshot::default() };
+        let snapshot =
+            Snapshot { ring_arena: Some((1, 2)), snat_failures: Some(0), dns: Some(idle_dns()), ..Snapshot::default() };
         let text = snapshot.scrape().encode();
         let exposed: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")).collect();
         let listed: Vec<_> =
