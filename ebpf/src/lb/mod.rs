@@ -76,7 +76,9 @@ pub(crate) fn is_own_address(host: &Host, r: Option<Route>) -> bool {
 /// Does the port at this host address lead to what is published here?
 #[inline(always)]
 pub(crate) fn is_meant(host: &Host, f: &Frontend, dst: Option<Route>) -> bool {
-    f.flags & FRONTEND_HERE == 0 || is_own_address(host, dst)
+    // A host address without a node is the private address of a host in another network. Here it is another machine.
+    let is_foreign = dst.is_some_and(|r| matches!(r.kind(), RouteKind::HostAddress) && r.node_id == 0);
+    !is_foreign && (f.flags & FRONTEND_HERE == 0 || is_own_address(host, dst))
 }
 
 /// A backend for a connection from inside: the list's member at the hash.

@@ -6,7 +6,7 @@ use remuda_abi::{
     counter::{Counter, DropReason},
     host::HOST_TUNNEL_ADDRESS_CLOSED,
     names::program,
-    route::Node,
+    route::{Node, Route, RouteKey, RouteKind},
     tunnel::*,
 };
 use remuda_ebpf::{pipeline, verdict::Verdict};
@@ -52,6 +52,19 @@ fn a_peer_is_known_by_its_node_id_at_either_of_its_addresses() {
     d.arrives(handed(3)).dropped(DropReason::TunnelForeignIngress);
     let served = [Counter::Popped, Counter::PublishedLocal, Counter::FlowsCreated, Counter::Delivered];
     d.arrives(handed(2)).counters(served);
+}
+
+#[test]
+fn the_private_address_of_a_host_in_another_network_is_published_only_in_the_tunnel() {
+    const PRIVATE: Ip = [172, 31, 0, 2];
+    let mut d = Datapath::load();
+    let key = RouteKey { vni: VNI, ip_be: ip_be(PRIVATE) };
+    d.model.routes.push((32, key, Route::new(RouteKind::HostAddress, 0, 0)));
+    d.write_tables().unwrap();
+    d.from(d.at.c2, udp(C2, 50_000, PRIVATE, AT_C1)).counters([Counter::SentToHost]);
+    let (client, label) = (udp(OUTSIDE, 50_000, PRIVATE, AT_C1).ip(), Label::new(Kind::Ingress, C1_ID));
+    let handed = Tunnel { ingress: 2, label, ..tunnel(H2, H1, Kind::Ingress, client) };
+    d.arrives(handed).counters([Counter::Popped, Counter::PublishedLocal, Counter::FlowsCreated, Counter::Delivered]);
 }
 
 #[test]
