@@ -29,7 +29,7 @@ use crate::report::{self, Seen};
 use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
 use crate::source::{Assignments, file, stored, stream};
-use crate::upkeep::{flows, network, pins, ways};
+use crate::upkeep::{flows, network, pins, private_network, ways};
 use crate::{admin, external_dns, images, peers, permits, preflight, see, telemetry};
 
 /// Requests come from people, one at a time.
@@ -252,6 +252,7 @@ fn spawn_link(
     let (current, facts) = watch::channel(None);
     let gathered = report::facts_of(host.clone());
     tasks.spawn(network::update_facts(agent.options.clone(), gathered, network.subscribe(), current));
+    tasks.spawn(private_network::keep(host.options.data_dir.clone(), agent.shown.clone(), network));
     let seen = Seen {
         shown: agent.shown.clone(),
         checks: agent.checks.clone(),

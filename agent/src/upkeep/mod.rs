@@ -3,4 +3,5 @@
 pub mod flows;
 pub mod network;
 pub mod pins;
+pub mod private_network;
 pub mod ways;
