@@ -1,7 +1,7 @@
 //! Follows the host's interfaces, addresses and routes, and repairs the host state that other programs change.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use remuda_agent_doctor::facts::{Network, inventory, network_in};
 use remuda_agent_model::shown::Shown;
@@ -20,9 +20,8 @@ use crate::problems::Problems;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes come in bursts, such as a new address followed by its routes.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
-/// The pause after reading the host is this many times as long as the reading, so that a large, busy routing table
-/// takes at most 5 % of a core.
-const PAUSE_FACTOR: u32 = 20;
+/// Reading a route takes microseconds. This pause keeps a large, busy routing table from occupying a core.
+const PAUSE_PER_ROUTE: Duration = Duration::from_micros(50);
 
 type SharedKernel = Arc<Mutex<Option<Kernel>>>;
 
@@ -43,9 +42,8 @@ impl Follower {
         loop {
             let peers = self.shown.borrow().observed.kernel.nodes.clone();
             if is_notified || applied.as_ref().is_none_or(|(_, before)| *before != peers) {
-                let began = Instant::now();
                 let now = self.read().await.map(|host| (host, peers));
-                let pause = began.elapsed() * PAUSE_FACTOR;
+                let pause = PAUSE_PER_ROUTE * now.as_ref().map_or(0, |(host, _)| host.routes.len() as u32);
                 if now != applied {
                     applied = if self.apply().await { now } else { None };
                 }

@@ -51,12 +51,11 @@ impl Firewall {
 
     /// Makes our tables equal to `wanted` and adds missing iptables rules. Returns whether it added a rule that it had
     /// not added before.
+    ///
+    /// It always compares the tables, because a rule that refers to a recreated device changes without a new generation.
     pub(crate) fn apply(&mut self, wanted: &Tables) -> Result<bool, KernelError> {
         let generation = netfilter::generation().attempt(|| "read the generation of the nftables ruleset")?;
         let listing = self.written.as_ref().filter(|(tables, _)| tables == wanted).map(|(_, listing)| listing);
-        if listing.is_some() && self.is_current() {
-            return Ok(false);
-        }
         self.checked = None;
         if listing.is_none_or(|listing| wanted.list().ok().as_ref() != Some(listing)) {
             if listing.is_some() {
