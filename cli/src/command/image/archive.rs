@@ -39,7 +39,7 @@ impl Archive {
             let path = normalised(&entry.path()?);
             // A layer that occurs twice is stored once.
             if let Some(target) = entry.link_name()? {
-                links.insert(path.clone(), normalised(&path.with_file_name(target)));
+                links.insert(path.clone(), normalised(&path.with_file_name(&*target)));
                 continue;
             }
             let (offset, mut hash) = (entry.raw_file_position(), Sha256::new());
