@@ -56,7 +56,7 @@ pub enum Role {
 pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     match command {
         Command::JoinToken { role: Role::Manager, .. } => {
-            Err(Failure::usage("cannot create a manager token: a fleet has one server and no managers")
+            Err(Failure::usage("cannot create a manager token: a fleet has one server, and no managers can be added")
                 .advice("add hosts with `remuda swarm join-token worker`"))
         }
         Command::JoinToken { quiet, rotate, role: Role::Worker } => {
