@@ -56,12 +56,9 @@ fn a_stack_that_nobody_names_is_called_by_its_file_or_folder_and_files_see_that_
     std::fs::remove_file(shop.join(".env")).expect("removed");
     folder.file("My_Shop/compose.yaml", "services: {web: {image: 'x:$COMPOSE_PROJECT_NAME'}}\nname: a${N}\n");
     assert_eq!(said(&[], &[("N", "b")]), called("ab"));
-    let bad = remuda_with(&["config", "-f", &file], &[("N", ".b")]);
-    assert!(
-        bad.code == 1 && bad.err.contains("compose.yaml:2:7: name: stack name `a.b` must contain only"),
-        "{}",
-        bad.err
-    );
+    assert_eq!(said(&[], &[("N", ".b")]), called("ab"), "other characters are dropped, as by Docker Compose");
+    let bad = remuda_with(&["config", "-f", &file], &[("N", &"b".repeat(70))]);
+    assert!(bad.code == 1 && bad.err.contains("compose.yaml:2:7: name: stack name `abbb"), "{}", bad.err);
 }
 
 #[test]
@@ -176,7 +173,7 @@ fn keys_that_are_understood_but_not_acted_on_are_noted_once() {
     let folder = Folder::new();
     let file = folder.file(
         "compose.yaml",
-        "services:\n  a: {image: x, command: [a], build: .}\n  b: {image: x, command: [b], build: .}\n",
+        "services:\n  a: {image: x, command: [a], isolation: default}\n  b: {image: x, command: [b], isolation: default}\n",
     );
     let said = remuda(&["config", "-f", &file]);
     assert_eq!(said.code, 0, "{}", said.err);

@@ -143,8 +143,8 @@ fn the_list_of_commands_is_complete_and_hides_what_only_the_agent_starts() {
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next().filter(|word| !word.is_empty()))
         .collect();
     let expected = "up ps logs exec scale rollout down init join leave doctor server agent \
-                    stacks services run start stop restart rm wait export config secret volume registry \
-                    hosts host rebalance token key env address why inspect events port-forward \
+                    stacks services run start stop restart rm wait export config secret volume network image \
+                    registry hosts host rebalance token key env address why inspect events port-forward \
                     dns trace flows drops top stack service node swarm context version completion man";
     assert_eq!(listed.join(" "), expected);
 }
