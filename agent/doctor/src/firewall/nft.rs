@@ -37,6 +37,7 @@ fn rules(expressions: &[Value]) -> Vec<Rule> {
         let Some((kind, value)) = expression.as_object().and_then(|object| object.iter().next()) else { continue };
         let action = match kind.as_str() {
             "match" => {
+                tests.extend(implied_protocol(value));
                 tests.push(test(value));
                 continue;
             }
@@ -93,6 +94,12 @@ fn is_state(value: &Value) -> bool {
     value["ct"]["key"] == "state"
 }
 
+/// A field of a transport header, such as `icmp type`, exists only in packets of that protocol.
+fn implied_protocol(value: &Value) -> Option<Test> {
+    let protocol = value["left"]["payload"]["protocol"].as_str()?;
+    ["tcp", "udp", "icmp", "icmpv6", "igmp"].contains(&protocol).then(|| Test::Protocol(vec![protocol.to_owned()]))
+}
+
 fn test(value: &Value) -> Test {
     let (left, right, is_negated) = (&value["left"], &value["right"], value["op"] == "!=");
     let meta = left["meta"]["key"].as_str().unwrap_or_default();
@@ -102,6 +109,10 @@ fn test(value: &Value) -> Test {
         ("oifname" | "oif", _) => texts(right).map_or(Test::Unknown, |names| Test::Oif { names, is_negated }),
         ("l4proto", _) | (_, "protocol") if !is_negated => texts(right).map_or(Test::Unknown, Test::Protocol),
         (_, "dport") if !is_negated => ports(left, right),
+        // The only ICMP packet that is followed is an echo request.
+        (_, "type") if !is_negated && list(right).iter().any(|kind| **kind == "echo-request") => {
+            Test::Protocol(vec!["icmp".to_owned()])
+        }
         _ if is_state(left) && !is_negated => match texts(right) {
             Some(states) if !states.iter().any(|state| state == "new" || state == "untracked") => Test::Established,
             _ => Test::Unknown,
@@ -191,6 +202,17 @@ mod tests {
         assert!(is_unsure(
             r#"{"match":{"op":"==","left":{"payload":{"protocol":"ip","field":"saddr"}},"right":"10.0.0.1"}},{"accept":null}"#
         ));
+    }
+
+    #[test]
+    fn a_rule_for_pings_admits_probes_and_nothing_else() {
+        let left = r#"{"payload":{"protocol":"icmp","field":"type"}}"#;
+        let rule =
+            |kind: &str| format!(r#"{{"match":{{"op":"==","left":{left},"right":"{kind}"}}}},{{"accept":null}}"#);
+        for kind in ["echo-request", "time-exceeded"] {
+            assert!(!passes(&rule(kind)) && !is_unsure(&rule(kind)), "{kind}");
+        }
+        assert_eq!(walk(&closed(&rule("echo-request")), &Packet::input("remuda0", "icmp", None)), Fate::Passes);
     }
 
     #[test]
