@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use remuda_lab::{debian, wait_for};
 use remuda_tests::stack::{Fleet, text};
 
-use super::support::{LIMIT, load, shell, wait_healthy, without_host};
+use super::support::{LIMIT, deploy, load, shell, wait_healthy, without_host};
 
 /// The health check needs a quorum, so no member is healthy until the names of unhealthy members resolve.
 const FILE: &str = r#"services:
@@ -38,12 +38,12 @@ const MEMBERS: [&str; 3] = ["kv-etcd-1", "kv-etcd-2", "kv-etcd-3"];
 fn an_etcd_cluster_forms_by_name_and_keeps_its_data() -> Result<()> {
     let Some(mut fleet) = Fleet::with_docker("etcd", 3)? else { return Ok(()) };
     load(&fleet, &debian::ETCD, "etcd", &["h1", "h2", "h3"])?;
-    fleet.deploy("kv", &FILE.replace("VERSION", "1"))?;
+    deploy(&fleet, "kv", FILE, "1")?;
     let placed = identities(&fleet)?;
     put(&fleet, MEMBERS[0], "first")?;
     wait_for_peers(&fleet, MEMBERS[0], 3)?;
 
-    fleet.deploy("kv", &FILE.replace("VERSION", "2"))?;
+    deploy(&fleet, "kv", FILE, "2")?;
     assert_eq!(identities(&fleet)?, placed);
     for member in MEMBERS {
         assert_eq!(shell(&fleet, member, "echo $IMAGE_VERSION")?, "2");

@@ -26,6 +26,12 @@ pub fn load(fleet: &Fleet, tree: &Tree, name: &str, hosts: &[&str]) -> Result<()
     Ok(())
 }
 
+/// Deploys `file` with this image version, and waits for the rollout. That can take longer than the default timeout.
+pub fn deploy(fleet: &Fleet, stack: &str, file: &str, version: &str) -> Result<()> {
+    let path = fleet.file(&format!("{stack}.yml"), &file.replace("VERSION", version))?;
+    fleet.remuda(&["up", "--timeout", "5m", "-f", &path.display().to_string(), "-s", stack]).map(drop)
+}
+
 /// The output of a shell script in a container.
 pub fn shell(fleet: &Fleet, container: &str, script: &str) -> Result<String> {
     Ok(fleet.remuda(&["exec", container, "--", "sh", "-c", script])?.trim().to_owned())

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use remuda_lab::{debian, wait_for};
 use remuda_tests::stack::{Fleet, text};
 
-use super::support::{LIMIT, load, shell, wait_healthy, without_host};
+use super::support::{LIMIT, deploy, load, shell, wait_healthy, without_host};
 
 const FILE: &str = r#"services:
   db:
@@ -56,13 +56,13 @@ fn wordpress_keeps_its_data_in_mariadb() -> Result<()> {
     let Some(mut fleet) = Fleet::with_docker("wordpress", 3)? else { return Ok(()) };
     load(&fleet, &debian::MARIADB, "mariadb", &["h2"])?;
     load(&fleet, &debian::WORDPRESS, "wordpress", &["h3"])?;
-    fleet.deploy("blog", &FILE.replace("VERSION", "1"))?;
+    deploy(&fleet, "blog", FILE, "1")?;
     // The port is published on every host, and this one runs neither container.
     let site = format!("http://{}:8080", fleet.lab.host("h1")?.underlay_ip);
     install(&fleet, &site)?;
     wait_for_text(&fleet, &site, TITLE)?;
 
-    fleet.deploy("blog", &FILE.replace("VERSION", "2"))?;
+    deploy(&fleet, "blog", FILE, "2")?;
     for container in wait_healthy(&fleet, 2)? {
         assert_eq!(shell(&fleet, text(&container, "name"), "echo $IMAGE_VERSION")?, "2");
     }
