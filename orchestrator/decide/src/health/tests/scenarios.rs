@@ -13,7 +13,7 @@ fn e16_a_container_answering_500_leaves_with_its_last_checkers_word_and_is_repla
     fleet.say(asked[2], "s-web-2", CheckOutcome::Failing, "answered 500");
     let gone = fleet.container("s-web-2");
     assert!(!gone.is_wanted() && gone.drains, "out of names, and its flows are drained, as it served");
-    assert_eq!(fleet.wanted(), ["s-web-1", "s-web-3", "s-web-4"], "another one takes its place in the same change");
+    assert_eq!(fleet.wanted(), ["s-web-1", "s-web-2b", "s-web-3"], "another one takes its place in the same change");
     let name = |id: u32| fleet.state.nodes[&id].name.clone();
     let each: Vec<String> = asked.iter().map(|id| format!("{}: answered 500", name(*id))).collect();
     let why = format!("the health check failed from 3 of 3 hosts: {}", each.join(", "));
@@ -47,7 +47,7 @@ fn e17_two_of_three_unhealthy_are_not_replaced_when_the_quorum_is_two_and_one_is
     fleet.wait_ms(8_499);
     assert_eq!(fleet.wanted().len(), 3, "another one may have failed at the same time: nobody knows yet");
     fleet.wait_ms(1);
-    assert_eq!(fleet.wanted(), ["s-web-2", "s-web-3", "s-web-4"], "two healthy ones: it is replaced");
+    assert_eq!(fleet.wanted(), ["s-web-1b", "s-web-2", "s-web-3"], "two healthy ones: it is replaced");
     let mut fleet = Fleet::of(4, checked(3, Strategy::RecreateOnQuorum { quorum: 2 }));
     fleet.all_pass();
     fleet.all_say("s-web-1", CheckOutcome::Failing, "answered 500");
@@ -58,7 +58,7 @@ fn e17_two_of_three_unhealthy_are_not_replaced_when_the_quorum_is_two_and_one_is
     assert_eq!(fleet.wanted(), ["s-web-1", "s-web-2", "s-web-3"], "one healthy one is less than two");
     // One recovers: now there are two healthy ones, and the other is replaced.
     fleet.all_say("s-web-2", CheckOutcome::Passing, "");
-    assert_eq!(fleet.wanted(), ["s-web-2", "s-web-3", "s-web-4"]);
+    assert_eq!(fleet.wanted(), ["s-web-1b", "s-web-2", "s-web-3"]);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn e19_a_new_container_that_never_passes_is_unhealthy_when_its_time_is_over() {
 fn e19_also_when_no_checker_has_come_to_a_decision() {
     let mut fleet = Fleet::of(4, checked(1, Strategy::Recreate));
     fleet.wait_ms(60_000);
-    assert_eq!(fleet.wanted(), ["s-web-2"]);
+    assert_eq!(fleet.wanted(), ["s-web-1b"]);
     assert_eq!(fleet.container("s-web-1").stage, Stage::Stopping, "it never served: nothing to drain");
 }
 

@@ -130,7 +130,7 @@ fn with_a_command_alone_its_host_judges() {
     assert!(fleet.container("s-web-1").is_serving());
     fleet.inside.insert("s-web-1".into(), "unhealthy");
     fleet.run_all();
-    assert_eq!(fleet.wanted(), ["s-web-2"], "another one takes its place, as in Swarm");
+    assert_eq!(fleet.wanted(), ["s-web-1b"], "another one takes its place, as in Swarm");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_container_whose_image_checks_itself_is_as_its_host_says_although_its_servic
     assert!(fleet.container("s-web-1").is_serving());
     fleet.inside.insert("s-web-1".into(), "unhealthy");
     fleet.run_all();
-    assert_eq!(fleet.wanted(), ["s-web-2"], "another one takes its place, as in Swarm");
+    assert_eq!(fleet.wanted(), ["s-web-1b"], "another one takes its place, as in Swarm");
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Play {
     }
 
     fn report(&mut self) {
-        for node_id in self.state.nodes.keys().copied().collect::<Vec<_>>() {
+        for node_id in self.state.nodes.keys().copied().filter(|id| !self.state.is_down(*id)).collect::<Vec<_>>() {
             let mine =
                 self.state.containers.values().filter(|container| container.node_id == node_id && container.is_told());
             let status = |container: &Arc<Container>| {
