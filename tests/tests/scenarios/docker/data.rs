@@ -25,7 +25,10 @@ fn e39_who_mounts_a_volume_stays_with_its_data_and_waits_for_its_host() {
     let said = String::from_utf8_lossy(&out.stderr);
     assert!(out.status.success(), "{said}");
     let warning = "warning: service db mounts /var/run/docker.sock: this gives it root access to its host";
-    assert_eq!(said.lines().filter(|line| line.starts_with("warning: ")).collect::<Vec<_>>(), [warning]);
+    let warnings = said.lines().filter(|line| line.starts_with("warning: "));
+    // No registry has the image, so each service also gets a warning that its tag is not pinned.
+    let (unpinned, others): (Vec<&str>, Vec<&str>) = warnings.partition(|line| line.contains("not pinned to a digest"));
+    assert_eq!((unpinned.len(), others), (2, vec![warning]), "{said}");
     let home = home(&fleet);
     assert_eq!(home, "h2", "the backup is held there by its constraint, and the rest by the volume");
     assert!(fleet.containers().unwrap().iter().all(|c| c["host"] == home.as_str()));
