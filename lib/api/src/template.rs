@@ -17,6 +17,8 @@ pub const TEMPLATE_MAX_BYTES: usize = 16 << 10;
 pub const EXPANDED_MAX_BYTES: usize = 128 << 10;
 /// Most loop iterations of one expansion, which is enough for a loop over the labels.
 const ITERATIONS_MAX: usize = 256;
+/// Most parentheses and control actions of one template. The library recurses for each, with large stack frames.
+const NESTING_MAX: usize = 16;
 /// Most parsed templates that a thread keeps. Parsing starts a thread, and costs far more than expanding.
 const CACHED_MAX: usize = 1_024;
 
@@ -88,11 +90,27 @@ fn render(text: &str, context: &Context) -> Result<String, String> {
     if text.len() > TEMPLATE_MAX_BYTES {
         return Err(format!("it is {} bytes long, and the limit is {TEMPLATE_MAX_BYTES}", text.len()));
     }
+    check_nesting(text)?;
     parsed(text)?.render(&gtmpl_ng::Context::from(data(context))).map_err(|error| match error {
         // The library's message prints the whole object, in random order.
         error if error.to_string().contains("no field") => "it uses a field that Swarm does not define".to_owned(),
         error => error.to_string(),
     })
+}
+
+/// Rejects a template that could exhaust the stack. It counts everything that may nest, whether or not it does.
+fn check_nesting(text: &str) -> Result<(), String> {
+    let actions =
+        || text.split("{{").skip(1).map(|action| action.trim_start_matches(|c: char| c == '-' || c.is_whitespace()));
+    let count =
+        |keywords: &[&str]| actions().filter(|action| keywords.iter().any(|word| action.starts_with(word))).count();
+    if count(&["define", "template", "block"]) > 0 {
+        return Err("`define`, `template` and `block` are not supported".to_owned());
+    }
+    if text.matches('(').count() + count(&["if", "else", "range", "with"]) > NESTING_MAX {
+        return Err(format!("it has more than {NESTING_MAX} parentheses and control actions"));
+    }
+    Ok(())
 }
 
 fn parsed(text: &str) -> Result<Rc<Template>, String> {

@@ -189,7 +189,7 @@ fn read_services(
 
 /// Networks that services name exist.
 fn check_networks(spec: &StackSpec, context: &mut Context) {
-    for (name, place) in std::mem::take(&mut context.references.networks) {
+    for (name, place) in context.references.networks.clone() {
         if name == "default" || spec.networks.contains_key(&name) || context.report.is_full() {
             continue;
         }

@@ -89,7 +89,7 @@ fn drop_overridden(entries: &mut Vec<Field>, context: &mut Context) {
         value => entry.node.is_blank() || matches!(value, Value::Null),
     };
     let has = |key: &str| entries.iter().any(|entry| entry.key() == key && !is_empty(entry));
-    let (has_build, has_networks) = (has("build"), has("networks"));
+    let (has_build, has_networks) = (entries.iter().any(|entry| entry.key() == "build"), has("networks"));
     entries.retain(|entry| match entry.key() {
         "image" => !(has_build && is_empty(entry)),
         "networks" => has_networks,

@@ -253,7 +253,7 @@ fn links_are_names_that_one_service_alone_sees() {
 services:
   web:
     image: nginx
-    links: [db, 'db:db', 'db:mysql', 'db:my.sql']
+    links: [db, 'db:db', 'db:mysql', 'db:my/sql']
     external_links: [other/api, 'other/api:prices', 'project_db_1:old']
     labels: {io.rancher.sidekicks: 'db, log'}
   db: {image: mariadb, links: ['web:site']}
@@ -266,7 +266,7 @@ services:
     assert_eq!((links("db"), links("log"), links("lb")), (&[link("site", "web")][..], &[][..], &[][..]));
     assert_eq!(spec.services["web"].sidekicks, ["db", "log"]);
     let said = both_notices(compose, "");
-    for part in ["`my.sql`", "`project_db_1:old` is ignored", "`mysql` requires a service on the overlay"] {
+    for part in ["`my/sql`", "`project_db_1:old` is ignored", "`mysql` requires a service on the overlay"] {
         assert!(said.iter().any(|said| said.contains(part)), "{part}: {said:#?}");
     }
 }

@@ -42,7 +42,9 @@ pub fn project(seed: u8, dialect: Dialect) -> (String, BTreeMap<String, String>)
     for index in 0..SERVICES {
         let lines = ["A", "F", "G"].map(|name| format!("{name}={}\n", generator.one(LINES)));
         named.insert(format!("{index}.env"), lines.concat());
-        text += &format!("  s{index}{}:\n    <<: *base\n", generator.one("|.test|_a"));
+        // `docker stack` fails to convert interpolated numbers in a service whose name has a dot.
+        let suffixes = if generator.is_compose { "|.test|_a" } else { "|-test|_a" };
+        text += &format!("  s{index}{}:\n    <<: *base\n", generator.one(suffixes));
         for (key, value) in generator.service(index) {
             if generator.below(4) > 0 {
                 text += &format!("    {key}: {value}\n");

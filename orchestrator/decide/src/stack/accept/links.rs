@@ -160,7 +160,7 @@ mod tests {
         let web = ServiceSpec { command: Some(vec!["x".into()]), ..ServiceSpec::default() };
         let linked = |links: &[Link]| ServiceSpec { links: links.to_vec(), ..web.clone() };
         assert_eq!(faults(&[("web", linked(&[to("db", "other/mysql"), to("db", "x")]))]), [""; 0]);
-        let wrong = ServiceSpec { sidekicks: vec!["a.b".into()], ..linked(&[to("", "x"), to("a", "b c/d")]) };
+        let wrong = ServiceSpec { sidekicks: vec!["a b".into()], ..linked(&[to("", "x"), to("a", "b c/d")]) };
         let found = faults(&[("web", wrong)]);
         let fields: Vec<&str> = found.iter().filter_map(|fault| fault.split(':').next()).collect();
         assert_eq!(
