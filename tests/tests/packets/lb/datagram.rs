@@ -41,8 +41,9 @@ fn reaches(server: &UdpSocket, own: &str, dialled: SocketAddr) {
 fn a_connected_udp_socket_sends_to_the_frontend_and_not_to_a_backend() {
     let _d = attach(0);
     let vip = server(VIP_C2, 53);
-    reaches(&vip, "0.0.0.0:0", at(VIP_C2, 53));
-    reaches(&vip, "[::]:0", mapped(VIP_C2, 53));
+    // Unbound, the client would get the VIP as its source here, and the hooks would translate the server's replies.
+    reaches(&vip, "10.42.1.2:0", at(VIP_C2, 53));
+    reaches(&vip, "[::ffff:10.42.1.2]:0", mapped(VIP_C2, 53));
     reaches(&server(H1, AT_C1), "0.0.0.0:0", at(H1, AT_C1));
 }
 

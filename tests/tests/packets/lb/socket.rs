@@ -212,7 +212,7 @@ fn who_dials_a_dead_member_meets_another_and_believes_in_the_dead_one() {
     crate::scratch::ip_batch("addr add 10.43.0.10/32 dev lo\n").unwrap();
     for (is_connected, own, dialled) in [
         (false, "0.0.0.0:0", at(VACANT, 53)),
-        (true, "0.0.0.0:0", at(VACANT, 53)),
+        (true, "10.42.1.2:0", at(VACANT, 53)),
         (false, "[::]:0", mapped(VACANT, 53)),
     ] {
         let server = UdpSocket::bind(at(if is_connected { VIP_C2 } else { C2 }, 53)).unwrap();
