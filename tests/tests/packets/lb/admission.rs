@@ -6,9 +6,17 @@ use remuda_abi::counter::{Counter, DropReason};
 /// A flow costs four seconds, a burst is a quarter of one: the first is admitted, no other in this test.
 const DEAR_NS: u32 = 4_000_000_000;
 
+/// Budgets are per CPU, so a test that moves to another one would get a fresh budget.
+pub(super) fn stay_on_this_cpu() {
+    let mut cpus = nix::sched::CpuSet::new();
+    cpus.set(nix::sched::sched_getcpu().unwrap()).unwrap();
+    nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &cpus).unwrap();
+}
+
 #[test]
 fn an_endpoint_over_its_budget_begins_no_flow_and_keeps_those_it_has() {
     let mut d = Datapath::load();
+    stay_on_this_cpu();
     d.change(|m| m.host.endpoint_flow_cost_ns = DEAR_NS);
     let (c1, c2) = (d.at.c1, d.at.c2);
     let first = || tcp(C1, 40_000, VIP_C2, 80).flags(0x02).bytes();
@@ -24,6 +32,7 @@ fn an_endpoint_over_its_budget_begins_no_flow_and_keeps_those_it_has() {
 #[test]
 fn a_flooded_frontend_begins_no_flow_keeps_those_it_has_and_harms_no_other() {
     let mut d = Datapath::load();
+    stay_on_this_cpu();
     d.change(|m| m.host.frontend_flow_cost_ns = DEAR_NS);
     let syn = |port, at| tcp(OUTSIDE, port, H1, at).flags(0x02).bytes();
     d.arrives(syn(50_000, AT_C1)).verdict(REDIRECTED);

@@ -59,10 +59,7 @@ fn udp_sockets_beyond_the_rate_limit_are_connected_to_a_backend() {
     let mut d = attach(0);
     d.model.host.endpoint_flow_cost_ns = u32::MAX;
     d.write_tables().unwrap();
-    // The budget is per CPU.
-    let mut cpus = nix::sched::CpuSet::new();
-    cpus.set(nix::sched::sched_getcpu().unwrap()).unwrap();
-    nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &cpus).unwrap();
+    super::admission::stay_on_this_cpu();
     let (vip, backend) = (server(VIP_C2, 53), server(C2, 53));
     let clients = [(); 2].map(|()| UdpSocket::bind("0.0.0.0:0").unwrap());
     clients.iter().for_each(|client| client.connect(at(VIP_C2, 53)).unwrap());
