@@ -1,6 +1,6 @@
 //! The maps, and the pipeline's questions answered from them. Layouts: crate `remuda-abi`.
 
-use crate::bpf::{open, remembered, tell};
+use crate::bpf::{lru::remember, open, remembered, tell};
 use aya_ebpf::{
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf, SkStorage, lpm_trie::Key},
@@ -394,18 +394,6 @@ impl Tables for Maps {
     fn count_drop(&self, reason: DropReason) {
         add(reason.index());
     }
-}
-
-/// Writes an entry where it is, or a new one. The kernel would put a new one in an old one's place and give that to whoever
-/// asks next: a program on another CPU that had just found it would read somebody else's flow.
-#[inline(always)]
-pub fn remember<K, V: Copy, const N: usize>(map: &LruHashMap<K, V, N>, key: &K, entry: &V) -> bool {
-    if let Some(held) = map.get_ptr_mut(key) {
-        // SAFETY: entries outlive the program; words that others read meanwhile are whole.
-        unsafe { *held = *entry };
-        return true;
-    }
-    map.insert(key, entry, 0).is_ok()
 }
 
 /// For the socket hooks, which have no packet.

@@ -61,7 +61,7 @@ impl Addresses<V6> for Maps {
         // SAFETY: copied at once.
         unsafe { CONNTRACK6.get(passing(key)?) }.copied()
     }
-    /// Always by a new element, unlike IPv4's ([`remember`](crate::bpf::maps::remember)): with that Linux 6.1 verifies more than its million steps.
+    /// Always by a new element, unlike IPv4's ([`remember`](crate::bpf::lru::remember)): with that Linux 6.1 verifies more than its million steps.
     #[inline(always)]
     fn set_conntrack(&self, key: &FlowKey<Ip6>, entry: &Conntrack<Ip6>) -> bool {
         passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| CONNTRACK6.insert(k, e, 0).is_ok())

@@ -2,6 +2,7 @@
 
 pub mod failed;
 pub mod log;
+pub mod lru;
 pub mod maps;
 pub mod maps6;
 pub mod open;

@@ -4,13 +4,14 @@ use crate::{
     again::Loaded,
     raw,
     scratch::{Namespaces, scratch_namespace},
+    stages::set_stages,
     traffic::{Failures, more, since},
     world::{self, Interfaces},
 };
 use anyhow::{Context, Result};
 use aya::{
     Btf, Ebpf, EbpfLoader, Pod,
-    maps::{HashMap, ProgramArray},
+    maps::HashMap,
     programs::{BtfTracePoint, CgroupSock, CgroupSockAddr, SchedClassifier, TestRun as _, TestRunOptions, Xdp},
 };
 use nix::sched::CloneFlags;
@@ -344,15 +345,6 @@ pub fn of_xdp(fate: Fate) -> i32 {
         Fate::Transmit => XDP_TRANSMITTED,
         Fate::Redirect { .. } => XDP_REDIRECTED,
     }
-}
-
-fn set_stages(ebpf: &mut Ebpf) -> Result<()> {
-    for stage in Stage::ALL {
-        let p: &SchedClassifier = ebpf.program(stage.program()).context(stage.program())?.try_into()?;
-        let fd = p.fd()?.try_clone()?;
-        ProgramArray::try_from(ebpf.map_mut(map::STAGES).context("STAGES")?)?.set(stage.index(), &fd, 0)?;
-    }
-    Ok(())
 }
 
 pub fn load_object() -> Result<Ebpf> {

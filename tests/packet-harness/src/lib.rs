@@ -11,6 +11,7 @@ pub mod frame6;
 pub mod named;
 pub mod raw;
 pub mod scratch;
+mod stages;
 mod tables;
 pub mod traffic;
 pub mod world;

@@ -15,8 +15,7 @@ use std::time::Instant;
 use aya::maps::{IterableMap, PerCpuValues};
 use remuda_abi::endpoint::LocalKey;
 use remuda_abi::frontend::{
-    BACKEND_DRAINING, BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend as BackendValue, FRONTEND_BOUND, FRONTEND_BY_PORT,
-    FRONTEND_DSR, FRONTEND_FIREWALL, FRONTEND_HERE, FRONTEND_OUTBOUND, FRONTEND_RANGES, Frontend as FrontendValue,
+    BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend as BackendValue, FRONTEND_OUTBOUND, Frontend as FrontendValue,
     OwnerKey,
 };
 use remuda_abi::host::{HOST_HAS_HOST_BACKENDS, Host};
@@ -32,6 +31,7 @@ use super::keys::key_value;
 use super::locals::{self, Locals};
 use super::refusals::Refusals;
 use super::rings::{self, Rings};
+use super::values::{backend_value, flags_of};
 use super::{adopt, clients, outbound, ports, state::LbState};
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::{Maps, Raw};
@@ -483,32 +483,8 @@ fn note_host_backends(kernel: &mut LbState, host: &Host) -> Result<(), KernelErr
     kernel.maps.host.set(0, Raw(host), 0).attempt(|| "record host-network backends")
 }
 
-fn backend_value(backend: &Backend, own_node_id: u16) -> BackendValue {
-    let flag = |is_set: bool, flag: u32| if is_set { flag } else { 0 };
-    BackendValue {
-        ip_be: be(backend.ip),
-        node_underlay_ip_be: be(backend.node_underlay_ip),
-        endpoint_id: backend.id,
-        port_be: 0,
-        node_id: backend.node_id,
-        flags: flag(backend.node_id == own_node_id, BACKEND_LOCAL)
-            | flag(backend.host_network, BACKEND_HOST_NETWORK)
-            | flag(backend.draining, BACKEND_DRAINING),
-    }
-}
-
 fn has_members(frontend: &Frontend) -> bool {
     !frontend.backends.is_empty() || !frontend.draining.is_empty()
-}
-
-fn flags_of(frontend: &Frontend) -> u16 {
-    let by_port = if frontend.by_port { FRONTEND_BY_PORT } else { 0 };
-    let dsr = if frontend.settings.dsr { FRONTEND_DSR } else { 0 };
-    let ranges = if frontend.settings.ranges.is_empty() { 0 } else { FRONTEND_RANGES };
-    let here = if matches!(frontend.key, FrontendKey::HostPort { .. }) { FRONTEND_HERE } else { 0 };
-    let bound = if frontend.settings.host_ip.is_some() { FRONTEND_BOUND } else { 0 };
-    let firewall = if frontend.settings.host_firewall { FRONTEND_FIREWALL } else { 0 };
-    by_port | dsr | ranges | here | bound | firewall
 }
 
 /// Has a ring, and hosts that answer in its name.

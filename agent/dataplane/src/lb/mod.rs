@@ -19,3 +19,4 @@ pub mod refusals;
 pub(crate) mod rescues;
 mod rings;
 pub(crate) mod state;
+mod values;
