@@ -50,12 +50,12 @@ pub mod tunnel;
 
 pub use lb::{admission, clients, frontend, own, policy, port_ring, port_rules, rescue, traffic};
 
-/// The version of everything in this crate. Raised when a build must be able to tell who wrote the maps. Agents take over what
+/// The version of everything in this crate. Raised when a layout, a number or a meaning changes. Agents take over what
 /// another build pinned if they know it ([`ABI_OLDEST`]), and refuse it otherwise: nothing is reinterpreted.
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 7;
+pub const ABI_VERSION: u32 = 8;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;
