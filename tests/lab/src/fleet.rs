@@ -336,9 +336,9 @@ fn end(who: &str, pid: u32) -> Result<()> {
     wait_for(&format!("{who} stops"), STOP_LIMIT, || Ok((!process::is_alive(pid)).then_some(())))
 }
 
-/// Starts it as it was started, without a token: it has its identity.
+/// Starts it as it was started, without a token: it has its identity. A server may have restarted its own agent already.
 pub(crate) fn start_again(state: &mut State, who: &str) -> Result<()> {
-    if process::is_alive(pid_of(state, who)?) {
+    if process::is_alive(pid_of(state, who)?) && !is_servers_host(state, who) {
         bail!("{who} runs already");
     }
     if who == "server" {
