@@ -60,8 +60,9 @@ fn run_attaches_to_networks_without_changing_those_of_the_stack() {
     let fleet = Fleet::new();
     deploy(&fleet, "shop", "back", "{internal: true}");
     fleet.done(&["network", "create", "public"]);
-    let run =
-        |name: &str, networks: &[&str]| fleet.done(&[&["run", "-d", "--name", name], networks, &["nginx"]].concat());
+    let run = |name: &str, networks: &[&str]| {
+        fleet.done(&[&["run", "-d", "--name", name], networks, &["localhost/tool"]].concat())
+    };
     run("shop/tool", &["--network", "back", "--network", "public"]);
     run("other/tool", &["--network", "shop_back"]);
     let back = inspect(&fleet, "shop_back");
