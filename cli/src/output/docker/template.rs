@@ -54,6 +54,7 @@ fn render<R: Listed>(format: &str, rows: &[R]) -> Result<String, String> {
     };
     // The library has no methods with arguments, so Docker's `.Label "key"` becomes a function call.
     let source = source.replace(r"\t", "\t").replace(r"\n", "\n").replace(".Label \"", "label $ \"");
+    check_recursion(&source)?;
     let mut template = Template::default();
     template.add_funcs(&FUNCTIONS);
     template.parse(source).map_err(|error| error.to_string())?;
@@ -70,6 +71,18 @@ fn render<R: Listed>(format: &str, rows: &[R]) -> Result<String, String> {
     // Docker also prints an empty header if the template does not work on the header's text.
     lines.insert(0, line(&template, Value::Object(headers.collect())).unwrap_or_default());
     Ok(aligned(&lines))
+}
+
+/// Rejects calls of other templates. The library limits nesting, but recursion can exhaust the stack before that limit.
+fn check_recursion(source: &str) -> Result<(), String> {
+    let is_call = |action: &str| {
+        let action = action.trim_start_matches(|c: char| c == '-' || c.is_whitespace());
+        action.starts_with("template") || action.starts_with("block")
+    };
+    match source.split("{{").skip(1).any(is_call) {
+        true => Err("`template` and `block` are not supported".into()),
+        false => Ok(()),
+    }
 }
 
 /// The error without the dump of the row that follows an unknown field.
@@ -216,6 +229,8 @@ mod tests {
     #[test]
     fn invalid_templates_are_errors() {
         assert!(rendered("{{.Nmae}}").unwrap_err().contains("Nmae"));
+        let recursive = r#"{{define "a"}}{{template "a"}}{{end}}{{template "a"}}"#;
+        assert!(rendered(recursive).unwrap_err().contains("not supported"));
         for format in ["{{.Name", "{{nothing .Name}}", "{{truncate .Name -1}}", "{{upper}}"] {
             assert!(rendered(format).is_err(), "{format}");
         }
