@@ -88,7 +88,10 @@ async fn pool_flags_apply_until_a_host_has_joined_and_are_rejected_afterwards() 
             HostFacts { name: "h1".into(), underlay_ip: ip.into(), protocol_version: 1, ..HostFacts::default() };
         server.environments.default.change(move |state, now_ms| remuda_decide::join::join(state, &facts, now_ms))
     };
-    let rejected = join("172.20.0.9").await.err().map(|error| error.to_string()).unwrap_or_default();
+    let Err(remuda_orchestrator::fleet::ChangeError::Refused(rejected)) = join("172.20.0.9").await else {
+        panic!("a host inside a pool was not rejected");
+    };
+    let rejected = rejected.to_string();
     assert!(rejected.contains("172.20.0.9 lies in the fleet's pool 172.20.0.0/16"), "{rejected}");
     join("10.0.0.11").await.expect("joins");
     server.stop().await;
