@@ -51,7 +51,9 @@ fn rule(words: &[&str]) -> Rule {
                 true => Test::Unknown,
                 false => Test::Established,
             }),
-            "-m" if matches!(value, "tcp" | "udp" | "multiport" | "conntrack" | "state" | "comment") => {}
+            "-m" if matches!(value, "tcp" | "udp" | "multiport" | "conntrack" | "state" | "comment" | "addrtype") => {}
+            // ufw returns early for packets to this host, which are the only ones that pass its input chain here.
+            "--dst-type" if value == "LOCAL" && !is_negated => {}
             "--comment" => at = skip_comment(words, at - 1),
             "-j" => {
                 action = target(value);
@@ -113,6 +115,8 @@ mod tests {
         assert_eq!(open("-A INPUT -p udp -m multiport --dports 4789,8440:8450 -j ACCEPT"), Fate::Passes);
         assert_eq!(open("-A INPUT -i eth+ -m comment --comment \"let it all in\" -j ACCEPT"), Fate::Passes);
         assert_eq!(open("-A INPUT -j user\n-A user ! -i lo -j ACCEPT"), Fate::Passes);
+        let not_local = "-A INPUT -j user\n-A user -m addrtype --dst-type LOCAL -j RETURN\n-A user -j DROP";
+        assert_eq!(open(&format!("{not_local}\n-A INPUT -p udp -j ACCEPT")), Fate::Passes);
         let dropped = Fate::Dropped { by: "the policy of chain ip filter INPUT".into() };
         assert_eq!(open("-A INPUT -i lo -j ACCEPT"), dropped);
         assert_eq!(open("-A INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT"), dropped);

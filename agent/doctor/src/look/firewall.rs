@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::firewall::{Facts, Ruleset, legacy, nft, published};
+use crate::firewall::{Chain, Facts, Ruleset, legacy, nft, published};
 
 /// Holds the older iptables' tables that are in use (in this network namespace).
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
@@ -15,12 +15,33 @@ pub(super) fn look(is_server_here: bool, assignment: &Value) -> Facts {
         Ok(ruleset) => (Some(ruleset), String::new()),
         Err(why) => (None, why),
     };
+    if let Some(ruleset) = &mut ruleset {
+        reread(ruleset, "ip", "iptables-nft");
+        reread(ruleset, "ip6", "ip6tables-nft");
+    }
     if let (Some(ruleset), Some(older)) = (&mut ruleset, older()) {
         ruleset.chains.extend(older.chains);
     }
     let manager = ruleset.as_ref().map(manager).unwrap_or_default();
     let has_ipv6 = assignment["fleet"]["overlay_prefix6"].as_str().is_some_and(|prefix| !prefix.is_empty());
     Facts { ruleset, unread, is_server_here, manager, has_ipv6, bypassing_ports: published::bypassing(assignment) }
+}
+
+/// Replaces the `filter` table of `family` with what `program` lists, if that program manages it. `nft` shows only the
+/// names of iptables' extensions, and ufw's rules depend on their arguments.
+fn reread(ruleset: &mut Ruleset, family: &str, program: &str) {
+    let is_filter = |chain: &Chain| chain.family == family && chain.table == "filter";
+    let is_built_in = |chain: &Chain| ["INPUT", "FORWARD", "OUTPUT"].contains(&chain.name.as_str());
+    let bases: Vec<&Chain> = ruleset.chains.iter().filter(|chain| is_filter(chain) && chain.base.is_some()).collect();
+    if bases.is_empty() || !bases.into_iter().all(is_built_in) {
+        return;
+    }
+    let Ok(text) = run(program, &["-S"]) else { return };
+    let listed = legacy::parse(&text).chains;
+    if !listed.is_empty() {
+        ruleset.chains.retain(|chain| !is_filter(chain));
+        ruleset.chains.extend(listed.into_iter().map(|chain| Chain { family: family.to_owned(), ..chain }));
+    }
 }
 
 /// Tables of the older iptables, only if there are any: to ask otherwise would make them.
