@@ -13,3 +13,14 @@ pub(super) fn hint(info: &str) -> &'static str {
         _ => "",
     }
 }
+
+/// Advice for text that was pasted from a web page, if `line` (from 1) or the line before it shows that.
+pub(super) fn pasted(text: &str, line: u32) -> Option<&'static str> {
+    text.lines().take(line as usize).skip(line.saturating_sub(2) as usize).find_map(|line| {
+        if line.starts_with("```") {
+            Some(" (remove the Markdown code fence)")
+        } else {
+            line.contains('\u{A0}').then_some(" (replace the no-break space here or in the line above with a space)")
+        }
+    })
+}

@@ -17,7 +17,7 @@ use crate::document::report::Place;
 use crate::document::value::{Entry, Node, Over, Span, Value};
 use crate::keys::rancher::is_in_catalog;
 use crate::variables::interpolate;
-use crate::yaml::hint::hint;
+use crate::yaml::hint::{hint, pasted};
 use crate::yaml::lines::Lines;
 use crate::yaml::mapping::{Key, MapFrame};
 use crate::yaml::{brackets, events};
@@ -329,7 +329,8 @@ impl<'t> Builder<'t> {
         }
         if !has_tab {
             let info: String = error.info().chars().flat_map(escaped).collect();
-            let message = format!("not valid YAML: {info}{}", hint(&info));
+            let advice = pasted(&context.files[self.file as usize].text, error_line).unwrap_or_else(|| hint(&info));
+            let message = format!("not valid YAML: {info}{advice}");
             let span = self.span(at);
             self.problem_at(span, String::new(), message, context);
         }

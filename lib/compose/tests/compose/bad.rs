@@ -311,3 +311,11 @@ fn a_key_path_is_located_as_far_as_it_exists() {
     let expected = [Some("a.yml:4:13 services.web.ports[0]"), Some("a.yml:5:14 services.web.labels.a.b"), None];
     assert_eq!(found, expected.map(|one| one.map(String::from)));
 }
+
+#[test]
+fn text_pasted_from_a_web_page_gets_a_hint() {
+    for (start, hint) in [("```yaml", "Markdown code fence"), ("version:\u{A0}'3'", "no-break space")] {
+        let found = problems(&format!("{start}\n{}", web_file("")));
+        assert!(found.len() == 1 && found[0].contains(hint), "{found:?}");
+    }
+}
