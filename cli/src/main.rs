@@ -6,9 +6,7 @@
 //! Users' commands only talk to the API: they never touch the kernel, the store or another host.
 
 mod arguments;
-mod client;
 mod command;
-mod common;
 mod compose_file;
 mod follow;
 mod output;
@@ -16,6 +14,7 @@ mod output;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
+use remuda_client::{client, common};
 
 use crate::arguments::{Cli, Command};
 use crate::client::Client;

@@ -10,5 +10,6 @@ pub mod plan;
 pub mod rows;
 pub mod status;
 pub mod swarm_rows;
-pub mod terminal;
 pub mod yaml;
+
+pub use crate::common::terminal;

@@ -225,31 +225,3 @@ fn announce(state: &mut State, name: &str, next: &Verdict, now_ms: u64) {
         Health::Initializing => {}
     }
 }
-
-impl Verdict {
-    /// The container was started: what was found before means another process.
-    fn started_again(&self, started: &str, now_ms: u64) -> Verdict {
-        Verdict {
-            started: started.to_owned(),
-            // 0 means that it does not run.
-            since_ms: now_ms.max(1),
-            was_healthy: self.was_healthy,
-            ..Verdict::default()
-        }
-    }
-
-    fn turned(self, health: Health, reason: String, now_ms: u64) -> Verdict {
-        if self.health == health {
-            return self;
-        }
-        let lasted_ms = now_ms.saturating_sub(self.since_ms);
-        Verdict {
-            health,
-            reason,
-            since_ms: now_ms.max(1),
-            was_healthy: self.was_healthy || health == Health::Healthy,
-            healthy_ms: if self.health == Health::Healthy { lasted_ms } else { 0 },
-            started: self.started,
-        }
-    }
-}

@@ -19,26 +19,25 @@
 //! This crate never opens a socket or a file, reads a clock or draws a number. So `tests/simulation` can play thousands of
 //! fleets against it.
 //!
-//! The source is grouped by subject. Each module imports only from those before it: `state`, `network`, `workload`, `health`,
+//! The source is grouped by subject. Each module imports only from those before it: the crate `remuda-state`, `health`,
 //! `publish`, `stack`, `view`, `reconcile`, `fleet`, `scheduling`, `storage`.
 
 mod fleet;
 pub mod health;
-mod network;
 pub mod publish;
 pub mod reconcile;
 mod scheduling;
 mod stack;
-pub mod state;
 mod storage;
-mod text;
 pub mod view;
-mod workload;
+
+use remuda_state::{network, text, workload};
 
 pub use fleet::{detector, environments, facts, join, permits, report};
 pub use network::{alloc, balancer, pools};
 pub use publish::rings;
 pub use reconcile::revisions;
+pub use remuda_state::state;
 pub use scheduling::{rebalance, why};
 pub use stack::{accept, declare, difference};
 pub use storage::{change, persist, resume};

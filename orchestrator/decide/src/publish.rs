@@ -25,10 +25,11 @@ use crate::state::{self, State};
 use crate::workload::blobs;
 use crate::workload::runtime;
 
+pub use crate::state::TUNNEL_PORT;
 pub use container::body;
 use container::told;
 pub use encoded::Encoded;
-pub use hosts::{DNS_IP, TUNNEL_PORT};
+pub use hosts::DNS_IP;
 use hosts::{fleet, nodes};
 pub use ledger::Ledger;
 
@@ -291,5 +292,7 @@ pub(crate) fn standing(state: &State, container: &state::Container, reachable: &
     Standing { serving, draining: !serving && !is_lost && container.is_alive() }
 }
 
+#[cfg(test)]
+mod balancer_tests;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Everything the orchestrator knows of one environment, as data: what the store keeps, plus which hosts are there now.
 //!
 //! Records are shared (`Arc`), so a change works on a cheap copy ([`State::clone`]) and what changed is found by
-//! comparing pointers ([`crate::persist`]). Ids are unique in the fleet; 0 means none.
+//! comparing pointers (`remuda_decide::persist`). Ids are unique in the fleet; 0 means none.
 
 mod answered;
 mod blob;
@@ -17,6 +17,7 @@ mod registry;
 mod ring;
 mod rollout;
 mod service;
+mod tunnel;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,7 +39,7 @@ pub use blob::Blob;
 pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
 pub use environment::Environment;
 pub use failure::{Failing, Penalty};
-pub(crate) use health::Asked;
+pub use health::Asked;
 pub use health::{Checkers, Recreation};
 pub use history::{History, Past};
 pub use live::{Copies, Live, Vote};
@@ -49,6 +50,7 @@ pub use remuda_place::{Claim, HostPort};
 pub use ring::Ring;
 pub use rollout::{About, Phase, Pull, REVISIONS_MAX, Revision, Rollout};
 pub use service::{Rest, Service};
+pub use tunnel::TUNNEL_PORT;
 pub use volume::{Declaration, Volume};
 
 /// Events kept, oldest forgotten first: a day of a busy small fleet.

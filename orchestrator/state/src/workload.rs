@@ -1,11 +1,11 @@
 //! What a service needs from a host, and the rules for starting and stopping its containers.
 
 pub mod blobs;
-pub(crate) mod leave;
+pub mod leave;
 pub mod place;
 pub mod rollout;
 pub mod runtime;
 pub mod sidekicks;
 pub mod single;
-pub(crate) mod templates;
+pub mod templates;
 pub mod volumes;

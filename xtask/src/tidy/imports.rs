@@ -31,7 +31,7 @@ pub fn manifests(root: &Path) -> Result<Vec<Finding>> {
 
 /// The client-only build of the CLI must not link the agent or the server.
 fn must_be_optional(directory: &str, name: &str, declaration: &str) -> Option<String> {
-    (directory == "cli" && HOST_ONLY.contains(&name) && !declaration.contains("optional = true"))
+    (directory.starts_with("cli") && HOST_ONLY.contains(&name) && !declaration.contains("optional = true"))
         .then(|| format!("`{name}` must be optional, so that the client-only build leaves it out"))
 }
 

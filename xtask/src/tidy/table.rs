@@ -100,17 +100,23 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(&["remuda-api"], &["tokio", "tonic", "aya", "rand", "nix", "libc"]),
     },
     Crate {
+        directory: "orchestrator/state",
+        rule: Rule::Own(&["remuda-api", "remuda-place"], &["tokio", "tonic", "aya", "redb", "rand", "nix", "libc"]),
+    },
+    Crate {
         directory: "orchestrator/decide",
         rule: Rule::Own(
-            &["remuda-api", "remuda-ring", "remuda-place"],
+            &["remuda-api", "remuda-ring", "remuda-place", "remuda-state"],
             &["tokio", "tonic", "aya", "redb", "rand", "nix", "libc"],
         ),
     },
     Crate { directory: "orchestrator", rule: Rule::Own(&["remuda-api", "remuda-decide", "remuda-sys"], &["aya"]) },
+    Crate { directory: "cli/client", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-agent"], &[]) },
     Crate {
         directory: "cli",
         rule: Rule::Own(
             &[
+                "remuda-client",
                 "remuda-api",
                 "remuda-abi",
                 "remuda-compose",
@@ -161,7 +167,7 @@ pub const MODULES: &[Module] = &[
         instead: "an answer is computed from the view alone",
     },
     Module {
-        paths: &["orchestrator/decide/src/", "orchestrator/place/src/"],
+        paths: &["orchestrator/decide/src/", "orchestrator/place/src/", "orchestrator/state/src/"],
         never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand"],
         instead: "decisions are pure, so the caller reads the store and the clock and passes the values",
     },

@@ -18,7 +18,7 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 use crate::client::{Client, problem_of};
 use crate::client::{fault, tls};
 use crate::common::failure::{Context, Failure};
-use crate::output::terminal::Size;
+use crate::common::terminal::Size;
 
 pub type Socket = WebSocketStream<TlsStream<TcpStream>>;
 

@@ -33,12 +33,13 @@ fn escape_except(text: &str, kept: &[char]) -> String {
 }
 
 /// Like `eprintln!`, but escapes all control characters, so the output is exactly one line.
+#[macro_export]
 macro_rules! errln {
     ($($argument:tt)*) => {
         eprintln!("{}", $crate::common::escape::line(&format!($($argument)*)))
     };
 }
-pub(crate) use errln;
+pub use errln;
 
 #[cfg(test)]
 mod tests {

@@ -4,3 +4,4 @@ pub mod compose_keys;
 pub mod escape;
 pub mod failure;
 pub mod quantity;
+pub mod terminal;

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 // Flags and Compose files share one parser for each kind of quantity.
 pub use remuda_compose::quantity::parse_duration as duration;
-#[cfg(any(feature = "host", test))]
 pub use remuda_compose::quantity::parse_size as memory_bytes;
 
 /// Cores: `2`, `0.5`; above 0.
-#[cfg(any(feature = "host", test))]
 pub fn cpu_cores(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(cores) if cores > 0.0 && cores < 1e6 => Ok(cores),

@@ -11,50 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::assignment::Check;
-use remuda_api::health::{CHECKERS_MAX, HealthCheck};
+use remuda_api::health::HealthCheck;
 use remuda_api::resource::HostState;
 
 pub use crate::state::Checkers;
-use crate::state::{Asked, Container, State};
-
-impl Checkers {
-    /// The hosts asked to check this endpoint.
-    pub fn of(&self, endpoint_id: u32) -> impl Iterator<Item = u32> + use<> {
-        let asked = self.by_endpoint.get(&endpoint_id).copied().unwrap_or_default();
-        asked.hosts.into_iter().filter(|host| *host != 0)
-    }
-
-    pub fn asks(&self, node_id: u32, endpoint_id: u32) -> bool {
-        self.of(endpoint_id).any(|host| host == node_id)
-    }
-
-    /// A host that cannot be asked now and may have been: it has just come back, and says what it found.
-    pub(super) fn may_have_asked(&self, node_id: u32, endpoint_id: u32) -> bool {
-        self.hosts.binary_search(&node_id).is_err() && self.by_endpoint.contains_key(&endpoint_id)
-    }
-
-    /// The table for these hosts (ascending) and endpoints (with the host each runs on), made from this one.
-    pub(super) fn next(&self, hosts: Vec<u32>, checked: &[(u32, u32)]) -> Checkers {
-        let is_new = |host: &&u32| self.hosts.binary_search(host).is_err();
-        let new: Vec<u32> = hosts.iter().filter(is_new).copied().collect();
-        let stays = |host: u32| hosts.binary_search(&host).is_ok();
-        let pick_for = |(endpoint_id, own): (u32, u32)| match self.by_endpoint.get(&endpoint_id) {
-            // The best of the old ones and the new ones are the best of all.
-            Some(asked) if asked.own == own && asked.hosts.iter().all(|host| *host == 0 || stays(*host)) => {
-                let held = asked.hosts.into_iter().filter(|host| *host != 0);
-                if new.is_empty() { *asked } else { pick(endpoint_id, own, held.chain(new.iter().copied())) }
-            }
-            _ => pick(endpoint_id, own, hosts.iter().copied()),
-        };
-        let by_endpoint = checked.iter().map(|pair| (pair.0, pick_for(*pair))).collect();
-        Checkers { hosts, by_endpoint }
-    }
-
-    fn is_for(&self, hosts: &[u32], checked: &[(u32, u32)]) -> bool {
-        let has = |(endpoint_id, own): &(u32, u32)| self.by_endpoint.get(endpoint_id).is_some_and(|a| a.own == *own);
-        self.hosts == hosts && self.by_endpoint.len() == checked.len() && checked.iter().all(has)
-    }
-}
+use crate::state::{Container, State};
 
 /// Asks the right hosts: chooses checkers for what there is now, and forgets what was said of what is gone.
 pub fn ask(state: &mut State) {
@@ -127,35 +88,4 @@ fn told(state: &State, container: &Container, check: &HealthCheck) -> Option<Che
         rise: check.healthy_threshold,
         fall: check.unhealthy_threshold,
     })
-}
-
-/// The hosts with the best scores that are not the container's own; that one if there is no other.
-fn pick(endpoint_id: u32, own: u32, hosts: impl Iterator<Item = u32>) -> Asked {
-    let mut best = [(0_u64, 0_u32); CHECKERS_MAX];
-    let mut own_is_there = false;
-    for host in hosts {
-        own_is_there |= host == own;
-        let mut scored = (score(endpoint_id, host), host);
-        if host == own || scored < best[CHECKERS_MAX - 1] {
-            continue;
-        }
-        for place in &mut best {
-            if scored > *place {
-                std::mem::swap(place, &mut scored);
-            }
-        }
-    }
-    let mut hosts = best.map(|(_, host)| host);
-    if hosts[0] == 0 && own_is_there {
-        hosts[0] = own;
-    }
-    Asked { own, hosts }
-}
-
-/// Evenly spread over all pairs (the finalizer of splitmix64).
-fn score(endpoint_id: u32, node_id: u32) -> u64 {
-    let mut x = (u64::from(endpoint_id) << 32) | u64::from(node_id);
-    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    x ^ (x >> 31)
 }

@@ -21,37 +21,11 @@ use remuda_api::spec::RestartPolicy;
 
 use super::evidence::{Finding, Outside};
 use super::{inside, settled_ms};
-use crate::state::{Container, Penalty, Recreation, Service, State, Verdict};
+use crate::state::{Container, Penalty, Service, State, Verdict};
 use crate::workload::volumes;
 
-/// Wait between two replacements in one service, milliseconds, when the one before helped.
-const GAP_MIN_MS: u64 = 1_000;
-/// The same when many did not help, milliseconds: once a minute is often enough for what does not help.
-const GAP_MAX_MS: u64 = 60_000;
-/// Healthy for so long, milliseconds, and the container was worth starting.
-const HELPED_AFTER_MS: u64 = 60_000;
-/// No replacement for so long, milliseconds, and the next one is the first one again.
-const FORGIVEN_AFTER_MS: u64 = 30 * 60_000;
 /// After so many replacements in a row that did not help, the host of the next one is ranked down.
 const PENALTY_AFTER_COUNT: u32 = 3;
-
-impl Recreation {
-    /// The next replacement may be at this time (unix ms).
-    fn next_ms(self) -> u64 {
-        let gap_ms = GAP_MIN_MS.saturating_mul(1 << self.in_vain.min(16)).min(GAP_MAX_MS);
-        if self.at_ms == 0 { 0 } else { self.at_ms.saturating_add(gap_ms) }
-    }
-
-    fn after(self, lost: &Verdict, now_ms: u64) -> Recreation {
-        let is_forgiven = now_ms.saturating_sub(self.at_ms) >= FORGIVEN_AFTER_MS;
-        let in_vain = match lost.healthy_ms {
-            helped if helped >= HELPED_AFTER_MS => 0,
-            _ if is_forgiven => 1,
-            _ => self.in_vain.saturating_add(1),
-        };
-        Recreation { at_ms: now_ms, in_vain }
-    }
-}
 
 /// Names of the containers to replace now, at most one of each service; `news` are verdicts not yet written down.
 pub(super) fn doomed(state: &State, news: &BTreeMap<String, Verdict>, now_ms: u64) -> Vec<String> {

@@ -6,11 +6,13 @@ use remuda_api::link::{ContainerStatus, HostFacts, Report};
 use remuda_api::resource::{HostState, ServiceState};
 use remuda_api::spec::{ExternalSpec, PortSpec, ServiceMode, ServiceSpec, StackSpec};
 
-use super::*;
 use crate::fleet::{join, report};
 use crate::stack::{accept, declare};
+use crate::state::State;
 use crate::state::{FleetRecord, Live};
 use crate::{publish, reconcile, view};
+use remuda_api::resource::Health;
+use remuda_api::spec::{BalancerRule, BalancerSpec};
 
 /// A fleet of one host that does what it is told.
 fn fleet() -> State {

@@ -171,6 +171,3 @@ pub fn announce(state: &mut State, now_ms: u64) {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

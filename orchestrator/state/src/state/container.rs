@@ -134,7 +134,7 @@ pub enum Stage {
 }
 
 impl Container {
-    pub(crate) fn vacancy(&self) -> Vacancy {
+    pub fn vacancy(&self) -> Vacancy {
         Vacancy { service_id: self.service_id, replica: self.replica(), seat: self.seat }
     }
 
@@ -178,7 +178,7 @@ impl Container {
         }
     }
 
-    /// The verdict of [`crate::health`] on a process that runs.
+    /// The verdict of `remuda_decide::health` on a process that runs.
     pub fn health(&self) -> Health {
         match &self.status {
             // What is on its way out is as well as it was last.

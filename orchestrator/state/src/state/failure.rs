@@ -31,7 +31,7 @@ pub struct Penalty {
 }
 
 impl Penalty {
-    pub(crate) fn new(spec_revision: u64, has_started: bool, now_ms: u64) -> Penalty {
+    pub fn new(spec_revision: u64, has_started: bool, now_ms: u64) -> Penalty {
         let until_ms = now_ms + if has_started { EXIT_PENALTY_MS } else { START_PENALTY_MS };
         Penalty { since_ms: now_ms, until_ms, spec_revision, is_confirmed: false }
     }

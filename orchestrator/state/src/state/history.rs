@@ -48,7 +48,7 @@ impl Past {
 
 impl State {
     /// Adds a container that is being replaced or removed to its replica's history, or updates its entry.
-    pub(crate) fn add_to_history(&mut self, container: &Container, now_ms: u64) {
+    pub fn add_to_history(&mut self, container: &Container, now_ms: u64) {
         let service = self.services.get(&container.service_id).filter(|service| !service.removing);
         let Some(service) = service.filter(|_| container.node_id != 0 && !container.is_waiting) else { return };
         let (state, reason) = self.outcome(container);

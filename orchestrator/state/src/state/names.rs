@@ -26,14 +26,14 @@ impl Container {
     }
 
     /// Whether the key has letters after the replica number.
-    pub(crate) fn has_suffix(&self) -> bool {
+    pub fn has_suffix(&self) -> bool {
         replica_name(&self.name).len() != self.name.len()
     }
 }
 
 impl State {
     /// All containers of the replica that `name` belongs to.
-    pub(crate) fn containers_of_replica<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Container>> {
+    pub fn containers_of_replica<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Container>> {
         let replica = replica_name(name);
         let first = format!("{replica}a");
         let suffixed = self.containers.range::<str, _>((Bound::Included(first.as_str()), Bound::Unbounded));

@@ -7,7 +7,7 @@ use crate::state::{Stage, State};
 
 /// Starts the way out of a container; one without a place is simply forgotten, as is one of a lost host, which leaves
 /// something behind there.
-pub(crate) fn leave(state: &mut State, name: &str, now_ms: u64) {
+pub fn leave(state: &mut State, name: &str, now_ms: u64) {
     let revision = state.revision;
     let Some(container) = state.containers.get(name).cloned() else { return };
     state.vacancies.push(container.vacancy());
@@ -30,7 +30,7 @@ pub(crate) fn leave(state: &mut State, name: &str, now_ms: u64) {
 }
 
 /// Nobody is there to stop it: its host stops what it no longer is asked for, should it come back.
-pub(crate) fn forget_on_lost(state: &mut State, name: &str) {
+pub fn forget_on_lost(state: &mut State, name: &str) {
     let Some(container) = state.containers.remove(name) else { return };
     let leftover = single::leftover(state, &container);
     if let Some(node) = state.nodes.get_mut(&container.node_id) {

@@ -1,5 +1,5 @@
 //! Services whose containers stand beside those of another one, their primary: on its host, as many, from its start to its
-//! end. What follows for containers is [`crate::reconcile`]'s.
+//! end. What follows for containers is `remuda_decide::reconcile`'s.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -76,13 +76,7 @@ impl Whole {
     }
 
     /// The scheduling request for a container of `service` together with its sidekicks.
-    pub(crate) fn wish<'a>(
-        &'a self,
-        state: &State,
-        service: &'a Service,
-        runtime: RuntimeKind,
-        pinned_node: u32,
-    ) -> Wish<'a> {
+    pub fn wish<'a>(&'a self, state: &State, service: &'a Service, runtime: RuntimeKind, pinned_node: u32) -> Wish<'a> {
         Wish {
             data: self.data.clone(),
             rules: place::rules(state, service),

@@ -1,7 +1,7 @@
 //! Services of which never more containers run than wanted, whoever is cut off (`on_partition: stop_after`).
 //!
 //! Another container gets a place when the one before has ended for certain: its host says so, somebody says that the host is
-//! dead, or so much time has passed since the host's last permit ([`crate::permits`]) that it must have stopped it.
+//! dead, or so much time has passed since the host's last permit (`remuda_decide::permits`) that it must have stopped it.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ fn is_one(service: &Service) -> bool {
 }
 
 /// A successor starts only when the one before has ended: they would be two, or use the same files.
-pub(crate) fn takes_turns(state: &State, service: &Service) -> bool {
+pub fn takes_turns(state: &State, service: &Service) -> bool {
     is_one(service) || volumes::has_seats(state, service)
 }
 
@@ -41,7 +41,7 @@ fn runs_for_ms(state: &State, container: &Container) -> u64 {
 }
 
 /// What is remembered of a container that its lost host may still run.
-pub(crate) fn leftover(state: &State, container: &Container) -> Leftover {
+pub fn leftover(state: &State, container: &Container) -> Leftover {
     Leftover {
         name: container.name.clone(),
         endpoint_id: container.endpoint_id,
@@ -59,7 +59,7 @@ fn may_run(state: &State, node_id: u32, runs_for_ms: u64, now_ms: u64) -> bool {
 }
 
 /// Refuses a place, in words, while as many as wanted may be running.
-pub(crate) fn has_room(state: &State, service_id: u32, now_ms: u64) -> Result<(), String> {
+pub fn has_room(state: &State, service_id: u32, now_ms: u64) -> Result<(), String> {
     let Some(service) = state.services.get(&service_id).filter(|service| is_one(service)) else { return Ok(()) };
     let runs = |held: &&Arc<Container>| match held.node_id {
         0 => false,
@@ -122,12 +122,12 @@ fn ends_ms(copies: Copies, runs_for_ms: u64) -> Option<u64> {
 }
 
 /// Something will change at this time although nobody says anything (unix ms).
-pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
+pub fn next_deadline_ms(state: &State) -> Option<u64> {
     on_lost_hosts(state).into_iter().filter_map(|(_, copies, runs_for_ms)| ends_ms(copies, runs_for_ms)).min()
 }
 
 /// Notes which of these times have passed: nobody is woken for them again.
-pub(crate) fn note_ends(state: &mut State, now_ms: u64) {
+pub fn note_ends(state: &mut State, now_ms: u64) {
     for (node_id, copies, runs_for_ms) in on_lost_hosts(state) {
         let is_over = ends_ms(copies, runs_for_ms).is_some_and(|ends_ms| ends_ms <= now_ms);
         if let Some(Copies::Permitted { seen_ms, .. }) =

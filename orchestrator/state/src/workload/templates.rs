@@ -12,19 +12,14 @@ use crate::state::{Container, Service, State};
 const TASK_ID_LEN_BYTES: usize = 25;
 
 /// Expands the templates of one container.
-pub(crate) struct Expander<'a> {
+pub struct Expander<'a> {
     context: Context<'a>,
     task_id: String,
 }
 
 impl<'a> Expander<'a> {
     /// Returns `None` if `spec`, the container's own revision, uses no templates.
-    pub(crate) fn of(
-        state: &'a State,
-        service: &'a Service,
-        spec: &'a ServiceSpec,
-        container: &Container,
-    ) -> Option<Self> {
+    pub fn of(state: &'a State, service: &'a Service, spec: &'a ServiceSpec, container: &Container) -> Option<Self> {
         if !spec.templates {
             return None;
         }
@@ -42,14 +37,14 @@ impl<'a> Expander<'a> {
         Some(Expander { context, task_id })
     }
 
-    pub(crate) fn expand(&self, text: &mut String) {
+    pub fn expand(&self, text: &mut String) {
         if let Cow::Owned(expanded) = template::expand(text, &Context { task_id: &self.task_id, ..self.context }) {
             *text = expanded;
         }
     }
 
     /// Expands the value of `KEY=value`.
-    pub(crate) fn expand_value(&self, pair: &mut String) {
+    pub fn expand_value(&self, pair: &mut String) {
         if let Some(at) = pair.find('=') {
             let mut value = pair.split_off(at + 1);
             self.expand(&mut value);
@@ -60,14 +55,14 @@ impl<'a> Expander<'a> {
 
 /// What a volume's name depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub enum Scope {
     Service,
     Replica,
     /// It is known only once a container has a host, so the volume cannot decide the host.
     Container,
 }
 
-pub(crate) fn scope(service: &Service, name: &str) -> Scope {
+pub fn scope(service: &Service, name: &str) -> Scope {
     if !service.spec.templates || !template::is_template(name) {
         return Scope::Service;
     }
@@ -84,7 +79,7 @@ pub(crate) fn scope(service: &Service, name: &str) -> Scope {
 
 /// The name of a volume of replica `number`. It stays a template if it depends on the container, or on a replica and
 /// `number` is 0.
-pub(crate) fn volume_name(service: &Service, name: String, number: u32) -> String {
+pub fn volume_name(service: &Service, name: String, number: u32) -> String {
     match scope(service, &name) {
         Scope::Container => name,
         Scope::Replica if number == 0 => name,

@@ -78,7 +78,7 @@ fn mounted_by_key<'a>(state: &State, service: &'a Service, seat: u32) -> Vec<(&'
 
 /// Whether a container would leave data behind if it moved to another host: a local or external volume, an anonymous
 /// volume or a writable bind mount.
-pub(crate) fn has_local_data(state: &State, service: &Service, seat: u32) -> bool {
+pub fn has_local_data(state: &State, service: &Service, seat: u32) -> bool {
     service.spec.engine.mounts.iter().any(|mount| match mount.kind.as_str() {
         "volume" if mount.source.is_empty() => true,
         "volume" => {
