@@ -37,7 +37,8 @@ impl Failure {
 /// The values of [`Live::tunnel_fault`] and [`Live::tunnel_warning`] for a verdict.
 fn conditions(state: &State, verdict: Option<&Verdict>) -> (Option<Condition>, Option<Condition>) {
     let Some(Verdict { role, peers, failure }) = verdict else { return (None, None) };
-    let peers: Vec<String> = peers.iter().map(|peer| name(state, *peer)).collect();
+    let mut peers: Vec<String> = peers.iter().map(|peer| name(state, *peer)).collect();
+    peers.sort_unstable();
     let effect = match role {
         Role::Blamed => "; the host gets no new containers",
         Role::Held => "; most hosts are affected, so all stay in service",
