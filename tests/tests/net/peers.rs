@@ -122,12 +122,20 @@ fn a_host_that_sends_but_does_not_receive_is_not_seen_by_those_it_reaches() {
 
 /// A counter of the host's agent, out of its `/metrics`.
 fn metric(lab: &Lab, host: &str, name: &str) -> Result<u64> {
+    value(&scrape(lab, host)?, name)
+}
+
+fn scrape(lab: &Lab, host: &str) -> Result<String> {
     let text = netns::inside(&lab.netns(host)?, || {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, 8444))?;
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n")?;
         let mut text = String::new();
         stream.read_to_string(&mut text).map(|_| text)
     })??;
+    Ok(text)
+}
+
+fn value(text: &str, name: &str) -> Result<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     Ok(line.with_context(|| format!("no {name} in {text}"))?.trim().parse()?)
 }
@@ -138,7 +146,10 @@ fn answered_of(lab: &Lab, host: &str, count: u64) -> Result<u64> {
         Ok::<_, anyhow::Error>(["sent", "answered"].map(|what| format!("remuda_peer_probes_{what}_total")))
             .and_then(|[sent, answered]| Ok((metric(lab, host, &sent)?, metric(lab, host, &answered)?)))
     };
-    let (sent, answered) = counters()?;
+    // From one scrape: replies that arrive between two scrapes would be missing from the count.
+    let first = scrape(lab, host)?;
+    let sent = value(&first, "remuda_peer_probes_sent_total")?;
+    let answered = value(&first, "remuda_peer_probes_answered_total")?;
     remuda_lab::wait_for("probes are sent", LIMIT, || {
         let (sent_now, answered_now) = counters()?;
         Ok((sent_now >= sent + count).then_some(answered_now - answered))
