@@ -28,7 +28,8 @@ pub fn kernel_has_tcx() -> bool {
 ///
 /// Needs root and takes about a second. The error names the first map or program that the kernel rejects.
 pub fn verify_on_this_kernel() -> Result<(), KernelError> {
-    let mut ebpf = EbpfLoader::new().load(OBJECT).attempt(|| "create the eBPF maps")?;
+    let mut ebpf =
+        EbpfLoader::new().load(OBJECT).map_err(|error| root_cause(&error)).attempt(|| "create the eBPF maps")?;
     let stages = Stage::ALL.into_iter().filter(|stage| !stage.is_v6()).map(Stage::program);
     // The socket hooks use the newest helpers and are quick to verify, so they go first.
     let hooks = program::SOCKET.into_iter().chain([program::SOCK_RELEASE, program::UPLINK_XDP]);
@@ -43,6 +44,11 @@ pub fn verify_on_this_kernel() -> Result<(), KernelError> {
         loaded.map_err(|error| rejection(name, &error.to_string()))?;
     }
     Ok(())
+}
+
+/// Each of aya's errors repeats the text of its cause, so only the last one is shown.
+fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 /// The verifier's log is long. Its last line before the statistics is the reason.
