@@ -24,8 +24,8 @@ async fn a_container_sees_its_own_name_resolver_hosts_user_and_environment() -> 
     let engine = shared().await?;
     let host = Host::of(&engine)?;
     let runtimes = host.runtimes().await?;
-    let look = "hostname; grep nameserver /etc/resolv.conf; grep -e search -e options /etc/resolv.conf; grep db /etc/hosts; \
-                echo $GREETING; id -un; id -Gn; pwd; ulimit -n; echo oops >&2";
+    let look = "hostname; grep ^nameserver /etc/resolv.conf; grep -e ^search -e ^options /etc/resolv.conf; \
+                grep db /etc/hosts; echo $GREETING; id -un; id -Gn; pwd; ulimit -n; echo oops >&2";
     let options = EngineSpec {
         extra_hosts: vec!["db:10.1.2.3".into()],
         ulimits: vec![Ulimit { name: "nofile".into(), soft: 1000, hard: 2000 }],

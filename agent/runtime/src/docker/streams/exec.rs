@@ -81,7 +81,9 @@ async fn create(engine: &Engine, id: &str, command: Command<'_>) -> Result<Strin
 fn in_place(error: EngineError, id: &str) -> EngineError {
     match error {
         EngineError::Refused { code, words } => {
-            EngineError::Refused { code, words: words.replace(&format!("Container {id}"), "the container") }
+            // Engine 20.10 capitalises the word, and Engine 26 does not.
+            let words = words.replace(&format!("Container {id}"), &format!("container {id}"));
+            EngineError::Refused { code, words: words.replace(&format!("container {id}"), "the container") }
         }
         other => other,
     }
