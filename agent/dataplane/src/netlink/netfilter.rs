@@ -21,7 +21,7 @@ const NFTA_CHAIN_NAME: u16 = 3;
 const NFTA_GEN_ID: u16 = 1;
 const CTA_STATS_INSERT_FAILED: u16 = 9;
 /// `struct nfgenmsg`: family, version and resource.
-const FAMILY_HEADER_BYTES: usize = 4;
+pub(crate) const FAMILY_HEADER_BYTES: usize = 4;
 
 /// Whether the table exists. `family` is an `NFPROTO_*` value.
 pub(crate) fn has_table(family: libc::c_int, table: &str) -> bool {
@@ -56,12 +56,7 @@ fn request(kind: u16, flags: u16, family: libc::c_int, attributes: &[(u16, &str)
         body.extend(text.as_bytes());
         body.resize((body.len() + 1).next_multiple_of(4), 0);
     }
-    let length = (16 + body.len() as u32).to_ne_bytes();
-    let message = [&length[..], &kind.to_ne_bytes(), &(NLM_F_REQUEST | flags).to_ne_bytes(), &[0; 8], &body].concat();
-    let mut socket = Socket::new(NETLINK_NETFILTER)?;
-    socket.bind_auto()?;
-    socket.connect(&SocketAddr::new(0, 0))?;
-    socket.send(&message, 0)?;
+    let socket = send(kind, flags, &body)?;
     let mut replies = Vec::new();
     loop {
         let (bytes, _) = socket.recv_from_full()?;
@@ -83,16 +78,31 @@ fn request(kind: u16, flags: u16, family: libc::c_int, attributes: &[(u16, &str)
 
 /// The big-endian 32-bit attribute `wanted` of a reply.
 fn number(reply: &[u8], wanted: u16) -> Option<u32> {
-    let mut rest = reply.get(FAMILY_HEADER_BYTES..)?;
+    attribute(reply.get(FAMILY_HEADER_BYTES..)?, wanted)?.first_chunk().copied().map(u32::from_be_bytes)
+}
+
+/// The value of the first attribute of this type.
+pub(crate) fn attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
-        let [a, b, c, d] = *rest.first_chunk()?;
-        let (len, kind) = (usize::from(u16::from_ne_bytes([a, b])), u16::from_ne_bytes([c, d]));
-        let value = rest.get(4..len)?;
-        if kind & libc::NLA_TYPE_MASK as u16 == wanted {
-            return value.first_chunk().copied().map(u32::from_be_bytes);
+        let [a, b, c, d] = *attributes.first_chunk()?;
+        let len = usize::from(u16::from_ne_bytes([a, b]));
+        let value = attributes.get(4..len)?;
+        if u16::from_ne_bytes([c, d]) & libc::NLA_TYPE_MASK as u16 == wanted {
+            return Some(value);
         }
-        rest = rest.get(len.next_multiple_of(4)..)?;
+        attributes = attributes.get(len.next_multiple_of(4)..)?;
     }
+}
+
+/// Sends one request and returns the socket on which the replies arrive.
+pub(crate) fn send(kind: u16, flags: u16, body: &[u8]) -> io::Result<Socket> {
+    let length = (16 + body.len() as u32).to_ne_bytes();
+    let message = [&length[..], &kind.to_ne_bytes(), &(NLM_F_REQUEST | flags).to_ne_bytes(), &[0; 8], body].concat();
+    let mut socket = Socket::new(NETLINK_NETFILTER)?;
+    socket.bind_auto()?;
+    socket.connect(&SocketAddr::new(0, 0))?;
+    socket.send(&message, 0)?;
+    Ok(socket)
 }
 
 #[cfg(test)]
