@@ -149,7 +149,7 @@ fn troubled(want: &Want, ruleset: &Ruleset, facts: &Facts, is_agent_here: bool) 
         true => format!("{by} drops it: {}", want.meaning),
         false => format!("{by} drops it unless one of its exceptions matches: {}", want.meaning),
     };
-    // A command of ufw or firewalld has no effect on a table that somebody else wrote.
+    // A command of ufw or firewalld has no effect on a table that it does not manage.
     let is_foreign = !facts.manager.is_empty() && !is_shared(&by) && ruleset.chains.iter().any(|c| is_shared(&name(c)));
     let cure = cure(want, if is_foreign { "" } else { &facts.manager }, &by);
     Some(match (want.verdict, is_certain) {

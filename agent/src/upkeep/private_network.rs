@@ -44,7 +44,7 @@ pub(crate) async fn keep(data_dir: PathBuf, shown: watch::Receiver<Arc<Shown>>, 
     }
 }
 
-/// None if there is nobody to challenge, as in every fleet without NAT.
+/// None if there is no peer to challenge, as in every fleet without NAT.
 fn plan(assignment: &Assignment) -> Option<(FleetKey, Ipv4Addr, Vec<Candidate>)> {
     let own = assignment.nodes.iter().find(|node| node.id == assignment.node_id)?;
     let candidates = Some(private::candidates(own, &assignment.nodes)).filter(|found| !found.is_empty())?;

@@ -270,7 +270,7 @@ impl State {
         self.live.get(&node_id).is_some_and(|live| live.tunnel_fault.is_some())
     }
 
-    /// Whether the host is dead or lost, so that its last report says nothing about its containers.
+    /// Whether the host is dead or lost, so that its last report of its containers is out of date.
     pub fn is_down(&self, node_id: u32) -> bool {
         self.live.get(&node_id).is_some_and(|live| live.is_lost || live.state == HostState::Dead)
     }

@@ -47,7 +47,7 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
 }
 
 /// With br_netfilter, a bridge reverses the source NAT before the packet reaches the program on the bridge device. The
-/// mark distinguishes such a reply from a packet that somebody addressed to a container.
+/// mark distinguishes such a reply from an outside packet that is addressed to a container.
 fn bridged_replies(family: &str, inside: &str, bridges: &[String]) -> String {
     let bridges = join(bridges.iter().map(|name| format!("{name:?}")));
     format!(

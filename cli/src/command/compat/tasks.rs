@@ -31,7 +31,7 @@ pub fn help(examples: &str) -> String {
     crate::output::docker::help::<Task>(examples)
 }
 
-/// Lists the containers of one stack or host, as `key` says.
+/// Lists the containers of one stack or host, selected by `key`.
 pub async fn list(key: &str, name: &str, options: &TaskOptions, client: &Client) -> Outcome {
     let containers: Vec<Container> =
         client.look_up_query(&["containers"], &[(key, name)]).await.map_err(Refusal::into_failure)?;

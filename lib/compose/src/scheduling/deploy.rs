@@ -96,7 +96,7 @@ fn read_attempts(field: &Field, report: &mut Report) -> Option<u32> {
     attempts.filter(|attempts| *attempts > 0)
 }
 
-/// A job is started again while it fails, unless it says otherwise. As in Swarm, `any` means `on-failure` for a job.
+/// A job is restarted on failure, unless it sets another policy. As in Swarm, `any` means `on-failure` for a job.
 pub(crate) fn check_job(entries: &[Field], service: &mut ServiceSpec, report: &mut Report) {
     if !service.job || service.restart != RestartPolicy::Always {
         return;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::state::{Container, Service, State};
 use crate::workload::volumes;
 
-/// Gives a seat to whoever needs one: the inherited one, else its number, else the lowest free one; a sidekick has that of its primary.
+/// Assigns missing seats: the inherited one, else the container's number, else the lowest free one. A sidekick uses its primary's.
 pub(super) fn assign(state: &mut State) {
     let has_own = state.stacks.values().any(|stack| stack.volumes.values().any(|volume| volume.per_container));
     if !has_own && !state.services.values().any(|service| service.spec.templates) {

@@ -49,7 +49,7 @@ pub struct Container {
     pub moving_since_ms: Option<u64>,
     /// A newer one is made in its place, and it serves until that one does.
     pub is_superseded: bool,
-    /// It did the work of a job or a one-shot service: it takes nothing of its host any more, and nobody does that work again.
+    /// The container completed a job or a one-shot service. It reserves no resources and is not run again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_done: bool,
     /// It is stopped and stays there: a change of its service may be taken back.
