@@ -11,6 +11,7 @@ mod tests;
 use clap::{Parser, Subcommand};
 
 use crate::client::connection::ConnectionArgs;
+use crate::command::backup;
 use crate::command::compat::{node, rm, service, stack, swarm};
 use crate::command::deploy::{down, export, rebalance, rollout, run, scale, start, up, wait};
 use crate::command::fleet::{env, host, key, token};
@@ -89,7 +90,10 @@ pub enum Command {
     #[command(after_help = "Examples:
   remuda down shop                 wait until all containers are removed
   remuda down shop -d              do not wait
-  remuda down shop --timeout 5m")]
+  remuda down shop --yes           do not ask for confirmation
+  remuda down shop --timeout 5m
+
+Named volumes are kept. Anonymous volumes are deleted with their containers.")]
     Down(down::Args),
     /// Remove services or whole stacks
     #[command(after_help = rm::EXAMPLES)]
@@ -126,6 +130,7 @@ pub enum Command {
         after_help = "Examples:
   remuda host ls
   remuda host inspect h1
+  remuda host drain h1 --plan      show what would move and what would go down
   remuda host drain h1             move its containers away; `remuda host activate h1` ends the drain
   remuda host label h1 zone=a disk-
   remuda host rm h1 --dead"
@@ -166,7 +171,8 @@ same file does not start a service that was stopped with this command.")]
         arg_required_else_help = true,
         after_help = "Examples:
   remuda volume ls
-  remuda volume rm shop_data"
+  remuda volume adopt shop_data h2     use the data that h2 has
+  remuda volume rm shop_data           delete the volume and its data"
     )]
     Volume(volume::Command),
     /// Manage networks that stacks share
@@ -233,6 +239,9 @@ same file does not start a service that was stopped with this command.")]
   remuda env set dsr=true"
     )]
     Env(env::Command),
+    /// Save the fleet's state, keys and images to a file
+    #[command(after_help = backup::create::EXAMPLES)]
+    Backup(backup::create::Args),
     /// Show container logs
     #[command(after_help = logs::EXAMPLES)]
     Logs(logs::Args),

@@ -26,7 +26,11 @@ use crate::common::failure::{Context, Failure, Outcome};
 
 fn main() -> ExitCode {
     let cli = parse().unwrap_or_else(|error| exit_with(&error));
-    let is_plan = matches!(&cli.command, Command::Up(args) if args.plan);
+    let is_plan = match &cli.command {
+        Command::Up(args) => args.plan,
+        Command::Host(command::fleet::host::Command::Drain(args)) => args.plan,
+        _ => false,
+    };
     run(cli).unwrap_or_else(|failure| {
         let code = failure.report();
         if is_plan { ExitCode::FAILURE } else { code }
@@ -51,10 +55,11 @@ fn exit_with(error: &clap::Error) -> ! {
     std::process::exit(code)
 }
 
-/// Whether an invalid command line is `up --plan`. It exits with 2 if there are changes, so its errors exit with 1.
+/// Whether an invalid command line is `up --plan` or `drain --plan`. They exit with 2 if there are changes, so their
+/// errors exit with 1.
 fn asks_for_plan() -> bool {
-    let mut after_up = std::env::args_os().skip_while(|word| word != "up");
-    after_up.any(|word| word.to_string_lossy().split('=').next() == Some("--plan"))
+    let mut rest = std::env::args_os().skip_while(|word| word != "up" && word != "drain");
+    rest.any(|word| word.to_string_lossy().split('=').next() == Some("--plan"))
 }
 
 /// Roles first, each with a runtime of its own; then what users ask for.
@@ -121,6 +126,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Address(command) => command::network::address::run(command, &client()?).await,
         Command::Env(command) => command::fleet::env::run(command, &client()?).await,
         Command::Key(command) => command::fleet::key::run(command, &client()?).await,
+        Command::Backup(args) => command::backup::create::run(args, &client()?).await,
         Command::Scale(args) => command::deploy::scale::run(args, connection).await,
         Command::Rebalance(args) => command::deploy::rebalance::run(args, &client()?).await,
         Command::Logs(args) => command::observe::logs::run(args, &client()?).await,

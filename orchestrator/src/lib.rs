@@ -9,10 +9,13 @@
 //! - [`liveness`]: what the failure detector is fed with, and its verdicts written; [`streams`]: reports' streams
 //! - [`orders`]: logs, exec, look-ups
 //! - [`images`]: digests of tags, and pushed images; [`passwords`]: registry credentials
+//! - [`data_dir`]: the layout and lock of the data directory; [`backup`]: archives, snapshots and restore; [`recover`]: local repairs
 //!
 //! This crate never touches the kernel, a container or a packet.
 
+pub mod backup;
 pub mod clock;
+pub mod data_dir;
 pub mod environments;
 pub mod fleet;
 pub mod http;
@@ -25,6 +28,7 @@ mod passwords;
 pub mod pki;
 pub mod prefix6;
 mod publisher;
+pub mod recover;
 pub mod server;
 pub mod store;
 pub mod streams;

@@ -14,6 +14,10 @@ pub enum HostCommand {
     Join(AnyArgs),
     #[command(hide = true)]
     Leave(AnyArgs),
+    #[command(hide = true)]
+    Restore(AnyArgs),
+    #[command(hide = true)]
+    Recover(AnyArgs),
     /// Check the hosts of a fleet for problems, and suggest fixes
     Doctor(doctor::Args),
     #[command(hide = true)]
@@ -35,6 +39,8 @@ impl HostCommand {
             Self::Init(_) => "init",
             Self::Join(_) => "join",
             Self::Leave(_) => "leave",
+            Self::Restore(_) => "restore",
+            Self::Recover(_) => "recover",
             Self::Doctor(args) if args.is_remote() => return doctor::run(&args, connection),
             Self::Doctor(_) => {
                 return Err(Failure::usage("this client-only build cannot check the local host")

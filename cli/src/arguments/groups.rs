@@ -3,12 +3,13 @@
 use clap::Command;
 
 /// Headings and their commands, everyday ones first.
-pub const GROUPS: [(&str, &[&str]); 9] = [
+pub const GROUPS: [(&str, &[&str]); 10] = [
     ("Common commands", &["up", "ps", "logs", "exec", "scale", "rollout", "down"]),
     ("Set up a host", &["init", "join", "leave", "doctor", "server", "agent"]),
     ("Manage stacks and services", &["stacks", "services", "run", "start", "stop", "restart", "rm", "wait", "export"]),
     ("Manage configuration and data", &["config", "secret", "volume", "network", "image", "registry"]),
     ("Manage the fleet", &["hosts", "host", "rebalance", "token", "key", "env", "address"]),
+    ("Back up and recover", &["backup", "restore", "recover"]),
     ("Troubleshoot containers", &["why", "inspect", "events", "port-forward"]),
     ("Troubleshoot the network", &["dns", "trace", "flows", "drops", "top"]),
     ("Docker Swarm equivalents", &["stack", "service", "node", "swarm"]),

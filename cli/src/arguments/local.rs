@@ -1,8 +1,9 @@
 //! The commands that run or set up Remuda on the local host.
 
 use crate::client::connection::ConnectionArgs;
+use crate::command::local::forwarded::Forwarded;
 use crate::command::local::{agent, doctor, hold, leave, server};
-use crate::command::setup::{init, join};
+use crate::command::setup::{init, join, recover, restore};
 use crate::common::failure::{Context, Outcome};
 
 #[derive(clap::Subcommand)]
@@ -16,12 +17,18 @@ pub enum HostCommand {
     /// Remove this host from its fleet, with its containers and network
     #[command(after_help = leave::EXAMPLES)]
     Leave(leave::Args),
+    /// Restore a server on this host from a backup or snapshot
+    #[command(after_help = restore::EXAMPLES)]
+    Restore(restore::Args),
+    /// Regain access to a server after losing a key or its state
+    #[command(subcommand, arg_required_else_help = true, after_help = recover::EXAMPLES)]
+    Recover(recover::Command),
     /// Check this host or the whole fleet for problems, and suggest fixes
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(doctor::Args),
     /// Run the server, and an agent for this host, in the foreground
     #[command(after_help = server::EXAMPLES)]
-    Server(server::Args),
+    Server(Forwarded<server::Args>),
     /// Run the agent in the foreground
     #[command(after_help = agent::EXAMPLES)]
     Agent(agent::Args),
@@ -37,6 +44,8 @@ impl HostCommand {
             Self::Init(args) => block_on(init::run(args)),
             Self::Join(args) => block_on(join::run(args)),
             Self::Leave(args) => leave::run(args),
+            Self::Restore(args) => block_on(restore::run(args)),
+            Self::Recover(command) => recover::run(command),
             Self::Doctor(args) => doctor::dispatch(args, connection),
             Self::Server(args) => server::run(args),
             Self::Agent(args) => agent::run(args),

@@ -15,6 +15,9 @@ const COMMANDS: &[&[&str]] = &[
     &["server"],
     &["agent"],
     &["leave"],
+    &["backup"],
+    &["restore"],
+    &["recover"],
     &["token"],
     &["token", "create"],
     &["up"],
@@ -64,7 +67,9 @@ const COMMANDS: &[&[&str]] = &[
     &["stop"],
     &["start"],
     &["volume"],
+    &["volume", "adopt"],
     &["volume", "create"],
+    &["volume", "inspect"],
     &["volume", "ls"],
     &["volume", "rm"],
     &["network"],
@@ -144,7 +149,8 @@ fn the_list_of_commands_is_complete_and_hides_what_only_the_agent_starts() {
         .collect();
     let expected = "up ps logs exec scale rollout down init join leave doctor server agent \
                     stacks services run start stop restart rm wait export config secret volume network image \
-                    registry hosts host rebalance token key env address why inspect events port-forward \
+                    registry hosts host rebalance token key env address backup restore recover \
+                    why inspect events port-forward \
                     dns trace flows drops top stack service node swarm context version completion man";
     assert_eq!(listed.join(" "), expected);
 }

@@ -163,6 +163,10 @@ pub struct Mount {
     #[prost(string, repeated, tag = "13")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tmpfs_options: Vec<String>,
+    /// Volumes: the ID that the existing volume must have. If empty, a missing volume is created. Assignments only.
+    #[prost(string, tag = "14")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub volume_id: String,
 }
 
 impl Mount {

@@ -128,6 +128,8 @@ kinds! {
         VolumeCreated = "volume-created";
         /// A volume was removed, or its data on a lost host was abandoned.
         VolumeRemoved = "volume-removed";
+        /// A volume was assigned to a host, because the host proved that it has the data or by `remuda volume adopt`.
+        VolumeAdopted = "volume-adopted";
         /// A network was created with `remuda network create`.
         NetworkCreated = "network-created";
         /// A network was removed with `remuda network rm`.
@@ -154,6 +156,12 @@ kinds! {
         Refused = "refused";
         /// The server started.
         ServerStarted = "server-started";
+        /// A backup was downloaded. The event names the key.
+        BackupCreated = "backup-created";
+        /// Alarm: a scheduled snapshot could not be written.
+        SnapshotFailed = "snapshot-failed";
+        /// Alarm: `secrets.key` cannot decrypt some secrets, configs or registry passwords. The event names them.
+        SecretsUnreadable = "secrets-unreadable";
         /// The server's store is older than a host's assignment.
         StoreRolledBack = "store-rolled-back";
     }

@@ -17,6 +17,7 @@
 
 mod orders;
 mod permit;
+mod volumes;
 
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,7 @@ use crate::tunnel::PeerPath;
 pub use crate::image::{Chunk, ContentRequest, ImageManifest};
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
+pub use volumes::{HostVolume, LEGACY_VOLUME_ID_PREFIX, UNLABELLED_VOLUME_ID, VolumeInventory};
 
 /// Full gRPC service name; the method paths are `/<SERVICE>/<Method>`.
 pub const SERVICE: &str = "remuda.v1.AgentLink";
@@ -98,6 +100,10 @@ pub struct HostFacts {
     #[prost(string, repeated, tag = "20")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub features: Vec<String>,
+    /// Its named volumes. Absent if the agent does not report them or has not reached Docker yet.
+    #[prost(message, optional, tag = "22")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<VolumeInventory>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

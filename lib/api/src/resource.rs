@@ -1,6 +1,8 @@
 //! What the REST API shows and takes: field names are DESIGN.md section 5's contract.
 
+mod drain;
 pub mod history;
+mod volume;
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,9 @@ use crate::spec::{Protocol, PublishMode};
 use crate::update::Change;
 
 pub use crate::container_state::{ContainerState, Health};
+pub use drain::{DrainAction, DrainPlan, DrainedContainer};
 pub use history::PastContainer;
+pub use volume::{VolumeAdopt, VolumeDetails, VolumeState};
 
 /// A container. `host`, `ip` and `pid` are null until they are assigned. Times are in RFC 3339 format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -6,6 +6,7 @@ mod containerless;
 mod networks;
 mod partition;
 mod ports;
+pub mod reserved;
 
 use std::collections::BTreeMap;
 

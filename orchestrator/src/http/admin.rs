@@ -1,6 +1,7 @@
-//! Routes for hosts, environments, external addresses, keys and the server itself.
+//! Routes for hosts, environments, external addresses, keys, backups and the server itself.
 
 pub(super) mod addresses;
+pub(super) mod backup;
 pub(super) mod environment;
 pub(super) mod environments;
 pub(super) mod hosts;

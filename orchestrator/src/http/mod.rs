@@ -43,7 +43,10 @@
 //! | `GET /v1/hosts`, `GET /v1/hosts/{name}` | | `[Host]`, `Host` |
 //! | `PATCH /v1/hosts/{name}` | `HostPatch` | `Host` |
 //! | `DELETE /v1/hosts/{name}[?dead=true]` | | 204; its certificate is void at once, its containers move; with `dead` 409 unless it is dead |
+//! | `GET /v1/hosts/{name}/drain-plan` | | `DrainPlan`: what a drain would move and stop |
 //! | `GET /v1/volumes[?stack=]` | | `[Volume]` |
+//! | `GET /v1/volumes/{name}` | | `VolumeDetails` |
+//! | `POST /v1/volumes/{name}/adopt` | `VolumeAdopt` | `VolumeDetails`; 404 or 409 if the volume cannot be assigned to the host |
 //! | `POST /v1/volumes` | `VolumeCreate` | `Volume`; made where it is mounted first |
 //! | `DELETE /v1/volumes/{name}[?force_move=true]` | | 204; 409 while a container mounts it, 503 while its host is away; forced: gives up the data of a dead host |
 //! | `GET /v1/networks`, `GET /v1/networks/{name}` | | `[Network]`, `Network` |
@@ -68,6 +71,7 @@
 //! | `GET /v1/environments` | | `[Environment]`: those that the key opens |
 //! | `POST /v1/environments` | `EnvironmentCreate` | `Environment` |
 //! | `DELETE /v1/environments/{name}` | | 204; 409 while it has hosts or stacks |
+//! | `GET /v1/backup[?images=false]` | | the backup archive; 403 without an administrator key, 429 while four others run |
 //! | `POST /v1/tokens` | `TokenCreate` | `TokenCreated` |
 //! | `GET /v1/keys` | | `[ApiKey]`, without secrets |
 //! | `POST /v1/keys` | `KeyCreate` | `KeyCreated`: the secret, this once |
@@ -114,7 +118,7 @@ pub use openapi::document;
 pub use request::problem::{BODY_MAX_BYTES, Refusal};
 
 use crate::environments::Environments;
-use admin::{addresses, environment, environments, hosts, keys, metrics, system};
+use admin::{addresses, backup, environment, environments, hosts, keys, metrics, system};
 use data::{configs, images, networks, registries, secrets, volumes};
 use inspect::{doctor, events, exec, forward, logs, see};
 use request::{auth, once};
@@ -180,8 +184,10 @@ fn with_key() -> Vec<Route> {
         ("/v1/containers/{name}/dns", get(containers::dns)),
         ("/v1/hosts", get(hosts::list)),
         ("/v1/hosts/{name}", get(hosts::show).patch(hosts::change).delete(hosts::remove)),
+        ("/v1/hosts/{name}/drain-plan", get(hosts::drain_plan)),
         ("/v1/volumes", get(volumes::list).post(volumes::create)),
-        ("/v1/volumes/{name}", delete(volumes::remove)),
+        ("/v1/volumes/{name}", get(volumes::show).delete(volumes::remove)),
+        ("/v1/volumes/{name}/adopt", post(volumes::adopt)),
         ("/v1/networks", get(networks::list).post(networks::create)),
         ("/v1/networks/{name}", get(networks::show).delete(networks::remove)),
         ("/v1/keys", get(keys::list).post(keys::create)),
@@ -200,6 +206,7 @@ fn with_key() -> Vec<Route> {
         ("/v1/environment", get(environment::show).patch(environment::change)),
         ("/v1/environments", get(environments::list).post(environments::create)),
         ("/v1/environments/{name}", delete(environments::remove)),
+        ("/v1/backup", get(backup::download)),
         ("/v1/tokens", post(system::create_token)),
         ("/v1/events", get(events::list)),
         ("/v1/doctor", get(doctor::check)),

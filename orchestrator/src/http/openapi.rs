@@ -8,7 +8,7 @@ use axum::Json;
 use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
-use super::admin::{addresses, environment, environments, hosts, keys, metrics, system};
+use super::admin::{addresses, backup, environment, environments, hosts, keys, metrics, system};
 use super::data::{configs, images, networks, registries, secrets, volumes};
 use super::inspect::{doctor, events, exec, forward, logs, see};
 use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
@@ -22,6 +22,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         system::healthz,
         system::readyz,
         metrics::read,
+        backup::download,
         stacks::list,
         stacks::show,
         stacks::spec,
@@ -51,6 +52,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         hosts::show,
         hosts::change,
         hosts::remove,
+        hosts::drain_plan,
         hosts::reset_path_mtu,
         doctor::check,
         keys::list,
@@ -88,6 +90,8 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         networks::create,
         networks::remove,
         volumes::list,
+        volumes::show,
+        volumes::adopt,
         volumes::create,
         volumes::remove,
         events::list,

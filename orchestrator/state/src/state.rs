@@ -123,6 +123,12 @@ pub struct FleetRecord {
     /// The smallest path MTU between hosts, in bytes, if probes found one below the hosts' own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_mtu: Option<u32>,
+    /// The fingerprint of a secrets key that the operator accepted although it cannot decrypt the stored data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_secrets_key: Option<String>,
+    /// IDs of volumes whose data was given up, oldest first. No container is scheduled on a host for their sake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abandoned_volumes: Vec<String>,
 }
 
 impl FleetRecord {
@@ -163,6 +169,8 @@ impl Default for FleetRecord {
             prefix6: None,
             tunnel_port: None,
             path_mtu: None,
+            accepted_secrets_key: None,
+            abandoned_volumes: Vec::new(),
             cursors: Cursors::default(),
         }
     }

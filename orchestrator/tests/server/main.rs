@@ -13,6 +13,7 @@ mod liveness;
 mod logs;
 mod metrics;
 mod openapi;
+mod recovery;
 mod reference;
 mod requests;
 mod rights;

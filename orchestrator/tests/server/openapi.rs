@@ -55,6 +55,7 @@ const TYPES: &[(&str, Check)] = &[
     ("BlobCreate", check::<BlobCreate>),
     ("Container", check::<Container>),
     ("DnsAnswer", check::<DnsAnswer>),
+    ("DrainPlan", check::<DrainPlan>),
     ("Environment", check::<Environment>),
     ("EnvironmentCreate", check::<EnvironmentCreate>),
     ("EnvironmentChange", check::<EnvironmentChange>),
@@ -89,7 +90,9 @@ const TYPES: &[(&str, Check)] = &[
     ("Trace", check::<Trace>),
     ("Version", check::<Version>),
     ("Volume", check::<Volume>),
+    ("VolumeAdopt", check::<VolumeAdopt>),
     ("VolumeCreate", check::<VolumeCreate>),
+    ("VolumeDetails", check::<VolumeDetails>),
     ("Why", check::<Why>),
 ];
 

@@ -26,6 +26,7 @@ pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf", rule: Rule::Only(&["remuda-abi", "aya-ebpf", "aya-log-ebpf", "network-types"]) },
     Crate { directory: "ebpf/object", rule: Rule::Only(&[]) },
     Crate { directory: "ebpf/build", rule: Rule::Own(&[], &["aya", "tokio"]) },
+    Crate { directory: "lib/backup", rule: Rule::Own(&[], &["tokio", "aya", "redb"]) },
     Crate { directory: "lib/sys", rule: Rule::Own(&[], &["aya", "tonic", "hyper", "rtnetlink"]) },
     Crate {
         directory: "lib/api",
@@ -110,13 +111,17 @@ pub const CRATES: &[Crate] = &[
             &["tokio", "tonic", "aya", "redb", "rand", "nix", "libc"],
         ),
     },
-    Crate { directory: "orchestrator", rule: Rule::Own(&["remuda-api", "remuda-decide", "remuda-sys"], &["aya"]) },
+    Crate {
+        directory: "orchestrator",
+        rule: Rule::Own(&["remuda-api", "remuda-backup", "remuda-decide", "remuda-sys"], &["aya"]),
+    },
     Crate { directory: "cli/client", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-agent"], &[]) },
     Crate {
         directory: "cli",
         rule: Rule::Own(
             &[
                 "remuda-client",
+                "remuda-backup",
                 "remuda-api",
                 "remuda-abi",
                 "remuda-compose",

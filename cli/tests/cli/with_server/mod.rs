@@ -1,5 +1,6 @@
 //! What a user sees with a real server and no hosts: listings, changes, waiting, refusals.
 
+mod backup;
 mod escaping;
 mod large;
 mod listings;
@@ -8,6 +9,7 @@ mod messages;
 mod networks;
 mod plan;
 mod ports;
+mod prompts;
 mod without_file;
 
 use std::net::{Ipv4Addr, SocketAddr};
