@@ -14,7 +14,7 @@ use crate::client::connection::ConnectionArgs;
 use crate::command::backup;
 use crate::command::compat::{node, rm, service, stack, swarm};
 use crate::command::deploy::{down, export, rebalance, rollout, run, scale, start, up, wait};
-use crate::command::fleet::{env, host, key, token};
+use crate::command::fleet::{env, host, key, resync, token};
 use crate::command::image;
 use crate::command::network::{address, dns, drops, flows, named, top, trace};
 use crate::command::observe::{events, exec, inspect, logs, port_forward, ps, services, why};
@@ -242,6 +242,9 @@ same file does not start a service that was stopped with this command.")]
     /// Save the fleet's state, keys and images to a file
     #[command(after_help = backup::create::EXAMPLES)]
     Backup(backup::create::Args),
+    /// Review a restored server and the containers that are newer than its backup
+    #[command(subcommand, arg_required_else_help = true, after_help = resync::EXAMPLES)]
+    Resync(resync::Command),
     /// Show container logs
     #[command(after_help = logs::EXAMPLES)]
     Logs(logs::Args),

@@ -127,6 +127,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Env(command) => command::fleet::env::run(command, &client()?).await,
         Command::Key(command) => command::fleet::key::run(command, &client()?).await,
         Command::Backup(args) => command::backup::create::run(args, &client()?).await,
+        Command::Resync(command) => command::fleet::resync::run(command, &client()?).await,
         Command::Scale(args) => command::deploy::scale::run(args, connection).await,
         Command::Rebalance(args) => command::deploy::rebalance::run(args, &client()?).await,
         Command::Logs(args) => command::observe::logs::run(args, &client()?).await,

@@ -17,6 +17,8 @@ pub enum HostCommand {
     #[command(hide = true)]
     Restore(AnyArgs),
     #[command(hide = true)]
+    Reconnect(AnyArgs),
+    #[command(hide = true)]
     Recover(AnyArgs),
     /// Check the hosts of a fleet for problems, and suggest fixes
     Doctor(doctor::Args),
@@ -40,6 +42,7 @@ impl HostCommand {
             Self::Join(_) => "join",
             Self::Leave(_) => "leave",
             Self::Restore(_) => "restore",
+            Self::Reconnect(_) => "reconnect",
             Self::Recover(_) => "recover",
             Self::Doctor(args) if args.is_remote() => return doctor::run(&args, connection),
             Self::Doctor(_) => {

@@ -9,7 +9,7 @@ pub const GROUPS: [(&str, &[&str]); 10] = [
     ("Manage stacks and services", &["stacks", "services", "run", "start", "stop", "restart", "rm", "wait", "export"]),
     ("Manage configuration and data", &["config", "secret", "volume", "network", "image", "registry"]),
     ("Manage the fleet", &["hosts", "host", "rebalance", "token", "key", "env", "address"]),
-    ("Back up and recover", &["backup", "restore", "recover"]),
+    ("Back up and recover", &["backup", "restore", "reconnect", "resync", "recover"]),
     ("Troubleshoot containers", &["why", "inspect", "events", "port-forward"]),
     ("Troubleshoot the network", &["dns", "trace", "flows", "drops", "top"]),
     ("Docker Swarm equivalents", &["stack", "service", "node", "swarm"]),

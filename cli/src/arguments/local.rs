@@ -3,7 +3,7 @@
 use crate::client::connection::ConnectionArgs;
 use crate::command::local::forwarded::Forwarded;
 use crate::command::local::{agent, doctor, hold, leave, server};
-use crate::command::setup::{init, join, recover, restore};
+use crate::command::setup::{init, join, reconnect, recover, restore};
 use crate::common::failure::{Context, Outcome};
 
 #[derive(clap::Subcommand)]
@@ -20,6 +20,9 @@ pub enum HostCommand {
     /// Restore a server on this host from a backup or snapshot
     #[command(after_help = restore::EXAMPLES)]
     Restore(restore::Args),
+    /// Point this host's agent at the server's new address
+    #[command(after_help = reconnect::EXAMPLES)]
+    Reconnect(reconnect::Args),
     /// Regain access to a server after losing a key or its state
     #[command(subcommand, arg_required_else_help = true, after_help = recover::EXAMPLES)]
     Recover(recover::Command),
@@ -45,6 +48,7 @@ impl HostCommand {
             Self::Join(args) => block_on(join::run(args)),
             Self::Leave(args) => leave::run(args),
             Self::Restore(args) => block_on(restore::run(args)),
+            Self::Reconnect(args) => block_on(reconnect::run(args)),
             Self::Recover(command) => recover::run(command),
             Self::Doctor(args) => doctor::dispatch(args, connection),
             Self::Server(args) => server::run(args),

@@ -17,6 +17,8 @@ const COMMANDS: &[&[&str]] = &[
     &["leave"],
     &["backup"],
     &["restore"],
+    &["reconnect"],
+    &["resync"],
     &["recover"],
     &["token"],
     &["token", "create"],
@@ -149,7 +151,7 @@ fn the_list_of_commands_is_complete_and_hides_what_only_the_agent_starts() {
         .collect();
     let expected = "up ps logs exec scale rollout down init join leave doctor server agent \
                     stacks services run start stop restart rm wait export config secret volume network image \
-                    registry hosts host rebalance token key env address backup restore recover \
+                    registry hosts host rebalance token key env address backup restore reconnect resync recover \
                     why inspect events port-forward \
                     dns trace flows drops top stack service node swarm context version completion man";
     assert_eq!(listed.join(" "), expected);

@@ -11,6 +11,7 @@
 mod blob;
 mod check;
 mod container;
+mod copy;
 mod delta;
 mod dns;
 mod ring;
@@ -23,6 +24,7 @@ use crate::image::Prefetch;
 pub use blob::{Blob, File};
 pub use check::Check;
 pub use container::Container;
+pub use copy::{COPIES_FEATURE, StateCopy};
 pub use delta::{ApplyError, Delta};
 pub use dns::ServiceDns;
 pub use ring::{Ring, RingMember};
@@ -60,6 +62,10 @@ pub struct Assignment {
     /// Secrets and configs that containers of this host find as files. Held in memory only.
     #[prost(message, repeated, tag = "11")]
     pub blobs: Vec<Blob>,
+    /// Encrypted records that the host stores for the server and returns after a restore.
+    #[prost(message, repeated, tag = "12")]
+    #[serde(skip)]
+    pub copies: Vec<StateCopy>,
 }
 
 /// The same on every host of the fleet.

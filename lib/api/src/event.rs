@@ -48,6 +48,8 @@ kinds! {
         PathMtuChanged = "path-mtu-changed";
         /// A host left the fleet or was removed.
         HostRemoved = "host-removed";
+        /// A host reconnected after a restore. The event states whether it receives assignments again.
+        HostResynced = "host-resynced";
         /// Alarm: too many hosts failed at once, so rescheduling is suspended, or the tunnel fails on most hosts.
         Brake = "brake";
         /// Alarm: a host has been control-lost for longer than the timeout.
@@ -164,6 +166,10 @@ kinds! {
         SecretsUnreadable = "secrets-unreadable";
         /// The server's store is older than a host's assignment.
         StoreRolledBack = "store-rolled-back";
+        /// The store was restored from a backup, or an older store was accepted with `remuda resync accept`.
+        StoreRestored = "store-restored";
+        /// The server resumed after a restore, or listed, kept or removed what had changed since the backup.
+        StoreResynced = "store-resynced";
     }
 }
 

@@ -12,11 +12,13 @@
 //! | `Session` | bidirectional [`Frame`] <-> [`Frame`] | certificate; first frame names the order it answers |
 //! | `Leave` | unary [`LeaveRequest`] -> [`LeaveReply`] | certificate, void afterwards |
 //! | `Permit` | unary [`PermitRequest`] -> [`Permits`] | certificate |
+//! | `Resync` | unary [`ResyncRequest`] -> [`ResyncReply`] | certificate; only after a restore |
 //! | `Manifest` | unary [`ContentRequest`] -> [`ImageManifest`] | certificate; only images of the host's environment |
 //! | `Download` | server stream [`ContentRequest`] -> [`Chunk`] | the same |
 
 mod orders;
 mod permit;
+mod resync;
 mod volumes;
 
 use serde::{Deserialize, Serialize};
@@ -28,6 +30,7 @@ use crate::tunnel::PeerPath;
 pub use crate::image::{Chunk, ContentRequest, ImageManifest};
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
+pub use resync::{RESYNC_HEADER, ResyncReply, ResyncRequest};
 pub use volumes::{HostVolume, LEGACY_VOLUME_ID_PREFIX, UNLABELLED_VOLUME_ID, VolumeInventory};
 
 /// Full gRPC service name; the method paths are `/<SERVICE>/<Method>`.

@@ -2,6 +2,7 @@
 
 mod drain;
 pub mod history;
+mod resync;
 mod volume;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use crate::update::Change;
 pub use crate::container_state::{ContainerState, Health};
 pub use drain::{DrainAction, DrainPlan, DrainedContainer};
 pub use history::PastContainer;
+pub use resync::{AwaitedHost, NewerContainer, Resync, ResyncAction, ResyncApplied, ResyncOrder, ResyncState};
 pub use volume::{VolumeAdopt, VolumeDetails, VolumeState};
 
 /// A container. `host`, `ip` and `pid` are null until they are assigned. Times are in RFC 3339 format.

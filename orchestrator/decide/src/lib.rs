@@ -37,7 +37,7 @@ pub use fleet::{detector, environments, facts, join, permits, report};
 pub use network::{alloc, balancer, pools};
 pub use publish::rings;
 pub use reconcile::revisions;
-pub use remuda_state::state;
+pub use remuda_state::{restore, state};
 pub use scheduling::{rebalance, why};
 pub use stack::{accept, declare, difference};
 pub use storage::{change, persist, resume};

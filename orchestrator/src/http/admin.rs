@@ -7,4 +7,5 @@ pub(super) mod environments;
 pub(super) mod hosts;
 pub(super) mod keys;
 pub(super) mod metrics;
+pub(super) mod resync;
 pub(super) mod system;

@@ -72,6 +72,8 @@
 //! | `POST /v1/environments` | `EnvironmentCreate` | `Environment` |
 //! | `DELETE /v1/environments/{name}` | | 204; 409 while it has hosts or stacks |
 //! | `GET /v1/backup[?images=false]` | | the backup archive; 403 without an administrator key, 429 while four others run |
+//! | `GET /v1/resync` | | `Resync`: the progress of the last restore |
+//! | `POST /v1/resync` | `ResyncOrder` | `ResyncApplied`; 409 if the action does not apply |
 //! | `POST /v1/tokens` | `TokenCreate` | `TokenCreated` |
 //! | `GET /v1/keys` | | `[ApiKey]`, without secrets |
 //! | `POST /v1/keys` | `KeyCreate` | `KeyCreated`: the secret, this once |
@@ -118,7 +120,7 @@ pub use openapi::document;
 pub use request::problem::{BODY_MAX_BYTES, Refusal};
 
 use crate::environments::Environments;
-use admin::{addresses, backup, environment, environments, hosts, keys, metrics, system};
+use admin::{addresses, backup, environment, environments, hosts, keys, metrics, resync, system};
 use data::{configs, images, networks, registries, secrets, volumes};
 use inspect::{doctor, events, exec, forward, logs, see};
 use request::{auth, once};
@@ -133,6 +135,7 @@ pub fn router(environments: Arc<Environments>) -> Router {
         |routes: Vec<Route>| routes.into_iter().fold(Router::new(), |all, (path, methods)| all.route(path, methods));
     of(with_key())
         .layer(from_fn(once::note))
+        .layer(from_fn(resync::hold_changes))
         .layer(from_fn_with_state(environments.clone(), auth::require_key))
         .merge(of(without_key()))
         .fallback(fallback::unknown_path)
@@ -207,6 +210,7 @@ fn with_key() -> Vec<Route> {
         ("/v1/environments", get(environments::list).post(environments::create)),
         ("/v1/environments/{name}", delete(environments::remove)),
         ("/v1/backup", get(backup::download)),
+        ("/v1/resync", get(resync::show).post(resync::order)),
         ("/v1/tokens", post(system::create_token)),
         ("/v1/events", get(events::list)),
         ("/v1/doctor", get(doctor::check)),

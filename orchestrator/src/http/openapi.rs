@@ -8,7 +8,7 @@ use axum::Json;
 use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
-use super::admin::{addresses, backup, environment, environments, hosts, keys, metrics, system};
+use super::admin::{addresses, backup, environment, environments, hosts, keys, metrics, resync, system};
 use super::data::{configs, images, networks, registries, secrets, volumes};
 use super::inspect::{doctor, events, exec, forward, logs, see};
 use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
@@ -23,6 +23,8 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         system::readyz,
         metrics::read,
         backup::download,
+        resync::show,
+        resync::order,
         stacks::list,
         stacks::show,
         stacks::spec,

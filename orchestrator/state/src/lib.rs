@@ -1,9 +1,10 @@
 //! The state of one environment as data, and the rules that depend on nothing else. `remuda-decide` builds on it.
 //!
-//! Each module imports only from those before it: [`text`], [`state`], [`network`], [`workload`]. This crate does no I/O
-//! and reads no clock.
+//! Each module imports only from those before it: [`text`], [`state`], [`network`], [`workload`], [`restore`]. This crate
+//! does no I/O and reads no clock.
 
 pub mod network;
+pub mod restore;
 pub mod state;
 pub mod text;
 pub mod workload;

@@ -14,6 +14,7 @@ mod live;
 mod names;
 mod network;
 mod registry;
+mod restore;
 mod ring;
 mod rollout;
 mod service;
@@ -47,6 +48,7 @@ pub use names::replica_name;
 pub use network::Network;
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
+pub use restore::{AwaitCause, Awaited, Restore, Roster};
 pub use ring::Ring;
 pub use rollout::{About, Phase, Pull, REVISIONS_MAX, Revision, Rollout};
 pub use service::{Rest, Service};
@@ -86,6 +88,8 @@ pub struct State {
     pub answered: BTreeMap<String, Arc<Answered>>,
     /// The others of this server, by name: only the default environment knows of any.
     pub environments: BTreeMap<String, Arc<Environment>>,
+    /// The last restore from a backup.
+    pub restore: Arc<Restore>,
     /// Oldest first, ids growing.
     pub events: VecDeque<Arc<Event>>,
     /// Not stored: what is known of each host since this server started.

@@ -17,6 +17,7 @@ mod health;
 mod keep;
 mod loss;
 mod released;
+mod restore;
 mod server;
 mod single;
 mod tunnel;

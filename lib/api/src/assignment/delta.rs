@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Assignment, Blob, Check, Container, Endpoint, Environment, Fleet, Node, Ring, Service};
+use super::{Assignment, Blob, Check, Container, Endpoint, Environment, Fleet, Node, Ring, Service, StateCopy};
 
 /// From one generation to the next.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -46,6 +46,12 @@ pub struct Delta {
     pub blobs: Vec<Blob>,
     #[prost(string, repeated, tag = "18")]
     pub removed_blobs: Vec<String>,
+    #[prost(message, repeated, tag = "19")]
+    #[serde(skip)]
+    pub copies: Vec<StateCopy>,
+    #[prost(string, repeated, tag = "20")]
+    #[serde(skip)]
+    pub removed_copies: Vec<String>,
 }
 
 /// Why a delta was not applied; the agent asks for a full assignment.
@@ -69,6 +75,7 @@ impl Assignment {
         merge(&mut self.checks, delta.checks, &delta.removed_checks);
         merge(&mut self.rings, delta.rings, &delta.removed_rings);
         merge(&mut self.blobs, delta.blobs, &delta.removed_blobs);
+        merge(&mut self.copies, delta.copies, &delta.removed_copies);
         self.fleet = delta.fleet.or(self.fleet.take());
         self.environment = delta.environment.or(self.environment.take());
         self.generation = delta.to;
@@ -84,6 +91,7 @@ impl Assignment {
         let (checks, removed_checks) = diff(&self.checks, &next.checks);
         let (rings, removed_rings) = diff(&self.rings, &next.rings);
         let (blobs, removed_blobs) = diff(&self.blobs, &next.blobs);
+        let (copies, removed_copies) = diff(&self.copies, &next.copies);
         Delta {
             from: self.generation,
             to: next.generation,
@@ -103,6 +111,8 @@ impl Assignment {
             removed_rings,
             blobs,
             removed_blobs,
+            copies,
+            removed_copies,
         }
     }
 
@@ -115,6 +125,7 @@ impl Assignment {
         self.checks.sort_by_key(Keyed::key);
         self.rings.sort_by_key(Keyed::key);
         self.blobs.sort_by_key(Keyed::key);
+        self.copies.sort_by_key(Keyed::key);
     }
 }
 
@@ -149,6 +160,7 @@ keyed! {
     Check, endpoint_id: u32;
     Ring, frontend_id: u32;
     Blob, id: String;
+    StateCopy, key: String;
 }
 
 fn merge<R: Keyed>(held: &mut Vec<R>, upserts: Vec<R>, removed: &[R::Key]) {
