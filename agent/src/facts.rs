@@ -50,7 +50,8 @@ impl Host {
     /// An engine that was seen once is told of also while it does not answer: its containers stay where they are.
     pub fn tell_engine(&self, facts: &mut HostFacts) {
         let Some(engine) = &self.engine else { return };
-        facts.features = FEATURES.into_iter().chain([remuda_api::image::FEATURE]).map(str::to_owned).collect();
+        let features = FEATURES.into_iter().chain([remuda_api::image::FEATURE]).chain(metrics_feature(&self.options));
+        facts.features = features.map(str::to_owned).collect();
         let state = engine.state().borrow().clone();
         facts.runtimes = vec!["process".to_owned()];
         facts.runtimes.extend((!state.version.is_empty()).then(|| "docker".to_owned()));
@@ -58,6 +59,7 @@ impl Host {
         let is_known = state.is_there() && state.labels.is_some();
         facts.engine = if is_known { state.version } else { String::new() };
         facts.engine_labels = state.labels.unwrap_or_default();
+        facts.volumes = state.volumes;
     }
 }
 
@@ -73,9 +75,19 @@ pub(crate) fn describe_network(options: &AgentOptions, network: &Network, facts:
 }
 
 /// The optional parts of the protocol that every agent of this version implements.
-const FEATURES: [&str; 2] = [remuda_api::network::HOST_IP_FEATURE, remuda_api::resource::history::FEATURE];
+const FEATURES: [&str; 3] = [
+    remuda_api::network::HOST_IP_FEATURE,
+    remuda_api::resource::history::FEATURE,
+    remuda_api::assignment::COPIES_FEATURE,
+];
 /// The server keeps no more than this.
 const ROUTES_MAX: usize = 1_000;
+
+/// Tells the server that services may publish the default metrics port.
+fn metrics_feature(options: &AgentOptions) -> Option<&'static str> {
+    use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, METRICS_PORT};
+    options.metrics_listen.filter(|address| address.port() != METRICS_PORT).map(|_| METRICS_MOVED_FEATURE)
+}
 
 /// Whether this is the server's own agent: its data directory is inside the server's, and that server is on this host.
 fn is_manager(options: &AgentOptions) -> bool {
@@ -108,7 +120,7 @@ fn facts(options: &AgentOptions, uplinks: &Uplinks) -> HostFacts {
         engine: String::new(),
         arch: std::env::consts::ARCH.to_owned(),
         engine_labels: Vec::new(),
-        features: FEATURES.map(str::to_owned).to_vec(),
+        features: FEATURES.into_iter().chain(metrics_feature(options)).map(str::to_owned).collect(),
         is_manager: is_manager(options),
         ..Default::default()
     }

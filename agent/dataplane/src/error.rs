@@ -35,7 +35,8 @@ impl fmt::Display for KernelError {
             Self::ForeignLayout { path, found, expected } => write!(
                 f,
                 "pinned map {path} is {found}, but this agent supports {expected}: reinstall the version that \
-                 created it, or run `remuda leave --force` with that version and join the host again"
+                 created it, or run `remuda leave --force` with that version (this deletes the containers and their \
+                 anonymous volumes) and join the host again"
             ),
             Self::Refused { map, what, cause } => {
                 write!(f, "{what}: cannot add an entry to map {map}: {cause}; {}", remedy(map, cause))

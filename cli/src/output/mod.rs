@@ -2,7 +2,9 @@
 
 pub mod age;
 pub mod compose_diff;
+pub mod confirm;
 pub mod docker;
+pub mod drain_plan;
 pub mod listing;
 pub mod merged;
 pub mod pcap;

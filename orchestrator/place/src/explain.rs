@@ -41,8 +41,9 @@ fn about_data(wish: &Wish, data: &Pin, asked: &[Asked]) -> String {
     let place = format!("volume {} is on {}", data.volume, data.host);
     match asked.first() {
         None => format!(
-            "{place}, which left the fleet; a new host with the same name may not have the data. To abandon the \
-             data and start with an empty volume, run `remuda volume rm {}`",
+            "{place}, which left the fleet; the container starts when a host with this volume's ID joins. If a host \
+             has the data and is not recognized, run `remuda volume adopt {0} HOST`. To abandon the data and start \
+             with an empty volume, run `remuda volume rm {0}`",
             data.volume
         ),
         Some((_, Lack::NotReady(state))) => format!("{place}, which is {}", word(state)),

@@ -1,6 +1,7 @@
 //! What a service needs from a host, and the rules for starting and stopping its containers.
 
 pub mod blobs;
+pub mod drain;
 pub mod leave;
 pub mod place;
 pub mod rollout;

@@ -1,5 +1,7 @@
 //! What images need: hosts with an engine, the host of a volume, credentials for registries.
 
+mod volumes;
+
 use crate::common::{Fleet, Host, facts};
 use crate::session::answer;
 use remuda_api::assignment::Assignment;

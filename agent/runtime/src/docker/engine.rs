@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
-use tokio::sync::watch;
+use remuda_api::link::VolumeInventory;
+use tokio::sync::{Notify, watch};
 
 /// The oldest API this agent speaks: Docker 20.10's.
 const OLDEST_API: (usize, usize) = (1, 41);
@@ -27,6 +28,7 @@ struct Inner {
     /// What both sides speak; the newest of ours until the engine was heard.
     api: Mutex<(usize, usize)>,
     state: watch::Sender<EngineState>,
+    volumes_changed: Notify,
 }
 
 /// How the engine is.
@@ -38,6 +40,8 @@ pub struct EngineState {
     pub labels: Option<Vec<String>>,
     /// Why it cannot be used at the moment, in words; None = it can.
     pub problem: Option<String>,
+    /// Its volumes when they were last listed. None until the first listing.
+    pub volumes: Option<VolumeInventory>,
 }
 
 impl EngineState {
@@ -51,9 +55,14 @@ impl Engine {
     /// Nothing is asked yet. `version` is what it said to an agent before; empty = none heard it.
     pub fn at(socket: &Path, version: &str) -> Engine {
         let problem = Some("Docker has not been contacted yet".into());
-        let state = EngineState { version: version.into(), labels: None, problem };
+        let state = EngineState { version: version.into(), labels: None, problem, volumes: None };
         let state = watch::Sender::new(state);
-        Engine(Arc::new(Inner { socket: socket.into(), api: Mutex::new(newest_api()), state }))
+        Engine(Arc::new(Inner {
+            socket: socket.into(),
+            api: Mutex::new(newest_api()),
+            state,
+            volumes_changed: Notify::new(),
+        }))
     }
 
     pub fn socket(&self) -> &Path {
@@ -81,7 +90,8 @@ impl Engine {
         match state {
             Ok(state) => {
                 let labels = self.labels().await;
-                self.0.state.send_replace(EngineState { labels, ..state });
+                self.0.state.send_modify(|held| *held = EngineState { labels, volumes: held.volumes.take(), ..state });
+                self.0.volumes_changed.notify_one();
                 Ok(())
             }
             Err(error) => {
@@ -103,6 +113,15 @@ impl Engine {
     /// Asks whether it is there, and changes nothing of what is known of it.
     pub(super) async fn answers(&self) -> bool {
         self.ask(VERSION_LIMIT, |docker| async move { docker.version().await }).await.is_ok()
+    }
+
+    /// Notified when the volumes have to be listed again.
+    pub(super) fn volumes_changed(&self) -> &Notify {
+        &self.0.volumes_changed
+    }
+
+    pub(super) fn set_volumes(&self, inventory: VolumeInventory) {
+        self.0.state.send_if_modified(|state| state.volumes.replace(inventory) != state.volumes);
     }
 
     /// It cannot be used until it was greeted again.

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use remuda_agent_model::action::UnitSpec;
 use remuda_api::engine::EngineSpec;
+use remuda_api::link::{LEGACY_VOLUME_ID_PREFIX, UNLABELLED_VOLUME_ID};
 
 const FLEET: &str = "io.remuda.fleet";
 const NODE: &str = "io.remuda.node";
@@ -15,6 +16,7 @@ const SPEC: &str = "io.remuda.spec";
 const ROLE: &str = "io.remuda.role";
 const STACK: &str = "io.remuda.stack";
 const SERVICE: &str = "io.remuda.service";
+const VOLUME_ID: &str = "io.remuda.volume-id";
 
 /// Whose containers are ours: several fleets may have a host with the same number, and share an engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,10 +154,41 @@ pub(super) fn filter(owner: &Owner) -> HashMap<String, Vec<String>> {
     HashMap::from([("label".to_owned(), labels)])
 }
 
+/// The engine's filter for containers of any fleet and node.
+pub(super) fn any_owner() -> HashMap<String, Vec<String>> {
+    HashMap::from([("label".to_owned(), vec![FLEET.to_owned(), NODE.to_owned()])])
+}
+
+/// The fleet and node that a container's labels name.
+pub(super) fn owner_of(labels: &HashMap<String, String>) -> Option<Owner> {
+    Some(Owner { fleet: labels.get(FLEET)?.clone(), node_id: labels.get(NODE)?.parse().ok()? })
+}
+
 /// What a volume made by us is marked with.
-pub(super) fn of_volume(spec: &UnitSpec, owner: &Owner) -> HashMap<String, String> {
-    let ours = [(FLEET, owner.fleet.clone()), (NODE, owner.node_id.to_string()), (STACK, spec.stack.clone())];
+pub(super) fn of_volume(spec: &UnitSpec, owner: &Owner, id: &str) -> HashMap<String, String> {
+    let ours = [
+        (FLEET, owner.fleet.clone()),
+        (NODE, owner.node_id.to_string()),
+        (STACK, spec.stack.clone()),
+        (VOLUME_ID, id.to_owned()),
+    ];
     ours.map(|(key, value)| (key.to_owned(), value)).into()
+}
+
+/// The ID of the volume with these labels. Docker cannot add a label later, so a volume of release 0.1.0 is identified
+/// by the host that created it. Its creation time is no help: Docker 20.10 changes that when the contents change.
+pub(super) fn volume_id(labels: &HashMap<String, String>) -> String {
+    match (labels.get(VOLUME_ID), labels.get(NODE), labels.get(FLEET)) {
+        (Some(id), ..) => id.clone(),
+        (None, Some(node), Some(fleet)) => format!("{LEGACY_VOLUME_ID_PREFIX}{node}-{fleet}"),
+        _ => UNLABELLED_VOLUME_ID.to_owned(),
+    }
+}
+
+/// The node ID of the host that created the volume with these labels. 0 if no host of the owner's fleet did.
+pub(super) fn volume_creator(labels: &HashMap<String, String>, owner: &Owner) -> u32 {
+    let node = labels.get(NODE).filter(|_| labels.get(FLEET) == Some(&owner.fleet));
+    node.and_then(|node| node.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -200,6 +233,16 @@ mod tests {
         newer["also"] = "new".into();
         assert_eq!(revision(&newer.to_string()), Some(("shop-web-1".into(), 3)));
         assert_eq!(revision("{}"), Some(("shop-web-1".into(), 0)));
+    }
+
+    #[test]
+    fn a_volume_is_identified_by_its_id_label_or_else_by_its_creator() {
+        let mut labels = of_volume(&spec(), &owner(), "a1");
+        assert_eq!((volume_id(&labels).as_str(), volume_creator(&labels, &owner())), ("a1", 7));
+        assert_eq!(volume_creator(&labels, &Owner { fleet: "other".into(), ..owner() }), 0);
+        labels.remove(VOLUME_ID);
+        assert_eq!(volume_id(&labels), format!("node-7-{}", owner().fleet));
+        assert_eq!(volume_id(&HashMap::new()), UNLABELLED_VOLUME_ID);
     }
 
     #[test]

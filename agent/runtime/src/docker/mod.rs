@@ -21,6 +21,7 @@ mod images;
 mod images_of_unit;
 mod kept;
 mod labels;
+pub mod leftovers;
 mod mounts;
 mod record;
 mod removals;
@@ -132,6 +133,7 @@ impl DockerRuntime {
         }
         tokio::spawn(watch::watch(shared.clone()));
         tokio::spawn(kept::keep(shared.clone()));
+        tokio::spawn(volumes::inventory::watch(shared.clone()));
         Ok(DockerRuntime { shared })
     }
 

@@ -9,8 +9,10 @@ use reqwest::Method;
 use super::tasks::{self, TaskOptions};
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
+use crate::command::fleet::drain;
 use crate::command::fleet::host::{self, host_named, label_changes};
 use crate::common::failure::{Failure, Outcome};
+use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
 use crate::output::listing::outln;
 
@@ -52,7 +54,9 @@ pub enum Command {
     /// Remove a host that is down
     #[command(after_help = "Examples:
   remuda node rm h3            rejected if the host is ready (same as `remuda host rm --dead`)
-  remuda node rm --force h3    remove the host, whatever its state (same as `remuda host rm`)")]
+  remuda node rm --force h3    remove the host, whatever its state (same as `remuda host rm`)
+
+The data of its local volumes does not move. Their containers are pending until a host with that data joins.")]
     Rm {
         /// Full name (prefixes are not accepted)
         name: String,
@@ -73,6 +77,8 @@ pub struct UpdateArgs {
     /// Remove a label; can be repeated
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    #[command(flatten)]
+    confirm: Confirm,
     /// Name or unique prefix
     name: String,
 }
@@ -97,7 +103,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Inspect { name } => host::inspect(&name, &client()?).await,
         Command::Update(args) => {
             let patch = patch(&args)?;
-            update(&args.name, &patch, &client()?).await
+            update(&args.name, &patch, args.confirm, &client()?).await
         }
         Command::Rm { name, force } => host::remove(&name, !force, &client()?).await,
     }
@@ -113,8 +119,11 @@ async fn list(options: &ListOptions, client: &Client) -> Outcome {
 }
 
 /// Prints the name, as Swarm does.
-async fn update(typed: &str, patch: &HostPatch, client: &Client) -> Outcome {
+async fn update(typed: &str, patch: &HostPatch, confirm: Confirm, client: &Client) -> Outcome {
     let name = host_named(client, typed).await?;
+    if patch.availability == Some(Availability::Drain) {
+        drain::announce(&name, confirm, client).await?;
+    }
     let host: Host = client.send(Method::PATCH, &["hosts", &name], patch).await.map_err(Refusal::into_failure)?;
     outln!("{}", host.name)?;
     Ok(ExitCode::SUCCESS)

@@ -8,6 +8,7 @@ use crate::client::name::ServiceName;
 use crate::command::deploy::down;
 use crate::common::failure::Outcome;
 use crate::follow::Follow;
+use crate::output::confirm::Confirm;
 
 pub const EXAMPLES: &str = "Examples:
   remuda rm shop/web               remove one service
@@ -22,17 +23,20 @@ pub struct Args {
     names: Vec<String>,
     #[command(flatten)]
     follow: Follow,
+    #[command(flatten)]
+    confirm: Confirm,
 }
 
 /// All names are read before the first thing is removed.
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let (services, stacks): (Vec<String>, Vec<String>) = args.names.into_iter().partition(|name| name.contains('/'));
     let services = services.iter().map(|name| ServiceName::parse(name)).collect::<Result<Vec<_>, _>>()?;
+    down::announce(&stacks, args.confirm, client).await?;
     if !services.is_empty() {
         service::remove(&services, args.follow, client).await?;
     }
     for stack in stacks {
-        down::run(down::Args { stack, follow: args.follow }, client).await?;
+        down::remove(&stack, args.follow, client).await?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -16,6 +16,7 @@ use crate::command::storage::config;
 use crate::common::failure::Outcome;
 use crate::compose_file::{FileArgs, stack_name};
 use crate::follow::Follow;
+use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
 
 #[derive(clap::Subcommand)]
@@ -95,6 +96,8 @@ pub struct DeployArgs {
     /// Remove services that are no longer in the Compose file
     #[arg(long)]
     prune: bool,
+    #[command(flatten)]
+    confirm: Confirm,
     /// Let an item such as `ports: ["80"]` publish a port that is deployed as private
     #[arg(long)]
     publish_private_ports: bool,
@@ -115,6 +118,8 @@ pub struct DeployArgs {
 pub struct RmArgs {
     #[command(flatten)]
     follow: Follow,
+    #[command(flatten)]
+    confirm: Confirm,
     /// Stacks to remove (prefixes are not accepted)
     #[arg(required = true, value_name = "STACK")]
     stacks: Vec<String>,
@@ -139,8 +144,9 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
 
 /// One after the other; the first that cannot be removed ends it.
 async fn remove(args: RmArgs, client: &Client) -> Outcome {
-    for stack in args.stacks {
-        down::run(down::Args { stack, follow: args.follow }, client).await?;
+    down::announce(&args.stacks, args.confirm, client).await?;
+    for stack in &args.stacks {
+        down::remove(stack, args.follow, client).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -154,6 +160,7 @@ impl DeployArgs {
             images: image::DeployArgs { build: false, no_build: true, resolve_image: self.resolve_image },
             sends_credentials: self.with_registry_auth,
             prune: self.prune,
+            confirm: self.confirm,
             publish_private_ports: self.publish_private_ports,
             ..up::Args::default()
         }

@@ -1,12 +1,14 @@
 //! `remuda down STACK`: removed, and followed until nothing is left.
 
+use super::impact;
 use crate::client::{Client, Refusal};
 use crate::command::observe::ps::stack_named;
 use crate::common::escape::errln;
-use crate::common::failure::Outcome;
+use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
 use crate::follow::converge::{Aim, Goal};
 use crate::follow::progress::{Scope, Want};
+use crate::output::confirm::Confirm;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -14,13 +16,27 @@ pub struct Args {
     pub stack: String,
     #[command(flatten)]
     pub follow: Follow,
+    #[command(flatten)]
+    pub confirm: Confirm,
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    match client.delete(&["stacks", &args.stack]).await {
+    announce(std::slice::from_ref(&args.stack), args.confirm, client).await?;
+    remove(&args.stack, args.follow, client).await
+}
+
+/// Shows what removing these stacks stops and deletes, and asks once for all of them.
+pub async fn announce(stacks: &[String], confirm: Confirm, client: &Client) -> Result<(), Failure> {
+    let question = format!("Remove {}?", stacks.join(", "));
+    confirm.check(impact::of_stacks(client, stacks).await, &question).map(drop)
+}
+
+/// Removes a stack without asking.
+pub async fn remove(stack: &str, follow: Follow, client: &Client) -> Outcome {
+    match client.delete(&["stacks", stack]).await {
         Ok(_) => {}
         Err(Refusal::NotFound(problem)) => {
-            let like = stack_named(client, &args.stack).await;
+            let like = stack_named(client, stack).await;
             let failure = Refusal::NotFound(problem).into_failure();
             return Err(match like {
                 Ok(name) => {
@@ -31,17 +47,17 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         }
         Err(refusal) => return Err(refusal.into_failure()),
     }
-    if args.follow.detach {
-        errln!("{} is being removed", args.stack);
+    if follow.detach {
+        errln!("{stack} is being removed");
     }
     let goal = Goal {
         aim: Aim::Services {
-            scope: Scope { stack: args.stack.clone(), services: None },
+            scope: Scope { stack: stack.to_owned(), services: None },
             want: Want::Gone,
             generation: 0,
         },
-        timeout: args.follow.timeout,
-        done: format!("{} is removed", args.stack),
+        timeout: follow.timeout,
+        done: format!("{stack} is removed"),
     };
-    args.follow.until(&[goal], client).await
+    follow.until(&[goal], client).await
 }

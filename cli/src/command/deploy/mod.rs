@@ -3,6 +3,7 @@
 mod attach;
 pub mod down;
 pub mod export;
+mod impact;
 pub mod rebalance;
 pub mod rollout;
 pub mod run;

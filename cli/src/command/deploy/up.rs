@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 
 use remuda_api::apply::{ServiceChange, StackApplied, StackApply};
-use remuda_api::resource::{Problem, Service};
+use remuda_api::resource::{Problem, Service, Stack};
 use remuda_api::spec::StackSpec;
 use remuda_api::update::RolloutOrder;
 use reqwest::Method;
 use serde::Serialize;
 
-use super::{rollout, upgraded};
+use super::{impact, rollout, upgraded};
 use crate::client::connection::ConnectionArgs;
 use crate::client::fault;
 use crate::client::{Client, Refusal};
@@ -22,6 +22,7 @@ use crate::follow::converge::{Aim, Goal, pursue};
 use crate::follow::progress::{Scope, Want};
 use crate::follow::requests::{Counted, Counting, Requests};
 use crate::output::compose_diff::Specs;
+use crate::output::confirm::Confirm;
 use crate::output::listing::{Format, json, out};
 use crate::output::plan;
 
@@ -39,6 +40,8 @@ pub struct Args {
     /// Remove services that are no longer in the Compose file
     #[arg(long)]
     pub prune: bool,
+    #[command(flatten)]
+    pub confirm: Confirm,
     /// Let an item such as `ports: ["80"]` publish a port that is deployed as private
     #[arg(long)]
     pub publish_private_ports: bool,
@@ -81,7 +84,7 @@ pub struct Args {
 }
 
 /// The file is read first: what is wrong with it shows without a server.
-pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
+pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
     let is_change = args.upgrade || args.force_upgrade || args.force_recreate;
     if !is_change && (args.confirm_upgrade || args.rollback) {
         return answer(&args, &Client::new(connection.connection()?)?).await;
@@ -89,6 +92,9 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     let (spec, builds, files) = compose_file::load_whole(&args.files)?;
     let spec = with_options(spec, &args);
     let client = Client::new(connection.connection()?)?;
+    if args.prune && !args.plan {
+        args.check_index = confirm_prune(&client, &spec, &args).await?;
+    }
     image::build_for(&client, &builds, args.images, args.plan).await?;
     if args.sends_credentials {
         registry::send_local_credentials(&client, &spec).await?;
@@ -121,6 +127,26 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     };
     told(&applied, counted, &args)?;
     Ok(followed?.code())
+}
+
+/// Shows what `--prune` removes and asks. Returns the index to check, so that nothing is removed that the user did not
+/// see.
+async fn confirm_prune(client: &Client, spec: &StackSpec, args: &Args) -> Result<Option<u64>, Failure> {
+    let index = match args.confirm.is_interactive() {
+        true => current_index(client, &spec.name).await?,
+        false => None,
+    };
+    let impact = impact::of_services(client, &spec.name, |name| !spec.services.contains_key(name)).await;
+    let has_asked = args.confirm.check(impact, "Remove these services?")?;
+    Ok(args.check_index.or(index.filter(|_| has_asked)))
+}
+
+/// The index of a deployed stack. None if it does not exist.
+async fn current_index(client: &Client, stack: &str) -> Result<Option<u64>, Failure> {
+    match client.look_up::<Stack>(&["stacks", stack]).await {
+        Err(Refusal::NotFound(_)) => Ok(None),
+        found => found.map(|stack| Some(stack.generation)).map_err(Refusal::into_failure),
+    }
 }
 
 /// Options that stand for lines of the file.

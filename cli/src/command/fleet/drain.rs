@@ -3,18 +3,20 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use remuda_api::resource::{Availability, Host, HostPatch, HostState};
+use remuda_api::resource::{Availability, DrainPlan, Host, HostPatch, HostState};
 use reqwest::Method;
 
 use super::host::host_named;
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
-use crate::common::failure::{Failure, Outcome};
+use crate::common::failure::{EXIT_USAGE, Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::converge::{Aim, End, Goal, look, pursue};
 use crate::follow::emptying::Emptying;
 use crate::follow::progress::containers;
-use crate::output::listing::{outln, word};
+use crate::output::confirm::{Confirm, Impact};
+use crate::output::drain_plan;
+use crate::output::listing::{Format, outln, word};
 
 /// Replacements may take a minute each to serve, connections and programs as long as they are given to end.
 const DRAIN_TIMEOUT: &str = "5m";
@@ -29,6 +31,14 @@ pub struct DrainArgs {
     /// Maximum time to wait for the change to finish
     #[arg(long, default_value = DRAIN_TIMEOUT, value_name = "TIME", value_parser = quantity::duration)]
     timeout: Duration,
+    /// Show what would move and what would go down, without draining; the exit code is 2 if the host has containers, and 1 on an error
+    #[arg(long, conflicts_with = "detach")]
+    pub plan: bool,
+    /// Output format of the plan [default: table]
+    #[arg(short, long, value_enum, value_name = "FORMAT", requires = "plan")]
+    output: Option<Format>,
+    #[command(flatten)]
+    confirm: Confirm,
 }
 
 #[derive(clap::Args)]
@@ -39,7 +49,14 @@ pub struct NameArgs {
 
 /// Gives every container away and follows until none is left.
 pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
-    let host = set(&args.name, Availability::Drain, client).await?;
+    let name = host_named(client, &args.name).await?;
+    if args.plan {
+        let plan: DrainPlan = client.get(&["hosts", &name, "drain-plan"]).await?;
+        drain_plan::show(&plan, args.output.unwrap_or_default())?;
+        return Ok(if plan.containers.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_USAGE) });
+    }
+    announce(&name, args.confirm, client).await?;
+    let host = set(&name, Availability::Drain, client).await?;
     let seen = look(client).await?;
     let emptying = Emptying::of(&host.name, &seen);
     errln!("{}: draining, {}", host.name, containers(emptying.before));
@@ -59,6 +76,18 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
         confirm_alive(&host.name, client).await?;
     }
     Ok(end.code())
+}
+
+/// Shows what draining this host moves and stops, and asks if a service goes down or data stays behind.
+pub async fn announce(name: &str, confirm: Confirm, client: &Client) -> Result<(), Failure> {
+    let impact = match client.look_up::<DrainPlan>(&["hosts", name, "drain-plan"]).await {
+        // Release 0.1.0 makes no plans.
+        Err(Refusal::Other(_)) if confirm.is_interactive() => {
+            Ok(Impact::unknown(format!("the server has no plan for {name}: services with data on it will stop")))
+        }
+        plan => plan.map(|plan| drain_plan::impact(&plan)).map_err(Refusal::into_failure),
+    };
+    confirm.check(impact, &format!("Drain {name}?")).map(drop)
 }
 
 /// The fleet asks nothing of it any more; whether it does, only a host that answers can say.

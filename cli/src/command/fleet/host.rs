@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use remuda_api::resource::{Host, HostPatch, HostState};
+use remuda_api::resource::{Host, HostPatch, HostState, Volume};
 use reqwest::Method;
 
 use super::drain::{self, DrainArgs, NameArgs};
@@ -15,6 +15,7 @@ use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::progress::containers;
+use crate::output::confirm::listed;
 use crate::output::listing::{Format, OutputArgs, first_line, json, out, outln, print, word};
 use crate::output::swarm_rows::NodeRow;
 
@@ -48,6 +49,7 @@ pub enum Command {
     /// Move all containers off a host and stop scheduling on it
     #[command(after_help = "Examples:
   remuda host drain h2                 wait until the host is empty
+  remuda host drain h2 --plan          show what would move and what would go down
   remuda host drain h2 --detach        return immediately
   remuda host drain h2 && ssh h2 reboot
   remuda host activate h2              return the host to service
@@ -55,6 +57,7 @@ pub enum Command {
 Each replacement starts before the old container is removed from DNS and load balancing. The old container then has
 up to the service's drain_timeout_ms to finish its connections before it is stopped. A container that fits on no
 other host stays pending, and `remuda ps` shows why. Containers of global services are stopped and not replaced.
+On a terminal, the command asks first if a service would go down or data would stay behind.
 If you press Ctrl-C, the drain continues and the exit code is 1.")]
     Drain(DrainArgs),
     /// Stop scheduling new containers on a host; existing containers keep running
@@ -75,7 +78,10 @@ Containers that were moved off the host do not move back automatically. Run `rem
 
 With --dead, the containers are rescheduled immediately, even if rescheduling is suspended because too many hosts
 failed at once (see `remuda hosts -o wide`). If the host comes back, it is no longer a member of the fleet. Run
-`remuda leave` on it to stop its containers, and then join it again.")]
+`remuda leave` on it to stop its containers, and then join it again.
+
+The data of its local volumes does not move. Their containers are pending until a host with that data joins, under
+any name. Anonymous volumes are deleted with their containers.")]
     Rm {
         /// Full name (prefixes are not accepted)
         name: String,
@@ -199,6 +205,12 @@ async fn confirm(name: &str, client: &Client) -> Result<(), Failure> {
     };
     if !std::io::stdin().is_terminal() {
         return Ok(());
+    }
+    let volumes: Vec<Volume> = client.get(&["volumes"]).await?;
+    let here = volumes.into_iter().filter(|volume| volume.host.as_deref() == Some(name));
+    let here: Vec<String> = here.map(|volume| volume.name).collect();
+    if !here.is_empty() {
+        errln!("{name} has the data of {}; containers that need it will be pending until it rejoins", listed(&here));
     }
     eprint!("{name} is ready and runs {}, which will be rescheduled. Remove it? [y/N] ", containers(host.containers));
     let mut answer = String::new();

@@ -95,8 +95,10 @@ fn server_exists() -> Failure {
 }
 
 fn is_member(directory: &Path) -> Failure {
-    Failure::new("this host is already a member of a fleet")
-        .advice(format!("to remove it from that fleet and stop its containers, run `{}` first", leave(directory)))
+    Failure::new("this host is already a member of a fleet").advice(format!(
+        "to remove it from that fleet and delete its containers with their anonymous volumes, run `{}` first",
+        leave(directory)
+    ))
 }
 
 fn leave(data_dir: &Path) -> String {

@@ -2,15 +2,17 @@
 
 use std::process::ExitCode;
 
-use remuda_api::resource::{Volume, VolumeCreate};
+use remuda_api::resource::{Volume, VolumeAdopt, VolumeCreate, VolumeDetails, VolumeState};
 use reqwest::Method;
 
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
+use crate::output::confirm::{Confirm, Impact, listed};
 use crate::output::docker::{ListOptions, help};
-use crate::output::listing::{outln, print};
+use crate::output::listing::{Format, OutputArgs, json, out, outln, print};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -41,6 +43,33 @@ first mounted.")]
         /// Volume name: letters, digits, `_`, `.` and `-`
         name: String,
     },
+    /// Show a volume's ID, and which hosts have its data
+    #[command(after_help = "Examples:
+  remuda volume inspect shop_data
+  remuda volume inspect shop_data | jq .state")]
+    Inspect {
+        /// Full name
+        name: String,
+    },
+    /// Use the data that a host has for a volume
+    #[command(after_help = "Examples:
+  remuda volume adopt shop_data h2      run the volume's containers on h2, with the data that is there
+  remuda volume adopt shop_data         the same, if only one host has a volume of this name
+
+A host that rejoins with its volumes is recognized automatically. Use this command if the data was copied or restored
+by hand, or if Remuda did not create the volume. It copies and deletes nothing. Data on the volume's previous host
+stays there, and is no longer used.")]
+    Adopt {
+        /// Full name of the volume
+        name: String,
+        /// Full name of the host that has the data [default: the only host that has a volume of this name]
+        host: Option<String>,
+        /// Same as the HOST argument
+        #[arg(long = "host", value_name = "HOST", conflicts_with = "host")]
+        host_option: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Remove volumes and their data
     #[command(
         visible_alias = "remove",
@@ -50,12 +79,15 @@ first mounted.")]
   remuda volume rm --force-move shop_data      abandon the data on a dead host
 
 A volume cannot be removed while a container mounts it or while its host is unreachable. If its host has left the
-fleet, only the record is removed, and containers that mount the volume start with an empty one."
+fleet, the data there is abandoned, and containers that mount the volume start with an empty one. On a terminal, the
+command asks before it deletes or abandons data."
     )]
     Rm {
-        /// Abandon the data on a dead host, so that containers that mount the volume restart elsewhere with an empty one
+        /// Abandon the data if its host is dead or no longer has it, so that containers that mount the volume restart with an empty one
         #[arg(long)]
         force_move: bool,
+        #[command(flatten)]
+        confirm: Confirm,
         /// Volumes to remove (prefixes are not accepted)
         #[arg(required = true, value_name = "VOLUME")]
         names: Vec<String>,
@@ -80,8 +112,86 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             outln!("{}", made.name)?;
             Ok(ExitCode::SUCCESS)
         }
-        Command::Rm { force_move, names } => remove(&names, force_move, client).await,
+        Command::Inspect { name } => {
+            let found: Result<serde_json::Value, Refusal> = client.look_up(&["volumes", &name]).await;
+            match found {
+                Ok(volume) => out(&json(&volume)?).map(|()| ExitCode::SUCCESS),
+                Err(refusal) => Err(explained(refusal, &name, client).await),
+            }
+        }
+        Command::Adopt { name, host, host_option, output } => {
+            adopt(&name, host.or(host_option), output.output, client).await
+        }
+        Command::Rm { force_move, confirm, names } => {
+            confirm.check(impact(&names, force_move, client).await, &format!("Remove {}?", listed(&names)))?;
+            remove(&names, force_move, client).await
+        }
     }
+}
+
+async fn adopt(name: &str, host: Option<String>, format: Format, client: &Client) -> Outcome {
+    let sent = client.send(Method::POST, &["volumes", name, "adopt"], &VolumeAdopt { host }).await;
+    let volume: VolumeDetails = sent.map_err(Refusal::into_failure)?;
+    let host = volume.host.as_deref().unwrap_or_default();
+    match format {
+        Format::Json => out(&json(&volume)?)?,
+        Format::Table | Format::Wide => outln!("{name}: adopted on {host}")?,
+    }
+    if volume.state != VolumeState::Present {
+        errln!("note: {host} has not confirmed that it has the volume; without it, its containers do not start");
+    }
+    if !volume.also_found_on.is_empty() {
+        errln!("note: the volume of this name on {} is not used, and was not deleted", listed(&volume.also_found_on));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// What removing these volumes does to their data.
+async fn impact(names: &[String], force_move: bool, client: &Client) -> Result<Impact, Failure> {
+    let mut impact = Impact::default();
+    for name in names {
+        match client.look_up::<VolumeDetails>(&["volumes", name]).await {
+            Ok(volume) => impact.extend(consequence(&volume, force_move)?),
+            // The removal reports it.
+            Err(Refusal::NotFound(_)) => {}
+            // Release 0.1.0 has no details of a volume.
+            Err(Refusal::Other(_)) => impact.extend(Impact::unknown(format!("will remove {name} and its data"))),
+            Err(refusal) => return Err(refusal.into_failure()),
+        }
+    }
+    Ok(impact)
+}
+
+/// Fails if the server would reject the removal, so that the user is not asked in vain.
+fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failure> {
+    let name = &volume.name;
+    let hosts = volume.host.clone().unwrap_or_else(|| listed(&volume.stored_on));
+    let has_data = volume.host.is_some() || !volume.stored_on.is_empty();
+    let is_abandoned = has_data && (force_move || volume.state == VolumeState::HostLeft);
+    if force_move && matches!(volume.state, VolumeState::Present | VolumeState::Unverified) {
+        return Err(Failure::new(format!("volume {name} is on {hosts}, which is not lost"))
+            .advice("--force-move abandons the data, and is only allowed if the host is dead or no longer has it"));
+    }
+    if !force_move && !is_abandoned && !volume.used_by.is_empty() {
+        return Err(Failure::new(format!("volume {name} is mounted by {}", listed(&volume.used_by)))
+            .advice("stop or remove their service first (`remuda stop`, `remuda down`)"));
+    }
+    let mut lines = vec![match () {
+        () if is_abandoned => format!("will abandon the data of {name} on {hosts}"),
+        () if volume.external => format!("will remove the record of {name}, and keep its data"),
+        () if has_data => format!("will delete {name} and its data on {hosts}"),
+        () => format!("will remove {name}, which has no data"),
+    }];
+    if is_abandoned && !volume.used_by.is_empty() {
+        lines.push(format!("{} will start with an empty volume", listed(&volume.used_by)));
+    }
+    if is_abandoned && !volume.also_found_on.is_empty() {
+        let found = listed(&volume.also_found_on);
+        lines.push(format!(
+            "a volume of this name is on {found}; to use it instead, run `remuda volume adopt {name} HOST`"
+        ));
+    }
+    Ok(Impact { lines, is_destructive: is_abandoned || (has_data && !volume.external) })
 }
 
 /// A stack that is gone may have left volumes: its name is not looked up.
@@ -101,17 +211,19 @@ async fn remove(names: &[String], force_move: bool, client: &Client) -> Outcome 
     for name in names {
         match client.delete_query(&["volumes", name], query).await {
             Ok(_) => outln!("{name}: removed")?,
-            Err(Refusal::NotFound(problem)) => {
-                let failure = Refusal::NotFound(problem).into_failure();
-                return Err(match meant(name, client).await {
-                    Some(advice) => failure.advice(advice),
-                    None => failure,
-                });
-            }
-            Err(refusal) => return Err(refusal.into_failure()),
+            Err(refusal) => return Err(explained(refusal, name, client).await),
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Suggests similar names if the volume does not exist.
+async fn explained(refusal: Refusal, name: &str, client: &Client) -> Failure {
+    let advice = if matches!(refusal, Refusal::NotFound(_)) { meant(name, client).await } else { None };
+    match advice {
+        Some(advice) => refusal.into_failure().advice(advice),
+        None => refusal.into_failure(),
+    }
 }
 
 async fn meant(name: &str, client: &Client) -> Option<String> {

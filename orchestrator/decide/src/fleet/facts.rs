@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
-use remuda_api::link::HostFacts;
+use remuda_api::link::{HostFacts, VolumeInventory};
 
 /// More of anything than a machine has.
 const LIST_MAX: usize = 1_000;
@@ -44,6 +44,7 @@ pub fn clean(facts: &HostFacts, pools: &[Ipv4Network]) -> HostFacts {
         arch: shorten(&facts.arch),
         engine_labels: list(&facts.engine_labels),
         listening: list(&facts.listening),
+        volumes: facts.volumes.clone().map(VolumeInventory::normalized),
         ..facts.clone()
     }
 }

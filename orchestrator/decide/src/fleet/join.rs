@@ -21,14 +21,14 @@ pub enum JoinError {
     Name(String, names::NameError),
     #[error(
         "a host named `{0}` is already in the fleet: choose another name with --name, or remove that host with \
-         `remuda host rm {0}`"
+         `remuda host rm {0}` (containers with a local volume on it then wait for a host that has the data)"
     )]
     NameTaken(String),
     #[error("`{0}` is not an IPv4 address that other hosts can reach: set one with --advertise")]
     Address(String),
     #[error(
         "{0} is already the address of host `{1}`: set another with --advertise, or remove that host with `remuda \
-         host rm {1}`"
+         host rm {1}` (containers with a local volume on it then wait for a host that has the data)"
     )]
     AddressTaken(Ipv4Addr, String),
     #[error(

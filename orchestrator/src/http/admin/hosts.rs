@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::extract::Path;
 use axum::response::Response;
+use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::link::{LeaveOrder, OrderKind};
-use remuda_api::resource::{Availability, FieldError, Host, HostPatch, HostState, Problem};
+use remuda_api::resource::{Availability, DrainPlan, FieldError, Host, HostPatch, HostState, Problem};
 use remuda_decide::detector::tunnel;
-use remuda_decide::{reconcile, state, view};
+use remuda_decide::{drain, reconcile, state, view};
 
 use crate::fleet::Fleet;
 use crate::http::request::page::{Paged, Place, page};
@@ -54,6 +54,24 @@ pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<Stri
     let state = fleet.state();
     let node = find(&state, &name)?;
     Ok(Tag::host(&node).on(view::host(&state, &node)))
+}
+
+/// Show what draining a host would do
+///
+/// Runs the scheduler on a copy of the state, and assumes that every replacement becomes healthy. Changes nothing.
+#[utoipa::path(get, path = "/v1/hosts/{name}/drain-plan", tag = "hosts", operation_id = "plan_host_drain",
+    params(("name" = String, Path,)),
+    responses((status = 200, body = DrainPlan), (status = 404, body = Problem)))]
+pub async fn drain_plan(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(name): Path<String>,
+) -> Result<Json<DrainPlan>, Refusal> {
+    let (state, now_ms) = (fleet.state(), fleet.now_ms());
+    let node_id = find(&state, &name)?.id;
+    let planned = tokio::task::spawn_blocking(move || drain::plan(&state, node_id, now_ms, reconcile::reconcile)).await;
+    planned.map(Json).map_err(|fault| {
+        Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, format!("internal error while planning the drain: {fault}"))
+    })
 }
 
 /// Change a host's labels or availability
@@ -129,7 +147,8 @@ fn patched(held: &state::Node, patch: &HostPatch) -> Result<state::Node, Refusal
 /// Remove a host
 ///
 /// Revokes its certificate, reschedules its containers and instructs its agent to leave. Use `dead=true` to confirm
-/// that a failed host will not come back.
+/// that a failed host will not come back. Containers with a local volume on it are pending until a host with that
+/// volume joins.
 #[utoipa::path(delete, path = "/v1/hosts/{name}", tag = "hosts", operation_id = "remove_host",
     params(("name" = String, Path,), ("dead" = Option<bool>, Query, description = "Reject the request unless the host is dead."), IfMatch),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem), (status = 412, body = Problem)))]
@@ -204,7 +223,7 @@ fn confirm_dead(state: &state::State, node_id: u32, name: &str) -> Result<(), Re
         StatusCode::CONFLICT,
         format!(
             "host {name} is {held}, not dead: move its containers with `remuda host drain {name}`, or remove it \
-             anyway with `remuda host rm {name}`"
+             anyway with `remuda host rm {name}`. Either way, the data of its local volumes does not move"
         ),
     ))
 }

@@ -1,16 +1,16 @@
 //! `/v1/volumes`: named volumes and the hosts that have their data.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::extract::Path;
 use axum::response::Response;
+use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::link::{FrameKind, OrderKind, RemoveVolumeOrder};
-use remuda_api::resource::{FieldError, HostState, Problem, Volume, VolumeCreate};
+use remuda_api::resource::{FieldError, HostState, Problem, Volume, VolumeAdopt, VolumeCreate, VolumeDetails};
 use remuda_api::spec::{StackSpec, VolumeSpec};
+use remuda_decide::volumes::adopt::{self as decisions, Rejected};
 use remuda_decide::{accept, state, volumes};
 
 use crate::fleet::Fleet;
@@ -34,6 +34,56 @@ pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Resu
     let (state, stack) = (fleet.state(), query.text("stack"));
     let chosen = state.volumes.values().filter(|volume| stack.is_none_or(|stack| volume.stack == stack));
     page(&query, chosen, |volume| Place::named(&volume.name), |volume| volumes::view(&state, volume))
+}
+
+/// Show a volume
+#[utoipa::path(get, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "show_volume",
+    params(("name" = String, Path,)),
+    responses((status = 200, body = VolumeDetails), (status = 404, body = Problem)))]
+pub async fn show(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(name): Path<String>,
+) -> Result<Json<VolumeDetails>, Refusal> {
+    details(&fleet.state(), &name).map(Json)
+}
+
+/// Use the data that a host has for a volume
+///
+/// Containers that mount the volume run on that host from then on. No data is copied or deleted. Fails if the host
+/// reports no such volume, or while a container runs on the data of another host.
+#[utoipa::path(post, path = "/v1/volumes/{name}/adopt", tag = "volumes", operation_id = "adopt_volume",
+    params(("name" = String, Path,)), request_body = VolumeAdopt,
+    responses((status = 200, body = VolumeDetails), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn adopt(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    once: Once,
+    Body(request): Body<VolumeAdopt>,
+) -> Result<Answer<VolumeDetails>, Refusal> {
+    let change = once.change(
+        &fleet,
+        |_, adopted| adopted,
+        move |state, now_ms| {
+            decisions::adopt(state, &name, request.host.as_deref(), &caller.key, now_ms)
+                .map_err(|why| rejected(why, &name))?;
+            details(state, &name)
+        },
+    );
+    change.await
+}
+
+fn details(state: &state::State, name: &str) -> Result<VolumeDetails, Refusal> {
+    let volume = state.volumes.get(name).ok_or_else(|| Refusal::not_found("volume", name))?;
+    Ok(decisions::details(state, volume))
+}
+
+fn rejected(why: Rejected, name: &str) -> Refusal {
+    match why {
+        Rejected::UnknownVolume => Refusal::not_found("volume", name),
+        Rejected::UnknownHost(host) => Refusal::not_found("host", &host),
+        Rejected::Conflict(why) => Refusal::new(StatusCode::CONFLICT, why),
+    }
 }
 
 /// Create a volume that belongs to no stack
@@ -81,7 +131,7 @@ pub async fn create(
 /// deleted.
 #[utoipa::path(delete, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "remove_volume",
     params(("name" = String, Path,), ("force_move" = Option<bool>, Query,
-    description = "Abandon the data on a lost host, so that its containers start elsewhere with an empty volume.")),
+    description = "Abandon the data if its host is lost or no longer has it, so that its containers start with an empty volume.")),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem), (status = 503, body = Problem)))]
 pub async fn remove(
     Extension(fleet): Extension<Arc<Fleet>>,
@@ -89,51 +139,28 @@ pub async fn remove(
     query: Query,
 ) -> Result<StatusCode, Refusal> {
     if query.only(&["force_move"])?.flag("force_move")? {
-        return give_up(&fleet, name).await;
+        let abandon = move |state: &mut state::State, now_ms| {
+            decisions::abandon(state, &name, now_ms).map_err(|why| rejected(why, &name))
+        };
+        fleet.change(abandon).await?;
+        return Ok(StatusCode::NO_CONTENT);
     }
     let state = fleet.state();
     let volume = state.volumes.get(&name).cloned().ok_or_else(|| Refusal::not_found("volume", &name))?;
     may_go(&state, &volume)?;
-    for node_id in hosts(&state, &volume) {
-        remove_there(&fleet, &state, node_id, &name).await?;
+    let hosts = decisions::stored_on(&state, &volume);
+    for node_id in &hosts {
+        remove_there(&fleet, &state, *node_id, &name).await?;
     }
     let outcome = fleet.change(move |state, now_ms| {
         // Somebody who mounts it since began with a new one, which stays.
         if state.volumes.get(&name).is_some_and(|volume| may_go(state, volume).is_ok()) {
-            state.volumes.remove(&name);
-            state.record(now_ms, EventKind::VolumeRemoved, name, "removed with its data");
+            decisions::remove(state, &name, &hosts, now_ms);
         }
         Ok::<_, Refusal>(())
     });
     outcome.await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Forgets the data of a volume whose host is dead.
-async fn give_up(fleet: &Arc<Fleet>, name: String) -> Result<StatusCode, Refusal> {
-    let outcome = fleet.change(move |state, now_ms| {
-        let volume = state.volumes.get(&name).cloned().ok_or_else(|| Refusal::not_found("volume", &name))?;
-        if volume.node_id != 0 && state.nodes.contains_key(&volume.node_id) && !state.is_lost(volume.node_id) {
-            let why = format!(
-                "volume {name} is on {}, which is not lost: moving the service would abandon its data, so this is \
-                 only allowed when the host is dead",
-                volume.host
-            );
-            return Err(Refusal::new(StatusCode::CONFLICT, why));
-        }
-        volumes::forget_data(state, &name);
-        state.record(now_ms, EventKind::VolumeRemoved, name, format!("abandoned its data on {}", volume.host));
-        Ok(())
-    });
-    outcome.await?;
-    Ok(StatusCode::NO_CONTENT)
-}
-
-/// Hosts of the fleet that have data of it.
-fn hosts(state: &state::State, volume: &state::Volume) -> BTreeSet<u32> {
-    let holders = volume.copies.iter().copied().chain([volume.node_id]);
-    // An external one is not ours to remove: it is only forgotten.
-    holders.filter(|id| !volume.is_external && state.nodes.contains_key(id)).collect()
 }
 
 /// Nobody mounts it and every host that has data of it is there; or its host left the fleet and took the data along.
@@ -151,14 +178,16 @@ fn may_go(state: &state::State, volume: &state::Volume) -> Result<(), Refusal> {
         );
         return Err(Refusal::new(StatusCode::CONFLICT, why));
     }
-    let away = hosts(state, volume).into_iter().find(|id| state.host_state(*id) != HostState::Ready);
+    let away = decisions::stored_on(state, volume).into_iter().find(|id| state.host_state(*id) != HostState::Ready);
     away.map_or(Ok(()), |id| Err(unreachable(state, id, &volume.name, "is not ready")))
 }
 
 fn unreachable(state: &state::State, node_id: u32, volume: &str, why: &str) -> Refusal {
     let host = state.nodes.get(&node_id).map(|node| node.name.clone()).unwrap_or_default();
-    let next =
-        format!("try again when `remuda hosts` shows it as ready, or remove the host with `remuda host rm {host}`");
+    let next = format!(
+        "try again when `remuda hosts` shows it as ready. If the host will not return, remove it with `remuda host \
+         rm {host}` and repeat this command, which then abandons the data on that host"
+    );
     let text = format!("volume {volume} is on {host}, which {why}; nothing was changed: {next}");
     Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)
 }

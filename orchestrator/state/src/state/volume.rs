@@ -30,6 +30,15 @@ pub struct Volume {
     /// How its stack declared it when it was created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub declaration: Option<Declaration>,
+    /// The ID that is stored with its data. Empty until its host reports one.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub id: String,
+    /// It was adopted on a host that has not reported it, and that host must not create it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub must_exist: bool,
+    /// Other hosts whose volume with this ID is a copy. It is out of date, so it is never used automatically.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub clones: BTreeSet<u32>,
 }
 
 /// The entry of a stack's `volumes:` section that a volume was created from.

@@ -6,7 +6,9 @@
 //! brings to any host holds nobody. An external volume holds them where one of the fleet has this name and a host;
 //! whether one of another origin is there, the engine of the host says.
 
+pub mod adopt;
 mod changed;
+pub mod identity;
 pub mod options;
 
 use std::collections::BTreeSet;
@@ -90,14 +92,32 @@ pub fn has_local_data(state: &State, service: &Service, seat: u32) -> bool {
     })
 }
 
+/// The container paths of the data that a replacement does not get: anonymous volumes and, if it `moves` to another
+/// host, writable bind mounts and named volumes that did not tie it to its host.
+pub fn left_behind(state: &State, service: &Service, seat: u32, moves: bool) -> Vec<String> {
+    let is_left = |mount: &&Mount| match mount.kind.as_str() {
+        "volume" if mount.source.is_empty() => true,
+        "volume" => {
+            let (_, spec) = meant(state, service, seat, &mount.source);
+            moves && !mount.read_only && (spec.external || is_on_one_host(&spec))
+        }
+        "bind" => moves && !mount.read_only,
+        _ => false,
+    };
+    service.spec.engine.mounts.iter().filter(is_left).map(|mount| mount.target.clone()).collect()
+}
+
 /// A volume that no stack has to declare: whoever mounts one of this name gets it. Its data begins where it is mounted first.
 pub fn create(state: &mut State, name: &str, spec: VolumeSpec) {
+    // A volume that was adopted before keeps its data.
+    let adopted = state.volumes.get(name).filter(|held| held.is_external && held.node_id != 0);
+    let adopted = adopted.map(|held| Volume { is_external: false, ..Volume::clone(held) });
     let volume = Volume {
         name: name.to_owned(),
         driver: spec.driver.clone().unwrap_or_else(|| LOCAL.into()),
         host_path: options::host_path(&spec).unwrap_or_default().to_owned(),
         created: Some(VolumeSpec { name: Some(name.to_owned()), ..spec }),
-        ..Volume::default()
+        ..adopted.unwrap_or_default()
     };
     state.volumes.insert(name.to_owned(), Arc::new(volume));
     let mounts = |service: &&Arc<Service>| mounted(state, service, 0).iter().any(|(other, _)| other == name);
@@ -178,15 +198,19 @@ pub fn pin(state: &State, service: &Service, seat: u32) -> Result<Option<Pin>, S
     }
     let mut found: Option<Pin> = None;
     let is_somewhere = |spec: &VolumeSpec| spec.external || is_on_one_host(spec);
-    for (name, _) in mounted(state, service, seat).into_iter().filter(|(_, spec)| is_somewhere(spec)) {
-        let Some(volume) = state.volumes.get(&name).filter(|volume| volume.node_id != 0) else { continue };
+    for (name, spec) in mounted(state, service, seat).into_iter().filter(|(_, spec)| is_somewhere(spec)) {
+        let home = match state.volumes.get(&name).filter(|volume| volume.node_id != 0) {
+            Some(volume) => Some((volume.node_id, volume.host.clone())),
+            None if spec.external || options::place(&spec) != Place::Own => None,
+            None => identity::unrecorded_host(state, &name)?.map(|node| (node.id, node.name.clone())),
+        };
+        let Some((node_id, host)) = home else { continue };
         match &found {
-            Some(other) if other.node_id != volume.node_id => {
-                let (a, b) =
-                    (format!("{} is on {}", other.volume, other.host), format!("{name} is on {}", volume.host));
+            Some(other) if other.node_id != node_id => {
+                let (a, b) = (format!("{} is on {}", other.volume, other.host), format!("{name} is on {host}"));
                 return Err(format!("volume {a} and volume {b}: no host has both"));
             }
-            _ => found = Some(Pin { volume: name, node_id: volume.node_id, host: volume.host.clone() }),
+            _ => found = Some(Pin { volume: name, node_id, host }),
         }
     }
     Ok(found)
@@ -211,8 +235,8 @@ pub fn settle(state: &mut State, service: &Service, seat: u32, node_id: u32) {
     }
 }
 
-/// Volumes without data that nobody mounts are forgotten, and hosts that left have no copies. A host that joins under the
-/// name of one that left may be another machine: what was there stays given up or missed until an operator decides.
+/// Volumes without data that nobody mounts are forgotten, and hosts that left have no copies. A volume whose host left
+/// keeps that node ID until a host proves that it has the data ([`identity`]) or an operator decides ([`adopt`]).
 pub fn follow_hosts(state: &mut State) {
     let State { volumes, nodes, services, stacks, .. } = state;
     let of_stack = |service: &Service, key: &str| stacks.get(&service.stack).and_then(|s| s.volumes.get(key)).cloned();
@@ -225,6 +249,9 @@ pub fn follow_hosts(state: &mut State) {
     for held in volumes.values_mut() {
         if held.copies.iter().any(|id| !nodes.contains_key(id)) {
             Arc::make_mut(held).copies.retain(|id| nodes.contains_key(id));
+        }
+        if held.clones.iter().any(|id| !nodes.contains_key(id)) {
+            Arc::make_mut(held).clones.retain(|id| nodes.contains_key(id));
         }
     }
     volumes.retain(|name, held| {

@@ -9,6 +9,7 @@ mod catalog;
 mod data;
 mod hms;
 mod images;
+mod rejoin;
 mod scale;
 mod secrets;
 mod semantics;

@@ -1,0 +1,52 @@
+//! Lists Docker's volumes with their IDs, which the agent reports to the server.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bollard::query_parameters::ListVolumesOptions;
+use remuda_api::link::{HostVolume, VolumeInventory};
+
+use crate::docker::engine::{EngineError, LOOK_LIMIT};
+use crate::docker::labels;
+use crate::docker::shared::Shared;
+
+/// How soon a volume is noticed that was created or removed without the agent.
+const LIST_EVERY: Duration = Duration::from_secs(10);
+/// The pause after a listing, so that a burst of new volumes causes few reports.
+const PAUSE: Duration = Duration::from_millis(200);
+/// Docker names an anonymous volume with this many hexadecimal digits.
+const ANONYMOUS_NAME_BYTES: usize = 64;
+
+/// Keeps the volumes in the engine's state up to date, for as long as the agent runs.
+pub(in crate::docker) async fn watch(shared: Arc<Shared>) {
+    loop {
+        let is_there = shared.engine.state().borrow().is_there();
+        if is_there {
+            match list(&shared).await {
+                Ok(inventory) => shared.engine.set_volumes(inventory),
+                Err(error) => tracing::debug!("cannot list Docker's volumes: {error}"),
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+        tokio::select! {
+            () = shared.engine.volumes_changed().notified() => {}
+            () = tokio::time::sleep(LIST_EVERY) => {}
+        }
+    }
+}
+
+async fn list(shared: &Shared) -> Result<VolumeInventory, EngineError> {
+    let filters = Some(HashMap::from([("driver".to_owned(), vec!["local".to_owned()])]));
+    let list = |docker: bollard::Docker| async move { docker.list_volumes(Some(ListVolumesOptions { filters })).await };
+    let listed = shared.engine.ask(LOOK_LIMIT, list).await?.volumes.unwrap_or_default();
+    let volumes = listed.into_iter().filter_map(|volume| {
+        let creator_node_id = labels::volume_creator(&volume.labels, &shared.owner);
+        let is_anonymous = volume.name.len() == ANONYMOUS_NAME_BYTES
+            && volume.name.bytes().all(|byte| byte.is_ascii_hexdigit())
+            && creator_node_id == 0;
+        let id = labels::volume_id(&volume.labels);
+        (!is_anonymous).then_some(HostVolume { name: volume.name, id, creator_node_id })
+    });
+    Ok(VolumeInventory { volumes: volumes.collect(), is_partial: false }.normalized())
+}

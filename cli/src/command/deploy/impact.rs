@@ -1,0 +1,66 @@
+//! What the removal of a stack, or of some of its services, stops and deletes.
+
+use std::collections::BTreeSet;
+
+use remuda_api::resource::{Container, ContainerState, Service, Volume};
+use remuda_api::spec::StackSpec;
+
+use crate::client::{Client, Refusal};
+use crate::common::failure::Failure;
+use crate::follow::progress::containers;
+use crate::output::confirm::{Impact, listed};
+
+/// The impact of removing these stacks. A stack that does not exist has none; its removal reports the error.
+pub async fn of_stacks(client: &Client, stacks: &[String]) -> Result<Impact, Failure> {
+    let mut impact = Impact::default();
+    for stack in stacks {
+        impact.extend(of_services(client, stack, |_| true).await?);
+    }
+    Ok(impact)
+}
+
+/// The impact of removing the services of a stack that `is_removed` selects by name.
+pub async fn of_services(client: &Client, stack: &str, is_removed: impl Fn(&str) -> bool) -> Result<Impact, Failure> {
+    let spec: StackSpec = match client.look_up(&["stacks", stack, "spec"]).await {
+        Err(Refusal::NotFound(_)) => return Ok(Impact::default()),
+        spec => spec.map_err(Refusal::into_failure)?,
+    };
+    let query = [("stack", stack)];
+    let mut services: Vec<Service> =
+        client.look_up_query(&["services"], &query).await.map_err(Refusal::into_failure)?;
+    services.retain(|service| is_removed(&service.name));
+    if services.is_empty() {
+        return Ok(Impact::default());
+    }
+    let mut all: Vec<Container> = client.look_up_query(&["containers"], &query).await.map_err(Refusal::into_failure)?;
+    all.retain(|container| is_removed(&container.service) && container.host.is_some());
+    let volumes: Vec<Volume> = client.get(&["volumes"]).await?;
+    let mut impact = Impact::default();
+    for service in &services {
+        impact.extend(of_service(service, &spec, &all));
+    }
+    let names: BTreeSet<&String> = all.iter().map(|container| &container.name).collect();
+    let mounted = volumes.into_iter().filter(|volume| volume.used_by.iter().any(|user| names.contains(user)));
+    let kept: Vec<String> = mounted.map(|volume| volume.name).collect();
+    impact.lines.extend((!kept.is_empty()).then(|| format!("will keep the data of {}", listed(&kept))));
+    Ok(impact)
+}
+
+fn of_service(service: &Service, stack: &StackSpec, placed: &[Container]) -> Impact {
+    let own: Vec<&Container> = placed.iter().filter(|container| container.service == service.name).collect();
+    let running = own.iter().filter(|container| container.state == ContainerState::Running).count();
+    let spec = stack.services.get(&service.name);
+    let mounts = spec.iter().filter(|_| !own.is_empty()).flat_map(|spec| &spec.engine.mounts);
+    let anonymous = mounts.filter(|mount| mount.kind == "volume" && mount.source.is_empty());
+    let anonymous: Vec<String> = anonymous.map(|mount| mount.target.clone()).collect();
+    let mut line = format!("will remove {}/{}", service.stack, service.name);
+    if running > 0 {
+        line += &format!(", stopping {}", containers(u32::try_from(running).unwrap_or(u32::MAX)));
+    }
+    if !anonymous.is_empty() {
+        line += &format!(", and delete the data in its anonymous volumes ({})", listed(&anonymous));
+    }
+    // A load balancer or an alias serves clients without containers of its own.
+    let is_serving = running > 0 || spec.is_some_and(|spec| !spec.has_containers());
+    Impact { lines: vec![line], is_destructive: is_serving || !anonymous.is_empty() }
+}

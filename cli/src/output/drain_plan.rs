@@ -1,0 +1,62 @@
+//! The plan of a drain, as a table for `--plan` and as the summary before a drain starts.
+
+use remuda_api::resource::{DrainAction, DrainPlan, DrainedContainer};
+
+use crate::common::failure::Failure;
+use crate::output::confirm::{Impact, listed};
+use crate::output::listing::{Format, Row, json, or_dash, out, outln, print, word};
+
+impl Row for DrainedContainer {
+    const COLUMNS: &'static [&'static str] = &["CONTAINER", "ACTION", "TO", "REASON"];
+    const WIDE: &'static [&'static str] = &["DATA LEFT BEHIND"];
+    fn cells(&self, _is_wide: bool) -> Vec<String> {
+        let reason = self.reason.clone().unwrap_or_default();
+        vec![self.name.clone(), word(&self.action), or_dash(&self.to), reason, self.data_left_behind.join(", ")]
+    }
+}
+
+/// Prints the plan on standard output.
+pub fn show(plan: &DrainPlan, format: Format) -> Result<(), Failure> {
+    if format == Format::Json {
+        return out(&json(plan)?);
+    }
+    if plan.containers.is_empty() {
+        return outln!("{} has no containers to move", plan.host);
+    }
+    print(&plan.containers, format)?;
+    losses(plan).iter().try_for_each(|line| outln!("{line}"))
+}
+
+/// The summary that precedes a drain.
+pub fn impact(plan: &DrainPlan) -> Impact {
+    let group = |(action, title): (DrainAction, &str)| {
+        let chosen = plan.containers.iter().filter(|container| container.action == action);
+        let name = |container: &DrainedContainer| match &container.to {
+            Some(host) => format!("{} to {host}", container.name),
+            None => container.name.clone(),
+        };
+        let names: Vec<String> = chosen.map(name).collect();
+        (!names.is_empty()).then(|| format!("{title} {}", listed(&names)))
+    };
+    let groups = [
+        (DrainAction::Move, "will move"),
+        (DrainAction::Wait, "will stop and leave pending"),
+        (DrainAction::Stop, "will stop"),
+    ];
+    let losses = losses(plan);
+    Impact { is_destructive: !losses.is_empty(), lines: groups.into_iter().filter_map(group).chain(losses).collect() }
+}
+
+/// One line for each kind of outage or data loss.
+fn losses(plan: &DrainPlan) -> Vec<String> {
+    let with_data = plan.containers.iter().filter(|container| !container.data_left_behind.is_empty());
+    let data: Vec<String> =
+        with_data.map(|container| format!("{} ({})", container.name, container.data_left_behind.join(", "))).collect();
+    let kinds = [
+        (format!("down until {} is active again", plan.host), &plan.down),
+        ("down until the replacement has started".to_owned(), &plan.interrupted),
+        ("data that the replacement will not have".to_owned(), &data),
+    ];
+    let present = kinds.into_iter().filter(|(_, names)| !names.is_empty());
+    present.map(|(title, names)| format!("{title}: {}", names.join(", "))).collect()
+}
