@@ -3,7 +3,8 @@
 //! [`arguments`] defines every command and its help, and [`command`] implements them. They use [`client`] (the REST
 //! API), [`follow`] (waiting for a change), [`compose_file`], [`output`] and [`common`].
 //!
-//! Users' commands only talk to the API: they never touch the kernel, the store or another host.
+//! Users' commands only talk to the API: they never touch the kernel, the store or another host. The exceptions are
+//! the commands that set up or recover the local host.
 
 mod arguments;
 mod command;

@@ -166,6 +166,9 @@ pub struct Why {
     pub reason: Option<String>,
     /// The smallest set of steps that would let it be scheduled. Empty if it is not pending or no step would help.
     pub change: Vec<String>,
+    /// Why it has failed on its host. Omitted unless its state is `failed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// One scheduling decision.

@@ -9,6 +9,7 @@ mod links;
 mod machine;
 mod manual;
 mod provisioning;
+mod restore;
 mod site;
 
 use std::path::PathBuf;
