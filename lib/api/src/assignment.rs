@@ -322,6 +322,10 @@ pub struct Endpoint {
     #[prost(bool, tag = "12")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub is_running: bool,
+    /// Swarm's `{{.Task.Name}}`, as in `shop_db.2.k2x`. Empty if the container uses no templates.
+    #[prost(string, tag = "13")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub task_name: String,
 }
 
 impl Assignment {
