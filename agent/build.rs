@@ -14,6 +14,7 @@ fn generate_client() {
         .method(method("renew", "Renew", &format!("{link}::RenewRequest"), &format!("{link}::Credentials")).build())
         .method(method("leave", "Leave", &format!("{link}::LeaveRequest"), &format!("{link}::LeaveReply")).build())
         .method(method("permit", "Permit", &format!("{link}::PermitRequest"), &format!("{link}::Permits")).build())
+        .method(method("resync", "Resync", &format!("{link}::ResyncRequest"), &format!("{link}::ResyncReply")).build())
         .method(
             method("assign", "Assign", &format!("{link}::AssignRequest"), &format!("{link}::Update"))
                 .server_streaming()

@@ -65,6 +65,7 @@ pub(crate) fn assignment() -> Assignment {
             Container { internal: true, ..container("shop-vault-1", "shop", VAULT, &["shop_safe"]) },
         ],
         blobs: Vec::new(),
+        copies: Vec::new(),
     }
 }
 

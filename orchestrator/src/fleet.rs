@@ -3,7 +3,7 @@
 //! Changes run one after the other. What a change answers is on disk; who watches sees states in order, the latest
 //! one always, and nobody who is slow holds up anybody.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -11,8 +11,8 @@ use remuda_api::event::EventKind;
 use remuda_api::link::Report;
 use remuda_decide::change::{self, Changed, Unchanged};
 use remuda_decide::permits::Permits;
-use remuda_decide::state::State;
-use remuda_decide::{persist, report, resume};
+use remuda_decide::state::{Roster, State};
+use remuda_decide::{persist, report, restore, resume};
 use tokio::sync::{mpsc, watch};
 
 use crate::clock::{self, Clock};
@@ -42,6 +42,10 @@ pub struct Fleet {
     refusals: Mutex<(u64, u32)>,
     clock: Clock,
     permits: Permits,
+    /// What the store contained when this server started.
+    pub(crate) opened: Roster,
+    /// The hosts of `opened` that have received no assignment since.
+    unserved: Mutex<BTreeSet<u32>>,
     pub ca: Arc<Ca>,
     /// Opens what secrets and configs hold.
     pub vault: Vault,
@@ -87,7 +91,10 @@ impl Fleet {
         resume::resume(&mut state, clock.now_ms());
         let liveness = Liveness::of(&state, control_lost_timeout);
         let (reports, queue) = mpsc::channel(REPORTS_BACKLOG);
+        let opened = restore::roster(&state);
         let fleet = Arc::new(Fleet {
+            unserved: Mutex::new(opened.hosts.clone()),
+            opened,
             store,
             publisher: Publisher::new(),
             current: watch::Sender::new(Arc::new(state)),
@@ -121,6 +128,29 @@ impl Fleet {
     /// Those of `containers` that a host may run for their time from now on ([`remuda_decide::permits`]).
     pub fn permit(&self, node_id: u32, containers: &[String]) -> Vec<String> {
         self.permits.give(node_id, containers, || self.state(), self.now_ms())
+    }
+
+    pub(crate) fn unserved(&self) -> BTreeSet<u32> {
+        self.unserved.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn note_served(&self, node_id: u32) {
+        self.unserved.lock().unwrap_or_else(PoisonError::into_inner).remove(&node_id);
+    }
+
+    /// Whether a host's generation cannot have come from this store, and the state does not record that yet. The store
+    /// counts on after it is opened, so its current revision alone would miss a host that connects late.
+    pub(crate) fn is_newly_ahead(&self, node_id: u32, generation: u64) -> bool {
+        let state = self.state();
+        let is_unserved = self.unserved.lock().unwrap_or_else(PoisonError::into_inner).contains(&node_id);
+        let limit = if is_unserved { self.opened.generation.max(state.restore.generation) } else { state.revision };
+        generation > limit && state.nodes.get(&node_id).is_some_and(|node| node.ahead_generation == 0)
+    }
+
+    /// Returns false if a restored server is still waiting for its hosts after `limit`.
+    pub(crate) async fn has_resumed_within(&self, limit: Duration) -> bool {
+        let mut watch = self.watch();
+        tokio::time::timeout(limit, watch.wait_for(|state| !state.restore.is_waiting)).await.is_ok()
     }
 
     /// Sees the latest state, and wakes when it changed.
@@ -189,8 +219,11 @@ impl Fleet {
             }
             return Ok((value, old.revision));
         }
-        match self.store.commit(old.revision, writes).await {
+        match self.store.commit_as(old.revision, next.revision, writes).await {
             Ok(revision) => {
+                if old.restore.is_waiting && !next.restore.is_waiting {
+                    self.liveness.restart(&next);
+                }
                 self.current.send_replace(Arc::new(next));
                 Ok((value, revision))
             }

@@ -5,6 +5,7 @@
 
 mod assignments;
 mod images;
+mod resync;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use futures::Stream;
 use remuda_api::event::EventKind;
 use remuda_api::link::{
     Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LeaveReply, LeaveRequest, Order,
-    OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, SERVICE,
+    OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply, ResyncRequest, SERVICE,
 };
 use remuda_api::resource::HostState;
 use remuda_decide::health;
@@ -76,8 +77,8 @@ impl AgentLink for Link {
         let own = self.environments.find(|state| is_known(state, node_id, &key));
         let fleet = own.as_ref().unwrap_or(&self.environments.default);
         if !is_renewable || own.is_none() {
-            let why =
-                "this certificate belongs to a removed host or is too old to be renewed: join again with a new token";
+            let why = "this certificate belongs to a removed host or is too old to be renewed: join again with a new \
+                       token, which stops this host's containers and deletes their anonymous volumes";
             fleet.audit_refusal(format!("renewal of node {node_id}"), why.into()).await;
             return Err(Status::unauthenticated(why));
         }
@@ -102,6 +103,7 @@ impl AgentLink for Link {
         let mut reports = request.into_inner();
         let restart = fleet.streams.connect(node_id);
         fleet.liveness.connected(node_id);
+        let mut has_skipped = false;
         loop {
             let report = tokio::select! {
                 next = reports.message() => next?,
@@ -109,7 +111,14 @@ impl AgentLink for Link {
             };
             let Some(report) = report else { return Ok(Response::new(ReportEnd {})) };
             fleet.liveness.reported(node_id, &report);
-            if says_something(&fleet.state(), node_id, &report) {
+            let state = fleet.state();
+            if state.restore.suspends(node_id) {
+                // It describes containers that the state may not have yet.
+                has_skipped = true;
+            } else if has_skipped {
+                return Err(Status::aborted("reconnect and send a full report"));
+            } else if says_something(&state, node_id, &report) {
+                drop(state);
                 fleet.report(node_id, report).await;
             }
         }
@@ -127,8 +136,21 @@ impl AgentLink for Link {
 
     async fn permit(&self, request: Request<PermitRequest>) -> Result<Response<Permits>, Status> {
         let (fleet, node_id) = self.authorise(&request)?;
+        // The state may still place a single-writer container on a host from which it has moved.
+        if fleet.state().restore.suspends(node_id) {
+            return Err(Status::unavailable("the server was restored and grants no leases until it has resynced"));
+        }
         let containers = fleet.permit(node_id, &request.into_inner().containers);
         Ok(Response::new(Permits { containers }))
+    }
+
+    async fn resync(&self, request: Request<ResyncRequest>) -> Result<Response<ResyncReply>, Status> {
+        // An expired certificate counts, because a host that the backup lacks cannot renew it before this call.
+        let Some(Peer::Node { node_id, key, is_renewable: true, .. }) = request.extensions().get().cloned() else {
+            return Err(Status::unauthenticated("the request requires a host certificate"));
+        };
+        resync::answer(&self.environments, node_id, &key, request.into_inner()).await?;
+        Ok(Response::new(ResyncReply {}))
     }
 
     async fn manifest(&self, request: Request<ContentRequest>) -> Result<Response<ImageManifest>, Status> {
@@ -180,15 +202,13 @@ impl Link {
     /// The host that calls and its fleet, if its certificate is good for more than renewing.
     fn authorise<T>(&self, request: &Request<T>) -> Result<(Arc<Fleet>, u32), Status> {
         match request.extensions().get::<Peer>() {
-            Some(Peer::Node { is_expired: true, .. }) => {
-                Err(Status::unauthenticated("the host's certificate has expired: renew it"))
-            }
-            Some(Peer::Node { node_id, key, .. }) => {
+            Some(Peer::Node { node_id, key, is_expired, .. }) => {
                 match self.environments.find(|state| is_known(state, *node_id, key)) {
+                    Some(_) if *is_expired => {
+                        Err(Status::unauthenticated("the host's certificate has expired: renew it"))
+                    }
                     Some(fleet) => Ok((fleet, *node_id)),
-                    None => Err(Status::permission_denied(
-                        "this host was removed from the fleet: join again with a new token",
-                    )),
+                    None => Err(resync::unknown_host(&self.environments)),
                 }
             }
             Some(Peer::Anonymous) | None => Err(Status::unauthenticated("the request requires a host certificate")),
@@ -208,6 +228,15 @@ async fn let_in(
     let states: Vec<Arc<State>> = all.all().iter().map(|fleet| fleet.state()).collect();
     let (name, ca) = (facts.name.clone(), fleet.ca.clone());
     let outcome = fleet.change(move |state, now_ms| {
+        // An agent whose reply was lost sends the same key again. It gets the same id and spends no second use.
+        let earlier = state.node_by_name(&facts.name).map(|node| node.id);
+        let is_retry = |id: &u32| state.tokens.contains_key(&digest) && state.host_state(*id) == HostState::Joining;
+        if let Some(node_id) = earlier.filter(is_retry) {
+            let certificate = ca.node(node_id, &csr_pem)?;
+            if is_known(state, node_id, &certificate.key) {
+                return Ok((node_id, certificate));
+            }
+        }
         token::spend(state, &secret, now_ms)?;
         let is_taken = |id| states.iter().any(|other| other.nodes.contains_key(&id));
         let node_id = join::join_beside(state, &facts, is_taken, now_ms)?;

@@ -1,15 +1,17 @@
 //! Feeds the failure detector with reports and time, and writes its verdicts into the state.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use remuda_api::event::EventKind;
 use remuda_api::link::Report;
+use remuda_api::resource::HostState;
 use remuda_decide::detector::tunnel::{Failure, Pair, TunnelJudge};
 use remuda_decide::detector::{self, Alarm, Detector};
-use remuda_decide::reconcile;
 use remuda_decide::report::{self, Standing};
 use remuda_decide::state::State;
+use remuda_decide::{reconcile, restore};
 use remuda_sys::watchdog::Watchdog;
 use tokio::task::JoinHandle;
 
@@ -22,19 +24,31 @@ pub struct Liveness {
     started_unix_ms: u64,
     detector: Mutex<Detector>,
     tunnels: Mutex<TunnelJudge>,
+    control_lost_timeout_ms: u64,
 }
 
 impl Liveness {
     /// Awaits every host the state knows.
     pub fn of(state: &State, control_lost_timeout: Duration) -> Liveness {
-        let mut detector = Detector::new(control_lost_timeout.as_millis() as u64);
-        state.nodes.values().for_each(|node| detector.restore(node.id, node.loss, 0));
+        let control_lost_timeout_ms = control_lost_timeout.as_millis() as u64;
         Liveness {
             started: Instant::now(),
             started_unix_ms: crate::clock::now_ms(),
-            detector: Mutex::new(detector),
+            detector: Mutex::new(awaiting(state, control_lost_timeout_ms, 0)),
             tunnels: Mutex::default(),
+            control_lost_timeout_ms,
         }
+    }
+
+    /// A restored server resumes with this state. Its hosts get the same grace period as after a server start.
+    pub(crate) fn restart(&self, state: &State) {
+        *self.tunnels() = TunnelJudge::default();
+        *self.detector() = awaiting(state, self.control_lost_timeout_ms, self.now_ms());
+    }
+
+    /// A host has called to resync, which ends its loss as a report does.
+    pub(crate) fn returned(&self, node_id: u32) {
+        self.detector().reported(node_id, true, self.now_ms());
     }
 
     pub fn connected(&self, node_id: u32) {
@@ -68,19 +82,37 @@ impl Liveness {
 
     /// Lets time pass.
     fn tick(&self, state: &State) -> Vec<Alarm> {
+        // Hosts may be unable to find a restored server, so none is judged while it waits for them.
+        if state.restore.is_waiting {
+            return Vec::new();
+        }
         self.tunnels().tick(state, self.now_ms());
         let mut detector = self.detector();
+        if !state.restore.awaited.is_empty() {
+            // A late merge can add hosts that have never reported to this server.
+            let judged: BTreeSet<u32> = detector.verdicts().map(|(node_id, _)| node_id).collect();
+            let added =
+                state.restore.awaited.keys().filter(|id| !judged.contains(id)).filter_map(|id| state.nodes.get(id));
+            added.for_each(|node| detector.restore(node.id, node.loss, self.now_ms()));
+        }
         detector.retain(|node_id| state.nodes.contains_key(&node_id));
         detector.tick(self.now_ms())
     }
 
     /// What the state does not say yet.
     fn news(&self, state: &State) -> Vec<(u32, Standing)> {
+        if state.restore.is_waiting {
+            return Vec::new();
+        }
         let detector = self.detector();
         let standings = detector.verdicts().filter_map(|(node_id, verdict)| {
             let (node, live) = (state.nodes.get(&node_id)?, state.live.get(&node_id)?);
             let reason = detector::reason_with_epoch(verdict, self.started_unix_ms, &node.name, |id| name(state, id));
-            let standing = Standing { state: verdict.state, loss: verdict.loss, reason };
+            let standing = match restore::reason(state, node_id).filter(|_| verdict.state == HostState::Ready) {
+                // It sends heartbeats but follows no assignment, so nothing may be scheduled on it.
+                Some(reason) => Standing { state: HostState::ControlLost, loss: verdict.loss, reason },
+                None => Standing { state: verdict.state, loss: verdict.loss, reason },
+            };
             (!standing.is_held_by(node, live)).then_some((node_id, standing))
         });
         standings.collect()
@@ -97,6 +129,13 @@ impl Liveness {
     fn detector(&self) -> MutexGuard<'_, Detector> {
         self.detector.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A detector that awaits every host of the state.
+fn awaiting(state: &State, control_lost_timeout_ms: u64, now_ms: u64) -> Detector {
+    let mut detector = Detector::new(control_lost_timeout_ms);
+    state.nodes.values().for_each(|node| detector.restore(node.id, node.loss, now_ms));
+    detector
 }
 
 /// A disk that is slow for this long is a disk that hangs.
@@ -185,8 +224,6 @@ fn name(state: &State, node_id: u32) -> String {
 
 #[cfg(test)]
 mod tests {
-    use remuda_api::resource::HostState;
-
     use super::*;
     use crate::pki::Ca;
     use crate::store::redb::RedbStore;

@@ -1,9 +1,12 @@
 //! When hosts are told. Every generation is a message to each of them, so a large fleet that changes fast could be sent more
 //! than server and links can carry; reports would wait behind it, hosts be suspected, and that be more to tell.
 
+pub(crate) mod copies;
+
 use std::sync::Arc;
 use std::time::Duration;
 
+use remuda_api::blob::Content;
 use remuda_decide::publish::{Encoded, Ledger};
 use remuda_decide::state::State;
 use tokio::sync::Mutex;
@@ -11,6 +14,7 @@ use tokio::task::JoinError;
 use tokio::time::{Instant, sleep_until};
 
 use crate::vault::Vault;
+use copies::{Copies, HostCopies};
 
 /// Between two generations that are told, for each host there is. The first one after a while goes at once.
 const PAUSE_PER_HOST: Duration = Duration::from_millis(1);
@@ -27,8 +31,15 @@ pub(crate) struct Publisher {
     turn: Mutex<Instant>,
 }
 
+/// What an assignment stream has delivered so far.
+pub(crate) struct Sent {
+    pub(crate) generation: u64,
+    copies: HostCopies,
+}
+
 struct Published {
     ledger: Ledger,
+    copies: Copies,
     /// What the ledger followed last.
     state: Arc<State>,
     /// It follows no other before then.
@@ -37,12 +48,22 @@ struct Published {
 
 impl Publisher {
     pub(crate) fn new() -> Publisher {
-        let published = Published { ledger: Ledger::default(), state: Arc::default(), until: Instant::now() };
+        let published = Published {
+            ledger: Ledger::default(),
+            copies: Copies::default(),
+            state: Arc::default(),
+            until: Instant::now(),
+        };
         Publisher { published: Arc::new(Mutex::new(published)), turn: Mutex::new(Instant::now()) }
     }
 
     /// Returns when `generation` or a later one is what hosts are told; `latest` must have reached it.
-    pub(crate) async fn reach(&self, generation: u64, latest: impl Fn() -> Arc<State>) -> Result<(), JoinError> {
+    pub(crate) async fn reach(
+        &self,
+        generation: u64,
+        latest: impl Fn() -> Arc<State>,
+        encrypt: impl Fn(&str, &[u8]) -> Content + Send + 'static,
+    ) -> Result<(), JoinError> {
         loop {
             let mut published = self.published.clone().lock_owned().await;
             if published.state.revision >= generation {
@@ -54,6 +75,7 @@ impl Publisher {
                 // It goes through the whole state, and connections are to be served meanwhile.
                 let followed = tokio::task::spawn_blocking(move || {
                     published.ledger.follow(&state);
+                    published.copies.follow(&state, &encrypt);
                     published.until = now + PAUSE_PER_HOST * state.nodes.len() as u32;
                     published.state = state;
                 });
@@ -64,16 +86,22 @@ impl Publisher {
         }
     }
 
-    /// The generation reached and the message that leads there from `held` (None: nothing), when it is that message's turn.
+    /// The generation reached and the message that leads there from `sent` (None: nothing), when it is that message's turn.
     /// None for a host that is not of the fleet.
-    pub(crate) async fn tell(&self, node_id: u32, held: Option<u64>, vault: &Vault) -> Option<(u64, Encoded)> {
+    pub(crate) async fn tell(&self, node_id: u32, sent: Option<&Sent>, vault: &Vault) -> Option<(Sent, Encoded)> {
+        let held = sent.map(|sent| sent.generation);
         let mut published = self.published.lock().await;
-        let Published { ledger, state, .. } = &mut *published;
+        let Published { ledger, copies, state, .. } = &mut *published;
         state.nodes.get(&node_id)?;
-        let (generation, message) = ledger.tell(node_id, held, |blobs| vault.reveal(state, blobs));
+        let (generation, mut message) = ledger.tell(node_id, held, |blobs| vault.reveal(state, blobs));
+        let (copies, is_full) = (copies.of_host(node_id), ledger.is_full(held));
         drop(published);
+        let before = sent.filter(|_| !is_full).map(|sent| &sent.copies);
+        if !copies.is_empty() || before.is_some_and(|before| !before.is_empty()) {
+            message.own = [message.own, copies::update(before, &copies)].concat().into();
+        }
         self.take_turn(message.own.len() + message.shared.len()).await;
-        Some((generation, message))
+        Some((Sent { generation, copies }, message))
     }
 
     async fn take_turn(&self, bytes: usize) {
@@ -104,14 +132,15 @@ mod tests {
     #[tokio::test]
     async fn hosts_are_told_one_generation_by_the_same_bytes_and_a_stranger_nothing() {
         let (publisher, vault) = (Publisher::new(), Vault::of(&[0; 32]));
-        publisher.reach(3, || fleet(5)).await.unwrap();
+        let encrypt = |_: &str, bytes: &[u8]| Content(bytes.to_vec());
+        publisher.reach(3, || fleet(5), encrypt).await.unwrap();
         let (first, to_first) = publisher.tell(1, None, &vault).await.unwrap();
-        publisher.reach(4, || fleet(6)).await.unwrap();
+        publisher.reach(4, || fleet(6), encrypt).await.unwrap();
         let (second, to_second) = publisher.tell(2, None, &vault).await.unwrap();
-        assert_eq!((first, second), (5, 5));
+        assert_eq!((first.generation, second.generation), (5, 5));
         assert_eq!(to_first.shared.as_ptr(), to_second.shared.as_ptr());
-        publisher.reach(6, || fleet(7)).await.unwrap();
-        assert_eq!(publisher.tell(1, Some(5), &vault).await.unwrap().0, 7);
+        publisher.reach(6, || fleet(7), encrypt).await.unwrap();
+        assert_eq!(publisher.tell(1, Some(&first), &vault).await.unwrap().0.generation, 7);
         assert!(publisher.tell(3, None, &vault).await.is_none());
     }
 

@@ -18,17 +18,20 @@ use tokio::sync::Notify;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
+use super::address::{self, Address};
 use super::token::Token;
 use super::{Client, Patience, tls, words};
 use crate::problems::Problems;
 
 const KEY_FILE: &str = "agent.key";
 const CERTIFICATE_FILE: &str = "agent.crt";
-const CA_FILE: &str = "agent-ca.crt";
+pub(super) const CA_FILE: &str = "agent-ca.crt";
 const NODE_FILE: &str = "agent.node";
 
 /// How long joining waits for a server that does not answer.
 const JOIN_PATIENCE: Duration = Duration::from_secs(30);
+/// How long one join request may take. Joins wait for each other and for the server's disk.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// A host that leaves waits no longer than this for the orchestrator's word.
 const FAREWELL_MAX: Duration = Duration::from_secs(3);
 /// How long one connection attempt may take, handshakes included.
@@ -53,7 +56,7 @@ const RENEWED_PAUSE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Identity {
     data_dir: PathBuf,
-    server: String,
+    server: Address,
     node_id: u16,
     keys: Arc<Keys>,
     channel: Mutex<Channel>,
@@ -73,11 +76,15 @@ pub(super) async fn join(data_dir: &Path, facts: HostFacts, server: &str, token:
     let request =
         JoinRequest { token_secret: token.secret().to_owned(), csr_pem: signing_request(&key)?, facts: Some(facts) };
     let config = tls::config(token.ca_digest, None)?;
-    let channel = channel(server, Arc::default(), move || Ok(config.clone()))?;
+    // No pings: a busy server answers them late, and a new connection only adds to its load.
+    let endpoint = endpoint(server)?.timeout(JOIN_TIMEOUT);
+    let channel = channel_to(endpoint, Address::fixed(server), Arc::default(), move || Ok(config.clone()));
     let credentials = ask_to_join(Client::new(channel), request).await?;
     let ca =
         CertificateDer::from_pem_slice(credentials.ca_pem.as_bytes()).context("parse the server's CA certificate")?;
     ensure!(tls::digest(&ca) == token.ca_digest, "the server's CA certificate does not match the join token");
+    // An address that an earlier membership left behind would lead away from this server.
+    let _ = std::fs::remove_file(data_dir.join(address::FILE));
     store(data_dir, &key, &credentials).context("store this host's identity")?;
     tracing::info!("joined the fleet as node {}", credentials.node_id);
     Identity::load(data_dir, server)?.context("cannot find the identity that was just stored")
@@ -100,7 +107,9 @@ async fn ask_to_join(mut client: Client, request: JoinRequest) -> anyhow::Result
 
 /// Nobody listens, or not yet: worth another try. A server that is not ours is not.
 fn is_passing(status: &tonic::Status) -> bool {
-    status.code() == tonic::Code::Unavailable && !words(status).contains("server belongs to a different fleet")
+    // A status from the server has no source. One that has a source describes a failed connection.
+    let is_transport = status.code() == tonic::Code::Unavailable || std::error::Error::source(status).is_some();
+    is_transport && !words(status).contains("server belongs to a different fleet")
 }
 
 impl Identity {
@@ -122,14 +131,14 @@ impl Identity {
         });
         let node_id = read(NODE_FILE)?.trim().parse().context("the stored node id is not a number")?;
         let is_back = Arc::new(Notify::new());
-        let channel = Mutex::new(keys.clone().channel(server, is_back.clone())?);
-        let (data_dir, server) = (data_dir.to_owned(), server.to_owned());
-        Ok(Some(Identity { data_dir, server, node_id, keys, channel, is_back }))
+        let server = Address::in_directory(data_dir, server);
+        let channel = Mutex::new(keys.clone().channel(&server, is_back.clone())?);
+        Ok(Some(Identity { data_dir: data_dir.to_owned(), server, node_id, keys, channel, is_back }))
     }
 
     /// This host left: nothing of its identity stays.
     pub fn forget(&self) -> io::Result<()> {
-        [NODE_FILE, CERTIFICATE_FILE, KEY_FILE, CA_FILE].iter().try_for_each(|file| {
+        [NODE_FILE, CERTIFICATE_FILE, KEY_FILE, CA_FILE, address::FILE].iter().try_for_each(|file| {
             match std::fs::remove_file(self.data_dir.join(file)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 _ => Ok(()),
@@ -171,7 +180,12 @@ impl Identity {
     /// answers can wait behind the data on a slow link.
     pub(crate) fn bulk_client(&self) -> anyhow::Result<Client> {
         let keys = self.keys.clone();
-        Ok(Client::new(channel_to(endpoint(&self.server)?, &self.server, self.is_back(), move || keys.tls())))
+        Ok(Client::new(channel_to(
+            endpoint(self.server.configured())?,
+            self.server.clone(),
+            self.is_back(),
+            move || keys.tls(),
+        )))
     }
 
     /// Renews at two thirds of the certificate's life, at once if that is over, for as long as the agent runs.
@@ -236,7 +250,7 @@ impl Keys {
         self.certificate_pem.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn channel(self: Arc<Self>, server: &str, is_back: Arc<Notify>) -> anyhow::Result<Channel> {
+    fn channel(self: Arc<Self>, server: &Address, is_back: Arc<Notify>) -> anyhow::Result<Channel> {
         channel(server, is_back, move || self.tls())
     }
 
@@ -277,15 +291,15 @@ fn store(data_dir: &Path, key: &KeyPair, credentials: &Credentials) -> io::Resul
 }
 
 /// A connection to `ADDRESS:PORT` that is made when used, with the TLS configuration of that moment.
-fn channel<F>(server: &str, is_back: Arc<Notify>, config: F) -> anyhow::Result<Channel>
+fn channel<F>(server: &Address, is_back: Arc<Notify>, config: F) -> anyhow::Result<Channel>
 where
     F: Fn() -> anyhow::Result<rustls::ClientConfig> + Send + Sync + 'static,
 {
-    let endpoint = endpoint(server)?
+    let endpoint = endpoint(server.configured())?
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true);
-    Ok(channel_to(endpoint, server, is_back, config))
+    Ok(channel_to(endpoint, server.clone(), is_back, config))
 }
 
 fn endpoint(server: &str) -> anyhow::Result<Endpoint> {
@@ -294,13 +308,13 @@ fn endpoint(server: &str) -> anyhow::Result<Endpoint> {
     Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true))
 }
 
-fn channel_to<F>(endpoint: Endpoint, server: &str, is_back: Arc<Notify>, config: F) -> Channel
+fn channel_to<F>(endpoint: Endpoint, server: Address, is_back: Arc<Notify>, config: F) -> Channel
 where
     F: Fn() -> anyhow::Result<rustls::ClientConfig> + Send + Sync + 'static,
 {
-    let (config, server) = (Arc::new(config), server.to_owned());
+    let config = Arc::new(config);
     let connector = service_fn(move |_| {
-        let (config, server, is_back) = (config.clone(), server.clone(), is_back.clone());
+        let (config, server, is_back) = (config.clone(), server.current(), is_back.clone());
         async move {
             let config = config().map_err(|error| io::Error::other(format!("{error:#}")))?;
             let stream = tokio::select! {
@@ -328,6 +342,13 @@ mod tests {
     #[test]
     fn a_certificate_of_24_hours_is_renewed_after_16() {
         assert_eq!(two_thirds(1_000_000, 1_000_000 + 24 * 3600), 1_000_000 + 16 * 3600);
+    }
+
+    #[test]
+    fn a_join_is_retried_after_a_broken_connection_but_not_after_a_rejection() {
+        assert!(is_passing(&tonic::Status::from_error(Box::new(io::Error::from(io::ErrorKind::BrokenPipe)))));
+        assert!(!is_passing(&tonic::Status::unauthenticated("the join token is used up")));
+        assert!(!is_passing(&tonic::Status::unavailable("this server belongs to a different fleet")));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! observes, [`crate::orders`] does what a waiting user asked for. Assignments are followed in
 //! [`crate::source::stream`]. All share one HTTP/2 connection, which heals itself.
 
+mod address;
 mod identity;
 pub(crate) mod skimmed;
 mod tls;
@@ -15,6 +16,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use remuda_api::link::HostFacts;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 
 use crate::facts::Host;
 
@@ -55,6 +58,20 @@ pub(crate) async fn identity_with(
     })?;
     let joined = identity::join(data_dir, facts(), server, &token).await;
     Ok(Arc::new(joined.with_context(|| format!("join the fleet at {server}"))?))
+}
+
+/// Points the agent of `data_dir` at the server at `ADDRESS:PORT`, if that server proves that it has the fleet's CA.
+pub async fn reconnect(data_dir: &Path, server: &str) -> anyhow::Result<()> {
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    let file = data_dir.join(identity::CA_FILE);
+    let ca = CertificateDer::from_pem_file(&file).with_context(|| format!("read {}", file.display()))?;
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(tls::config(tls::digest(&ca), None)?));
+    let name = tls::server_name()?;
+    let handshake = async { connector.connect(name, tokio::net::TcpStream::connect(server).await?).await };
+    let connected = tokio::time::timeout(TIMEOUT, handshake).await;
+    let connected = connected.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
+    connected.map_err(|error| anyhow::anyhow!("use the server at {server}: {}", plain(&error.to_string())))?;
+    address::store(data_dir, server).with_context(|| format!("store the address in {}", data_dir.display()))
 }
 
 /// The join token that a file holds; `-` is standard input.

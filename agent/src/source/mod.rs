@@ -2,6 +2,7 @@
 //!
 //! A source hands over whole assignments, newest last; what is not valid it keeps to itself and names the problem.
 
+mod copies;
 pub mod file;
 mod own;
 mod step;

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use remuda_api::assignment::{Assignment, Delta};
-use remuda_api::link::{AssignRequest, HostFacts, Update, UpdateKind};
+use remuda_api::link::{AssignRequest, HostFacts, RESYNC_HEADER, Update, UpdateKind};
 use tokio::sync::watch;
 use tracing::Instrument;
 
+use super::copies::Copies;
 use super::stored::Store;
 use super::{Assignments, Held, own, step};
 use crate::facts::Host;
@@ -34,17 +35,16 @@ pub fn follow(
 ) -> io::Result<Assignments> {
     let data_dir = &host.options.data_dir;
     let (store, stored) = Store::open(data_dir);
-    let first = stored.and_then(|assignment| {
+    let mut copies = Copies::default();
+    let first = stored.and_then(|mut assignment| {
+        copies = Copies::take(&mut assignment);
         let held = Held::whole(assignment, &host.uplinks.names, false);
         held.inspect_err(|what| tracing::warn!("the stored assignment is not valid; waiting for the server: {what}"))
             .ok()
     });
     let (send, receive) = watch::channel(first.map(Arc::new));
-    let (host, facts) = (host.clone(), host.facts());
-    let store = Some(store);
-    let is_played = false;
-    let stream =
-        Stream { store, identity, host, facts, problems, freshness, send, is_played, resync: false, refused: 0 };
+    let played = Stream::played(host.clone(), host.facts(), identity, problems, send);
+    let stream = Stream { store: Some(store), freshness, is_played: false, copies, ..played };
     tokio::spawn(stream.run());
     Ok(receive)
 }
@@ -52,10 +52,7 @@ pub fn follow(
 /// The same for a host that is played: it keeps what is its own, and stores nothing.
 pub(crate) fn follow_played(host: Host, facts: HostFacts, identity: Arc<Identity>, problems: Problems) -> Assignments {
     let (send, receive) = watch::channel(None);
-    let (store, freshness, is_played) = (None, Freshness::default(), true);
-    let stream =
-        Stream { store, identity, host, facts, problems, freshness, send, is_played, resync: false, refused: 0 };
-    tokio::spawn(stream.run().in_current_span());
+    tokio::spawn(Stream::played(host, facts, identity, problems, send).run().in_current_span());
     receive
 }
 
@@ -74,7 +71,14 @@ struct Stream {
     resync: bool,
     /// Updates refused since one was taken.
     refused: u32,
+    /// Of the same generation as the assignment in `send`.
+    copies: Copies,
+    /// When the server last answered the copies, and its error, unless an update has arrived since.
+    returned: Option<(Instant, Option<String>)>,
 }
+
+/// A server that keeps asking for the copies gets them no more often than this.
+const RETURN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long until the assignment is asked for again when even all of it was refused: the orchestrator would send the
 /// same, and each time the whole.
@@ -93,9 +97,34 @@ enum Broken {
     Link(String),
     /// A delta that does not start where we are, or an assignment that is older or not valid.
     Chain(String),
+    /// The copies were returned to a restored server, which may send assignments now.
+    Returned,
 }
 
 impl Stream {
+    fn played(
+        host: Host,
+        facts: HostFacts,
+        identity: Arc<Identity>,
+        problems: Problems,
+        send: watch::Sender<Option<Arc<Held>>>,
+    ) -> Stream {
+        Stream {
+            store: None,
+            identity,
+            host,
+            facts,
+            problems,
+            freshness: Freshness::default(),
+            send,
+            is_played: true,
+            resync: false,
+            refused: 0,
+            copies: Copies::default(),
+            returned: None,
+        }
+    }
+
     async fn run(mut self) {
         let mut patience = Patience::default();
         while !self.send.is_closed() {
@@ -105,6 +134,7 @@ impl Stream {
                     self.problems.set(ABOUT, format!("{what}; continuing with the last assignment"));
                     patience.wait_or_back(&self.identity).await;
                 }
+                Broken::Returned => tracing::info!("returned the copies of its records to the restored server"),
                 Broken::Chain(what) => {
                     self.resync = true;
                     self.problems.set("assignment stream", what);
@@ -139,6 +169,7 @@ impl Stream {
     ) -> Broken {
         let mut updates = match opened {
             Ok(updates) => updates.into_inner(),
+            Err(status) if status.metadata().contains_key(RESYNC_HEADER) => return self.return_copies(&status).await,
             Err(status) => return Broken::Link(refusal(&status)),
         };
         self.problems.clear(ABOUT);
@@ -163,6 +194,21 @@ impl Stream {
         }
     }
 
+    /// Answers a restored server that has rejected the stream with `status`.
+    async fn return_copies(&mut self, status: &tonic::Status) -> Broken {
+        if let Some((_, error)) = self.returned.as_ref().filter(|(at, _)| at.elapsed() < RETURN_INTERVAL) {
+            return Broken::Link(error.clone().unwrap_or_else(|| refusal(status)));
+        }
+        let assignment = self.held().map(|held| held.told.assignment()).unwrap_or_default();
+        let error = match self.identity.client().resync(self.copies.request(assignment)).await {
+            Ok(_) => None,
+            Err(error) if error.code() == tonic::Code::Unavailable => return Broken::Link(words(&error)),
+            Err(error) => Some(refusal(&error)),
+        };
+        self.returned = Some((Instant::now(), error.clone()));
+        error.map_or(Broken::Returned, Broken::Link)
+    }
+
     /// `read_at`: when it was read.
     async fn take(&mut self, mut update: Update, read_at: Instant) -> Result<(), String> {
         if self.is_played {
@@ -171,22 +217,24 @@ impl Stream {
         let (held, uplinks) = (self.held(), &self.host.uplinks.names);
         let (next, delta) = match update.kind {
             Some(UpdateKind::Full(assignment)) => {
-                let assignment = full(held.as_deref(), assignment)?;
-                let generation = assignment.generation;
-                (
-                    Held::whole(assignment, uplinks, true)
-                        .map_err(|what| format!("generation {generation} is not valid: {what}"))?,
-                    None,
-                )
+                let mut assignment = full(held.as_deref(), assignment)?;
+                let (generation, copies) = (assignment.generation, Copies::take(&mut assignment));
+                let next = Held::whole(assignment, uplinks, true)
+                    .map_err(|what| format!("generation {generation} is not valid: {what}"))?;
+                self.copies = copies;
+                (next, None)
             }
             Some(UpdateKind::Delta(mut delta)) => {
                 step::complete(held.as_deref().map(|held| &held.told), &mut delta)?;
-                (chained(held.as_deref(), delta.clone(), uplinks)?, Some(delta))
+                let without_copies = Delta { copies: Vec::new(), removed_copies: Vec::new(), ..delta.clone() };
+                let next = chained(held.as_deref(), without_copies, uplinks)?;
+                self.copies.apply(&delta);
+                (next, Some(delta))
             }
             None => return Ok(()), // a kind this version does not know
         };
         let is_stored = delta.is_some_and(|delta| self.add(&delta));
-        (self.resync, self.refused) = (false, 0);
+        (self.resync, self.refused, self.returned) = (false, 0, None);
         self.problems.clear("assignment stream");
         self.freshness.heard(true);
         self.freshness.told(next.told.generation, read_at);
@@ -209,8 +257,9 @@ impl Stream {
 
     async fn save_whole(&mut self) {
         let Some((held, mut store)) = self.held().zip(self.store.take()) else { return };
+        let copies = self.copies.list();
         let saved = tokio::task::spawn_blocking(move || {
-            let saved = store.save(&held.told.assignment());
+            let saved = store.save(&Assignment { copies, ..held.told.assignment() });
             (store, saved)
         });
         let Ok((store, saved)) = saved.await else { return };
@@ -248,7 +297,11 @@ fn refused_wait(refused_before: u32, chance_ms: u64) -> Option<Duration> {
 fn refusal(status: &tonic::Status) -> String {
     match status.code() {
         tonic::Code::PermissionDenied => {
-            format!("{}; run `remuda leave` on this host to stop its remaining containers", words(status))
+            format!(
+                "{}; run `remuda leave` on this host to stop its remaining containers and delete their anonymous \
+                 volumes",
+                words(status)
+            )
         }
         _ => words(status),
     }
@@ -259,8 +312,8 @@ fn full(held: Option<&Held>, mut assignment: Assignment) -> Result<Assignment, S
     let (theirs, ours) = (assignment.generation, held.map_or(0, |held| held.told.generation));
     if theirs < ours {
         return Err(format!(
-            "rejected generation {theirs}, which is older than the current generation {ours}: if the server was \
-             deliberately restored from a backup, run `remuda leave` on this host and join again"
+            "rejected generation {theirs}, which is older than the current generation {ours}: if the server's store \
+             was put back on purpose, run `remuda resync accept`"
         ));
     }
     assignment.sort();

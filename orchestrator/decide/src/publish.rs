@@ -48,7 +48,8 @@ pub fn assignment(state: &State, shared: &Shared, node_id: u32) -> Assignment {
         nodes: shared.nodes.clone(),
         services: shared.services.clone(),
         endpoints: shared.endpoints.clone(),
-        blobs: blobs::needed(&containers),
+        blobs: blobs::needed(&containers).into_iter().filter(|blob| state.blobs.contains_key(&blob.id)).collect(),
+        copies: Vec::new(),
         containers,
         checks: shared.checks.of_host(node_id),
         rings: shared.rings.clone(),
@@ -275,6 +276,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         replica: container.replica(),
         hostname: container::host_name(state, container),
         is_running: container.is_wanted() && container.is_running() && !state.is_down(container.node_id),
+        task_name: crate::workload::templates::task_name(state, container),
     })
 }
 

@@ -57,6 +57,7 @@ use crate::workload::{runtime, volumes};
 pub fn reconcile(state: &mut State, now_ms: u64) {
     one_shot::finish(state);
     forget_lost(state, now_ms);
+    volumes::identity::follow(state, now_ms);
     single::note_ends(state, now_ms);
     untie(state);
     health::judge(state, now_ms);
@@ -86,6 +87,9 @@ pub fn reconcile(state: &mut State, now_ms: u64) {
 
 /// Something will change at this time although nobody says anything (unix ms).
 pub fn next_deadline_ms(state: &State) -> Option<u64> {
+    if state.restore.is_waiting {
+        return remuda_state::restore::deadline_ms(state);
+    }
     let deadlines = [
         leave::next_deadline_ms,
         moving::next_deadline_ms,

@@ -17,22 +17,32 @@ use hyper::body::Frame;
 use prost::Message;
 use remuda_api::link::AssignRequest;
 use remuda_decide::publish::Encoded;
-use remuda_decide::report;
+use remuda_decide::{report, restore};
 use tonic::Status;
 
-use super::{MESSAGE_MAX_BYTES, Refusal};
+use super::{MESSAGE_MAX_BYTES, Refusal, resync};
 use crate::fleet::Fleet;
 use crate::passwords;
+use crate::publisher::Sent;
 
 /// The first byte before a message; its length follows, four bytes, big-endian.
 const NOT_COMPRESSED: u8 = 0;
 
 /// The call `Assign` of a host that has shown its certificate.
 pub(super) async fn answer(fleet: Arc<Fleet>, node_id: u32, request: Body) -> Result<Response, Status> {
-    let AssignRequest { held_generation, facts } = read(request).await?;
-    if report::is_connection_news(&fleet.state(), node_id, facts.as_ref(), held_generation) {
+    let request = read(request).await?;
+    resync::admit(&fleet, node_id, &request).await?;
+    let AssignRequest { held_generation, facts } = request;
+    let is_ahead = fleet.is_newly_ahead(node_id, held_generation);
+    if is_ahead || report::is_connection_news(&fleet.state(), node_id, facts.as_ref(), held_generation) {
+        let owner = fleet.clone();
         let connected = fleet.change(move |state, now_ms| {
             report::connected(state, node_id, facts.as_ref(), held_generation, now_ms);
+            // The store may have been accepted while this change was queued.
+            if is_ahead && !state.restore.awaited.contains_key(&node_id) {
+                report::rolled_back(state, node_id, held_generation, now_ms);
+                restore::detect(state, &owner.opened);
+            }
             Ok::<_, Refusal>(())
         });
         connected.await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -40,7 +50,12 @@ pub(super) async fn answer(fleet: Arc<Fleet>, node_id: u32, request: Body) -> Re
     if let Some(ahead @ 1..) = fleet.state().nodes.get(&node_id).map(|node| node.ahead_generation) {
         return Err(Status::failed_precondition(report::RolledBack(ahead).to_string()));
     }
-    let messages = stream::try_unfold(None, move |held| next(fleet.clone(), node_id, held));
+    resync::resumed(&fleet).await?;
+    if fleet.state().restore.awaited.contains_key(&node_id) {
+        return Err(Status::unavailable("the server has started a resync"));
+    }
+    fleet.note_served(node_id);
+    let messages = stream::try_unfold(None, move |sent| next(fleet.clone(), node_id, sent));
     let frames = messages.flat_map(|message| stream::iter(frames(message))).map(Ok::<_, Infallible>);
     Ok(([(CONTENT_TYPE, "application/grpc")], Body::new(StreamBody::new(frames))).into_response())
 }
@@ -56,16 +71,18 @@ async fn read(request: Body) -> Result<AssignRequest, Status> {
     }
 }
 
-/// The message after generation `held`, and what is held then. Asked for when there is room for more.
-async fn next(fleet: Arc<Fleet>, node_id: u32, held: Option<u64>) -> Result<Option<(Encoded, Option<u64>)>, Status> {
-    let wanted = held.map_or_else(|| fleet.state().revision, |held| held + 1);
-    if fleet.watch().wait_for(|state| state.revision >= wanted).await.is_err() {
+/// The message that follows `sent`, and what the host has after it. Asked for when there is room for more.
+async fn next(fleet: Arc<Fleet>, node_id: u32, sent: Option<Sent>) -> Result<Option<(Encoded, Option<Sent>)>, Status> {
+    let wanted = sent.as_ref().map_or_else(|| fleet.state().revision, |sent| sent.generation + 1);
+    if fleet.watch().wait_for(|state| state.revision >= wanted && !state.restore.is_waiting).await.is_err() {
         return Err(Status::unavailable("the server is stopping"));
     }
     let latest = || passwords::revealed(&fleet.vault, fleet.state());
-    fleet.publisher.reach(wanted, latest).await.map_err(|fault| Status::internal(fault.to_string()))?;
-    match fleet.publisher.tell(node_id, held, &fleet.vault).await {
-        Some((generation, message)) => Ok(Some((message, Some(generation)))),
+    let owner = fleet.clone();
+    let encrypt = move |name: &str, bytes: &[u8]| owner.vault.seal_bytes(name, bytes);
+    fleet.publisher.reach(wanted, latest, encrypt).await.map_err(|fault| Status::internal(fault.to_string()))?;
+    match fleet.publisher.tell(node_id, sent.as_ref(), &fleet.vault).await {
+        Some((sent, message)) => Ok(Some((message, Some(sent)))),
         None => Err(Status::permission_denied("this host was removed from the fleet")),
     }
 }

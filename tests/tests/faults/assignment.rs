@@ -25,7 +25,7 @@ fn an_assignment_older_than_the_one_held_is_refused_and_every_host_says_so() {
     crowd.fleet.lab.stop("server").unwrap();
     let newest = data_dir.join("newest");
     std::fs::rename(&store, &newest).unwrap();
-    std::fs::rename(&kept, &store).unwrap();
+    std::fs::copy(&kept, &store).unwrap();
 
     crowd.fleet.lab.spawn("server").unwrap();
     wait_for("both hosts say that they were told something old", LIMIT, || {
@@ -40,6 +40,15 @@ fn an_assignment_older_than_the_one_held_is_refused_and_every_host_says_so() {
     wait_for("the hosts have nothing to complain about", LIMIT, || Ok(complaints(&crowd)?.is_empty().then_some(())))
         .unwrap();
     assert_eq!(crowd.pids().unwrap(), before, "something was restarted on the way");
+
+    crowd.fleet.lab.stop("server").unwrap();
+    std::fs::rename(&kept, &store).unwrap();
+    crowd.fleet.lab.spawn("server").unwrap();
+    wait_for("the older store is accepted", LIMIT, || crowd.fleet.remuda(&["resync", "accept"]).map(Some)).unwrap();
+    // A change waits until the hosts have resynced.
+    crowd.fleet.remuda(&["scale", "app/web=7"]).unwrap();
+    let after = crowd.pids().unwrap();
+    assert!(after.len() == 7 && before.iter().all(|(name, pid)| after[name] == *pid), "{before:?} {after:?}");
     super::end(crowd);
 }
 

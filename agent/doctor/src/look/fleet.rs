@@ -67,8 +67,12 @@ fn certificate_end_s(data_dir: &Path) -> Option<u64> {
     u64::try_from(parsed.validity().not_after.timestamp()).ok()
 }
 
-/// As the running agent was told on its command line.
+/// The address that `remuda reconnect` stored, or else the one on the running agent's command line.
 fn server_of(data_dir: &Path) -> Option<String> {
+    let stored = std::fs::read_to_string(data_dir.join("agent.server")).unwrap_or_default();
+    if let Some(address) = stored.lines().next() {
+        return Some(address.to_owned());
+    }
     let pid: u32 = std::fs::read_to_string(data_dir.join("agent.pid")).ok()?.trim().parse().ok()?;
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let words: Vec<String> =

@@ -82,6 +82,7 @@ pub fn two_hosts() -> Assignment {
             ..Container::default()
         }],
         blobs: Vec::new(),
+        copies: Vec::new(),
     }
 }
 

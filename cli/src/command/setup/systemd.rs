@@ -102,6 +102,12 @@ impl Unit {
         Err(Failure::new(format!("{} did not start", self.name)).details(self.log(since)))
     }
 
+    /// Enables the unit without starting it.
+    pub fn enable(&self) -> Result<(), Failure> {
+        reload()?;
+        systemctl(&["enable", self.name]).map(drop)
+    }
+
     /// Stops and disables the unit.
     pub fn disable(&self) -> Result<(), Failure> {
         systemctl(&["disable", "--now", self.name])?;

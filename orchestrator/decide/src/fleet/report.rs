@@ -265,9 +265,14 @@ pub fn connected(state: &mut State, node_id: u32, facts: Option<&HostFacts>, hel
     }
     state.live.entry(node_id).or_default();
     // Inside a change `revision` is the one to come.
-    let is_ahead = held_generation >= state.revision;
-    let Some(node) = state.nodes.get_mut(&node_id) else { return };
-    if is_ahead && node.ahead_generation == 0 {
+    if held_generation >= state.revision {
+        rolled_back(state, node_id, held_generation, now_ms);
+    }
+}
+
+/// Notes that a host has a generation that did not come from this store.
+pub fn rolled_back(state: &mut State, node_id: u32, held_generation: u64, now_ms: u64) {
+    if let Some(node) = state.nodes.get_mut(&node_id).filter(|node| node.ahead_generation == 0) {
         Arc::make_mut(node).ahead_generation = held_generation;
         let (name, why) = (node.name.clone(), RolledBack(held_generation).to_string());
         state.record(now_ms, EventKind::StoreRolledBack, name, why);
@@ -285,7 +290,8 @@ pub fn is_connection_news(state: &State, node_id: u32, facts: Option<&HostFacts>
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the server's store was restored from an older copy and lacks this host's assignment (generation {0}), so the \
-     host keeps its current state. Restore the newest store, or run `remuda leave` on this host and join again"
+     host keeps its current state. Put the newest store back, or run `remuda resync accept` to bring this one up to \
+     date from the hosts without restarting containers"
 )]
 pub struct RolledBack(pub u64);
 

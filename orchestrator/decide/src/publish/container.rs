@@ -22,6 +22,9 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
     if let Some(expander) = Expander::of(state, service, &service.spec, container) {
         expand(&mut body, &expander);
     }
+    if let Some(engine) = &mut body.engine {
+        volumes::identity::require(state, container.node_id, &mut engine.mounts);
+    }
     if container.runtime == RuntimeKind::Docker && has_net_raw(state, service) {
         body.engine.get_or_insert_default().cap_add.push(NET_RAW.into());
     }

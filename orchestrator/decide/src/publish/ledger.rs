@@ -92,6 +92,8 @@ impl Ledger {
             let named = known.map(|container| (container.name.clone(), container));
             own.containers.follow_with(generation, named, |container, before| Told::of(state, container, before));
             let blobs = own.containers.changed(0).flat_map(|told| &told.blobs);
+            // One that was lost in a restore is sent as soon as it is created again.
+            let blobs = blobs.filter(|blob| state.blobs.contains_key(&blob.id));
             let blobs: BTreeMap<String, Blob> = blobs.map(|blob| (blob.id.clone(), blob.clone())).collect();
             own.blobs.follow(generation, blobs);
         }
@@ -114,6 +116,11 @@ impl Ledger {
             }
         };
         (self.generation, Encoded { own, shared })
+    }
+
+    /// Whether [`Ledger::tell`] answers this generation with a full assignment.
+    pub fn is_full(&self, held: Option<u64>) -> bool {
+        held.is_none_or(|held| held == 0 || held < self.oldest)
     }
 
     fn shared(&self, from: u64) -> Bytes {

@@ -1,9 +1,11 @@
 //! One change of the state: an edit, all that follows from it, and what has to be written. Pure.
 
+use remuda_state::restore;
+
 use crate::reconcile;
 use crate::state::State;
-use crate::storage::persist;
 use crate::storage::persist::{RecordError, Write};
+use crate::storage::{persist, resume};
 
 /// Why the state stays as it was.
 #[derive(Debug)]
@@ -29,7 +31,16 @@ pub fn change<T, E>(
 ) -> Result<Changed<T>, Unchanged<E>> {
     let mut next = State { revision: old.revision + 1, ..old.clone() };
     let value = edit(&mut next, now_ms).map_err(Unchanged::Refused)?;
-    reconcile::reconcile(&mut next, now_ms);
+    let was_waiting = old.restore.is_waiting || next.restore.is_waiting;
+    restore::advance(&mut next, now_ms);
+    if was_waiting && !next.restore.is_waiting {
+        // The merged state is treated like one that was just read from the store.
+        next = resume::with_live(next, |_| None);
+        resume::resume(&mut next, now_ms);
+    }
+    if !next.restore.is_waiting {
+        reconcile::reconcile(&mut next, now_ms);
+    }
     let writes = persist::writes(old, &next).map_err(Unchanged::Unwritable)?;
     if writes.is_empty() {
         next.revision = old.revision;

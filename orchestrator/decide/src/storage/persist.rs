@@ -39,6 +39,9 @@ pub fn writes(old: &State, new: &State) -> Result<Vec<Write>, RecordError> {
     if !Arc::ptr_eq(&old.fleet, &new.fleet) && old.fleet != new.fleet {
         writes.push(put("fleet".into(), &*new.fleet)?);
     }
+    if !Arc::ptr_eq(&old.restore, &new.restore) && old.restore != new.restore {
+        writes.push(put("restore".into(), &*new.restore)?);
+    }
     table("node", number, &old.nodes, &new.nodes, &mut writes)?;
     table("stack", String::clone, &old.stacks, &new.stacks, &mut writes)?;
     table("service", number, &old.services, &new.services, &mut writes)?;
@@ -64,6 +67,7 @@ pub fn read(loaded: Loaded) -> Result<State, RecordError> {
         let (kind, id) = key.split_once('/').unwrap_or((key.as_str(), ""));
         match kind {
             "fleet" => state.fleet = get(key, value)?,
+            "restore" => state.restore = get(key, value)?,
             "node" => drop(state.nodes.insert(parse(key, id)?, get(key, value)?)),
             "stack" => drop(state.stacks.insert(id.into(), get(key, value)?)),
             "service" => drop(state.services.insert(parse(key, id)?, get(key, value)?)),

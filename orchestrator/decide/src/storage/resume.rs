@@ -34,6 +34,9 @@ pub fn resume(state: &mut State, now_ms: u64) {
     for service in state.services.values_mut().filter(|service| service.recreation.at_ms > now_ms) {
         Arc::make_mut(service).recreation.at_ms = now_ms;
     }
+    if state.restore.is_waiting && state.restore.last_arrival_ms != 0 {
+        Arc::make_mut(&mut state.restore).last_arrival_ms = now_ms;
+    }
 }
 
 fn resumed(held: &Container, now_ms: u64) -> Container {

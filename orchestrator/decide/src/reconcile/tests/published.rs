@@ -133,3 +133,16 @@ fn the_options_of_an_existing_volume_cannot_change() {
         assert_eq!(faults(&state), [0, 0]);
     }
 }
+
+#[test]
+fn every_host_learns_the_task_name_that_a_container_is_given() {
+    let environment = BTreeMap::from([("NODE".to_owned(), "{{.Task.Name}}".to_owned())]);
+    let mut state = two_hosts();
+    deploy(&mut state, ServiceSpec { environment, templates: true, ..app(2) }, "admin");
+    let name = assigned(&state, 1).endpoints[1].task_name.clone();
+    assert!(name.starts_with("s_web.2."), "{name}");
+    assert_eq!(assigned(&state, 2).containers[0].environment, [format!("NODE={name}")]);
+
+    deploy(&mut state, app(2), "admin");
+    assert_eq!(assigned(&state, 1).endpoints[1].task_name, "");
+}

@@ -1,0 +1,157 @@
+//! Encrypted copies of the state's records, which travel with assignments so that a restored server can get them back.
+//!
+//! A copy is the generation in which it was made, followed by the record's compressed JSON, encrypted with the vault's
+//! key and bound to the record's key. Hosts can neither read nor forge one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prost::Message;
+use prost::bytes::Bytes;
+use remuda_api::assignment::{Assignment, COPIES_FEATURE, Delta, StateCopy};
+use remuda_api::blob::Content;
+use remuda_api::link::{Update, UpdateKind};
+use remuda_decide::restore::{self, Head, Key, Record};
+use remuda_decide::state::{Ring, State};
+use sha2::{Digest, Sha256};
+
+use crate::vault::Vault;
+
+/// Of the digests in the head, which every host receives with every generation.
+const DIGEST_BYTES: usize = 16;
+
+/// The copies that one host stores, in key order.
+pub(crate) type HostCopies = Arc<Vec<Arc<(Key, StateCopy)>>>;
+
+/// Encrypts bytes under a name, as [`Vault::seal_bytes`] does.
+pub(crate) type Encrypt<'a> = &'a dyn Fn(&str, &[u8]) -> Content;
+
+/// The current copies. A record is encrypted once, for all its holders, and again only when it changes.
+#[derive(Default)]
+pub(crate) struct Copies {
+    entries: BTreeMap<Key, Entry>,
+    rings: BTreeMap<u32, (Arc<Ring>, [u8; 32])>,
+    hosts: BTreeMap<u32, HostCopies>,
+}
+
+struct Entry {
+    record: Record,
+    digest: [u8; 32],
+    copy: Arc<(Key, StateCopy)>,
+}
+
+impl Copies {
+    pub(crate) fn follow(&mut self, state: &State, encrypt: Encrypt<'_>) {
+        let able = state.nodes.keys().filter(|id| state.has_feature(**id, COPIES_FEATURE));
+        let mut hosts: BTreeMap<u32, Vec<Arc<(Key, StateCopy)>>> = able.map(|id| (*id, Vec::new())).collect();
+        if hosts.is_empty() {
+            *self = Copies::default();
+            return;
+        }
+        let head = (Record::Head(self.head(state)), hosts.keys().copied().collect());
+        let mut earlier = std::mem::take(&mut self.entries);
+        // The head proves a host's generation, so it is renewed even if its contents are the same.
+        earlier.remove(&Key::Head);
+        let mut entries = Vec::with_capacity(earlier.len() + 1);
+        for (record, holders) in std::iter::once(head).chain(restore::records(state)) {
+            let key = record.key();
+            let Some(entry) = Entry::of(record, earlier.remove(&key), state.revision, encrypt) else { continue };
+            for holder in holders {
+                let is_new = |copies: &&mut Vec<_>| copies.last().is_none_or(|last| !Arc::ptr_eq(last, &entry.copy));
+                hosts.get_mut(&holder).filter(is_new).into_iter().for_each(|copies| copies.push(entry.copy.clone()));
+            }
+            entries.push((key, entry));
+        }
+        self.entries = entries.into_iter().collect();
+        self.hosts = hosts.into_iter().map(|(id, copies)| (id, Arc::new(copies))).collect();
+    }
+
+    pub(crate) fn of_host(&self, node_id: u32) -> HostCopies {
+        self.hosts.get(&node_id).cloned().unwrap_or_default()
+    }
+
+    fn head(&mut self, state: &State) -> Head {
+        let hashed = |(id, ring): (&u32, &Arc<Ring>)| {
+            let known = self.rings.get(id).filter(|(earlier, _)| Arc::ptr_eq(earlier, ring));
+            (*id, (ring.clone(), known.map_or_else(|| ring_digest(*id, ring), |(_, digest)| *digest)))
+        };
+        self.rings = state.rings.iter().map(hashed).collect();
+        Head {
+            cursors: state.fleet.cursors.clone(),
+            roster: roster_digest(state.nodes.keys(), state.services.keys()),
+            rings: rings_digest(self.rings.values().map(|(_, digest)| *digest)),
+        }
+    }
+}
+
+impl Entry {
+    fn of(record: Record, earlier: Option<Entry>, generation: u64, encrypt: Encrypt<'_>) -> Option<Entry> {
+        if earlier.as_ref().is_some_and(|earlier| earlier.record.is_shared_with(&record)) {
+            return earlier;
+        }
+        let key = record.key();
+        let json = record.encode().inspect_err(|error| tracing::error!(%error, %key, "cannot copy a record")).ok()?;
+        let compressed = lz4_flex::block::compress_prepend_size(&json);
+        let digest: [u8; 32] = Sha256::digest(&compressed).into();
+        if let Some(earlier) = earlier.filter(|earlier| earlier.digest == digest) {
+            return Some(Entry { record, ..earlier });
+        }
+        let name = key.to_string();
+        let data = encrypt(&label(&name), &[&generation.to_be_bytes()[..], &compressed].concat()).0.into();
+        Some(Entry { record, digest, copy: Arc::new((key, StateCopy { key: name, data })) })
+    }
+}
+
+/// The generation and record in a copy, or `None` if it was not made with this vault's key or was altered.
+pub(crate) fn open(vault: &Vault, copy: &StateCopy) -> Option<(u64, Record)> {
+    let bytes = vault.open_bytes(&label(&copy.key), &Content(copy.data.to_vec()))?;
+    let (generation, compressed) = bytes.split_first_chunk::<8>()?;
+    let json = lz4_flex::block::decompress_size_prepended(compressed).ok()?;
+    Some((u64::from_be_bytes(*generation), Record::decode(&json).ok()?))
+}
+
+fn label(key: &str) -> String {
+    format!("state-copy/{key}")
+}
+
+/// The bytes to append to an encoded [`Update`] so that it also leads from the copies `before` to `after`. `None` stands
+/// for a full assignment. Protobuf merges concatenated messages.
+pub(crate) fn update(before: Option<&HostCopies>, after: &HostCopies) -> Bytes {
+    let find = |copies: &HostCopies, key: &Key| copies.binary_search_by(|other| other.0.cmp(key)).ok();
+    let is_sent = |copy: &Arc<(Key, StateCopy)>| {
+        before.is_some_and(|before| find(before, &copy.0).is_some_and(|at| Arc::ptr_eq(&before[at], copy)))
+    };
+    let copies = after.iter().filter(|copy| !is_sent(copy)).map(|copy| copy.1.clone()).collect();
+    let kind = match before {
+        None => UpdateKind::Full(Assignment { copies, ..Assignment::default() }),
+        Some(before) => {
+            let removed = before.iter().filter(|copy| find(after, &copy.0).is_none());
+            let removed_copies = removed.map(|copy| copy.1.key.clone()).collect();
+            UpdateKind::Delta(Delta { copies, removed_copies, ..Delta::default() })
+        }
+    };
+    Update { kind: Some(kind) }.encode_to_vec().into()
+}
+
+/// Both lists are in ascending order.
+pub(crate) fn roster_digest<'a>(
+    hosts: impl ExactSizeIterator<Item = &'a u32>,
+    services: impl Iterator<Item = &'a u32>,
+) -> String {
+    let mut bytes = (hosts.len() as u64).to_be_bytes().to_vec();
+    bytes.extend(hosts.chain(services).flat_map(|id| id.to_be_bytes()));
+    hex::encode(&Sha256::digest(bytes)[..DIGEST_BYTES])
+}
+
+/// Covers every field that assignments carry.
+pub(crate) fn ring_digest(frontend_id: u32, ring: &Ring) -> [u8; 32] {
+    let mut hash = Sha256::new();
+    let numbers = [frontend_id.into(), ring.number, ring.before, ring.digest, ring.members.len() as u64];
+    let members = ring.members.iter().map(|(id, weight)| u64::from(*id) << 32 | u64::from(*weight));
+    numbers.into_iter().chain(members).for_each(|number| hash.update(number.to_be_bytes()));
+    hash.chain_update(&ring.checkpoint).finalize().into()
+}
+
+pub(crate) fn rings_digest(digests: impl Iterator<Item = [u8; 32]>) -> String {
+    hex::encode(&digests.fold(Sha256::new(), Sha256::chain_update).finalize()[..DIGEST_BYTES])
+}
