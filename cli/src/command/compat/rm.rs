@@ -31,7 +31,8 @@ pub struct Args {
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let (services, stacks): (Vec<String>, Vec<String>) = args.names.into_iter().partition(|name| name.contains('/'));
     let services = services.iter().map(|name| ServiceName::parse(name)).collect::<Result<Vec<_>, _>>()?;
-    down::announce(&stacks, args.confirm, client).await?;
+    let paths = if services.is_empty() { Vec::new() } else { service::resolve(&services, client).await? };
+    down::announce(&stacks, &paths, args.confirm, client).await?;
     if !services.is_empty() {
         service::remove(&services, args.follow, client).await?;
     }

@@ -10,12 +10,13 @@ use super::update;
 use crate::client::connection::ConnectionArgs;
 use crate::client::name::{self, Known, ServiceName};
 use crate::client::{Client, Refusal};
-use crate::command::deploy::{rollout, scale};
+use crate::command::deploy::{down, rollout, scale};
 use crate::command::observe::{inspect, logs, services};
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
 use crate::follow::converge::{Aim, Goal};
 use crate::follow::progress::{Scope, Want};
+use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
 use crate::output::listing::outln;
 
@@ -99,6 +100,8 @@ pub struct RollbackArgs {
 pub struct RmArgs {
     #[command(flatten)]
     follow: Follow,
+    #[command(flatten)]
+    confirm: Confirm,
     /// Services to remove, as STACK_SERVICE or STACK/SERVICE (prefixes are not accepted)
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
@@ -116,7 +119,9 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Rm(args) => {
             let names = args.services.iter().map(|typed| ServiceName::parse(typed));
             let names = names.collect::<Result<Vec<_>, Failure>>()?;
-            remove(&names, args.follow, &client()?).await
+            let client = client()?;
+            down::announce(&[], &resolve(&names, &client).await?, args.confirm, &client).await?;
+            remove(&names, args.follow, &client).await
         }
         Command::Create(args) => crate::command::deploy::run::run(args, connection).await,
         Command::Update(args) => update::run(args, &client()?).await,
@@ -159,6 +164,12 @@ pub async fn remove(names: &[ServiceName], follow: Follow, client: &Client) -> O
     }
     let goals: Vec<Goal> = paths.into_iter().map(|(stack, service)| gone(stack, service, follow.timeout)).collect();
     follow.until(&goals, client).await
+}
+
+/// The stack and name of each service.
+pub async fn resolve(names: &[ServiceName], client: &Client) -> Result<Vec<(String, String)>, Failure> {
+    let held: Vec<Service> = client.get(&["services"]).await?;
+    names.iter().map(|name| name.resolve(&held)).collect()
 }
 
 fn explained(refusal: Refusal, stack: &str, service: &str, held: &[Service]) -> Failure {

@@ -144,7 +144,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
 
 /// One after the other; the first that cannot be removed ends it.
 async fn remove(args: RmArgs, client: &Client) -> Outcome {
-    down::announce(&args.stacks, args.confirm, client).await?;
+    down::announce(&args.stacks, &[], args.confirm, client).await?;
     for stack in &args.stacks {
         down::remove(stack, args.follow, client).await?;
     }

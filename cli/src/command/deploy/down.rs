@@ -21,14 +21,20 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    announce(std::slice::from_ref(&args.stack), args.confirm, client).await?;
+    announce(std::slice::from_ref(&args.stack), &[], args.confirm, client).await?;
     remove(&args.stack, args.follow, client).await
 }
 
-/// Shows what removing these stacks stops and deletes, and asks once for all of them.
-pub async fn announce(stacks: &[String], confirm: Confirm, client: &Client) -> Result<(), Failure> {
-    let question = format!("Remove {}?", stacks.join(", "));
-    confirm.check(impact::of_stacks(client, stacks).await, &question).map(drop)
+/// Shows what removing these stacks and services stops and deletes, and asks once for all of them.
+pub async fn announce(
+    stacks: &[String],
+    services: &[(String, String)],
+    confirm: Confirm,
+    client: &Client,
+) -> Result<(), Failure> {
+    let paths = services.iter().map(|(stack, service)| format!("{stack}/{service}"));
+    let question = format!("Remove {}?", paths.chain(stacks.iter().cloned()).collect::<Vec<_>>().join(", "));
+    confirm.check(impact::of_removal(client, stacks, services).await, &question).map(drop)
 }
 
 /// Removes a stack without asking.

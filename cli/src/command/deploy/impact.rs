@@ -10,11 +10,13 @@ use crate::common::failure::Failure;
 use crate::follow::progress::containers;
 use crate::output::confirm::{Impact, listed};
 
-/// The impact of removing these stacks. A stack that does not exist has none; its removal reports the error.
-pub async fn of_stacks(client: &Client, stacks: &[String]) -> Result<Impact, Failure> {
+/// The impact of removing these stacks and these services, given as stack and name. A stack that does not exist has none;
+/// its removal reports the error.
+pub async fn of_removal(client: &Client, stacks: &[String], services: &[(String, String)]) -> Result<Impact, Failure> {
     let mut impact = Impact::default();
-    for stack in stacks {
-        impact.extend(of_services(client, stack, |_| true).await?);
+    for stack in stacks.iter().chain(services.iter().map(|(stack, _)| stack)).collect::<BTreeSet<_>>() {
+        let is_named = |name: &str| services.iter().any(|(owner, service)| owner == stack && service == name);
+        impact.extend(of_services(client, stack, |name| stacks.contains(stack) || is_named(name)).await?);
     }
     Ok(impact)
 }

@@ -4,4 +4,5 @@ pub mod drain;
 pub mod env;
 pub mod host;
 pub mod key;
+pub mod resync;
 pub mod token;

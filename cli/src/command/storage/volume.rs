@@ -179,6 +179,9 @@ fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failu
     let mut lines = vec![match () {
         () if is_abandoned => format!("will abandon the data of {name} on {hosts}"),
         () if volume.external => format!("will remove the record of {name}, and keep its data"),
+        () if volume.state == VolumeState::Replaced => {
+            format!("will delete {name} on {hosts}, which is a different volume than the one that its containers used")
+        }
         () if has_data => format!("will delete {name} and its data on {hosts}"),
         () => format!("will remove {name}, which has no data"),
     }];

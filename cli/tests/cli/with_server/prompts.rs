@@ -99,6 +99,8 @@ fn a_removal_asks_on_a_terminal_and_a_refusal_changes_nothing() {
     assert_declined(&fleet, &["down", "shop"], "n\n", "will remove shop/web, stopping 3 containers");
     assert_declined(&fleet, &["stack", "rm", "shop"], "\n", "will keep the data of shop_data");
     assert_declined(&fleet, &["rm", "shop"], "\x04", "will remove shop/db");
+    assert_declined(&fleet, &["rm", "shop/web"], "n\n", "will remove shop/web");
+    assert_declined(&fleet, &["service", "rm", "shop_db"], "n\n", "will remove shop/db");
     assert_declined(&fleet, &prune, "no\n", "will remove shop/db, stopping 1 container");
     assert_declined(&fleet, &["stack", "deploy", "-c", &file, "--prune", "shop"], "n\n", "will remove shop/db");
     let (code, output) = on_terminal(&fleet, &["volume", "rm", "shop_data"], "y\n");

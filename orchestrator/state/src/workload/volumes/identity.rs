@@ -158,6 +158,9 @@ pub(super) fn assign(state: &mut State, name: &str, node_id: u32, why: &str, now
     let previous = match before.node_id {
         0 => String::new(),
         previous if previous == node_id => String::new(),
+        previous if state.nodes.contains_key(&previous) => {
+            format!("; it was on {}, where any newer data is no longer used", before.host)
+        }
         _ => format!("; it was on {}", before.host),
     };
     state.record(now_ms, EventKind::VolumeAdopted, name, format!("now on {}, {why}{previous}", node.name));
