@@ -13,22 +13,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
+use remuda_api::event::EventKind;
 use remuda_decide::state::{FleetRecord, State};
 
+use crate::backup::status::Status;
+use crate::data_dir::{self, first_start};
 use crate::fleet::Fleet;
 use crate::images::store::{ImageStore, collect_periodically};
 use crate::passwords;
 use crate::pki::{self, Ca};
 use crate::prefix6::{self, Ipv6Prefix};
-use crate::store::STORE_FILE;
 use crate::store::redb::RedbStore;
-use crate::vault::{KEY_FILE, Vault};
-
-/// In the data directory.
-const FOLDER: &str = "environments";
+use crate::store::{STORE_FILE, StoreError};
+use crate::vault::{KEY_FILE, Vault, check};
 
 pub struct Environments {
     pub default: Arc<Fleet>,
+    pub backups: Status,
     /// By id.
     others: Mutex<BTreeMap<u32, Arc<Fleet>>>,
     /// See [`Environments::alone`].
@@ -43,15 +44,22 @@ pub struct Common {
     /// `ADDR:PORT` that new hosts dial.
     pub address: String,
     pub control_lost_timeout: Duration,
+    /// The server's command-line flags, which backups record.
+    pub arguments: Vec<String>,
 }
 
 impl Environments {
     /// All of a data directory; where there is none yet, the default one begins as `first`.
     pub async fn open(common: Common, first: FleetRecord, prefix6: Option<Ipv6Prefix>) -> anyhow::Result<Arc<Self>> {
         let default = common.open(&common.data_dir, first, prefix6).await?;
-        let all = Environments { default, others: Mutex::default(), turn: tokio::sync::Mutex::new(()), common };
+        let (backups, turn) = (Status::default(), tokio::sync::Mutex::new(()));
+        let all = Environments { default, backups, others: Mutex::default(), turn, common };
         all.follow().await?;
         Ok(Arc::new(all))
+    }
+
+    pub fn common(&self) -> &Common {
+        &self.common
     }
 
     /// The default one first.
@@ -122,7 +130,7 @@ impl Environments {
 
     /// Where another environment than the default one is kept.
     pub fn folder(&self, id: u32) -> PathBuf {
-        self.common.data_dir.join(FOLDER).join(id.to_string())
+        data_dir::environment(&self.common.data_dir, id)
     }
 
     /// Lets changes in progress finish and closes every store.
@@ -142,30 +150,16 @@ impl Common {
     /// The fleet that is kept in `folder`; one that begins as `first` where there is none.
     async fn open(&self, folder: &Path, first: FleetRecord, prefix6: Option<Ipv6Prefix>) -> anyhow::Result<Arc<Fleet>> {
         // Made anew, it would tell all of its hosts that they were removed.
-        ensure!(
-            folder.is_dir(),
-            "{} is missing: restore it from a backup, or create it empty to reset the environment",
-            folder.display()
-        );
-        let vault = Vault::open(folder).map_err(|why| anyhow!("{why}: restore this file from a backup"))?;
-        let store = Arc::new(RedbStore::open(&folder.join(STORE_FILE))?);
+        ensure!(folder.is_dir(), "{} is missing: {}", folder.display(), data_dir::store_advice(&self.data_dir, folder));
+        let is_new = first_start::begin(&self.data_dir, folder)?;
+        let (store, vault) = self.open_files(folder, is_new).await?;
         if let Err(error) = passwords::migrate(&vault, &store).await {
             tracing::error!(%error, "cannot encrypt the stored registry passwords; the next start tries again");
         }
         let images = Arc::new(ImageStore::open(folder)?);
         let fleet = Fleet::open(store, self.ca.clone(), vault, self.address.clone(), self.control_lost_timeout).await?;
         tokio::spawn(collect_periodically(Arc::downgrade(fleet.images.get_or_init(|| images)), fleet.watch()));
-        let mut closed = fleet.vault.closed(&fleet.state());
-        let registries = passwords::unreadable(&fleet.vault, &fleet.state()).join(", ");
-        closed.extend((!registries.is_empty()).then(|| format!("the credentials for {registries}")));
-        if !closed.is_empty() {
-            tracing::error!(
-                "{} cannot decrypt {}: containers that use them will not start; restore the file from a backup, or \
-                 create them again",
-                folder.join(KEY_FILE).display(),
-                closed.join(", ")
-            );
-        }
+        report_unreadable(&fleet, folder).await?;
         let prefix6 = prefix6::settle(prefix6, fleet.state().fleet.prefix6).map_err(|why| anyhow!(why))?;
         let begun = fleet.change(move |state, _| {
             let record = Arc::make_mut(&mut state.fleet);
@@ -180,6 +174,52 @@ impl Common {
             Ok::<(), Infallible>(())
         });
         begun.await?;
+        if is_new {
+            first_start::finish(folder)?;
+        }
         Ok(fleet)
     }
+
+    /// Opens the store and its secrets key, and checks that they belong together. Only a new folder gets new files.
+    async fn open_files(&self, folder: &Path, is_new: bool) -> anyhow::Result<(Arc<RedbStore>, Vault)> {
+        let (path, store_advice) = (folder.join(STORE_FILE), || data_dir::store_advice(&self.data_dir, folder));
+        let store = RedbStore::open(&path).map_err(|error| match error {
+            StoreError::Damaged { .. } => anyhow!("{error}: {}", store_advice()),
+            other => other.into(),
+        })?;
+        let stored = check::load(&store).await?;
+        ensure!(is_new || stored.revision > 0, "{} contains no fleet: {}", path.display(), store_advice());
+        let key_advice = || {
+            format!(
+                "put the original file back, or {}, or give up the stored secrets, configs and registry passwords with {}",
+                data_dir::restore_advice(&self.data_dir),
+                data_dir::command(&self.data_dir, "recover secrets-key")
+            )
+        };
+        let vault = if is_new { Vault::open(folder) } else { Vault::load(folder) };
+        let vault = vault.map_err(|why| if is_new { anyhow!(why) } else { anyhow!("{why}: {}", key_advice()) })?;
+        ensure!(
+            !check::is_wrong_key(&vault, &stored),
+            "{} is not the key that encrypted the stored secrets: {}",
+            folder.join(KEY_FILE).display(),
+            key_advice()
+        );
+        Ok((Arc::new(store), vault))
+    }
+}
+
+/// Raises an alarm if the key, which the server has accepted, cannot decrypt all stored data.
+async fn report_unreadable(fleet: &Arc<Fleet>, folder: &Path) -> anyhow::Result<()> {
+    let Some(names) = check::unreadable(&fleet.vault, &fleet.state()) else { return Ok(()) };
+    let message = format!("cannot decrypt {names}: containers that use them cannot start until they are created again");
+    tracing::error!("{} {message}", folder.join(KEY_FILE).display());
+    let fingerprint = fleet.vault.fingerprint();
+    let recorded = fleet.change(move |state, now_ms| {
+        // The key stays acceptable after the last item that it can decrypt is removed.
+        Arc::make_mut(&mut state.fleet).accepted_secrets_key = Some(fingerprint);
+        state.record(now_ms, EventKind::SecretsUnreadable, KEY_FILE, message);
+        Ok::<(), Infallible>(())
+    });
+    recorded.await?;
+    Ok(())
 }

@@ -31,8 +31,8 @@ pub const RENEW_WINDOW: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Clocks of hosts may be this far behind ours.
 const BACKDATE: Duration = Duration::from_secs(3600);
 const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-const CA_FILE: &str = "ca.pem";
-const CA_KEY_FILE: &str = "ca.key";
+pub(crate) const CA_FILE: &str = "ca.pem";
+pub(crate) const CA_KEY_FILE: &str = "ca.key";
 
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
@@ -69,12 +69,27 @@ impl Ca {
         if !path.exists() && (!key_path.exists() || !data_dir.join(crate::store::STORE_FILE).exists()) {
             create(&path, &key_path)?;
         }
-        let read = |path: &Path| fs::read_to_string(path).map_err(|why| file_error(path, why));
-        let (pem, key) = (read(&path)?, read(&key_path)?);
-        let key = KeyPair::from_pem(&key).map_err(|why| file_error(&key_path, why))?;
-        let certificate = first_certificate(&pem).ok_or_else(|| file_error(&path, "contains no certificate"))?;
-        let issuer = Issuer::from_ca_cert_pem(&pem, key).map_err(|why| file_error(&path, why))?;
-        Ok(Ca { certificate, pem, issuer, path })
+        Ca::load(data_dir)
+    }
+
+    /// The existing CA of this data directory.
+    pub(crate) fn load(data_dir: &Path) -> Result<Ca, PkiError> {
+        let read = |path: PathBuf| fs::read_to_string(&path).map_err(|why| file_error(&path, why));
+        Ca::parse(data_dir, &read(data_dir.join(CA_FILE))?, &read(data_dir.join(CA_KEY_FILE))?)
+    }
+
+    /// The CA with this certificate and key, whose files belong in `data_dir`.
+    pub(crate) fn parse(data_dir: &Path, pem: &str, key_pem: &str) -> Result<Ca, PkiError> {
+        let path = data_dir.join(CA_FILE);
+        let key = KeyPair::from_pem(key_pem).map_err(|why| file_error(&data_dir.join(CA_KEY_FILE), why))?;
+        let certificate = first_certificate(pem).ok_or_else(|| file_error(&path, "contains no certificate"))?;
+        let issuer = Issuer::from_ca_cert_pem(pem, key).map_err(|why| file_error(&path, why))?;
+        Ok(Ca { certificate, pem: pem.to_owned(), issuer, path })
+    }
+
+    /// The private key, for backups.
+    pub(crate) fn key_pem(&self) -> String {
+        self.issuer.key().serialize_pem()
     }
 
     pub fn certificate(&self) -> &CertificateDer<'static> {

@@ -1,5 +1,6 @@
 //! `remuda server`: opens the data directory, takes the port, serves until told to stop.
 
+pub(crate) mod admin_key;
 mod network;
 
 use std::fs;
@@ -20,19 +21,22 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::backup::snapshots::{self, Schedule};
 use crate::clock::now_ms;
+use crate::data_dir::lock::Lock;
+use crate::data_dir::{self, first_start, replace};
 use crate::environments::{Common, Environments};
 use crate::fleet::{ChangeError, Fleet};
 use crate::pki::{self, Ca, token};
 use crate::prefix6::Ipv6Prefix;
+use crate::store::{STORE_FILE, StoreError};
 use crate::{http, link, listen};
 
 pub use self::network::NetworkOptions;
+pub use crate::data_dir::ADMIN_KEY_FILE;
 pub use crate::pki::token::join_command;
 pub use remuda_decide::pools::Pools;
 
-/// The first admin key, in the data directory.
-pub const ADMIN_KEY_FILE: &str = "admin.key";
 /// The token printed at start: long enough to paste a line on the hosts of a first fleet.
 const START_TOKEN_USES: u32 = 100;
 const START_TOKEN_TTL: Duration = Duration::from_secs(15 * 60);
@@ -57,6 +61,9 @@ pub struct ServerOptions {
     pub ipv6_prefix: Option<Ipv6Prefix>,
     /// How long a host whose agent is silent keeps what runs there, as long as its kernel answers.
     pub control_lost_timeout: Duration,
+    pub snapshots: Schedule,
+    /// The command-line flags that led to these options. Backups record them.
+    pub arguments: Vec<String>,
     /// Told once, when the server answers.
     pub ready: Option<oneshot::Sender<Ready>>,
 }
@@ -74,6 +81,8 @@ impl ServerOptions {
             network: NetworkOptions::default(),
             ipv6_prefix: None,
             control_lost_timeout: Duration::from_millis(detector::CONTROL_LOST_TIMEOUT_MS),
+            snapshots: Schedule::default(),
+            arguments: Vec::new(),
             ready: None,
         }
     }
@@ -115,6 +124,7 @@ pub struct Server {
     pub ready: Ready,
     pub environments: Arc<Environments>,
     task: JoinHandle<()>,
+    _lock: Lock,
 }
 
 impl Server {
@@ -140,25 +150,45 @@ pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
     check_pools(&options.overlay_pools, &options.vip_pools)?;
     check_pools(&options.network.pools.overlay, &options.network.pools.vip)?;
     check_timeout(options.control_lost_timeout)?;
+    options.snapshots.check()?;
     for name in &options.tls_names {
         pki::names::check(name).map_err(|error| anyhow!("--tls-name {error}"))?;
     }
     create_dir(&options.data_dir)?;
     let listener = bind(options.listen).await?;
     let listen = listener.local_addr().context("the listening socket has no address")?;
-    let ca = Ca::open(&options.data_dir).map_err(data_dir_error)?;
+    let lock = Lock::try_acquire(&options.data_dir)?;
+    let lock = lock.ok_or_else(|| StoreError::InUse(options.data_dir.join(STORE_FILE)))?;
+    replace::settle(&options.data_dir, &lock)?;
+    let ca = open_ca(&options.data_dir)?;
     let tls = listen::tls_with_names(&ca, options.advertise, &options.tls_names)?;
     let address = format!("{}:{}", options.advertise, listen.port());
     let (ca_path, key_path) = (ca.path().to_owned(), options.data_dir.join(ADMIN_KEY_FILE));
     let ServerOptions { data_dir, overlay_pools, vip_pools, network, ipv6_prefix, control_lost_timeout, .. } = options;
-    let common = Common { data_dir, ca: Arc::new(ca), address: address.clone(), control_lost_timeout };
+    let (ca, arguments) = (Arc::new(ca), options.arguments);
+    let common = Common { data_dir: data_dir.clone(), ca, address: address.clone(), control_lost_timeout, arguments };
     let first = FleetRecord { overlay_pools, vip_pools, ..FleetRecord::default() };
     let environments = Environments::open(common, first, ipv6_prefix).await?;
     network::settle(&environments, &network).await?;
     let token = prepare(&environments.default, &key_path).await?;
+    if let Err(error) = admin_key::accept(&environments.default, &data_dir).await {
+        tracing::error!("cannot add the requested administrator key: {error:#}");
+    }
     let app = http::router(environments.clone()).merge(link::router(environments.clone()));
-    let task = tokio::spawn(listen::serve(listener, tls, app));
-    Ok(Server { ready: Ready { address, listen, token, ca_path, key_path }, environments, task })
+    let snapshots = snapshots::run(environments.clone(), options.snapshots);
+    let key_requests = admin_key::watch(environments.default.clone(), data_dir);
+    let task = tokio::spawn(async move {
+        tokio::join!(listen::serve(listener, tls, app), snapshots, key_requests);
+    });
+    Ok(Server { ready: Ready { address, listen, token, ca_path, key_path }, environments, task, _lock: lock })
+}
+
+/// Only a first start creates the CA. With another one, no agent could connect.
+fn open_ca(data_dir: &Path) -> anyhow::Result<Ca> {
+    if first_start::begin(data_dir, data_dir)? {
+        return Ca::open(data_dir).map_err(data_dir_error);
+    }
+    Ca::load(data_dir).map_err(|error| anyhow!("{error}: put the file back, or {}", data_dir::restore_advice(data_dir)))
 }
 
 fn check_pools(overlay: &[Ipv4Network], vip: &[Ipv4Network]) -> anyhow::Result<()> {
@@ -212,7 +242,7 @@ async fn bind(listen: SocketAddr) -> anyhow::Result<TcpListener> {
 }
 
 fn data_dir_error(error: pki::PkiError) -> anyhow::Error {
-    anyhow!("{error}: restore this file from a backup, or start with an empty --data-dir")
+    anyhow!("{error}: fix the cause and start the server again")
 }
 
 /// The admin key at first start, and a join token at every start.

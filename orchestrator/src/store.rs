@@ -4,6 +4,7 @@
 //! on one store, or a commit whose outcome was unknown, never overwrite each other. An acknowledged commit is on
 //! disk. [`redb`] is the embedded store; one suite (`tests/store.rs`) holds for every store.
 
+mod panics;
 pub mod redb;
 
 use std::path::PathBuf;
@@ -25,6 +26,14 @@ pub trait Store: Send + Sync + 'static {
     /// Writes all of `writes` or nothing, durably, if the store is at revision `from`; answers the new revision,
     /// which is `from + 1`.
     fn commit(&self, from: u64, writes: Vec<Write>) -> BoxFuture<'_, Result<u64, StoreError>>;
+    /// As [`Store::commit`], but the new revision is `to`, which is greater than `from`. By default, a store
+    /// cannot skip revisions.
+    fn commit_as(&self, from: u64, to: u64, writes: Vec<Write>) -> BoxFuture<'_, Result<u64, StoreError>> {
+        if to == from + 1 {
+            return self.commit(from, writes);
+        }
+        Box::pin(async { Err(StoreError::Io { path: PathBuf::new(), why: "the store cannot skip revisions".into() }) })
+    }
     /// Every commit from now on, in order; a receiver that lags loads again.
     fn watch(&self) -> broadcast::Receiver<Committed>;
     /// Lets go of the store, whoever still holds a reference: what comes later is refused, another may open it.
@@ -48,8 +57,7 @@ pub enum StoreError {
     #[error("{}: written by a newer version (format {found}, this version supports {FORMAT}): run that version, or \
          restore a backup", path.display())]
     Newer { path: PathBuf, found: u64 },
-    #[error("{}: the file is damaged or is not a Remuda store ({why}): restore it from a backup, or move it away to \
-         start an empty fleet", path.display())]
+    #[error("{}: the file is damaged or is not a Remuda store ({why})", path.display())]
     Damaged { path: PathBuf, why: String },
     #[error("the server is stopping")]
     Closed,

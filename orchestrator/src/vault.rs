@@ -3,6 +3,8 @@
 //! The key is a file of its own in the data directory (0600). Who has the store without it has names and sizes. Contents
 //! are open in two places only: in a request that brings one, and in the message to a host that needs it.
 
+pub(crate) mod check;
+
 use std::path::Path;
 
 use remuda_api::assignment;
@@ -26,6 +28,7 @@ const VERSION_BYTES: usize = 8;
 pub struct Vault {
     sealing: LessSafeKey,
     naming: hmac::Key,
+    key: [u8; KEY_BYTES],
 }
 
 impl Vault {
@@ -33,14 +36,31 @@ impl Vault {
     pub fn open(data_dir: &Path) -> Result<Vault, PkiError> {
         let path = data_dir.join(KEY_FILE);
         if !path.exists() {
-            let mut key = [0; KEY_BYTES];
-            rand::RngCore::fill_bytes(&mut rand::rng(), &mut key);
-            pki::write_secret(&path, &format!("{}\n", pki::hex(&key)))?;
+            pki::write_secret(&path, &Vault::of(&rand::random()).key_file_text())?;
         }
+        Vault::load(data_dir)
+    }
+
+    /// With the existing key of this data directory.
+    pub(crate) fn load(data_dir: &Path) -> Result<Vault, PkiError> {
+        let path = data_dir.join(KEY_FILE);
         let fault = |why: String| PkiError::File { path: path.clone(), why };
         let text = std::fs::read_to_string(&path).map_err(|error| fault(error.to_string()))?;
-        let key = parse(text.trim()).ok_or_else(|| fault("does not contain a key of 64 hex digits".into()))?;
-        Ok(Vault::of(&key))
+        Vault::parse(&text).ok_or_else(|| fault("does not contain a key of 64 hex digits".into()))
+    }
+
+    /// With the key in the text of a key file.
+    pub(crate) fn parse(text: &str) -> Option<Vault> {
+        Some(Vault::of(&hex::decode(text.trim()).ok()?.try_into().ok()?))
+    }
+
+    pub(crate) fn key_file_text(&self) -> String {
+        format!("{}\n", pki::hex(&self.key))
+    }
+
+    /// Identifies the key without revealing it.
+    pub(crate) fn fingerprint(&self) -> String {
+        pki::hex(&hmac::sign(&self.naming, b"fingerprint").as_ref()[..VERSION_BYTES])
     }
 
     pub fn of(key: &[u8; KEY_BYTES]) -> Vault {
@@ -51,6 +71,7 @@ impl Vault {
                 fresh.expand(&[b"seal".as_slice()], &CHACHA20_POLY1305).expect(expect),
             )),
             naming: hmac::Key::from(fresh.expand(&[b"name".as_slice()], hmac::HMAC_SHA256).expect(expect)),
+            key: *key,
         }
     }
 
@@ -133,10 +154,6 @@ impl Vault {
         let is_closed = |blob: &&std::sync::Arc<Blob>| self.open_blob(blob).is_none();
         state.blobs.values().filter(is_closed).map(|blob| format!("{} {}", blob.kind.name(), blob.name)).collect()
     }
-}
-
-fn parse(text: &str) -> Option<[u8; KEY_BYTES]> {
-    hex::decode(text).ok()?.try_into().ok()
 }
 
 #[cfg(test)]

@@ -41,6 +41,12 @@ pub fn new_key() -> (String, String) {
     (key, digest)
 }
 
+/// Whether `text` has the form of the keys that [`new_key`] returns.
+pub(crate) fn is_key(text: &str) -> bool {
+    let secret = text.strip_prefix(KEY_PREFIX).and_then(|secret| URL_SAFE_NO_PAD.decode(secret).ok());
+    secret.is_some_and(|secret| secret.len() == SECRET_BYTES)
+}
+
 /// Digest of a secret or key as presented.
 pub fn digest_of(presented: &str) -> String {
     hex(&Sha256::digest(presented.as_bytes()))

@@ -1,13 +1,19 @@
 //! The embedded store: one redb file, one durable transaction per commit.
+//!
+//! redb has a checksum for every page, but does not check it when it reads. All checksums are therefore verified when
+//! the file is opened. Commits have two phases, because after a crash redb otherwise treats a damaged last commit as an
+//! incomplete one and silently rolls it back.
 
+use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
-use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, StorageError, TableDefinition};
+use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, StorageError, TableDefinition, WriteTransaction};
 use tokio::sync::broadcast;
 
-use super::{Committed, FORMAT, Loaded, Store, StoreError, Write};
+use super::{Committed, FORMAT, Loaded, Store, StoreError, Write, panics};
 
 const RECORDS: TableDefinition<&str, &[u8]> = TableDefinition::new("records");
 /// `revision` and `format`.
@@ -35,8 +41,11 @@ enum Slot {
 }
 
 impl RedbStore {
-    /// Opens or creates the store at `path`.
+    /// Opens and verifies the store at `path`, or creates it if the file is missing or empty.
     pub fn open(path: &Path) -> Result<RedbStore, StoreError> {
+        if std::fs::metadata(path).map_or_else(|error| error.kind() == ErrorKind::NotFound, |found| found.len() == 0) {
+            create(path, &Loaded::default())?;
+        }
         let file = File { path: path.to_owned(), slot: Mutex::new(Slot::ToOpen) };
         file.with(|_| Ok(()))?;
         Ok(RedbStore { file: Arc::new(file), commits: broadcast::channel(WATCH_BACKLOG).0 })
@@ -61,10 +70,14 @@ impl Store for RedbStore {
     }
 
     fn commit(&self, from: u64, writes: Vec<Write>) -> BoxFuture<'_, Result<u64, StoreError>> {
+        self.commit_as(from, from + 1, writes)
+    }
+
+    fn commit_as(&self, from: u64, to: u64, writes: Vec<Write>) -> BoxFuture<'_, Result<u64, StoreError>> {
         let file = self.file.clone();
         Box::pin(async move {
             let (writes, revision) = off_thread(move || {
-                let revision = file.with(|database| commit(database, from, &writes))??;
+                let revision = file.with(|database| commit(database, from, to, &writes))??;
                 Ok((writes, revision))
             })
             .await?;
@@ -121,21 +134,31 @@ impl File {
     }
 }
 
+/// Writes a complete store to `path`. A crash at any point leaves no file there, or the previous one.
+pub(crate) fn create(path: &Path, loaded: &Loaded) -> Result<(), StoreError> {
+    let records = loaded.records.iter().map(|(key, value)| (key, value));
+    replace(path, loaded.revision, records).map(drop).map_err(|error| explain(path, error))
+}
+
 fn open(path: &Path) -> Result<Database, StoreError> {
-    let fresh = std::fs::metadata(path).map_or(true, |found| found.len() == 0);
-    let mut builder = Database::builder();
-    builder.set_cache_size(CACHE_BYTES);
-    let opened = if fresh { builder.create(path) } else { builder.open(path) };
-    let database = opened.map_err(|error| match error {
+    panics::catch(|| open_verified(path)).unwrap_or_else(|panic| Err(damaged(path, panic)))
+}
+
+fn open_verified(path: &Path) -> Result<Database, StoreError> {
+    let failure = |error| match error {
         DatabaseError::DatabaseAlreadyOpen => StoreError::InUse(path.into()),
         DatabaseError::UpgradeRequired(_) => damaged(path, "redb file format too old"),
-        DatabaseError::Storage(StorageError::Io(io)) if io.kind() == std::io::ErrorKind::InvalidData => {
+        DatabaseError::Storage(StorageError::Io(io))
+            if matches!(io.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) =>
+        {
             damaged(path, io)
         }
         other => explain(path, other.into()),
-    })?;
-    if fresh {
-        initialise(&database).map_err(|error| explain(path, error))?;
+    };
+    let mut database = Database::builder().set_cache_size(CACHE_BYTES).open(path).map_err(failure)?;
+    // The last commit of an open file always has two phases, so this repairs only the list of free pages.
+    if !database.check_integrity().map_err(failure)? {
+        tracing::warn!("repaired the list of free pages in {}; the records are intact", path.display());
     }
     match format(&database) {
         Ok(Some(FORMAT)) => Ok(database),
@@ -148,12 +171,10 @@ fn open(path: &Path) -> Result<Database, StoreError> {
     }
 }
 
-fn initialise(database: &Database) -> Result<(), redb::Error> {
-    let transaction = database.begin_write()?;
-    transaction.open_table(RECORDS)?;
-    transaction.open_table(NUMBERS)?.insert("format", FORMAT)?;
-    transaction.commit()?;
-    Ok(())
+fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
+    let mut transaction = database.begin_write()?;
+    transaction.set_two_phase_commit(true);
+    Ok(transaction)
 }
 
 fn format(database: &Database) -> Result<Option<u64>, redb::Error> {
@@ -174,16 +195,16 @@ fn load(database: &Database) -> Result<Loaded, redb::Error> {
     Ok(Loaded { revision, records })
 }
 
-fn commit(database: &Database, from: u64, writes: &[Write]) -> Result<Result<u64, StoreError>, redb::Error> {
+fn commit(database: &Database, from: u64, to: u64, writes: &[Write]) -> Result<Result<u64, StoreError>, redb::Error> {
     // redb's default durability is Immediate: commit returns when the data is on disk.
-    let transaction = database.begin_write()?;
+    let transaction = begin_write(database)?;
     {
         let mut numbers = transaction.open_table(NUMBERS)?;
         let held = numbers.get("revision")?.map_or(0, |number| number.value());
         if held != from {
             return Ok(Err(StoreError::Conflict { held, from }));
         }
-        numbers.insert("revision", from + 1)?;
+        numbers.insert("revision", to)?;
         let mut records = transaction.open_table(RECORDS)?;
         for write in writes {
             match write {
@@ -193,16 +214,11 @@ fn commit(database: &Database, from: u64, writes: &[Write]) -> Result<Result<u64
         }
     }
     transaction.commit()?;
-    Ok(Ok(from + 1))
+    Ok(Ok(to))
 }
 
 /// A crash at any point leaves the old or the new file at `path`. Both stay locked throughout.
 fn rewrite(path: &Path, loaded: Loaded, writes: &[Write]) -> Result<Database, redb::Error> {
-    let beside = path.with_extension("new");
-    let file = std::fs::OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&beside)?;
-    file.set_permissions(std::fs::metadata(path)?.permissions())?;
-    let database = Database::builder().set_cache_size(CACHE_BYTES).create_file(file)?;
-    initialise(&database)?;
     let mut all: std::collections::BTreeMap<String, Vec<u8>> = loaded.records.into_iter().collect();
     for write in writes {
         match write {
@@ -210,10 +226,27 @@ fn rewrite(path: &Path, loaded: Loaded, writes: &[Write]) -> Result<Database, re
             Write::Delete(key) => all.remove(key),
         };
     }
-    let transaction = database.begin_write()?;
-    transaction.open_table(NUMBERS)?.insert("revision", loaded.revision)?;
+    replace(path, loaded.revision, all.iter())
+}
+
+fn replace<'a>(
+    path: &Path,
+    revision: u64,
+    all: impl Iterator<Item = (&'a String, &'a Vec<u8>)>,
+) -> Result<Database, redb::Error> {
+    let beside = path.with_extension("new");
+    let file =
+        std::fs::OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
+    if let Ok(previous) = std::fs::metadata(path) {
+        file.set_permissions(previous.permissions())?;
+    }
+    let database = Database::builder().set_cache_size(CACHE_BYTES).create_file(file)?;
+    let transaction = begin_write(&database)?;
+    for (name, number) in [("format", FORMAT), ("revision", revision)] {
+        transaction.open_table(NUMBERS)?.insert(name, number)?;
+    }
     let mut records = transaction.open_table(RECORDS)?;
-    for (key, value) in &all {
+    for (key, value) in all {
         records.insert(key.as_str(), value.as_slice())?;
     }
     drop(records);
@@ -229,8 +262,12 @@ fn damaged(path: &Path, why: impl ToString) -> StoreError {
 
 fn explain(path: &Path, error: redb::Error) -> StoreError {
     match error {
+        // redb's wording for a checksum mismatch.
+        redb::Error::Corrupted(why) if why.starts_with("Primary is corrupted") => {
+            damaged(path, "a checksum does not match")
+        }
         redb::Error::Corrupted(why) => damaged(path, why),
-        redb::Error::Io(io) if io.kind() == std::io::ErrorKind::StorageFull => StoreError::Full(path.into()),
+        redb::Error::Io(io) if io.kind() == ErrorKind::StorageFull => StoreError::Full(path.into()),
         other => StoreError::Io { path: path.into(), why: other.to_string() },
     }
 }

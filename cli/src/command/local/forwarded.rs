@@ -20,8 +20,27 @@ pub struct Forwarded<T> {
 impl<T> Forwarded<T> {
     /// The words of all flags except those whose long name is in `replaced`.
     pub fn words_except(&self, replaced: &[&str]) -> Vec<OsString> {
-        let kept = self.flags.iter().filter(|(long, _)| !replaced.contains(&long.as_str()));
+        self.words_where(|long| !replaced.contains(&long))
+    }
+
+    /// The words of the flags whose long name passes the test.
+    pub fn words_where(&self, is_kept: impl Fn(&str) -> bool) -> Vec<OsString> {
+        let kept = self.flags.iter().filter(|(long, _)| is_kept(long));
         kept.flat_map(|(_, words)| words.iter().cloned()).collect()
+    }
+
+    /// The long names of the flags that were given.
+    pub fn names(&self) -> Vec<&str> {
+        self.flags.iter().map(|(long, _)| long.as_str()).collect()
+    }
+}
+
+impl<T: clap::Args> Forwarded<T> {
+    /// Parses words that were stored or forwarded. The error is one line.
+    pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Self, String> {
+        let command = T::augment_args(Command::new("forwarded").no_binary_name(true).disable_help_flag(true));
+        let parsed = command.try_get_matches_from(words).and_then(|matches| Self::from_arg_matches(&matches));
+        parsed.map_err(|error| error.to_string().lines().next().unwrap_or_default().replace("error: ", ""))
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ipnetwork::Ipv4Network;
 use remuda_agent::{AssignmentSource, facts};
+use remuda_orchestrator::backup::snapshots::Schedule;
 use remuda_orchestrator::pki::names::{self, InvalidName};
 use remuda_orchestrator::server::{NetworkOptions, Pools};
 use remuda_orchestrator::{Ipv6Prefix, Ready, ServerOptions};
@@ -66,12 +67,18 @@ pub struct Args {
     /// Time after which containers are rescheduled from a host whose agent is down but whose kernel still responds
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = quantity::duration)]
     control_lost_timeout: Duration,
+    /// Time between snapshots of the fleet's state, in the subdirectory `snapshots`; 0 turns them off
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = quantity::duration)]
+    snapshot_interval: Duration,
+    /// Number of snapshots to keep
+    #[arg(long, value_name = "N", default_value_t = Schedule::default().keep)]
+    snapshot_keep: usize,
     /// Log filter in RUST_LOG syntax, for example `debug` [default: info]
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
 }
 
-pub fn run(args: Args) -> Outcome {
+pub fn run(args: Forwarded<Args>) -> Outcome {
     logging::start(args.log.as_deref());
     let program = std::env::current_exe().cannot("find the path of this executable")?;
     let advertise = args.advertise()?;
@@ -81,7 +88,7 @@ pub fn run(args: Args) -> Outcome {
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-async fn serve(args: Args, program: PathBuf, advertise: Ipv4Addr) -> Result<(), Failure> {
+async fn serve(args: Forwarded<Args>, program: PathBuf, advertise: Ipv4Addr) -> Result<(), Failure> {
     let (tell, ready) = oneshot::channel();
     let options = ServerOptions {
         listen: args.listen,
@@ -89,6 +96,8 @@ async fn serve(args: Args, program: PathBuf, advertise: Ipv4Addr) -> Result<(), 
         ipv6_prefix: args.ipv6_prefix,
         control_lost_timeout: args.control_lost_timeout,
         tls_names: args.tls_names.clone(),
+        snapshots: args.snapshots(),
+        arguments: args.words_except(&["data-dir"]).iter().map(|word| word.to_string_lossy().into_owned()).collect(),
         ready: Some(tell),
         ..ServerOptions::new(args.data_dir.clone(), advertise)
     };
@@ -154,6 +163,10 @@ impl Args {
         let options = self.host.options(self.data_dir.clone(), source)?;
         let uplinks = facts::uplinks(&options).map_err(Failure::new)?;
         Ok(uplinks.underlay_ip)
+    }
+
+    pub fn snapshots(&self) -> Schedule {
+        Schedule { interval: self.snapshot_interval, keep: self.snapshot_keep }
     }
 
     /// The network flags, with the networks that this host has now.

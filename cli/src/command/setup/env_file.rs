@@ -26,7 +26,7 @@ pub fn render(variables: &[(&str, &OsStr)], options_variable: &str, options: &[O
 pub fn write(file: &Path, text: &str, changes: &mut Changes) -> Result<(), Failure> {
     if file.exists() {
         let old = std::fs::read(file).cannot(format!("read {}", file.display()))?;
-        if !old.starts_with(HEADER.as_bytes()) {
+        if !old.starts_with(HEADER.as_bytes()) && old != text.as_bytes() {
             let backup = file.with_extension("env.bak");
             changes.write(&backup, &old, 0o600)?;
             eprintln!("Saved the previous {} as {}", file.display(), backup.display());
@@ -39,6 +39,29 @@ pub fn write(file: &Path, text: &str, changes: &mut Changes) -> Result<(), Failu
 pub fn has_flag(text: &str, flag: &str) -> bool {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));
     lines.flat_map(|line| line.split([' ', '\t', '"', '\'', '='])).any(|word| word == flag)
+}
+
+/// The list of arguments in `variable`, if the file sets it.
+pub fn options(text: &str, variable: &str) -> Option<Vec<OsString>> {
+    let text = text.replace("\\\n", "");
+    let value = text.lines().rev().find_map(|line| line.trim_start().strip_prefix(variable)?.strip_prefix('='))?;
+    Some(split(&split(value).join(" ")).into_iter().map(OsString::from).collect())
+}
+
+/// Splits at white space, and removes one level of quotes and backslashes.
+fn split(text: &str) -> Vec<String> {
+    let (mut words, mut word, mut quote, mut chars) = (Vec::new(), None::<String>, None, text.chars());
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => word.get_or_insert_default().extend(chars.next()),
+            _ if quote == Some(c) => quote = None,
+            '"' | '\'' if quote.is_none() => (quote, word) = (Some(c), word.take().or(Some(String::new()))),
+            _ if quote.is_none() && c.is_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(c),
+        }
+    }
+    words.extend(word);
+    words
 }
 
 fn printable(value: &OsStr) -> Result<&str, Failure> {
@@ -78,6 +101,14 @@ mod tests {
         assert_eq!(options(&["a b", ""]).unwrap(), r#"OPTIONS="'a b' ''""#);
         assert_eq!(options(&[r#"it's "x""#]).unwrap(), r#"OPTIONS="'it\\'s \"x\"'""#);
         assert_eq!(options(&[r"a\b", "$HOME`%n"]).unwrap(), r#"OPTIONS="'a\\\\b' \$HOME\`%n""#);
+    }
+
+    #[test]
+    fn options_are_read_back_as_they_were_written() {
+        let words = ["--label", "a b", "", r#"it's "x""#, r"a\b", "$HOME`%n"].map(OsString::from);
+        assert_eq!(super::options(&render(&[], "OPTIONS", &words).unwrap(), "OPTIONS").unwrap(), words);
+        assert_eq!(super::options("#OPTIONS=a\nOPTIONS=--name \\\n h1\n", "OPTIONS").unwrap(), ["--name", "h1"]);
+        assert_eq!(super::options("OPTIONS_OLD=a\n", "OPTIONS"), None);
     }
 
     #[test]

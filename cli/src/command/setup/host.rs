@@ -37,9 +37,14 @@ impl SetupArgs {
         if self.skip_checks {
             return Ok(Vec::new());
         }
-        eprintln!("Checking this host");
-        decide::host_checks(&judge(&look::look(options, pools).await))
+        check(options, pools).await
     }
+}
+
+/// Runs the host checks and returns their warnings.
+pub async fn check(options: &AgentOptions, pools: &[Ipv4Network]) -> Result<Vec<String>, Failure> {
+    eprintln!("Checking this host");
+    decide::host_checks(&judge(&look::look(options, pools).await))
 }
 
 pub fn print_warnings(warnings: &[String]) {
@@ -55,7 +60,7 @@ pub fn lock(command: &str, role: &str) -> Result<UnixListener, Failure> {
     decide::platform(command, role, nix::unistd::geteuid().is_root(), systemd::is_running())?;
     match SocketAddr::from_abstract_name("remuda-setup").and_then(|name| UnixListener::bind_addr(&name)) {
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            Err(Failure::new("another `remuda init` or `remuda join` is running on this host")
+            Err(Failure::new("another `remuda init`, `remuda join` or `remuda restore` is running on this host")
                 .advice("wait until it has finished"))
         }
         result => result.cannot("lock this host for the setup"),

@@ -34,6 +34,7 @@ pub const EXAMPLES: &str = "Examples:
 The command checks the host, stores the flags in /etc/remuda/server.env, enables and starts
 remuda-server.service, and waits until the host is ready. If it is interrupted, run it again.";
 
+pub(super) const OPTIONS_VARIABLE: &str = "REMUDA_SERVER_OPTIONS";
 /// The printed token is good for the hosts of a first fleet, like the one that `remuda server` prints.
 const TOKEN_USES: u32 = 100;
 const TOKEN_TTL: Duration = Duration::from_secs(15 * 60);
@@ -56,9 +57,10 @@ pub async fn run(args: Args) -> Outcome {
     let pools = server.network().first_pools().map_err(Failure::usage)?;
     let pools = [pools.overlay, pools.vip].concat();
     let record = args.record(&data_dir, &options.name, &pools);
+    server.snapshots().check().map_err(|why| Failure::usage(why.to_string()))?;
     let installation = host::installation(Some(&data_dir), &agent_dir)?;
     let start = decide::init(&installation, &record)?;
-    let env = args.env(&data_dir, &options)?;
+    let env = env(server, &data_dir, &options)?;
     let warnings = if server.no_agent { Vec::new() } else { args.setup.check(&options, &pools).await? };
     let advertise = server.advertise()?;
     check_addresses(server, advertise, installation.server_unit.is_active)?;
@@ -105,20 +107,25 @@ impl Args {
             is_complete: false,
         }
     }
-
-    fn env(&self, data_dir: &Path, options: &AgentOptions) -> Result<String, Failure> {
-        let mut words = self.server.words_except(&["data-dir"]);
-        if data_dir != Path::new(DEFAULT_DATA_DIR) {
-            words.extend(flag("data-dir", data_dir));
-        }
-        words.extend(host::docker_flag(&self.server.host, options));
-        // The package's scripts use this variable to find the agent.
-        let variables = [("REMUDA_AGENT_DATA_DIR", options.data_dir.as_os_str())];
-        env_file::render(&variables, "REMUDA_SERVER_OPTIONS", &words)
-    }
 }
 
-fn check_addresses(server: &server::Args, advertise: Ipv4Addr, is_running: bool) -> Result<(), Failure> {
+/// The text of the server unit's environment file.
+pub(super) fn env(
+    server: &Forwarded<server::Args>,
+    data_dir: &Path,
+    options: &AgentOptions,
+) -> Result<String, Failure> {
+    let mut words = server.words_except(&["data-dir"]);
+    if data_dir != Path::new(DEFAULT_DATA_DIR) {
+        words.extend(flag("data-dir", data_dir));
+    }
+    words.extend(host::docker_flag(&server.host, options));
+    // The package's scripts use this variable to find the agent.
+    let variables = [("REMUDA_AGENT_DATA_DIR", options.data_dir.as_os_str())];
+    env_file::render(&variables, OPTIONS_VARIABLE, &words)
+}
+
+pub(super) fn check_addresses(server: &server::Args, advertise: Ipv4Addr, is_running: bool) -> Result<(), Failure> {
     let listen = server.listen;
     if advertise.is_loopback() && !server.no_agent {
         return Err(Failure::usage(format!("other hosts cannot reach the loopback address {advertise}"))
@@ -196,7 +203,7 @@ mod tests {
         let args =
             parse("init --name h1 --docker none --port-rate 5 --no-agent --data-dir d --skip-checks --timeout 1s");
         let options = args.server.host.options("/d".into(), AssignmentSource::File("/d".into())).unwrap();
-        let env = args.env(Path::new("/srv/my data"), &options).unwrap();
+        let env = env(&args.server, Path::new("/srv/my data"), &options).unwrap();
         let expected = "\"--name h1 --docker none --port-rate 5 --no-agent --data-dir '/srv/my data'\"\n";
         assert!(env.ends_with(&format!("\nREMUDA_SERVER_OPTIONS={expected}")), "{env}");
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::extract::State;
 use axum::response::IntoResponse;
@@ -48,6 +49,13 @@ const PATH_MTU: Metric = Metric::gauge(
     &[],
     "The smallest discovered path MTU that limits an environment, in bytes. It is 0 if there is none.",
 );
+const SNAPSHOT_TIME: Metric = Metric::gauge(
+    "remuda_snapshot_last_success_timestamp_seconds",
+    &[],
+    "Unix time of the newest scheduled snapshot. It is 0 if there is none.",
+);
+const SNAPSHOT_FAILURES: Metric =
+    Metric::counter("remuda_snapshot_failures_total", &[], "Number of scheduled snapshots that could not be written.");
 
 /// Read Prometheus metrics
 ///
@@ -69,6 +77,8 @@ pub async fn read(State(environments): State<Arc<Environments>>) -> impl IntoRes
     let count = |cause: Cause| conditions().filter(|condition| condition.kind == cause.condition_kind()).count() as u64;
     scrape.family(&TUNNEL_FAULTS, Cause::ALL.map(|cause| ([cause.name()], count(cause))));
     scrape.single(&PATH_MTU, states.iter().filter_map(|state| state.fleet.path_mtu).min().map_or(0, u64::from));
+    scrape.single(&SNAPSHOT_TIME, environments.backups.snapshot_ms.load(Ordering::Relaxed) / 1000);
+    scrape.single(&SNAPSHOT_FAILURES, environments.backups.snapshot_failures.load(Ordering::Relaxed));
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], scrape.encode())
 }
 
@@ -88,8 +98,11 @@ mod tests {
     #[test]
     fn the_reference_lists_every_server_metric() {
         let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
-        let metrics: Vec<Metric> =
-            TOTALS.iter().map(|(metric, _)| *metric).chain([HOSTS, CONTAINERS, TUNNEL_FAULTS, PATH_MTU]).collect();
+        let metrics: Vec<Metric> = TOTALS
+            .iter()
+            .map(|(metric, _)| *metric)
+            .chain([HOSTS, CONTAINERS, TUNNEL_FAULTS, PATH_MTU, SNAPSHOT_TIME, SNAPSHOT_FAILURES])
+            .collect();
         assert_eq!(remuda_sys::metrics::reference::check_page(&page, "server", &metrics), Ok(()));
     }
 }

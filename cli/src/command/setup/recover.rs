@@ -1,0 +1,136 @@
+//! `remuda recover`: repairs that root runs on the server's host.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use remuda_orchestrator::data_dir::ADMIN_KEY_FILE;
+use remuda_orchestrator::recover::{self, KeyValid, LostKey};
+
+use crate::client::connection::LocalServer;
+use crate::command::local::server::AGENT_DIR;
+use crate::command::local::supervisor::JOINED_FILE;
+use crate::common::failure::{Context, Failure, Outcome};
+use crate::output::confirm::{Confirm, Impact};
+use crate::output::listing::outln;
+
+pub const EXAMPLES: &str = "Examples:
+  sudo remuda recover admin-key      all administrator keys are lost
+  sudo remuda recover secrets-key    secrets.key is lost, and there is no backup
+  sudo remuda recover new-fleet      state.redb is lost or damaged, and there is no backup
+
+Run these commands on the server's host. If you have a backup or a snapshot, `remuda restore` loses less.";
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Create a new administrator key in admin.key; the server may be running
+    #[command(after_help = "Examples:
+  sudo remuda recover admin-key
+  sudo remuda recover admin-key --data-dir /srv/remuda
+
+Existing keys stay valid until you revoke them with `remuda key rm`.")]
+    AdminKey(Directory),
+    /// Continue without a lost secrets.key, giving up the stored secrets, configs and registry passwords
+    #[command(after_help = "Examples:
+  sudo remuda recover secrets-key
+
+The server must be stopped. Only environments whose key is missing, damaged or wrong are changed.")]
+    SecretsKey(Confirmed),
+    /// Move the server's files aside, so that its next start creates a new, empty fleet
+    #[command(after_help = "Examples:
+  sudo remuda recover new-fleet
+
+The server must be stopped. No file is deleted. Every host must leave and join again, which stops its containers.")]
+    NewFleet(Confirmed),
+}
+
+#[derive(clap::Args)]
+pub struct Directory {
+    /// The server's data directory [default: the one that `remuda init` set up, or /var/lib/remuda]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
+
+#[derive(clap::Args)]
+pub struct Confirmed {
+    #[command(flatten)]
+    directory: Directory,
+    #[command(flatten)]
+    confirm: Confirm,
+}
+
+impl Directory {
+    fn path(self) -> PathBuf {
+        self.data_dir.unwrap_or_else(|| LocalServer::find().data_dir)
+    }
+}
+
+pub fn run(command: Command) -> Outcome {
+    match command {
+        Command::AdminKey(directory) => admin_key(&directory.path())?,
+        Command::SecretsKey(args) => secrets_key(&args.directory.path(), args.confirm)?,
+        Command::NewFleet(args) => new_fleet(&args.directory.path(), args.confirm)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Without a terminal, a repair that loses data needs `--yes`.
+fn require_consent(confirm: Confirm, impact: Impact, question: &str) -> Result<(), Failure> {
+    let is_destructive = impact.is_destructive;
+    let was_asked = confirm.check(Ok(impact), question)?;
+    if is_destructive && !was_asked && !confirm.yes {
+        return Err(Failure::usage("there is no terminal to confirm this, so nothing was changed").advice("add --yes"));
+    }
+    Ok(())
+}
+
+fn admin_key(data_dir: &Path) -> Result<(), Failure> {
+    let path = data_dir.join(ADMIN_KEY_FILE);
+    match recover::admin_key(data_dir).cannot("create an administrator key")? {
+        KeyValid::Now => outln!("Created an administrator key in {}.", path.display())?,
+        KeyValid::AtNextStart => {
+            outln!("Created an administrator key. The server writes it to {} when you start it.", path.display())?;
+        }
+    }
+    outln!("Existing keys stay valid: `remuda key ls` lists them, and `remuda key rm NAME` revokes one.")
+}
+
+fn secrets_key(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
+    let ask = |lost: &[LostKey]| {
+        let line = |key: &LostKey| match &key.unreadable {
+            Some(names) => format!("Environment {} loses {names}", key.environment),
+            None => format!("Environment {} has no encrypted data and loses nothing", key.environment),
+        };
+        let is_destructive = lost.iter().any(|key| key.unreadable.is_some());
+        let impact = Impact { lines: lost.iter().map(line).collect(), is_destructive };
+        let answer = require_consent(confirm, impact, "Continue without the original key?");
+        answer.map_err(|failure| std::io::Error::other(failure.to_string()).into())
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().build().cannot("start")?;
+    if runtime.block_on(recover::secrets_key(data_dir, ask)).cannot("replace the secrets key")?.is_empty() {
+        return outln!("Every environment has a working secrets key; nothing was changed.");
+    }
+    outln!("The server can start again, and running containers are not affected.")?;
+    outln!(
+        "Run `remuda up` for each stack that has secrets or configs, remove and recreate the others, and log in to registries again."
+    )
+}
+
+fn new_fleet(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
+    let lines = vec![
+        "The new fleet has no stacks, secrets, API keys or hosts.".to_owned(),
+        "Every host must leave and join again, which stops its containers.".to_owned(),
+    ];
+    require_consent(confirm, Impact { lines, is_destructive: true }, "Give up the existing fleet?")?;
+    let Some(previous) = recover::new_fleet(data_dir).cannot("move the server's files aside")? else {
+        return outln!("{} contains no server files; nothing was changed.", data_dir.display());
+    };
+    outln!("Moved the server's files to {}. Its next start creates a new fleet.", previous.display())?;
+    let agent_dir = data_dir.join(AGENT_DIR);
+    if agent_dir.join(JOINED_FILE).exists() {
+        outln!(
+            "Before that, remove this host from the old fleet: remuda leave --force --data-dir {}",
+            agent_dir.display()
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,24 @@
+//! What a running server tracks about its backups.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use tokio::sync::Semaphore;
+
+/// Each download holds a copy of the state in memory.
+pub const DOWNLOADS_MAX: usize = 4;
+
+pub struct Status {
+    /// One permit for each download in progress.
+    pub downloads: Arc<Semaphore>,
+    /// Unix time of the newest snapshot, or 0.
+    pub snapshot_ms: AtomicU64,
+    pub snapshot_failures: AtomicU64,
+}
+
+impl Default for Status {
+    fn default() -> Self {
+        let downloads = Arc::new(Semaphore::new(DOWNLOADS_MAX));
+        Status { downloads, snapshot_ms: AtomicU64::new(0), snapshot_failures: AtomicU64::new(0) }
+    }
+}
