@@ -30,7 +30,7 @@ use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
 use crate::source::{Assignments, file, stored, stream};
 use crate::upkeep::{flows, network, pins, private_network, ways};
-use crate::{admin, external_dns, images, peers, permits, preflight, see, telemetry};
+use crate::{admin, external_dns, images, leftovers, peers, permits, preflight, see, telemetry};
 
 /// Requests come from people, one at a time.
 const REQUESTS_MAX: usize = 8;
@@ -159,6 +159,8 @@ async fn parts(
     zone: Zone,
 ) -> anyhow::Result<Parts> {
     let Host { options, uplinks, engine } = host;
+    let removed = leftovers::remove_at_start(&options.data_dir, engine.as_ref(), (fleet.clone(), node_id), &problems);
+    removed.await.context("remove the state of this host's previous identity")?;
     let kernel = KernelOptions {
         node_id,
         uplinks: uplinks.names.clone(),

@@ -19,6 +19,7 @@ mod handles;
 pub mod health;
 pub mod hollow;
 mod images;
+pub mod leftovers;
 pub mod link;
 pub mod names;
 mod orders;

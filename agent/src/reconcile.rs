@@ -1,6 +1,7 @@
 //! The one loop: desired, observe, plan, do, until nothing is left; then wait for the next reason to look.
 
 mod breaks;
+mod disconnected;
 mod ended;
 mod failures;
 mod parts;
@@ -25,6 +26,7 @@ use crate::plan::{Differences, History};
 use crate::source::Assignments;
 use crate::told::Told;
 use breaks::Breaks;
+use disconnected::Disconnected;
 use ended::EndedContainers;
 use failures::Failures;
 use progress::Progress;
@@ -51,6 +53,7 @@ pub struct Reconciler {
     history: History,
     ended: EndedContainers,
     failures: Failures,
+    disconnected: Disconnected,
     current: Current,
     breaks: Breaks,
     /// For news that only a glance has seen.
@@ -126,6 +129,7 @@ impl Reconciler {
                 history,
                 ended,
                 failures,
+                disconnected: Disconnected::default(),
                 current,
                 breaks,
                 is_round_owed,

@@ -21,6 +21,7 @@ mod firewall;
 mod host;
 mod interfaces;
 mod lb;
+pub mod leftovers;
 pub mod live;
 pub mod names;
 pub mod netlink;

@@ -11,6 +11,7 @@ mod exit;
 mod hosts;
 mod interface;
 mod log;
+mod ownership;
 mod past_logs;
 pub mod process;
 
@@ -29,6 +30,7 @@ pub use self::exec::{ExecInput, ExecOutput, ExecSession, NotStarted};
 pub use self::interface::RuntimeError;
 use self::interface::{Changes, Command, Runtime};
 pub use self::log::{LogChunk, Stream};
+pub use self::ownership::{Attachment, Probe};
 use self::past_logs::{Key, PastLogs};
 use self::process::ProcessRuntime;
 

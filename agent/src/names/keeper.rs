@@ -21,7 +21,7 @@ use remuda_dns::server::StartError;
 use remuda_sys::descriptor::{receive, send};
 
 /// In the agent's data directory.
-const SOCKET: &str = "names.sock";
+pub(crate) const SOCKET: &str = "names.sock";
 /// What agents say; the answer is the same byte.
 const WHAT_IS_THERE: u8 = b'?';
 const KEEP_THESE: u8 = b'!';

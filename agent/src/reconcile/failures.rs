@@ -17,6 +17,39 @@ struct Failure {
     next_ms: u64,
     unit: Option<String>,
     error: String,
+    kind: Kind,
+}
+
+/// The steps that a container needs before it can run, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Host,
+    Create,
+    Plug,
+    Start,
+    Other,
+}
+
+impl Kind {
+    fn of(action: &Action) -> Kind {
+        match action {
+            Action::SetHost(_) => Kind::Host,
+            Action::CreateUnit(_) => Kind::Create,
+            Action::PlugEndpoint(_) => Kind::Plug,
+            Action::StartUnit(_) => Kind::Start,
+            _ => Kind::Other,
+        }
+    }
+}
+
+/// For each container, the failed step whose retry the later steps wait for.
+pub struct Blocked(BTreeMap<String, Kind>);
+
+impl Blocked {
+    pub fn contains(&self, action: &Action) -> bool {
+        let (kind, failed) = (Kind::of(action), action.unit().and_then(|unit| self.0.get(unit)));
+        failed.is_some_and(|failed| *failed < kind && kind <= Kind::Start)
+    }
 }
 
 impl Failures {
@@ -39,6 +72,28 @@ impl Failures {
             || self.steps.get(&action.to_string()).is_none_or(|failure| is_due(failure.next_ms, now_ms))
     }
 
+    /// The steps that must wait, because an earlier step of their container is not due for its retry. Their own
+    /// failures are forgotten, so that the container reports the first cause.
+    pub fn block(&mut self, actions: &[Action], now_ms: u64, problems: &Problems) -> Blocked {
+        let mut blocked = Blocked(BTreeMap::new());
+        for failure in self.steps.values().filter(|failure| !is_due(failure.next_ms, now_ms)) {
+            if let Some(unit) = &failure.unit {
+                let first = blocked.0.entry(unit.clone()).or_insert(failure.kind);
+                *first = failure.kind.min(*first);
+            }
+        }
+        actions.iter().filter(|action| blocked.contains(action)).for_each(|action| self.done(action, problems));
+        blocked
+    }
+
+    /// Why containers could not be connected, by name. If the host's own setup failed, that is the cause.
+    pub fn of_network(&self) -> BTreeMap<String, String> {
+        let of_kind = |kind| self.steps.values().filter(move |failure| failure.kind == kind);
+        let host = of_kind(Kind::Host).next();
+        let cause = |failure: &Failure| Some((failure.unit.clone()?, host.unwrap_or(failure).error.clone()));
+        of_kind(Kind::Plug).filter_map(cause).collect()
+    }
+
     /// The earliest next try of any step.
     pub fn next_ms(&self) -> Option<u64> {
         self.steps.values().map(|failure| failure.next_ms).min()
@@ -55,7 +110,8 @@ impl Failures {
         }
         let count = held.map_or(1, |failure| failure.count.saturating_add(1));
         let next_ms = now_ms.saturating_add(wait_ms(count.saturating_add(1)));
-        self.steps.insert(step, Failure { count, next_ms, unit: action.unit().map(str::to_owned), error });
+        let (unit, kind) = (action.unit().map(str::to_owned), Kind::of(action));
+        self.steps.insert(step, Failure { count, next_ms, unit, error, kind });
     }
 
     pub fn done(&mut self, action: &Action, problems: &Problems) {
@@ -89,6 +145,23 @@ fn is_told_by_its_container(action: &Action) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_container_is_not_started_while_its_failed_network_setup_waits_for_a_retry() {
+        let desired = crate::desired::desired(&crate::desired::fixtures::two_hosts(), &[]).expect("valid");
+        let plug = Action::PlugEndpoint(desired.units["shop-web-1"].plug.clone().expect("on the overlay"));
+        let plan = [plug, Action::StartUnit("shop-web-1".into()), Action::StartUnit("shop-db-1".into())];
+        let (mut failures, problems) = (Failures::default(), Problems::default());
+        failures.failed(&plan[1], "no such program".into(), 0, &problems);
+        failures.failed(&plan[0], "no space left".into(), 1000, &problems);
+        let blocked = failures.block(&plan, 1099, &problems);
+        assert_eq!(plan.each_ref().map(|action| blocked.contains(action)), [false, true, false]);
+        assert_eq!(failures.next_ms(), Some(1100), "the loop does not wake for a blocked step");
+        assert!(!failures.block(&plan, 1100, &problems).contains(&plan[1]));
+        assert_eq!(failures.of_network()["shop-web-1"], "no space left");
+        failures.failed(&Action::SetHost(desired.host.clone()), "nft is missing".into(), 1100, &problems);
+        assert_eq!(failures.of_network()["shop-web-1"], "nft is missing");
+    }
 
     #[test]
     fn a_failing_step_is_tried_again_later_and_later_and_forgotten_when_done_or_unplanned() {

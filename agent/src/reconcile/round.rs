@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use remuda_sys::clock::now_ms;
 
+use super::disconnected::Disconnected;
 use super::{Look, Reconciler};
 use crate::action::Action;
 use crate::desired::Desired;
@@ -41,7 +42,8 @@ impl Reconciler {
         let (whole, lapses_in_ms) = permits::permitted(self.parts.permits.as_ref(), &told);
         let Found { observed, unlisted, plan, at_ms } = self.look(look, &whole).await?;
         self.failures.keep_planned(&plan.actions, &self.parts.problems);
-        let is_due = plan.actions.iter().any(|action| self.failures.is_due(action, at_ms));
+        let blocked = self.failures.block(&plan.actions, at_ms, &self.parts.problems);
+        let is_due = plan.actions.iter().any(|action| self.failures.is_due(action, at_ms) && !blocked.contains(action));
         self.current.progress.note(&whole, &observed, &plan, is_due);
         self.show(&told, &whole, observed, &plan);
         if !is_due {
@@ -50,7 +52,7 @@ impl Reconciler {
             return Ok(Round::Settled(again_ms));
         }
         let mut due = plan.actions;
-        due.retain(|action| self.failures.is_due(action, at_ms));
+        due.retain(|action| self.failures.is_due(action, at_ms) && !blocked.contains(action));
         let of_units = due.split_off(due.iter().rposition(|action| action.unit().is_none()).map_or(0, |last| last + 1));
         self.forward(&due, &unlisted).await;
         self.tend_units(&of_units, &whole).await;
@@ -82,7 +84,9 @@ impl Reconciler {
         let mut units = self.parts.runtimes.observe().await;
         self.ended.restore(whole, &mut units);
         join(&mut units, &self.parts.health.borrow());
-        let unlisted = whole.unlisted(&units);
+        let is_plugged = |name: &str| units.get(name).is_some_and(|unit| self.parts.runtimes.is_plugged(unit));
+        self.disconnected = Disconnected::find(self.failures.of_network(), whole, is_plugged);
+        let unlisted = self.disconnected.unlisted(whole, &units);
         self.parts.freshness.looked(&unlisted, since);
         let desired = whole.without(&unlisted, &units);
         let mut observed = self.observe(look, whole, units, &unlisted).await?;

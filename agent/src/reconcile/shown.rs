@@ -29,6 +29,7 @@ impl Reconciler {
     /// `desired` is what is done of what was `told`: units without a permit stop.
     pub(super) fn show(&self, told: &Arc<Desired>, desired: &Desired, observed: Observed, plan: &Plan) {
         let mut containers = statuses(desired, &observed.units, &self.failures.by_unit(), &self.history);
+        self.disconnected.explain(&mut containers);
         permits::explain(&mut containers, told, desired);
         let shown = Shown {
             generation: self.generation(),

@@ -77,7 +77,7 @@ async fn everything_wrong_with_a_stack_is_told_at_once() {
         "a": {"image": "nginx"},
         "b": {"command": ["x"], "depends_on": {"c": "service_started", "nobody": "service_started"}},
         "c": {"command": ["x"], "depends_on": {"b": "service_started"}},
-        "d": {"command": ["x"], "ports": [{"target": 0}, {"target": 80, "published": 22}, {"target": 80, "published": 61000},
+        "d": {"command": ["x"], "ports": [{"target": 0}, {"target": 80, "published": 22}, {"target": 80, "published": 8444},
             {"target": 80, "published": 8080}, {"target": 80, "published": 9100}, {"target": 80, "published": 81}]},
         "e": {"command": ["x"], "ports": [{"target": 80, "published": 81}], "networks": {"front": {}}},
         "f": {"command": ["x"], "network_mode": "none", "ports": [{"target": 80, "published": 82}]},

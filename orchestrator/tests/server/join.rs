@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{Fleet, Identity, csr, facts};
+use crate::common::{Fleet, Identity, client, csr, facts, unary};
 use remuda_api::link::*;
 use remuda_api::resource::{Event, TokenCreated};
 use serde_json::json;
@@ -34,6 +34,24 @@ async fn expired_used_up_truncated_and_foreign_tokens_are_refused_by_name_and_au
     assert_eq!(events.iter().filter(|event| event.kind == "refused").count(), 4);
     let text = serde_json::to_string(&events).expect("text");
     assert!(!text.contains(whole.rsplit('.').next().expect("a secret")), "no secret in the events");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_whose_reply_was_lost_is_repeated_without_another_use_of_the_token() {
+    let fleet = Fleet::start().await;
+    let (_, made) = fleet.api.send("POST", "/v1/tokens", Some(json!({"uses": 1}))).await;
+    let token = made["token"].as_str().expect("a token");
+    let request = JoinRequest {
+        token_secret: token.rsplit('.').next().expect("a secret").to_owned(),
+        csr_pem: csr(&rcgen::KeyPair::generate().expect("a key")),
+        facts: Some(facts()),
+    };
+    let mut link = client(fleet.address(), &fleet.ca(), None).await.expect("TLS");
+    let first: Credentials = unary(&mut link, "Join", request.clone()).await.expect("joins");
+    let again: Credentials = unary(&mut link, "Join", request).await.expect("the same key is accepted");
+    assert_eq!((again.node_id, fleet.api.hosts().await.len()), (first.node_id, 1));
+    let other_key = fleet.join(token, facts()).await.err().expect("rejected");
+    assert!(other_key.message().contains("used up"), "{other_key}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

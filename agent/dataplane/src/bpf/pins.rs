@@ -24,9 +24,16 @@ pub(crate) struct Pins {
 
 impl Pins {
     pub(crate) fn of_node(node_id: u16) -> Pins {
+        Pins { root: Pins::parent().join(node_id.to_string()) }
+    }
+    /// The nodes that have pins.
+    pub(crate) fn node_ids() -> Vec<u16> {
+        let entries = fs::read_dir(Pins::parent()).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+    }
+    fn parent() -> PathBuf {
         // Fleets that share one kernel (labs, tests) number their nodes alike and must not share pins.
-        let root = std::env::var_os("REMUDA_BPF_ROOT").unwrap_or_else(|| PIN_ROOT.into());
-        Pins { root: Path::new(&root).join(node_id.to_string()) }
+        std::env::var_os("REMUDA_BPF_ROOT").unwrap_or_else(|| PIN_ROOT.into()).into()
     }
     pub(crate) fn map(&self, name: &str) -> PathBuf {
         self.root.join(PIN_MAPS).join(name)

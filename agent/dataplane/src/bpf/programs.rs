@@ -8,6 +8,7 @@ mod filter_query;
 mod memory;
 mod probe;
 mod socket_hooks;
+pub(crate) mod uplink_filters;
 pub(crate) mod variants;
 
 use std::fs;

@@ -129,9 +129,11 @@ pub(crate) fn note_namespace(record: &mut Record, ip: Ipv4Addr, cookie: u64, pat
     record.save()
 }
 
-pub(crate) fn forget_namespace(record: &mut Record, ip: Ipv4Addr) -> Result<(), KernelError> {
-    match record.namespaces.remove(&ip) {
-        Some(_) => record.save(),
-        None => Ok(()),
+/// A full disk must not prevent a removal. An entry that stays in the file is harmless, because its cookie is checked.
+pub(crate) fn forget_namespace(record: &mut Record, ip: Ipv4Addr) {
+    if record.namespaces.remove(&ip).is_some()
+        && let Err(error) = record.save()
+    {
+        tracing::debug!(%error, "the namespace of {ip} stays in the record");
     }
 }

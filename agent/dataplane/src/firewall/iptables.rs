@@ -65,6 +65,19 @@ pub(crate) fn delete_docker_rules() {
     FORWARD_RULES.iter().for_each(|rule| delete(&format!("iptables {DOCKER_CHAIN} {rule}")));
 }
 
+/// Deletes every rule that [`admit`] can add.
+pub(super) fn delete_all() {
+    let known = [("INPUT", &INPUT_RULES[..]), ("FORWARD", &FORWARD_RULES), (DOCKER_CHAIN, &FORWARD_RULES)];
+    for program in ["iptables", "ip6tables"] {
+        let listing = iptables(program, "-S").unwrap_or_default();
+        for (chain, ours) in known {
+            for rule in rules(&listing, chain).into_iter().filter(|rule| ours.contains(rule)) {
+                delete(&format!("{program} {chain} {rule}"));
+            }
+        }
+    }
+}
+
 fn iptables(program: &str, words: &str) -> std::io::Result<String> {
     run(program, &WAIT.into_iter().chain(words.split(' ')).collect::<Vec<_>>(), "")
 }

@@ -22,6 +22,12 @@ use crate::netlink::netfilter;
 const LEGACY_INTERVAL: Duration = Duration::from_secs(5);
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
+/// Deletes our rules in the host's firewall when the record of them is lost.
+pub(crate) fn remove_unrecorded_rules() {
+    iptables::delete_all();
+    firewalld::withdraw();
+}
+
 /// What the agent has written to the packet filter.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]

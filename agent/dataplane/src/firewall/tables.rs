@@ -42,7 +42,7 @@ pub(crate) fn exist(name: &str, has_ipv6: bool) -> bool {
 }
 
 /// Deletes the tables, if they exist.
-pub(super) fn remove(name: &str) -> Result<(), KernelError> {
+pub(crate) fn remove(name: &str) -> Result<(), KernelError> {
     nft(&deletion(name)).attempt(|| format!("delete nftables table {name}"))
 }
 

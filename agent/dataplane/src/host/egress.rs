@@ -12,8 +12,8 @@ use super::host6::PREFIX6_BITS;
 use crate::firewall::tables::{self, Tables};
 use crate::lb::nft;
 
-/// Source ports of translated IPv6 connections, and of IPv4 connections whose own port is published. Nothing can be
-/// published here, so a reply never looks like a request to a published port.
+/// Source ports of translated IPv6 connections, and of IPv4 connections whose own port is published. A fleet with
+/// IPv6 cannot publish them, so that a reply never looks like a request to a published port.
 pub(crate) const SNAT_PORTS: std::ops::RangeInclusive<u16> = 61_000..=65_535;
 
 /// The contents of our tables. `host.uplinks` serve published ports, and `bridges` are among or below the uplinks.
@@ -42,7 +42,10 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
         name: tables::name(host.node_id),
         ipv4: chains("ip", &pools) + &nft::chains(host) + &untracked(host.dns_ip),
         // The prefix contains the VIPs too.
-        ipv6: host.prefix6.map(|prefix| chains("ip6", &format!("{prefix}/{PREFIX6_BITS}"))),
+        ipv6: host.prefix6.map(|prefix| {
+            let prefix = format!("{prefix}/{PREFIX6_BITS}");
+            chains("ip6", &prefix) + &nft::snat_guard6(host, &prefix)
+        }),
     }
 }
 
@@ -109,6 +112,16 @@ mod tests {
         let text = tables(&host(), &[]).ipv4;
         assert!(text.contains(r#"oifname != { "lo", "remuda0" } ip saddr { 10.42.0.0/16 }"#), "{text}");
         assert!(text.contains("udp sport { 4789 } masquerade to :61000-65535"), "{text}");
+    }
+
+    #[test]
+    fn no_outbound_flow_uses_a_published_port_of_the_nat_range() {
+        let prefix6 = Some("fd00:1::".parse().unwrap());
+        let Tables { ipv4, ipv6, .. } = tables(&HostConfig { published: vec![(6, 64738)], prefix6, ..host() }, &[]);
+        assert!(ipv4.contains("tcp sport { 64738 } masquerade to :1024-60999"), "{ipv4}");
+        for text in [ipv4, ipv6.unwrap()] {
+            assert!(text.contains("tcp sport { 64738 } drop"), "{text}");
+        }
     }
 
     #[test]

@@ -31,10 +31,16 @@ const INSIDE: &str = "eth0";
 
 /// Wires a namespace to the overlay. Done twice it changes nothing; failing it leaves nothing.
 pub(crate) fn plug(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelError> {
+    // Nothing has changed yet, so an interface that works is not rolled back.
+    if kernel.record.host.is_none() {
+        return Err(KernelError::HostNotSet);
+    }
     let result = wire(kernel, plug, netns);
     if result.is_err()
         && let Err(error) = take_out(kernel, plug.endpoint_id, plug.ip)
     {
+        // A container that still has its address would count as connected.
+        let _ = kernel.netlink.delete(&device_name(plug.endpoint_id));
         tracing::warn!(%error, unit = plug.name, "the rollback also failed");
     }
     result
@@ -187,7 +193,8 @@ fn take_out(kernel: &mut HostState, id: u32, ip: Ipv4Addr) -> Result<(), KernelE
     for index in interfaces {
         gone(kernel.maps.endpoints.remove(&index)).attempt(what)?;
     }
-    flows::forget_namespace(kernel.record, ip)
+    flows::forget_namespace(kernel.record, ip);
+    Ok(())
 }
 
 fn forget_sockets(kernel: &mut HostState, id: u32) -> Result<(), KernelError> {

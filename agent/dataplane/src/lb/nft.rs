@@ -6,8 +6,8 @@ use remuda_abi::addr::{PROTO_TCP, PROTO_UDP, RELAY_OCTETS};
 use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::devices::HOST_DEVICE;
 
-/// Source ports that can never be published.
-const RESERVED_PORTS: &str = "61000-65535";
+/// The first source port above Linux's ephemeral range.
+const HIGH_FIRST: u16 = 61_000;
 /// The names that Docker gives its bridges.
 const DOCKER_BRIDGES: [&str; 3] = ["docker0", "docker_gwbridge", "br-*"];
 const RELAY: Ipv4Addr = Ipv4Addr::new(RELAY_OCTETS[0], RELAY_OCTETS[1], RELAY_OCTETS[2], RELAY_OCTETS[3]);
@@ -17,10 +17,25 @@ const RELAY: Ipv4Addr = Ipv4Addr::new(RELAY_OCTETS[0], RELAY_OCTETS[1], RELAY_OC
 /// As with Docker, a flow keeps its source port if that is free, and otherwise gets any port from 1024 up. The exception
 /// is a port at which the uplink's program would take the replies for requests.
 pub(crate) fn snat_rules(host: &HostConfig, outside: &str) -> String {
-    let moved = rules(&intercepted(host), |protocol, ports| {
-        format!("{outside} {protocol} sport {ports} masquerade to :{RESERVED_PORTS}")
-    });
+    let (high, low): (Vec<_>, Vec<_>) = intercepted(host).into_iter().partition(|(_, port)| *port >= HIGH_FIRST);
+    // The kernel keeps a source port that lies in the range, so each range excludes the ports that it replaces.
+    let moved = |ports: &[(u8, u16)], first: u16, last: u16| {
+        rules(ports, |protocol, ports| format!("{outside} {protocol} sport {ports} masquerade to :{first}-{last}"))
+    };
+    let moved = moved(&low, HIGH_FIRST, u16::MAX) + &moved(&high, 1024, HIGH_FIRST - 1);
     format!("{moved}  {outside} meta l4proto {{ tcp, udp }} masquerade\n")
+}
+
+/// The IPv6 form of [`snat_guard`], for ports in the NAT range that were published before the fleet got IPv6.
+pub(crate) fn snat_guard6(host: &HostConfig, prefix: &str) -> String {
+    let mut ports = intercepted(host);
+    ports.retain(|(_, port)| *port >= HIGH_FIRST);
+    if ports.is_empty() {
+        return String::new();
+    }
+    let is_new = format!("ct status & (snat | confirmed) == snat ct original ip6 saddr {prefix}");
+    let drops = rules(&ports, |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
+    chain("ports_snat", "filter hook postrouting priority 110", &drops)
 }
 
 /// Complete chains, all named `ports_*`.

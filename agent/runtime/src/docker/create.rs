@@ -8,6 +8,7 @@ use super::container::{Container, Phase};
 use super::engine::EngineError;
 use super::hold_image::HoldImage;
 use super::labels::Role;
+use super::leftovers;
 use super::shared::Job;
 use super::trouble::Trouble;
 
@@ -123,7 +124,8 @@ impl Job {
     }
 
     /// Returns its id. A container of ours that is left over under the name makes way.
-    async fn create_container(&self, role: Role, body: ContainerCreateBody) -> Result<String, EngineError> {
+    async fn create_container(&self, role: Role, mut body: ContainerCreateBody) -> Result<String, EngineError> {
+        body.labels.get_or_insert_default().extend(self.shared.kept.path.parent().map(leftovers::label));
         let name = role.container_name(&self.spec.name);
         let platform = if role == Role::Unit { self.spec.engine.platform.clone() } else { String::new() };
         let options = CreateContainerOptions { name: Some(name.clone()), platform };

@@ -95,6 +95,16 @@ impl Shared {
     }
 }
 
+/// Removes the files of all units of `owner`.
+pub(super) async fn remove_all(engine: &Engine, owner: &Owner) -> io::Result<()> {
+    // The fleet's name was read from a label, and must not lead to another directory.
+    if owner.fleet.contains('/') {
+        return Ok(());
+    }
+    let folder = folder(owner);
+    where_the_engine_is(engine, move || names(&folder)?.iter().try_for_each(|unit| remove(&folder.join(unit)))).await
+}
+
 impl Placed {
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

@@ -6,6 +6,7 @@
 
 pub mod hold;
 mod holder;
+pub mod leftovers;
 mod logs;
 mod protocol;
 mod session;

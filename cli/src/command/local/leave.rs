@@ -4,16 +4,17 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use remuda_agent::{AssignmentSource, admin};
+use remuda_agent::{AgentOptions, AssignmentSource, admin, leftovers};
 
-use super::agent::HostArgs;
+use super::agent::{DEFAULT_DATA_DIR, HostArgs};
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 
 pub const EXAMPLES: &str = "Examples:
   sudo remuda leave            stop this host's containers and remove its Remuda network configuration
-  sudo remuda leave --force    do the same if the agent is not running
+  sudo remuda leave --force    do the same if the agent is not running or its data directory is lost
 
+Containers are deleted with their anonymous volumes. Named volumes stay on the host.
 To move the containers to other hosts first, run `remuda host drain NAME`.";
 
 /// An agent started for this alone opens its socket within a second; a loaded machine needs longer.
@@ -25,7 +26,7 @@ const TRY_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Clean up even if the agent is not running, using the state in its data directory
+    /// Clean up even if the agent is not running or its data directory is lost
     #[arg(long)]
     force: bool,
     /// The agent's data directory
@@ -82,12 +83,12 @@ async fn ask(socket: &Path) -> Result<(), Failure> {
 
 /// Runs an agent in this process, by what the last one remembered, only to leave.
 async fn leave_alone(data_dir: &Path, socket: &Path) -> Result<(), Failure> {
-    if !data_dir.exists() {
-        return Err(Failure::new(format!("{} does not exist, so there is nothing to clean up", data_dir.display()))
-            .advice("check that --data-dir is the agent's data directory"));
-    }
     let source = AssignmentSource::Server { address: NOWHERE.into(), token_file: None };
-    let mut agent = tokio::spawn(remuda_agent::run(HostArgs::default().options(data_dir.to_owned(), source)?));
+    let options = HostArgs::default().options(data_dir.to_owned(), source)?;
+    if !data_dir.join(IDENTITY_FILE).exists() {
+        return leave_without_identity(&options).await;
+    }
+    let mut agent = tokio::spawn(remuda_agent::run(options));
     let deadline = Instant::now() + START_LIMIT;
     while admin::ask(socket, "status").await.is_err() {
         if Instant::now() > deadline {
@@ -111,5 +112,38 @@ async fn leave_alone(data_dir: &Path, socket: &Path) -> Result<(), Failure> {
     }
 }
 
+/// Finds this host's containers and dataplane in the kernel and in Docker.
+async fn leave_without_identity(options: &AgentOptions) -> Result<(), Failure> {
+    let directory = options.data_dir.display();
+    if let Some(other) = installed_directory() {
+        return Err(Failure::new(format!("{directory} has no identity, but {} has one", other.display()))
+            .advice(format!("run `remuda leave --force --data-dir {}`", other.display())));
+    }
+    errln!("{directory} has no identity; searching for leftover containers and eBPF programs");
+    match leftovers::remove_all(&options.data_dir, options.docker.as_deref()).await {
+        Ok(true) => {
+            errln!("warning: the server was not notified; remove this host there with `remuda host rm NAME`");
+            Ok(())
+        }
+        Ok(false) => {
+            Err(Failure::new("this host has no Remuda containers or dataplane, so there is nothing to clean up")
+                .advice("check that --data-dir is the agent's data directory"))
+        }
+        Err(error) => Err(Failure::multiline(&format!("cannot leave the fleet: {error:#}"))
+            .advice("fix the cause and run `remuda leave --force` again; it continues where it stopped")),
+    }
+}
+
+/// The default data directory or that of the installed service, if it has an identity.
+fn installed_directory() -> Option<PathBuf> {
+    let env = ENV_FILES.map(|file| std::fs::read_to_string(file).unwrap_or_default()).join("\n");
+    let configured = env.lines().filter_map(|line| line.strip_prefix("REMUDA_AGENT_DATA_DIR="));
+    let all = configured.map(|value| value.trim_matches('"')).chain([DEFAULT_DATA_DIR]);
+    all.map(PathBuf::from).find(|directory| directory.join(IDENTITY_FILE).exists())
+}
+
+const ENV_FILES: [&str; 2] = ["/etc/remuda/server.env", "/etc/remuda/agent.env"];
+/// Exists in the data directory of a host that has joined a fleet.
+const IDENTITY_FILE: &str = "agent.node";
 /// Nobody listens at the discard port of this host: leaving by force needs no server.
 const NOWHERE: &str = "127.0.0.1:9";

@@ -59,7 +59,8 @@ impl Row for Why {
     const COLUMNS: &'static [&'static str] = &["CONTAINER", "HOST", "WHY"];
     const WIDE: &'static [&'static str] = &["DECIDED"];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
-        vec![self.container.clone(), or_dash(&self.host), in_words(self), or_dash(&self.decided)]
+        let why = failure(self).map_or_else(|| in_words(self), |failure| format!("failed: {failure}"));
+        vec![self.container.clone(), or_dash(&self.host), why, or_dash(&self.decided)]
     }
 }
 
@@ -88,10 +89,16 @@ fn explain(why: &Why, format: Format) -> Result<(), Failure> {
         }
         None => outln!("{}{host}: {}", why.container, in_words(why))?,
     }
+    failure(why).iter().try_for_each(|failure| outln!("  it has failed there: {failure}"))?;
     let Some(decision) = &why.decision else { return Ok(()) };
     let decided = why.decided.as_deref().unwrap_or("-");
     out(&format!("\nscheduled at {decided}, {}\n", asked(decision)))?;
     print(&decision.scores, format)
+}
+
+/// The first line of the failure. The others are the container's log.
+fn failure(why: &Why) -> Option<&str> {
+    why.failure.as_deref().filter(|_| why.reason.is_none())?.lines().next()
 }
 
 /// `3 hosts evaluated: 2 lack label zone=b (h1, h3)`.
@@ -183,6 +190,7 @@ mod tests {
             decision: Some(Decision { hosts: 3, refused: vec![], scores }),
             reason: None,
             change: vec![],
+            failure: None,
         }
     }
 

@@ -3,10 +3,12 @@
 use std::process::ExitCode;
 
 use remuda_api::blob::{Blob, BlobKind};
-use remuda_api::spec::StackSpec;
+use remuda_api::spec::reserved::ReservedPorts;
+use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
 
 use super::blob::{self, CreateArgs, NameArgs, RmArgs};
 use crate::client::Client;
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::compose_file::{self, FileArgs};
 use crate::output::docker::{ListOptions, help};
@@ -71,8 +73,22 @@ with `file:` or `content:`. `remuda up` uploads those and replaces the container
 /// What files mean.
 pub fn run(args: Args) -> Outcome {
     let spec = compose_file::load(&args.files)?;
+    for (name, service) in &spec.services {
+        service.ports.iter().filter_map(port_warning).for_each(|why| errln!("warning: service {name}: {why}"));
+    }
     out(&text(&spec, args.output)?)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Why a deployment may reject `port`. This command contacts no server, so it assumes the default port numbers.
+fn port_warning(port: &PortSpec) -> Option<String> {
+    let reserved = ReservedPorts { tunnel_port: 4789, has_metrics_port: true, has_nat_range: true };
+    let why = match (port.protocol, port.published?, port.mode) {
+        (Protocol::Tcp, 8443, PublishMode::Ingress) => "8443/tcp is reserved for the API by default".to_owned(),
+        (Protocol::Tcp, 22, PublishMode::Ingress) => "22/tcp is in use on hosts that run an SSH server".to_owned(),
+        _ => reserved.conflict(port)?,
+    };
+    Some(format!("{why}; `remuda up --plan` shows whether your fleet accepts it"))
 }
 
 /// What the fleet keeps.

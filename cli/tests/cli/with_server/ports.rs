@@ -78,10 +78,25 @@ fn a_port_is_published_at_one_ipv4_address() {
 fn only_the_ports_that_remuda_uses_are_reserved() {
     let fleet = Fleet::new();
     let api_port = fleet.server.as_ref().expect("a running server").ready.listen.port();
-    for port in [&format!("{api_port}:80"), "4789:80/udp", "8445:80/udp", "8444:80", "61000:80"] {
+    for port in [&format!("{api_port}:80"), "4789:80/udp", "8445:80/udp", "8444:80"] {
         let said = up(&fleet, "shop", &format!("ports: ['{port}']"), &["--plan"]);
         assert!(said.code == 1 && said.err.contains("is reserved for"), "{port}: {}", said.err);
     }
-    let free = up(&fleet, "shop", "ports: ['8443:443', '4789:80', '8445:81', '22:22']", &["--plan"]);
+    let free = up(&fleet, "shop", "ports: ['8443:443', '4789:80', '8445:81', '22:22', '64738:82']", &["--plan"]);
     assert!(free.code == 2 && free.err.contains("an SSH server on that port will be unreachable"), "{}", free.err);
+}
+
+#[test]
+fn config_warns_about_ports_that_a_deployment_may_reject() {
+    let fleet = Fleet::new();
+    let config = |ports: &str| {
+        let file =
+            fleet.folder.file("compose.yaml", format!("services:\n  web: {{command: [web], ports: [{ports}]}}\n"));
+        fleet.done(&["config", "-f", &file, "-s", "shop"]).err
+    };
+    let warnings = config("'8443:1', '8444:2', '8445:3/udp', '4789:4/udp', '22:5', '64738:6'");
+    for port in ["8443/tcp", "8444/tcp", "8445/udp", "4789/udp", "22/tcp", "64738/tcp"] {
+        assert!(warnings.contains(&format!("warning: service web: {port} is ")), "{port}: {warnings}");
+    }
+    assert_eq!(config("'8080:1', '8443:2/udp', '192.0.2.1:8444:3'"), "");
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use remuda_api::moment::rfc3339;
 use remuda_api::placement::Why;
+use remuda_api::resource::ContainerState;
 
 use crate::reconcile::number;
 use crate::state::{Container, Service, State, replica_name};
@@ -35,6 +36,7 @@ fn one(state: &State, container: &Container, change: impl FnOnce(&Service) -> Ve
     let reason = Some(container.pending_reason.clone()).filter(|reason| !reason.is_empty());
     let service = state.services.get(&container.service_id);
     let decided = container.decision.as_ref();
+    let failed = container.status.as_ref().filter(|_| container.state() == ContainerState::Failed);
     Why {
         container: state.public_name(container).into_owned(),
         host: state.nodes.get(&container.node_id).map(|node| node.name.clone()),
@@ -42,6 +44,7 @@ fn one(state: &State, container: &Container, change: impl FnOnce(&Service) -> Ve
         decision: decided.map(|decided| decided.decision.clone()),
         change: service.filter(|_| reason.is_some()).map(|service| change(service)).unwrap_or_default(),
         reason,
+        failure: failed.map(|status| status.reason.clone()),
     }
 }
 

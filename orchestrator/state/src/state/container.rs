@@ -149,7 +149,12 @@ impl Container {
 
     /// A process of it lives, whatever is wished for it.
     pub fn is_alive(&self) -> bool {
-        self.status.as_ref().is_some_and(|status| matches!(status.state.as_str(), "running" | "draining" | "stopping"))
+        self.status.as_ref().is_some_and(|status| match status.state.as_str() {
+            "running" | "draining" | "stopping" => true,
+            // A container that lost its network still has a process, and its replacement must wait for that to stop.
+            "failed" => status.pid != 0 && !self.is_wanted(),
+            _ => false,
+        })
     }
 
     /// Its host is to know of it.

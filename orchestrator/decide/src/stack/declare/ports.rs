@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use remuda_api::link::HostFacts;
 use remuda_api::network::HOST_IP_FEATURE;
 use remuda_api::resource::FieldError;
+use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, ReservedPorts};
 use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
 
 use crate::publish::TUNNEL_PORT;
@@ -15,11 +16,6 @@ use crate::workload::place;
 
 /// The ports that the server chooses from. Swarm uses the same range, so existing firewall rules still apply.
 pub const AUTOMATIC: RangeInclusive<u16> = 30_000..=32_767;
-/// Source ports of outbound NAT. A reply to one of them must not look like a request for a published port.
-const SNAT_FIRST: u16 = 61_000;
-const GOSSIP_PORT: u16 = 8445;
-/// The agent's metrics listen on loopback, where a host also reaches its published ports.
-const METRICS_PORT: u16 = 8444;
 const SSH: HostPort = HostPort { protocol: Protocol::Tcp, port: 22 };
 
 /// The result of [`prepare`].
@@ -65,19 +61,16 @@ pub fn prepare(state: &State, spec: &mut StackSpec, publish_private: bool, api_a
 
 /// Why no service may publish `port`, if Remuda uses it on every host.
 pub(crate) fn reserved(state: &State, port: &PortSpec) -> Option<String> {
-    let published = HostPort::of(port)?;
-    let tunnel_port = state.fleet.tunnel_port.map_or(TUNNEL_PORT, u32::from);
-    let purpose = match (published.protocol, published.port) {
-        (_, 0) => return Some(format!("0 is not a valid port: use 1 to {}", SNAT_FIRST - 1)),
-        (_, SNAT_FIRST..) => {
-            return Some(format!("{published} is in the range {SNAT_FIRST}-65535, which is reserved for outbound NAT"));
-        }
-        (Protocol::Udp, number) if u32::from(number) == tunnel_port => "the overlay tunnel",
-        (Protocol::Udp, GOSSIP_PORT) => "gossip between agents",
-        (Protocol::Tcp, METRICS_PORT) if address(port).is_none_or(|ip| ip.is_loopback()) => "agent metrics",
-        _ => return None,
+    if port.published? == 0 {
+        return Some("0 is not a valid port: use 1 to 65535".into());
+    }
+    let has_moved_metrics = |node: &Node| node.facts.features.iter().any(|feature| feature == METRICS_MOVED_FEATURE);
+    let reserved = ReservedPorts {
+        tunnel_port: state.fleet.tunnel_port.map_or(TUNNEL_PORT, u32::from),
+        has_metrics_port: state.nodes.is_empty() || !state.nodes.values().all(|node| has_moved_metrics(node)),
+        has_nat_range: state.fleet.prefix6.is_some() || outdated_host(state).is_some(),
     };
-    Some(format!("{published} is reserved for {purpose}: publish another port"))
+    reserved.conflict(port).map(|why| format!("{why}: publish another port"))
 }
 
 /// The only address at which `port` is published. `None` means all addresses.
