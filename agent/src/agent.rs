@@ -29,7 +29,7 @@ use crate::report::{self, Seen};
 use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
 use crate::source::{Assignments, file, stored, stream};
-use crate::upkeep::{flows, network, pins, private_network, ways};
+use crate::upkeep::{flows, heap, network, pins, private_network, ways};
 use crate::{admin, external_dns, images, peers, permits, preflight, see, telemetry};
 
 /// Requests come from people, one at a time.
@@ -213,6 +213,7 @@ async fn watch_and_work(
     tasks.spawn(see::drops::drain(agent.node_id, agent.lately.clone()));
     tasks.spawn(see::drops::tell_whether_anybody_listens(agent.lately.clone(), agent.parts.kernel.clone()));
     tasks.spawn(flows::reap_flows(agent.parts.kernel.clone()));
+    tasks.spawn(heap::trim_after_changes(agent.shown.clone()));
     let network = follow_network(&mut tasks, network, &agent);
     if let Some(identity) = identity.clone() {
         spawn_link(&mut tasks, host, network, identity, &agent);

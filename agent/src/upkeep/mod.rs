@@ -1,6 +1,7 @@
 //! Background tasks that maintain the dataplane between rounds of the reconcile loop.
 
 pub mod flows;
+pub mod heap;
 pub mod network;
 pub mod pins;
 pub mod private_network;

@@ -31,11 +31,11 @@ fn an_agent_with_50_containers_is_small_and_idle_and_turnover_leaks_nothing() {
     scale(&fleet, CONTAINERS);
     let pid = fleet.lab.pid(HOST).unwrap();
     super::pass(Duration::from_secs(2));
-    figure::figure("agent RSS with 50 containers", process::rss_bytes(pid) as f64 / 1e6, "MB");
     let (begin, before) = (Instant::now(), process::cpu_time(pid));
     super::pass(super::from_env("REMUDA_FAULTS_IDLE_S", IDLE_S));
     let used = (process::cpu_time(pid) - before).as_secs_f64() / begin.elapsed().as_secs_f64();
     figure::figure("idle agent with 50 containers, share of a core", used * 100.0, "%");
+    figure::figure("agent RSS with 50 containers", process::rss_bytes(pid) as f64 / 1e6, "MB");
     turn_over(&fleet, pid);
     let name = fleet.lab.name.clone();
     drop(fleet);
