@@ -5,7 +5,6 @@
 //! netlink filters of a fixed place, replaced in place and never removed by our own end.
 
 mod filter_query;
-mod memory;
 mod probe;
 mod socket_hooks;
 pub(crate) mod variants;
@@ -23,7 +22,6 @@ use remuda_abi::names::{global, map, program};
 use remuda_abi::stage::Stage;
 use remuda_ebpf_object::OBJECT;
 
-use self::memory::give_back_memory;
 use self::probe::ENTRY_POINTS;
 pub use self::probe::{kernel_has_tcx, verify_on_this_kernel};
 use self::variants::{l3_variant, variant_for};
@@ -366,6 +364,14 @@ pub(super) fn find<'e>(ebpf: &'e mut Ebpf, name: &str) -> Result<&'e mut Program
     ebpf.program_mut(name).ok_or_else(|| {
         KernelError::Unusable(format!("the embedded eBPF object has no program {name}: run `cargo xtask build-ebpf`"))
     })
+}
+
+/// Reading the object and its types takes 20 MB once. The allocator would keep them: it returns by itself only what lies
+/// behind everything that is still in use.
+fn give_back_memory() {
+    // SAFETY: takes no pointer, and leaves alone what is allocated, whatever other threads do.
+    #[cfg(target_env = "gnu")]
+    let _ = unsafe { libc::malloc_trim(0) };
 }
 
 fn direction(program: &str) -> TcAttachType {
