@@ -93,6 +93,6 @@ fn tell(actions: &[&Action], results: &[Result<(), String>]) {
     if actions.len() <= TOLD_MAX {
         done.for_each(|action| tracing::info!("{action}"));
     } else if let Some(first) = done.next() {
-        tracing::info!("{first}, and {} similar errors", done.count());
+        tracing::info!("{first}, and {} similar actions", done.count());
     }
 }
