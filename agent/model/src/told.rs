@@ -200,9 +200,10 @@ impl Told {
         touched
     }
 
-    /// Whether a service of `before` has been removed.
-    pub fn lacks_service_of(&self, before: &Told) -> bool {
-        self.services.difference(&before.services).any(|id| self.services.get(id).is_none())
+    /// The services of `before` that have been removed.
+    pub fn removed_services<'a>(&'a self, before: &'a Told) -> impl Iterator<Item = &'a Service> {
+        let removed = self.services.difference(&before.services).filter(|id| !self.services.contains_key(id));
+        removed.filter_map(|id| before.services.get(id))
     }
 
     /// Since `before`.

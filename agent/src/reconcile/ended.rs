@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use remuda_agent_model::outcomes::Outcomes;
+use remuda_api::assignment::Service;
 use remuda_sys::durable;
 
 use crate::desired::Desired;
@@ -42,10 +43,16 @@ impl EndedContainers {
 
     /// Deletes the saved logs of services that the new assignment no longer has.
     pub(super) fn delete_orphaned_logs(&self, told: &Told, before: Option<&Told>) {
-        if before.is_none_or(|before| told.lacks_service_of(before)) {
-            let services: HashSet<(&str, &str)> =
-                told.services().map(|service| (service.stack.as_str(), service.name.as_str())).collect();
-            self.runtimes.retain_past_logs(|stack, service| services.contains(&(stack, service)));
+        let Some(before) = before else {
+            let existing = names(told.services());
+            return self.runtimes.retain_past_logs(|stack, service| existing.contains(&(stack, service)));
+        };
+        let removed = names(told.removed_services(before));
+        if !removed.is_empty() {
+            // A service can be removed and created again within one delta.
+            let added = names(before.removed_services(told));
+            let is_gone = |name: (&str, &str)| removed.contains(&name) && !added.contains(&name);
+            self.runtimes.retain_past_logs(|stack, service| !is_gone((stack, service)));
         }
     }
 
@@ -95,4 +102,9 @@ impl EndedContainers {
             _ => Ok(()),
         }
     }
+}
+
+/// The stack and name of each service.
+fn names<'a>(services: impl Iterator<Item = &'a Service>) -> HashSet<(&'a str, &'a str)> {
+    services.map(|service| (service.stack.as_str(), service.name.as_str())).collect()
 }
