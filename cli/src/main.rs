@@ -8,14 +8,13 @@
 
 mod arguments;
 mod command;
-mod compose_file;
 mod follow;
 mod output;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
-use remuda_client::{client, common};
+use remuda_client::{client, common, compose_file};
 
 use crate::arguments::{Cli, Command};
 use crate::client::Client;

@@ -1,5 +1,6 @@
-//! The CLI's client of the REST API ([`client`]), and the error and terminal helpers that it shares with the commands
-//! ([`common`]).
+//! The CLI's client of the REST API ([`client`]), its loader of Compose files ([`compose_file`]), and the error and
+//! terminal helpers that both share with the commands ([`common`]).
 
 pub mod client;
 pub mod common;
+pub mod compose_file;
