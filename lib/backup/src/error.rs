@@ -14,6 +14,8 @@ pub enum Error {
     NeedsPassphrase,
     #[error("the passphrase is wrong, or the beginning of the backup was altered")]
     WrongPassphrase,
+    #[error("the backup is encrypted with an age key or unsupported settings: decrypt it with `age -d` first")]
+    UnsupportedEncryption,
     #[error("the image file sha256:{0} was already damaged on the server")]
     DamagedImage(String),
     #[error("cannot read the backup: {0}")]

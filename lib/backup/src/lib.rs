@@ -1,7 +1,7 @@
 //! The backup archive format, shared by the server and the CLI.
 //!
 //! An archive is a tar file followed by one line with the SHA-256 of all bytes before it. Its first file is the
-//! [`Manifest`], and every other file is an [`Entry`]. The whole archive can be wrapped by an [`Encryptor`].
+//! [`Manifest`], and every other file is an [`Entry`]. [`encrypt`] wraps a whole archive.
 
 mod encryption;
 mod entry;
@@ -10,7 +10,7 @@ mod manifest;
 mod read;
 mod write;
 
-pub use encryption::{Encryptor, is_encrypted};
+pub use encryption::{encrypt, is_encrypted};
 pub use entry::Entry;
 pub use error::Error;
 pub use manifest::{Environment, FORMAT, Manifest};

@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Read, Write};
 
 use ring::digest::{Context, SHA256};
 
-use crate::encryption::{self, Decryptor};
+use crate::encryption;
 use crate::entry::{Entry, MANIFEST_PATH};
 use crate::error::Error;
 use crate::manifest::{FORMAT, Manifest};
@@ -39,11 +39,11 @@ pub fn extract<W: Write>(
     passphrase: Option<&str>,
     create: impl FnMut(u32, &str) -> io::Result<W>,
 ) -> Result<Contents, Error> {
-    let start = read_up_to(&mut input, MANIFEST_PATH.len() as u64)?;
+    let start = read_up_to(&mut input, MANIFEST_PATH.len().max(encryption::MAGIC.len()) as u64)?;
     let mut input = BufReader::with_capacity(BUFFER_BYTES, start.as_slice().chain(input));
     if start.starts_with(encryption::MAGIC) {
-        read_plain(&mut Decryptor::new(input, passphrase.ok_or(Error::NeedsPassphrase)?)?, create)
-    } else if start == MANIFEST_PATH.as_bytes() {
+        read_plain(&mut encryption::decrypt(input, passphrase.ok_or(Error::NeedsPassphrase)?)?, create)
+    } else if start.starts_with(MANIFEST_PATH.as_bytes()) {
         read_plain(&mut input, create)
     } else {
         Err(Error::NotABackup)

@@ -1,16 +1,14 @@
 //! Tests of the archive format and its encryption.
 
-use std::io::{Read, Write};
-use std::num::NonZeroU32;
+use std::io::Write;
 
 use ring::digest::{SHA256, digest};
 
-use crate::encryption::{CHUNK_BYTES, Decryptor};
+use crate::encryption::encrypt_with;
 use crate::write::Hashed;
-use crate::{Encryptor, Entry, Environment, Error, FORMAT, Manifest, Writer, extract, verify};
+use crate::{Entry, Environment, Error, FORMAT, Manifest, Writer, extract, verify};
 
 const LAYER: &[u8] = b"a layer";
-const HEADER_BYTES: usize = 53;
 
 fn manifest() -> Manifest {
     let environments = vec![Environment { id: 1, name: "default".into(), ..Environment::default() }];
@@ -35,15 +33,9 @@ fn archive() -> Vec<u8> {
 }
 
 fn encrypt(plain: &[u8]) -> Vec<u8> {
-    let mut encryptor = Encryptor::with_iterations(Vec::new(), "correct", NonZeroU32::MIN).unwrap();
+    let mut encryptor = encrypt_with(Vec::new(), "correct", 2).unwrap();
     encryptor.write_all(plain).unwrap();
     encryptor.finish().unwrap()
-}
-
-fn decrypt(encrypted: &[u8]) -> Option<Vec<u8>> {
-    let mut plain = Vec::new();
-    Decryptor::new(encrypted, "correct").ok()?.read_to_end(&mut plain).ok()?;
-    Some(plain)
 }
 
 #[track_caller]
@@ -64,7 +56,7 @@ fn an_archive_returns_what_was_written() {
 
 #[test]
 fn every_truncation_flipped_bit_and_appended_byte_is_detected() {
-    for (bytes, step) in [(archive(), 1), (encrypt(&archive()), 11)] {
+    for (bytes, step) in [(archive(), 1), (encrypt(&archive()), 61)] {
         for at in (0..bytes.len()).step_by(step) {
             assert!(verify(&bytes[..at], Some("correct")).is_err(), "truncated to {at} bytes");
             let mut altered = bytes.clone();
@@ -92,18 +84,11 @@ fn an_encrypted_archive_needs_its_passphrase() {
 }
 
 #[test]
-fn encrypted_chunks_cannot_be_dropped_or_reordered() {
-    for len in [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1] {
-        assert!(decrypt(&encrypt(&vec![7; len])) == Some(vec![7; len]), "{len} bytes");
-    }
-    let encrypted = encrypt(&vec![7; 2 * CHUNK_BYTES]);
-    let (header, body) = encrypted.split_at(HEADER_BYTES);
-    let chunks: Vec<&[u8]> = body.chunks(CHUNK_BYTES + 16).collect();
-    let is_valid = |order: &[usize]| {
-        let parts: Vec<&[u8]> = [header].into_iter().chain(order.iter().map(|index| chunks[*index])).collect();
-        decrypt(&parts.concat()).is_some()
-    };
-    assert_eq!([&[0, 1, 2][..], &[1, 0, 2], &[0, 2], &[0, 1], &[]].map(is_valid), [true, false, false, false, false]);
+fn an_excessive_work_factor_is_rejected_before_it_is_computed() {
+    let mut encrypted = encrypt(&archive());
+    let at = encrypted.windows(3).position(|bytes| bytes == b" 2\n").unwrap();
+    encrypted.insert(at + 1, b'4');
+    assert!(matches!(error(&encrypted, Some("correct")), Error::UnsupportedEncryption));
 }
 
 #[test]

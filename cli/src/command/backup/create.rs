@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use remuda_api::units;
-use remuda_backup::{Encryptor, Error, Manifest};
+use remuda_backup::{Error, Manifest};
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -112,7 +112,7 @@ async fn save(args: &Args, passphrase: Option<String>, client: &Client) -> Resul
     match &passphrase {
         None => download(args, client, &mut file).await?,
         Some(passphrase) => {
-            let mut encryptor = Encryptor::new(&mut file, passphrase).cannot(&action)?;
+            let mut encryptor = remuda_backup::encrypt(&mut file, passphrase).cannot(&action)?;
             download(args, client, &mut encryptor).await?;
             encryptor.finish().cannot(&action)?;
         }
