@@ -81,8 +81,7 @@ pub fn two_hosts() -> Assignment {
             spec_revision: 1,
             ..Container::default()
         }],
-        blobs: Vec::new(),
-        copies: Vec::new(),
+        ..Assignment::default()
     }
 }
 

@@ -45,8 +45,8 @@ pub enum Command {
   remuda resync remove shop-web-5
   remuda resync remove --all
 
-Only extra containers can be removed. To undo an update, use `remuda rollout undo`. A service that the backup did not have
-is removed with its last container. Anonymous volumes are deleted, and named volumes are kept."
+Only extra containers can be removed. To undo an update, use `remuda rollout undo`. A service that the backup did not
+have is removed with its last container. Anonymous volumes are deleted, and named volumes are kept."
     )]
     Remove {
         #[command(flatten)]
