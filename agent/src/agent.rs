@@ -29,8 +29,8 @@ use crate::report::{self, Seen};
 use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
 use crate::source::{Assignments, file, stored, stream};
-use crate::{admin, external_dns, images, leftovers, peers, permits, preflight, see, telemetry};
 use crate::upkeep::{flows, heap, network, pins, private_network, ways};
+use crate::{admin, external_dns, images, leftovers, peers, permits, preflight, see, telemetry};
 
 /// Requests come from people, one at a time.
 const REQUESTS_MAX: usize = 8;
