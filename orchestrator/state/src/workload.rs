@@ -9,4 +9,6 @@ pub mod runtime;
 pub mod sidekicks;
 pub mod single;
 pub mod templates;
+pub mod volume_adoption;
+pub mod volume_identity;
 pub mod volumes;

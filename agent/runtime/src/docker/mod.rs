@@ -32,6 +32,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod trouble;
+mod volume_inventory;
 mod volumes;
 mod watch;
 mod work;
@@ -133,7 +134,7 @@ impl DockerRuntime {
         }
         tokio::spawn(watch::watch(shared.clone()));
         tokio::spawn(kept::keep(shared.clone()));
-        tokio::spawn(volumes::inventory::watch(shared.clone()));
+        tokio::spawn(volume_inventory::watch(shared.clone()));
         Ok(DockerRuntime { shared })
     }
 

@@ -1,7 +1,5 @@
 //! Named volumes: made before they are used, removed when somebody asks.
 
-pub(super) mod inventory;
-
 use std::collections::HashMap;
 
 use bollard::models::VolumeCreateRequest;

@@ -6,9 +6,7 @@
 //! brings to any host holds nobody. An external volume holds them where one of the fleet has this name and a host;
 //! whether one of another origin is there, the engine of the host says.
 
-pub mod adopt;
 mod changed;
-pub mod identity;
 pub mod options;
 
 use std::collections::BTreeSet;
@@ -22,6 +20,7 @@ use crate::state::{Container, Service, State, Volume};
 use crate::workload::place::Pin;
 use crate::workload::sidekicks;
 use crate::workload::templates::{self, Scope};
+pub use crate::workload::{volume_adoption as adopt, volume_identity as identity};
 pub use changed::changed_options;
 use options::{LOCAL, Place};
 

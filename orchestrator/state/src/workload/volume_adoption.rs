@@ -6,8 +6,8 @@ use std::sync::Arc;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{VolumeDetails, VolumeState};
 
-use super::identity::{self, condition, inventory, placed_users, reports};
-use super::options::LOCAL;
+use super::volume_identity::{self as identity, condition, inventory, placed_users, reports};
+use super::volumes::{self, options::LOCAL};
 use crate::state::{Node, State, Volume};
 
 /// Why a request about a volume was rejected. Nothing was changed.
@@ -106,7 +106,7 @@ pub fn abandon(state: &mut State, name: &str, now_ms: u64) -> Result<(), Rejecte
     require_stopped(state, name, |node_id| node_id == volume.node_id)?;
     identity::evict(state, name, |node_id| node_id == volume.node_id, now_ms);
     identity::mark_abandoned(state, name);
-    super::forget_data(state, name);
+    volumes::forget_data(state, name);
     state.record(now_ms, EventKind::VolumeRemoved, name, format!("abandoned its data on {}", volume.host));
     Ok(())
 }
@@ -137,7 +137,7 @@ pub fn remove(state: &mut State, name: &str, deleted_on: &BTreeSet<u32>, now_ms:
 
 /// A volume as `remuda volume inspect` shows it.
 pub fn details(state: &State, volume: &Volume) -> VolumeDetails {
-    let listed = super::view(state, volume);
+    let listed = volumes::view(state, volume);
     let stored = stored_on(state, volume);
     let others = reports(state, &volume.name).map(|(node, _)| node);
     let others = others.filter(|node| node.id != volume.node_id && !volume.copies.contains(&node.id));

@@ -14,7 +14,7 @@ use remuda_api::event::EventKind;
 use remuda_api::link::{HostVolume, LEGACY_VOLUME_ID_PREFIX, UNLABELLED_VOLUME_ID, VolumeInventory};
 use remuda_api::resource::{HostState, VolumeState};
 
-use super::used_by;
+use super::volumes::used_by;
 use crate::state::{Container, Node, State, Volume};
 use crate::workload::leave::leave;
 

@@ -2,7 +2,7 @@
 
 use remuda_api::link::HostFacts;
 
-use super::super::adopt::{self, Rejected};
+use super::super::volume_adoption::{self as adopt, Rejected};
 use super::*;
 use crate::state::Live;
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bollard::query_parameters::ListVolumesOptions;
 use remuda_api::link::{HostVolume, VolumeInventory};
 
-use crate::docker::engine::{EngineError, LOOK_LIMIT};
-use crate::docker::labels;
-use crate::docker::shared::Shared;
+use super::engine::{EngineError, LOOK_LIMIT};
+use super::labels;
+use super::shared::Shared;
 
 /// How soon a volume is noticed that was created or removed without the agent.
 const LIST_EVERY: Duration = Duration::from_secs(10);
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const ANONYMOUS_NAME_BYTES: usize = 64;
 
 /// Keeps the volumes in the engine's state up to date, for as long as the agent runs.
-pub(in crate::docker) async fn watch(shared: Arc<Shared>) {
+pub(super) async fn watch(shared: Arc<Shared>) {
     loop {
         let is_there = shared.engine.state().borrow().is_there();
         if is_there {
