@@ -104,7 +104,11 @@ fn read_project(
             true => "no services: expected `services:` with at least one service, such as `web: {image: nginx}`",
             false => "no services: every service has `profiles`, and none is active (enable one with `--profile`)",
         };
-        root.problem(message, &mut context.report);
+        // Docker prints a file that has sections and no active service, and rejects one that has nothing.
+        match root.members().is_empty() {
+            true => root.problem(message, &mut context.report),
+            false => root.deploy_problem(message, &mut context.report),
+        }
     }
     if !spec.services.is_empty() {
         let names = spec.services.keys().chain(&context.left_out).map(String::as_str);
@@ -164,6 +168,10 @@ fn read_services(
         if format == Format::V1 && (name == "version" || name.starts_with("x-")) {
             continue;
         }
+        // A service that is not deployed needs no DNS name. Files use names such as `_base` for templates.
+        if format == Format::Sections && !profiles::is_active(&entry, context) {
+            continue;
+        }
         if let Err(error) = names::check_service(context.stack, name) {
             entry.problem_at_key(format!("service name {} {error}", shown(name)), &mut context.report);
         }
@@ -175,9 +183,6 @@ fn read_services(
                 shown(name)
             );
             entry.problem_at_key(message, &mut context.report);
-        }
-        if format == Format::Sections && !profiles::is_active(&entry, context) {
-            continue;
         }
         let overlay = overlays.get(name);
         let merged = rancher::merge(&entry, overlay, format, &mut context.report);

@@ -32,7 +32,7 @@ pub(crate) fn read(entry: &Field, engine: &mut EngineSpec, context: &mut Context
     match entry.key() {
         "volumes" => mounts::read(entry, &mut engine.mounts, context),
         "tmpfs" => mounts::read_tmpfs(entry, &mut engine.mounts, context),
-        "shm_size" if entry.node.is_zero() => {}
+        "shm_size" if quantity::is_zero_size(entry) => {}
         "shm_size" => engine.shm_bytes = quantity::size_bytes(entry, MEMORY_MAX_BYTES, report).unwrap_or(0),
         "storage_opt" => engine.storage_options = joined(environment::read_labels(entry, context)),
         "read_only" => engine.read_only = entry.boolean(report).unwrap_or(false),

@@ -22,11 +22,12 @@ pub(crate) fn read(entries: &[Field], service: &mut ServiceSpec, report: &mut Re
         let milli = quantity::cpu_milli(entry, CPU_MAX_MILLI, report);
         set(&mut limits.limit_cpu_milli, milli, entry, "deploy.resources.limits.cpus", report);
     }
+    let period = find("cpu_period").filter(|entry| !entry.node.is_zero());
     if let Some(entry) = find("cpu_quota").filter(|entry| !is_unlimited(entry)) {
-        let milli = read_quota(entry, find("cpu_period"), report);
+        let milli = read_quota(entry, period, report);
         let other = if find("cpus").is_some() { "cpus" } else { "deploy.resources.limits.cpus" };
         set(&mut limits.limit_cpu_milli, milli, entry, other, report);
-    } else if let Some(period) = find("cpu_period") {
+    } else if let Some(period) = period {
         period.integer(CPU_PERIODS_US, report);
     }
     if let Some(entry) = find("mem_limit").filter(|entry| !is_unlimited(entry)) {
@@ -40,7 +41,7 @@ pub(crate) fn read(entries: &[Field], service: &mut ServiceSpec, report: &mut Re
     if let Some(entry) = find("mem_reservation").filter(|entry| !is_unlimited(entry)) {
         read_reservation(entry, service, report);
     }
-    if let Some(entry) = find("memswap_limit").filter(|entry| !entry.node.is_zero()) {
+    if let Some(entry) = find("memswap_limit").filter(|entry| !quantity::is_zero_size(entry)) {
         read_swap(entry, service, report);
     }
     if let Some(entry) = find("cpu_shares") {
@@ -53,7 +54,7 @@ pub(crate) fn read(entries: &[Field], service: &mut ServiceSpec, report: &mut Re
 
 /// Compose's words for "no limit": 0 and -1.
 fn is_unlimited(field: &Field) -> bool {
-    field.node.is_zero() || is_text(field, "-1")
+    quantity::is_zero_size(field) || is_text(field, "-1")
 }
 
 fn is_text(field: &Field, wanted: &str) -> bool {
@@ -86,7 +87,10 @@ fn read_reservation(field: &Field, service: &mut ServiceSpec, report: &mut Repor
     set(&mut service.resources.reserve_memory_bytes, bytes, field, other, report);
     let limit_bytes = service.resources.limit_memory_bytes;
     if limit_bytes > 0 && bytes.is_some_and(|bytes| bytes > limit_bytes) {
-        field.problem("reserves more memory than the limit allows: lower the reservation or raise the limit", report);
+        field.deploy_problem(
+            "reserves more memory than the limit allows: lower the reservation or raise the limit",
+            report,
+        );
     }
     service.engine.memory_reservation_bytes = bytes.unwrap_or(0);
 }
@@ -98,9 +102,10 @@ fn read_swap(field: &Field, service: &mut ServiceSpec, report: &mut Report) {
     }
     let Some(bytes) = quantity::size_bytes(field, MEMORY_MAX_BYTES, report) else { return };
     match service.resources.limit_memory_bytes {
-        0 => field.problem("is the total of memory and swap, and requires a memory limit: add `mem_limit`", report),
+        0 => field
+            .deploy_problem("is the total of memory and swap, and requires a memory limit: add `mem_limit`", report),
         memory if bytes < memory => {
-            field.problem("is the total of memory and swap, so it cannot be below the memory limit", report);
+            field.deploy_problem("is the total of memory and swap, so it cannot be below the memory limit", report);
         }
         _ => service.engine.memory_swap_bytes = i64::try_from(bytes).unwrap_or(-1),
     }

@@ -145,6 +145,14 @@ impl<'a> Field<'a> {
         found.map(|(_, choice)| *choice)
     }
 
+    /// [`Field::choice`] in upper or lower case.
+    pub(crate) fn choice_in_any_case<T: Copy>(&self, choices: &[(&str, T)], report: &mut Report) -> Option<T> {
+        let is_written =
+            |name: &str| matches!(&self.node.value, Value::Text { text, .. } if text.eq_ignore_ascii_case(name));
+        let found = choices.iter().find(|(name, _)| is_written(name));
+        found.map(|(_, choice)| *choice).or_else(|| self.choice(choices, report))
+    }
+
     /// A whole number within `range`, quoted or not.
     pub(crate) fn integer(&self, range: RangeInclusive<u64>, report: &mut Report) -> Option<u64> {
         self.number("a whole number", range, report)
@@ -211,6 +219,11 @@ impl<'a> Field<'a> {
 
     pub(crate) fn problem(&self, message: impl Into<String>, report: &mut Report) {
         report.problem_with(|| self.place(), message);
+    }
+
+    /// [`Field::problem`] for a value that Docker checks only when it deploys.
+    pub(crate) fn deploy_problem(&self, message: impl Into<String>, report: &mut Report) {
+        report.deploy_problem(self.place(), message);
     }
 
     /// Reports at the key: for what is missing or should not be here at all.

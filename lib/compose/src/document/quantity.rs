@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::document::field::Field;
 use crate::document::report::Report;
+use crate::document::value::Value;
 
 /// Longest duration. It can be added to any point in time without overflow.
 const DURATION_MAX: Duration = Duration::from_secs(366 * 86_400);
@@ -49,6 +50,12 @@ pub(crate) fn duration_ms(field: &Field, range_ms: RangeInclusive<u64>, report: 
         field.expected(&expected, report);
     }
     duration
+}
+
+/// Whether the field is a size of zero, with or without a unit. It means no limit, or the default.
+pub(crate) fn is_zero_size(field: &Field) -> bool {
+    let has_only_zeros = |text: &str| parse_size_bytes(text) == Some(0) && !text.contains(|c| matches!(c, '1'..='9'));
+    field.node.is_zero() || matches!(&field.node.value, Value::Text { text, .. } if has_only_zeros(text))
 }
 
 /// A size such as `512M`, bytes, above 0; units are powers of 1024, as Compose has them.

@@ -13,6 +13,7 @@ use crate::document::value::Value;
 /// Keys for which Docker treats an empty value, typically `${VARIABLE:-}`, as if the key were absent.
 const EMPTY_IS_UNSET: &[&str] = &[
     "cgroup_parent",
+    "condition",
     "container_name",
     "cpuset",
     "dns",
@@ -20,6 +21,9 @@ const EMPTY_IS_UNSET: &[&str] = &[
     "domainname",
     "driver",
     "endpoint_mode",
+    "failure_action",
+    "format",
+    "gid",
     "host_ip",
     "hostname",
     "ipc",
@@ -40,6 +44,8 @@ const EMPTY_IS_UNSET: &[&str] = &[
     "restart",
     "runtime",
     "stop_signal",
+    "subpath",
+    "uid",
     "user",
     "userns_mode",
     "uts",

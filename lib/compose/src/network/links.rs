@@ -27,7 +27,7 @@ pub(crate) fn read(field: &Field, from: &str, context: &mut Context) {
 
 /// Notes what `from` writes as `stack/service[:alias]`. Compose has a container there, which is no stack's.
 pub(crate) fn read_external(field: &Field, from: &str, context: &mut Context) {
-    for item in field.items("a list such as `- other/db` or `- other/db:database`", &mut context.report) {
+    for item in field.given_items("a list such as `- other/db` or `- other/db:database`", &mut context.report) {
         let Some(text) = item.line("a service such as `other/db`", &mut context.report) else { continue };
         match text.split_once('/') {
             Some((stack, service)) => note(&item, from, stack, service, context),

@@ -47,7 +47,7 @@ fn read_network(field: &Field, report: &mut Report) -> NetworkSpec {
     }
     if let (true, Some((true, place))) = (is_external, &internal) {
         let message = "an external network cannot be configured here: remove `internal` or `external`";
-        report.problem(place.clone(), message);
+        report.deploy_problem(place.clone(), message);
     }
     let external = if is_external { name.or_else(|| Some(field.key().to_owned())) } else { name };
     NetworkSpec { internal: internal.is_some_and(|(internal, _)| internal), external, must_exist: is_external }
@@ -56,8 +56,7 @@ fn read_network(field: &Field, report: &mut Report) -> NetworkSpec {
 fn read_name(field: &Field, report: &mut Report) -> Option<String> {
     let name = field.text("the name of a network", report)?;
     if let Err(error) = names::check_dotted(name) {
-        field.problem(format!("network name {} {error}", shown(name)), report);
-        return None;
+        field.deploy_problem(format!("network name {} {error}", shown(name)), report);
     }
     Some(name.to_owned())
 }

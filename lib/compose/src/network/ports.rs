@@ -237,8 +237,8 @@ fn read_long(field: &Field, report: &mut Report) -> Option<Request> {
             }
             "published" if entry.node.is_zero() || matches!(entry.node.value, Value::Null) => {}
             "published" => published = Some(read_range(&entry, report)),
-            "protocol" => protocol = read_protocol(&entry, report),
-            "mode" => mode = entry.choice(MODES, report),
+            "protocol" => protocol = entry.choice_in_any_case(PROTOCOLS, report),
+            "mode" => mode = entry.choice_in_any_case(MODES, report),
             "name" => name = read_name(&entry, report),
             "app_protocol" => app_protocol = read_app_protocol(&entry, report),
             _ => ip = read_ip(&entry, report),
@@ -257,12 +257,6 @@ fn read_long(field: &Field, report: &mut Report) -> Option<Request> {
         field.problem("`publish: false` cannot be combined with `published` or `host_ip`: keep one of them", report);
     }
     Some(Request { target, published, protocol: protocol?, mode: mode?, name, app_protocol, host_ip, is_private })
-}
-
-fn read_protocol(field: &Field, report: &mut Report) -> Option<Protocol> {
-    let text = field.text("`tcp` or `udp`", report)?;
-    let known = PROTOCOLS.iter().find(|(name, _)| text.eq_ignore_ascii_case(name));
-    known.map(|(_, protocol)| *protocol).or_else(|| field.choice(PROTOCOLS, report))
 }
 
 /// Compose takes any text here, for people to read.

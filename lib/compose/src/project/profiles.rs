@@ -17,7 +17,12 @@ pub(crate) fn is_active(service: &Field, context: &mut Context) -> bool {
         return true;
     };
     let mut names = BTreeSet::new();
-    for item in profiles.given_items("a list of profiles such as `- debug`", &mut context.report) {
+    for item in profiles.items("a list of profiles such as `- debug`", &mut context.report) {
+        // As in Docker, the empty profile is the active one while no other is enabled.
+        if item.node.is_blank() {
+            names.insert("");
+            continue;
+        }
         let Some(name) = item.line("a profile such as `debug`", &mut context.report) else {
             continue;
         };

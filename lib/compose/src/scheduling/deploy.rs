@@ -40,7 +40,9 @@ pub(crate) fn read(field: &Field, service: &mut ServiceSpec, context: &mut Conte
         match entry.key() {
             "mode" => (is_global, service.job) = entry.choice(MODES, report).unwrap_or_default(),
             "replicas" => replicas = Some(entry),
-            "endpoint_mode" => service.endpoint_mode = entry.choice(ENDPOINT_MODES, report).unwrap_or_default(),
+            "endpoint_mode" => {
+                service.endpoint_mode = entry.choice_in_any_case(ENDPOINT_MODES, report).unwrap_or_default()
+            }
             "resources" => read_resources(&entry, service, report),
             "placement" => placement::read(&entry, service, report),
             "update_config" => service.update = update::read(&entry, report),
@@ -131,8 +133,9 @@ fn read_resources(field: &Field, service: &mut ServiceSpec, report: &mut Report)
                 _ => &mut resources.limit_pids,
             };
             let amount = match entry.key() {
-                _ if entry.node.is_zero() => None,
-                "pids" if matches!(&entry.node.value, Value::Text { text, .. } if &**text == "-1") => None,
+                _ if quantity::is_zero_size(&entry) => None,
+                "cpus" if entry.node.is_blank() => None,
+                "pids" | "memory" if matches!(&entry.node.value, Value::Text { text, .. } if &**text == "-1") => None,
                 "cpus" => quantity::cpu_milli(&entry, CPU_MAX_MILLI, report),
                 "memory" => quantity::size_bytes(&entry, MEMORY_MAX_BYTES, report),
                 _ => entry.integer(1..=PIDS_MAX, report),

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use remuda_api::spec::StackSpec;
+use remuda_api::spec::{NetworkMode, StackSpec};
 
 use crate::document::context::{Context, Sidekick};
 use crate::document::field::Field;
@@ -30,6 +30,28 @@ pub(crate) fn note(name: &str, primary: &str, place: Place, context: &mut Contex
     context.references.sidekicks.push(sidekick);
 }
 
+fn shares_network(place: &Place) -> bool {
+    place.field.ends_with(".network_mode")
+}
+
+/// Points each `network_mode: service:NAME` at the service that owns the network, which may be several steps away. If that
+/// service uses the host's network, so do the services that share it.
+fn follow_shared_networks(noted: &mut [Sidekick], spec: &mut StackSpec) {
+    let sharing = noted.iter().filter(|sidekick| shares_network(&sidekick.place));
+    let next: BTreeMap<String, String> = sharing.map(|one| (one.name.clone(), one.primary.clone())).collect();
+    for sidekick in noted.iter_mut().filter(|sidekick| shares_network(&sidekick.place)) {
+        let chain = std::iter::successors(next.get(&sidekick.name), |name| next.get(*name));
+        // A cycle has no owner, and stays as it is to be reported.
+        let Some(owner) = chain.take(SIDEKICKS_MAX).find(|name| !next.contains_key(*name)) else { continue };
+        sidekick.primary.clone_from(owner);
+        if spec.services.get(owner).is_some_and(|owner| owner.network_mode == NetworkMode::Host)
+            && let Some(service) = spec.services.get_mut(&sidekick.name)
+        {
+            service.network_mode = NetworkMode::Host;
+        }
+    }
+}
+
 /// Gives every primary its sidekicks, in the order they are written.
 pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
     let mut noted = std::mem::take(&mut context.references.sidekicks);
@@ -38,6 +60,7 @@ pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
             sidekick.primary.clone_from(service);
         }
     }
+    follow_shared_networks(&mut noted, spec);
     let mut primaries: BTreeMap<&str, &str> = BTreeMap::new();
     let leading: BTreeSet<&str> = noted.iter().map(|sidekick| sidekick.primary.as_str()).collect();
     for Sidekick { name, primary, place } in &noted {
@@ -50,7 +73,7 @@ pub(crate) fn resolve(spec: &mut StackSpec, context: &mut Context) {
                     "it has no active profile (enable one with `--profile`)".to_owned()
                 }
                 Some(near) => format!("did you mean {}?", shown(near)),
-                None if place.field.ends_with(".network_mode") => {
+                None if shares_network(place) => {
                     "sharing the network of a container outside this stack is not supported".to_owned()
                 }
                 None => "add it, or remove it here".to_owned(),

@@ -14,8 +14,6 @@ const ACTIONS: &[(&str, FailureAction)] =
     &[("pause", FailureAction::Pause), ("continue", FailureAction::Continue), ("rollback", FailureAction::Rollback)];
 
 pub(crate) fn read(field: &Field, report: &mut Report) -> UpdateSpec {
-    // A rollback that fails has nothing to go back to.
-    let actions = if field.key() == "rollback_config" { &ACTIONS[..2] } else { ACTIONS };
     let mut update = UpdateSpec::default();
     for entry in keys::acted(field, &keys::UPDATE, report) {
         match entry.key() {
@@ -29,12 +27,22 @@ pub(crate) fn read(field: &Field, report: &mut Report) -> UpdateSpec {
                 let monitor_ms = quantity::duration_ms(&entry, 0..=DELAY_MAX_MS, report);
                 update.monitor_ms = monitor_ms.unwrap_or(update.monitor_ms);
             }
-            "failure_action" => update.failure_action = entry.choice(actions, report).unwrap_or_default(),
+            "failure_action" => update.failure_action = read_action(&entry, field.key() == "rollback_config", report),
             "order" => update.order = entry.choice(ORDERS, report).unwrap_or_default(),
             _ => update.max_failure_permille = read_ratio(&entry, report).unwrap_or_default(),
         }
     }
     update
+}
+
+/// A rollback that fails has nothing to go back to, so it pauses as in Swarm.
+fn read_action(field: &Field, is_rollback: bool, report: &mut Report) -> FailureAction {
+    let action = field.choice(ACTIONS, report).unwrap_or_default();
+    if is_rollback && action == FailureAction::Rollback {
+        report.notice(field.place(), "a rollback cannot be rolled back, so this is treated as `pause`".to_owned());
+        return FailureAction::Pause;
+    }
+    action
 }
 
 /// A share from 0 to 1, in thousandths.

@@ -76,7 +76,7 @@ pub(crate) fn read(field: &Field, format: Format, builds: &mut Vec<Build>, conte
         None => {}
     }
     if matches!(field.node.value, Value::Map(_)) {
-        check_whole(field, &entries, &service, &mut context.report);
+        check_whole(field, &entries, &service, context);
     }
     service
 }
@@ -217,8 +217,7 @@ fn read_image(entry: &Field, report: &mut Report) -> Option<String> {
     }
     let is_plain = image.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-/:@+".contains(&b));
     if !is_plain || !image.as_bytes()[0].is_ascii_alphanumeric() || image.len() > IMAGE_MAX_BYTES {
-        entry.expected(expected, report);
-        return None;
+        entry.expected_to_deploy(expected, report);
     }
     Some(image.to_owned())
 }
@@ -281,7 +280,8 @@ fn read_directory(entry: &Field, report: &mut Report) -> Option<String> {
 }
 
 /// What must hold between the keys of one service.
-fn check_whole(field: &Field, entries: &[Field], service: &ServiceSpec, report: &mut Report) {
+fn check_whole(field: &Field, entries: &[Field], service: &ServiceSpec, context: &mut Context) {
+    let (report, is_swarm) = (&mut context.report, context.dialect == Dialect::Swarm);
     let find = |key: &str| entries.iter().find(|entry| entry.key() == key);
     let has_program = find("command").is_some() || find("entrypoint").is_some();
     if find("image").is_none() && service.image.is_none() {
@@ -291,10 +291,14 @@ fn check_whole(field: &Field, entries: &[Field], service: &ServiceSpec, report: 
             None if has_program => "",
             // That has been refused, and the image may be there.
             _ if field.node.get("extends").is_some() => "",
+            _ if field.node.get("provider").is_some() => "`provider` services are not supported: add an `image:`",
             _ => "has no `image:`: add one, or add a `command:` to run with the `process` runtime",
         };
-        if !message.is_empty() {
-            field.problem_at_key(message, report);
+        match message {
+            "" => {}
+            // `docker stack config` also prints a file that only overrides another.
+            _ if is_swarm => report.deploy_problem(field.key_place(), message),
+            _ => field.problem_at_key(message, report),
         }
     } else if service.runtime == Some(RuntimeKind::Process) && !has_program {
         let message = "has no `command:`, and the `process` runtime does not run images: add the host program to run";

@@ -33,7 +33,7 @@ pub(crate) fn read_all(kind: BlobKind, section: &Field, context: &mut Context) -
         let parts = name.splitn(if blob.external { 2 } else { 1 }, '@');
         if let Some(why) = parts.map(blob::check_name).find_map(Result::err) {
             let message = format!("the name of {} {} {why}", kind.name(), shown(&name));
-            entry.problem_at_key(message, &mut context.report);
+            context.report.deploy_problem(entry.key_place(), message);
         }
         blobs.insert(entry.key().to_owned(), blob);
     }
@@ -65,12 +65,12 @@ fn read_one(kind: BlobKind, field: &Field, context: &mut Context) -> BlobSpec {
         [source, ..] if blob.external => {
             let message =
                 format!("an external {} cannot be defined here: remove `{}` or `external`", kind.name(), source.key());
-            source.problem_at_key(message, &mut context.report);
+            context.report.deploy_problem(source.key_place(), message);
         }
         [] if blob.external || matches!(field.node.value, Value::Broken) => {}
         [] => {
             let message = "has no content: add `file:` or `environment:`, or `external: true` if it already exists";
-            field.problem_at_key(message, &mut context.report);
+            context.undefined(field.key_place(), message.to_owned());
         }
         [source] => {
             blob.origin = read_origin(source, context);
@@ -103,6 +103,10 @@ fn read_external(entry: &Field, blob: &mut BlobSpec, report: &mut Report) {
 /// None for what is written in place, and where it is wrong (reported).
 fn read_origin(source: &Field, context: &mut Context) -> Option<Origin> {
     match source.key() {
+        "file" if source.node.is_blank() => {
+            source.expected_to_deploy("the path of a file", &mut context.report);
+            None
+        }
         "file" => {
             let text = source.line("the path of a file", &mut context.report)?;
             path::on_host(text, source, context).map(Origin::File)

@@ -65,12 +65,10 @@ fn read_external(entry: &Field, volume: &mut VolumeSpec, report: &mut Report) {
 fn read_name(field: &Field, report: &mut Report) -> Option<String> {
     let name = field.line("the name of a volume", report)?;
     match template::validate(name) {
-        Ok(example) => check_name(field, &example, false, report).then(|| name.to_owned()),
-        Err(why) => {
-            field.problem(templates::invalid(name, &why), report);
-            None
-        }
+        Ok(example) => check_name(field, &example, false, report),
+        Err(why) => field.deploy_problem(templates::invalid(name, &why), report),
     }
+    Some(name.to_owned())
 }
 
 /// The driver under `driver` or `volume_driver`; `local` is the default.
@@ -79,7 +77,7 @@ pub(crate) fn read_driver(field: &Field, report: &mut Report) -> Option<String> 
     (!matches!(driver, "local" | "default")).then(|| driver.to_owned())
 }
 
-fn check_name(field: &Field, name: &str, is_key: bool, report: &mut Report) -> bool {
+fn check_name(field: &Field, name: &str, is_key: bool, report: &mut Report) {
     let is_good = is_volume_name(name) && name.len() <= NAME_MAX_BYTES;
     if !is_good {
         let message = format!(
@@ -89,10 +87,9 @@ fn check_name(field: &Field, name: &str, is_key: bool, report: &mut Report) -> b
         );
         match is_key {
             true => field.problem_at_key(message, report),
-            false => field.problem(message, report),
+            false => field.deploy_problem(message, report),
         }
     }
-    is_good
 }
 
 /// Volumes that services mount exist. Compose 1 has no section for them: there they are made by being named, and

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::document::limits::INTERPOLATION_DEPTH_MAX;
 use crate::document::problem::{plain_shown, shown};
+use crate::document::sources::Dialect;
 
 /// A value with its variables replaced.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -11,6 +12,8 @@ pub(crate) struct Expanded {
     pub text: String,
     /// Variables that are not set and have no default; empty text stands for them.
     pub unset: BTreeSet<String>,
+    /// Errors for the required variables that [`expand_as`] replaced with empty text.
+    pub overlooked: Vec<String>,
 }
 
 /// Replaces `$V`, `${V}`, `${V:-default}`, `${V-default}`, `${V:?message}`, `${V?message}`, `${V:+other}`, `${V+other}`;
@@ -19,9 +22,15 @@ pub(crate) struct Expanded {
 ///
 /// Errors with a message when the form is wrong, a required variable is missing, or the text would exceed `max_bytes`.
 pub(crate) fn expand(text: &str, look_up: LookUp, max_bytes: usize) -> Result<Expanded, String> {
-    let mut expander = Expander { look_up, max_bytes, unset: BTreeSet::new() };
+    expand_as(text, Dialect::Compose, look_up, max_bytes)
+}
+
+/// Like [`expand`]. `docker stack` overlooks a missing required variable if another variable follows it in the value, or if
+/// its message contains a `-`. In that dialect, such an error is returned in [`Expanded::overlooked`].
+pub(crate) fn expand_as(text: &str, dialect: Dialect, look_up: LookUp, max_bytes: usize) -> Result<Expanded, String> {
+    let mut expander = Expander { look_up, max_bytes, dialect, unset: BTreeSet::new(), overlooked: Vec::new() };
     let text = expander.text(text, 0)?;
-    Ok(Expanded { text, unset: expander.unset })
+    Ok(Expanded { text, unset: expander.unset, overlooked: expander.overlooked })
 }
 
 /// The value of a variable.
@@ -30,7 +39,9 @@ pub(crate) type LookUp<'a> = &'a dyn Fn(&str) -> Option<&'a String>;
 struct Expander<'a> {
     look_up: LookUp<'a>,
     max_bytes: usize,
+    dialect: Dialect,
     unset: BTreeSet<String>,
+    overlooked: Vec<String>,
 }
 
 impl Expander<'_> {
@@ -59,7 +70,7 @@ impl Expander<'_> {
         if let Some(braced) = after.strip_prefix('{') {
             let end =
                 closing_brace(braced).ok_or_else(|| format!("{} has no closing brace", shown(&format!("${after}"))))?;
-            let value = self.braced(&braced[..end], depth)?;
+            let value = self.braced(&braced[..end], &braced[end + 1..], depth)?;
             self.push(out, &value)?;
             return Ok(&braced[end + 1..]);
         }
@@ -73,7 +84,7 @@ impl Expander<'_> {
         }
     }
 
-    fn braced(&mut self, inner: &str, depth: u32) -> Result<String, String> {
+    fn braced(&mut self, inner: &str, rest: &str, depth: u32) -> Result<String, String> {
         let (name, operation) = inner.split_at(name_len(inner));
         if name.is_empty() {
             return Err(format!("{} has no variable name", shown(&format!("${{{inner}}}"))));
@@ -89,6 +100,11 @@ impl Expander<'_> {
             (Some('-' | '?'), Some(value)) => Ok(value.clone()),
             (Some('-'), None) | (Some('+'), Some(_)) => self.text(operands.as_str(), depth + 1),
             (Some('+'), None) => Ok(String::new()),
+            (Some('?'), None) if self.dialect == Dialect::Swarm && (inner.contains('-') || rest.contains('$')) => {
+                let message = self.missing(name, operands.as_str(), depth)?;
+                self.overlooked.push(message);
+                Ok(String::new())
+            }
             (Some('?'), None) => Err(self.missing(name, operands.as_str(), depth)?),
             _ => Err(format!(
                 "{} is not valid variable syntax: expected `${{NAME}}`, or `-`, `?` or `+` (with or without `:`) \

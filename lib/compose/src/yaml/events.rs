@@ -1,17 +1,22 @@
-//! The stream of YAML events, with the indentation rules of Docker's YAML reader.
+//! The stream of YAML events, with the syntax that Docker's YAML reader accepts.
 //!
-//! Docker accepts any indentation on the continuation lines of a quoted string, and the parser does not. That indentation
-//! is not part of the value, so a rejected line is padded and parsing restarts. Positions refer to the original text.
+//! Docker accepts three things that the parser rejects: any indentation on the continuation lines of a quoted string, a
+//! comment without a space before it (`"80:80"#http`), and a lone dash in brackets (`[wget, -O, -]`). The text is repaired
+//! at such an error and parsing restarts. Positions refer to the original text.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use granit_parser::{ErrorKind, Event, Marker, Parser, ScanError, Span};
 
 /// Spaces added to a line in one step. A line that needs more is padded again.
 const PADDING_CHARS: usize = 32;
-/// Most text that is parsed again after padding, in bytes. Without a limit, the time is quadratic in the file size.
+/// Most text that is parsed again after repairs, in bytes. Without a limit, the time is quadratic in the file size.
 const REPARSED_MAX_BYTES: usize = 2 * 1024 * 1024;
+
+/// Takes the place of a lone dash while the text is parsed.
+const DASH_STAND_IN: &str = "_";
 
 /// Passes each event of `text` to `receive`, until the text ends or `receive` breaks.
 pub(crate) fn for_each<B>(
@@ -19,16 +24,21 @@ pub(crate) fn for_each<B>(
     mut receive: impl FnMut(Event, Span) -> ControlFlow<B>,
 ) -> Result<Option<B>, ScanError> {
     let mut text = Cow::Borrowed(text);
-    let mut padded_lines = Vec::new();
+    let (mut padded_lines, mut dashes) = (Vec::new(), BTreeSet::new());
     let (mut received, mut reparsed_bytes) = (0, 0);
     loop {
         let mut failure = None;
         for item in parser(&text).skip(received) {
-            let Ok((event, span)) = item else {
+            let Ok((mut event, span)) = item else {
                 failure = item.err();
                 break;
             };
             received += 1;
+            if let Event::Scalar(value, ..) = &mut event
+                && dashes.contains(&span.start.index())
+            {
+                *value = Cow::Borrowed("-");
+            }
             // A value with a tag begins at the tag, so that errors about the tag point to it.
             let start = span.tag_start().unwrap_or(span.start);
             let span = Span::new(original(start, &padded_lines), original(span.end, &padded_lines));
@@ -40,11 +50,23 @@ pub(crate) fn for_each<B>(
         let marker = *error.marker();
         let at_bytes = text.char_indices().nth(marker.index()).map_or(text.len(), |(at, _)| at);
         reparsed_bytes += at_bytes;
-        if !matches!(error.kind(), ErrorKind::InvalidQuotedScalarIndent) || reparsed_bytes > REPARSED_MAX_BYTES {
-            return Err(ScanError::new(original(marker, &padded_lines), error.info()));
+        let (may_repair, rest) = (reparsed_bytes <= REPARSED_MAX_BYTES, &text[at_bytes..]);
+        match error.kind() {
+            ErrorKind::InvalidQuotedScalarIndent if may_repair => {
+                text.to_mut().insert_str(at_bytes, &" ".repeat(PADDING_CHARS));
+                padded_lines.push(marker.line());
+            }
+            ErrorKind::CommentNotSeparated if may_repair && rest.starts_with('#') => {
+                let comment = rest.split(['\n', '\r']).next().unwrap_or(rest);
+                let (end_bytes, blanks) = (at_bytes + comment.len(), " ".repeat(comment.chars().count()));
+                text.to_mut().replace_range(at_bytes..end_bytes, &blanks);
+            }
+            ErrorKind::PlainScalarStartsWithDashFlowIndicator if may_repair && rest.starts_with('-') => {
+                text.to_mut().replace_range(at_bytes..=at_bytes, DASH_STAND_IN);
+                dashes.insert(marker.index());
+            }
+            _ => return Err(ScanError::new(original(marker, &padded_lines), error.info())),
         }
-        text.to_mut().insert_str(at_bytes, &" ".repeat(PADDING_CHARS));
-        padded_lines.push(marker.line());
     }
 }
 

@@ -140,7 +140,7 @@ impl<'t> Builder<'t> {
             return Value::Text { text: text.into(), plain };
         }
         let look_up = |name: &str| context.env.get(name).or_else(|| self.defaults.get(name));
-        match interpolate::expand(text, &look_up, context.bytes_left) {
+        match interpolate::expand_as(text, context.dialect, &look_up, context.bytes_left) {
             Ok(expanded) => {
                 for name in &expanded.unset {
                     let name = shown(name);
@@ -148,6 +148,9 @@ impl<'t> Builder<'t> {
                         "variable {name} is not set and expands to an empty string: set it, or add a default with `:-`"
                     );
                     context.report.notice(self.place(span), message);
+                }
+                for message in expanded.overlooked {
+                    context.report.deploy_problem(self.place(span), message);
                 }
                 Value::Text { text: expanded.text.into(), plain }
             }

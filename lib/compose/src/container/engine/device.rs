@@ -79,7 +79,7 @@ fn is_permissions(text: &str) -> bool {
 /// Rules as the kernel's device cgroup takes them.
 pub(super) fn read_rules(field: &Field, report: &mut Report) -> Vec<String> {
     let mut rules = Vec::new();
-    for item in field.items("a list of rules such as `- c 188:* rmw`", report) {
+    for item in field.given_items("a list of rules such as `- c 188:* rmw`", report) {
         match item.line(RULE, report) {
             Some(text) if is_rule(text) => rules.push(text.to_owned()),
             Some(_) => item.expected(RULE, report),

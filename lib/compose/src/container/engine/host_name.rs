@@ -20,7 +20,9 @@ pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<String> {
     if let Value::Map(_) = field.node.value {
         for entry in field.members() {
             for address in entry.one_or_more("an address, or a list of them", report) {
-                if let Some(text) = address.line("an address", report) {
+                if address.node.is_blank() {
+                    address.expected_to_deploy("an address", report);
+                } else if let Some(text) = address.line("an address", report) {
                     lines.extend(line(entry.key(), text, &address, report));
                 }
             }
@@ -37,7 +39,9 @@ pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<String> {
             Some((names, address)) if names.trim().contains(' ') => {
                 lines.extend(names.split_whitespace().filter_map(|name| line(name, address, &item, report)));
             }
-            Some((name, address)) => lines.extend(line(name, address, &item, report)),
+            Some((name, addresses)) => {
+                lines.extend(addresses.split(',').filter_map(|address| line(name, address, &item, report)));
+            }
             None => item.expected("`name:address` such as `db:10.0.0.7`", report),
         }
     }
@@ -47,7 +51,7 @@ pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<String> {
 fn line(name: &str, address: &str, field: &Field, report: &mut Report) -> Option<String> {
     let (name, address) = (name.trim(), address.trim());
     if let Some(error) = name_error(name) {
-        field.problem(format!("host name {} {error}", shown(name)), report);
+        field.deploy_problem(format!("host name {} {error}", shown(name)), report);
         return None;
     }
     if address == GATEWAY {
@@ -78,13 +82,10 @@ fn name_error(name: &str) -> Option<names::NameError> {
 /// The name under `domainname`.
 pub(super) fn read_domain(field: &Field, report: &mut Report) -> Option<String> {
     let name = field.line("a domain such as `example.com`", report)?;
-    match name_error(name) {
-        None => Some(name.to_owned()),
-        Some(error) => {
-            field.problem(format!("domain {} {error}", shown(name)), report);
-            None
-        }
+    if let Some(error) = name_error(name) {
+        field.deploy_problem(format!("domain {} {error}", shown(name)), report);
     }
+    Some(name.to_owned())
 }
 
 /// Longest host name the kernel takes, bytes (`HOST_NAME_MAX`).
@@ -92,17 +93,15 @@ const HOSTNAME_MAX_BYTES: usize = 64;
 
 pub(crate) fn read_hostname(entry: &Field, report: &mut Report) -> Option<String> {
     let name = entry.line("a host name", report)?;
-    let example = template::validate(name).map_err(|why| entry.problem(templates::invalid(name, &why), report)).ok()?;
-    if example != name {
+    let example = template::validate(name).map_err(|why| entry.deploy_problem(templates::invalid(name, &why), report));
+    if example.as_deref() != Ok(name) {
         return Some(name.to_owned());
     }
     if name.len() > HOSTNAME_MAX_BYTES {
         let message =
             format!("host name {} is {} bytes long: the limit is {HOSTNAME_MAX_BYTES}", shown(name), name.len());
-        entry.problem(message, report);
-        return None;
-    }
-    if let Some(error) = name_error(name) {
+        entry.deploy_problem(message, report);
+    } else if let Some(error) = name_error(name) {
         report.notice(entry.place(), format!("this host name will not resolve: {} {error}", shown(name)));
     }
     Some(name.to_owned())

@@ -32,8 +32,9 @@ pub(super) fn read(field: &Field, engine: &mut EngineSpec, report: &mut Report) 
     }
     if !choices.contains(&mode) {
         let choices: Vec<String> = choices.iter().map(|choice| format!("`{choice}`")).collect();
-        return field
-            .expected(&format!("{} (omit the key to use the default namespace)", choices.join(" or ")), report);
+        let expected =
+            format!("{} (other modes are not supported: omit the key for the default)", choices.join(" or "));
+        return field.expected(&expected, report);
     }
     let mode = mode.to_owned();
     match key {

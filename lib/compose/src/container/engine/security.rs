@@ -39,10 +39,15 @@ fn read_one(field: &Field, context: &mut Context) -> Option<String> {
         return None;
     }
     let switch = value.trim().to_ascii_lowercase();
-    let value = if name == "no-new-privileges" { switch.as_str() } else { value };
+    let value = match (name, switch.as_str()) {
+        ("no-new-privileges", "1" | "t") => "true",
+        ("no-new-privileges", "0" | "f") => "false",
+        ("no-new-privileges", switch) => switch,
+        _ => value,
+    };
     let is_switch = name == "no-new-privileges" && !matches!(value, "" | "true" | "false");
     if (value.is_empty() && !is_alone) || is_switch {
-        field.expected(EXPECTED, &mut context.report);
+        field.expected_to_deploy(EXPECTED, &mut context.report);
         return None;
     }
     match name {
@@ -81,7 +86,7 @@ fn read_profile(file: &str, field: &Field, context: &mut Context) -> Option<Stri
         None => {
             let message =
                 format!("file {} does not exist: create the profile, or use `seccomp:unconfined`", shown(&path));
-            field.problem(message, &mut context.report);
+            field.deploy_problem(message, &mut context.report);
             None
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn read(field: &Field, context: &mut Context) -> Vec<String> {
         check(entry.key(), &entry, &mut context.report);
     }
     if let Value::List(_) = field.node.value {
-        for item in field.items("", &mut context.report) {
+        for item in field.given_items("", &mut context.report) {
             if let Value::Text { text, .. } = &item.node.value {
                 check(text.split('=').next().unwrap_or(text), &item, &mut context.report);
             }

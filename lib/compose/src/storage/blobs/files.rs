@@ -43,6 +43,7 @@ fn read_long(kind: BlobKind, field: &Field, context: &mut Context) -> Option<Blo
     for entry in &entries {
         match entry.key() {
             "source" => file.source = entry.line("a name", report)?.to_owned(),
+            "target" if entry.node.is_blank() => {}
             "target" => named = Some((entry, entry.line("a path", report)?)),
             "uid" => file.uid = id(entry, report),
             "gid" => file.gid = id(entry, report),

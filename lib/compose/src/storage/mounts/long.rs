@@ -58,6 +58,10 @@ fn read_path<'a>(field: &Field<'a>, report: &mut Report) -> Option<&'a str> {
 }
 
 fn read_source(kind: &str, field: &Field, source: Option<&Field>, context: &mut Context) -> Option<Mount> {
+    if let Some(source) = source.filter(|source| source.node.is_blank()) {
+        source.expected_to_deploy("a path", &mut context.report);
+        return None;
+    }
     let text = match source.map(|source| (source, read_path(source, &mut context.report))) {
         Some((_, None)) => return None,
         Some((source, Some(text))) => Some((source, text)),
@@ -74,8 +78,8 @@ fn read_source(kind: &str, field: &Field, source: Option<&Field>, context: &mut 
             None
         }
         (VOLUME, Some((source, text))) if path::is_path(text) => {
-            source
-                .problem("`type: volume` takes the name of a volume: use `type: bind` for a path", &mut context.report);
+            let message = "`type: volume` takes the name of a volume: use `type: bind` for a path";
+            context.undefined(source.place(), message.to_owned());
             None
         }
         (VOLUME, Some((source, text))) => volume_of(text, source, context),
@@ -108,7 +112,7 @@ fn read_key(entry: &Field, mount: &mut Mount, report: &mut Report) {
         TMPFS => {
             for key in keys::acted(entry, &keys::TMPFS, report) {
                 match key.key() {
-                    "size" if key.node.is_zero() => {}
+                    "size" if quantity::is_zero_size(&key) => {}
                     "size" => mount.tmpfs_bytes = quantity::size_bytes(&key, MEMORY_MAX_BYTES, report).unwrap_or(0),
                     _ => mount.tmpfs_mode = read_mode(&key, report),
                 }

@@ -33,7 +33,7 @@ pub(crate) fn take_target(field: &Field, target: &str, context: &mut Context) ->
     let Some(first) = context.mounted.insert(target.to_owned(), field.node.span) else { return true };
     let line = context.line(first, field.node.span);
     let message = format!("something is already mounted at {} ({line}): keep one of them", shown(target));
-    field.problem(message, &mut context.report);
+    field.deploy_problem(message, &mut context.report);
     false
 }
 
@@ -71,7 +71,7 @@ pub(super) fn volume_of(name: &str, field: &Field, context: &mut Context) -> Opt
              letters, digits, `.`, `_` and `-`",
             shown(name)
         );
-        field.problem(message, &mut context.report);
+        context.undefined(field.place(), message);
         return None;
     }
     context.references.volumes.push(VolumeUse { name: name.to_owned(), driver: None, place: field.place() });

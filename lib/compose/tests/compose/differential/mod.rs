@@ -3,6 +3,7 @@
 //! The tools come from `PATH`. Neither needs a Docker daemon, and both are pointed at a socket that does not exist.
 
 mod generate;
+mod public_files;
 mod values;
 
 use std::collections::BTreeMap;

@@ -57,7 +57,8 @@ fn without_engine(service: &ServiceSpec, at: &dyn Fn(&str) -> String, faults: &m
 pub(super) fn unused(state: &State, name: &str, service: &ServiceSpec) -> Option<String> {
     let fields = engine_fields(&service.engine);
     let is_process = service.has_containers() && runtime::of_spec(state, service) == RuntimeKind::Process;
-    (is_process && !fields.is_empty()).then(|| {
+    let waits_for_engine = state.nodes.is_empty() && runtime::awaits_engine(service);
+    (is_process && !waits_for_engine && !fields.is_empty()).then(|| {
         format!(
             "service {name} runs as a host process, without a container engine, so these options will not be \
              applied: {}",
@@ -101,6 +102,7 @@ mod tests {
         };
         let mut state = State::default();
         assert_eq!(fields(&state, &spec), [""; 0]);
+        assert_eq!(unused(&state, "web", &spec), None, "it will get an engine and its mounts");
         let asked = ServiceSpec { runtime: Some(RuntimeKind::Process), ..spec.clone() };
         assert_eq!(fields(&state, &asked), ["services.web.engine.mounts"]);
         state.nodes.insert(1, Arc::new(Node { id: 1, ..Node::default() }));
