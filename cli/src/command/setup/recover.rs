@@ -118,7 +118,7 @@ fn secrets_key(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
 fn new_fleet(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
     let lines = vec![
         "The new fleet has no stacks, secrets, API keys or hosts.".to_owned(),
-        "Every host must leave and join again, which stops its containers.".to_owned(),
+        "Every host must leave and join again, which deletes its containers and their anonymous volumes.".to_owned(),
     ];
     require_consent(confirm, Impact { lines, is_destructive: true }, "Give up the existing fleet?")?;
     let Some(previous) = recover::new_fleet(data_dir).cannot("move the server's files aside")? else {
@@ -127,10 +127,8 @@ fn new_fleet(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
     outln!("Moved the server's files to {}. Its next start creates a new fleet.", previous.display())?;
     let agent_dir = data_dir.join(AGENT_DIR);
     if agent_dir.join(JOINED_FILE).exists() {
-        outln!(
-            "Before that, remove this host from the old fleet: remuda leave --force --data-dir {}",
-            agent_dir.display()
-        )?;
+        outln!("Before that, leave the old fleet, which deletes this host's containers and their anonymous volumes:")?;
+        outln!("  remuda leave --force --data-dir {}", agent_dir.display())?;
     }
     Ok(())
 }
