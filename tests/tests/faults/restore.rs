@@ -12,11 +12,11 @@ use serde_json::Value;
 
 const UPDATED: &str = "      update_config: {parallelism: 0, monitor: 100ms}
     environment: {VERSION: '2'}
-    x-remuda: {health_check: {port: 7001, interval: 200, healthy_threshold: 1}}";
+    x-remuda: {drain_timeout_ms: 0, health_check: {port: 7001, interval: 200, healthy_threshold: 1}}";
 
 #[test]
 fn an_old_backup_on_a_new_machine_restarts_nothing_and_fails_no_request() {
-    let mut crowd = super::crowd("f-restore", 3, 2);
+    let mut crowd = super::crowd_with("f-restore", 3, 2, "    x-remuda: {drain_timeout_ms: 0}");
     let token = leave(&crowd.fleet, "h3");
     let backup = back_up(&crowd.fleet);
 
@@ -26,7 +26,8 @@ fn an_old_backup_on_a_new_machine_restarts_nothing_and_fails_no_request() {
     crowd.change(5, BACKEND, UPDATED).unwrap();
     crowd.fleet.file("password", "hunter2").unwrap();
     let later = format!(
-        "services:\n  api: {{command: ['{BACKEND}'], ports: ['8081:7000'], secrets: [password]}}\n\
+        "services:\n  api:\n    command: ['{BACKEND}']\n    ports: ['8081:7000']\n    secrets: [password]\n    \
+         x-remuda: {{drain_timeout_ms: 0}}\n\
          secrets:\n  password: {{file: ./password}}\n"
     );
     crowd.fleet.deploy("later", &later).unwrap();
@@ -128,6 +129,44 @@ fn every_volume_is_still_attached_after_a_restore() {
     let name = fleet.lab.name.clone();
     drop(fleet);
     assert_eq!(residue(&name), Vec::<String>::new());
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn a_single_writer_that_moved_after_the_backup_resumes_only_where_it_ran_last() {
+    let mut fleet = Fleet::up("f-restore-single", 3).unwrap();
+    // Each copy notes whether it got the lock, which it holds for as long as it runs.
+    let log = fleet.file("starts", "").unwrap();
+    let file = |host: &str| {
+        format!(
+            "services:
+  db:
+    command: [sh, -c, 'exec >> {}; flock -n 1 && echo alone || echo twice; exec sleep 86400']
+    stop_grace_period: 1s
+    deploy: {{placement: {{constraints: ['node.hostname == {host}']}}}}
+    x-remuda: {{on_partition: stop_after 5s, drain_timeout_ms: 0}}
+",
+            log.display()
+        )
+    };
+    let runs_on = |fleet: &Fleet, host: &str| {
+        let is_there = |all: &[Value]| all.len() == 1 && all[0]["host"] == host && all[0]["state"] == "running";
+        fleet.wait(&format!("db runs on {host}"), |all| is_there(all).then(|| all[0]["pid"].as_u64())?).unwrap()
+    };
+    fleet.deploy("app", &file("h1")).unwrap();
+    let backup = back_up(&fleet);
+    fleet.deploy("app", &file("h3")).unwrap();
+    let pid = runs_on(&fleet, "h3") as u32;
+
+    let address = restore_on_h2(&mut fleet, &backup);
+    reconnect(&fleet, "h1", &address);
+    wait_for("the lease expires", LIMIT, || Ok((!remuda_lab::process::is_alive(pid)).then_some(()))).unwrap();
+    ["h2", "h3"].iter().for_each(|host| reconnect(&fleet, host, &address));
+    wait_resynced(&fleet, &["h1", "h2", "h3"]);
+    let starts = || std::fs::read_to_string(&log).unwrap();
+    wait_for("it starts again", LIMIT, || Ok((starts().lines().count() > 2).then_some(()))).unwrap();
+    runs_on(&fleet, "h3");
+    assert_eq!(starts(), "alone\n".repeat(3));
 }
 
 /// Host, address and process of every container.
