@@ -5,11 +5,16 @@ use std::time::{Duration, Instant};
 
 /// How often the condition is looked at; what lies outside (another process, the kernel) sends us no event.
 const POLL: Duration = Duration::from_millis(10);
+/// A check that starts a process would use a whole core, so tests pause this many times as long as the check took.
+/// Benchmarks use the release build and keep the short pause, because it limits the precision of their times.
+const PAUSE_FACTOR: u32 = if cfg!(debug_assertions) { 4 } else { 0 };
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Waits until `look` finds something; errors with `what` and what was seen last when `limit` is over.
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let deadline = Instant::now() + limit;
     loop {
+        let started = Instant::now();
         let last = match look() {
             Ok(Some(found)) => return Ok(found),
             Ok(None) => String::from("not yet"),
@@ -18,7 +23,7 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result
         if Instant::now() >= deadline {
             bail!("{what}: not within {:.1} s; last seen: {last}", limit.as_secs_f32());
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep((started.elapsed() * PAUSE_FACTOR).clamp(POLL, PAUSE_MAX));
     }
 }
 
