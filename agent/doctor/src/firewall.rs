@@ -6,7 +6,10 @@
 pub mod legacy;
 pub mod nft;
 pub mod published;
+pub mod sources;
 mod walk;
+
+use std::net::Ipv4Addr;
 
 use remuda_abi::addr::{API_PORT, DNS_PORT, GOSSIP_PORT};
 
@@ -39,6 +42,10 @@ pub struct Facts {
     pub has_ipv6: bool,
     /// The published ports that bypass the firewall: protocol and number.
     pub bypassing_ports: Vec<(String, u16)>,
+    /// The addresses that the other hosts send from.
+    pub peers: Vec<Ipv4Addr>,
+    /// This host's address.
+    pub own_ip: Option<Ipv4Addr>,
 }
 
 impl Facts {
@@ -137,7 +144,11 @@ fn wants(uplink: &str, facts: &Facts) -> Vec<Want> {
 
 fn troubled(want: &Want, ruleset: &Ruleset, facts: &Facts, is_agent_here: bool) -> Option<Finding> {
     let family = if want.check == FORWARD6 { "ip6" } else { "ip" };
-    let (by, is_certain) = match walk_family(ruleset, &want.packet, family) {
+    let (fate, peer) = match want.packet.iif == HOST_DEVICE {
+        true => (walk_family(ruleset, &want.packet, family), None),
+        false => sources::walk_from_hosts(ruleset, &want.packet, &facts.peers, facts.own_ip),
+    };
+    let (by, is_certain) = match fate {
         Fate::Passes => return None,
         Fate::Dropped { by } => (by, true),
         Fate::Unsure { by } => (by, false),
@@ -145,13 +156,16 @@ fn troubled(want: &Want, ruleset: &Ruleset, facts: &Facts, is_agent_here: bool) 
     if want.packet.iif == HOST_DEVICE && !is_agent_here && is_shared(&by) {
         return Some(SECTION.ok(want.check, format!("{by} drops it; the agent adds its own rule when it starts")));
     }
-    let message = match is_certain {
-        true => format!("{by} drops it: {}", want.meaning),
-        false => format!("{by} drops it unless one of its exceptions matches: {}", want.meaning),
+    let message = match (is_certain, peer) {
+        (true, Some(peer)) => format!("{by} drops {} from the host {peer}: {}", want.port, want.meaning),
+        (true, None) => format!("{by} drops it: {}", want.meaning),
+        (false, _) => format!("{by} drops it unless one of its exceptions matches: {}", want.meaning),
     };
     // A command of ufw or firewalld has no effect on a table that it does not manage.
     let is_foreign = !facts.manager.is_empty() && !is_shared(&by) && ruleset.chains.iter().any(|c| is_shared(&name(c)));
     let cure = cure(want, if is_foreign { "" } else { &facts.manager }, &by);
+    // An agent may connect to the server from another of its addresses.
+    let is_certain = is_certain && (peer.is_none() || want.packet.port != Some(API_PORT));
     Some(match (want.verdict, is_certain) {
         (Verdict::Fail, true) => SECTION.fail(want.check, message, cure),
         _ => SECTION.warn(want.check, message, cure),
@@ -297,6 +311,24 @@ mod tests {
     fn before_the_agent_runs_ufw_needs_only_the_documented_ports() {
         let ruleset = Some(legacy::parse("-P INPUT DROP\n-P FORWARD DROP\n-A INPUT -p udp --dport 8445 -j ACCEPT"));
         assert_eq!(troubles(&of(&Facts { ruleset, manager: "ufw".into(), ..Facts::default() })), []);
+    }
+
+    #[test]
+    fn ports_that_are_open_only_to_the_hosts_network_pass_until_a_host_is_outside_it() {
+        let rules = "-P INPUT DROP\n-A INPUT -s 192.0.2.0/24 -p tcp -m tcp --dport 8443 -j ACCEPT\n\
+                     -A INPUT -s 192.0.2.0/24 -p udp -m multiport --dports 4789,8445 -j ACCEPT";
+        let findings = |own: [u8; 4], peers: &[[u8; 4]]| {
+            let (own_ip, peers) = (Some(own.into()), peers.iter().map(|ip| Ipv4Addr::from(*ip)).collect());
+            of(&Facts { ruleset: Some(legacy::parse(rules)), is_server_here: true, own_ip, peers, ..Facts::default() })
+        };
+        let (inside, outside) = ([192, 0, 2, 1], [198, 51, 100, 7]);
+        assert_eq!(troubles(&findings(inside, &[])), []);
+        assert_eq!(troubles(&findings(outside, &[inside])), []);
+        let unsure = [(Verdict::Warn, "firewall-gossip"), (Verdict::Warn, "firewall-api")];
+        assert_eq!(troubles(&findings(outside, &[])), unsure);
+        let blocked = findings(inside, &[[192, 0, 2, 2], outside]);
+        assert_eq!(troubles(&blocked), [(Verdict::Fail, "firewall-gossip"), (Verdict::Warn, "firewall-api")]);
+        assert!(blocked[0].message.contains("drops 8445/udp from the host 198.51.100.7"), "{blocked:?}");
     }
 
     #[test]

@@ -25,7 +25,8 @@ pub struct Pair {
     dir: PathBuf,
     /// The fleet's, if it has one.
     pub prefix6: Option<Ipv6Addr>,
-    xdp: Xdp,
+    /// The mode of the agents that start from now on.
+    pub xdp: Xdp,
     wire: Wire,
 }
 
@@ -37,6 +38,8 @@ pub enum Wire {
     Vlan,
     /// A bond with the wire as its one member.
     Bond,
+    /// On host 1, the test guest's `eth0`, whose other end is its `eth1`. Host 2 has a plain wire.
+    Virtio,
 }
 
 impl Pair {
@@ -91,10 +94,15 @@ impl Pair {
         for n in 1..=CONTAINERS {
             netns::add(&self.container(host, n))?;
         }
-        let card = if self.wire == Wire::Plain { "up0" } else { "card" };
-        let (inside, outside) = ([card, "netns", &name], ["name", &port, "netns", &client]);
-        netns::ip(&[&["link", "add"], &inside[..], &["type", "veth", "peer"], &outside[..]].concat())?;
-        netns::inside(&client, || be_a_wire(&port))??;
+        let card = if matches!(self.wire, Wire::Plain | Wire::Virtio) { "up0" } else { "card" };
+        let (inside, outside) = (["name", card, "netns", &name], ["name", &port, "netns", &client]);
+        if self.wire == Wire::Virtio && host == 1 {
+            netns::ip(&[&["link", "set", "dev", "eth0"], &inside[..]].concat())?;
+            netns::ip(&[&["link", "set", "dev", "eth1"], &outside[..]].concat())?;
+        } else {
+            netns::ip(&[&["link", "add"], &inside[..], &["type", "veth", "peer"], &outside[..]].concat())?;
+            netns::inside(&client, || be_a_wire(&port))??;
+        }
         netns::ip(&["-n", &client, "link", "set", &port, "up"])?;
         let in_bridge = match self.wire {
             Wire::Vlan => self.lay_vlan(&name, &port)?,
@@ -103,7 +111,7 @@ impl Pair {
                 netns::ip(&["-n", &name, "link", "set", card, "master", "up0"])?;
                 port
             }
-            Wire::Plain => port,
+            Wire::Plain | Wire::Virtio => port,
         };
         netns::ip(&["-n", &client, "link", "set", &in_bridge, "master", "br0", "up"])?;
         netns::ip(&["-n", &name, "link", "set", "lo", "up"])?;

@@ -1,6 +1,9 @@
-//! Uplinks that are no network card. Where Linux lacks them this is skipped; `cargo xtask vm` has kernels with both.
+//! VLAN, bond and virtio-net uplinks. A test is skipped on a machine that lacks its device; `cargo xtask vm` has all three.
 
-use anyhow::{Result, ensure};
+use std::io::{self, Read};
+use std::net::{Shutdown, TcpListener, TcpStream};
+
+use anyhow::{Context, Result, ensure};
 use remuda_abi::counter::Counter;
 use remuda_agent::Xdp;
 use remuda_agent::action::{Action, HostConfig};
@@ -11,6 +14,21 @@ use remuda_tests::talk::{ask_tcp, ask_udp};
 
 use crate::pair::{Pair, Wire, address, underlay};
 use crate::xdp::{at_host_1, serving, uplink};
+
+/// The longest Ethernet frame without segmentation offload.
+const FRAME_MAX_BYTES: u64 = 1514;
+
+/// Whether this is the guest of `cargo xtask vm`.
+fn is_guest() -> bool {
+    std::env::var_os("REMUDA_IN_GUEST").is_some()
+}
+
+/// Skips the test, or fails it in the guest, which must have every device.
+fn lacks_device(reason: &str) -> Result<()> {
+    ensure!(!is_guest(), "{reason}");
+    skip(reason);
+    Ok(())
+}
 
 /// Can such a link be made here? `ip link add` says so.
 fn can_make(link: &[&str]) -> bool {
@@ -65,8 +83,7 @@ fn pushed(kernel: &Kernel) -> Result<u64> {
 #[test]
 fn a_vlan_is_an_uplink_like_any_other() -> Result<()> {
     if !can_make(&["link", "card", "name", "tagged", "type", "vlan", "id", "5"]) {
-        skip("this kernel has no VLANs");
-        return Ok(());
+        return lacks_device("this kernel has no VLANs");
     }
     serves(50, Wire::Vlan, Xdp::Generic, Mode::Generic)
 }
@@ -74,8 +91,60 @@ fn a_vlan_is_an_uplink_like_any_other() -> Result<()> {
 #[test]
 fn a_bond_is_an_uplink_like_any_other() -> Result<()> {
     if !can_make(&["name", "both", "type", "bond"]) {
-        skip("this kernel has no bonds");
-        return Ok(());
+        return lacks_device("this kernel has no bonds");
     }
     serves(51, Wire::Bond, Xdp::Native, Mode::Native)
+}
+
+#[test]
+fn xdp_auto_keeps_the_offloads_of_virtio_net() -> Result<()> {
+    if !is_guest() {
+        return lacks_device("only the test guest has spare virtio-net devices");
+    }
+    let pair = Pair::over(52, Xdp::Auto, Wire::Virtio)?;
+    let host = pair.host(1);
+    let offloads = || netns::output(&host, &["ethtool", "-k", "up0"]);
+    let before = offloads()?;
+    ensure!(before.contains("rx-gro-hw: on") && before.contains("generic-receive-offload: on"), "{before}");
+
+    let (mut pair, _mirror) = serving(pair)?;
+    let found = uplink(&pair)?;
+    ensure!(found.mode == Mode::Off && found.why.contains("virtio_net"), "{found:?}");
+    let link = netns::output(&host, &["ip", "-d", "link", "show", "up0"])?;
+    ensure!(!link.contains("xdp"), "{link}");
+    assert_eq!(offloads()?, before);
+    assert_eq!(ask_tcp(&pair.client(), &at_host_1())?.server, "h2c1");
+    let auto = mean_received_bytes(&pair)?;
+
+    // `ethtool` does not show that the driver turns off its offloads for XDP, but the size of the packets does.
+    pair.xdp = Xdp::Native;
+    pair.apply(1, &[Action::SetHost(pair.config(1))])?;
+    assert_eq!(uplink(&pair)?.mode, Mode::Native);
+    assert_eq!(ask_tcp(&pair.client(), &at_host_1())?.server, "h2c1");
+    let native = mean_received_bytes(&pair)?;
+    println!("mean size of received packets: {auto} bytes with --xdp auto, {native} with --xdp native");
+    ensure!(auto > FRAME_MAX_BYTES && native <= FRAME_MAX_BYTES, "auto: {auto} bytes, native: {native} bytes");
+    Ok(())
+}
+
+/// Sends a TCP stream to host 1 itself, and returns the mean size of the packets that its driver received meanwhile.
+fn mean_received_bytes(pair: &Pair) -> Result<u64> {
+    const STREAM_BYTES: u64 = 8 << 20;
+    let received = |field: &str| {
+        let text = netns::output(&pair.host(1), &["ip", "-j", "-s", "link", "show", "up0"])?;
+        let links: serde_json::Value = serde_json::from_str(&text)?;
+        links[0]["stats64"]["rx"][field].as_u64().with_context(|| format!("no received {field} in {text}"))
+    };
+    let (bytes, packets) = (received("bytes")?, received("packets")?);
+    let listener = netns::inside(&pair.host(1), || TcpListener::bind((underlay(1), 0)))??;
+    let to = listener.local_addr()?;
+    let mut client = netns::inside(&pair.client(), || TcpStream::connect(to))??;
+    let (mut server, _) = listener.accept()?;
+    let sender = std::thread::spawn(move || {
+        io::copy(&mut io::repeat(0).take(STREAM_BYTES), &mut client)?;
+        client.shutdown(Shutdown::Write)
+    });
+    assert_eq!(io::copy(&mut server, &mut io::sink())?, STREAM_BYTES);
+    sender.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    Ok((received("bytes")? - bytes) / (received("packets")? - packets))
 }

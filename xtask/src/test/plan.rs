@@ -190,7 +190,8 @@ fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
         let (series, filter) = (*series, filter.clone());
         let programs = vm::Programs { packets: packets.path.clone(), net: net.path.clone() };
         Job::new(Group::Vm, Lane::Compute, &format!("kernel {series}"), move |mut log| {
-            vm::test(&vm::unpacked(series)?, &programs, &filter, |line| drop(writeln!(log, "{line}"))).map(drop)
+            let tests = vm::Tests::matching(&filter);
+            vm::test(&vm::unpacked(series)?, &programs, tests, |line| drop(writeln!(log, "{line}"))).map(drop)
         })
     };
     let arm64 =

@@ -4,7 +4,7 @@ use super::initramfs;
 use super::kernel::Kernel;
 use crate::cargo;
 use crate::libtest::{self, Counts};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use remuda_lab::process;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
@@ -17,8 +17,13 @@ use std::time::{Duration, Instant};
 const SILENCE_LIMIT: Duration = Duration::from_secs(8 * 60);
 const LIMIT: Duration = Duration::from_secs(45 * 60);
 /// End to end: two hosts, a client outside, a published port on both, the client's own address kept; and by uplinks that
-/// the kernel here may not have.
-const END_TO_END: &str = "a_published_port_answers_on_both_hosts uplinks::";
+/// the kernel here may not have. Also outbound NAT, whose choice of ports differs between kernels.
+const END_TO_END: &str = "a_published_port_answers_on_both_hosts uplinks:: snat::";
+const QEMU: &str = "qemu-system-x86_64";
+/// Bridges two tap devices, then runs its arguments. Only with a tap does QEMU offer the guest segmentation offloads.
+const WIRE: &str = r#"ip link add wire up type bridge
+for tap in tap0 tap1; do ip tuntap add $tap mode tap; ip link set $tap master wire up; done
+exec "$@""#;
 /// Without fast string moves: emulated, `rep movsb` goes byte by byte, and the verifier copies its state all the time.
 const CPU: &str = "max,-erms,-fsrm";
 /// Begins a line of the guest that is for us.
@@ -28,6 +33,22 @@ const MARK: &str = "REMUDA-VM ";
 pub struct Programs {
     pub packets: PathBuf,
     pub net: PathBuf,
+}
+
+/// The tests that a guest runs. A list holds parts of their names.
+#[derive(Clone, Copy)]
+pub enum Tests<'a> {
+    /// Every packet test, and [`END_TO_END`].
+    All,
+    Packets(&'a [String]),
+    Net(&'a [String]),
+}
+
+impl<'a> Tests<'a> {
+    /// The packet tests that match `filter`, or all tests if it is empty.
+    pub fn matching(filter: &'a [String]) -> Self {
+        if filter.is_empty() { Tests::All } else { Tests::Packets(filter) }
+    }
 }
 
 /// What became of a run.
@@ -52,25 +73,43 @@ pub fn programs() -> Result<Programs> {
 }
 
 /// What the guest runs, in this repository's root.
-pub fn script(programs: &Programs, filter: &[String]) -> String {
-    let root = cargo::at("");
-    let mut script = format!(
-        "cd {}; export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root RUST_BACKTRACE=0 REMUDA_PACKETS=3000; \
-         echo {MARK}kernel $(uname -r); {} --test-threads=1 --nocapture {}",
-        root.display(),
-        programs.packets.display(),
-        filter.join(" ")
-    );
-    if filter.is_empty() {
-        script += &format!("; packets=$?; {} --test-threads=1 {END_TO_END} && exit $packets", programs.net.display());
+fn script(programs: &Programs, tests: Tests) -> String {
+    let packets = |filter: &str| format!("{} --test-threads=1 --nocapture {filter}", programs.packets.display());
+    let net = |filter: &str| format!("{} --test-threads=1 --nocapture {filter}", programs.net.display());
+    let commands = match tests {
+        Tests::All => format!("{}; packets=$?; {} && exit $packets", packets(""), net(END_TO_END)),
+        Tests::Packets(filter) => packets(&filter.join(" ")),
+        Tests::Net(filter) => net(&filter.join(" ")),
+    };
+    format!(
+        "cd {}; export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root RUST_BACKTRACE=0 REMUDA_PACKETS=3000 \
+         REMUDA_IN_GUEST=1; echo {MARK}kernel $(uname -r); {commands}",
+        cargo::at("").display(),
+    )
+}
+
+/// QEMU in a network namespace of its own, with two virtio-net devices that are connected only to each other.
+fn qemu_with_nics() -> Result<Command> {
+    ensure!(nix::unistd::geteuid().is_root(), "the network tests need root, to create the guest's tap devices");
+    let mut qemu = Command::new("unshare");
+    qemu.args(["--net", "sh", "-ec", WIRE, "sh", QEMU]);
+    for tap in ["tap0", "tap1"] {
+        qemu.args(["-netdev", &format!("tap,id={tap},ifname={tap},script=no,downscript=no")]);
+        qemu.args(["-device", &format!("virtio-net-pci,netdev={tap},romfile=")]);
     }
-    script
+    Ok(qemu)
 }
 
 /// Boots, reads until the guest is off, adds up what libtest said there.
-pub fn run(kernel: &Kernel, archive: &Path, script: &str, say: impl FnMut(&str)) -> Result<Outcome> {
-    let archive = initramfs::with_script(kernel, archive, script)?;
-    let mut qemu = Command::new("qemu-system-x86_64");
+pub fn run(
+    kernel: &Kernel,
+    archive: &Path,
+    programs: &Programs,
+    tests: Tests,
+    say: impl FnMut(&str),
+) -> Result<Outcome> {
+    let archive = initramfs::with_script(kernel, archive, &script(programs, tests))?;
+    let mut qemu = if matches!(tests, Tests::Packets(_)) { Command::new(QEMU) } else { qemu_with_nics()? };
     qemu.args(["-machine", "q35,accel=tcg", "-cpu", CPU])
         .args(["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"])
         .args(["-append", "console=ttyS0 quiet panic=-1 random.trust_cpu=on mitigations=off init_on_alloc=0"]);

@@ -46,6 +46,9 @@ fn rule(words: &[&str]) -> Rule {
             "-p" if !is_negated => tests.push(Test::Protocol(names())),
             "-i" => tests.push(Test::Iif { names: names(), is_negated }),
             "-o" => tests.push(Test::Oif { names: names(), is_negated }),
+            "-s" => tests.push(
+                value.parse().map_or(Test::Unknown, |network| Test::Source { networks: vec![network], is_negated }),
+            ),
             "--dport" | "--dports" if !is_negated => tests.push(ports(value).map_or(Test::Unknown, Test::Ports)),
             "--ctstate" | "--state" if !is_negated => tests.push(match value.contains("NEW") {
                 true => Test::Unknown,

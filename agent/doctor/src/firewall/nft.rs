@@ -1,5 +1,6 @@
 //! `nft -j list ruleset` (libnftables-json(5)) as rules to walk.
 
+use ipnetwork::Ipv4Network;
 use serde_json::Value;
 
 use super::walk::{Action, Base, Chain, Rule, Ruleset, Test};
@@ -108,6 +109,9 @@ fn test(value: &Value) -> Test {
         ("iifname" | "iif", _) => texts(right).map_or(Test::Unknown, |names| Test::Iif { names, is_negated }),
         ("oifname" | "oif", _) => texts(right).map_or(Test::Unknown, |names| Test::Oif { names, is_negated }),
         ("l4proto", _) | (_, "protocol") if !is_negated => texts(right).map_or(Test::Unknown, Test::Protocol),
+        (_, "saddr") if is_negated || value["op"] == "==" => {
+            networks(right).map_or(Test::Unknown, |networks| Test::Source { networks, is_negated })
+        }
         (_, "dport") if !is_negated => ports(left, right),
         // The only ICMP packet that is followed is an echo request.
         (_, "type") if !is_negated && list(right).iter().any(|kind| **kind == "echo-request") => {
@@ -136,6 +140,15 @@ fn ranges(value: &Value) -> Option<Vec<(u16, u16)>> {
     let one = |value: &Value| match value["range"].as_array().map(Vec::as_slice) {
         Some([low, high]) => Some((port(low)?, port(high)?)),
         _ => port(value).map(|port| (port, port)),
+    };
+    list(value).into_iter().map(one).collect()
+}
+
+/// None for named sets, ranges and addresses other than IPv4.
+fn networks(value: &Value) -> Option<Vec<Ipv4Network>> {
+    let one = |value: &Value| match value.get("prefix") {
+        Some(prefix) => format!("{}/{}", prefix["addr"].as_str()?, prefix["len"]).parse().ok(),
+        None => value.as_str()?.parse().ok(),
     };
     list(value).into_iter().map(one).collect()
 }
@@ -202,6 +215,18 @@ mod tests {
         assert!(is_unsure(
             r#"{"match":{"op":"==","left":{"payload":{"protocol":"ip","field":"saddr"}},"right":"10.0.0.1"}},{"accept":null}"#
         ));
+    }
+
+    #[test]
+    fn source_addresses_and_prefixes_are_compared() {
+        let ruleset = closed(
+            r#"{"match":{"op":"==","left":{"payload":{"protocol":"ip","field":"saddr"}},
+                "right":{"set":["10.0.0.1",{"prefix":{"addr":"192.0.2.0","len":24}}]}}},{"accept":null}"#,
+        );
+        let packet = |ip: [u8; 4]| Packet { source: Some(ip.into()), ..Packet::input("eth0", "udp", Some(8445)) };
+        let passes =
+            [[10, 0, 0, 1], [192, 0, 2, 9], [10, 0, 0, 2]].map(|ip| walk(&ruleset, &packet(ip)) == Fate::Passes);
+        assert_eq!(passes, [true, true, false]);
     }
 
     #[test]

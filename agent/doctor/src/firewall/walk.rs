@@ -1,5 +1,9 @@
 //! One packet's way through the rules. What a rule asks that is not known here makes the answer unsure, never wrong.
 
+use std::net::Ipv4Addr;
+
+use ipnetwork::Ipv4Network;
+
 /// Chains that call each other deeper than this are a mistake of somebody's (the kernel allows 16).
 const DEPTH_MAX: u32 = 16;
 
@@ -47,6 +51,11 @@ pub enum Test {
         names: Vec<String>,
         is_negated: bool,
     },
+    /// Source networks.
+    Source {
+        networks: Vec<Ipv4Network>,
+        is_negated: bool,
+    },
     /// Only what belongs to a connection that exists.
     Established,
     Unknown,
@@ -72,18 +81,27 @@ pub struct Packet {
     pub oif: Option<String>,
     pub protocol: String,
     pub port: Option<u16>,
+    /// None = not known.
+    pub source: Option<Ipv4Addr>,
 }
 
 impl Packet {
     /// To this host itself.
     pub fn input(iif: &str, protocol: &str, port: Option<u16>) -> Self {
-        Self { hooks: ["prerouting", "input"], iif: iif.into(), oif: None, protocol: protocol.into(), port }
+        Self {
+            hooks: ["prerouting", "input"],
+            iif: iif.into(),
+            oif: None,
+            protocol: protocol.into(),
+            port,
+            source: None,
+        }
     }
 
     /// Through this host.
     pub fn forward(iif: &str, oif: &str, protocol: &str, port: Option<u16>) -> Self {
         let oif = Some(oif.to_owned());
-        Self { hooks: ["prerouting", "forward"], iif: iif.into(), oif, protocol: protocol.into(), port }
+        Self { hooks: ["prerouting", "forward"], iif: iif.into(), oif, protocol: protocol.into(), port, source: None }
     }
 }
 
@@ -197,6 +215,9 @@ fn fits(rule: &Rule, packet: &Packet) -> Option<bool> {
             Test::Iif { names, is_negated } => Some(is_named(names, &packet.iif) != *is_negated),
             Test::Oif { names, is_negated } => {
                 Some(packet.oif.as_ref().is_some_and(|oif| is_named(names, oif)) != *is_negated)
+            }
+            Test::Source { networks, is_negated } => {
+                packet.source.map(|ip| networks.iter().any(|network| network.contains(ip)) != *is_negated)
             }
             Test::Established => Some(false),
             Test::Unknown => None,

@@ -1,15 +1,16 @@
 //! Reads the rules with the programs that own them; both only list.
 
+use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::firewall::{Chain, Facts, Ruleset, legacy, nft, published};
+use crate::firewall::{Chain, Facts, Ruleset, legacy, nft, published, sources};
 
 /// Holds the older iptables' tables that are in use (in this network namespace).
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
-pub(super) fn look(is_server_here: bool, assignment: &Value) -> Facts {
+pub(super) fn look(is_server_here: bool, assignment: &Value, own_ip: Option<Ipv4Addr>) -> Facts {
     let read = run("nft", &["-j", "list", "ruleset"]).and_then(|text| nft::parse(&text));
     let (mut ruleset, unread) = match read {
         Ok(ruleset) => (Some(ruleset), String::new()),
@@ -24,7 +25,8 @@ pub(super) fn look(is_server_here: bool, assignment: &Value) -> Facts {
     }
     let manager = ruleset.as_ref().map(manager).unwrap_or_default();
     let has_ipv6 = assignment["fleet"]["overlay_prefix6"].as_str().is_some_and(|prefix| !prefix.is_empty());
-    Facts { ruleset, unread, is_server_here, manager, has_ipv6, bypassing_ports: published::bypassing(assignment) }
+    let (bypassing_ports, peers) = (published::bypassing(assignment), sources::peers(assignment));
+    Facts { ruleset, unread, is_server_here, manager, has_ipv6, bypassing_ports, peers, own_ip }
 }
 
 /// Replaces the `filter` table of `family` with what `program` lists, if that program manages it. `nft` shows only the

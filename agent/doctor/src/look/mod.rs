@@ -30,8 +30,8 @@ pub async fn look(options: &AgentOptions, pools: &[Ipv4Network]) -> Facts {
         .listeners
         .iter()
         .any(|held| held.port == remuda_abi::addr::API_PORT && held.program.as_deref() == Some("remuda"));
-    let firewall = firewall::look(is_server_here, &assignment);
     let network = network::look(options, pools, &assignment, xdp);
+    let firewall = firewall::look(is_server_here, &assignment, network.private_ip.or(network.underlay_ip));
     Facts {
         kernel: kernel::look(),
         limits: limits::look(&options.data_dir),

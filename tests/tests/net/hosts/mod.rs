@@ -4,4 +4,5 @@ mod addresses;
 mod nat;
 mod one_host;
 mod site;
+mod snat;
 mod vpn;
