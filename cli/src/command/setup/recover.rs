@@ -39,7 +39,8 @@ The server must be stopped. Only environments whose key is missing, damaged or w
     #[command(after_help = "Examples:
   sudo remuda recover new-fleet
 
-The server must be stopped. No file is deleted. Every host must leave and join again, which stops its containers.")]
+The server must be stopped. No file is deleted.
+Every host must leave and join again, which deletes its containers and their anonymous volumes.")]
     NewFleet(Confirmed),
 }
 
