@@ -48,7 +48,7 @@ enum Command {
     Demo(demo::Args),
     /// Hosts as network namespaces: up, down, status, stop, start, restart, cut, heal, exec
     Lab(lab::Args),
-    /// Run the tests: unit, packets, net, engine, faults, scenarios, package, vm (none named: everything)
+    /// Run the tests: unit, packets, net, engine, faults, scenarios, package, vm (none named: all except vm)
     Test(test::Args),
     /// Measure the release build beside its peers; writes target/bench/NAME.json
     Bench(bench::Args),

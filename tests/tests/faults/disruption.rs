@@ -134,6 +134,7 @@ fn a_ring_that_changes_and_flows_that_are_forgotten_break_nothing() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs --full")]
 fn nor_do_they_where_xdp_serves_published_ports() {
     let fleet = Fleet::with_xdp("f-xdp", 3, Xdp::Native).unwrap();
     let crowd = Crowd::on(fleet, 3, BACKEND, PATIENT).unwrap();

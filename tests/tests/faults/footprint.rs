@@ -25,6 +25,7 @@ const FILE: &str = "services:
 ";
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs --full")]
 fn an_agent_with_50_containers_is_small_and_idle_and_turnover_leaks_nothing() {
     let fleet = Fleet::up("f-small", 2).unwrap();
     fleet.deploy("app", FILE).unwrap();

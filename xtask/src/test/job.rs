@@ -21,7 +21,7 @@ const TIME_LIMIT: Duration = Duration::from_mins(25);
 pub enum Lane {
     /// It needs prompt scheduling, so no other fleet runs beside it.
     Quiet,
-    /// It keeps one core busy and has no deadlines. One such job runs beside the quiet ones.
+    /// It uses at most one core and starts no fleet. One such job runs beside the quiet ones.
     Compute,
     /// It tolerates a busy machine. These jobs run concurrently, after the quiet ones.
     Shared,

@@ -30,17 +30,17 @@ use std::num::NonZeroUsize;
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
   cargo xtask test                      what CI runs
-  cargo xtask test --full               also all guest kernels, long simulations and the upgrade from the last release
+  cargo xtask test --full               also other kernels, long simulations and the upgrade from the last release
   cargo xtask test unit                 no root needed
   cargo xtask test packets net -- mtu   only tests whose name contains mtu")]
 pub struct Args {
-    /// Which groups; none named: everything
+    /// Which groups; none named: all except vm, which --full adds
     groups: Vec<Group>,
     /// Also run the long variants
     #[arg(long)]
     full: bool,
     /// How many tests run at the same time
-    #[arg(long, value_name = "N", default_value = "3")]
+    #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZeroUsize,
     /// Only tests whose name contains one of these
     #[arg(last = true)]
@@ -56,12 +56,11 @@ pub fn run(args: &Args) -> Result<()> {
 }
 
 fn run_all(args: &Args, report: &mut Report) -> Result<()> {
-    let selection = Selection {
-        groups: if args.groups.is_empty() { Group::value_variants().to_vec() } else { args.groups.clone() },
-        filter: args.filter.clone(),
-        is_full: args.full,
-        has_all_guests: args.full || args.groups.contains(&Group::Vm),
-    };
+    let mut groups = args.groups.clone();
+    if groups.is_empty() {
+        groups.extend(Group::value_variants().iter().filter(|group| args.full || **group != Group::Vm));
+    }
+    let selection = Selection { groups, filter: args.filter.clone(), is_full: args.full };
     if selection.groups.iter().any(|group| *group != Group::Unit) {
         setup::tests()?;
         sandbox::remove_stale();

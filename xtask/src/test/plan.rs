@@ -27,18 +27,21 @@ const DEB_ENV: &str = "REMUDA_TEST_DEB";
 const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
 /// The binary of the last release. If it is not set, `--full` builds it.
 const RELEASED_ENV: &str = "REMUDA_RELEASED_BUILD";
-/// Fault tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
-const QUIET_FAULTS: [&str; 5] = ["disruption::", "loss::", "released::", "updates::", "upgrade::"];
-/// The packet test that loads every program. The verifier is what differs most between kernels.
-const VERIFIER: &str = "verifier";
+/// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
+const QUIET: [(Group, &str); 6] = [
+    (Group::Faults, "disruption::"),
+    (Group::Faults, "loss::"),
+    (Group::Faults, "released::"),
+    (Group::Faults, "updates::"),
+    (Group::Faults, "upgrade::"),
+    (Group::Scenarios, "scale::"),
+];
 
 /// What the command line asked for.
 pub struct Selection {
     pub groups: Vec<Group>,
     pub filter: Vec<String>,
     pub is_full: bool,
-    /// Run the packet tests on every guest kernel, instead of only loading the programs on the oldest.
-    pub has_all_guests: bool,
 }
 
 type Env = Vec<(&'static str, PathBuf)>;
@@ -147,9 +150,8 @@ fn list(program: &TestProgram, selection: &Selection) -> Result<Vec<String>> {
 
 fn sandboxed(group: Group, name: &str, program: &TestProgram, args: Vec<String>, env: &Env) -> Job {
     let lane = match group {
-        Group::Packets => Lane::Compute,
-        Group::Engine => Lane::Quiet,
-        Group::Faults if QUIET_FAULTS.iter().any(|module| name.starts_with(module)) => Lane::Quiet,
+        Group::Packets | Group::Engine => Lane::Compute,
+        _ if QUIET.iter().any(|(quiet, module)| *quiet == group && name.starts_with(module)) => Lane::Quiet,
         _ => Lane::Shared,
     };
     let (program, env) = (program.clone(), env.clone());
@@ -181,13 +183,8 @@ fn unit(selection: &Selection, artifacts: &Artifacts, env: &Env) -> Vec<Job> {
 fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
     setup::vm()?;
     let (packets, net) = (suite(programs, Group::Packets)?, suite(programs, Group::Net)?);
-    let (kernels, filter) = match selection.has_all_guests {
-        true => (&vm::KERNELS[..], selection.filter.clone()),
-        false if selection.filter.is_empty() => (&vm::KERNELS[..1], vec![VERIFIER.to_owned()]),
-        false => return Ok(Vec::new()),
-    };
     let job = |series: &&'static str| {
-        let (series, filter) = (*series, filter.clone());
+        let (series, filter) = (*series, selection.filter.clone());
         let programs = vm::Programs { packets: packets.path.clone(), net: net.path.clone() };
         Job::new(Group::Vm, Lane::Compute, &format!("kernel {series}"), move |mut log| {
             let tests = vm::Tests::matching(&filter);
@@ -196,5 +193,5 @@ fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
     };
     let arm64 =
         Job::new(Group::Vm, Lane::Compute, "arm64", |mut log| vm::test_arm64(|line| drop(writeln!(log, "{line}"))));
-    Ok(kernels.iter().map(job).chain((selection.is_full && selection.filter.is_empty()).then_some(arm64)).collect())
+    Ok(vm::KERNELS.iter().map(job).chain((selection.is_full && selection.filter.is_empty()).then_some(arm64)).collect())
 }

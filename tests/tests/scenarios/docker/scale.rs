@@ -13,6 +13,7 @@ const WEB: &str = "services:
 ";
 
 #[test]
+#[ignore = "needs --full"]
 fn e6_e7_thirty_containers_are_spread_evenly_and_leave_nothing() {
     let Some(fleet) = fleet("scale", &[("some/web", 80)]) else { return };
     let h1 = fleet.lab.engine("h1").unwrap();
