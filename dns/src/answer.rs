@@ -9,7 +9,7 @@
 //! | `tasks.service[.stack]` | as above | members, never the VIP; all running containers with `include_unhealthy` |
 //! | `peers.service[.stack]` | as above | all running containers, whatever their health |
 //! | `stack_service`, also after `tasks.` and the other prefixes | everyone | as `service.stack` |
-//! | a container's `hostname` | its stack; else askers on one of its networks | the healthy containers with that name, else the running ones |
+//! | a container's `hostname` or task name | its stack; else askers on one of its networks | the healthy containers with that name, else the running ones |
 //! | `_port._tcp.service[.stack]`, or `_udp` | as above | SRV: each member's own name, or the VIP's, with its address; a port by its number or name |
 //! | `_port._https.service[.stack]` | as above | HTTPS: the service's full name, where TLS is spoken at that port |
 //! | a link of the asker's | the asker alone | the service it leads to |

@@ -113,7 +113,7 @@ impl View {
             let name = label(&endpoint.name);
             self.containers.remove(&name);
             if let Some(at) = self.positions.get(&endpoint.service_id) {
-                self.hostnames.remove(&endpoint.hostname, *at);
+                self.hostnames.remove(endpoint, *at);
             }
             if let Some(stack) = stacks.get(&endpoint.service_id) {
                 self.of_stack(stack, |stack| {

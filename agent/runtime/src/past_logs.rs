@@ -92,16 +92,19 @@ impl PastLogs {
         let Ok(Some(log)) = tokio::time::timeout(READ_LIMIT, open).await else { return };
         let (lines, logs) = (last_lines(log).await, self.clone());
         if !lines.is_empty() {
-            let _ = tokio::task::spawn_blocking(move || logs.write(&key, &lines)).await;
+            let _ = tokio::task::spawn_blocking(move || logs.write(&key, lines)).await;
         }
     }
 
-    fn write(&self, key: &Key, lines: &VecDeque<LogChunk>) {
+    fn write(&self, key: &Key, mut lines: VecDeque<LogChunk>) {
         let mut index = self.lock();
         // Its service may have been removed while the log was read.
         let Some(origin) = index.origin(key).cloned() else { return };
+        // After a rollback, the saved log of this origin can be that of an earlier container.
+        let earlier = index.newest(|saved| *saved == origin).and_then(|number| file::read(&self.dir, number).ok());
+        prepend_older(&mut lines, earlier.unwrap_or_default());
         let number = index.files.last_key_value().map_or(1, |(last, _)| last + 1);
-        match file::write(&self.dir, number, &origin, lines) {
+        match file::write(&self.dir, number, &origin, &lines) {
             Ok(size_bytes) => {
                 index.delete(&self.dir, |_, saved| *saved == origin);
                 index.files.insert(number, (origin, size_bytes));
@@ -201,6 +204,19 @@ impl Index {
     fn delete(&mut self, dir: &Path, is_unwanted: impl Fn(u64, &Origin) -> bool) {
         let unwanted = self.files.extract_if(.., |number, (origin, _)| is_unwanted(*number, origin));
         unwanted.for_each(|(number, _)| file::delete(dir, number));
+    }
+}
+
+/// Adds the lines of `earlier` that precede all of `lines`, as far as the limits of one log allow.
+fn prepend_older(lines: &mut VecDeque<LogChunk>, earlier: Vec<LogChunk>) {
+    let first_ms = lines.front().map_or(0, |line| line.time_ms);
+    let mut size_bytes: usize = lines.iter().map(|line| line.bytes.len()).sum();
+    for line in earlier.into_iter().rev().filter(|line| line.time_ms < first_ms) {
+        size_bytes += line.bytes.len();
+        if size_bytes > LOG_BYTES_MAX || lines.len() >= LINES_MAX as usize {
+            break;
+        }
+        lines.push_front(line);
     }
 }
 

@@ -115,6 +115,28 @@ fn a_changed_host_name_replaces_the_old_one() {
 }
 
 #[test]
+fn a_task_name_resolves_while_its_container_runs() {
+    let (mut before, mut after) = (fleet(), fleet());
+    endpoint(&mut before, 12).task_name = "shop_Web.2.0a1b".into();
+    endpoint(&mut before, 14).task_name = "shop_Web.4.2c3d".into();
+    assert_resolves(
+        &before,
+        &[
+            (WEB, "shop_web.2.0a1b", "NOERROR 10.42.1.2"),
+            (VAULT, "shop_web.4.2c3d", "NOERROR 10.42.1.4"),
+            (APP, "shop_web.2.0a1b", "forwarded"),
+            (WEB, "shop_web.2.2c3d", "forwarded"),
+            (WEB, "shop_web", HEALTHY_WEB),
+        ],
+    );
+    endpoint(&mut after, 12).task_name = "shop_Web.2.4e5f".into();
+    let mut view = View::build(&before, &Local::default());
+    view.change(&before, &after, &Local::default());
+    assert_eq!(said(&view, WEB, "shop_web.2.0a1b", A), "forwarded");
+    assert_eq!(said(&view, WEB, "shop_web.2.4e5f", A), "NOERROR 10.42.1.2");
+}
+
+#[test]
 fn peers_lists_running_containers_whatever_their_health() {
     let mut fleet = fleet();
     for name in ["peers.web", "peers.www", "peers.web.shop", "peers.shop_web", "peers.web.shop.default.remuda.internal"]

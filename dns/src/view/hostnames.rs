@@ -1,9 +1,11 @@
-//! The index of containers by their `hostname`.
+//! The index of containers by their `hostname` and their Swarm task name.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// A container that has a host name other than its container name.
+use remuda_api::assignment::Endpoint;
+
+/// A container that has a task name, or a host name other than its container name.
 #[derive(Clone, Debug)]
 pub(crate) struct NamedContainer {
     /// The position of its service in the view.
@@ -15,21 +17,22 @@ pub(crate) struct NamedContainer {
     pub(super) is_serving: bool,
 }
 
-/// Containers by host name, in lower case. Replicas and unrelated services can share one. A name with dots is also
-/// indexed by its first label.
+/// Containers by host name and task name, in lower case. Replicas and unrelated services can share a host name. One with
+/// dots is also indexed by its first label.
 #[derive(Default)]
 pub(super) struct Hostnames(HashMap<Box<[u8]>, Vec<NamedContainer>>);
 
 impl Hostnames {
-    pub(super) fn add(&mut self, hostname: &str, container: &NamedContainer) {
-        for key in keys(hostname) {
-            self.0.entry(key).or_default().push(container.clone());
+    pub(super) fn add(&mut self, endpoint: &Endpoint, service_index: usize, ip: Option<IpAddr>, is_serving: bool) {
+        for key in keys(endpoint) {
+            let container = NamedContainer { service_index, name: super::label(&endpoint.name), ip, is_serving };
+            self.0.entry(key).or_default().push(container);
         }
     }
 
-    /// Removes all containers of one service that have this host name.
-    pub(super) fn remove(&mut self, hostname: &str, service_index: usize) {
-        for key in keys(hostname) {
+    /// Removes all containers of one service that have a name of `endpoint`.
+    pub(super) fn remove(&mut self, endpoint: &Endpoint, service_index: usize) {
+        for key in keys(endpoint) {
             let Some(containers) = self.0.get_mut(&key) else { continue };
             containers.retain(|container| container.service_index != service_index);
             if containers.is_empty() {
@@ -43,11 +46,11 @@ impl Hostnames {
     }
 }
 
-fn keys(hostname: &str) -> impl Iterator<Item = Box<[u8]>> {
-    let full = hostname.trim_end_matches('.');
+fn keys(endpoint: &Endpoint) -> impl Iterator<Item = Box<[u8]>> {
+    let full = if endpoint.hostname == endpoint.name { "" } else { endpoint.hostname.trim_end_matches('.') };
     let short = full.split_once('.').map(|(first, _)| first);
-    let names = [full].into_iter().chain(short).filter(|name| !name.is_empty());
-    names.map(|name| name.to_ascii_lowercase().into_bytes().into())
+    let task = Some(endpoint.task_name.as_str()).filter(|task| *task != full);
+    [full].into_iter().chain(short).chain(task).filter(|name| !name.is_empty()).map(super::label)
 }
 
 /// The addresses behind a host name: those of the healthy containers or, if there are none, of the running ones.

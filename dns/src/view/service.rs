@@ -7,7 +7,6 @@ use remuda_api::assignment::{Endpoint, Service as ServiceRecord};
 use remuda_api::names::container_name;
 use remuda_api::spec::Protocol;
 
-use super::hostnames::NamedContainer;
 use super::links::is_alias;
 use super::{Label, Link, Local, View, label};
 use crate::view::manner::Manner;
@@ -269,10 +268,7 @@ impl View {
                 self.containers.insert(label(&endpoint.name), ip);
             }
         }
-        if !endpoint.hostname.is_empty() && endpoint.hostname != endpoint.name {
-            let container = NamedContainer { service_index, name: label(&endpoint.name), ip, is_serving };
-            self.hostnames.add(&endpoint.hostname, &container);
-        }
+        self.hostnames.add(endpoint, service_index, ip, is_serving);
     }
 }
 

@@ -60,6 +60,17 @@ async fn a_container_that_has_left_the_assignment_is_saved_but_is_not_current() 
 }
 
 #[tokio::test]
+async fn a_container_of_a_repeated_revision_adds_to_the_earlier_log() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (logs, web) = (PastLogs::open(dir.path()), container("web", 1, 1));
+    let lines = [line(b"before the update\n"), LogChunk { time_ms: 9, ..line(b"after the rollback\n") }];
+    run_and_remove(&logs, &web, &lines[..1]).await;
+    run_and_remove(&logs, &web, &lines[1..]).await;
+    save(&logs, &web, &lines[1..]).await;
+    assert_eq!(saved(&logs, &web, 0).await, lines);
+}
+
+#[tokio::test]
 async fn logs_are_deleted_with_their_service() {
     let dir = tempfile::tempdir().expect("a directory");
     let (logs, web, db) = (PastLogs::open(dir.path()), container("web", 1, 1), container("db", 1, 1));

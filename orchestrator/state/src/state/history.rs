@@ -38,11 +38,14 @@ pub struct Past {
     pub ended_ms: u64,
 }
 
-impl Past {
-    fn is(&self, container: &Container) -> bool {
-        self.name == container.name
-            && (self.node_id, self.endpoint_id) == (container.node_id, container.endpoint_id)
-            && (self.spec_revision, self.created_ms) == (container.spec_revision, container.created_ms)
+impl History {
+    /// The position of the entry that describes `container` as it is now. A record that is updated in place stands for
+    /// one container after another, and a rollback repeats a revision, so only the record's last entry can match.
+    fn position_of(&self, container: &Container) -> Option<usize> {
+        let record = (&container.name, container.node_id, container.endpoint_id, container.created_ms);
+        let is_of_record = |past: &Past| (&past.name, past.node_id, past.endpoint_id, past.created_ms) == record;
+        let last = self.containers.iter().rposition(is_of_record)?;
+        (self.containers[last].spec_revision == container.spec_revision).then_some(last)
     }
 }
 
@@ -51,7 +54,7 @@ impl State {
     pub fn add_to_history(&mut self, container: &Container, now_ms: u64) {
         let service = self.services.get(&container.service_id).filter(|service| !service.removing);
         let Some(service) = service.filter(|_| container.node_id != 0 && !container.is_waiting) else { return };
-        let (state, reason) = self.outcome(container);
+        let (state, reason) = self.outcome(service, container);
         let past = Past {
             name: container.name.clone(),
             node_id: container.node_id,
@@ -67,12 +70,14 @@ impl State {
         };
         let history = Arc::make_mut(self.histories.entry(replica_name(&container.name).to_owned()).or_default());
         (history.service_id, history.replica) = (container.service_id, container.replica());
-        history.containers.retain(|other| !other.is(container));
+        if let Some(at) = history.position_of(container) {
+            history.containers.remove(at);
+        }
         history.containers.push(past);
         history.containers.drain(..history.containers.len().saturating_sub(PAST_CONTAINERS_MAX));
     }
 
-    fn outcome(&self, container: &Container) -> (ContainerState, String) {
+    fn outcome(&self, service: &Service, container: &Container) -> (ContainerState, String) {
         let status = container.status.as_ref();
         let failed = |reason: &str| (ContainerState::Failed, reason.to_owned());
         if container.is_done || status.is_some_and(|status| status.state == "complete") {
@@ -85,6 +90,10 @@ impl State {
             failed(&status.reason)
         } else if container.verdict.health == Health::Unhealthy {
             failed(&container.verdict.reason)
+        } else if container.failing.is_some() {
+            // It is between two failures, so its status has no error. An update that it broke still has.
+            let prefix = format!("{} failed: ", replica_name(&container.name));
+            failed(service.rollout.reason.strip_prefix(&prefix).unwrap_or("it had just restarted after a failure"))
         } else {
             (ContainerState::Stopped, String::new())
         }
@@ -97,10 +106,66 @@ impl State {
         let from = self.histories.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         let named = from.take_while(|(name, _)| name.starts_with(&prefix)).map(|(_, history)| history);
         let own = named.filter(|history| history.service_id == service.id);
-        let all = own.flat_map(|history| history.containers.iter().map(|past| (history.replica, past)));
-        let has_record = |past: &Past| self.containers.get(&past.name).is_some_and(|container| past.is(container));
-        let mut ended: Vec<(u32, &Past)> = all.filter(|(_, past)| !has_record(past)).collect();
+        let mut ended = Vec::new();
+        for history in own {
+            for (at, past) in history.containers.iter().enumerate() {
+                if self.containers.get(&past.name).is_none_or(|record| history.position_of(record) != Some(at)) {
+                    ended.push((history.replica, past));
+                }
+            }
+        }
         ended.sort_by_key(|(replica, _)| *replica);
         ended
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::{Failing, Node};
+
+    /// A state with one service on one host, and the record of its container.
+    fn one_replica() -> (State, Container) {
+        let mut state = State::default();
+        let service = Service { id: 1, stack: "s".into(), name: "web".into(), ..Service::default() };
+        state.services.insert(1, Arc::new(service));
+        state.nodes.insert(1, Arc::new(Node::default()));
+        (state, Container { name: "s-web-1".into(), service_id: 1, node_id: 1, ..Container::default() })
+    }
+
+    fn past(state: &State) -> Vec<&Past> {
+        state.past_of(&state.services[&1]).into_iter().map(|(_, past)| past).collect()
+    }
+
+    #[test]
+    fn a_rollback_in_place_keeps_the_earlier_container_of_the_same_revision() {
+        let (mut state, mut container) = one_replica();
+        let revisions = |state: &State| past(state).iter().map(|past| past.spec_revision).collect::<Vec<_>>();
+        for (next, expected) in [(1, &[0][..]), (0, &[0, 1]), (2, &[0, 1, 0])] {
+            state.add_to_history(&container, 1);
+            container.spec_revision = next;
+            state.containers.insert(container.name.clone(), Arc::new(container.clone()));
+            assert_eq!(revisions(&state), expected);
+        }
+        // A container that is stopping is listed once, and only after its record is gone.
+        state.add_to_history(&container, 2);
+        state.add_to_history(&container, 3);
+        assert_eq!(revisions(&state), [0, 1, 0]);
+        state.containers.clear();
+        assert_eq!(revisions(&state), [0, 1, 0, 2]);
+    }
+
+    #[test]
+    fn a_container_that_is_replaced_between_two_crashes_has_failed() {
+        let (mut state, mut container) = one_replica();
+        container.failing = Some(Failing::default());
+        for (rollout_reason, expected) in [
+            ("s-web-1 failed: exited with code 1", "exited with code 1"),
+            ("s-web-2 failed: exited with code 2", "it had just restarted after a failure"),
+        ] {
+            Arc::make_mut(state.services.get_mut(&1).expect("inserted")).rollout.reason = rollout_reason.into();
+            state.add_to_history(&container, 1);
+            assert_eq!((past(&state)[0].state, past(&state)[0].reason.as_str()), (ContainerState::Failed, expected));
+        }
     }
 }

@@ -53,6 +53,18 @@ impl<'a> Expander<'a> {
     }
 }
 
+/// The container's `{{.Task.Name}}`, which resolves in DNS. Empty if it uses no templates and so cannot know the name.
+pub fn task_name(state: &State, container: &Container) -> String {
+    let expanded = || {
+        let service = state.services.get(&container.service_id)?;
+        let expander = Expander::of(state, service, service.spec_as_of(container.spec_revision), container)?;
+        let mut name = "{{.Task.Name}}".to_owned();
+        expander.expand(&mut name);
+        Some(name)
+    };
+    expanded().unwrap_or_default()
+}
+
 /// What a volume's name depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {

@@ -18,6 +18,7 @@ const FILE: &str = r#"services:
     stop_signal: SIGKILL
     hostname: mail
     domainname: example.test
+    environment: {TASK: "{{.Task.Name}}"}
     volumes: ["data:/data"]
     networks: {default: {aliases: [smtp.example.test]}}
 "#;
@@ -54,6 +55,7 @@ fn docker_names_resolve_and_ended_containers_keep_their_outcome_and_log() -> Res
     assert_eq!(exec(&fleet, &["cat", "/data/runs"])?, "run");
     let logs = fleet.remuda(&["logs", "app"])?;
     assert_eq!(["version 1", "version 2", "finished"].map(|line| logs.matches(line).count()), [1; 3], "{logs}");
+    check_rollback(&fleet)?;
 
     fleet.remuda(&["down", "app"])?;
     wait_for("the saved logs are deleted", LIMIT, || Ok((!saved_logs.exists()).then_some(())))
@@ -72,13 +74,32 @@ fn deploy(fleet: &Fleet, version: &str) -> Result<Value> {
 
 fn check_names(fleet: &Fleet, ip: &str) -> Result<()> {
     assert_eq!(exec(fleet, &["hostname", "-f"])?, "mail.example.test");
-    for name in ["mta", "app_mta", "tasks.app_mta", "peers.mta", "mail", "smtp.example.test"] {
+    let task = exec(fleet, &["sh", "-c", "echo $TASK"])?;
+    assert!(task.starts_with("app_mta.1."), "{task}");
+    for name in ["mta", "app_mta", "tasks.app_mta", "peers.mta", "mail", "smtp.example.test", &task] {
         wait_for(&format!("127.0.0.11 resolves {name}"), LIMIT, || {
             let answer = exec(fleet, &["nslookup", "-type=a", name, "127.0.0.11"])?;
             ensure!(answer.split_whitespace().any(|word| word == ip), "{answer}");
             Ok(Some(()))
         })?;
     }
+    Ok(())
+}
+
+/// The first container and the one that a rollback starts have the same revision, and both keep their row and log.
+fn check_rollback(fleet: &Fleet) -> Result<()> {
+    let wait_for_logs = |expected: [usize; 3]| {
+        wait_for("the log has every container once", LIMIT, || {
+            let logs = fleet.remuda(&["logs", "app/mta"])?;
+            ensure!([1, 2, 3].map(|n| logs.matches(&format!("version {n}")).count()) == expected, "{logs}");
+            Ok(Some(()))
+        })
+    };
+    fleet.remuda(&["rollout", "undo", "--detach", "app/mta"])?;
+    wait_for_logs([2, 1, 0])?;
+    deploy(fleet, "3")?;
+    wait_for_logs([2, 1, 1])?;
+    assert_eq!(fleet.remuda(&["service", "ps", "--quiet", "app_mta"])?.lines().count(), 4);
     Ok(())
 }
 

@@ -8,11 +8,14 @@ pub(super) enum Cause {
     /// The registry is unreachable or has a server error.
     Unavailable,
     Denied,
+    /// The host has the same digest for another platform, and Docker's classic image store holds only one.
+    PlatformConflict,
     Other,
 }
 
 /// The first match counts.
-const SIGNS: [(Cause, &[&str]); 4] = [
+const SIGNS: [(Cause, &[&str]); 5] = [
+    (Cause::PlatformConflict, &["cannot overwrite digest"]),
     (Cause::RateLimited, &["toomanyrequests", "too many requests", "http 429"]),
     (Cause::Other, &["manifest unknown", "no matching manifest"]),
     (
@@ -58,6 +61,7 @@ mod tests {
             ("Get \"http://127.0.0.1:1/v2/\": dial tcp 127.0.0.1:1: connect: connection refused", Cause::Unavailable),
             ("received unexpected HTTP status: 503 Service Unavailable", Cause::Unavailable),
             ("Get \"https://registry.example/v2/\": EOF", Cause::Unavailable),
+            ("Cannot overwrite digest sha256:8d12079e", Cause::PlatformConflict),
             ("unauthorized: authentication required", Cause::Denied),
             ("manifest for registry.example/timeout:429 not found: manifest unknown", Cause::Other),
         ] {

@@ -196,6 +196,9 @@ impl Images {
             (Cause::Unavailable, _) => "; this host cannot reach the registry: send the image with `remuda image \
                 push`, or add it with `docker load` or `docker import`"
                 .into(),
+            (Cause::PlatformConflict, _) => "; this host has the image for another platform, and Docker keeps one \
+                platform per digest: set `image` to the digest of the platform that you need"
+                .into(),
             _ => String::new(),
         }
     }

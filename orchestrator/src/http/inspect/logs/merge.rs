@@ -50,7 +50,11 @@ impl Scope {
         let mut replicas: BTreeMap<(u32, u32), Vec<Past>> = BTreeMap::new();
         for service in self.services(state) {
             for (replica, past) in state.past_of(service).into_iter().filter(|(_, past)| can_answer(past)) {
-                replicas.entry((service.id, replica)).or_default().push(past.clone());
+                // A host keeps one log for the containers that a rollback gave the same key.
+                let key = (&past.name, past.node_id, past.endpoint_id, past.spec_revision);
+                let own = replicas.entry((service.id, replica)).or_default();
+                own.retain(|other| (&other.name, other.node_id, other.endpoint_id, other.spec_revision) != key);
+                own.push(past.clone());
             }
         }
         replicas.into_values().collect()
