@@ -8,6 +8,7 @@ use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -174,6 +175,10 @@ impl HollowFleet {
         let mut command = Command::new(&self.remuda);
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log(log));
         command.stdin(Stdio::null()).stderr(log.map_or_else(|_| Stdio::null(), Stdio::from));
+        // The kernel shares CPU time between sessions (autogroup). In the test's session, the server and all hosts
+        // would get one share, and miss their heartbeats on a busy machine.
+        // SAFETY: setsid is async-signal-safe.
+        unsafe { command.pre_exec(|| nix::unistd::setsid().map(drop).map_err(std::io::Error::from)) };
         command
     }
 
