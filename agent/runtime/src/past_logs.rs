@@ -64,6 +64,8 @@ struct Index {
     departed: HashMap<Key, Origin>,
     /// Origin and size in bytes, by file number. Newer files have higher numbers.
     files: BTreeMap<u64, (Origin, u64)>,
+    /// The files of containers that had left the assignment. A rollback can assign their origin to a new container.
+    departed_files: HashSet<u64>,
 }
 
 impl PastLogs {
@@ -108,6 +110,9 @@ impl PastLogs {
             Ok(size_bytes) => {
                 index.delete(&self.dir, |_, saved| *saved == origin);
                 index.files.insert(number, (origin, size_bytes));
+                if !index.assigned.contains_key(key) {
+                    index.departed_files.insert(number);
+                }
                 let surplus = index.surplus();
                 index.delete(&self.dir, |number, _| surplus.contains(&number));
             }
@@ -140,7 +145,7 @@ impl PastLogs {
         let number = {
             let index = self.lock();
             let origin = index.assigned.values().find(|origin| origin.name == name)?;
-            index.newest(|saved| saved == origin)?
+            index.newest(|saved| saved == origin).filter(|number| !index.departed_files.contains(number))?
         };
         self.read_file(number, tail).await.ok()
     }
@@ -203,7 +208,10 @@ impl Index {
 
     fn delete(&mut self, dir: &Path, is_unwanted: impl Fn(u64, &Origin) -> bool) {
         let unwanted = self.files.extract_if(.., |number, (origin, _)| is_unwanted(*number, origin));
-        unwanted.for_each(|(number, _)| file::delete(dir, number));
+        for (number, _) in unwanted {
+            self.departed_files.remove(&number);
+            file::delete(dir, number);
+        }
     }
 }
 

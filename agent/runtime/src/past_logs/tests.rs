@@ -57,6 +57,8 @@ async fn a_container_that_has_left_the_assignment_is_saved_but_is_not_current() 
     assert_eq!(saved(&logs, &old, 0).await, [line(b"late\n")]);
     assert_eq!(logs.lock().files.len(), 1);
     assert!(logs.read_assigned(&new.name, 0).await.is_none());
+    logs.assign(std::slice::from_ref(&old), &HashSet::new());
+    assert!(logs.read_assigned(&old.name, 0).await.is_none(), "a rollback starts a new container");
 }
 
 #[tokio::test]

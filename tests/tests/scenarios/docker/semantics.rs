@@ -95,7 +95,10 @@ fn check_rollback(fleet: &Fleet) -> Result<()> {
             Ok(Some(()))
         })
     };
+    let task = || exec(fleet, &["sh", "-c", "echo $TASK"]);
+    let replaced = task()?;
     fleet.remuda(&["rollout", "undo", "--detach", "app/mta"])?;
+    wait_for("the rollback starts a container", LIMIT, || Ok((task()? != replaced).then_some(())))?;
     wait_for_logs([2, 1, 0])?;
     deploy(fleet, "3")?;
     wait_for_logs([2, 1, 1])?;
