@@ -254,7 +254,8 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
     }
     let mut flow = parse::flow::<V4, H>(p, ETH_BYTES).map_err(|_| Stop::Pass)?;
     if tunnel::is_for_tunnel(&flow, host) && t.node(flow.ip.dst_be).is_some() {
-        return Err(DropReason::UnmarkedTunnel.into());
+        // A tagged frame has passed the hook of its VLAN interface, or comes from XDP there, which cannot set a mark.
+        return Err(if p.has_vlan_id() { Stop::Pass } else { DropReason::UnmarkedTunnel.into() });
     }
     if !has_host_backends {
         return Err(Stop::Pass);

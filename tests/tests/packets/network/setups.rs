@@ -26,6 +26,18 @@ fn a_frame_of_a_vlan_is_left_to_the_vlan_interface() {
 }
 
 #[test]
+fn the_parent_of_a_vlan_passes_the_unmarked_tunnel_packets_of_generic_xdp() {
+    let model = model(&Interfaces::default());
+    let run = |is_tagged| {
+        let mut frame = remuda_ebpf::host::Frame::new(&udp(H1, 50_000, H2, TUNNEL_PORT).bytes(), 64);
+        frame.is_tagged = is_tagged;
+        pipeline::uplink_egress(&mut frame, &model)
+    };
+    assert_eq!(run(false), Verdict::Drop(DropReason::UnmarkedTunnel));
+    assert_eq!(run(true), Verdict::Next);
+}
+
+#[test]
 fn a_reply_that_netfilter_translated_on_a_bridge_reaches_the_host() {
     let mut d = Datapath::load();
     let mut run = |mark, frame: Frame| {
