@@ -25,7 +25,7 @@ pub const EXAMPLES: &str = "Examples:
   remuda backup fleet.backup --passphrase-file pass --force     for a scheduled job
 
 The backup contains every environment, the CA, the keys, pushed images and the server's options, but no volume data.
-Whoever can read it controls the fleet. It needs an administrator key, and `remuda restore` reads it.";
+Anyone who reads it controls the fleet. It needs an administrator key, and `remuda restore` reads it.";
 
 /// The download fails if the server sends nothing for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -77,7 +77,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         errln!("warning: the server has lost {files} of pushed images, which the backup lacks too; push them again");
     }
     if !encrypted && args.output == Format::Text {
-        errln!("Whoever can read this file controls the fleet. Keep it safe, or use --encrypt.");
+        errln!("Anyone who reads this file controls the fleet. Keep it safe, or use --encrypt.");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -28,7 +28,7 @@ pub enum ResyncState {
     /// The environment was never restored.
     #[default]
     None,
-    /// Hosts are ahead of the store, and nobody has accepted it.
+    /// Hosts are ahead of the store, and `remuda resync accept` has not been run.
     OutdatedStore,
     /// The server is waiting for hosts. It schedules nothing and sends no assignments.
     Waiting,

@@ -194,7 +194,7 @@ fn republish(state: &mut State, hosts: &BTreeSet<u32>) {
     }
 }
 
-/// Remembers that nobody wants the data of this volume any more, on whichever host it is.
+/// Records that the data of this volume is no longer needed, on any host.
 pub(super) fn mark_abandoned(state: &mut State, name: &str) {
     let found = state.nodes.values().filter_map(|node| node.facts.volumes.as_ref()?.get(name));
     let recorded = state.volumes.get(name).map(|volume| &volume.id).filter(|id| !id.is_empty());

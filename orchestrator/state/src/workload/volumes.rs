@@ -234,7 +234,7 @@ pub fn settle(state: &mut State, service: &Service, seat: u32, node_id: u32) {
     }
 }
 
-/// Volumes without data that nobody mounts are forgotten, and hosts that left have no copies. A volume whose host left
+/// Removes the records of unused volumes without data, and the copies of hosts that left. A volume whose host left
 /// keeps that node ID until a host proves that it has the data ([`identity`]) or an operator decides ([`adopt`]).
 pub fn follow_hosts(state: &mut State) {
     let State { volumes, nodes, services, stacks, .. } = state;
