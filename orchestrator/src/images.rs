@@ -3,9 +3,5 @@
 //! [`pin`] decides which content each service gets, and [`resolve`] asks the registries through the hosts' engines.
 //! [`store`] keeps pushed images: their files in [`blobs`], and their names in [`catalog`].
 
-pub mod blobs;
-pub mod catalog;
-pub mod error;
-pub mod pin;
-pub mod resolve;
-pub mod store;
+pub use remuda_dispatch::images::{pin, resolve};
+pub use remuda_storage::images::{blobs, catalog, error, store};

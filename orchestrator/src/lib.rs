@@ -14,9 +14,7 @@
 //! This crate never touches the kernel, a container or a packet.
 
 pub mod backup;
-pub mod clock;
 mod connections;
-pub mod data_dir;
 pub mod environments;
 pub mod fleet;
 pub mod http;
@@ -25,20 +23,17 @@ mod ingress;
 pub mod link;
 pub mod listen;
 pub mod liveness;
-pub mod orders;
-mod passwords;
 pub use remuda_pki as pki;
 pub mod prefix6;
-mod publisher;
-pub mod recover;
 pub mod replicated;
 pub mod rotation;
 pub mod server;
 pub mod servers;
-pub mod store;
-pub mod streams;
-pub mod vault;
 
 pub use prefix6::Ipv6Prefix;
 pub use remuda_cluster::member as members;
+use remuda_dispatch::publisher;
+pub use remuda_dispatch::{orders, streams};
+use remuda_storage::passwords;
+pub use remuda_storage::{clock, data_dir, recover, store, vault};
 pub use server::{Ready, Server, ServerOptions, run, start};

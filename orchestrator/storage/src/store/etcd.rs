@@ -40,7 +40,7 @@ impl Source {
     }
 
     /// Deletes all stores whose names are not in `kept`.
-    pub(crate) async fn retain(&self, kept: &[String]) -> Result<(), StoreError> {
+    pub async fn retain(&self, kept: &[String]) -> Result<(), StoreError> {
         let is_gone = |key: &&str| key.split_once('/').is_some_and(|(name, _)| kept.iter().all(|kept| kept != name));
         let delete = |key: &str| (key.to_owned(), None);
         let changes: Vec<Change> =
@@ -80,22 +80,22 @@ impl EtcdStore {
         }
     }
 
-    pub(crate) fn revision(&self) -> u64 {
+    pub fn revision(&self) -> u64 {
         revision(&self.source.replica().map(), &self.name)
     }
 
     /// The text of the environment's `secrets.key`.
-    pub(crate) fn secrets_key(&self) -> Option<String> {
+    pub fn secrets_key(&self) -> Option<String> {
         let key = self.source.replica().map().get(&format!("{}/secrets-key", self.name)).cloned();
         key.map(|text| String::from_utf8_lossy(&text).into_owned())
     }
 
-    pub(crate) async fn set_secrets_key(&self, text: &str) -> Result<(), StoreError> {
+    pub async fn set_secrets_key(&self, text: &str) -> Result<(), StoreError> {
         Ok(self.source.term()?.commit(vec![self.secrets_key_change(text)]).await?)
     }
 
     /// The changes that fill this store with the contents of another one.
-    pub(crate) fn import(&self, loaded: Loaded, secrets_key: &str) -> Vec<Change> {
+    pub fn import(&self, loaded: Loaded, secrets_key: &str) -> Vec<Change> {
         let records = loaded.records.into_iter().map(|(key, value)| self.record_change(&Write::Put(key, value)));
         records.chain([self.revision_change(loaded.revision), self.secrets_key_change(secrets_key)]).collect()
     }

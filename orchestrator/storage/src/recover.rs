@@ -16,10 +16,10 @@ use crate::clock::now_ms;
 use crate::data_dir::lock::Lock;
 use crate::data_dir::replace::{self, Staging};
 use crate::data_dir::{self, PENDING_KEY_FILE};
-use crate::pki::token;
 use crate::store::redb::RedbStore;
 use crate::store::{STORE_FILE, Store};
 use crate::vault::{KEY_FILE, Vault, check};
+use remuda_pki::token;
 
 /// A running server looks for a requested key every second.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);

@@ -52,7 +52,7 @@ impl RedbStore {
     }
 
     /// Applies `writes` by replacing the file with a new one, which has no trace of the old values. The revision stays.
-    pub(crate) async fn rewrite(&self, writes: Vec<Write>) -> Result<(), StoreError> {
+    pub async fn rewrite(&self, writes: Vec<Write>) -> Result<(), StoreError> {
         let file = self.file.clone();
         off_thread(move || {
             let rewritten = file.with(|database| rewrite(&file.path, load(database)?, &writes))?;
@@ -135,7 +135,7 @@ impl File {
 }
 
 /// Writes a complete store to `path`. A crash at any point leaves no file there, or the previous one.
-pub(crate) fn create(path: &Path, loaded: &Loaded) -> Result<(), StoreError> {
+pub fn create(path: &Path, loaded: &Loaded) -> Result<(), StoreError> {
     let records = loaded.records.iter().map(|(key, value)| (key, value));
     replace(path, loaded.revision, records).map(drop).map_err(|error| explain(path, error))
 }

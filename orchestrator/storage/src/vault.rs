@@ -3,7 +3,7 @@
 //! The key is a file of its own in the data directory (0600). Who has the store without it has names and sizes. Contents
 //! are open in two places only: in a request that brings one, and in the message to a host that needs it.
 
-pub(crate) mod check;
+pub mod check;
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use remuda_decide::state::{Blob, State};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::{hkdf, hmac};
 
-use crate::pki::{self, PkiError};
+use remuda_pki::{self as pki, PkiError};
 
 /// In the data directory.
 pub const KEY_FILE: &str = "secrets.key";
@@ -42,7 +42,7 @@ impl Vault {
     }
 
     /// With the existing key of this data directory.
-    pub(crate) fn load(data_dir: &Path) -> Result<Vault, PkiError> {
+    pub fn load(data_dir: &Path) -> Result<Vault, PkiError> {
         let path = data_dir.join(KEY_FILE);
         let fault = |why: String| PkiError::File { path: path.clone(), why };
         let text = std::fs::read_to_string(&path).map_err(|error| fault(error.to_string()))?;
@@ -50,16 +50,16 @@ impl Vault {
     }
 
     /// With the key in the text of a key file.
-    pub(crate) fn parse(text: &str) -> Option<Vault> {
+    pub fn parse(text: &str) -> Option<Vault> {
         Some(Vault::of(&hex::decode(text.trim()).ok()?.try_into().ok()?))
     }
 
-    pub(crate) fn key_file_text(&self) -> String {
+    pub fn key_file_text(&self) -> String {
         format!("{}\n", pki::hex(&self.key))
     }
 
     /// Identifies the key without revealing it.
-    pub(crate) fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         pki::hex(&hmac::sign(&self.naming, b"fingerprint").as_ref()[..VERSION_BYTES])
     }
 

@@ -11,7 +11,7 @@ use remuda_api::spec::{RuntimeKind, ServiceSpec, StackSpec};
 use remuda_decide::state::{Node, State};
 use remuda_decide::{accept, runtime};
 
-use super::catalog::Tag;
+use remuda_storage::images::catalog::Tag;
 
 /// The inputs for pinning the images of one request.
 #[derive(Default)]

@@ -194,7 +194,7 @@ pub async fn collect_periodically(store: Weak<ImageStore>, state: watch::Receive
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Bytes;
+    use bytes::Bytes;
     use remuda_api::image::ImageBlob;
     use serde_json::json;
     use sha2::{Digest, Sha256};

@@ -15,20 +15,20 @@ use remuda_decide::restore::{self, Head, Key, Record};
 use remuda_decide::state::{Ring, State};
 use sha2::{Digest, Sha256};
 
-use crate::vault::Vault;
+use remuda_storage::vault::Vault;
 
 /// Of the digests in the head, which every host receives with every generation.
 const DIGEST_BYTES: usize = 16;
 
 /// The copies that one host stores, in key order.
-pub(crate) type HostCopies = Arc<Vec<Arc<(Key, StateCopy)>>>;
+pub type HostCopies = Arc<Vec<Arc<(Key, StateCopy)>>>;
 
 /// Encrypts bytes under a name, as [`Vault::seal_bytes`] does.
-pub(crate) type Encrypt<'a> = &'a dyn Fn(&str, &[u8]) -> Content;
+pub type Encrypt<'a> = &'a dyn Fn(&str, &[u8]) -> Content;
 
 /// The current copies. A record is encrypted once, for all its holders, and again only when it changes.
 #[derive(Default)]
-pub(crate) struct Copies {
+pub struct Copies {
     entries: BTreeMap<Key, Entry>,
     rings: BTreeMap<u32, (Arc<Ring>, [u8; 32])>,
     hosts: BTreeMap<u32, HostCopies>,
@@ -41,7 +41,7 @@ struct Entry {
 }
 
 impl Copies {
-    pub(crate) fn follow(&mut self, state: &State, encrypt: Encrypt<'_>) {
+    pub fn follow(&mut self, state: &State, encrypt: Encrypt<'_>) {
         let able = state.nodes.keys().filter(|id| state.has_feature(**id, COPIES_FEATURE));
         let mut hosts: BTreeMap<u32, Vec<Arc<(Key, StateCopy)>>> = able.map(|id| (*id, Vec::new())).collect();
         if hosts.is_empty() {
@@ -66,7 +66,7 @@ impl Copies {
         self.hosts = hosts.into_iter().map(|(id, copies)| (id, Arc::new(copies))).collect();
     }
 
-    pub(crate) fn of_host(&self, node_id: u32) -> HostCopies {
+    pub fn of_host(&self, node_id: u32) -> HostCopies {
         self.hosts.get(&node_id).cloned().unwrap_or_default()
     }
 
@@ -103,7 +103,7 @@ impl Entry {
 }
 
 /// The generation and record in a copy, or `None` if it was not made with this vault's key or was altered.
-pub(crate) fn open(vault: &Vault, copy: &StateCopy) -> Option<(u64, Record)> {
+pub fn open(vault: &Vault, copy: &StateCopy) -> Option<(u64, Record)> {
     let bytes = vault.open_bytes(&label(&copy.key), &Content(copy.data.to_vec()))?;
     let (generation, compressed) = bytes.split_first_chunk::<8>()?;
     let json = lz4_flex::block::decompress_size_prepended(compressed).ok()?;
@@ -116,7 +116,7 @@ fn label(key: &str) -> String {
 
 /// The bytes to append to an encoded [`Update`] so that it also leads from the copies `before` to `after`. `None` stands
 /// for a full assignment. Protobuf merges concatenated messages.
-pub(crate) fn update(before: Option<&HostCopies>, after: &HostCopies) -> Bytes {
+pub fn update(before: Option<&HostCopies>, after: &HostCopies) -> Bytes {
     let find = |copies: &HostCopies, key: &Key| copies.binary_search_by(|other| other.0.cmp(key)).ok();
     let is_sent = |copy: &Arc<(Key, StateCopy)>| {
         before.is_some_and(|before| find(before, &copy.0).is_some_and(|at| Arc::ptr_eq(&before[at], copy)))
@@ -134,7 +134,7 @@ pub(crate) fn update(before: Option<&HostCopies>, after: &HostCopies) -> Bytes {
 }
 
 /// Both lists are in ascending order.
-pub(crate) fn roster_digest<'a>(
+pub fn roster_digest<'a>(
     hosts: impl ExactSizeIterator<Item = &'a u32>,
     services: impl Iterator<Item = &'a u32>,
 ) -> String {
@@ -144,7 +144,7 @@ pub(crate) fn roster_digest<'a>(
 }
 
 /// Covers every field that assignments carry.
-pub(crate) fn ring_digest(frontend_id: u32, ring: &Ring) -> [u8; 32] {
+pub fn ring_digest(frontend_id: u32, ring: &Ring) -> [u8; 32] {
     let mut hash = Sha256::new();
     let numbers = [frontend_id.into(), ring.number, ring.before, ring.digest, ring.members.len() as u64];
     let members = ring.members.iter().map(|(id, weight)| u64::from(*id) << 32 | u64::from(*weight));
@@ -152,6 +152,6 @@ pub(crate) fn ring_digest(frontend_id: u32, ring: &Ring) -> [u8; 32] {
     hash.chain_update(&ring.checkpoint).finalize().into()
 }
 
-pub(crate) fn rings_digest(digests: impl Iterator<Item = [u8; 32]>) -> String {
+pub fn rings_digest(digests: impl Iterator<Item = [u8; 32]>) -> String {
     hex::encode(&digests.fold(Sha256::new(), Sha256::chain_update).finalize()[..DIGEST_BYTES])
 }

@@ -1,7 +1,7 @@
 //! When hosts are told. Every generation is a message to each of them, so a large fleet that changes fast could be sent more
 //! than server and links can carry; reports would wait behind it, hosts be suspected, and that be more to tell.
 
-pub(crate) mod copies;
+pub mod copies;
 mod packed;
 
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use tokio::sync::Mutex;
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep_until};
 
-use crate::vault::Vault;
 use copies::{Copies, HostCopies};
+use remuda_storage::vault::Vault;
 
 /// Between two generations that are told, for each host there is. The first one after a while goes at once.
 const PAUSE_PER_HOST: Duration = Duration::from_millis(1);
@@ -31,20 +31,20 @@ const NS_PER_BYTE: u64 = 8;
 /// Timers wake this late; what could have been sent meanwhile still may.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
-pub(crate) struct Publisher {
+pub struct Publisher {
     published: Arc<Mutex<Published>>,
     /// When the next long message may go.
     turn: Mutex<Instant>,
 }
 
 /// What an assignment stream has delivered so far.
-pub(crate) struct Sent {
-    pub(crate) generation: u64,
+pub struct Sent {
+    pub generation: u64,
     copies: HostCopies,
     /// Whether the last message was a full assignment.
-    pub(crate) is_full: bool,
+    pub is_full: bool,
     /// The configuration of the host's ingress proxy.
-    pub(crate) ingress: Option<Arc<remuda_ingress::delivery::Bundle>>,
+    pub ingress: Option<Arc<remuda_ingress::delivery::Bundle>>,
 }
 
 struct Published {
@@ -57,8 +57,14 @@ struct Published {
     until: Instant,
 }
 
+impl Default for Publisher {
+    fn default() -> Publisher {
+        Publisher::new()
+    }
+}
+
 impl Publisher {
-    pub(crate) fn new() -> Publisher {
+    pub fn new() -> Publisher {
         let published = Published {
             ledger: Ledger::default(),
             copies: Copies::default(),
@@ -70,7 +76,7 @@ impl Publisher {
     }
 
     /// Returns when `generation` or a later one is what hosts are told; `latest` must have reached it.
-    pub(crate) async fn reach(
+    pub async fn reach(
         &self,
         generation: u64,
         latest: impl Fn() -> Arc<State>,
@@ -101,7 +107,7 @@ impl Publisher {
 
     /// The generation reached and the message that leads there from `sent` (None: nothing), when it is that message's turn.
     /// None for a host that is not of the fleet.
-    pub(crate) async fn tell(&self, node_id: u32, sent: Option<&Sent>, vault: &Vault) -> Option<(Sent, Encoded)> {
+    pub async fn tell(&self, node_id: u32, sent: Option<&Sent>, vault: &Vault) -> Option<(Sent, Encoded)> {
         let held = sent.map(|sent| sent.generation);
         let mut published = self.published.lock().await;
         let Published { ledger, copies, packed, state, .. } = &mut *published;

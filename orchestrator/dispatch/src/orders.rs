@@ -9,7 +9,7 @@ use remuda_api::link::{Frame, FrameKind, Order, OrderKind};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Status, Streaming};
 
-use crate::pki::hex;
+use remuda_pki::hex;
 
 /// Orders a host has not taken yet.
 const ORDERS_BACKLOG: usize = 64;

@@ -17,7 +17,7 @@ pub use remuda_decide::persist::{Loaded, Write};
 use tokio::sync::broadcast;
 
 /// In the folder of each environment.
-pub(crate) const STORE_FILE: &str = "state.redb";
+pub const STORE_FILE: &str = "state.redb";
 /// Version of keys and values; a store of a newer one is refused, an older one migrated on opening.
 pub const FORMAT: u64 = 1;
 

@@ -14,24 +14,24 @@ use remuda_api::moment;
 /// The administrator key that the CLI on this host uses.
 pub const ADMIN_KEY_FILE: &str = "admin.key";
 /// A new administrator key that the server has not stored yet.
-pub(crate) const PENDING_KEY_FILE: &str = "admin.key.pending";
+pub const PENDING_KEY_FILE: &str = "admin.key.pending";
 /// Exists in an environment's folder from before its first file is created until its first commit.
-pub(crate) const FIRST_START_FILE: &str = "first-start";
-pub(crate) const ENVIRONMENTS_DIR: &str = "environments";
-pub(crate) const IMAGES_DIR: &str = "images";
-pub(crate) const IMAGE_CATALOG_FILE: &str = "images/catalog.json";
-pub(crate) const IMAGE_FILES_DIR: &str = "images/blobs";
+pub const FIRST_START_FILE: &str = "first-start";
+pub const ENVIRONMENTS_DIR: &str = "environments";
+pub const IMAGES_DIR: &str = "images";
+pub const IMAGE_CATALOG_FILE: &str = "images/catalog.json";
+pub const IMAGE_FILES_DIR: &str = "images/blobs";
 pub const SNAPSHOTS_DIR: &str = "snapshots";
 /// The directory that commands use without `--data-dir`.
 const DEFAULT: &str = "/var/lib/remuda";
 
 /// The folder of an environment other than the default one.
-pub(crate) fn environment(data_dir: &Path, id: u32) -> PathBuf {
+pub fn environment(data_dir: &Path, id: u32) -> PathBuf {
     data_dir.join(ENVIRONMENTS_DIR).join(id.to_string())
 }
 
 /// The path of the snapshot that is taken at this Unix time.
-pub(crate) fn snapshot(data_dir: &Path, time_ms: u64) -> PathBuf {
+pub fn snapshot(data_dir: &Path, time_ms: u64) -> PathBuf {
     data_dir.join(SNAPSHOTS_DIR).join(format!("snapshot-{}.backup", timestamp(time_ms)))
 }
 
@@ -49,12 +49,12 @@ pub fn snapshots(data_dir: &Path) -> Vec<PathBuf> {
 }
 
 /// A time for file names, such as `20260131T120000Z`. Such names sort by time.
-pub(crate) fn timestamp(time_ms: u64) -> String {
+pub fn timestamp(time_ms: u64) -> String {
     moment::rfc3339_seconds(time_ms).replace(['-', ':'], "")
 }
 
 /// A `remuda` command line for this data directory, quoted for a message.
-pub(crate) fn command(data_dir: &Path, words: &str) -> String {
+pub fn command(data_dir: &Path, words: &str) -> String {
     if data_dir == Path::new(DEFAULT) {
         return format!("`remuda {words}`");
     }
@@ -62,7 +62,7 @@ pub(crate) fn command(data_dir: &Path, words: &str) -> String {
 }
 
 /// How to get lost or damaged files back.
-pub(crate) fn restore_advice(data_dir: &Path) -> String {
+pub fn restore_advice(data_dir: &Path) -> String {
     match snapshots(data_dir).pop() {
         Some(newest) => {
             let restore = command(data_dir, &format!("restore {}", newest.display()));
@@ -73,7 +73,7 @@ pub(crate) fn restore_advice(data_dir: &Path) -> String {
 }
 
 /// What to do about the lost or damaged store of the environment in `folder`.
-pub(crate) fn store_advice(data_dir: &Path, folder: &Path) -> String {
+pub fn store_advice(data_dir: &Path, folder: &Path) -> String {
     let restore = restore_advice(data_dir);
     if folder == data_dir {
         let reset = command(data_dir, "recover new-fleet");
@@ -86,11 +86,11 @@ pub(crate) fn store_advice(data_dir: &Path, folder: &Path) -> String {
 }
 
 /// Creates a directory and its parents, accessible only to their owner.
-pub(crate) fn create_private(path: &Path) -> io::Result<()> {
+pub fn create_private(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 /// Flushes a file, or the entries of a directory.
-pub(crate) fn sync(path: &Path) -> io::Result<()> {
+pub fn sync(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }

@@ -10,16 +10,16 @@ use std::path::Path;
 use anyhow::{Context, bail};
 
 use super::{ADMIN_KEY_FILE, ENVIRONMENTS_DIR, FIRST_START_FILE, IMAGES_DIR, SNAPSHOTS_DIR};
-use crate::pki::{CA_FILE, CA_KEY_FILE};
 use crate::store::STORE_FILE;
 use crate::vault::KEY_FILE;
+use remuda_pki::{CA_FILE, CA_KEY_FILE};
 
 /// Each of these shows that the folder once had a store.
 const EVIDENCE: [&str; 7] =
     [ADMIN_KEY_FILE, CA_FILE, CA_KEY_FILE, KEY_FILE, ENVIRONMENTS_DIR, IMAGES_DIR, SNAPSHOTS_DIR];
 
 /// Returns whether the files of `folder` may be created. Fails if the folder has lost its store.
-pub(crate) fn begin(data_dir: &Path, folder: &Path) -> anyhow::Result<bool> {
+pub fn begin(data_dir: &Path, folder: &Path) -> anyhow::Result<bool> {
     let (marker, store) = (folder.join(FIRST_START_FILE), folder.join(STORE_FILE));
     if marker.exists() {
         return Ok(true);
@@ -41,7 +41,7 @@ pub(crate) fn begin(data_dir: &Path, folder: &Path) -> anyhow::Result<bool> {
 }
 
 /// Ends the first start. All files of the folder must exist, and the store must have a commit.
-pub(crate) fn finish(folder: &Path) -> anyhow::Result<()> {
+pub fn finish(folder: &Path) -> anyhow::Result<()> {
     let marker = folder.join(FIRST_START_FILE);
     let removed = super::sync(folder).and_then(|()| fs::remove_file(&marker)).and_then(|()| super::sync(folder));
     removed.with_context(|| format!("cannot remove {}", marker.display()))

@@ -18,9 +18,9 @@ use anyhow::{Context, ensure};
 use super::lock::Lock;
 use super::{ADMIN_KEY_FILE, ENVIRONMENTS_DIR, FIRST_START_FILE, IMAGES_DIR, PENDING_KEY_FILE, SNAPSHOTS_DIR, sync};
 use crate::clock::now_ms;
-use crate::pki::{CA_FILE, CA_KEY_FILE};
 use crate::store::STORE_FILE;
 use crate::vault::KEY_FILE;
+use remuda_pki::{CA_FILE, CA_KEY_FILE};
 
 const STAGING: &str = "restore.staging";
 const READY: &str = "restore.ready";
@@ -40,14 +40,14 @@ const SERVER_FILES: [&str; 10] = [
 ];
 
 /// The directory for the new files. It is deleted if it is dropped without a commit.
-pub(crate) struct Staging<'a> {
-    pub(crate) path: PathBuf,
+pub struct Staging<'a> {
+    pub path: PathBuf,
     data_dir: &'a Path,
     lock: &'a Lock,
 }
 
 impl<'a> Staging<'a> {
-    pub(crate) fn create(data_dir: &'a Path, lock: &'a Lock) -> anyhow::Result<Self> {
+    pub fn create(data_dir: &'a Path, lock: &'a Lock) -> anyhow::Result<Self> {
         finish(data_dir, lock)?;
         let path = data_dir.join(STAGING);
         let created = if_exists(fs::remove_dir_all(&path)).and_then(|()| super::create_private(&path));
@@ -56,7 +56,7 @@ impl<'a> Staging<'a> {
     }
 
     /// Makes the staged files the server's. Returns the directory with the previous files, if there were any.
-    pub(crate) fn commit(self) -> anyhow::Result<Option<PathBuf>> {
+    pub fn commit(self) -> anyhow::Result<Option<PathBuf>> {
         sync_tree(&self.path).with_context(|| format!("cannot write {}", self.path.display()))?;
         rename(&self.path, &self.data_dir.join(READY))?;
         finish(self.data_dir, self.lock)
@@ -71,7 +71,7 @@ impl Drop for Staging<'_> {
 }
 
 /// Completes or discards an interrupted replacement before the server starts.
-pub(crate) fn settle(data_dir: &Path, lock: &Lock) -> anyhow::Result<()> {
+pub fn settle(data_dir: &Path, lock: &Lock) -> anyhow::Result<()> {
     if let Some(previous) = finish(data_dir, lock)? {
         tracing::warn!("completed an interrupted restore; the previous files are in {}", previous.display());
     }
@@ -90,7 +90,7 @@ pub(crate) fn settle(data_dir: &Path, lock: &Lock) -> anyhow::Result<()> {
 }
 
 /// Completes a committed replacement, if there is one. Every step can be repeated.
-pub(crate) fn finish(data_dir: &Path, _lock: &Lock) -> anyhow::Result<Option<PathBuf>> {
+pub fn finish(data_dir: &Path, _lock: &Lock) -> anyhow::Result<Option<PathBuf>> {
     let (ready, installing) = (data_dir.join(READY), data_dir.join(INSTALLING));
     if ready.exists() {
         let previous = ready.join(PREVIOUS);
