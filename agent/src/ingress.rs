@@ -15,6 +15,7 @@ use remuda_api::assignment::Container;
 use remuda_api::ingress::{SERVICE, STACK};
 use remuda_proxy::Options;
 use remuda_proxy::control::{self, Client, Stats};
+use remuda_routes::Touched;
 use tokio::time::timeout;
 
 use self::config::Assembly;
@@ -38,6 +39,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Proxy {
     client: Client,
+    /// The changes that the proxy has not acknowledged.
+    pending: Touched,
     failing_since: Option<Instant>,
     /// The parts of the configuration that the proxy rejected.
     rejected: Vec<String>,
@@ -69,34 +72,36 @@ fn client(runtimes: &Arc<Runtimes>, container: &str) -> Client {
 
 /// Follows the assignment. On a host without a proxy, it only waits for the next one.
 pub(crate) async fn run(mut assignments: Assignments, runtimes: Arc<Runtimes>, problems: Problems) {
-    let (mut assembly, mut proxies, mut assembled) = (Assembly::default(), BTreeMap::new(), None);
-    let mut unreadable = None;
+    let (mut assembly, mut proxies) = (Assembly::default(), BTreeMap::new());
     loop {
         let held = assignments.borrow_and_update().clone();
         let Some(held) = held.filter(|held| containers(&held.told).next().is_some()) else {
-            (assembly, proxies, assembled) = (Assembly::default(), BTreeMap::new(), None);
+            (assembly, proxies) = (Assembly::default(), BTreeMap::new());
             problems.clear(ABOUT);
             match assignments.changed().await {
                 Ok(()) => continue,
                 Err(_) => return,
             }
         };
-        if !assembled.as_ref().is_some_and(|last| Arc::ptr_eq(last, &held)) {
-            let parts = assembly.set_parts(&held.told.rest().blobs);
-            unreadable = parts.err().map(|error| format!("cannot read the routes, so they are not updated: {error}"));
-            assembly.set_backends(held.told.endpoints());
-            assembled = Some(held.clone());
-        }
+        assembly.follow(&held.told);
+        let touched = std::mem::take(&mut assembly.touched);
+        let unreadable =
+            assembly.error.as_ref().map(|error| format!("cannot read the routes, so they are not updated: {error}"));
         proxies.retain(|name: &String, _| containers(&held.told).any(|container| container.name == *name));
-        let (units, mut errors) = (runtimes.observe().await, Vec::from_iter(unreadable.clone()));
+        let (units, mut errors) = (runtimes.observe().await, Vec::from_iter(unreadable));
         let mut pause = RECHECK;
         for container in containers(&held.told) {
             let is_running = units
                 .get(&container.name)
                 .is_some_and(|unit| matches!(unit.state, UnitState::Running { .. } | UnitState::Stopping { .. }));
-            let new =
-                || Proxy { client: client(&runtimes, &container.name), failing_since: None, rejected: Vec::new() };
+            let new = || Proxy {
+                client: client(&runtimes, &container.name),
+                pending: Touched::default(),
+                failing_since: None,
+                rejected: Vec::new(),
+            };
             let proxy = proxies.entry(container.name.clone()).or_insert_with(new);
+            proxy.pending.extend(&touched);
             if is_running {
                 errors.extend(proxy.update(container, &assembly).await);
             } else {
@@ -122,7 +127,8 @@ impl Proxy {
     async fn update(&mut self, container: &Container, assembly: &Assembly) -> Option<String> {
         let request = async {
             if assembly.is_complete() {
-                self.rejected = self.client.apply(&assembly.config).await?.problems;
+                self.rejected = self.client.apply_touched(&assembly.config, &self.pending).await?.problems;
+                self.pending = Touched::default();
             }
             // No host sends it new connections any more, so its clients can move to its successor.
             if container.stop {

@@ -118,7 +118,7 @@ async fn open(
         return Ok(Opened { stream, protocol: Protocol::Http, is_http2, target: None });
     }
     let mut target = None;
-    if admission.shared.table().stream_ports.contains(&port) {
+    if admission.shared.table().stream_ports.contains_key(&port) {
         target = find_target(admission, port, server_name(&mut stream, &mut start).await?);
     }
     let protocol = target.as_ref().map_or(Protocol::Https, |target| target.protocol);
@@ -166,7 +166,7 @@ fn find_target(admission: &Admission, port: u16, host: String) -> Option<Box<Tar
         let request = Request { entry_point, host: &host, method: &method, headers: &headers, client: admission.peer };
         Some((protocol, table.matcher.find_decoded(&request, b"/")?))
     })?;
-    let (route, upstream) = table.routes[position].clone();
+    let (route, upstream) = table.target(position)?.clone();
     Some(Box::new(Target { protocol, host, route, upstream }))
 }
 

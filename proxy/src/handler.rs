@@ -15,6 +15,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use remuda_routes::{Protocol, host_of, path};
 use tokio::net::TcpStream;
+use tower::ServiceExt;
 
 use crate::backend::{Failure, Outgoing, Payload, Upload, plain};
 use crate::headers::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PORT, FORWARDED_PROTO, Hop, REAL_IP};
@@ -25,16 +26,17 @@ use crate::options::HEAD_MAX_BYTES;
 use crate::record::{Client, Record};
 use crate::response::ResponseBody;
 use crate::socket::Replay;
+use crate::stack::{Exchange, Stack};
 use crate::table::{Route, Table};
 use crate::upstream::Upstream;
 
 const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
 
-struct Routed {
+pub(crate) struct Routed {
     route: Arc<Route>,
     upstream: Option<Arc<Upstream>>,
     /// The peer, or the client that a trusted peer names.
-    client: IpAddr,
+    pub client: IpAddr,
     hop: Hop,
 }
 
@@ -58,20 +60,15 @@ pub(crate) async fn handle(
     let is_http1 = request.version < Version::HTTP_2;
     let (mut encoder, mut must_close) = (None, false);
     let mut response = match find_route(&mut record, &mut request) {
+        // Without middlewares, a request needs no boxed future.
+        Ok(routed) if matches!(routed.route.stack, Stack::Forward) => {
+            forward(&mut record, &routed, &mut request, Some(body)).await
+        }
         Ok(routed) => {
-            let steps = &routed.route.steps;
-            let (mut passed, mut early) = (0, None);
-            while early.is_none() && passed < steps.len() {
-                early = steps[passed].on_request(&mut request, routed.client).await;
-                passed += 1;
-            }
-            let mut response = match early {
-                Some(response) => response,
-                None => forward(&mut record, &routed, &mut request, body).await,
-            };
-            for step in steps[..passed].iter().rev() {
-                encoder = step.on_response(&mut response, &request.headers).or(encoder);
-            }
+            let stack = routed.route.stack.clone();
+            let exchange = Box::new(Exchange { record, routed, request, body: Some(body), encoder: None });
+            let (exchange, response) = stack.oneshot(exchange).await?;
+            Exchange { record, request, encoder, .. } = *exchange;
             response
         }
         Err(unrouted) => {
@@ -131,7 +128,7 @@ fn find_route(record: &mut Record, request: &mut Parts) -> Result<Routed, Unrout
     let found =
         table.matcher.find(&remuda_routes::Request { entry_point, host: &host, method, headers, client }, &path);
     let found = found.map_err(|_| bad_request(Reason::BadPath, "the path has two readings with different routes"))?;
-    let (route, upstream) = table.routes[found.ok_or(Unrouted::NotFound)?].clone();
+    let (route, upstream) = found.and_then(|position| table.target(position)).ok_or(Unrouted::NotFound)?.clone();
     if path.forwarded != request.uri.path() {
         let forwarded = path.forwarded.into_owned();
         set_path(request, &forwarded).ok_or(bad_request(Reason::BadPath, "the path is not valid"))?;
@@ -233,12 +230,17 @@ fn set_forwarding_headers(
     (hop, original)
 }
 
-async fn forward(record: &mut Record, routed: &Routed, request: &mut Parts, body: Incoming) -> Response<Payload> {
+pub(crate) async fn forward(
+    record: &mut Record,
+    routed: &Routed,
+    request: &mut Parts,
+    body: Option<Incoming>,
+) -> Response<Payload> {
     let Routed { route, upstream, hop, .. } = routed;
     let Some(upstream) = upstream else { return failed(record, Failure::NoBackend) };
     let is_grpc = request.version == Version::HTTP_2 && headers::is_grpc(&request.headers);
     let timeout = (!is_grpc).then_some(record.client.shared().limits.stall_timeout);
-    let upload = (!body.is_end_stream()).then(|| Box::new(Upload::new(body, timeout)));
+    let upload = body.filter(|body| !body.is_end_stream()).map(|body| Box::new(Upload::new(body, timeout)));
     let upgrade = hop.upgrade.as_ref().filter(|_| upload.is_none());
     let upgrade = upgrade.and_then(|protocols| Some((protocols, request.extensions.remove::<OnUpgrade>()?)));
     let upgrade = upgrade.map(|(protocols, upgraded)| {

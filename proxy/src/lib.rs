@@ -1,10 +1,11 @@
 //! The HTTP ingress proxy. `docs/internals/proxy.md` describes the design.
 //!
 //! [`run`] is the process. The agent configures it through a [`control::Client`]. A connection passes through
-//! `listener`, `connection` and `serve`, and each of its requests through `handler`, `middleware` and `backend`.
+//! `listener`, `connection` and `serve`, and each of its requests through `handler`, `stack` and `backend`.
 
 mod activity;
 mod backend;
+mod builder;
 mod certificates;
 mod connection;
 pub mod control;
@@ -22,6 +23,7 @@ mod response;
 mod serve;
 mod shared;
 mod socket;
+mod stack;
 mod subscriber;
 mod table;
 mod upstream;

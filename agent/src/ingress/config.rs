@@ -2,73 +2,121 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use remuda_api::assignment::{Blob, Endpoint};
+use remuda_api::assignment::Blob;
 use remuda_api::ingress::BLOB_PREFIX;
 use remuda_routes::part::{Part, Target, Targets};
-use remuda_routes::{Backend, Config, Upstream};
+use remuda_routes::{Backend, Config, Touched, Upstream};
+
+use crate::told::Told;
 
 #[derive(Default)]
 pub(super) struct Assembly {
     pub(super) config: Config,
+    /// The keys of `config` that were written since the caller last took them.
+    pub(super) touched: Touched,
+    /// Set if a part could not be read.
+    pub(super) error: Option<serde_json::Error>,
+    /// The assignment that was followed last.
+    assignment: Told,
     /// By blob ID.
     parts: BTreeMap<String, Added>,
+    settings_count: usize,
+    /// By the name of the upstream.
+    targets: HashMap<String, Targets>,
+    /// The names of the upstreams that lead to each service.
+    users: BTreeSet<(u32, String)>,
 }
 
 /// What one part has added to the configuration.
 struct Added {
     has_settings: bool,
-    routes: Vec<String>,
-    upstreams: BTreeMap<String, Targets>,
-    certificates: Vec<String>,
-    challenges: Vec<String>,
+    keys: Touched,
 }
 
 impl Assembly {
     /// Whether there is a configuration to apply. An assignment that was read from disk has none.
     pub(super) fn is_complete(&self) -> bool {
-        self.parts.values().any(|part| part.has_settings)
+        self.settings_count > 0
     }
 
-    /// Follows the blobs of an assignment. If one cannot be read, the configuration stays as it was, because leaving
-    /// out a route could send its requests to a broader one.
-    pub(super) fn set_parts(&mut self, blobs: &[Blob]) -> Result<(), serde_json::Error> {
-        let current = || blobs.iter().filter(|blob| blob.id.starts_with(BLOB_PREFIX));
-        let new = current().filter(|blob| !self.parts.contains_key(&blob.id));
-        let new = new.map(|blob| Ok((blob.id.clone(), serde_json::from_slice(&blob.content)?)));
-        let new: Vec<(String, Part)> = new.collect::<Result<_, serde_json::Error>>()?;
-        let ids: BTreeSet<&String> = current().map(|blob| &blob.id).collect();
-        for (_, old) in self.parts.extract_if(.., |id, _| !ids.contains(id)) {
-            old.routes.iter().for_each(|name| drop(self.config.routes.remove(name)));
-            old.upstreams.keys().for_each(|name| drop(self.config.upstreams.remove(name)));
-            old.certificates.iter().for_each(|name| drop(self.config.certificates.remove(name)));
-            old.challenges.iter().for_each(|token| drop(self.config.challenges.remove(token)));
+    /// Reads the parts that are new, and rebuilds the upstreams whose targets or endpoints changed.
+    pub(super) fn follow(&mut self, assignment: &Told) {
+        let mut stale = BTreeSet::new();
+        if !Arc::ptr_eq(assignment.rest(), self.assignment.rest()) {
+            self.error = self.set_parts(&assignment.rest().blobs, &mut stale).err();
         }
-        new.into_iter().for_each(|(id, part)| self.add(id, part));
+        for id in assignment.touched(&self.assignment, []) {
+            let users = self.users.range((id, String::new())..).take_while(|(service_id, _)| *service_id == id);
+            stale.extend(users.map(|(_, name)| name.clone()));
+        }
+        self.assignment = assignment.clone();
+        self.set_backends(stale);
+    }
+
+    /// `blobs` are sorted by ID. If one cannot be read, the routes stay as they were, because leaving out a route could
+    /// send its requests to a broader one. Adds the new upstreams to `stale`.
+    fn set_parts(&mut self, blobs: &[Blob], stale: &mut BTreeSet<String>) -> Result<(), serde_json::Error> {
+        let (mut known, mut removed, mut new) = (self.parts.keys().peekable(), Vec::new(), Vec::new());
+        for blob in blobs.iter().filter(|blob| blob.id.starts_with(BLOB_PREFIX)) {
+            removed.extend(std::iter::from_fn(|| known.next_if(|id| **id < blob.id)).cloned());
+            if known.next_if(|id| **id == blob.id).is_none() {
+                new.push((blob.id.clone(), serde_json::from_slice::<Part>(&blob.content)?));
+            }
+        }
+        removed.extend(known.cloned());
+        removed.iter().for_each(|id| self.remove(id));
+        for (id, part) in new {
+            stale.extend(part.upstreams.keys().cloned());
+            self.add(id, part);
+        }
         Ok(())
     }
 
+    fn remove(&mut self, id: &str) {
+        let Some(Added { has_settings, keys }) = self.parts.remove(id) else { return };
+        self.settings_count -= usize::from(has_settings);
+        keys.routes.iter().for_each(|name| drop(self.config.routes.remove(name)));
+        keys.certificates.iter().for_each(|name| drop(self.config.certificates.remove(name)));
+        keys.challenges.iter().for_each(|token| drop(self.config.challenges.remove(token)));
+        for name in &keys.upstreams {
+            self.config.upstreams.remove(name);
+            for target in self.targets.remove(name).unwrap_or_default().services {
+                self.users.remove(&(target.service_id, name.clone()));
+            }
+        }
+        self.touched.extend(&keys);
+    }
+
     fn add(&mut self, id: String, part: Part) {
-        let added = Added {
-            has_settings: part.settings.is_some(),
+        let keys = Touched {
             routes: part.routes.iter().map(|route| route.name.clone()).collect(),
-            upstreams: part.upstreams,
+            upstreams: part.upstreams.keys().cloned().collect(),
             certificates: part.certificates.keys().cloned().collect(),
             challenges: part.challenges.keys().cloned().collect(),
         };
-        self.parts.insert(id, added);
+        self.touched.extend(&keys);
+        self.parts.insert(id, Added { has_settings: part.settings.is_some(), keys });
         if let Some(settings) = part.settings {
             self.config.settings = settings;
+            self.settings_count += 1;
         }
         self.config.routes.extend(part.routes.into_iter().map(|route| (route.name.clone(), route)));
         self.config.certificates.extend(part.certificates);
         self.config.challenges.extend(part.challenges);
+        for (name, targets) in part.upstreams {
+            self.users.extend(targets.services.iter().map(|target| (target.service_id, name.clone())));
+            self.targets.insert(name, targets);
+        }
     }
 
     /// Makes the serving containers the backends. A draining one is left out, so the proxy closes its connections.
-    pub(super) fn set_backends<'a>(&mut self, endpoints: impl Iterator<Item = &'a Endpoint>) {
+    fn set_backends(&mut self, upstreams: BTreeSet<String>) {
+        let targets = upstreams.iter().filter_map(|name| self.targets.get(name)).flat_map(|targets| &targets.services);
+        let services = self.assignment.alone(&targets.map(|target| target.service_id).collect());
         let mut serving: HashMap<u32, Vec<IpAddr>> = HashMap::new();
-        for endpoint in endpoints.filter(|endpoint| endpoint.serving) {
+        for endpoint in services.endpoints.iter().filter(|endpoint| endpoint.serving) {
             serving.entry(endpoint.service_id).or_default().extend(endpoint.ip.parse::<IpAddr>().ok());
         }
         let backends = |target: &Target| {
@@ -76,18 +124,18 @@ impl Assembly {
             let addresses = serving.get(&service_id).into_iter().flatten();
             addresses.map(move |ip| Backend { address: SocketAddr::new(*ip, port), weight })
         };
-        for (name, targets) in self.parts.values().flat_map(|part| &part.upstreams) {
-            let upstream =
-                Upstream { backends: targets.services.iter().flat_map(backends).collect(), protocol: targets.protocol };
-            if self.config.upstreams.get(name) != Some(&upstream) {
-                self.config.upstreams.insert(name.clone(), upstream);
-            }
+        for name in upstreams {
+            let Some(targets) = self.targets.get(&name) else { continue };
+            let backends = targets.services.iter().flat_map(backends).collect();
+            self.config.upstreams.insert(name.clone(), Upstream { backends, protocol: targets.protocol });
+            self.touched.upstreams.insert(name);
         }
     }
 }
 
 #[cfg(test)]
 mod ingress_control {
+    use remuda_api::assignment::{Assignment, Delta, Endpoint};
     use remuda_routes::{Route, Settings};
 
     use super::*;
@@ -96,31 +144,45 @@ mod ingress_control {
         Blob { id: format!("{BLOB_PREFIX}{id}"), content: serde_json::to_vec(part).unwrap() }
     }
 
-    fn web(port: u16) -> Part {
-        let targets = Targets { services: vec![Target { service_id: 7, port, weight: 2 }], ..Targets::default() };
-        let routes = vec![Route { name: "web".into(), upstream: "web".into(), ..Route::default() }];
-        Part { routes, upstreams: [("web".to_owned(), targets)].into(), ..Part::default() }
+    fn site(name: &str, service_id: u32, port: u16) -> Part {
+        let targets = Targets { services: vec![Target { service_id, port, weight: 2 }], ..Targets::default() };
+        let routes = vec![Route { name: name.into(), upstream: name.into(), ..Route::default() }];
+        Part { routes, upstreams: [(name.to_owned(), targets)].into(), ..Part::default() }
+    }
+
+    fn endpoint(id: u32, service_id: u32, serving: bool) -> Endpoint {
+        Endpoint { id, service_id, ip: format!("10.42.0.{id}"), serving, ..Endpoint::default() }
+    }
+
+    /// Applies a delta, and returns the upstreams that it touched.
+    fn apply(assembly: &mut Assembly, delta: Delta) -> Vec<String> {
+        assembly.touched = Touched::default();
+        assembly.follow(&assembly.assignment.after(delta).unwrap());
+        assembly.touched.upstreams.iter().cloned().collect()
     }
 
     #[test]
-    fn a_replaced_part_keeps_its_route_and_only_serving_containers_are_backends() {
-        let settings = blob("a", &Part { settings: Some(Settings::default()), ..Part::default() });
-        let endpoint =
-            |service_id, ip: &str, serving| Endpoint { service_id, ip: ip.into(), serving, ..Endpoint::default() };
-        let endpoints =
-            [endpoint(7, "10.42.0.2", true), endpoint(7, "10.42.0.3", false), endpoint(8, "10.42.0.4", true)];
+    fn a_change_touches_only_its_own_upstreams_and_only_serving_containers_are_backends() {
+        let settings = Part { settings: Some(Settings::default()), ..Part::default() };
+        let blobs = vec![blob("a", &settings), blob("b", &site("web", 7, 80)), blob("e", &site("api", 8, 80))];
+        let endpoints = vec![endpoint(2, 7, true), endpoint(3, 7, false), endpoint(4, 8, true)];
         let mut assembly = Assembly::default();
-        assembly.set_parts(&[settings.clone(), blob("b", &web(80))]).unwrap();
-        assembly.set_parts(&[settings.clone(), blob("c", &web(81))]).unwrap();
-        assembly.set_backends(endpoints.iter());
-        let expected = [Backend { address: "10.42.0.2:81".parse().unwrap(), weight: 2 }];
-        assert_eq!(assembly.config.upstreams["web"].backends, expected);
+        assembly.follow(&Assignment { blobs, endpoints, ..Assignment::default() }.into());
+        let backend = |address: &str| Backend { address: address.parse().unwrap(), weight: 2 };
 
-        let broken = Blob { id: format!("{BLOB_PREFIX}d"), content: b"{".to_vec() };
-        assert!(assembly.set_parts(&[settings, broken]).is_err());
-        assert!(assembly.is_complete() && assembly.config.routes.contains_key("web"));
+        let (blobs, removed_blobs) = (vec![blob("c", &site("web", 7, 81))], vec![format!("{BLOB_PREFIX}b")]);
+        assert_eq!(apply(&mut assembly, Delta { blobs, removed_blobs, ..Delta::default() }), ["web"]);
+        assert_eq!(assembly.config.upstreams["web"].backends, [backend("10.42.0.2:81")]);
 
-        assembly.set_parts(&[]).unwrap();
+        let blobs = vec![Blob { id: format!("{BLOB_PREFIX}d"), content: b"{".to_vec() }];
+        let (endpoints, removed_blobs) = (vec![endpoint(5, 8, true)], vec![format!("{BLOB_PREFIX}c")]);
+        let delta = Delta { blobs, removed_blobs, endpoints, removed_endpoints: vec![4], ..Delta::default() };
+        assert_eq!(apply(&mut assembly, delta), ["api"]);
+        assert_eq!(assembly.config.upstreams["api"].backends, [backend("10.42.0.5:80")]);
+        assert!(assembly.error.is_some() && assembly.is_complete() && assembly.config.routes.contains_key("web"));
+
+        assembly.follow(&Told::default());
         assert!(!assembly.is_complete() && assembly.config.routes.is_empty() && assembly.config.upstreams.is_empty());
+        assert!(assembly.error.is_none() && assembly.users.is_empty());
     }
 }

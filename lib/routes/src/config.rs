@@ -1,6 +1,6 @@
 //! The configuration of one proxy, and the changes that turn one configuration into another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -91,7 +91,37 @@ pub struct Update {
     pub challenges: Changes<String>,
 }
 
+/// The keys of a configuration whose values may have changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Touched {
+    pub routes: BTreeSet<String>,
+    pub upstreams: BTreeSet<String>,
+    pub certificates: BTreeSet<String>,
+    pub challenges: BTreeSet<String>,
+}
+
+impl Touched {
+    pub fn extend(&mut self, other: &Touched) {
+        self.routes.extend(other.routes.iter().cloned());
+        self.upstreams.extend(other.upstreams.iter().cloned());
+        self.certificates.extend(other.certificates.iter().cloned());
+        self.challenges.extend(other.challenges.iter().cloned());
+    }
+}
+
 impl Update {
+    /// Like [`Update::between`], for configurations that differ only in their settings and at the keys in `touched`.
+    pub fn at(touched: &Touched, old: &Config, new: &Config) -> Update {
+        Update {
+            is_complete: false,
+            settings: new.settings.clone(),
+            routes: changes_at(&touched.routes, &old.routes, &new.routes),
+            upstreams: changes_at(&touched.upstreams, &old.upstreams, &new.upstreams),
+            certificates: changes_at(&touched.certificates, &old.certificates, &new.certificates),
+            challenges: changes_at(&touched.challenges, &old.challenges, &new.challenges),
+        }
+    }
+
     /// The update that leads to `new` from `old`, or from any configuration if `old` is unknown.
     pub fn between(old: Option<&Config>, new: &Config) -> Update {
         let empty = Config::default();
@@ -133,6 +163,15 @@ fn changes<T: Clone + PartialEq>(old: &BTreeMap<String, T>, new: &BTreeMap<Strin
     }
     changes.extend(old.map(|(removed, _)| (removed.clone(), None)));
     changes
+}
+
+fn changes_at<T: Clone + PartialEq>(
+    keys: &BTreeSet<String>,
+    old: &BTreeMap<String, T>,
+    new: &BTreeMap<String, T>,
+) -> Changes<T> {
+    let changed = keys.iter().filter(|key| old.get(*key) != new.get(*key));
+    changed.map(|key| (key.clone(), new.get(key).cloned())).collect()
 }
 
 fn apply<T>(map: &mut BTreeMap<String, T>, changes: Changes<T>) {

@@ -18,7 +18,7 @@ mod rule;
 pub mod traefik;
 
 pub use condition::Request;
-pub use config::{Backend, BackendProtocol, Certificate, Changes, Config, Settings, Update, Upstream};
+pub use config::{Backend, BackendProtocol, Certificate, Changes, Config, Settings, Touched, Update, Upstream};
 pub use explain::{Candidate, Explanation};
 pub use matcher::{AmbiguousPath, CompiledRoute, Matcher, host_of};
 pub use middleware::{Headers, Middleware, PasswordScheme, User};

@@ -27,6 +27,11 @@ impl CompiledRoute {
         })
     }
 
+    /// The route with the lowest rank wins.
+    fn rank(&self) -> (Reverse<i64>, &str) {
+        (Reverse(self.priority), &self.name)
+    }
+
     pub(crate) fn matches(&self, request: &Request<'_>, path: &[u8]) -> bool {
         self.entry_points.contains(&request.entry_point) && self.condition.matches(request, path)
     }
@@ -40,32 +45,61 @@ impl CompiledRoute {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AmbiguousPath;
 
-/// An index of routes by host. It identifies a route by its position in the list that it was built from.
-#[derive(Debug, Default)]
+/// A change copies one of this many parts of the index.
+const SHARDS: usize = 256;
+
+/// Routes with their positions, best first.
+type Ranked = Vec<(usize, Arc<CompiledRoute>)>;
+
+/// An index of routes by host. It identifies a route by a position that the caller chooses.
+/// A copy shares the parts that do not change, so it is cheap to derive the next index from one that is in use.
+#[derive(Clone, Debug, Default)]
 pub struct Matcher {
-    /// With their positions, best first. The lists below hold indices into this one, in ascending order.
-    ranked: Vec<(usize, Arc<CompiledRoute>)>,
-    by_host: HashMap<Box<str>, Vec<u32>>,
-    any_host: Vec<u32>,
-    has_wildcards: bool,
+    /// Empty, or [`SHARDS`] long.
+    by_host: Vec<Arc<HashMap<Box<str>, Ranked>>>,
+    any_host: Arc<Ranked>,
+    wildcard_count: usize,
 }
 
 impl Matcher {
+    /// The position of each route is its place in `routes`.
     pub fn new(routes: impl IntoIterator<Item = Arc<CompiledRoute>>) -> Matcher {
-        let mut ranked: Vec<_> = routes.into_iter().enumerate().collect();
-        ranked.sort_by(|(_, a), (_, b)| (Reverse(a.priority), &a.name).cmp(&(Reverse(b.priority), &b.name)));
-        let mut matcher = Matcher { by_host: HashMap::with_capacity(ranked.len()), ..Matcher::default() };
-        for (rank, (_, route)) in (0..).zip(&ranked) {
-            let Some(keys) = route.condition.host_keys() else {
-                matcher.any_host.push(rank);
-                continue;
-            };
-            for key in keys {
-                matcher.has_wildcards |= key.starts_with('.');
-                matcher.by_host.entry(key.into()).or_default().push(rank);
+        let mut matcher = Matcher::default();
+        routes.into_iter().enumerate().for_each(|(position, route)| matcher.insert(position, &route));
+        matcher
+    }
+
+    pub fn insert(&mut self, position: usize, route: &Arc<CompiledRoute>) {
+        let insert = |list: &mut Ranked| {
+            let at = list.partition_point(|(_, other)| other.rank() <= route.rank());
+            list.insert(at, (position, route.clone()));
+        };
+        let Some(keys) = route.condition.host_keys() else { return insert(Arc::make_mut(&mut self.any_host)) };
+        self.by_host.resize_with(SHARDS, Arc::default);
+        for key in keys {
+            self.wildcard_count += usize::from(key.starts_with('.'));
+            let shard = Arc::make_mut(&mut self.by_host[shard_of(key)]);
+            insert(shard.entry(key.into()).or_insert_with(|| Vec::with_capacity(1)));
+        }
+    }
+
+    /// The arguments must be those of an earlier [`Matcher::insert`].
+    pub fn remove(&mut self, position: usize, route: &CompiledRoute) {
+        let remove = |list: &mut Ranked| {
+            list.retain(|(other, _)| *other != position);
+            list.is_empty()
+        };
+        let Some(keys) = route.condition.host_keys() else {
+            remove(Arc::make_mut(&mut self.any_host));
+            return;
+        };
+        for key in keys {
+            self.wildcard_count -= usize::from(key.starts_with('.'));
+            let shard = Arc::make_mut(&mut self.by_host[shard_of(key)]);
+            if shard.get_mut(key).is_some_and(remove) {
+                shard.remove(key);
             }
         }
-        Matcher { ranked, ..matcher }
     }
 
     /// The position of the best route that matches.
@@ -79,14 +113,20 @@ impl Matcher {
 
     /// Like [`Matcher::find`], for a path that has only one reading.
     pub fn find_decoded(&self, request: &Request<'_>, path: &[u8]) -> Option<usize> {
-        let keys = keys_of(request.host).take(if self.has_wildcards { usize::MAX } else { 1 });
-        let mut best = u32::MAX;
-        for ranks in keys.filter_map(|key| self.by_host.get(key)).chain([&self.any_host]) {
-            let mut better = ranks.iter().copied().take_while(|rank| *rank < best);
-            best = better.find(|rank| self.ranked[*rank as usize].1.matches(request, path)).unwrap_or(best);
+        let keys = keys_of(request.host).take(if self.wildcard_count > 0 { usize::MAX } else { 1 });
+        let mut best: Option<&(usize, Arc<CompiledRoute>)> = None;
+        for list in keys.filter_map(|key| self.by_host.get(shard_of(key))?.get(key)).chain([&*self.any_host]) {
+            let mut better =
+                list.iter().take_while(move |(_, route)| best.is_none_or(|(_, b)| route.rank() < b.rank()));
+            best = better.find(|(_, route)| route.matches(request, path)).or(best);
         }
-        self.ranked.get(best as usize).map(|(position, _)| *position)
+        best.map(|(position, _)| *position)
     }
+}
+
+/// It only spreads the names. Each shard has a keyed hash of its own.
+fn shard_of(key: &str) -> usize {
+    key.bytes().fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) % SHARDS
 }
 
 /// `a.example.com`, `.example.com` and `.com`.

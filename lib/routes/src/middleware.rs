@@ -115,12 +115,14 @@ impl User {
             return Err(format!("{name:?} is not a valid user name"));
         }
         let hash = &self.password_hash;
+        let is_salt =
+            |salt: &str| salt.len() <= 8 && salt.chars().all(|c| c.is_ascii_alphanumeric() || "./".contains(c));
         match hash.split('$').collect::<Vec<_>>()[..] {
             ["", "2a" | "2b" | "2x" | "2y", cost, rest] if rest.len() == 53 => match cost.parse() {
                 Ok(4..=BCRYPT_COST_MAX) => Ok(PasswordScheme::Bcrypt),
                 _ => Err(format!("the bcrypt cost of user {name:?} must be between 4 and {BCRYPT_COST_MAX}")),
             },
-            ["", "apr1" | "1", salt, digest] if salt.len() <= 8 && digest.len() == 22 => Ok(PasswordScheme::Md5),
+            ["", "apr1" | "1", salt, digest] if is_salt(salt) && digest.len() == 22 => Ok(PasswordScheme::Md5),
             _ if hash.starts_with("{SHA}") && hash.len() == 33 => Ok(PasswordScheme::Sha1),
             _ => Err(format!(
                 "the password of user {name:?} is not a bcrypt, MD5 or SHA-1 hash; create one with `htpasswd -nB`, \

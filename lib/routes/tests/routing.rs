@@ -184,6 +184,12 @@ mod proxy_routing {
             let request = Request { entry_point: EntryPoint::HTTP, host: &host, method: &method, headers: &headers, client: [127, 0, 0, 1].into() };
             let expected = (0..rules.len()).filter(|n| evaluate(&rules[*n].0, &host, &path)).min_by_key(|n| -rules[*n].1);
             prop_assert_eq!(matcher.find_decoded(&request, path.as_bytes()), expected);
+
+            let mut copy = matcher.clone();
+            (0..routes.len()).step_by(2).for_each(|n| copy.remove(n, &CompiledRoute::new(&routes[n]).unwrap()));
+            let odd = (1..rules.len()).step_by(2).filter(|n| evaluate(&rules[*n].0, &host, &path)).min_by_key(|n| -rules[*n].1);
+            prop_assert_eq!(copy.find_decoded(&request, path.as_bytes()), odd);
+            prop_assert_eq!(matcher.find_decoded(&request, path.as_bytes()), expected);
         }
 
         #[test]

@@ -1,12 +1,14 @@
 //! Checks the routes of a stack that has just been declared.
 
+use std::sync::Arc;
+
 use remuda_api::ingress::STACK;
 use remuda_api::resource::FieldError;
 use remuda_decide::state::State;
 
+use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
 use crate::service::{self, Context};
-use crate::table::Cache;
 
 /// The error for a request that would change the proxy's stack directly.
 pub fn reserved(stack: &str) -> Option<String> {
@@ -32,10 +34,14 @@ pub fn stack(
     let (old, table) = (cache.table(before), cache.table(state));
     let counts = |source: Source| is_enabled || source != Source::Traefik;
     let is_new = |entry: &Entry| {
-        !old.entries.iter().any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
+        let mut known = old.services.get(&entry.service_id).into_iter().flat_map(|service| &service.entries);
+        !known.any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
     };
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
-    for entry in table.entries.iter().filter(|entry| counts(entry.source)) {
+    let affected = table.services.iter().filter(|(id, service)| {
+        service.stack == stack || old.services.get(id).is_none_or(|known| !Arc::ptr_eq(known, service))
+    });
+    for entry in affected.flat_map(|(_, service)| &service.entries).filter(|entry| counts(entry.source)) {
         let (is_own, name) = (entry.stack == stack, &entry.route.name);
         let own_error = |message| FieldError { field: format!("services.{}", entry.service), message };
         match &entry.standing {
@@ -65,7 +71,7 @@ pub fn stack(
     }
     service::follow(state, &table, context)?;
     if is_enabled {
-        warnings.extend(table.warnings.iter().filter(|(of, _)| of == stack).map(|(_, text)| text.clone()));
+        warnings.extend(table.warnings(Some(stack)));
     } else {
         warnings.push("the stack has HTTP routes, but the ingress is off: run `remuda ingress enable`".into());
     }

@@ -29,7 +29,7 @@ pub(crate) fn resolve(entries: Vec<Entry>) -> Vec<Entry> {
         }
         resolved.push(entry);
     }
-    resolved.chunk_by_mut(|a, b| (&a.stack, &a.service) == (&b.stack, &b.service)).for_each(close_bypasses);
+    resolved.chunk_by_mut(|a, b| a.service_id == b.service_id).for_each(close_bypasses);
     resolved
 }
 

@@ -1,7 +1,8 @@
 //! Encodes the proxy's configuration for the agents that run it.
 //!
 //! It travels as blobs of the assignment, because agents keep those in memory only. A blob's ID contains the digest of
-//! its content, so only parts that changed are sent.
+//! its content, so only parts that changed are sent. There is one part for each service's routes, one for each
+//! certificate, and one for the settings and challenges.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -17,23 +18,29 @@ use remuda_routes::part::Part;
 use sha2::{Digest, Sha256};
 
 use crate::certificates::{self, Cipher, Coverage, SELF_SIGNED};
-use crate::table::{Cache, Table};
-use crate::{entry, service};
+use crate::compiler::Cache;
+use crate::table::{ServiceRoutes, Table};
+use crate::{entry, index, service};
 
-/// The encoded parts, by blob ID.
+/// The encoded parts, in a stable order. Successive bundles share those that did not change.
 #[derive(Default)]
-pub struct Bundle(BTreeMap<String, Vec<u8>>);
+pub struct Bundle(Vec<Arc<Blob>>);
 
-/// Keeps the last bundle, which all hosts share.
+/// Keeps the last bundle, which all hosts share, and encodes only the parts that change.
 #[derive(Default)]
-pub struct Encoder(Mutex<Option<Encoded>>);
+pub struct Encoder(Mutex<Encoded>);
 
+#[derive(Default)]
 struct Encoded {
-    revision: u64,
-    table: Arc<Table>,
-    settings: Settings,
+    /// With the revision of its state.
+    bundle: Option<(u64, Arc<Bundle>)>,
+    services: BTreeMap<u32, Arc<ServiceRoutes>>,
+    routes: BTreeMap<u32, Arc<Blob>>,
     certificates: BTreeMap<String, Arc<Certificate>>,
-    bundle: Arc<Bundle>,
+    default_certificate: String,
+    /// By name, each with its host names and whether it is the default.
+    served: BTreeMap<String, (Vec<String>, bool, Arc<Blob>)>,
+    settings: Arc<Blob>,
 }
 
 /// Whether a host runs a proxy, and may therefore have the private keys.
@@ -47,28 +54,82 @@ pub fn is_recipient(state: &State, node_id: u32) -> bool {
 impl Encoder {
     pub fn bundle(&self, state: &State, tables: &Cache, cipher: &dyn Cipher) -> Arc<Bundle> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(last) = last.as_ref().filter(|last| last.revision == state.revision) {
-            return last.bundle.clone();
+        if let Some((_, bundle)) = last.bundle.as_ref().filter(|(revision, _)| *revision == state.revision) {
+            return bundle.clone();
         }
         let table = tables.table(state);
-        let settings = settings(state, &table);
-        let is_current = |last: &&mut Encoded| {
-            Arc::ptr_eq(&last.table, &table)
-                && last.settings == settings
-                && last.certificates.values().map(Arc::as_ptr).eq(state.certificates.values().map(Arc::as_ptr))
-        };
-        if let Some(last) = last.as_mut().filter(is_current) {
-            last.revision = state.revision;
-            return last.bundle.clone();
+        last.follow_routes(&table);
+        last.follow_certificates(state, &table, cipher);
+        let orders = state.certificates.values().filter_map(|certificate| certificate.acme.as_ref());
+        let challenges = orders.flat_map(|order| order.challenges.clone()).collect();
+        let general = encode(&Part { settings: Some(settings(state, &table)), challenges, ..Part::default() });
+        if last.settings != general {
+            last.settings = general;
         }
-        let encode = |part: &Part| {
-            let content = serde_json::to_vec(part).unwrap_or_default();
-            (format!("{BLOB_PREFIX}{}", hex::encode(&Sha256::digest(&content)[..16])), content)
-        };
-        let bundle = Arc::new(Bundle(parts(state, &table, cipher).iter().map(encode).collect()));
-        let (revision, certificates) = (state.revision, state.certificates.clone());
-        *last = Some(Encoded { revision, table, settings, certificates, bundle: bundle.clone() });
+        let blobs = last.routes.values().chain([&last.settings]).chain(last.served.values().map(|(_, _, blob)| blob));
+        let bundle = Arc::new(Bundle(blobs.cloned().collect()));
+        last.bundle = Some((state.revision, bundle.clone()));
         bundle
+    }
+}
+
+impl Encoded {
+    fn follow_routes(&mut self, table: &Table) {
+        for (id, _) in index::follow(&mut self.services, &table.services, ServiceRoutes::eq) {
+            let installed = || table.services.get(&id).into_iter().flat_map(|service| service.installed());
+            let part = Part {
+                routes: installed().map(|entry| entry.route.clone()).collect(),
+                upstreams: installed().map(|entry| (entry.route.upstream.clone(), entry.targets.clone())).collect(),
+                ..Part::default()
+            };
+            if part.routes.is_empty() {
+                self.routes.remove(&id);
+            } else {
+                self.routes.insert(id, encode(&part));
+            }
+        }
+    }
+
+    fn follow_certificates(&mut self, state: &State, table: &Table, cipher: &dyn Cipher) {
+        let default = table.default_certificate().filter(|name| state.certificates.contains_key(*name));
+        let default = default.unwrap_or(SELF_SIGNED);
+        let changed = index::follow(&mut self.certificates, &state.certificates, |_, _| false);
+        if changed.is_empty() && self.default_certificate == default {
+            return;
+        }
+        default.clone_into(&mut self.default_certificate);
+        let (mut previous, coverage) = (std::mem::take(&mut self.served), Coverage::of(state));
+        changed.iter().for_each(|(name, _)| drop(previous.remove(name)));
+        for (name, certificate) in &state.certificates {
+            let is_best = |host: &&String| coverage.find(host).is_some_and(|(best, _)| best == name);
+            let hosts: Vec<String> = certificate.hosts.iter().filter(is_best).cloned().collect();
+            let is_default = name == default;
+            if hosts.is_empty() && !is_default {
+                continue;
+            }
+            let kept =
+                previous.remove(name).filter(|(old, was_default, _)| *old == hosts && *was_default == is_default);
+            let served = kept.or_else(|| {
+                let key_pem = certificates::key_pem(name, certificate, cipher)?;
+                let chain_pem = certificate.chain_pem.clone();
+                let served = remuda_routes::Certificate { hosts: hosts.clone(), chain_pem, key_pem, is_default };
+                let part = Part { certificates: BTreeMap::from([(name.clone(), served)]), ..Part::default() };
+                Some((hosts, is_default, encode(&part)))
+            });
+            self.served.extend(served.map(|served| (name.clone(), served)));
+        }
+    }
+}
+
+fn encode(part: &Part) -> Arc<Blob> {
+    let content = serde_json::to_vec(part).unwrap_or_default();
+    Arc::new(Blob { id: format!("{BLOB_PREFIX}{}", hex::encode(&Sha256::digest(&content)[..16])), content })
+}
+
+impl Bundle {
+    /// Each blob is a [`Part`] as JSON.
+    pub fn blobs(&self) -> &[Arc<Blob>] {
+        &self.0
     }
 }
 
@@ -83,49 +144,21 @@ fn settings(state: &State, table: &Table) -> Settings {
     }
 }
 
-/// One part for the settings and challenges, one for each service's routes, and one for each certificate.
-pub fn parts(state: &State, table: &Table, cipher: &dyn Cipher) -> Vec<Part> {
-    let orders = state.certificates.values().filter_map(|certificate| certificate.acme.as_ref());
-    let challenges = orders.flat_map(|order| order.challenges.clone()).collect();
-    let mut parts = vec![Part { settings: Some(settings(state, table)), challenges, ..Part::default() }];
-    for entries in table.entries.chunk_by(|a, b| (&a.stack, &a.service) == (&b.stack, &b.service)) {
-        let installed = || entries.iter().filter(|entry| entry.is_installed());
-        parts.push(Part {
-            routes: installed().map(|entry| entry.route.clone()).collect(),
-            upstreams: installed().map(|entry| (entry.route.upstream.clone(), entry.targets.clone())).collect(),
-            ..Part::default()
-        });
-    }
-    let coverage = Coverage::of(state);
-    let default = table.default_certificate.as_deref().filter(|name| state.certificates.contains_key(*name));
-    for (name, certificate) in &state.certificates {
-        let Some(key_pem) = certificates::key_pem(name, certificate, cipher) else { continue };
-        let is_best = |host: &&String| coverage.find(host).is_some_and(|(best, _)| best == name);
-        let served = remuda_routes::Certificate {
-            hosts: certificate.hosts.iter().filter(is_best).cloned().collect(),
-            chain_pem: certificate.chain_pem.clone(),
-            key_pem,
-            is_default: name == default.unwrap_or(SELF_SIGNED),
-        };
-        if served.is_default || !served.hosts.is_empty() {
-            parts.push(Part { certificates: BTreeMap::from([(name.clone(), served)]), ..Part::default() });
-        }
-    }
-    parts
-}
-
 /// An encoded [`Update`] to append to a host's message. `is_full` is the kind of that message, and `sent` is the bundle
 /// that the host has received on this stream. Empty if there is nothing to send.
 pub fn update(is_full: bool, sent: Option<&Bundle>, next: Option<&Bundle>) -> Vec<u8> {
-    let none = BTreeMap::new();
-    let old = sent.filter(|_| !is_full).map_or(&none, |bundle| &bundle.0);
-    let new = next.map_or(&none, |bundle| &bundle.0);
-    if std::ptr::eq(old, new) {
+    let mut old = sent.filter(|_| !is_full).map_or(&[][..], Bundle::blobs);
+    let mut new = next.map_or(&[][..], Bundle::blobs);
+    let is_shared = |(a, b): &(&Arc<Blob>, &Arc<Blob>)| Arc::ptr_eq(a, b);
+    let head = old.iter().zip(new).take_while(is_shared).count();
+    (old, new) = (&old[head..], &new[head..]);
+    let tail = old.iter().rev().zip(new.iter().rev()).take_while(is_shared).count();
+    (old, new) = (&old[..old.len() - tail], &new[..new.len() - tail]);
+    let mut removed: BTreeSet<&String> = old.iter().map(|blob| &blob.id).collect();
+    let blobs: Vec<Blob> = new.iter().filter(|blob| !removed.remove(&blob.id)).map(|blob| Blob::clone(blob)).collect();
+    if blobs.is_empty() && removed.is_empty() {
         return Vec::new();
     }
-    let added = new.iter().filter(|(id, _)| !old.contains_key(*id));
-    let blobs = added.map(|(id, content)| Blob { id: id.clone(), content: content.clone() }).collect();
-    let removed: BTreeSet<&String> = old.keys().filter(|id| !new.contains_key(*id)).collect();
     let kind = if is_full {
         UpdateKind::Full(Assignment { blobs, ..Assignment::default() })
     } else {

@@ -22,6 +22,7 @@ pub struct Entry {
     /// The stack and name of the service that declares the route.
     pub stack: String,
     pub service: String,
+    pub(crate) service_id: u32,
     pub standing: Standing,
     /// It names middlewares or TLS options that could not be compiled, and which may restrict access.
     pub(crate) has_unknown_guard: bool,
@@ -68,6 +69,7 @@ impl Entry {
             source,
             stack: owner.stack.clone(),
             service: owner.name.clone(),
+            service_id: owner.id,
             standing: Standing::Active,
             has_unknown_guard: false,
         }

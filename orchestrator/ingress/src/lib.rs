@@ -1,6 +1,6 @@
 //! The control plane of the built-in HTTP ingress.
 //!
-//! [`Table::compile`] turns the services of an environment into routes, from three sources: `x-remuda.http`, Rancher's
+//! [`Cache::table`] turns the services of an environment into routes, from three sources: `x-remuda.http`, Rancher's
 //! `lb_config` and Traefik labels. [`service`] keeps the proxy's own service in line with the table, [`admit`] checks a
 //! deployment against it, and [`delivery`] encodes it for agents. [`certificates`] and [`renewal`] manage certificate
 //! records. [`view`] and [`trace`] answer the REST API.
@@ -10,9 +10,11 @@
 pub mod acme;
 pub mod admit;
 pub mod certificates;
+mod compiler;
 mod conflicts;
 pub mod delivery;
 mod entry;
+mod index;
 mod native;
 mod rancher;
 pub mod renewal;
@@ -22,5 +24,6 @@ pub mod trace;
 mod traefik;
 pub mod view;
 
+pub use compiler::Cache;
 pub use entry::{Entry, Source, Standing};
-pub use table::{Cache, Table};
+pub use table::Table;

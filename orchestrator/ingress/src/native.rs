@@ -7,9 +7,16 @@ use remuda_routes::{BackendProtocol, Cookie, Middleware, Rule, SameSite, User};
 
 use crate::certificates::Coverage;
 use crate::entry::{self, Entry, Source};
+use crate::index::{Key, Topic};
 
-/// One entry for each host name of each route.
-pub(crate) fn compile(service: &Service, settings: &IngressSettings, coverage: &Coverage, entries: &mut Vec<Entry>) {
+/// One entry for each host name of each route. Adds what the entries depend on to `needs`.
+pub(crate) fn compile(
+    service: &Service,
+    settings: &IngressSettings,
+    coverage: &Coverage,
+    entries: &mut Vec<Entry>,
+    needs: &mut Vec<Key>,
+) {
     for route in &service.spec.http {
         if route.hosts.is_empty() {
             entries.push(Entry::new(service, Source::Native, "http").checked(Err("it has no host name".into())));
@@ -23,6 +30,10 @@ pub(crate) fn compile(service: &Service, settings: &IngressSettings, coverage: &
             entry.route.entry_points.push(entry::http(settings));
             if route.tls != Some(false) {
                 entry.route.entry_points.push(entry::https(settings));
+            }
+            if route.tls.is_none() {
+                needs.push(Topic::Host(&host).key());
+                needs.extend(host.split_once('.').map(|(_, parent)| Topic::Host(&format!("*.{parent}")).key()));
             }
             if route.tls.unwrap_or_else(|| coverage.find(&host).is_some()) {
                 entry.route.middlewares.push(entry::https_redirect(settings));

@@ -1,18 +1,32 @@
 //! Compiles the layer-7 rules of a Rancher load balancer.
 
-use remuda_api::spec::{ProxyProtocol, ProxyRule, ProxySpec};
+use remuda_api::spec::{ProxyProtocol, ProxyRule};
 use remuda_decide::balancer;
 use remuda_decide::state::{Service, State};
 use remuda_routes::{Cookie, EntryPoint, Middleware, Protocol, Rule};
 
 use crate::entry::{self, Entry, SPECIFICITY_END, Source};
+use crate::index::{Key, Topic};
 use crate::service::HEALTH_PORT;
+use crate::table::ServiceRoutes;
 
 /// Priorities beyond this count as equal.
 const PRIORITY_MAX: i64 = 1 << 20;
 
-pub(crate) fn compile(state: &State, service: &Service, proxy: &ProxySpec, entries: &mut Vec<Entry>) {
+/// Adds what the routes depend on to `needs`.
+pub(crate) fn compile(state: &State, service: &Service, routes: &mut ServiceRoutes, needs: &mut Vec<Key>) {
+    let Some(proxy) = &service.spec.proxy else { return };
+    routes.default_certificate.clone_from(&proxy.default_certificate);
+    for name in proxy.certificates.iter().chain(&proxy.default_certificate) {
+        needs.push(Topic::Certificate(name).key());
+        if !state.certificates.contains_key(name) {
+            let path = service.path();
+            routes.warnings.push(format!("{path} uses certificate {name:?}, which is missing: run `remuda cert add`"));
+        }
+    }
     for (index, rule) in proxy.rules.iter().enumerate() {
+        let named = Topic::Service(rule.stack.as_deref().unwrap_or(&service.stack), &rule.service);
+        needs.push(if rule.selector.is_some() { Topic::AllServices.key() } else { named.key() });
         let mut entry = Entry::new(service, Source::Rancher, &format!("rule-{}", index + 1));
         let (host, path) = (rule.hostname.as_deref(), rule.path.as_deref().filter(|path| *path != "/"));
         let conditions = [host.map(|host| Rule::Host(host.into())), path.map(|path| Rule::PathPrefix(path.into()))];
@@ -25,7 +39,7 @@ pub(crate) fn compile(state: &State, service: &Service, proxy: &ProxySpec, entri
         let cookie = proxy.sticky_cookie.clone().filter(|_| !protocol.is_stream());
         entry.route.sticky = cookie.map(|name| Cookie { name, http_only: true, ..Cookie::default() });
         let compiled = targets(state, service, rule, &mut entry);
-        entries.push(entry.checked(compiled));
+        routes.entries.push(entry.checked(compiled));
     }
 }
 

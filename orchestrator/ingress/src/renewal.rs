@@ -3,7 +3,7 @@
 //! The back-off is stored before an order starts. A server that crashes in the middle of every order therefore stays
 //! within the authority's rate limits too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ const ORDERS_WINDOW_MS: u64 = 3 * HOUR_MS;
 pub fn wanted<'a>(state: &'a State, table: &'a Table, now_ms: u64) -> impl Iterator<Item = &'a String> {
     let is_on = state.ingress.is_enabled && state.ingress.settings.acme.is_some();
     let uploaded = Coverage::among(state, |held| held.acme.is_none() && condition(held, now_ms) == "valid");
-    table.tls_hosts.iter().filter(move |host| is_on && can_validate(host) && uploaded.find(host).is_none())
+    table.tls_hosts().take_while(move |_| is_on).filter(move |host| can_validate(host) && uploaded.find(host).is_none())
 }
 
 /// HTTP-01 cannot validate a wildcard.
@@ -116,10 +116,12 @@ pub(crate) fn reset_backoff(state: &mut State) {
 
 /// The records that need attention: each with its new condition, or with None if it is to be removed.
 pub fn review(state: &State, table: &Table, now_ms: u64) -> Vec<(String, Option<&'static str>)> {
+    let has_acme = state.certificates.values().any(|certificate| certificate.acme.is_some());
+    let used: HashSet<&str> = table.tls_hosts().take_while(|_| has_acme).map(String::as_str).collect();
     let coverage = Coverage::of(state);
     let action = |(key, certificate): (&String, &Arc<Certificate>)| {
         let host = shown_name(key);
-        let is_used = table.tls_hosts.contains(host) && coverage.find(host).is_none_or(|(best, _)| best == key);
+        let is_used = used.contains(host) && coverage.find(host).is_none_or(|(best, _)| best == key);
         match (&certificate.acme, condition(certificate, now_ms)) {
             // An unused certificate is kept while it is valid, so that redeploying a stack needs no new order.
             (Some(order), _) if !is_used || !state.ingress.is_enabled => {

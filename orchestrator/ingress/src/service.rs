@@ -146,6 +146,7 @@ fn spec(state: &State, table: &Table) -> ServiceSpec {
         ports: table.ports(settings).into_iter().map(port).collect(),
         constraints: settings.host_labels.iter().map(constraint).collect(),
         health_check: Some(check),
+        may_overlap: true,
         drain_timeout_ms: DRAIN_MS,
         stop_grace_ms: STOP_GRACE_MS,
         update: UpdateSpec { order: UpdateOrder::StartFirst, monitor_ms: 1_000, ..UpdateSpec::default() },

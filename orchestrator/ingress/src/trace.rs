@@ -8,7 +8,7 @@ use crate::view::View;
 
 /// Fails if `url` is not an HTTP or HTTPS URL.
 pub fn url(view: &View, url: &str) -> Result<RouteTrace, String> {
-    let installed = || view.table.entries.iter().filter(|entry| entry.is_installed());
+    let installed = || view.table.entries().filter(|entry| entry.is_installed());
     let routes: Vec<Route> = installed().map(|entry| entry.route.clone()).collect();
     let explanation = Matcher::explain_url(&routes, url)?;
     let named = |name: &String| installed().find(|entry| entry.route.name == *name);
@@ -20,7 +20,7 @@ pub fn url(view: &View, url: &str) -> Result<RouteTrace, String> {
     }
     trace.matches.sort_by_key(|route| Some(&route.name) != explanation.route.as_ref());
     let for_host = |entry: &&Entry| !entry.is_installed() && entry.route.rule.hosts().contains(&explanation.host);
-    for entry in view.table.entries.iter().filter(for_host) {
+    for entry in view.table.entries().filter(for_host) {
         trace.steps.push(format!("route {} is disabled: {}", entry.route.name, entry.error().unwrap_or_default()));
     }
     let point = explanation.entry_point;

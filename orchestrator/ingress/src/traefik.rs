@@ -7,16 +7,20 @@ mod labels;
 mod middleware;
 mod service;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use remuda_api::ingress::IngressSettings;
-use remuda_decide::state::Service;
+use remuda_decide::state::{Service, State};
 use remuda_routes::traefik::{self, Syntax};
 use remuda_routes::{EntryPoint, Middleware, Rule};
 
 use self::labels::{Labels, Options};
 use self::middleware::Definition;
 use crate::entry::{self, Entry, Source};
+use crate::index::{Index, Key, Kind, Topic};
+use crate::table::ServiceRoutes;
 
 /// The entry point names that most Traefik installations use.
 const HTTP_NAMES: [&str; 2] = ["web", "http"];
@@ -26,52 +30,62 @@ const HTTPS_REDIRECT: &str = "https-redirect";
 /// Limits the middlewares that one router expands to, which also ends a chain that contains itself.
 const EXPANSIONS_MAX: usize = 64;
 
-type Named<'a> = BTreeMap<&'a str, Vec<(&'a Service, Options<'a>)>>;
-
-/// The labels of all services that have `traefik.enable=true`.
-#[derive(Default)]
+/// Finds the definitions of Traefik services and middlewares. The labels of a service are parsed when they are first needed.
 pub(crate) struct Definitions<'a> {
-    labels: BTreeMap<u32, Labels<'a>>,
-    services: Named<'a>,
-    middlewares: Named<'a>,
+    state: &'a State,
+    /// Has the keys that [`defined`] returns.
+    definers: &'a Index,
+    labels: RefCell<BTreeMap<u32, Option<Rc<Labels<'a>>>>>,
 }
 
 /// One router while it is compiled.
-struct Router<'a> {
-    definitions: &'a Definitions<'a>,
+struct Router<'r, 'a> {
+    definitions: &'r Definitions<'a>,
     owner: &'a Service,
-    labels: &'a Labels<'a>,
-    settings: &'a IngressSettings,
+    labels: &'r Labels<'a>,
+    settings: &'r IngressSettings,
     entry: Entry,
     /// Options that have no effect.
     ignored: Vec<String>,
+    /// The names that were looked up.
+    needs: &'r mut Vec<Key>,
+}
+
+/// The names that a service defines, for its own stack and for all.
+pub(crate) fn defined(service: &Service) -> Vec<Key> {
+    let Some(labels) = Labels::of(&service.spec).filter(|_| !service.removing) else { return Vec::new() };
+    let mut keys = Vec::new();
+    for kind in [Kind::Service, Kind::Middleware] {
+        for name in labels.definitions(kind).keys() {
+            keys.extend([Some(service.stack.as_str()), None].map(|stack| Topic::Definition(kind, stack, name).key()));
+        }
+    }
+    keys
 }
 
 impl<'a> Definitions<'a> {
-    pub(crate) fn of(services: &[&'a Service]) -> Definitions<'a> {
-        let mut all = Definitions::default();
-        for &service in services {
-            let Some(labels) = Labels::of(&service.spec) else { continue };
-            for (named, own) in [(&mut all.services, &labels.services), (&mut all.middlewares, &labels.middlewares)] {
-                own.iter().for_each(|(name, options)| named.entry(*name).or_default().push((service, options.clone())));
-            }
-            all.labels.insert(service.id, labels);
-        }
-        all
+    pub(crate) fn new(state: &'a State, definers: &'a Index) -> Definitions<'a> {
+        Definitions { state, definers, labels: RefCell::default() }
     }
 
+    fn labels(&self, service: &'a Service) -> Option<Rc<Labels<'a>>> {
+        self.labels.borrow_mut().entry(service.id).or_insert_with(|| Labels::of(&service.spec).map(Rc::new)).clone()
+    }
+
+    /// Adds what the routes depend on to `needs`.
     pub(crate) fn compile(
         &self,
-        owner: &Service,
+        owner: &'a Service,
         settings: &IngressSettings,
-        entries: &mut Vec<Entry>,
-        warnings: &mut Vec<(String, String)>,
+        routes: &mut ServiceRoutes,
+        needs: &mut Vec<Key>,
     ) {
-        let Some(labels) = self.labels.get(&owner.id) else { return };
-        let mut warn = |text: &str| warnings.push((owner.stack.clone(), format!("{}: {text}", owner.path())));
+        let Some(labels) = self.labels(owner) else { return };
+        let (labels, ServiceRoutes { entries, warnings, .. }) = (&*labels, routes);
+        let mut warn = |text: &str| warnings.push(format!("{}: {text}", owner.path()));
         for (name, options) in &labels.routers {
-            let entry = Entry::new(owner, Source::Traefik, name);
-            let mut router = Router { definitions: self, owner, labels, settings, entry, ignored: Vec::new() };
+            let (entry, ignored) = (Entry::new(owner, Source::Traefik, name), Vec::new());
+            let mut router = Router { definitions: self, owner, labels, settings, entry, ignored, needs };
             let compiled = router.compile(options.clone());
             // A router on another entry point takes no request that the ingress sees.
             let is_elsewhere = router.entry.route.entry_points.is_empty() && router.entry.route.rule != Rule::Always;
@@ -89,7 +103,7 @@ impl<'a> Definitions<'a> {
     }
 }
 
-impl<'a> Router<'a> {
+impl<'a> Router<'_, 'a> {
     /// The rule and the entry points come first, so that a router that fails later still blocks its requests.
     fn compile(&mut self, mut options: Options<'a>) -> Result<(), String> {
         let text = options.text("rule").ok_or("the router has no `rule`")?;
@@ -163,8 +177,8 @@ impl<'a> Router<'a> {
         Err(format!("it has more than {EXPANSIONS_MAX} middlewares, or a chain that contains itself"))
     }
 
-    fn middleware(&self, reference: &str) -> Result<Definition<'a>, String> {
-        let found = find(&self.definitions.middlewares, reference, &self.owner.stack);
+    fn middleware(&mut self, reference: &str) -> Result<Definition<'a>, String> {
+        let found = self.find(Kind::Middleware, reference);
         match found.as_slice() {
             [] if reference.split('@').next() == Some(HTTPS_REDIRECT) => {
                 Ok(Definition::Single(Some(entry::https_redirect(self.settings))))
@@ -190,7 +204,7 @@ impl<'a> Router<'a> {
             (None, []) => return self.add_own(),
             (None, _) => return Err("several Traefik services are defined: choose one with `service`".into()),
         };
-        let found = find(&self.definitions.services, name, &self.owner.stack);
+        let found = self.find(Kind::Service, name);
         let Some((first, _)) = found.first() else {
             // Traefik names an undeclared service after the Swarm service.
             let is_implicit = without_provider(name).replace('_', "-") == self.implicit_name();
@@ -200,9 +214,29 @@ impl<'a> Router<'a> {
             return Err(format!("both {} and {} define the service {name:?}", first.path(), second.path()));
         }
         for (target, options) in found {
-            service::add(&mut self.entry, target, without_provider(name), options.clone(), &mut self.ignored)?;
+            service::add(&mut self.entry, target, without_provider(name), options, &mut self.ignored)?;
         }
         Ok(())
+    }
+
+    /// The definitions of a name in the router's stack, or those of all stacks if it has none.
+    fn find(&mut self, kind: Kind, reference: &str) -> Vec<(&'a Service, Options<'a>)> {
+        let (definitions, owner, name) = (self.definitions, self.owner, without_provider(reference));
+        let state: &'a State = definitions.state;
+        let mut found = Vec::new();
+        for stack in [Some(owner.stack.as_str()), None] {
+            let key = Topic::Definition(kind, stack, name).key();
+            self.needs.push(key);
+            for service in definitions.definers.get(key).filter_map(|id| state.services.get(&id)) {
+                let service: &'a Service = service;
+                let labels = definitions.labels(service).filter(|_| stack.is_none_or(|stack| stack == service.stack));
+                found.extend(labels.and_then(|labels| Some((service, labels.definitions(kind).get(name)?.clone()))));
+            }
+            if !found.is_empty() {
+                break;
+            }
+        }
+        found
     }
 
     fn implicit_name(&self) -> String {
@@ -218,11 +252,4 @@ impl<'a> Router<'a> {
 /// Other providers, such as `@file`, stay in the name and are never found.
 fn without_provider(reference: &str) -> &str {
     reference.strip_suffix("@docker").or(reference.strip_suffix("@swarm")).unwrap_or(reference)
-}
-
-/// The definitions of a name in `stack`, or those of all stacks if it has none.
-fn find<'a>(named: &'a Named<'a>, reference: &str, stack: &str) -> Vec<&'a (&'a Service, Options<'a>)> {
-    let all = named.get(without_provider(reference)).map_or(&[][..], Vec::as_slice);
-    let is_local = all.iter().any(|(service, _)| service.stack == stack);
-    all.iter().filter(|(service, _)| !is_local || service.stack == stack).collect()
 }

@@ -53,7 +53,7 @@ impl<'a> View<'a> {
             settings: state.ingress.settings.clone(),
             generation: state.revision,
             proxies: service::proxy(state).into_iter().flat_map(|s| state.containers_of(s.id)).map(proxy).collect(),
-            routes: self.table.entries.iter().map(|entry| self.route(entry)).collect(),
+            routes: self.table.entries().map(|entry| self.route(entry)).collect(),
             warnings: self.warnings(),
         }
     }
@@ -67,7 +67,7 @@ impl<'a> View<'a> {
                 "proxies still serve their last routes: run `remuda ingress enable` or `remuda ingress disable`";
             return is_left.then(|| advice.to_owned()).into_iter().collect();
         }
-        let mut warnings: Vec<String> = self.table.warnings.iter().map(|(_, text)| text.clone()).collect();
+        let mut warnings = self.table.warnings(None);
         warnings.extend(service::outdated_hosts(state, settings));
         if let Some(proxy) = service::proxy(state) {
             let is_published = |port: &u16| proxy.spec.ports.iter().any(|own| own.target == *port);

@@ -1,7 +1,7 @@
 //! HTTP/2 connections to backends, without TLS. Each worker thread keeps its own.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,11 +54,11 @@ pub(super) async fn connect(address: SocketAddr) -> io::Result<Lease> {
 }
 
 /// A connection that is removed here closes after its last stream.
-pub(super) fn sweep(active: &HashSet<SocketAddr>) {
+pub(super) fn sweep(active: &HashMap<SocketAddr, usize>) {
     OPEN.with_borrow_mut(|open| {
         open.retain(|address, leases| {
             leases.retain(|(lease, last_used)| !lease.sender.is_closed() && last_used.elapsed() < pool::IDLE_TIMEOUT);
-            active.contains(address) && !leases.is_empty()
+            active.contains_key(address) && !leases.is_empty()
         });
     });
 }

@@ -7,7 +7,7 @@ mod pool;
 mod upload;
 mod wire;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
@@ -49,7 +49,7 @@ enum Attempt {
 }
 
 /// Closes this thread's unused connections. `active` has the backends that receive new clients.
-pub(crate) fn sweep(active: &HashSet<SocketAddr>) {
+pub(crate) fn sweep(active: &HashMap<SocketAddr, usize>) {
     pool::sweep(active);
     http2::sweep(active);
 }

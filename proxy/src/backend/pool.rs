@@ -1,7 +1,7 @@
 //! Connections to backends. Each worker thread keeps its own, so using one takes no lock.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -88,11 +88,11 @@ pub(super) fn put(mut connection: Connection) {
 }
 
 /// Closes this thread's idle connections that are old, or whose backend no longer receives new clients.
-pub(super) fn sweep(active: &HashSet<SocketAddr>) {
+pub(super) fn sweep(active: &HashMap<SocketAddr, usize>) {
     IDLE.with_borrow_mut(|idle| {
         idle.retain(|address, connections| {
             connections.retain(|connection| connection.last_used.elapsed() < IDLE_TIMEOUT && connection.is_quiet());
-            active.contains(address) && !connections.is_empty()
+            active.contains_key(address) && !connections.is_empty()
         });
     });
 }

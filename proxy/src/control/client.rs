@@ -5,7 +5,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net;
 use std::time::Duration;
 
-use remuda_routes::{Config, Update};
+use remuda_routes::{Config, Touched, Update};
 use serde::de::DeserializeOwned;
 use tokio::io::BufReader;
 use tokio::net::UnixStream;
@@ -29,7 +29,7 @@ struct Session {
 }
 
 enum Call<'a> {
-    Apply(&'a Config),
+    Apply(&'a Config, Option<&'a Touched>),
     Status,
     Stats,
     Drain,
@@ -48,7 +48,13 @@ impl Client {
 
     /// Makes `config` the proxy's configuration, and returns when it is live. Only the difference is sent.
     pub async fn apply(&mut self, config: &Config) -> io::Result<Applied> {
-        self.call(&Call::Apply(config)).await
+        self.call(&Call::Apply(config, None)).await
+    }
+
+    /// Like [`Client::apply`], but compares only the keys in `touched`, which must include all that changed since the
+    /// last call that succeeded.
+    pub async fn apply_touched(&mut self, config: &Config, touched: &Touched) -> io::Result<Applied> {
+        self.call(&Call::Apply(config, Some(touched))).await
     }
 
     pub async fn status(&mut self) -> io::Result<Status> {
@@ -86,7 +92,10 @@ impl Client {
 impl Session {
     async fn call<T: DeserializeOwned>(&mut self, call: &Call<'_>) -> io::Result<T> {
         let request = match call {
-            Call::Apply(config) => Request::Update(Box::new(Update::between(self.config.as_ref(), config))),
+            Call::Apply(config, touched) => Request::Update(Box::new(match (&self.config, touched) {
+                (Some(old), Some(touched)) => Update::at(touched, old, config),
+                (old, _) => Update::between(old.as_ref(), config),
+            })),
             Call::Status => Request::Status,
             Call::Stats => Request::Stats,
             Call::Drain => Request::Drain,

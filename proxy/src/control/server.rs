@@ -14,10 +14,10 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Mutex;
 
 use super::message::{Applied, Request, Status, read_line, write_line};
+use crate::builder::Builder;
 use crate::listener::Listeners;
 use crate::metrics::Stats;
 use crate::shared::Shared;
-use crate::table::Builder;
 
 /// After a request of this size, the memory that parsing used is returned to the system.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
@@ -114,7 +114,7 @@ impl Controller {
         Status {
             pid: std::process::id(),
             version: env!("CARGO_PKG_VERSION").into(),
-            routes: self.shared.table().routes.len(),
+            routes: state.builder.route_count(),
             connections: self.shared.connections(),
             listeners: state.listeners.addresses(),
             problems: state.problems.clone(),
@@ -123,10 +123,8 @@ impl Controller {
 
     fn stats(&self) -> Stats {
         let table = self.shared.table();
-        let routes = table
-            .routes
-            .iter()
-            .filter_map(|(route, _)| route.counters.read().map(|stats| (route.rule.name.to_string(), stats)));
+        let routes =
+            table.routes().filter_map(|route| route.counters.read().map(|stats| (route.rule.name.to_string(), stats)));
         Stats {
             routes: routes.collect(),
             errors: self.shared.log.error_counts(),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use crypt3_rs::crypt::{apr1, md5};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use md5::{Digest, Md5};
 use remuda_routes::{PasswordScheme, User};
 use ring::digest;
 use subtle::ConstantTimeEq;
@@ -104,37 +104,14 @@ fn is_equal(a: &[u8], b: &[u8]) -> bool {
 
 fn verify(user: &User, password: &[u8]) -> bool {
     let hash = &user.password_hash;
-    let computed = match user.scheme() {
-        Ok(PasswordScheme::Bcrypt) => return bcrypt::verify(password, hash).unwrap_or(false),
+    match user.scheme() {
+        Ok(PasswordScheme::Bcrypt) => bcrypt::verify(password, hash).unwrap_or(false),
         Ok(PasswordScheme::Sha1) => {
-            format!("{{SHA}}{}", STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, password)))
+            let computed = STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, password));
+            is_equal(format!("{{SHA}}{computed}").as_bytes(), hash.as_bytes())
         }
-        Ok(PasswordScheme::Md5) => {
-            let ["", variant, salt, _] = hash.split('$').collect::<Vec<_>>()[..] else { return false };
-            format!("${variant}${salt}${}", md5_crypt(password, &format!("${variant}$"), salt.as_bytes()))
-        }
-        Err(_) => return false,
-    };
-    is_equal(computed.as_bytes(), hash.as_bytes())
-}
-
-/// The digest of MD5-crypt. Apache's variant, the default of `htpasswd`, differs only in `magic`.
-fn md5_crypt(password: &[u8], magic: &str, salt: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    let md5 = |parts: &[&[u8]]| -> [u8; 16] { Md5::digest(parts.concat()).into() };
-    let filler: Vec<u8> = md5(&[password, salt, password]).into_iter().cycle().take(password.len()).collect();
-    let bits = (0..usize::BITS - password.len().leading_zeros()).map(|bit| password.len() >> bit & 1);
-    let marks: Vec<u8> = bits.map(|bit| if bit == 1 { 0 } else { password[0] }).collect();
-    let mut sum = md5(&[password, magic.as_bytes(), salt, &filler, &marks]);
-    for round in 0..1000 {
-        let (first, last) = if round % 2 == 1 { (password, &sum[..]) } else { (&sum[..], password) };
-        let salt = if round % 3 == 0 { &[][..] } else { salt };
-        sum = md5(&[first, salt, if round % 7 == 0 { &[][..] } else { password }, last]);
+        Ok(PasswordScheme::Md5) if hash.starts_with("$apr1$") => apr1::verify(password, hash),
+        Ok(PasswordScheme::Md5) => md5::verify(password, hash),
+        Err(_) => false,
     }
-    let groups: [&[usize]; 6] = [&[0, 6, 12], &[1, 7, 13], &[2, 8, 14], &[3, 9, 15], &[4, 10, 5], &[11]];
-    let encode = |group: &[usize]| {
-        let value = group.iter().fold(0, |value, index| value << 8 | usize::from(sum[*index]));
-        (0..=group.len()).map(move |digit| char::from(ALPHABET[value >> (6 * digit) & 63]))
-    };
-    groups.into_iter().flat_map(encode).collect()
 }

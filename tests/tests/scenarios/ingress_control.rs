@@ -1,7 +1,7 @@
 //! The built-in ingress in a fleet: routes, certificates, and updates under load.
 
-mod load;
-mod pebble;
+pub(crate) mod load;
+pub(crate) mod pebble;
 
 use std::time::Duration;
 

@@ -1,8 +1,11 @@
 //! Network isolation and policy with real traffic.
 
+mod docker;
 mod matrix;
 #[path = "../../../lib/policy/tests/netpolicy/model.rs"]
 mod model;
+mod spray;
+mod upgrade;
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;

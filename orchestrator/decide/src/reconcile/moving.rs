@@ -93,7 +93,7 @@ pub(super) fn advance_moving(state: &mut State, now_ms: u64) {
     for name in moving {
         let Some(container) = state.containers.get(&name).cloned() else { continue };
         let can_wait =
-            overlap::is_allowed(&container.stack) && serves(state, &container) && !is_drained(state, &container);
+            overlap::is_allowed(state, &container) && serves(state, &container) && !is_drained(state, &container);
         if can_wait && overlap::must_wait(state, &container, |other| serves(state, other)) {
             continue;
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use remuda_api::names;
 use remuda_api::resource::{Availability, HostState};
 
-use super::{heir, names_where, overlap, wanted_counts};
+use super::{heir, names_where, wanted_counts};
 use crate::state::{Claim, Container, Service, State, Vacancy, replica_name};
 use crate::workload::place::{self, Candidate};
 use crate::workload::runtime;
@@ -78,7 +78,8 @@ fn create_global(state: &mut State, service: &Service, now_ms: u64) {
 
 /// The containers of a global service that need no replacement.
 fn holding_hosts<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Arc<Container>> + use<'a> {
-    state.containers_of(service.id).filter(|c| c.is_wanted() && !overlap::awaits_successor(c))
+    let may_overlap = service.spec.may_overlap;
+    state.containers_of(service.id).filter(move |c| c.is_wanted() && !(may_overlap && c.is_superseded))
 }
 
 /// Hosts that a global service belongs on and is not on.

@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use remuda_api::spec::ServiceSpec;
 
+use crate::index::Kind;
+
 #[derive(Debug, Default)]
 pub(super) struct Labels<'a> {
     pub routers: BTreeMap<&'a str, Options<'a>>,
@@ -31,6 +33,13 @@ impl<'a> Labels<'a> {
         let mut labels = Labels::default();
         all().for_each(|(key, value)| labels.insert(key, value));
         Some(labels)
+    }
+
+    pub fn definitions(&self, kind: Kind) -> &BTreeMap<&'a str, Options<'a>> {
+        match kind {
+            Kind::Service => &self.services,
+            Kind::Middleware => &self.middlewares,
+        }
     }
 
     fn insert(&mut self, key: &'a str, value: &'a str) {

@@ -94,8 +94,13 @@ fn a_challenge_is_served_until_the_certificate_arrives_and_renewal_is_due_after_
     renewal::begin(&mut fleet.state, "shop.a.test", NOW_MS);
     renewal::publish(&mut fleet.state, "shop.a.test", [("token".into(), "response".into())].into());
     let counts = |fleet: &Fleet| {
-        let parts = delivery::parts(&fleet.state, &fleet.table(), &Inverter);
-        parts.iter().fold((0, 0), |(a, b), part| (a + part.challenges.len(), b + part.certificates.len()))
+        let bundle = delivery::Encoder::default().bundle(&fleet.state, &fleet.cache, &Inverter);
+        let decode = |content: &[u8]| serde_json::from_slice::<remuda_routes::part::Part>(content).unwrap();
+        bundle
+            .blobs()
+            .iter()
+            .map(|blob| decode(&blob.content))
+            .fold((0, 0), |(a, b), part| (a + part.challenges.len(), b + part.certificates.len()))
     };
     assert_eq!(counts(&fleet), (1, 0));
     renewal::complete(&mut fleet.state, "shop.a.test", DIRECTORY, record("shop.a.test"), NOW_MS);

@@ -3,6 +3,7 @@
 #[path = "."]
 mod ingress_control {
     mod certificates;
+    mod changes;
     mod sources;
     mod support;
     mod traefik;

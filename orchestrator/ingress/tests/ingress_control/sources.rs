@@ -97,7 +97,9 @@ fn services_of_one_stack_share_a_route_by_weight_unless_their_options_differ() {
         )
     };
     fleet.deploy("s", &pair("a.test")).unwrap();
-    let weights: Vec<u32> = fleet.table().entries[0].targets.services.iter().map(|target| target.weight).collect();
+    let table = fleet.table();
+    let weights: Vec<u32> =
+        table.entries().next().unwrap().targets.services.iter().map(|target| target.weight).collect();
     assert_eq!((fleet.routes().len(), weights), (1, vec![9, 1]));
     assert!(fleet.deploy("s", &pair("{host: a.test, allow: 10.0.0.0/8}")).unwrap_err().contains("conflict"));
 }
@@ -142,7 +144,7 @@ fn rancher_rules_are_split_between_the_ingress_and_the_dataplane() {
         |spec: &remuda_api::spec::ServiceSpec| spec.ports.iter().filter_map(|p| p.published).collect::<Vec<_>>();
     assert_eq!(published(&fleet.state.service("shop", "lb").unwrap().spec), [5432]);
     assert_eq!(published(&service::proxy(&fleet.state).unwrap().spec), [80, 443, 8883]);
-    assert_eq!(fleet.table().entries[0].route.sticky.as_ref().unwrap().name, "lb");
+    assert_eq!(fleet.table().entries().next().unwrap().route.sticky.as_ref().unwrap().name, "lb");
 }
 
 #[test]
@@ -173,13 +175,14 @@ fn one_change_among_10000_routes_resends_one_service() {
         remuda_decide::declare::stack(&mut fleet.state, &spec, true).unwrap();
     }
     let before = encoder.bundle(&fleet.state, &fleet.cache, &Inverter);
-    let began = Instant::now();
+    let (began, compiled) = (Instant::now(), fleet.cache.compiled_count());
     fleet.deploy("s7", &site(&format!("[new.test, {}]", hosts(7)))).unwrap();
     let after = encoder.bundle(&fleet.state, &fleet.cache, &Inverter);
     println!("compiled and encoded in {:?}", began.elapsed());
+    assert_eq!(fleet.cache.compiled_count(), compiled + 1);
     assert_eq!(*fleet.table(), Table::compile(&fleet.state));
     let update = Update::decode(delivery::update(false, Some(&before), Some(&after)).as_slice()).unwrap();
     let Some(UpdateKind::Delta(delta)) = update.kind else { panic!("not a delta") };
-    assert_eq!((fleet.table().entries.len(), delta.blobs.len(), delta.removed_blobs.len()), (10_001, 1, 1));
+    assert_eq!((fleet.table().entries().count(), delta.blobs.len(), delta.removed_blobs.len()), (10_001, 1, 1));
     assert!(delivery::update(false, Some(&after), Some(&after)).is_empty());
 }

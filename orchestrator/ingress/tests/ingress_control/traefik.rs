@@ -38,7 +38,7 @@ fn a_typical_swarm_stack_is_routed_unedited() {
     assert_eq!(fleet.route("http://stats.example.com/").middlewares, ["redirect-scheme"]);
     assert_eq!(fleet.route("https://stats.example.com/").middlewares, ["basic-auth"]);
     assert_eq!(fleet.targets("https://stats.example.com/"), ["stats/app:3000"]);
-    assert_eq!(fleet.table().tls_hosts, ["stats.example.com".to_owned()].into());
+    assert_eq!(fleet.table().tls_hosts().collect::<Vec<_>>(), ["stats.example.com"]);
     let id = fleet.state.service("stats", "app").unwrap().id;
     assert_eq!(fleet.state.ingress.targets, [(id, [3000].into())].into());
 }
@@ -99,7 +99,7 @@ fn client_certificate_options_disable_a_router() {
     let mut fleet = Fleet::on();
     fleet.deploy("s", &stack(&["routers.r.rule=Host(`a.test`)", "routers.r.tls.options=mtls@file"])).unwrap();
     assert_eq!(fleet.route("https://a.test/").state, "disabled");
-    assert!(fleet.table().tls_hosts.is_empty());
+    assert_eq!(fleet.table().tls_hosts().count(), 0);
 }
 
 #[test]
@@ -131,7 +131,8 @@ fn middlewares_and_service_options_are_converted_in_order() {
     assert_eq!(fleet.deploy("s", &text), Ok(vec![]));
     let kinds = ["ip-allow-list", "rate-limit", "headers", "strip-prefix", "compress"];
     assert_eq!(fleet.route("http://a.test/").middlewares, kinds);
-    let entry = &fleet.table().entries[0];
+    let table = fleet.table();
+    let entry = table.entries().next().unwrap();
     assert_eq!(entry.route.middlewares[1], Middleware::RateLimit { average: 5, period_ms: 60_000, burst: 1 });
     let Middleware::Headers(headers) = &entry.route.middlewares[2] else { panic!("{entry:?}") };
     assert_eq!(headers.response["strict-transport-security"], "max-age=60; preload");

@@ -6,7 +6,7 @@ use remuda_tests::stack::{Fleet, text};
 
 use super::support::{LIMIT, deploy, load, shell, wait_healthy, without_host};
 
-const FILE: &str = r#"services:
+pub const FILE: &str = r#"services:
   db:
     image: localhost/mariadb:VERSION
     command:
@@ -49,6 +49,9 @@ volumes:
 "#;
 
 const TITLE: &str = "Notes from the lab";
+/// The fields of the installation form, except the title.
+pub const INSTALL_FORM: &str =
+    "user_name=admin&admin_password=test&admin_password2=test&pw_weak=1&admin_email=admin@example.test";
 
 #[test]
 #[ignore = "needs --full"]
@@ -83,9 +86,11 @@ fn curl(fleet: &Fleet, args: &[&str]) -> Result<String> {
 fn install(fleet: &Fleet, site: &str) -> Result<()> {
     wait_for_text(fleet, &format!("{site}/wp-admin/install.php"), "Installation")?;
     let title = format!("weblog_title={TITLE}");
-    let form = "user_name=admin&admin_password=test&admin_password2=test&pw_weak=1&admin_email=admin@example.test";
-    let page =
-        curl(fleet, &["--data-urlencode", &title, "--data", form, &format!("{site}/wp-admin/install.php?step=2")])?;
+
+    let page = curl(
+        fleet,
+        &["--data-urlencode", &title, "--data", INSTALL_FORM, &format!("{site}/wp-admin/install.php?step=2")],
+    )?;
     ensure!(page.contains("WordPress has been installed"), "{page}");
     Ok(())
 }

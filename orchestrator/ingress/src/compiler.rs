@@ -1,0 +1,152 @@
+//! Keeps the route table in line with the state, and compiles only the services that a change affects.
+//!
+//! Those are the services that changed, the services that refer to them or to a changed certificate, and the services that
+//! compete with any of these for a host and path.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, Mutex};
+
+use remuda_api::ingress::IngressSettings;
+use remuda_decide::state::{Certificate, Service, State};
+
+use crate::certificates::Coverage;
+use crate::index::{self, Index, Key, Topic};
+use crate::table::{ServiceRoutes, Table};
+use crate::traefik::{self, Definitions};
+use crate::{conflicts, native, rancher};
+
+/// Keeps the last table, with the indexes that lead to the next one.
+#[derive(Default)]
+pub struct Cache(Mutex<Compiler>);
+
+#[derive(Default)]
+struct Compiler {
+    /// The input of `table`.
+    settings: IngressSettings,
+    services: BTreeMap<u32, Arc<Service>>,
+    certificates: BTreeMap<String, Arc<Certificate>>,
+    /// The services that define a Traefik name, that depend on a topic, and that claim a host and path.
+    definers: Index,
+    users: Index,
+    claimants: Index,
+    /// The keys of each service in `users` and in `claimants`.
+    keys: BTreeMap<u32, (Vec<Key>, Vec<Key>)>,
+    table: Arc<Table>,
+    compiled_count: usize,
+}
+
+impl Table {
+    /// Compiles every service.
+    pub fn compile(state: &State) -> Table {
+        Arc::unwrap_or_clone(Cache::default().table(state))
+    }
+}
+
+impl Cache {
+    /// `state` may be older than the previous one, or a draft that is never committed.
+    pub fn table(&self, state: &State) -> Arc<Table> {
+        let mut compiler = self.0.lock().unwrap_or_else(|poisoned| {
+            // The indexes may be half updated.
+            let mut compiler = poisoned.into_inner();
+            *compiler = Compiler::default();
+            self.0.clear_poison();
+            compiler
+        });
+        if compiler.settings != state.ingress.settings {
+            *compiler = Compiler { settings: state.ingress.settings.clone(), ..Compiler::default() };
+        }
+        let stale = compiler.follow(state);
+        if !stale.is_empty() {
+            let compiled = compiler.compile(state, stale);
+            compiler.install(compiled);
+        }
+        compiler.table.clone()
+    }
+
+    /// How often a service was compiled since the settings last changed.
+    pub fn compiled_count(&self) -> usize {
+        self.0.lock().map_or(0, |compiler| compiler.compiled_count)
+    }
+}
+
+fn have_same_routes(a: &Service, b: &Service) -> bool {
+    let facts = |service: &Service| (service.removing, service.rest, service.scale == 0);
+    facts(a) == facts(b) && (&a.stack, &a.name, &a.spec) == (&b.stack, &b.name, &b.spec)
+}
+
+impl Compiler {
+    /// Takes over the input, and returns the services that changed or that depend on a change.
+    fn follow(&mut self, state: &State) -> Vec<u32> {
+        let (mut stale, mut topics) = (Vec::new(), HashSet::new());
+        for (id, old) in index::follow(&mut self.services, &state.services, have_same_routes) {
+            let new = state.services.get(&id);
+            let [was, is] = [old.as_ref(), new].map(|service| service.map_or_else(Vec::new, |s| traefik::defined(s)));
+            self.definers.remove(&was, id);
+            self.definers.insert(&is, id);
+            topics.extend(was.into_iter().chain(is).chain([Topic::AllServices.key()]));
+            topics.extend(old.iter().chain(new).map(|service| Topic::Service(&service.stack, &service.name).key()));
+            stale.push(id);
+        }
+        for (name, old) in index::follow(&mut self.certificates, &state.certificates, |a, b| a.chain_pem == b.chain_pem)
+        {
+            let hosts = old.iter().chain(state.certificates.get(&name)).flat_map(|certificate| &certificate.hosts);
+            topics.extend(hosts.map(|host| Topic::Host(host).key()).chain([Topic::Certificate(&name).key()]));
+        }
+        stale.extend(topics.into_iter().flat_map(|key| self.users.get(key)));
+        stale
+    }
+
+    /// Compiles `stale` and all services that share an old or a new claim with one of them, directly or through others.
+    fn compile(&mut self, state: &State, mut stale: Vec<u32>) -> BTreeMap<u32, ServiceRoutes> {
+        let (coverage, definitions) = (Coverage::of(state), Definitions::new(state, &self.definers));
+        let (mut compiled, mut visited) = (BTreeMap::new(), HashSet::new());
+        while let Some(id) = stale.pop() {
+            if compiled.contains_key(&id) {
+                continue;
+            }
+            let (mut routes, mut needs) = (ServiceRoutes::default(), Vec::new());
+            if let Some(service) = state.services.get(&id).filter(|service| !service.removing) {
+                (routes.stack, routes.path) = (service.stack.clone(), service.path());
+                native::compile(service, &self.settings, &coverage, &mut routes.entries, &mut needs);
+                rancher::compile(state, service, &mut routes, &mut needs);
+                definitions.compile(service, &self.settings, &mut routes, &mut needs);
+                self.compiled_count += 1;
+            }
+            let listening = routes.entries.iter().filter(|entry| !entry.route.entry_points.is_empty());
+            let claims = listening.flat_map(|entry| entry.route.rule.claims());
+            let claims: Vec<Key> = claims.map(|claim| Topic::Claim(&claim).key()).collect();
+            let (old_needs, old_claims) = self.keys.remove(&id).unwrap_or_default();
+            self.users.remove(&old_needs, id);
+            self.users.insert(&needs, id);
+            self.claimants.remove(&old_claims, id);
+            for key in old_claims.iter().chain(&claims).filter(|key| visited.insert(**key)) {
+                stale.extend(self.claimants.get(*key));
+            }
+            self.claimants.insert(&claims, id);
+            if !needs.is_empty() || !claims.is_empty() {
+                self.keys.insert(id, (needs, claims));
+            }
+            compiled.insert(id, routes);
+        }
+        compiled
+    }
+
+    /// Resolves the conflicts among `compiled`, and replaces those services of the table that differ.
+    fn install(&mut self, mut compiled: BTreeMap<u32, ServiceRoutes>) {
+        let entries = compiled.values_mut().flat_map(|routes| std::mem::take(&mut routes.entries)).collect();
+        for entry in conflicts::resolve(entries) {
+            compiled.entry(entry.service_id).or_default().entries.push(entry);
+        }
+        for (id, mut routes) in compiled {
+            routes.summarize();
+            let routes = (!routes.is_empty()).then(|| Arc::new(routes));
+            if self.table.services.get(&id) != routes.as_ref() {
+                let services = &mut Arc::make_mut(&mut self.table).services;
+                match routes {
+                    Some(routes) => services.insert(id, routes),
+                    None => services.remove(&id),
+                };
+            }
+        }
+    }
+}
