@@ -18,6 +18,7 @@ use anyhow::{Context, anyhow, ensure};
 use remuda_api::event::EventKind;
 use remuda_decide::state::{FleetRecord, State};
 
+use crate::audit::Audit;
 use crate::backup::status::Status;
 use crate::data_dir::{self, first_start};
 use crate::fleet::Fleet;
@@ -35,6 +36,8 @@ use crate::vault::{KEY_FILE, Vault, check};
 pub struct Environments {
     pub default: Arc<Fleet>,
     pub backups: Status,
+    pub audit: Arc<Audit>,
+    pub limits: Arc<remuda_login::limits::Limits>,
     /// By id.
     others: Mutex<BTreeMap<u32, Arc<Fleet>>>,
     /// See [`Environments::alone`].
@@ -62,15 +65,16 @@ impl Environments {
     /// All of a data directory; where there is none yet, the default one begins as `first`.
     pub async fn open(common: Common, first: FleetRecord, prefix6: Option<Ipv6Prefix>) -> anyhow::Result<Arc<Self>> {
         let default = common.open(&common.data_dir, first, prefix6).await?;
-        let all = Environments::of(common, default, None);
+        let audit = Audit::open_file(&common.data_dir).await?;
+        let all = Environments::of(common, default, audit, None);
         all.follow().await?;
         Ok(Arc::new(all))
     }
 
-    fn of(common: Common, default: Arc<Fleet>, source: Option<Source>) -> Environments {
+    fn of(common: Common, default: Arc<Fleet>, audit: Arc<Audit>, source: Option<Source>) -> Environments {
         let (backups, turn) = (Status::default(), tokio::sync::Mutex::new(()));
         let source = source.map_or_else(OnceLock::new, OnceLock::from);
-        Environments { default, backups, others: Mutex::default(), turn, common, source }
+        Environments { default, backups, audit, limits: Arc::default(), others: Mutex::default(), turn, common, source }
     }
 
     pub fn common(&self) -> &Common {
@@ -80,6 +84,11 @@ impl Environments {
     /// The default one first.
     pub fn all(&self) -> Vec<Arc<Fleet>> {
         std::iter::once(&self.default).chain(self.others().values()).cloned().collect()
+    }
+
+    /// The current state of each environment.
+    pub fn states(&self) -> Vec<Arc<State>> {
+        self.all().iter().map(|fleet| fleet.state()).collect()
     }
 
     /// The first of whose state this is so.
@@ -97,7 +106,7 @@ impl Environments {
     where
         W: Future<Output: Send> + Send + 'static,
     {
-        let (all, work) = (self.clone(), work(self.clone()));
+        let (all, work) = (self.clone(), remuda_access::trail::carry(work(self.clone())));
         let task = tokio::spawn(async move {
             let _turn = all.turn.lock().await;
             work.await
@@ -167,6 +176,7 @@ impl Environments {
         for fleet in self.all() {
             fleet.close().await;
         }
+        self.audit.close().await;
     }
 
     fn others(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<Fleet>>> {

@@ -3,14 +3,19 @@
 //! Changes run one after the other. What a change answers is on disk; who watches sees states in order, the latest
 //! one always, and nobody who is slow holds up anybody.
 
+mod request;
+#[cfg(test)]
+mod tests;
 mod view;
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use remuda_access::trail::Trail;
 use remuda_api::event::EventKind;
 use remuda_api::link::Report;
+use remuda_api::resource::FieldError;
 use remuda_decide::change::{self, Changed, Unchanged};
 use remuda_decide::permits::Permits;
 use remuda_decide::state::{Roster, State};
@@ -74,6 +79,8 @@ pub enum ChangeError<E> {
     Store(#[from] StoreError),
     #[error("internal error, no changes were applied: {0}")]
     Fault(String),
+    #[error("the change would exceed a quota")]
+    Quota(Vec<FieldError>),
 }
 
 impl<E> From<Unchanged<E>> for ChangeError<E> {
@@ -201,9 +208,14 @@ impl Fleet {
         E: Send + 'static,
         F: FnOnce(&mut State, u64) -> Result<T, E> + Send + 'static,
     {
-        let fleet = self.clone();
+        let (fleet, trail) = (self.clone(), Trail::current());
+        let author = trail.as_ref().and_then(|trail| trail.edit(|notes| notes.author.clone()));
+        let edit =
+            move |old: &State, next: &mut State, now_ms| request::edit_as(author, old, next, |next| edit(next, now_ms));
         let task = tokio::spawn(async move { fleet.change_now(edit).await });
-        task.await.unwrap_or_else(|fault| Err(ChangeError::Fault(fault.to_string())))
+        let ((value, events), generation) = task.await.map_err(|fault| ChangeError::Fault(fault.to_string()))??;
+        trail.inspect(|trail| trail.describe(events.iter().map(Arc::as_ref)));
+        Ok((value, generation))
     }
 
     /// Forgets a host, if it still `may` be: its certificate is void at once, its containers are placed elsewhere.
@@ -236,15 +248,20 @@ impl Fleet {
 
     async fn change_now<T: Send + 'static, E: Send + 'static>(
         self: &Arc<Self>,
-        edit: impl FnOnce(&mut State, u64) -> Result<T, E> + Send + 'static,
+        edit: impl FnOnce(&State, &mut State, u64) -> Result<T, ChangeError<E>> + Send + 'static,
     ) -> Result<(T, u64), ChangeError<E>> {
         let _turn = self.turn.lock().await;
         let (old, fleet) = (self.state(), self.clone());
         // It goes through the whole state: reports and pings that waited for it would make hosts look dead.
         let decided = tokio::task::spawn_blocking(move || {
-            change::change(&fleet.state(), fleet.now_ms(), |state, now_ms| {
+            let old = fleet.state();
+            let changed = change::change(&old, fleet.now_ms(), |state, now_ms| {
                 fleet.permits.look_up(state);
-                edit(state, now_ms)
+                edit(&old, state, now_ms)
+            });
+            changed.map_err(|why| match why {
+                Unchanged::Refused(error) => error,
+                Unchanged::Unwritable(error) => ChangeError::Store(error.into()),
             })
         });
         let Changed { value, next, writes } =
@@ -342,37 +359,5 @@ async fn write_reports(fleet: std::sync::Weak<Fleet>, mut queue: Reports) {
             hosts.iter().for_each(|node_id| fleet.streams.restart(*node_id));
         }
         gathered = Instant::now() + (3 * began.elapsed()).min(GATHER_MAX_PER_HOST * fleet.state().nodes.len() as u32);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use remuda_api::resource::HostState;
-
-    use super::*;
-    use remuda_decide::report::{self, Standing};
-    use remuda_decide::state::{Loss, Node};
-
-    fn restarted(loss: Loss) -> State {
-        let mut state = State { revision: 7, ..State::default() };
-        state.nodes.insert(1, Arc::new(Node { id: 1, name: "h1".into(), loss, ..Node::default() }));
-        resume::with_live(state, |_| None)
-    }
-
-    #[test]
-    fn after_a_restart_a_host_that_was_given_up_is_avoided_and_one_that_is_awaited_is_not() {
-        let is_avoided = [Loss::None, Loss::Held, Loss::Lost].map(|loss| restarted(loss).is_avoided(1));
-        assert_eq!(is_avoided, [false, true, true]);
-    }
-
-    #[test]
-    fn a_host_that_begins_to_be_avoided_makes_a_generation_although_it_was_suspect_before() {
-        let old = restarted(Loss::None);
-        let mut next = old.clone();
-        let standing = Standing { state: HostState::Suspect, loss: Loss::None, reason: "silent".into() };
-        report::host_state(&mut next, 1, standing, 0);
-        assert!(next.is_avoided(1));
-        let writes = persist::writes(&old, &next).expect("records");
-        assert!(!writes.is_empty(), "hosts are told by generations");
     }
 }

@@ -7,17 +7,19 @@
 //! - [`fleet`]: the one place where state changes, by the time of [`clock`]; [`store`]: where it is kept; [`vault`]: what seals secrets
 //! - [`pki`]: who may talk to whom; [`listen`]: the port; [`link`]: agents, told when [`publisher`] says; [`http`]: people
 //! - [`liveness`]: what the failure detector is fed with, and its verdicts written; [`streams`]: reports' streams
-//! - [`orders`]: logs, exec, look-ups
+//! - [`orders`]: logs, exec, look-ups; [`audit`]: the audit log
 //! - [`images`]: digests of tags, and pushed images; [`passwords`]: registry credentials
 //! - [`data_dir`]: the layout and lock of the data directory; [`backup`]: archives, snapshots and restore; [`recover`]: local repairs
 //!
 //! This crate never touches the kernel, a container or a packet.
 
+pub mod audit;
 pub mod backup;
 mod connections;
 pub mod environments;
 pub mod fleet;
 pub mod http;
+mod identities;
 pub mod images;
 mod ingress;
 pub mod link;

@@ -1,6 +1,7 @@
 //! `remuda server`: opens the data directory, takes the port, serves until told to stop.
 
 pub(crate) mod admin_key;
+mod audit;
 mod network;
 mod open;
 mod process;

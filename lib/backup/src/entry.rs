@@ -9,6 +9,7 @@ pub enum Entry {
     CaCertificate,
     CaKey,
     AdminKey,
+    AuditLog,
     Records(u32),
     SecretsKey(u32),
     ImageCatalog(u32),
@@ -22,6 +23,7 @@ impl Entry {
             Entry::CaCertificate => "ca.pem".into(),
             Entry::CaKey => "ca.key".into(),
             Entry::AdminKey => "admin.key".into(),
+            Entry::AuditLog => "audit.jsonl".into(),
             Entry::Records(id) => format!("environments/{id}/records"),
             Entry::SecretsKey(id) => format!("environments/{id}/secrets.key"),
             Entry::ImageCatalog(id) => format!("environments/{id}/images.json"),
@@ -34,6 +36,7 @@ impl Entry {
             ["ca.pem"] => Entry::CaCertificate,
             ["ca.key"] => Entry::CaKey,
             ["admin.key"] => Entry::AdminKey,
+            ["audit.jsonl"] => Entry::AuditLog,
             ["environments", id, "records"] => Entry::Records(id.parse().ok()?),
             ["environments", id, "secrets.key"] => Entry::SecretsKey(id.parse().ok()?),
             ["environments", id, "images.json"] => Entry::ImageCatalog(id.parse().ok()?),
@@ -44,7 +47,7 @@ impl Entry {
 
     pub(crate) fn environment(&self) -> Option<u32> {
         match self {
-            Entry::CaCertificate | Entry::CaKey | Entry::AdminKey => None,
+            Entry::CaCertificate | Entry::CaKey | Entry::AdminKey | Entry::AuditLog => None,
             Entry::Records(id) | Entry::SecretsKey(id) | Entry::ImageCatalog(id) | Entry::ImageFile(id, _) => Some(*id),
         }
     }

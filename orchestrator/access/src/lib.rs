@@ -1,1 +1,21 @@
+//! Access control: who may do what, the audit log, and quotas. It does no I/O.
+//!
+//! - [`Identity`]: who sends a request; [`Permission`]: what a route requires; [`Caller`]: an identity in one environment
+//! - [`keys`]: creating and revoking API keys; [`scope`]: the boundary of a key that is limited to stacks
+//! - [`audit`]: the bounded log; [`trail`]: what a handler contributes to its request's entry
+//! - [`quota`]: resource limits; [`hook`]: the decisions of deploy hooks
 
+pub mod audit;
+mod caller;
+pub mod hook;
+mod identity;
+pub mod keys;
+mod permission;
+pub mod quota;
+pub mod scope;
+pub mod trail;
+
+pub use caller::{Caller, Denied};
+pub use identity::{Actor, ActorKind, Identity, Rights};
+pub use permission::Permission;
+pub use remuda_state::state::Grant;

@@ -17,7 +17,7 @@ use crate::data_dir::{ADMIN_KEY_FILE, IMAGE_CATALOG_FILE, IMAGE_FILES_DIR};
 use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::images::catalog::Catalog;
-use crate::{clock, store};
+use crate::{audit, clock, store};
 
 /// Whether a backup contains the layers of pushed images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +46,13 @@ pub async fn write<W: Write + Send + 'static>(
     let states = states.await;
     let stores: Vec<_> = states.iter().filter_map(|(_, fleet)| fleet.images.get().cloned()).collect();
     let _pauses = futures::future::join_all(stores.iter().map(|store| store.pause_collection())).await;
-    let environments = environments.clone();
-    tokio::task::spawn_blocking(move || Capture::of(&environments, &states, images)?.write(output)).await?
+    let (environments, entries) = (environments.clone(), environments.audit.entries().await?);
+    let written = tokio::task::spawn_blocking(move || {
+        let mut capture = Capture::of(&environments, &states, images)?;
+        capture.files.push((Entry::AuditLog, audit::to_lines(&entries)));
+        capture.write(output)
+    });
+    written.await?
 }
 
 impl Capture {

@@ -13,10 +13,11 @@ use remuda_decide::restore::{REVISION_STEP, mark};
 use remuda_decide::state::State;
 
 use super::records;
+use crate::audit;
 use crate::clock::now_ms;
 use crate::data_dir::lock::Lock;
 use crate::data_dir::replace::Staging;
-use crate::data_dir::{self, ADMIN_KEY_FILE, IMAGE_CATALOG_FILE, IMAGE_FILES_DIR};
+use crate::data_dir::{self, ADMIN_KEY_FILE, AUDIT_FILE, IMAGE_CATALOG_FILE, IMAGE_FILES_DIR};
 use crate::images::catalog::Catalog;
 use crate::pki::{CA_FILE, CA_KEY_FILE, Ca, token};
 use crate::server::admin_key;
@@ -58,6 +59,7 @@ pub fn verify(input: impl Read, passphrase: Option<&str>) -> anyhow::Result<Veri
     let mut verified = Verified { contents, environments: Vec::new() };
     let (certificate, key) = (verified.text(&Entry::CaCertificate), verified.text(&Entry::CaKey));
     Ca::parse(Path::new(""), certificate, key).context("the backup's CA is invalid")?;
+    audit::from_lines(verified.text(&Entry::AuditLog)).context("the backup's audit log is invalid")?;
     let listed = verified.contents.manifest.environments.iter();
     let read = listed.map(|listed| verified.read(listed).with_context(|| format!("environment {}", listed.name)));
     verified.environments = read.collect::<anyhow::Result<_>>()?;
@@ -120,6 +122,7 @@ impl Verified {
             }
             store::redb::create(&folder.join(STORE_FILE), &records::of(&state)?)?;
         }
+        self.install_audit_log(data_dir, root)?;
         restored.previous = staging.commit()?;
         Ok(restored)
     }
@@ -134,6 +137,18 @@ impl Verified {
         let catalog = catalog.context("its image catalog is invalid")?.unwrap_or_default();
         ensure!(catalog.digests().iter().all(|digest| is_digest(digest)), "its image catalog has an invalid digest");
         Ok((state, catalog))
+    }
+
+    /// If `data_dir` belongs to the same fleet, its own log stays, because that also has the entries since the backup.
+    fn install_audit_log(&self, data_dir: &Path, root: &Path) -> anyhow::Result<()> {
+        let (key, path) = (|folder: &Path| fs::read(folder.join(KEY_FILE)).ok(), root.join(AUDIT_FILE));
+        let is_kept = key(data_dir) == key(root)
+            && fs::copy(data_dir.join(AUDIT_FILE), &path).is_ok_and(|bytes| bytes > 0)
+            && store::redb::RedbStore::open(&path).is_ok();
+        if !is_kept {
+            store::redb::create(&path, &audit::from_lines(self.text(&Entry::AuditLog))?)?;
+        }
+        Ok(())
     }
 
     /// Returns the name of the key if it had to be created.

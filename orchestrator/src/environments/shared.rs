@@ -11,6 +11,7 @@ use remuda_cluster::term::Term;
 use remuda_decide::state::{FleetRecord, State};
 
 use super::{Common, Environments};
+use crate::audit::{self, Audit};
 use crate::data_dir;
 use crate::fleet::Fleet;
 use crate::images::store::ImageStore;
@@ -36,7 +37,8 @@ impl Environments {
         let store = EtcdStore::open(source.clone(), DEFAULT_STORE);
         ensure!(store.revision() > 0, "{}", remuda_cluster::Error::Empty);
         let default = common.open_shared(store, &common.data_dir, FleetRecord::default(), prefix6).await?;
-        let all = Environments::of(common, default, Some(source));
+        let audit = Audit::open(Arc::new(EtcdStore::open(source.clone(), audit::STORE_NAME))).await?;
+        let all = Environments::of(common, default, audit, Some(source));
         all.follow().await?;
         Ok(Arc::new(all))
     }
@@ -46,7 +48,8 @@ impl Environments {
         let source = Source::Follower(replica);
         let store = EtcdStore::open(source.clone(), DEFAULT_STORE);
         let Some(default) = common.open_view(store, &common.data_dir).await? else { return Ok(None) };
-        let all = Environments::of(common, default, Some(source));
+        let audit = Audit::of_follower(Arc::new(EtcdStore::open(source.clone(), audit::STORE_NAME)));
+        let all = Environments::of(common, default, audit, Some(source));
         all.refresh().await?;
         Ok(Some(Arc::new(all)))
     }
@@ -90,7 +93,7 @@ impl Environments {
         let Some(source) = self.source.get() else { return Ok(()) };
         let state = self.default.state();
         let others = state.environments.values().map(|named| named.id.to_string());
-        let kept: Vec<String> = others.chain([DEFAULT_STORE.to_owned()]).collect();
+        let kept: Vec<String> = others.chain([DEFAULT_STORE, audit::STORE_NAME].map(str::to_owned)).collect();
         Ok(source.retain(&kept).await?)
     }
 }

@@ -5,12 +5,15 @@
 use std::sync::LazyLock;
 
 use axum::Json;
+use remuda_access::Permission;
 use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
+use super::access::{audit, hooks, quotas};
 use super::admin::{addresses, backup, environment, environments, hosts, keys, metrics, resync, system};
 use super::data::{configs, images, networks, registries, secrets, volumes};
 use super::inspect::{doctor, events, exec, forward, logs, see};
+use super::request::guard::{Rule, Scope};
 use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
 
 #[derive(OpenApi)]
@@ -67,6 +70,19 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         keys::list,
         keys::create,
         keys::revoke,
+        audit::list,
+        audit::retention,
+        audit::set_retention,
+        quotas::list,
+        quotas::set_environment,
+        quotas::set_stack,
+        hooks::list,
+        hooks::create,
+        hooks::remove,
+        hooks::trigger,
+        super::docker::serve,
+        super::data::blob_update::secret,
+        super::data::blob_update::config,
         services::start,
         services::stop,
         services::restart,
@@ -129,13 +145,17 @@ const METHODS: [&str; 5] = ["get", "put", "post", "patch", "delete"];
 const EXAMPLES: &str = include_str!("examples.json");
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
-    let mut document = serde_json::to_value(Api::openapi()).unwrap_or_default();
+    let mut document =
+        serde_json::to_value(Api::openapi().merge_from(super::login::Doc::openapi())).unwrap_or_default();
     let examples: Map<String, Value> = serde_json::from_str(EXAMPLES).unwrap_or_default();
     document["components"]["securitySchemes"] = json!({"key": {"type": "http", "scheme": "bearer"}});
     document["security"] = json!([{"key": []}]);
+    let rules: Vec<_> =
+        super::routes::all().map(|route| (route.path.replace('*', ""), route.method, route.rule)).collect();
     for (path, item) in document["paths"].as_object_mut().into_iter().flatten() {
         for (method, operation) in item.as_object_mut().into_iter().flatten() {
-            complete(path, method, operation);
+            let rule = rules.iter().find(|rule| rule.0 == *path && (rule.1 == method.as_str() || rule.1 == "*"));
+            rule.into_iter().for_each(|(_, _, rule)| complete(*rule, method, operation));
             illustrate(operation, &examples);
         }
     }
@@ -152,7 +172,7 @@ pub async fn serve() -> Json<&'static Value> {
 }
 
 /// Adds what holds for all operations.
-fn complete(path: &str, method: &str, operation: &mut Value) {
+fn complete(rule: Rule, method: &str, operation: &mut Value) {
     let problem = |description: &str| {
         let schema = json!({"$ref": "#/components/schemas/Problem"});
         json!({"description": description, "content": {"application/problem+json": {"schema": schema}}})
@@ -163,7 +183,11 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
             *response = problem(response["description"].as_str().unwrap_or_default());
         }
     }
-    match path.starts_with("/v1/") {
+    operation["x-permission"] = rule.permission.name().into();
+    operation["x-audit-action"] = rule.action.into();
+    operation["x-stack-keys"] = (rule.scope != Scope::Environment && rule.permission <= Permission::Deploy).into();
+    let needs_key = rule.permission != Permission::Public;
+    match needs_key {
         true => {
             operation["responses"]["401"] = problem("The API key is missing or invalid.");
             operation["responses"]["default"] =
@@ -177,7 +201,7 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
         }
         false => operation["security"] = json!([]),
     }
-    if method == "post" {
+    if method == "post" && needs_key {
         let words = "A unique value for each request. A retry with the same value returns the first response and has no \
              further effect.";
         add_header(operation, "Idempotency-Key", 255, words);

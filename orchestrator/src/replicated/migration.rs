@@ -15,7 +15,8 @@ use remuda_cluster::key::ClusterKey;
 use remuda_cluster::replica::Replica;
 use remuda_cluster::term::Term;
 
-use crate::data_dir::{self, ENVIRONMENTS_DIR};
+use crate::audit;
+use crate::data_dir::{self, AUDIT_FILE, ENVIRONMENTS_DIR};
 use crate::environments::Environments;
 use crate::environments::shared::store_name;
 use crate::store::STORE_FILE;
@@ -67,6 +68,9 @@ async fn switch(environments: &Environments, election: Election, term: Arc<Term>
         changes.extend(store.import(fleet.store().load().await?, &fleet.vault.key_file_text()));
         stores.push(store);
     }
+    let mut audit_writer = environments.audit.writer.lock().await;
+    let audit_store = EtcdStore::open(Source::Leader(term.clone()), audit::STORE_NAME);
+    changes.extend(audit_store.import(audit_writer.store.load().await?, ""));
     term.commit(changes).await?;
     term.replica.save().await;
     if let Err(error) = term.replica.key().save(&common.data_dir) {
@@ -78,6 +82,7 @@ async fn switch(environments: &Environments, election: Election, term: Arc<Term>
     for (fleet, store) in fleets.iter().zip(stores) {
         fleet.replace_store(Arc::new(store)).close().await;
     }
+    std::mem::replace(&mut audit_writer.store, Arc::new(audit_store)).close().await;
     environments.share(term.clone());
     common.replication.set_term(Some(term));
     common.replication.enable(election);
@@ -91,7 +96,7 @@ pub(crate) fn retire_files(data_dir: &Path) {
     for folder in others.map(|entry| entry.path()).chain([data_dir.to_owned()]) {
         let relative = folder.strip_prefix(data_dir).unwrap_or(Path::new(""));
         let target = data_dir.join(remuda_cluster::DIR).join(RETIRED_DIR).join(relative);
-        for name in [STORE_FILE, KEY_FILE] {
+        for name in [STORE_FILE, KEY_FILE, AUDIT_FILE] {
             if let Err(error) = retire(&folder.join(name), &target.join(name)) {
                 tracing::warn!("cannot move {}, which is no longer used: {error}", folder.join(name).display());
             }

@@ -12,6 +12,7 @@ pub(super) async fn on_leader(environments: &Arc<Environments>, discovery: &Arc<
     tokio::join!(
         crate::servers::lead(environments.clone()),
         crate::ingress::run(environments.clone()),
+        crate::identities::run(environments.clone()),
         crate::rotation::lead(environments.clone(), discovery.clone()),
     );
 }
@@ -21,6 +22,7 @@ pub(super) async fn on_every_server(environments: &Arc<Environments>, discovery:
     tokio::join!(
         snapshots::run(environments.clone(), schedule),
         admin_key::watch(environments.clone()),
+        super::audit::run(environments.clone()),
         crate::servers::watch(environments.clone()),
         crate::rotation::follow(environments.clone(), discovery.clone()),
     );

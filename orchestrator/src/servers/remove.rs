@@ -44,7 +44,7 @@ pub(crate) async fn remove(environments: Arc<Environments>, name: String, by: St
         return Err(anyhow!("server {name} is handing over its leadership").into());
     }
     remove_member(&members.etcd().context("this server has no etcd")?, &record).await?;
-    forget(&environments, record, format!("by key {by}")).await
+    forget(&environments, record, format!("by {by}")).await
 }
 
 fn works(probe: &Probe) -> bool {

@@ -3,6 +3,7 @@
 //! Records are shared (`Arc`), so a change works on a cheap copy ([`State::clone`]) and what changed is found by
 //! comparing pointers (`remuda_decide::persist`). Ids are unique in the fleet; 0 means none.
 
+mod access;
 mod answered;
 mod blob;
 mod container;
@@ -13,6 +14,7 @@ mod health;
 mod history;
 mod ingress;
 mod live;
+mod login;
 mod names;
 mod network;
 mod registry;
@@ -39,6 +41,7 @@ use remuda_api::resource::{Availability, Event, HostState};
 use remuda_api::spec::{NetworkSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
+pub use access::{Access, Author, ENVIRONMENT_QUOTA, Grant, Hook, LimitedKey, Member};
 pub use answered::Answered;
 pub use blob::Blob;
 pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
@@ -50,6 +53,7 @@ pub use health::{Checkers, Recreation};
 pub use history::{History, Past};
 pub use ingress::{AcmeOrder, Certificate, Ingress};
 pub use live::{Copies, Live, Vote};
+pub use login::{Logins, Provider, Session, User};
 pub use names::replica_name;
 pub use network::Network;
 pub use registry::Registry;
@@ -92,6 +96,7 @@ pub struct State {
     pub tokens: BTreeMap<String, Arc<Token>>,
     /// By hex SHA-256 of the key.
     pub keys: BTreeMap<String, Arc<ApiKey>>,
+    pub access: Arc<Access>,
     /// Requests that are answered once, by digest of who asked and their key.
     pub answered: BTreeMap<String, Arc<Answered>>,
     /// The others of this server, by name: only the default environment knows of any.
@@ -104,6 +109,7 @@ pub struct State {
     /// The last restore from a backup.
     pub restore: Arc<Restore>,
     pub authority: Arc<Authority>,
+    pub logins: Arc<Logins>,
     /// Oldest first, ids growing.
     pub events: VecDeque<Arc<Event>>,
     /// Not stored: what is known of each host since this server started.
@@ -112,6 +118,8 @@ pub struct State {
     pub checkers: Arc<Checkers>,
     /// Not stored: replicas that lost their container in this change.
     pub vacancies: Vec<Vacancy>,
+    /// Not stored: who requested the edit that is running.
+    pub author: Option<Author>,
 }
 
 /// What belongs to the fleet as a whole.
@@ -239,6 +247,9 @@ pub struct Node {
     /// The WireGuard keys that it reported last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub public_keys: Vec<remuda_api::encryption::PublicKey>,
+    /// A further block, from which only its agent allocates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cni_block: Option<Ipv4Network>,
 }
 
 /// What becomes of what ran on a host that is gone; over when the host reports again.
@@ -366,7 +377,8 @@ impl State {
         if kind.starts_with("container-") {
             object.truncate(replica_name(&object).len());
         }
-        self.events.push_back(Arc::new(Event { id, time: rfc3339(now_ms), kind, object, message }));
+        let actor = self.author.as_ref().map(|author| author.actor.clone());
+        self.events.push_back(Arc::new(Event { id, time: rfc3339(now_ms), kind, object, message, actor }));
         while self.events.len() > EVENTS_MAX {
             self.events.pop_front();
         }

@@ -21,6 +21,7 @@ pub const ENVIRONMENTS_DIR: &str = "environments";
 pub const IMAGES_DIR: &str = "images";
 pub const IMAGE_CATALOG_FILE: &str = "images/catalog.json";
 pub const IMAGE_FILES_DIR: &str = "images/blobs";
+pub const AUDIT_FILE: &str = "audit.redb";
 pub const SNAPSHOTS_DIR: &str = "snapshots";
 /// The directory that commands use without `--data-dir`.
 const DEFAULT: &str = "/var/lib/remuda";

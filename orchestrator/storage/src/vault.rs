@@ -142,7 +142,10 @@ impl Vault {
     /// which container waits for it.
     pub fn reveal(&self, state: &State, told: &mut Vec<assignment::Blob>) {
         told.retain_mut(|blob| {
-            let content = state.blobs.get(&blob.id).and_then(|held| self.open_blob(held));
+            let content = match state.logins.identity_files.get(&blob.id) {
+                Some(encrypted) => self.open_bytes(&blob.id, encrypted).map(Content),
+                None => state.blobs.get(&blob.id).and_then(|held| self.open_blob(held)),
+            };
             let is_open = content.is_some();
             blob.content = content.unwrap_or_default().0;
             is_open

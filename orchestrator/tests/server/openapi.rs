@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::common::Fleet;
+use remuda_api::access::*;
 use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::blob::{Blob, BlobCreate};
 use remuda_api::environment::*;
@@ -51,8 +52,16 @@ const TYPES: &[(&str, Check)] = &[
     ("Answers_Flow", check::<Answers<Flow>>),
     ("Answers_Traffic", check::<Answers<Traffic>>),
     ("ApiKey", check::<ApiKey>),
+    ("AuditEntry", check::<AuditEntry>),
+    ("AuditRetention", check::<AuditRetention>),
+    ("Hook", check::<Hook>),
+    ("HookCreate", check::<HookCreate>),
+    ("HookCreated", check::<HookCreated>),
+    ("Quota", check::<Quota>),
+    ("QuotaLimits", check::<QuotaLimits>),
     ("Blob", check::<Blob>),
     ("BlobCreate", check::<BlobCreate>),
+    ("BlobUpdate", check::<remuda_api::blob::BlobUpdate>),
     ("CaStatus", check::<remuda_api::rotation::CaStatus>),
     ("Rotate", check::<remuda_api::rotation::Rotate>),
     ("Container", check::<Container>),
@@ -80,6 +89,22 @@ const TYPES: &[(&str, Check)] = &[
     ("Connections", check::<remuda_api::policy::Connections>),
     ("EnvironmentPolicy", check::<remuda_api::policy::EnvironmentPolicy>),
     ("PolicyOverview", check::<remuda_api::policy::PolicyOverview>),
+    ("LoginMethod", check::<remuda_api::login::LoginMethod>),
+    ("PasswordLogin", check::<remuda_api::login::PasswordLogin>),
+    ("LoggedIn", check::<remuda_api::login::LoggedIn>),
+    ("DeviceStart", check::<remuda_api::login::DeviceStart>),
+    ("DeviceLogin", check::<remuda_api::login::DeviceLogin>),
+    ("DevicePoll", check::<remuda_api::login::DevicePoll>),
+    ("DeviceStatus", check::<remuda_api::login::DeviceStatus>),
+    ("Whoami", check::<remuda_api::login::Whoami>),
+    ("Session", check::<remuda_api::login::Session>),
+    ("PasswordChange", check::<remuda_api::login::PasswordChange>),
+    ("User", check::<remuda_api::login::User>),
+    ("UserChange", check::<remuda_api::login::UserChange>),
+    ("Provider", check::<remuda_api::login::Provider>),
+    ("ProviderSet", check::<remuda_api::login::ProviderSet>),
+    ("Member", check::<remuda_api::access::Member>),
+    ("MemberSet", check::<remuda_api::access::MemberSet>),
     ("Network", check::<Network>),
     ("NetworkCreate", check::<NetworkCreate>),
     ("PastContainer", check::<PastContainer>),
@@ -129,7 +154,9 @@ async fn every_route_is_described_with_the_methods_it_takes() {
     for (method, path, _) in operations() {
         described.entry(path).or_default().insert(method);
     }
-    for path in paths().into_iter().filter(|path| *path != "/openapi.json") {
+    // It takes every method, and the Docker API defines the paths below it.
+    assert!(described.remove("/v1/docker/{path}").is_some());
+    for path in paths().into_iter().filter(|path| !["/openapi.json", "/v1/docker/{*path}"].contains(path)) {
         let methods =
             described.remove(path).unwrap_or_else(|| panic!("{path} is not described: add it to `openapi.rs`"));
         let names = path.split('/').map(|part| if part.starts_with('{') { "x" } else { part });

@@ -33,8 +33,14 @@ fn the_api_page_lists_every_route() {
     let mut routes: Vec<_> = operations().collect();
     routes.sort_by_key(|(_, path, _)| *path);
     let row = |(method, path, operation): (String, &str, &serde_json::Value)| {
-        format!("| `{method} {path}` | {} |\n", operation["summary"].as_str().expect("a summary"))
+        let [summary, permission] = ["summary", "x-permission"].map(|key| operation[key].as_str().expect(key));
+        let stack_keys = if operation["x-stack-keys"] == true { "yes" } else { "no" };
+        format!("| `{method} {path}` | {summary} | {permission} | {stack_keys} |\n")
     };
     let rows: String = routes.into_iter().map(row).collect();
-    check_section("api.md", "routes", &format!("| Route | Purpose |\n|---|---|\n{rows}"));
+    check_section(
+        "api.md",
+        "routes",
+        &format!("| Route | Purpose | Permission | Stack keys |\n|---|---|---|---|\n{rows}"),
+    );
 }

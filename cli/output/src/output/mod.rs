@@ -1,5 +1,6 @@
 //! Terminal and file output: tables, JSON, YAML, plans and packet captures.
 
+mod access;
 pub mod age;
 pub mod compose_diff;
 pub mod confirm;

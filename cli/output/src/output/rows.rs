@@ -219,10 +219,17 @@ impl Row for Address {
 }
 
 impl Row for ApiKey {
-    const COLUMNS: &'static [&'static str] = &["NAME", "HOST ACCESS", "CREATED"];
+    const COLUMNS: &'static [&'static str] = &["NAME", "HOST ACCESS", "CREATED", "ROLE", "STACKS", "EXPIRES"];
     const WIDE: &'static [&'static str] = &[];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
-        vec![self.name.clone(), if self.host_access { "yes" } else { "no" }.into(), self.created.clone()]
+        vec![
+            self.name.clone(),
+            if self.host_access { "yes" } else { "no" }.into(),
+            self.created.clone(),
+            if self.admin { "administrator".into() } else { or_dash(&self.role) },
+            if self.stacks.is_empty() { "all".into() } else { self.stacks.join(",") },
+            self.expires.clone().unwrap_or_else(|| "never".into()),
+        ]
     }
 }
 
@@ -245,11 +252,11 @@ impl Row for Environment {
 }
 
 impl Row for Event {
-    const COLUMNS: &'static [&'static str] = &["TIME", "KIND", "OBJECT", "MESSAGE"];
+    const COLUMNS: &'static [&'static str] = &["TIME", "KIND", "OBJECT", "ACTOR", "MESSAGE"];
     const WIDE: &'static [&'static str] = &["ID"];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         let (kind, object) = (self.kind.clone(), self.object.clone());
-        vec![self.time.clone(), kind, object, first_line(&self.message), self.id.to_string()]
+        vec![self.time.clone(), kind, object, or_dash(&self.actor), first_line(&self.message), self.id.to_string()]
     }
 }
 

@@ -1,22 +1,34 @@
 //! `remuda key …`: who may use the API.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
+use remuda_api::access::Role;
 use remuda_api::resource::{ApiKey, KeyCreate, KeyCreated};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::Outcome;
+use crate::common::quantity;
 use crate::output::listing::{OutputArgs, json, out, outln, print};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// Create an API key and print it; it cannot be shown again
     #[command(after_help = "Examples:
-  remuda key create ci --no-host-access > ci.key     a key that cannot gain root access to hosts
+  remuda key create grafana --role read-only
+  remuda key create ci --stack shop --expires 90d > ci.key     a key that can deploy only this stack
   REMUDA_KEY_FILE=ci.key remuda up -f compose.yaml -s shop
-  remuda key create ann -o json | jq -r .key")]
+  remuda key create ann -o json | jq -r .key
+
+Roles:
+  read-only    view objects and read logs
+  restricted   also deploy stacks without host access, and run commands in containers
+  member       also manage hosts and shared settings, and deploy services with host access
+  owner        also manage members, keys and stack quotas, and read the audit log
+
+Without --role, --stack or --no-host-access, the key is an owner, and in the default environment an administrator.")]
     Create(CreateArgs),
     /// List API keys, without their secrets
     #[command(
@@ -43,8 +55,17 @@ pub struct CreateArgs {
     /// Key name: letters, digits and hyphens
     name: String,
     /// Reject settings that give access to a host, such as bind mounts (including docker.sock), privileged mode and devices
-    #[arg(long)]
+    #[arg(long, conflicts_with = "role")]
     no_host_access: bool,
+    /// The key's role in its environment: owner, member, restricted or read-only
+    #[arg(long)]
+    role: Option<Role>,
+    /// Limit the key to this stack; can be repeated. The default role is then restricted
+    #[arg(long = "stack", short, value_name = "NAME", value_delimiter = ',')]
+    stacks: Vec<String>,
+    /// Time until the key expires, such as 12h or 90d [default: never]
+    #[arg(long, visible_alias = "ttl", value_name = "TIME", value_parser = quantity::duration)]
+    expires: Option<Duration>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     output: Format,
@@ -68,7 +89,9 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 }
 
 async fn create(args: CreateArgs, client: &Client) -> Outcome {
-    let body = KeyCreate { name: args.name, host_access: !args.no_host_access };
+    let host_access = !args.no_host_access && args.role.is_none() && args.stacks.is_empty();
+    let ttl_s = args.expires.map(|time| time.as_secs());
+    let body = KeyCreate { name: args.name, host_access, role: args.role, stacks: args.stacks, ttl_s };
     let created: KeyCreated = client.send(Method::POST, &["keys"], &body).await.map_err(Refusal::into_failure)?;
     match args.output {
         Format::Json => out(&json(&created)?)?,

@@ -78,9 +78,10 @@ async fn follow(client: &Client, mut since: Option<u64>, format: Format) -> Outc
 fn line(event: &Event, format: Format) -> Result<String, Failure> {
     let Event { id, time, kind, .. } = event;
     let (object, message) = (escape::line(&event.object), first_line(&event.message));
+    let actor = event.actor.as_ref().map(|actor| format!("  [{}]", escape::line(actor))).unwrap_or_default();
     match format {
         Format::Json => Ok(serde_json::to_string(event).cannot("print JSON")? + "\n"),
-        Format::Table => Ok(format!("{time}  {kind}  {object}  {message}\n")),
-        Format::Wide => Ok(format!("{id}  {time}  {kind}  {object}  {message}\n")),
+        Format::Table => Ok(format!("{time}  {kind}  {object}  {message}{actor}\n")),
+        Format::Wide => Ok(format!("{id}  {time}  {kind}  {object}  {message}{actor}\n")),
     }
 }

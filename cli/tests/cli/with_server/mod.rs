@@ -1,5 +1,6 @@
 //! What a user sees with a real server and no hosts: listings, changes, waiting, refusals.
 
+mod access_control;
 mod backup;
 mod escaping;
 mod large;
@@ -11,6 +12,7 @@ mod networks;
 mod plan;
 mod ports;
 mod prompts;
+mod swarm_api;
 mod without_file;
 
 use std::net::{Ipv4Addr, SocketAddr};

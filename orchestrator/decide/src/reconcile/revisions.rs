@@ -54,7 +54,8 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
         service.about = About { number, cause: cause.to_owned(), author: author.to_owned(), created_ms: now_ms };
         // An automatic rollback has no author and changes no rights.
         if !author.is_empty() {
-            service.allows_net_raw = !state.keys.values().any(|key| key.name == author && !key.host_access);
+            let by_name = || !state.keys.values().any(|key| key.name == author && !key.host_access);
+            service.allows_net_raw = state.author.as_ref().map_or_else(by_name, |author| author.host_access);
         }
         state.services.insert(service.id, Arc::new(service));
     }

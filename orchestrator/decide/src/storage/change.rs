@@ -40,6 +40,7 @@ pub fn change<T, E>(
     }
     if !next.restore.is_waiting {
         reconcile::reconcile(&mut next, now_ms);
+        next.remove_orphaned_hooks();
     }
     let writes = persist::writes(old, &next).map_err(Unchanged::Unwritable)?;
     if writes.is_empty() {

@@ -55,6 +55,13 @@ pub fn writes(old: &State, new: &State) -> Result<Vec<Write>, RecordError> {
     if !Arc::ptr_eq(&old.authority, &new.authority) && old.authority != new.authority {
         writes.push(put("authority".into(), &*new.authority)?);
     }
+    if !Arc::ptr_eq(&old.logins, &new.logins) {
+        let (old, new) = (&old.logins, &new.logins);
+        table("user", String::clone, &old.users, &new.users, &mut writes)?;
+        table("session", String::clone, &old.sessions, &new.sessions, &mut writes)?;
+        table("provider", String::clone, &old.providers, &new.providers, &mut writes)?;
+        table("identity", String::clone, &old.identity_files, &new.identity_files, &mut writes)?;
+    }
     table("node", number, &old.nodes, &new.nodes, &mut writes)?;
     table("stack", String::clone, &old.stacks, &new.stacks, &mut writes)?;
     table("service", number, &old.services, &new.services, &mut writes)?;
@@ -67,6 +74,16 @@ pub fn writes(old: &State, new: &State) -> Result<Vec<Write>, RecordError> {
     table("ring", number, &old.rings, &new.rings, &mut writes)?;
     table("token", String::clone, &old.tokens, &new.tokens, &mut writes)?;
     table("key", String::clone, &old.keys, &new.keys, &mut writes)?;
+    if !Arc::ptr_eq(&old.access, &new.access) {
+        let (old, new) = (&old.access, &new.access);
+        table("limited-key", String::clone, &old.keys, &new.keys, &mut writes)?;
+        table("member", String::clone, &old.members, &new.members, &mut writes)?;
+        table("hook", String::clone, &old.hooks, &new.hooks, &mut writes)?;
+        table("quota", String::clone, &old.quotas, &new.quotas, &mut writes)?;
+        if old.audit_retention != new.audit_retention {
+            writes.push(put("audit-retention".into(), &new.audit_retention)?);
+        }
+    }
     table("answered", String::clone, &old.answered, &new.answered, &mut writes)?;
     table("environment", String::clone, &old.environments, &new.environments, &mut writes)?;
     events(&old.events, &new.events, &mut writes)?;
@@ -97,8 +114,19 @@ pub fn read(loaded: Loaded) -> Result<State, RecordError> {
             "ring" => drop(state.rings.insert(parse(key, id)?, get(key, value)?)),
             "token" => drop(state.tokens.insert(id.into(), get(key, value)?)),
             "key" => drop(state.keys.insert(id.into(), get(key, value)?)),
+            "limited-key" => drop(Arc::make_mut(&mut state.access).keys.insert(id.into(), get(key, value)?)),
+            "member" => drop(Arc::make_mut(&mut state.access).members.insert(id.into(), get(key, value)?)),
+            "hook" => drop(Arc::make_mut(&mut state.access).hooks.insert(id.into(), get(key, value)?)),
+            "quota" => drop(Arc::make_mut(&mut state.access).quotas.insert(id.into(), get(key, value)?)),
+            "audit-retention" => {
+                Arc::make_mut(&mut state.access).audit_retention = Arc::unwrap_or_clone(get(key, value)?);
+            }
             "answered" => drop(state.answered.insert(id.into(), get(key, value)?)),
             "environment" => drop(state.environments.insert(id.into(), get(key, value)?)),
+            "user" => drop(Arc::make_mut(&mut state.logins).users.insert(id.into(), get(key, value)?)),
+            "session" => drop(Arc::make_mut(&mut state.logins).sessions.insert(id.into(), get(key, value)?)),
+            "provider" => drop(Arc::make_mut(&mut state.logins).providers.insert(id.into(), get(key, value)?)),
+            "identity" => drop(Arc::make_mut(&mut state.logins).identity_files.insert(id.into(), get(key, value)?)),
             "event" => state.events.push_back(get(key, value)?),
             // A table of a newer minor version: kept in the store, of no meaning here.
             _ => tracing::warn!(key, "ignoring a record of an unknown kind"),

@@ -11,8 +11,10 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 use http::{StatusCode, header};
+use remuda_access::trail::Trail;
 use remuda_api::event::EventKind;
 use remuda_api::resource::Problem;
+use remuda_decide::state::Author;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -41,7 +43,6 @@ pub async fn download(
     Extension(caller): Extension<Caller>,
     query: Query,
 ) -> Result<Response, Refusal> {
-    caller.require_admin("downloading a backup")?;
     let query = query.only(&["images"])?;
     let images =
         if query.text("images").is_none() || query.flag("images")? { Images::Included } else { Images::Omitted };
@@ -50,10 +51,13 @@ pub async fn download(
         Refusal::new(StatusCode::TOO_MANY_REQUESTS, why)
     })?;
     let (sender, mut receiver) = mpsc::channel(BACKLOG_CHUNKS);
-    tokio::spawn(async move {
+    let trail = Trail::default();
+    trail.edit(|notes| notes.author = Some(Author { actor: caller.actor.to_string(), host_access: true }));
+    // The request's own trail ends with the response's first chunk, and the event is recorded after the last.
+    tokio::spawn(trail.scope(async move {
         send(&environments, images, &caller, sender).await;
         drop(permit);
-    });
+    }));
     // An error before the first chunk can still be returned as a problem body.
     let first = receiver.recv().await.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
     let first =
@@ -72,9 +76,9 @@ async fn send(
     let output =
         BufWriter::with_capacity(CHUNK_BYTES, BodyWriter { sender: sender.clone(), runtime: Handle::current() });
     let message = match capture::write(environments, images, output).await {
-        Ok(_) => format!("by key {}", caller.key),
+        Ok(_) => format!("by {caller}"),
         Err(error) => {
-            tracing::warn!("the backup for key {} failed: {error:#}", caller.key);
+            tracing::warn!("the backup for {caller} failed: {error:#}");
             // The client may be gone. In any case, it has not received the checksum.
             let _ = sender.send_timeout(Err(io::Error::other(format!("{error:#}"))), IDLE_TIMEOUT).await;
             return;
@@ -86,7 +90,7 @@ async fn send(
     });
     // A full disk must not prevent a backup.
     if let Err(error) = recorded.await {
-        tracing::warn!(%error, "cannot record the backup for key {}", caller.key);
+        tracing::warn!(%error, "cannot record the backup for {caller}");
     }
 }
 

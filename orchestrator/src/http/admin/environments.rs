@@ -12,7 +12,6 @@ use remuda_api::resource::Problem;
 use remuda_decide::state;
 
 use crate::environments::Environments;
-use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::once::{Answer, Once};
 use crate::http::request::page::{Paged, Place, page};
@@ -25,12 +24,12 @@ use crate::http::request::query::Query;
     params(Paged), responses((status = 200, body = [Environment])))]
 pub async fn list(
     State(environments): State<Arc<Environments>>,
-    Extension(own): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     query: Query,
 ) -> Result<Response, Refusal> {
     let query = query.only(&["limit", "after"])?;
-    let seen = if caller.is_admin { environments.all() } else { vec![own] };
+    let mut seen = environments.all();
+    seen.retain(|fleet| caller.identity.grant_in(&fleet.state()).is_some());
     page(&query, seen.iter().map(|fleet| shown(&fleet.state())), |one| Place::named(&one.name), |one| one)
 }
 
@@ -58,14 +57,13 @@ pub async fn create(
     once: Once,
     Body(wish): Body<EnvironmentCreate>,
 ) -> Result<Answer<Environment>, Refusal> {
-    caller.require_admin("creating an environment")?;
     let created = environments.alone(|environments| async move {
         let held = environments.clone();
         let edit = move |state: &mut state::State, now_ms| {
             let made = remuda_decide::environments::create(state, &wish, |id| held.folder(id).exists());
             let made = made.map_err(Refusal::invalid)?;
             held.make_folder(made.id).map_err(on_disk)?;
-            state.record(now_ms, EventKind::EnvironmentCreated, wish.name, format!("by key {}", caller.key));
+            state.record(now_ms, EventKind::EnvironmentCreated, wish.name, format!("by {caller}"));
             Ok(shown(&state::State { fleet: Arc::new(made.fleet()), ..state::State::default() }))
         };
         let answer = once.change(&environments.default, |_, made| made, edit).await;
@@ -87,12 +85,11 @@ pub async fn remove(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refusal> {
-    caller.require_admin("removing an environment")?;
     let removed = environments.alone(|environments| async move {
         environments.named(&name).iter().try_for_each(|fleet| may_go(&shown(&fleet.state())))?;
         let outcome = environments.default.change(move |state, now_ms| {
             state.environments.remove(&name).ok_or_else(|| Refusal::not_found("environment", &name))?;
-            state.record(now_ms, EventKind::EnvironmentRemoved, name, format!("by key {}", caller.key));
+            state.record(now_ms, EventKind::EnvironmentRemoved, name, format!("by {caller}"));
             Ok::<_, Refusal>(())
         });
         outcome.await?;

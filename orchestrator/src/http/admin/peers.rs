@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use http::{HeaderMap, StatusCode, header};
+use remuda_api::access::AuditEntry;
 use remuda_api::image::ImageBlob;
 use remuda_cluster::member::protocol::{JOIN_PATH, JoinRequest, STATUS_PATH, Status};
 use tokio::io::AsyncReadExt;
@@ -26,6 +27,7 @@ pub(crate) fn router() -> Router<Arc<Environments>> {
     Router::new()
         .route(JOIN_PATH, post(join))
         .route(STATUS_PATH, get(status))
+        .route(crate::audit::PEER_PATH, post(audit))
         .route("/peer/images/{environment}", post(fetch))
         .route("/peer/images/{environment}/{digest}", get(download))
 }
@@ -59,6 +61,20 @@ fn environment(environments: &Environments, id: &str) -> Result<Arc<Fleet>, Refu
 async fn status(State(environments): All, headers: HeaderMap) -> Result<Json<Status>, Refusal> {
     authenticate(&environments, &headers)?;
     Ok(Json(environments.common().members.status().await))
+}
+
+/// Takes the entries of the requests that a follower rejected itself.
+async fn audit(State(environments): All, request: axum::extract::Request) -> Result<StatusCode, Refusal> {
+    authenticate(&environments, request.headers())?;
+    if !environments.is_leading() {
+        return Err(Refusal::retryable("this server is not the leader"));
+    }
+    let Body(entries) = <Body<Vec<AuditEntry>> as axum::extract::FromRequest<()>>::from_request(request, &()).await?;
+    let retention = environments.default.state().access.audit_retention;
+    for entry in entries {
+        environments.audit.record(entry, retention).await;
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Responds when this server has the files.

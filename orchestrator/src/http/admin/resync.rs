@@ -19,7 +19,23 @@ use crate::http::request::problem::{Body, Refusal};
 /// How long a change waits for a restored server to resume: longer than the usual wait, shorter than clients' timeouts.
 const CHANGE_WAIT: Duration = Duration::from_secs(15);
 /// Resources that hosts have no copies of, so that a merge cannot overwrite changes to them.
-const NOT_MERGED: [&str; 7] = ["resync", "tokens", "keys", "registries", "images", "image-blobs", "environments"];
+const NOT_MERGED: [&str; 15] = [
+    "resync",
+    "tokens",
+    "keys",
+    "registries",
+    "images",
+    "image-blobs",
+    "environments",
+    "audit",
+    "quotas",
+    "members",
+    "users",
+    "providers",
+    "sessions",
+    "logout",
+    "password",
+];
 
 /// Show the resync after a restore
 ///

@@ -50,8 +50,7 @@ pub async fn remove(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<Response, Refusal> {
-    caller.require_admin("removing a server")?;
-    let removed = to_its_end(servers::remove::remove(environments, name, caller.key)).await;
+    let removed = to_its_end(servers::remove::remove(environments, name, caller.to_string())).await;
     Ok(removed.map(|()| StatusCode::NO_CONTENT).into_response())
 }
 
@@ -68,7 +67,6 @@ pub async fn promote(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<Json<Host>, Refusal> {
-    caller.require_admin("promoting a host")?;
     let node = fleet.state().node_by_name(&name).cloned().ok_or_else(|| Refusal::not_found("host", &name))?;
     let conflict = |why: &str| Refusal::new(StatusCode::CONFLICT, format!("cannot promote host {name}: {why}"));
     let host = || {
@@ -85,7 +83,7 @@ pub async fn promote(
         return Err(conflict("its agent is too old: upgrade it first"));
     }
     let secret = token::new_secret().0;
-    let (digest, message) = (admit::token_digest(&secret), format!("to promote host {name}, by key {}", caller.key));
+    let (digest, message) = (admit::token_digest(&secret), format!("to promote host {name}, by {caller}"));
     let created = environments.default.change(move |state, now_ms| {
         let expires_ms = now_ms + PROMOTE_LIMIT.as_millis() as u64;
         token::add(state, digest, Token { uses_left: 1, expires_ms }, now_ms);
@@ -111,7 +109,7 @@ pub async fn promote(
 pub(crate) async fn to_its_end<T: Send + 'static>(
     change: impl Future<Output = Result<T, Error>> + Send + 'static,
 ) -> Result<T, Error> {
-    tokio::spawn(change).await.map_err(anyhow::Error::from)?
+    tokio::spawn(remuda_access::trail::carry(change)).await.map_err(anyhow::Error::from)?
 }
 
 impl IntoResponse for Error {

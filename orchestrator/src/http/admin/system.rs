@@ -42,7 +42,6 @@ pub async fn create_token(
     once: Once,
     Body(wish): Body<TokenCreate>,
 ) -> Result<Answer<TokenCreated>, Refusal> {
-    caller.require_host_access("creating a join token")?;
     if wish.server {
         caller.require_admin("creating a server token")?;
         if !fleet.state().fleet.is_default() {

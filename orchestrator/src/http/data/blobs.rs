@@ -72,7 +72,7 @@ pub(super) async fn create(
                 BlobKind::Secret => EventKind::SecretCreated,
                 BlobKind::Config => EventKind::ConfigCreated,
             };
-            state.record(now_ms, happened, name, format!("by key {}", caller.key));
+            state.record(now_ms, happened, name, format!("by {caller}"));
             state.blobs.insert(blob.id(), Arc::new(blob));
             Ok(())
         },
@@ -108,7 +108,7 @@ pub(super) async fn remove(
             BlobKind::Secret => EventKind::SecretRemoved,
             BlobKind::Config => EventKind::ConfigRemoved,
         };
-        state.record(now_ms, happened, name, format!("by key {}", caller.key));
+        state.record(now_ms, happened, name, format!("by {caller}"));
         Ok(())
     });
     outcome.await?;

@@ -45,6 +45,7 @@ pub async fn push(
     Body(manifest): Body<ImageManifest>,
 ) -> Result<Json<ImagePushed>, Refusal> {
     let name = pushed_name(&name).map_err(|why| wrong("name", &why))?;
+    remuda_access::scope::require_image(&caller, &fleet.state(), &name)?;
     let tag =
         Tag { pushed_ms: fleet.now_ms(), author: caller.key, has_host_access: caller.host_access, ..Tag::default() };
     let (blobs, files) = (manifest.blobs().collect::<Vec<_>>(), &store(&fleet)?.blobs);

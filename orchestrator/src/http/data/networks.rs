@@ -57,7 +57,7 @@ pub async fn create(
         |_, network| network,
         move |state, now_ms| {
             let network = networks::create(state, wanted, now_ms).map_err(conflict)?;
-            state.record(now_ms, EventKind::NetworkCreated, network.name.clone(), format!("by key {}", caller.key));
+            state.record(now_ms, EventKind::NetworkCreated, network.name.clone(), format!("by {caller}"));
             Ok(network)
         },
     );
@@ -79,7 +79,7 @@ pub async fn remove(
         if !networks::remove(state, &name).map_err(conflict)? {
             return Err(Refusal::not_found("network", &name));
         }
-        state.record(now_ms, EventKind::NetworkRemoved, name, format!("by key {}", caller.key));
+        state.record(now_ms, EventKind::NetworkRemoved, name, format!("by {caller}"));
         Ok(())
     });
     change.await?;

@@ -42,7 +42,7 @@ pub async fn set(
         let next = (wanted != EnvironmentPolicy::default()).then(|| Arc::new(wanted));
         if state.fleet.policy != next {
             Arc::make_mut(&mut state.fleet).policy = next;
-            let message = format!("network policy set by key {}: default {action}, rules: {count}", caller.key);
+            let message = format!("network policy set by {caller}: default {action}, rules: {count}");
             let environment = state.fleet.environment.clone();
             state.record(now_ms, EventKind::EnvironmentChanged, environment, message);
         }

@@ -29,10 +29,15 @@ const SHOWN_MAX: usize = 5;
 #[utoipa::path(get, path = "/v1/volumes", tag = "volumes", operation_id = "list_volumes",
     params(("stack" = Option<String>, Query,), Paged),
     responses((status = 200, body = [Volume])))]
-pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Refusal> {
     let query = query.only(&["stack", "limit", "after"])?;
     let (state, stack) = (fleet.state(), query.text("stack"));
     let chosen = state.volumes.values().filter(|volume| stack.is_none_or(|stack| volume.stack == stack));
+    let chosen = chosen.filter(|volume| caller.may_see(&volume.stack));
     page(&query, chosen, |volume| Place::named(&volume.name), |volume| volumes::view(&state, volume))
 }
 
@@ -65,7 +70,7 @@ pub async fn adopt(
         &fleet,
         |_, adopted| adopted,
         move |state, now_ms| {
-            decisions::adopt(state, &name, request.host.as_deref(), &caller.key, now_ms)
+            decisions::adopt(state, &name, request.host.as_deref(), &caller.to_string(), now_ms)
                 .map_err(|why| rejected(why, &name))?;
             details(state, &name)
         },
@@ -117,7 +122,7 @@ pub async fn create(
                 return Err(Refusal::invalid(faults));
             }
             volumes::create(state, &name, spec);
-            state.record(now_ms, EventKind::VolumeCreated, name.clone(), format!("by key {}", caller.key));
+            state.record(now_ms, EventKind::VolumeCreated, name.clone(), format!("by {caller}"));
             let made = state.volumes.get(&name).map(|volume| volumes::view(state, volume));
             made.ok_or_else(|| Refusal::not_found("volume", &name))
         },

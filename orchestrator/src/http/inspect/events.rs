@@ -13,6 +13,7 @@ use remuda_decide::state;
 use tokio::sync::watch;
 
 use crate::fleet::Fleet;
+use crate::http::request::auth::Caller;
 use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::{Query, wrong};
@@ -28,13 +29,19 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
         ("kind" = Option<Vec<String>>, Query, description = "Repeat to match any of several values."),
         ("object" = Option<String>, Query, description = "Return only events for this object."), Paged),
     responses((status = 200, body = [Event], description = "An array of events, or a text/event-stream of events with follow=true.")))]
-pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Refusal> {
     let query = query.only(&["since", "follow", "kind", "object", "limit", "after"])?;
     let since = query.number("since")?;
-    let filter = query.clone();
+    let (filter, owner) = (query.clone(), fleet.clone());
     let is_wanted = move |event: &Arc<Event>| {
         let is_kind = filter.all("kind").next().is_none() || filter.all("kind").any(|kind| kind == event.kind);
-        is_kind && filter.text("object").is_none_or(|object| event.object == object)
+        is_kind
+            && (!caller.is_limited() || remuda_access::scope::may_see_event(&caller, &owner.state(), event))
+            && filter.text("object").is_none_or(|object| event.object == object)
     };
     if query.flag("follow")? {
         if query.text("limit").or(query.text("after")).is_some() {

@@ -15,6 +15,7 @@ use remuda_decide::state;
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
+use crate::http::request::lease::{self, Lease};
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
 use crate::http::workloads::containers::ask;
@@ -41,15 +42,23 @@ const MESSAGE_MAX_BYTES: usize = 1 << 20;
 pub async fn open(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
+    Extension(lease): Extension<Lease>,
     Path(name): Path<String>,
     query: Query,
     upgrade: Result<WebSocketUpgrade, axum::extract::ws::rejection::WebSocketUpgradeRejection>,
 ) -> Result<Response, Refusal> {
     let query = query.only(&["argv", "rows", "columns"])?;
-    query.required("argv")?;
+    // Arguments can contain secrets, and so can a first word that is not the name of a program.
+    let program = query.required("argv")?;
+    if program.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
+        remuda_access::trail::set_detail(program);
+    }
     let argv = query.all("argv").map(str::to_owned).collect();
     let (rows, columns) = (query.number::<u16>("rows")?.into(), query.number::<u16>("columns")?.into());
     let upgrade = upgrade.map_err(|why| Refusal::new(StatusCode::UPGRADE_REQUIRED, why.body_text()))?;
+    if let Some(container) = fleet.state().container_named(&name) {
+        caller.require_identity_of(&fleet.state(), container.service_id)?;
+    }
     if has_power(&fleet.state(), &name) {
         caller.require_host_access(&format!("running a command in {name}"))?;
         if !fleet.state().fleet.settings.host_access {
@@ -58,11 +67,11 @@ pub async fn open(
     }
     let order = |container| OrderKind::Exec(ExecOrder { container, argv, rows, columns });
     let session = ask(&fleet, &name, order).await?;
-    Ok(upgrade.max_message_size(MESSAGE_MAX_BYTES).on_upgrade(|socket| pump(socket, session)))
+    Ok(upgrade.max_message_size(MESSAGE_MAX_BYTES).on_upgrade(|socket| pump(socket, session, lease)))
 }
 
 /// A container from where its host can be reached.
-fn has_power(state: &state::State, name: &str) -> bool {
+pub(super) fn has_power(state: &state::State, name: &str) -> bool {
     let Some(container) = state.container_named(name) else { return false };
     let service = state.services.get(&container.service_id);
     let volumes = state.stacks.get(&container.stack).map(|stack| stack.volumes.clone()).unwrap_or_default();
@@ -72,8 +81,19 @@ fn has_power(state: &state::State, name: &str) -> bool {
     container.runtime == RuntimeKind::Process || !service.is_some_and(is_free)
 }
 
-/// Copies both ways until the command or the user ends it.
-pub(super) async fn pump(mut socket: WebSocket, mut session: Session) {
+/// Copies both ways until the command or the user ends it, or the user's rights end.
+pub(super) async fn pump(mut socket: WebSocket, session: Session, lease: Lease) {
+    tokio::select! {
+        () = copy(&mut socket, session) => return,
+        () = lease.ended() => {}
+    }
+    if let Some(message) = to_user(FrameKind::Error(lease::ENDED.into())) {
+        // The session is already closed, and the client may not be reading.
+        let _ = tokio::time::timeout(std::time::Duration::from_secs(1), socket.send(Message::Binary(message))).await;
+    }
+}
+
+async fn copy(socket: &mut WebSocket, mut session: Session) {
     loop {
         tokio::select! {
             frame = session.next() => {

@@ -10,8 +10,10 @@ use axum::response::Response;
 use http::StatusCode;
 use remuda_api::link::{ForwardOrder, OrderKind};
 
-use super::exec::pump;
+use super::exec::{has_power, pump};
 use crate::fleet::Fleet;
+use crate::http::request::auth::Caller;
+use crate::http::request::lease::Lease;
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
 use crate::http::workloads::containers::ask;
@@ -25,6 +27,8 @@ use crate::http::workloads::containers::ask;
     responses((status = 101, description = "WebSocket"), (status = 404, body = remuda_api::resource::Problem)))]
 pub async fn open(
     Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    Extension(lease): Extension<Lease>,
     Path(name): Path<String>,
     query: Query,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
@@ -33,7 +37,12 @@ pub async fn open(
     query.required("port")?;
     let port = query.number::<u16>("port")?.into();
     let upgrade = upgrade.map_err(|why| Refusal::new(StatusCode::UPGRADE_REQUIRED, why.body_text()))?;
+    remuda_access::trail::set_detail(&format!("port {port}"));
+    // The loopback address of such a container can be that of its host.
+    if has_power(&fleet.state(), &name) {
+        caller.require(remuda_access::Permission::Manage, &format!("forwarding a port of {name}"))?;
+    }
     let order = |container| OrderKind::Forward(ForwardOrder { container, port });
     let session = ask(&fleet, &name, order).await?;
-    Ok(upgrade.on_upgrade(|socket| pump(socket, session)))
+    Ok(upgrade.on_upgrade(|socket| pump(socket, session, lease)))
 }

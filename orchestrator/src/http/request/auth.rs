@@ -1,89 +1,75 @@
-//! Who may use `/v1`, and in which environment: holders of an API key. A host's certificate opens nothing here.
+//! Authentication: who sends a request, and which environment it is about. A host's certificate is of no use here.
 //!
-//! A key opens the environment it was made in. Those of the default environment that have host access are the server's
-//! administrators and open all: who has power over the server's own host could read every store anyway.
+//! A key belongs to one environment, and a user has a role in any number of them. Administrators can use all.
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
-use axum::response::Response;
-use http::{StatusCode, header};
-use remuda_api::environment::{DEFAULT, HEADER};
+use http::request::Parts;
+use http::{HeaderMap, Method, StatusCode, header};
+pub use remuda_access::Caller;
+use remuda_access::{Denied, Identity, Rights, trail};
+use remuda_api::environment::HEADER;
+use remuda_api::moment::rfc3339_seconds;
 
 use super::problem::Refusal;
 use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::pki::token;
 
-/// Who asks, with every request that has a key.
-#[derive(Clone, Debug)]
-pub struct Caller {
-    /// Name of the key; with `@default` where it is used in another environment, which may have one of that name.
-    pub key: String,
-    pub host_access: bool,
-    pub is_admin: bool,
-}
-
-impl Caller {
-    /// Refuses who has no power over hosts.
-    pub fn require_host_access(&self, what: &str) -> Result<(), Refusal> {
-        let why = || format!("{what} requires a key with host access, and key `{}` has no host access", self.key);
-        if self.host_access { Ok(()) } else { Err(Refusal::new(StatusCode::FORBIDDEN, why())) }
-    }
-
-    /// Refuses who is no administrator of the server.
-    pub fn require_admin(&self, what: &str) -> Result<(), Refusal> {
-        let why = || {
-            format!(
-                "{what} requires an administrator key (a key with host access in environment `{DEFAULT}`), but the \
-                 request used key `{}`",
-                self.key
-            )
-        };
-        if self.is_admin { Ok(()) } else { Err(Refusal::new(StatusCode::FORBIDDEN, why())) }
+impl From<Denied> for Refusal {
+    fn from(Denied(why): Denied) -> Refusal {
+        trail::set_detail(&why);
+        Refusal::new(StatusCode::FORBIDDEN, why)
     }
 }
 
-/// Passes requests with a key on, with their [`Caller`] and the one [`Fleet`] that they are about.
-pub async fn require_key(
-    State(environments): State<Arc<Environments>>,
-    mut request: Request,
-    next: Next,
-) -> Result<Response, Refusal> {
-    let (mut fleet, mut caller) = holder(&environments, &request)?;
-    let named = request.headers().get(HEADER).map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
-    if let Some(other) = named.filter(|name| *name != fleet.state().fleet.environment) {
-        // Before it is looked for: others learn nothing of which there are.
-        if let Err(refusal) = caller.require_admin("accessing another environment") {
-            fleet.audit_refusal(format!("key {}", caller.key), "tried to access another environment".into()).await;
-            return Err(refusal);
+pub fn unauthorized(why: &str) -> Refusal {
+    trail::set_detail(why);
+    Refusal::new(StatusCode::UNAUTHORIZED, why)
+}
+
+/// The parts of a request that decide who sent it.
+pub struct Credentials {
+    method: Method,
+    headers: HeaderMap,
+    /// Set by code in this process that has authenticated its client in another way.
+    trusted: Option<Identity>,
+}
+
+impl Credentials {
+    pub fn of(parts: &Parts) -> Credentials {
+        let trusted = parts.extensions.get::<Identity>().cloned();
+        Credentials { method: parts.method.clone(), headers: parts.headers.clone(), trusted }
+    }
+
+    /// The error is the reason for a 401.
+    pub fn identify(&self, environments: &Environments) -> Result<Identity, String> {
+        if let Some(identity) = &self.trusted {
+            return Ok(identity.clone());
         }
-        fleet = environments.named(&other).ok_or_else(|| unknown(&environments, &other))?;
-        caller.key = format!("{}@{DEFAULT}", caller.key);
+        let (default, now_ms) = (environments.default.state(), environments.default.now_ms());
+        if let Some(user) = remuda_login::authenticate(&default, &self.headers, &self.method, now_ms)? {
+            return Ok(user);
+        }
+        let given = self.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let key = given.and_then(bearer).ok_or(
+            "the request needs an `Authorization: Bearer KEY` header; the first key is in admin.key in the server's \
+             data directory",
+        )?;
+        // The time that a look-up by digest takes reveals nothing about any key.
+        let digest = token::digest_of(key);
+        let found = environments.all().into_iter().find_map(|fleet| Identity::of_key(&fleet.state(), &digest));
+        let identity = found.ok_or("the API key is invalid or was revoked")?;
+        match identity.expires_ms.filter(|expires_ms| *expires_ms <= now_ms) {
+            Some(ms) => Err(format!("API key `{}` expired at {}", identity.actor.name, rfc3339_seconds(ms))),
+            None => Ok(identity),
+        }
     }
-    request.extensions_mut().insert(fleet);
-    request.extensions_mut().insert(caller);
-    Ok(next.run(request).await)
-}
 
-/// Whose key the request bears, and where that was made.
-fn holder(environments: &Environments, request: &Request) -> Result<(Arc<Fleet>, Caller), Refusal> {
-    let given = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let Some(key) = given.and_then(bearer) else {
-        let why = "the request needs an `Authorization: Bearer KEY` header; the first key is in admin.key in the \
-             server's data directory";
-        return Err(Refusal::new(StatusCode::UNAUTHORIZED, why));
-    };
-    // Looked up by digest: how long that takes says nothing about any key.
-    let digest = token::digest_of(key);
-    let found = environments.all().into_iter().find_map(|fleet| {
-        let state = fleet.state();
-        let held = state.keys.get(&digest)?;
-        let is_admin = held.host_access && state.fleet.is_default();
-        Some((fleet, Caller { key: held.name.clone(), host_access: held.host_access, is_admin }))
-    });
-    found.ok_or_else(|| Refusal::new(StatusCode::UNAUTHORIZED, "the API key is invalid or was revoked"))
+    /// The environment that the request names, if any.
+    pub fn environment(&self) -> Option<String> {
+        self.headers.get(HEADER).map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned())
+    }
 }
 
 fn bearer(header: &str) -> Option<&str> {
@@ -91,11 +77,47 @@ fn bearer(header: &str) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
 }
 
-/// Not 404: that would say of what the path names that it is gone.
+/// The environment of a request, and the caller's rights in it.
+///
+/// If the request names none, it is the key's own. For a user it is the default one, or else their only one.
+pub fn enter(
+    environments: &Environments,
+    identity: &Identity,
+    named: Option<&str>,
+) -> Result<(Arc<Fleet>, Caller), Refusal> {
+    let with_role = |fleet: Arc<Fleet>| Caller::of(identity, &fleet.state()).map(|caller| (fleet, caller));
+    let who = || Caller::without_role(identity);
+    let own = match &identity.rights {
+        Rights::Key { environment, .. } => Some(environment.as_str()),
+        Rights::User { .. } => None,
+    };
+    if let Some(name) = named.or(own) {
+        return environments.named(name).and_then(with_role).ok_or_else(|| match identity.is_admin {
+            true => unknown(environments, name),
+            // The same for an environment that does not exist, so that others do not learn which ones do.
+            false => Denied(format!("{} has no role in the requested environment", who())).into(),
+        });
+    }
+    let mut all: Vec<_> = environments.all().into_iter().filter_map(with_role).collect();
+    match all.as_slice() {
+        [] => {
+            let why = format!("{} has no role in any environment: ask an owner to run `remuda member add`", who());
+            Err(Denied(why).into())
+        }
+        [(first, _), _, ..] if !first.state().fleet.is_default() => {
+            let names = names(all.iter().map(|(fleet, _)| fleet));
+            Err(Refusal::new(StatusCode::BAD_REQUEST, format!("choose an environment with --environment: {names}")))
+        }
+        _ => Ok(all.swap_remove(0)),
+    }
+}
+
+fn names<'a>(fleets: impl Iterator<Item = &'a Arc<Fleet>>) -> String {
+    fleets.map(|fleet| fleet.state().fleet.environment.clone()).collect::<Vec<_>>().join(", ")
+}
+
+/// A 404 would suggest that the object in the path is gone.
 fn unknown(environments: &Environments, name: &str) -> Refusal {
-    let all: Vec<String> = environments.all().iter().map(|fleet| fleet.state().fleet.environment.clone()).collect();
-    Refusal::new(
-        StatusCode::BAD_REQUEST,
-        format!("there is no environment `{name}`; available environments: {}", all.join(", ")),
-    )
+    let all = names(environments.all().iter());
+    Refusal::new(StatusCode::BAD_REQUEST, format!("there is no environment `{name}`; available environments: {all}"))
 }

@@ -93,6 +93,10 @@ impl From<ChangeError<Refusal>> for Refusal {
         match error {
             ChangeError::Refused(refusal) => refusal,
             ChangeError::Store(error) => error.into(),
+            ChangeError::Quota(errors) => {
+                remuda_access::trail::set_detail(errors.first().map_or("", |error| &error.message));
+                Refusal::invalid(errors)
+            }
             fault @ ChangeError::Fault(_) => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, fault.to_string()),
         }
     }

@@ -15,6 +15,7 @@ use remuda_decide::{declare, reconcile, revisions, state, view};
 
 use super::stacks::applied;
 use crate::fleet::Fleet;
+use crate::http::request::auth::Caller;
 use crate::http::request::once::{Answer, Once};
 use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Refusal;
@@ -32,14 +33,19 @@ const ANSWER_MAX_BYTES: usize = 1 << 20;
         ("state" = Option<Vec<ContainerState>>, Query, description = "Repeat to match any of several values."),
         ("health" = Option<Vec<Health>>, Query, description = "Repeat to match any of several values."), Paged),
     responses((status = 200, body = [Container]), (status = 422, body = Problem)))]
-pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Refusal> {
     let query = query.only(&["stack", "service", "host", "state", "health", "limit", "after"])?;
     let (states, healths) = (query.words::<ContainerState>("state")?, query.words::<Health>("health")?);
     let state = fleet.state();
     let host_id = |name: &str| state.node_by_name(name).map_or(u32::MAX, |node| node.id);
     let host = query.text("host").map(host_id);
     let is_wanted = |container: &&Arc<state::Container>| {
-        query.text("stack").is_none_or(|stack| container.stack == stack)
+        caller.may_see(&container.stack)
+            && query.text("stack").is_none_or(|stack| container.stack == stack)
             && query.text("service").is_none_or(|service| container.service == service)
             && host.is_none_or(|host| container.node_id == host)
             && (states.is_empty() || states.contains(&view::shown_state(&state, container)))

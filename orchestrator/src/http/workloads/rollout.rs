@@ -83,11 +83,12 @@ fn undo(
     let mut wish = revisions::wish(state, service, &revision);
     // Others stay what they are.
     wish.services.retain(|name, _| *name == service.name);
-    let faults = accept::host_access(state, &wish, false, caller.host_access);
+    let mut faults = accept::host_access(state, &wish, false, caller.host_access);
+    faults.extend(remuda_login::identity::exceeding(caller, &wish));
     if !faults.is_empty() {
         return Err(Refusal::invalid(faults));
     }
-    let why = format!("requested by key {}", caller.key);
+    let why = format!("requested by {caller}");
     reconcile::go_back(state, service, &revision, &caller.key, &why, now_ms).map_err(Refusal::invalid)
 }
 
@@ -101,7 +102,7 @@ fn turn(
 ) -> Result<Declared, Refusal> {
     let (is_done, word, why_not) = match is_pause {
         true => {
-            let why = format!("paused by key {}", caller.key);
+            let why = format!("paused by {caller}");
             (reconcile::pause(state, service.id, why), "paused", "no update is in progress")
         }
         false => (reconcile::resume(state, service.id), "resumed", "no update is paused"),
@@ -109,6 +110,6 @@ fn turn(
     if !is_done {
         return Err(conflict(format!("`{}`: {why_not}", service.path())));
     }
-    state.record(now_ms, EventKind::ServiceUpdate, service.path(), format!("{word} by key {}", caller.key));
+    state.record(now_ms, EventKind::ServiceUpdate, service.path(), format!("{word} by {caller}"));
     Ok(Declared { changes: vec![format!("{}: {word}", service.name)], ..Declared::default() })
 }

@@ -15,6 +15,7 @@ use remuda_decide::{accept, declare, revisions, state, view};
 
 use super::stacks::applied;
 use crate::fleet::Fleet;
+use crate::http::request::auth::Caller;
 use crate::http::request::once::{Answer, Once};
 use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Body;
@@ -29,11 +30,16 @@ use crate::http::request::tag::{IfMatch, Known, Tag};
     params(("stack" = Option<String>, Query,), ("state" = Option<Vec<ServiceState>>, Query, description = "Repeat to match any of several values."),
         ("kind" = Option<Vec<String>>, Query, description = "Repeat to match any of several values."), Paged),
     responses((status = 200, body = [Service]), (status = 422, body = Problem)))]
-pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Refusal> {
     let query = query.only(&["stack", "state", "kind", "limit", "after"])?;
     let (state, stack) = (fleet.state(), query.text("stack"));
     let (states, kinds) = (query.words::<ServiceState>("state")?, query.all("kind").collect::<Vec<_>>());
     let held = state.services.values().filter(|service| stack.is_none_or(|stack| service.stack == stack));
+    let held = held.filter(|service| caller.may_see(&service.stack));
     let chosen = held.map(|service| view::service(&state, service)).filter(|service| {
         (states.is_empty() || states.contains(&service.state))
             && (kinds.is_empty() || kinds.contains(&service.kind.as_str()))
@@ -195,10 +201,13 @@ async fn rest(
     responses((status = 200, body = StackApplied), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn scale(
     Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
     once: Once,
     known: Known,
     Body(wish): Body<Scale>,
 ) -> Result<Answer<StackApplied>, Refusal> {
+    remuda_access::trail::set_object(&wish.services.keys().cloned().collect::<Vec<_>>().join(","));
+    wish.services.keys().try_for_each(|path| caller.require_stack(path.split('/').next().unwrap_or_default()))?;
     let change = once.change(&fleet, applied, move |state, now_ms| {
         let faults = accept::scale(state, &wish.services);
         if !faults.is_empty() {

@@ -24,7 +24,7 @@ pub enum Rejected {
 /// # Errors
 ///
 /// If the host reports no such volume, or a container still runs on the data of another host.
-pub fn adopt(state: &mut State, name: &str, host: Option<&str>, key: &str, now_ms: u64) -> Result<(), Rejected> {
+pub fn adopt(state: &mut State, name: &str, host: Option<&str>, by: &str, now_ms: u64) -> Result<(), Rejected> {
     let recorded = state.volumes.get(name).cloned();
     if recorded.is_none() && reports(state, name).next().is_none() {
         return Err(Rejected::UnknownVolume);
@@ -50,7 +50,7 @@ pub fn adopt(state: &mut State, name: &str, host: Option<&str>, key: &str, now_m
     // It stays external until a stack declares it.
     let unowned = || Volume { name: name.to_owned(), driver: LOCAL.into(), is_external: true, ..Volume::default() };
     state.volumes.entry(name.to_owned()).or_insert_with(|| Arc::new(unowned()));
-    identity::assign(state, name, node.id, &format!("adopted by key {key}"), now_ms);
+    identity::assign(state, name, node.id, &format!("adopted by {by}"), now_ms);
     Ok(())
 }
 

@@ -26,7 +26,8 @@ const STAGING: &str = "restore.staging";
 const READY: &str = "restore.ready";
 const INSTALLING: &str = "restore.installing";
 const PREVIOUS: &str = "previous";
-const SERVER_FILES: [&str; 10] = [
+const SERVER_FILES: [&str; 11] = [
+    super::AUDIT_FILE,
     remuda_cluster::DIR,
     STORE_FILE,
     KEY_FILE,

@@ -37,7 +37,7 @@ async fn serve(dir: &Path, listen: SocketAddr, cluster: Options) -> Server {
     start(ServerOptions { listen, cluster, ..ServerOptions::new(dir.to_owned(), *address.ip()) }).await.unwrap()
 }
 
-async fn new_server(cluster: Options) -> Fleet {
+pub async fn new_server(cluster: Options) -> Fleet {
     let dir = tempfile::tempdir().unwrap();
     let server = serve(dir.path(), (own_ip(), 0).into(), cluster).await;
     Fleet { api: Api::new(&server), server: Some(server), dir }
@@ -48,7 +48,7 @@ fn on(etcd: &LocalEtcd) -> Options {
 }
 
 /// A leader and a follower.
-async fn pair(etcd: &LocalEtcd) -> (Fleet, Fleet) {
+pub async fn pair(etcd: &LocalEtcd) -> (Fleet, Fleet) {
     let leader = new_server(on(etcd)).await;
     let created = post(&leader.api, "/v1/tokens", json!({"server": true})).await;
     let token = Some(Token::parse(created["token"].as_str().unwrap()).unwrap());

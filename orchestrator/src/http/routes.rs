@@ -1,0 +1,169 @@
+//! Every route of the API with its name in the audit log and its permission.
+//!
+//! Keys that are limited to stacks can use a route with [`Scope::Open`]. Its handler must therefore filter or check what
+//! belongs to a stack.
+
+use remuda_access::Permission::{Admin, Deploy, HostAccess, Identity, Manage, Own, Public, Read};
+
+use super::access::{audit, hooks, quotas};
+use super::admin::{
+    addresses, backup, encryption, environment, environments, hosts, keys, metrics, resync, rotation, servers, system,
+};
+use super::data::{blob_update, configs, images, networks, policy, registries, secrets, volumes};
+use super::inspect::{doctor, events, exec, forward, logs, see};
+use super::request::guard::Scope;
+use super::route::{Route, any, delete, get, patch, post, put};
+use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
+use super::{docker, ingress, login, openapi};
+
+pub(super) fn all() -> impl Iterator<Item = Route> {
+    let groups = [server(), access_control(), login::routes(), workloads(), data(), infrastructure(), observation()];
+    groups.into_iter().flatten()
+}
+
+fn server() -> Vec<Route> {
+    vec![
+        get("/openapi.json", "openapi.read", Public, openapi::serve),
+        get("/healthz", "health.read", Public, system::healthz),
+        get("/readyz", "health.read", Public, system::readyz),
+        get("/metrics", "metrics.read", Public, metrics::read),
+        get("/v1/version", "version.read", Identity, system::version),
+        get("/v1/ca", "ca.read", Identity, rotation::show),
+        post("/v1/ca/rotate", "ca.rotate", HostAccess, rotation::rotate),
+        get("/v1/environments", "environment.list", Identity, environments::list),
+        post("/v1/environments", "environment.create", Admin, environments::create),
+        delete("/v1/environments/{name}", "environment.remove", Admin, environments::remove),
+        get("/v1/environment", "environment.read", Read, environment::show).scope(Scope::Open),
+        patch("/v1/environment", "environment.change", Manage, environment::change),
+        get("/v1/servers", "server.list", Read, servers::list),
+        delete("/v1/servers/{name}", "server.remove", Admin, servers::remove),
+        get("/v1/backup", "backup.create", Admin, backup::download).audited(),
+        get("/v1/resync", "resync.read", Read, resync::show),
+        post("/v1/resync", "resync.control", Manage, resync::order),
+        get("/v1/encryption", "encryption.read", Read, encryption::show),
+        post("/v1/encryption/rotate", "encryption.rotate", Manage, encryption::rotate),
+        any("/v1/docker/{*path}", "docker.request", Read, docker::serve).scope(Scope::Open),
+    ]
+}
+
+fn access_control() -> Vec<Route> {
+    vec![
+        get("/v1/keys", "key.list", Manage, keys::list),
+        post("/v1/keys", "key.create", Own, keys::create),
+        delete("/v1/keys/{name}", "key.revoke", Own, keys::revoke),
+        get("/v1/audit", "audit.read", Own, audit::list),
+        get("/v1/audit/retention", "audit.read", Own, audit::retention),
+        put("/v1/audit/retention", "audit.configure", Admin, audit::set_retention),
+        get("/v1/quotas", "quota.list", Read, quotas::list).scope(Scope::Open),
+        put("/v1/quotas", "quota.set", Admin, quotas::set_environment),
+        put("/v1/quotas/{stack}", "quota.set", Own, quotas::set_stack),
+        get("/v1/hooks", "hook.list", Read, hooks::list).scope(Scope::Open),
+        post("/v1/hooks", "hook.create", Deploy, hooks::create).scope(Scope::Open),
+        delete("/v1/hooks/{name}", "hook.remove", Deploy, hooks::remove).scope(Scope::Open),
+        post("/hooks/{secret}", "hook.trigger", Public, hooks::trigger),
+    ]
+}
+
+fn workloads() -> Vec<Route> {
+    vec![
+        get("/v1/stacks", "stack.list", Read, stacks::list).scope(Scope::Open),
+        get("/v1/stacks/{stack}", "stack.read", Read, stacks::show),
+        put("/v1/stacks/{stack}", "stack.apply", Deploy, stacks::apply),
+        delete("/v1/stacks/{stack}", "stack.remove", Deploy, stacks::remove),
+        get("/v1/stacks/{stack}/spec", "stack.read", Read, stacks::spec),
+        get("/v1/stacks/{stack}/logs", "stack.logs", Read, logs::stack),
+        get("/v1/services", "service.list", Read, services::list).scope(Scope::Open),
+        get("/v1/services/{stack}/{service}", "service.read", Read, services::show),
+        delete("/v1/services/{stack}/{service}", "service.remove", Deploy, services::remove),
+        get("/v1/services/{stack}/{service}/spec", "service.read", Read, services::spec),
+        get("/v1/services/{stack}/{service}/logs", "service.logs", Read, logs::service),
+        get("/v1/services/{stack}/{service}/history", "service.read", Read, services::history),
+        get("/v1/services/{stack}/{service}/why", "service.read", Read, placement::service),
+        post("/v1/services/{stack}/{service}/start", "service.start", Deploy, services::start),
+        post("/v1/services/{stack}/{service}/stop", "service.stop", Deploy, services::stop),
+        post("/v1/services/{stack}/{service}/restart", "service.restart", Deploy, services::restart),
+        get("/v1/services/{stack}/{service}/revisions", "service.read", Read, rollout::revisions),
+        post("/v1/services/{stack}/{service}/rollout", "service.rollout", Deploy, rollout::order),
+        post("/v1/scale", "service.scale", Deploy, services::scale).scope(Scope::Open),
+        post("/v1/rebalance", "container.rebalance", Manage, rebalance::rebalance),
+        get("/v1/containers", "container.list", Read, containers::list).scope(Scope::Open),
+        get("/v1/containers/{name}", "container.read", Read, containers::show),
+        post("/v1/containers/{name}/restart", "container.restart", Deploy, containers::restart),
+        get("/v1/containers/{name}/why", "container.read", Read, placement::container),
+        get("/v1/containers/{name}/logs", "container.logs", Read, logs::container),
+        get("/v1/containers/{name}/exec", "container.exec", Deploy, exec::open).audited(),
+        get("/v1/containers/{name}/forward", "container.forward", Deploy, forward::open).audited(),
+        get("/v1/containers/{name}/dns", "container.dns", Read, containers::dns),
+    ]
+}
+
+fn data() -> Vec<Route> {
+    vec![
+        get("/v1/volumes", "volume.list", Read, volumes::list).scope(Scope::Open),
+        post("/v1/volumes", "volume.create", Deploy, volumes::create),
+        get("/v1/volumes/{name}", "volume.read", Read, volumes::show),
+        delete("/v1/volumes/{name}", "volume.remove", Deploy, volumes::remove),
+        post("/v1/volumes/{name}/adopt", "volume.adopt", Manage, volumes::adopt),
+        get("/v1/networks", "network.list", Read, networks::list).scope(Scope::Open),
+        post("/v1/networks", "network.create", Deploy, networks::create),
+        get("/v1/networks/{name}", "network.read", Read, networks::show),
+        delete("/v1/networks/{name}", "network.remove", Deploy, networks::remove),
+        get("/v1/registries", "registry.list", Read, registries::list),
+        get("/v1/registries/{address}", "registry.read", Read, registries::show),
+        put("/v1/registries/{address}", "registry.login", Manage, registries::login),
+        delete("/v1/registries/{address}", "registry.logout", Manage, registries::logout),
+        get("/v1/images", "image.list", Read, images::list).scope(Scope::Open),
+        put("/v1/images/{name}", "image.push", Deploy, images::push).scope(Scope::Open),
+        delete("/v1/images/{name}", "image.remove", Deploy, images::remove),
+        put("/v1/image-blobs/{digest}", "image.upload", Deploy, images::upload).scope(Scope::Open),
+        get("/v1/secrets", "secret.list", Read, secrets::list),
+        post("/v1/secrets", "secret.create", Deploy, secrets::create),
+        get("/v1/secrets/{name}", "secret.read", Read, secrets::show),
+        patch("/v1/secrets/{name}", "secret.change", Deploy, blob_update::secret),
+        delete("/v1/secrets/{name}", "secret.remove", Deploy, secrets::remove),
+        get("/v1/configs", "config.list", Read, configs::list),
+        post("/v1/configs", "config.create", Deploy, configs::create),
+        get("/v1/configs/{name}", "config.read", Read, configs::show),
+        patch("/v1/configs/{name}", "config.change", Deploy, blob_update::config),
+        delete("/v1/configs/{name}", "config.remove", Deploy, configs::remove),
+    ]
+}
+
+fn infrastructure() -> Vec<Route> {
+    vec![
+        get("/v1/hosts", "host.list", Read, hosts::list).scope(Scope::Open),
+        get("/v1/hosts/{name}", "host.read", Read, hosts::show),
+        patch("/v1/hosts/{name}", "host.change", Manage, hosts::change),
+        delete("/v1/hosts/{name}", "host.remove", Manage, hosts::remove),
+        get("/v1/hosts/{name}/drain-plan", "host.read", Read, hosts::drain_plan),
+        post("/v1/hosts/{name}/promote", "host.promote", Admin, servers::promote),
+        delete("/v1/path-mtu", "host.reset-mtu", Manage, hosts::reset_path_mtu),
+        post("/v1/tokens", "token.create", HostAccess, system::create_token),
+        get("/v1/policy", "policy.read", Read, policy::show),
+        put("/v1/policy", "policy.set", Manage, policy::set),
+        get("/v1/ingress", "ingress.read", Read, ingress::show),
+        put("/v1/ingress", "ingress.enable", HostAccess, ingress::enable),
+        delete("/v1/ingress", "ingress.disable", HostAccess, ingress::disable),
+        get("/v1/ingress/trace", "ingress.read", Read, ingress::trace),
+        get("/v1/certificates", "certificate.list", Read, ingress::list_certificates),
+        put("/v1/certificates/{name}", "certificate.store", Manage, ingress::store_certificate),
+        delete("/v1/certificates/{name}", "certificate.remove", Manage, ingress::remove_certificate),
+        get("/v1/addresses", "address.list", Read, addresses::list),
+        post("/v1/addresses", "address.add", Manage, addresses::add),
+        delete("/v1/addresses/{address}", "address.remove", Manage, addresses::remove),
+    ]
+}
+
+fn observation() -> Vec<Route> {
+    vec![
+        get("/v1/events", "event.list", Read, events::list).scope(Scope::Open),
+        get("/v1/watch", "event.watch", Read, events::watch).scope(Scope::Open),
+        get("/v1/doctor", "host.check", Read, doctor::check),
+        get("/v1/connections", "traffic.read", Read, policy::connections),
+        get("/v1/trace", "traffic.trace", Read, see::trace),
+        get("/v1/flows", "traffic.read", Read, see::flows),
+        get("/v1/drops", "traffic.read", Read, see::drops),
+        get("/v1/traffic", "traffic.read", Read, see::traffic).scope(Scope::StackInQuery),
+        get("/v1/names", "traffic.read", Read, see::names),
+    ]
+}

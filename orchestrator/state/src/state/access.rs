@@ -1,0 +1,107 @@
+//! The access control records of one environment.
+//!
+//! Each kind has a table of its own in the store. A release that predates a table ignores it, so that release rejects a
+//! limited key instead of accepting it without its limits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use remuda_api::access::{AuditRetention, HookAction, MemberKind, QuotaLimits, Role};
+use serde::{Deserialize, Serialize};
+
+use super::State;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Access {
+    /// By hex SHA-256 of the key.
+    pub keys: BTreeMap<String, Arc<LimitedKey>>,
+    /// By [`Member::id`].
+    pub members: BTreeMap<String, Arc<Member>>,
+    /// By hex SHA-256 of the secret.
+    pub hooks: BTreeMap<String, Arc<Hook>>,
+    /// By stack name, or [`ENVIRONMENT_QUOTA`].
+    pub quotas: BTreeMap<String, Arc<QuotaLimits>>,
+    /// Used only in the default environment.
+    pub audit_retention: AuditRetention,
+}
+
+/// The key of the environment's own quota. No stack can have this name.
+pub const ENVIRONMENT_QUOTA: &str = "*";
+
+/// What an identity may do in one environment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    pub role: Role,
+    /// Whether it may add hosts, and deploy what gives access to a host.
+    pub host_access: bool,
+    /// If set, it can see and change only these stacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stacks: Option<BTreeSet<String>>,
+}
+
+impl Grant {
+    /// Host access would defeat a limit to stacks, so a grant never has both.
+    pub fn new(role: Role, stacks: Option<BTreeSet<String>>) -> Grant {
+        Grant { role, host_access: role >= Role::Member && stacks.is_none(), stacks }
+    }
+}
+
+/// An API key with a role, an expiry time or a limit to stacks.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LimitedKey {
+    pub name: String,
+    pub created_ms: u64,
+    pub grant: Grant,
+    /// Whether it is a server administrator until it expires.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_admin: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
+    /// The ID of the service whose identity this is. The server manages such keys, and `name` is `stack/service`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Member {
+    pub kind: MemberKind,
+    pub name: String,
+    pub role: Role,
+    pub created_ms: u64,
+}
+
+impl Member {
+    /// `user:NAME` or `group:NAME`.
+    pub fn id(kind: MemberKind, name: &str) -> String {
+        format!("{}:{name}", kind.name())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Hook {
+    pub name: String,
+    /// A later service with the same name has another ID, and does not inherit the hook.
+    pub service_id: u32,
+    pub action: HookAction,
+    pub created_ms: u64,
+    pub author: String,
+    /// Whether its author had host access. Otherwise it cannot redeploy a service that has.
+    pub host_access: bool,
+}
+
+/// Who requested a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Author {
+    /// `kind:name`.
+    pub actor: String,
+    pub host_access: bool,
+}
+
+impl State {
+    pub fn remove_orphaned_hooks(&mut self) {
+        let has_service = |hook: &Arc<Hook>| self.services.contains_key(&hook.service_id);
+        if !self.access.hooks.values().all(has_service) {
+            Arc::make_mut(&mut self.access).hooks.retain(|_, hook| has_service(hook));
+        }
+    }
+}

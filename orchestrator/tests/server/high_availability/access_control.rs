@@ -1,0 +1,51 @@
+//! Access control with several servers.
+
+use remuda_cluster::etcd::{Etcd, Settings};
+use remuda_orchestrator::replicated;
+use serde_json::json;
+
+use super::etcd::LocalEtcd;
+use super::servers::{eventually, pair};
+use crate::access_control::{app, entries, hook, key, trigger};
+use crate::common::{Api, Fleet};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwarded_requests_are_audited_with_the_clients_address_and_the_next_leader_has_the_log() {
+    let Some(etcd) = LocalEtcd::start() else { return };
+    let (mut leader, follower) = pair(&etcd).await;
+    let ca = reqwest::Certificate::from_pem(follower.ca().as_bytes()).unwrap();
+    let client = reqwest::Client::builder().tls_certs_only([ca]).local_address(Some([127, 0, 0, 77].into()));
+    let api = Api { client: client.build().unwrap(), ..follower.api.clone() };
+    let ci = key(&api, json!({"name": "ci", "stacks": ["shop"]})).await;
+    ci.up("shop", json!({"web": app(1)})).await;
+    assert_eq!(ci.put_stack("other", json!({"web": app(1)})).await.0, 403);
+    assert_eq!(api.client.get(format!("{}/v1/hosts", api.base)).send().await.unwrap().status(), 401);
+    eventually("the follower's own denial", async || !entries(&api, "action=host.list").await.is_empty()).await;
+    let path = hook(&ci, "two", json!({"type": "scale", "replicas": 2})).await;
+    leader.server.take().unwrap().stop().await;
+
+    assert_eq!(ci.put_stack("other", json!({"web": app(1)})).await.0, 403);
+    assert_eq!(trigger(&api, &path, json!({})).await.0, 200);
+    let all = entries(&api, "").await;
+    let own = all.iter().filter(|entry| entry.source == "127.0.0.77").map(|entry| entry.action.as_str());
+    let expected =
+        ["key.create", "stack.apply", "stack.apply", "host.list", "hook.create", "stack.apply", "hook.trigger"];
+    assert_eq!(own.collect::<Vec<_>>(), expected, "{all:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_moves_to_etcd_with_the_state() {
+    let Some(etcd) = LocalEtcd::start() else { return };
+    let fleet = Fleet::start().await;
+    key(&fleet.api, json!({"name": "before", "role": "read-only"})).await;
+    let client = Etcd::connect(Settings { endpoints: vec![etcd.url.clone()], tls: None }).await.unwrap();
+    replicated::migrate(&fleet.server().environments, client).await.unwrap();
+    assert!(!fleet.dir.path().join("audit.redb").exists());
+    let created = fleet.api.send("POST", "/v1/tokens", Some(json!({"server": true}))).await.1;
+    let token = Some(remuda_cluster::member::token::Token::parse(created["token"].as_str().unwrap()).unwrap());
+    let join = Some(remuda_cluster::member::options::Join { address: fleet.address().to_string(), token });
+    let options = remuda_cluster::member::Options { join, etcd_urls: vec![etcd.url.clone()], ..Default::default() };
+    let follower = super::servers::new_server(options).await;
+    let replica = follower.server().current().audit.entries().await.unwrap();
+    assert_eq!(replica.iter().map(|entry| entry.action.as_str()).collect::<Vec<_>>(), ["key.create", "token.create"]);
+}
