@@ -1,0 +1,111 @@
+//! The two things that the agent writes: events, and the WireGuard key of its node.
+
+use std::time::{Duration, SystemTime};
+
+use http::Method;
+use kube::Client;
+use remuda_sys::problems::Problems;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, watch};
+
+use super::{Backoff, cause};
+use crate::objects::{KEY_ANNOTATION, split};
+use crate::translate::{Warning, digest};
+
+const KEY_PROBLEM: &str = "Kubernetes WireGuard key";
+/// Every node reports the same warnings, so each sends only a few per second.
+const EVENT_INTERVAL: Duration = Duration::from_millis(200);
+/// The attempts for one event. The warning is also in the log.
+const EVENT_ATTEMPTS: usize = 8;
+/// With its suffix, the name of an event must fit into 253 bytes.
+const NAME_PREFIX_MAX: usize = 200;
+/// The time for a written key to come back through the watch.
+const KEY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Creates an event for each warning, until the sender is dropped.
+pub(crate) async fn report(client: Client, node_name: String, mut warnings: mpsc::Receiver<Warning>) {
+    while let Some(warning) = warnings.recv().await {
+        let (path, event) = event(&warning, &node_name, SystemTime::now());
+        let mut backoff = Backoff::default();
+        for attempt in 1..=EVENT_ATTEMPTS {
+            let Err(error) = send(&client, Method::POST, &path, &event).await else { break };
+            let code = if let kube::Error::Api(status) = &error { status.code } else { 0 };
+            // The event exists, usually because another node was first.
+            if code == 409 {
+                break;
+            }
+            if attempt == EVENT_ATTEMPTS || ((400..500).contains(&code) && code != 429) {
+                tracing::warn!("cannot create an event for {} {}: {}", warning.kind.name(), warning.key, cause(&error));
+                break;
+            }
+            backoff.wait().await;
+        }
+        tokio::time::sleep(EVENT_INTERVAL).await;
+    }
+}
+
+/// Returns the path and the body. The name follows from the warning, so all nodes together create one event.
+fn event(warning: &Warning, node_name: &str, now: SystemTime) -> (String, Value) {
+    let (object_namespace, name) = split(&warning.key);
+    let namespace = if object_namespace.is_empty() { "default" } else { object_namespace };
+    let prefix = name.get(..NAME_PREFIX_MAX).unwrap_or(name).trim_end_matches(['.', '-']);
+    let (group, now) = (warning.kind.group(), humantime::format_rfc3339_seconds(now).to_string());
+    let event = json!({
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": { "name": format!("{prefix}.{:016x}", digest(warning)), "namespace": namespace },
+        "involvedObject": {
+            "apiVersion": if group.is_empty() { "v1".into() } else { format!("{group}/v1") },
+            "kind": warning.kind.name(),
+            "namespace": object_namespace,
+            "name": name,
+            "uid": warning.uid,
+        },
+        "type": "Warning",
+        "reason": format!("{:?}", warning.reason),
+        "message": warning.message,
+        "source": { "component": "remuda-agent", "host": node_name },
+        "count": 1,
+        "firstTimestamp": now,
+        "lastTimestamp": now,
+    });
+    (format!("/api/v1/namespaces/{namespace}/events"), event)
+}
+
+/// Writes the key to the node's annotation for as long as `missing` holds one.
+pub(crate) async fn publish_key(
+    client: Client,
+    node_name: String,
+    mut missing: watch::Receiver<Option<String>>,
+    problems: Problems,
+) {
+    // The status subresource can change annotations, but not the node's spec.
+    let path = format!("/api/v1/nodes/{node_name}/status");
+    let mut backoff = Backoff::default();
+    loop {
+        let key = missing.borrow_and_update().clone();
+        let Some(key) = key else {
+            problems.clear(KEY_PROBLEM);
+            if missing.changed().await.is_err() {
+                return;
+            }
+            continue;
+        };
+        let patch = json!({ "metadata": { "annotations": { KEY_ANNOTATION: key } } });
+        match send(&client, Method::PATCH, &path, &patch).await {
+            Ok(()) => tokio::time::sleep(KEY_INTERVAL).await,
+            Err(error) => {
+                let what = format!("cannot publish it, so other nodes cannot reach this one: {}", cause(&error));
+                problems.set(KEY_PROBLEM, what);
+                backoff.wait().await;
+            }
+        }
+    }
+}
+
+async fn send(client: &Client, method: Method, path: &str, body: &Value) -> kube::Result<()> {
+    let content_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+    let request = http::Request::builder().method(method).uri(path).header(http::header::CONTENT_TYPE, content_type);
+    let request = request.body(body.to_string().into_bytes()).map_err(kube::Error::HttpError)?;
+    client.request_text(request).await.map(drop)
+}

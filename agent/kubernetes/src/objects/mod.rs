@@ -1,0 +1,191 @@
+//! The parts of Kubernetes objects that affect the network.
+//!
+//! Every node holds every object, so these types leave out all other fields. A change to such a field, as in a
+//! heartbeat, yields an equal value and causes no work.
+
+mod labels;
+mod node;
+mod pod;
+mod policy;
+mod service;
+
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use serde::{Deserialize, Deserializer};
+
+pub(crate) use labels::{Labels, Selector};
+pub(crate) use node::{Namespace, Node};
+pub(crate) use pod::{Pod, Readiness};
+pub(crate) use policy::{IpBlock, NetworkPolicy, Peer, Port, PortOrName, Rule};
+pub(crate) use service::{Service, ServicePort, Slice, SliceEndpoint};
+
+/// The annotation in which a node publishes its WireGuard public key, in hex.
+pub(crate) const KEY_ANNOTATION: &str = "remuda.io/wireguard-key";
+
+/// `NAMESPACE/NAME`, or only the name of an object without a namespace.
+pub type Key = Arc<str>;
+
+/// Returns the namespace, which can be empty, and the name.
+pub(crate) fn split(key: &str) -> (&str, &str) {
+    key.split_once('/').unwrap_or(("", key))
+}
+
+/// The kinds that are watched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    Node,
+    Namespace,
+    Pod,
+    Service,
+    EndpointSlice,
+    NetworkPolicy,
+}
+
+impl Kind {
+    pub const ALL: [Kind; 6] =
+        [Kind::Node, Kind::Namespace, Kind::Pod, Kind::Service, Kind::EndpointSlice, Kind::NetworkPolicy];
+
+    pub fn name(self) -> &'static str {
+        self.names().0
+    }
+
+    pub fn plural(self) -> &'static str {
+        self.names().1
+    }
+
+    /// The API group, which is empty for the core group. The version is always `v1`.
+    pub fn group(self) -> &'static str {
+        self.names().2
+    }
+
+    fn names(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Kind::Node => ("Node", "nodes", ""),
+            Kind::Namespace => ("Namespace", "namespaces", ""),
+            Kind::Pod => ("Pod", "pods", ""),
+            Kind::Service => ("Service", "services", ""),
+            Kind::EndpointSlice => ("EndpointSlice", "endpointslices", "discovery.k8s.io"),
+            Kind::NetworkPolicy => ("NetworkPolicy", "networkpolicies", "networking.k8s.io"),
+        }
+    }
+}
+
+/// A parsed object.
+#[derive(Debug)]
+pub struct Object {
+    pub(crate) key: Key,
+    pub(crate) body: Body,
+}
+
+#[derive(Debug)]
+pub(crate) enum Body {
+    Node(Box<Node>),
+    Namespace(Box<Namespace>),
+    Pod(Box<Pod>),
+    Service(Box<Service>),
+    Slice(Box<Slice>),
+    Policy(Box<NetworkPolicy>),
+}
+
+impl Object {
+    /// Parses the JSON form of an object.
+    pub fn parse(kind: Kind, json: &str) -> serde_json::Result<Object> {
+        match kind {
+            Kind::Node => node::parse(json),
+            Kind::Namespace => node::parse_namespace(json),
+            Kind::Pod => pod::parse(json),
+            Kind::Service => service::parse(json),
+            Kind::EndpointSlice => service::parse_slice(json),
+            Kind::NetworkPolicy => policy::parse(json),
+        }
+    }
+
+    pub fn key(&self) -> &Key {
+        &self.key
+    }
+
+    pub fn kind(&self) -> Kind {
+        match self.body {
+            Body::Node(_) => Kind::Node,
+            Body::Namespace(_) => Kind::Namespace,
+            Body::Pod(_) => Kind::Pod,
+            Body::Service(_) => Kind::Service,
+            Body::Slice(_) => Kind::EndpointSlice,
+            Body::Policy(_) => Kind::NetworkPolicy,
+        }
+    }
+}
+
+/// A transport protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum Protocol {
+    #[default]
+    Tcp,
+    Udp,
+    Sctp,
+    #[serde(other)]
+    Unknown,
+}
+
+impl Protocol {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Protocol::Tcp => "tcp",
+            Protocol::Udp => "udp",
+            Protocol::Sctp => "sctp",
+            Protocol::Unknown => "unknown",
+        }
+    }
+
+    /// Whether the dataplane can read and translate its ports.
+    pub(crate) fn is_supported(self) -> bool {
+        matches!(self, Protocol::Tcp | Protocol::Udp)
+    }
+}
+
+/// Unix time in seconds. 0 if the field is missing or invalid.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Timestamp(i64);
+
+impl<'de> Deserialize<'de> for Timestamp {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let time = Option::<String>::deserialize(deserializer)?.and_then(|text| humantime::parse_rfc3339(&text).ok());
+        let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok(Timestamp(since.map_or(0, |since| since.as_secs() as i64)))
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    name: String,
+    namespace: String,
+    uid: Box<str>,
+    creation_timestamp: Timestamp,
+    deletion_timestamp: Timestamp,
+    labels: Labels,
+    annotations: Annotations,
+}
+
+impl Metadata {
+    fn key(&self) -> Key {
+        key(&self.namespace, &self.name)
+    }
+}
+
+pub(crate) fn key(namespace: &str, name: &str) -> Key {
+    if namespace.is_empty() { name.into() } else { format!("{namespace}/{name}").into() }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Annotations {
+    #[serde(rename = "remuda.io/wireguard-key")]
+    wireguard_key: String,
+    #[serde(rename = "remuda.io/table-slots")]
+    table_slots: Option<Box<str>>,
+    #[serde(rename = "service.beta.kubernetes.io/load-balancer-source-ranges")]
+    source_ranges: String,
+}

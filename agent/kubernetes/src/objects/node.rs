@@ -1,0 +1,85 @@
+//! Nodes and Namespaces.
+
+use std::net::Ipv4Addr;
+
+use serde::Deserialize;
+
+use super::{Body, Labels, Metadata, Object};
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Node {
+    pub(crate) uid: Box<str>,
+    pub(crate) created_s: i64,
+    pub(crate) zone: String,
+    /// Of both families. Empty until the controller manager has allocated them.
+    pub(crate) pod_cidrs: Vec<String>,
+    /// The internal IPv4 addresses, then the external ones.
+    pub(crate) addresses: Vec<Ipv4Addr>,
+    pub(crate) wireguard_key: String,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Namespace {
+    pub(crate) uid: Box<str>,
+    pub(crate) labels: Labels,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Document {
+    metadata: Metadata,
+    spec: Spec,
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Spec {
+    #[serde(rename = "podCIDR")]
+    pod_cidr: Option<String>,
+    #[serde(rename = "podCIDRs")]
+    pod_cidrs: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    addresses: Vec<Address>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Address {
+    r#type: String,
+    address: String,
+}
+
+pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
+    let Document { metadata, spec, status } = serde_json::from_str(json)?;
+    let mut addresses = Vec::new();
+    for kind in ["InternalIP", "ExternalIP"] {
+        let of_kind = status.addresses.iter().filter(|one| one.r#type == kind);
+        for ip in of_kind.filter_map(|one| one.address.parse::<Ipv4Addr>().ok()) {
+            if !ip.is_unspecified() && !addresses.contains(&ip) {
+                addresses.push(ip);
+            }
+        }
+    }
+    let key = metadata.key();
+    let node = Node {
+        uid: metadata.uid,
+        created_s: metadata.creation_timestamp.0,
+        zone: metadata.labels.get("topology.kubernetes.io/zone").unwrap_or_default().into(),
+        pod_cidrs: if spec.pod_cidrs.is_empty() { spec.pod_cidr.into_iter().collect() } else { spec.pod_cidrs },
+        addresses,
+        wireguard_key: metadata.annotations.wireguard_key,
+    };
+    Ok(Object { key, body: Body::Node(Box::new(node)) })
+}
+
+pub(super) fn parse_namespace(json: &str) -> serde_json::Result<Object> {
+    // A Namespace has none of the other fields, so the same parser serves.
+    let Document { metadata, .. } = serde_json::from_str(json)?;
+    let key = metadata.key();
+    Ok(Object { key, body: Body::Namespace(Box::new(Namespace { uid: metadata.uid, labels: metadata.labels })) })
+}

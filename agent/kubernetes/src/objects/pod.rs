@@ -1,0 +1,115 @@
+//! Pods.
+
+use std::net::Ipv4Addr;
+
+use serde::Deserialize;
+
+use super::{Body, Labels, Metadata, Object, Protocol, Timestamp};
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Pod {
+    pub(crate) uid: Box<str>,
+    pub(crate) created_s: i64,
+    pub(crate) is_deleting: bool,
+    pub(crate) labels: Labels,
+    pub(crate) node: Box<str>,
+    /// It has a network namespace of its own and has not finished.
+    pub(crate) needs_address: bool,
+    pub(crate) ip: Option<Ipv4Addr>,
+    /// The container ports that have a name.
+    pub(crate) ports: Box<[ContainerPort]>,
+    pub(crate) readiness: Readiness,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Readiness {
+    /// It has not been ready yet.
+    Starting,
+    /// It has been ready without interruption since this Unix time in seconds.
+    Since(i64),
+    /// It is not ready, but may have been.
+    Lost,
+}
+
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ContainerPort {
+    pub(crate) name: Box<str>,
+    pub(crate) protocol: Protocol,
+    pub(crate) container_port: u16,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Document {
+    metadata: Metadata,
+    spec: Spec,
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    node_name: Box<str>,
+    host_network: bool,
+    containers: Vec<Container>,
+    init_containers: Vec<Container>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Container {
+    ports: Vec<ContainerPort>,
+    restart_policy: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    phase: String,
+    #[serde(rename = "podIP")]
+    pod_ip: String,
+    #[serde(rename = "podIPs")]
+    pod_ips: Vec<PodIp>,
+    start_time: Timestamp,
+    conditions: Vec<Condition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PodIp {
+    ip: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Condition {
+    r#type: String,
+    status: String,
+    last_transition_time: Timestamp,
+}
+
+pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
+    let Document { metadata, spec, status } = serde_json::from_str(json)?;
+    let readiness = match status.conditions.iter().find(|condition| condition.r#type == "Ready") {
+        Some(ready) if ready.status == "True" => Readiness::Since(ready.last_transition_time.0),
+        // The kubelet sets the start time together with the first value of the condition.
+        Some(ready) if ready.last_transition_time.0 > status.start_time.0 => Readiness::Lost,
+        _ => Readiness::Starting,
+    };
+    let sidecars = spec.init_containers.into_iter().filter(|container| container.restart_policy == "Always");
+    let ports = spec.containers.into_iter().chain(sidecars).flat_map(|container| container.ports);
+    let key = metadata.key();
+    let pod = Pod {
+        uid: metadata.uid,
+        created_s: metadata.creation_timestamp.0,
+        is_deleting: metadata.deletion_timestamp.0 != 0,
+        labels: metadata.labels,
+        node: spec.node_name,
+        needs_address: !spec.host_network && !matches!(status.phase.as_str(), "Succeeded" | "Failed"),
+        ip: status.pod_ips.iter().map(|one| &one.ip).chain([&status.pod_ip]).find_map(|ip| ip.parse().ok()),
+        ports: ports.filter(|port| !port.name.is_empty()).collect(),
+        readiness,
+    };
+    Ok(Object { key, body: Body::Pod(Box::new(pod)) })
+}

@@ -1,0 +1,74 @@
+//! The settings of the source.
+
+use std::net::Ipv4Addr;
+
+use ipnetwork::Ipv4Network;
+
+const DEFAULT_CLUSTER_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 244, 0, 0), 16).unwrap();
+const DEFAULT_SERVICE_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 96, 0, 0), 12).unwrap();
+
+/// What the API server's objects do not say. Apart from the node's name, it must be the same on all nodes.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The name of this host's Node object.
+    pub node_name: String,
+    /// Replaces the URL of the kubeconfig file or the service account.
+    pub api_server: Option<String>,
+    /// The ranges that contain the pod CIDRs of all nodes. Empty means 10.244.0.0/16.
+    pub cluster_cidr: Vec<Ipv4Network>,
+    /// The range of the cluster IPs. `None` means 10.96.0.0/12.
+    pub service_cidr: Option<Ipv4Network>,
+    pub cluster_domain: String,
+    /// The DNS server that kubelets configure in pods.
+    pub cluster_dns: Ipv4Addr,
+    /// The MTU of pods, in bytes.
+    pub endpoint_mtu: u32,
+    pub tunnel_port: u16,
+    pub wireguard: bool,
+    /// The address on which the health checks of load balancers are answered.
+    pub health_address: Ipv4Addr,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Options {
+            node_name: String::new(),
+            api_server: None,
+            cluster_cidr: Vec::new(),
+            service_cidr: None,
+            cluster_domain: "cluster.local".into(),
+            cluster_dns: Ipv4Addr::new(10, 96, 0, 10),
+            endpoint_mtu: 1450,
+            tunnel_port: 4789,
+            wireguard: false,
+            health_address: Ipv4Addr::UNSPECIFIED,
+        }
+    }
+}
+
+impl Options {
+    pub(crate) fn pod_pools(&self) -> &[Ipv4Network] {
+        if self.cluster_cidr.is_empty() { &[DEFAULT_CLUSTER_CIDR] } else { &self.cluster_cidr }
+    }
+
+    pub(crate) fn service_pool(&self) -> Ipv4Network {
+        self.service_cidr.unwrap_or(DEFAULT_SERVICE_CIDR)
+    }
+
+    pub(crate) fn is_pod_address(&self, ip: Ipv4Addr) -> bool {
+        self.pod_pools().iter().any(|pool| pool.contains(ip))
+    }
+
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(!self.node_name.is_empty(), "the node name is empty; set it to the name of this host's Node");
+        let services = self.service_pool();
+        for pool in self.pod_pools().iter().chain([&services]) {
+            let (network, prefix) = (pool.network(), pool.prefix());
+            anyhow::ensure!(pool.ip() == network, "the range {pool} has host bits set; use {network}/{prefix}");
+        }
+        match self.pod_pools().iter().find(|pool| pool.overlaps(services)) {
+            Some(pool) => anyhow::bail!("the cluster CIDR {pool} overlaps the service CIDR {services}"),
+            None => Ok(()),
+        }
+    }
+}

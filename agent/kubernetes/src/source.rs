@@ -1,0 +1,105 @@
+//! The loop that feeds the watches to the translation and passes its results on.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use remuda_api::encryption::HostReport;
+use remuda_sys::problems::Problems;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::client;
+use crate::health::HealthServer;
+use crate::objects::Kind;
+use crate::options::Options;
+use crate::translate::{KEY_EPOCH, Translator, Update, Warning};
+
+const NODE_PROBLEM: &str = "Kubernetes node";
+/// The changes that can wait while an update is applied. They become one delta. If it is full, the watches pause.
+const CHANGES_MAX: usize = 1024;
+/// The events that can wait for the API server. Further warnings are only logged.
+const WARNINGS_MAX: usize = 1024;
+
+/// What the source needs from the rest of the agent.
+pub struct Host {
+    /// The ID, address and port of each backend that a previous agent left in the maps.
+    pub backends: Vec<(u32, Ipv4Addr, u16)>,
+    /// The source of this node's WireGuard public key.
+    pub encryption: watch::Receiver<Option<HostReport>>,
+    /// Whether the dataplane works. If not, health checks fail.
+    pub is_ready: Arc<dyn Fn() -> bool + Send + Sync>,
+    pub problems: Problems,
+}
+
+/// Follows the API server and sends a full assignment and then deltas, until the receiver of `updates` is dropped.
+///
+/// It fails if the options or credentials are invalid. An API server that cannot be reached is only a problem.
+pub async fn run(options: Options, host: Host, updates: mpsc::Sender<Update>) -> anyhow::Result<()> {
+    run_with(client::configure(options.api_server.as_deref()).await?, options, host, updates).await
+}
+
+/// The same as [`run`] with the given server and credentials.
+pub async fn run_with(
+    config: kube::Config,
+    options: Options,
+    host: Host,
+    updates: mpsc::Sender<Update>,
+) -> anyhow::Result<()> {
+    options.check()?;
+    let Host { backends, mut encryption, is_ready, problems } = host;
+    let client = client::connect(config)?;
+    let mut tasks = JoinSet::new();
+    let (send_change, mut changes) = mpsc::channel(CHANGES_MAX);
+    for kind in Kind::ALL {
+        tasks.spawn(client::follow(client.clone(), kind, send_change.clone(), problems.clone()));
+    }
+    let (send_warning, warnings) = mpsc::channel(WARNINGS_MAX);
+    tasks.spawn(client::report(client.clone(), options.node_name.clone(), warnings));
+    let (missing_key, key_to_publish) = watch::channel(None);
+    let has_wireguard = options.wireguard;
+    if has_wireguard {
+        tasks.spawn(client::publish_key(client, options.node_name.clone(), key_to_publish, problems.clone()));
+    }
+    let mut health = HealthServer::new(options.health_address, is_ready, problems.clone());
+    let mut translator = Translator::new(options, &backends);
+    drop(backends);
+    let mut batch = Vec::new();
+    loop {
+        tokio::select! {
+            _ = changes.recv_many(&mut batch, CHANGES_MAX) => {}
+            Ok(()) = encryption.changed(), if has_wireguard => {}
+            () = updates.closed() => return Ok(()),
+            Some(ended) = tasks.join_next() => anyhow::bail!("a task of the Kubernetes client has ended: {ended:?}"),
+        }
+        let Ok(permit) = updates.reserve().await else { return Ok(()) };
+        let arrived = std::iter::from_fn(|| changes.try_recv().ok()).take(CHANGES_MAX);
+        batch.drain(..).chain(arrived).for_each(|change| translator.apply(change));
+        let translation = translator.translate();
+        if let Some(update) = translation.update {
+            permit.send(update);
+        }
+        if let Some(checks) = translation.health_checks {
+            health.set(checks);
+        }
+        translation.warnings.into_iter().for_each(|warning| warn(warning, &send_warning));
+        match translator.problem() {
+            Some(problem) => problems.set(NODE_PROBLEM, problem),
+            None => problems.clear(NODE_PROBLEM),
+        }
+        if has_wireguard {
+            let key = unpublished_key(encryption.borrow().as_ref(), &translator);
+            missing_key.send_if_modified(|current| std::mem::replace(current, key) != *current);
+        }
+    }
+}
+
+fn warn(warning: Warning, events: &mpsc::Sender<Warning>) {
+    tracing::warn!("{} {}: {}", warning.kind.name(), warning.key, warning.message);
+    let _ = events.try_send(warning);
+}
+
+/// This node's public key, if its Node exists and has another one or none.
+fn unpublished_key(report: Option<&HostReport>, translator: &Translator) -> Option<String> {
+    let own = report?.keys.iter().find(|key| key.epoch == KEY_EPOCH)?;
+    (translator.published_key()? != own.key).then(|| own.key.clone())
+}

@@ -1,0 +1,49 @@
+//! Decides which object gets an address that several of them name.
+//!
+//! An assignment with a duplicate is invalid as a whole. Duplicates occur between external IPs, and briefly wherever an
+//! address is reused before the watch has delivered the deletion of its former owner.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use crate::objects::{Key, Protocol};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Address {
+    /// A cluster IP or the address of a pod.
+    Ip(Ipv4Addr),
+    /// A port on the addresses of the nodes.
+    NodePort(Protocol, u16),
+    External(Ipv4Addr, Protocol, u16),
+}
+
+/// An address and a rank. The lowest rank wins, and then the lowest key, so all nodes decide alike.
+pub(super) type Claim = (Address, i64);
+
+#[derive(Default)]
+pub(super) struct Claims(BTreeSet<(Claim, Key)>);
+
+impl Claims {
+    /// Replaces the claims of one object, and adds to `rivals` the objects for which the outcome may have changed.
+    pub(super) fn replace(&mut self, owner: &Key, old: &[Claim], new: &[Claim], rivals: &mut BTreeSet<Key>) {
+        if old == new {
+            return;
+        }
+        for claim in old {
+            self.0.remove(&(*claim, owner.clone()));
+        }
+        self.0.extend(new.iter().map(|claim| (*claim, owner.clone())));
+        for (address, _) in old.iter().chain(new) {
+            rivals.extend(self.claimants(*address).filter(|key| *key != owner).cloned());
+        }
+    }
+
+    pub(super) fn winner(&self, address: Address) -> Option<&Key> {
+        self.claimants(address).next()
+    }
+
+    fn claimants(&self, address: Address) -> impl Iterator<Item = &Key> {
+        let claims = self.0.range(((address, i64::MIN), Key::default())..);
+        claims.take_while(move |((claimed, _), _)| *claimed == address).map(|(_, key)| key)
+    }
+}

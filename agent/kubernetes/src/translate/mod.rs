@@ -1,0 +1,176 @@
+//! The pure translation of Kubernetes objects to an assignment and its deltas.
+//!
+//! A change marks the objects that depend on it, and only those are translated again.
+
+mod claims;
+mod ids;
+mod nodes;
+mod output;
+mod pods;
+mod policy;
+mod service;
+mod store;
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use remuda_agent_model::desired::WIRE_VERSION;
+use remuda_api::assignment::{Assignment, Delta, Environment, Fleet};
+use remuda_api::encryption::Plan;
+
+pub(crate) use self::ids::digest;
+pub(crate) use self::nodes::KEY_EPOCH;
+use self::nodes::{Nodes, Topology};
+use self::output::Output;
+pub use self::output::{HealthCheck, Reason, Translation, Update, Warning};
+use self::pods::Pods;
+use self::policy::Policies;
+use self::service::Services;
+pub use self::store::Change;
+use self::store::{Dirty, Store};
+use crate::objects::Kind;
+use crate::options::Options;
+
+/// The namespace whose UID identifies the cluster. It cannot be deleted.
+const SYSTEM_NAMESPACE: &str = "kube-system";
+
+/// The inputs of the translation of one object.
+#[derive(Clone, Copy)]
+struct Context<'a> {
+    options: &'a Options,
+    store: &'a Store,
+    topology: &'a Topology,
+}
+
+/// Holds the objects of a cluster and derives the assignment of one node from them.
+pub struct Translator {
+    options: Options,
+    store: Store,
+    dirty: Dirty,
+    nodes: Nodes,
+    pods: Pods,
+    services: Services,
+    policies: Policies,
+    generation: u64,
+    /// The node ID of the last full assignment. 0 before the first.
+    node_id: u32,
+}
+
+impl Translator {
+    /// `backends` has the ID, address and port of each backend that a previous agent left in the maps.
+    pub fn new(options: Options, backends: &[(u32, Ipv4Addr, u16)]) -> Translator {
+        Translator {
+            options,
+            store: Store::default(),
+            dirty: Dirty { has_nodes: true, ..Dirty::default() },
+            nodes: Nodes::default(),
+            pods: Pods::new(),
+            services: Services::new(backends.iter().map(|(id, ip, port)| (SocketAddrV4::new(*ip, *port), *id))),
+            policies: Policies::new(),
+            generation: 0,
+            node_id: 0,
+        }
+    }
+
+    pub fn apply(&mut self, change: Change) {
+        self.store.apply(change, &mut self.dirty);
+    }
+
+    /// Why this node's own object cannot be used. The assignment then keeps the nodes that it has.
+    pub fn problem(&self) -> Option<&str> {
+        self.nodes.problem.as_deref()
+    }
+
+    /// The WireGuard key in the annotation of this node's object.
+    pub(crate) fn published_key(&self) -> Option<&str> {
+        let node = self.store.nodes.get(self.options.node_name.as_str())?;
+        Some(&node.wireguard_key)
+    }
+
+    /// Translates the changes since the last call. There is no result until every kind has been listed completely.
+    pub fn translate(&mut self) -> Translation {
+        if self.store.unlisted().is_some() {
+            return Translation::default();
+        }
+        let mut output = Output::default();
+        let has_nodes = std::mem::take(&mut self.dirty.has_nodes);
+        let has_moved = has_nodes && self.nodes.read(&self.store, &self.options, &mut output);
+        if self.nodes.topology.own_id == 0 {
+            return Translation { warnings: output.warnings, ..Translation::default() };
+        }
+        output.is_full = self.node_id != self.nodes.topology.own_id;
+        self.node_id = self.nodes.topology.own_id;
+        if has_nodes {
+            self.nodes.send(&mut output);
+        }
+        let mut dirty = std::mem::take(&mut self.dirty);
+        if has_moved {
+            dirty.pods.append(&mut self.store.keys(Kind::Pod));
+            dirty.services.append(&mut self.store.keys(Kind::Service));
+            dirty.policies.append(&mut self.store.keys(Kind::NetworkPolicy));
+        }
+        let at = Context { options: &self.options, store: &self.store, topology: &self.nodes.topology };
+        let has_health_checks = self.services.update(dirty.services, &dirty.pods, at, &mut output);
+        for namespace in &dirty.namespaces {
+            dirty.pods.extend(self.store.pods_in(namespace).cloned());
+        }
+        self.policies.update_sets(&dirty.policies, at, &mut dirty.pods);
+        self.pods.update(dirty.pods, at, &mut self.policies, &mut output);
+        self.policies.update(dirty.policies, at, &mut output);
+        Translation {
+            health_checks: (has_health_checks || output.is_full).then(|| self.services.health_checks.clone()),
+            update: self.finish(Output::sorted(output.delta), output.is_full),
+            warnings: output.warnings,
+        }
+    }
+
+    fn finish(&mut self, delta: Delta, is_full: bool) -> Option<Update> {
+        if delta.is_empty() {
+            return None;
+        }
+        self.generation += 1;
+        if !is_full {
+            return Some(Update::Delta(Delta { from: self.generation - 1, to: self.generation, ..delta }));
+        }
+        Some(Update::Full(Assignment {
+            generation: self.generation,
+            node_id: self.node_id,
+            fleet: Some(fleet(&self.options)),
+            environment: Some(self.environment()),
+            nodes: delta.nodes,
+            services: delta.services,
+            endpoints: delta.endpoints,
+            rings: delta.rings,
+            identities: delta.identities,
+            policies: delta.policies,
+            ..Default::default()
+        }))
+    }
+
+    fn environment(&self) -> Environment {
+        let uid = self.store.namespaces.get(SYSTEM_NAMESPACE).map_or("", |namespace| &namespace.uid);
+        Environment {
+            id: 1,
+            name: "kubernetes".into(),
+            hash_seed: ids::shared_digest(uid),
+            endpoint_mode: "vip".into(),
+            ..Default::default()
+        }
+    }
+}
+
+fn fleet(options: &Options) -> Fleet {
+    // No server could tell when all nodes are ready to switch, so a node with WireGuard never sends clear text.
+    let plan = Plan { epochs: vec![KEY_EPOCH], send_epoch: KEY_EPOCH, is_required: true };
+    Fleet {
+        overlay_pools: options.pod_pools().iter().map(ToString::to_string).collect(),
+        vip_pools: vec![options.service_pool().to_string()],
+        dns_ip: options.cluster_dns.to_string(),
+        tunnel_port: options.tunnel_port.into(),
+        endpoint_mtu: options.endpoint_mtu,
+        wire_version: WIRE_VERSION,
+        encryption: options.wireguard.then_some(plan),
+        is_serverless: true,
+        cluster_domain: options.cluster_domain.clone(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,240 @@
+//! Builds the records of one Service.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use remuda_api::assignment::{self, Endpoint};
+use remuda_ring::SIZES;
+
+use super::backends::{Backend, Group, candidates};
+use super::frontends::{Frontends, Outside, source_ranges};
+use super::names::cluster_names;
+use super::table::Member;
+use crate::objects::{Key, Readiness, Service, ServicePort, Slice, split};
+use crate::translate::Context;
+use crate::translate::claims::{Address, Claims};
+use crate::translate::ids::{Renewal, digest};
+use crate::translate::output::{Findings, HealthCheck, Reason};
+
+/// The longest affinity that the dataplane can store.
+const AFFINITY_MAX_S: u32 = u16::MAX as u32;
+
+/// The input of a Maglev table, which is computed only if this has changed.
+pub(super) struct TablePlan {
+    pub(super) frontend_ids: Vec<u32>,
+    pub(super) slot_count: u32,
+    pub(super) members: Vec<Member>,
+}
+
+#[derive(Default)]
+pub(super) struct Built {
+    pub(super) service: Option<assignment::Service>,
+    pub(super) endpoints: Vec<Endpoint>,
+    pub(super) tables: Vec<TablePlan>,
+    /// The pods on whose readiness the tables depend.
+    pub(super) pods: BTreeSet<Key>,
+    pub(super) health_check: Option<HealthCheck>,
+    pub(super) findings: Findings,
+}
+
+pub(super) struct Builder<'a, 'b> {
+    pub(super) at: Context<'a>,
+    pub(super) key: &'a Key,
+    pub(super) service: &'a Service,
+    pub(super) claims: &'a Claims,
+    pub(super) ids: &'a mut Renewal<'b>,
+    pub(super) backend_ids: &'a mut Renewal<'b>,
+    /// The backends of each group so far, with the group's ID.
+    pub(super) groups: Vec<(Vec<Backend<'a>>, u32)>,
+    pub(super) built: Built,
+}
+
+impl<'a> Builder<'a, '_> {
+    pub(super) fn build(mut self) -> Built {
+        let (service, slices) = (self.service, self.at.store.slices_of(self.key));
+        let Frontends { cluster_ip, mut outside, findings } = Frontends::of(service, self.at);
+        self.built.findings = findings;
+        let cluster_ip = cluster_ip.filter(|ip| self.has_won(Address::Ip(*ip)));
+        outside.retain(|one| self.has_won(one.claim.0));
+        let (mut ports, mut local) = (Vec::new(), BTreeSet::<Ipv4Addr>::new());
+        for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.protocol.is_supported()) {
+            let outside: Vec<&Outside> = outside.iter().filter(|one| one.port_index == index).collect();
+            let all = candidates(port, &slices, self.at);
+            local.extend(
+                all.iter().filter(|one| one.is_serving && one.node_id == self.at.topology.own_id).map(|one| one.ip),
+            );
+            if !outside.is_empty() {
+                ports.extend(self.outside_ports(port, &outside, Group::of(all.clone())));
+            }
+            if cluster_ip.is_some() && port.port != 0 {
+                let group = Group::for_cluster_ip(all, service.is_internal_local, self.at);
+                let (source, is_local) = (port.port.into(), service.is_internal_local);
+                ports.push(assignment::ServicePort { source, is_local, ..self.port(port, &group) });
+            }
+        }
+        ports.shrink_to_fit();
+        let has_health_check = service.health_check_port != 0 && !service.has_other_proxy;
+        self.built.health_check =
+            has_health_check.then(|| HealthCheck { port: service.health_check_port, local_endpoints: local.len() });
+        self.check_settings(&slices);
+        let (namespace, name) = split(self.key);
+        self.built.service = Some(assignment::Service {
+            id: self.group_id(0),
+            stack: namespace.into(),
+            name: name.into(),
+            vip: cluster_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+            kind: "balancer".into(),
+            ports,
+            balance: if service.affinity_s == 0 { String::new() } else { "source".into() },
+            affinity_s: service.affinity_s.min(AFFINITY_MAX_S),
+            cluster_names: Some(Box::new(cluster_names(service, &slices))),
+            ..Default::default()
+        });
+        self.built
+    }
+
+    fn has_won(&mut self, address: Address) -> bool {
+        let Some(winner) = self.claims.winner(address).filter(|winner| *winner != self.key) else { return true };
+        let what = match address {
+            Address::Ip(ip) => format!("cluster IP {ip}"),
+            Address::NodePort(protocol, port) => format!("port {port}/{} on node addresses", protocol.name()),
+            Address::External(ip, protocol, port) => format!("{ip}:{port}/{}", protocol.name()),
+        };
+        self.warn(Reason::AddressConflict, format!("{what} is in use by Service {winner}"));
+        false
+    }
+
+    fn check_settings(&mut self, slices: &[&Slice]) {
+        if self.service.affinity_s > AFFINITY_MAX_S {
+            let message = format!("the session affinity timeout is limited to {AFFINITY_MAX_S} seconds");
+            self.warn(Reason::UnsupportedSetting, message);
+        }
+        if slices.iter().any(|slice| slice.has_names) {
+            self.warn(Reason::UnsupportedBackend, "an EndpointSlice of address type FQDN is ignored".into());
+        }
+    }
+
+    fn outside_ports(
+        &mut self,
+        port: &ServicePort,
+        outside: &[&Outside],
+        group: Group<'a>,
+    ) -> Vec<assignment::ServicePort> {
+        let common = assignment::ServicePort { is_local: self.service.is_external_local, ..self.port(port, &group) };
+        let ranges = source_ranges(self.service, &mut self.built.findings);
+        let mut ports = Vec::new();
+        for one in outside {
+            let ip = one.ip.map(|ip| ip.to_string()).unwrap_or_default();
+            let is_dedicated = matches!(one.claim.0, Address::External(..));
+            let (external_ip, host_ip) = if is_dedicated { (ip, String::new()) } else { (String::new(), ip) };
+            ports.push(assignment::ServicePort {
+                published: one.number.into(),
+                frontend_id: self.id(digest(&(self.key, one.claim.0))),
+                external_ip,
+                host_ip,
+                source_ranges: if one.is_balancer { ranges.clone() } else { Vec::new() },
+                ..common.clone()
+            });
+        }
+        if group.backends.iter().any(|backend| backend.node_id == 0) {
+            let message = "endpoints that are neither pods nor nodes serve only clients inside the cluster".into();
+            self.warn(Reason::UnsupportedBackend, message);
+        }
+        // With the policy `Local`, no other node needs to agree, and the dataplane keeps a table of its own.
+        if !common.is_local {
+            self.plan_table(&group, common.backend_services[0], ports.iter().map(|port| port.frontend_id).collect());
+        }
+        ports
+    }
+
+    fn plan_table(&mut self, group: &Group, group_id: u32, frontend_ids: Vec<u32>) {
+        let mut members = Vec::new();
+        for backend in group.backends.iter().filter(|backend| backend.node_id != 0) {
+            self.built.pods.extend(backend.source.pod.clone());
+            let pod = backend.source.pod.as_ref().and_then(|key| self.at.store.pods.get(key));
+            let readiness = pod.map_or(Readiness::Lost, |pod| pod.readiness);
+            // A pod that has never been ready has no flows, and would only displace a previous owner that has.
+            let is_idle = readiness == Readiness::Starting && !backend.is_serving && !backend.source.is_finishing;
+            let Some(id) = self.backend_id(group_id, backend).filter(|_| !is_idle) else { continue };
+            members.push(Member {
+                id,
+                address: SocketAddrV4::new(backend.ip, backend.port.max(group.target)),
+                node_id: backend.node_id,
+                is_serving: backend.is_serving,
+                created_s: pod.map_or(0, |pod| pod.created_s),
+                serving_since_s: if let Readiness::Since(time_s) = readiness { Some(time_s) } else { None },
+            });
+        }
+        let slot_count = self.slot_count();
+        if !members.is_empty() {
+            self.built.tables.push(TablePlan { frontend_ids, slot_count, members });
+        }
+    }
+
+    /// The size cannot follow the number of backends, because a change of size moves every flow.
+    fn slot_count(&mut self) -> u32 {
+        let Some(text) = &self.service.table_slots else { return SIZES[0] };
+        text.parse().ok().filter(|count| SIZES.contains(count)).unwrap_or_else(|| {
+            self.warn(Reason::UnsupportedSetting, format!("remuda.io/table-slots must be one of {SIZES:?}"));
+            SIZES[0]
+        })
+    }
+
+    /// A port without a frontend. It adds the records of the group unless another port has the same.
+    fn port(&mut self, port: &ServicePort, group: &Group<'a>) -> assignment::ServicePort {
+        let known = self.groups.iter().find(|(backends, _)| *backends == group.backends).map(|(_, id)| *id);
+        let group_id = known.unwrap_or_else(|| self.add_group(group));
+        assignment::ServicePort {
+            protocol: port.protocol.name().into(),
+            target: if group.backends.is_empty() { port.port } else { group.target }.into(),
+            mode: "ingress".into(),
+            backend_services: vec![group_id],
+            ..Default::default()
+        }
+    }
+
+    fn add_group(&mut self, group: &Group<'a>) -> u32 {
+        let group_id = self.group_id(self.groups.len());
+        self.groups.push((group.backends.clone(), group_id));
+        for backend in &group.backends {
+            let Some(id) = self.backend_id(group_id, backend) else {
+                self.warn(Reason::UnsupportedBackend, "some endpoints are ignored: the backend map is full".into());
+                continue;
+            };
+            self.built.endpoints.push(Endpoint {
+                id,
+                name: format!("{}#{id}", backend.source.pod.as_ref().unwrap_or(self.key)),
+                service_id: group_id,
+                node_id: backend.node_id,
+                ip: backend.ip.to_string(),
+                port: backend.port.into(),
+                serving: backend.is_serving,
+                draining: !backend.is_serving,
+                is_running: backend.source.is_ready || backend.source.is_finishing,
+                host_network: backend.is_host_network,
+                is_backend_only: true,
+                ..Default::default()
+            });
+        }
+        group_id
+    }
+
+    /// The first group has the ID of the service.
+    fn group_id(&mut self, index: usize) -> u32 {
+        self.id(digest(&(self.key, index)))
+    }
+
+    fn id(&mut self, digest: u64) -> u32 {
+        // The pool has more IDs than the memory has room for services.
+        self.ids.id(digest, None).unwrap_or_default()
+    }
+
+    fn backend_id(&mut self, group_id: u32, backend: &Backend) -> Option<u32> {
+        let address = SocketAddrV4::new(backend.ip, backend.port);
+        self.backend_ids.id(digest(&(group_id, address)), Some(address))
+    }
+
+    fn warn(&mut self, reason: Reason, message: String) {
+        self.built.findings.push((reason, message));
+    }
+}

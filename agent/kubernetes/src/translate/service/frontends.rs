@@ -1,0 +1,149 @@
+//! Lists the addresses and ports at which a Service is reached.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnetwork::IpNetwork;
+
+use crate::objects::Service;
+use crate::translate::Context;
+use crate::translate::claims::{Address, Claim};
+use crate::translate::output::{Findings, Reason};
+
+/// A range that contains no client.
+const NO_CLIENT: &str = "0.0.0.0/32";
+
+/// A port that is reached from outside the cluster.
+pub(super) struct Outside {
+    /// The position in [`Service::ports`].
+    pub(super) port_index: usize,
+    pub(super) claim: Claim,
+    pub(super) number: u16,
+    /// `None` for a node port.
+    pub(super) ip: Option<Ipv4Addr>,
+    /// The address is a load balancer's, so the source ranges apply.
+    pub(super) is_balancer: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Frontends {
+    pub(super) cluster_ip: Option<Ipv4Addr>,
+    pub(super) outside: Vec<Outside>,
+    pub(super) findings: Findings,
+}
+
+impl Frontends {
+    pub(super) fn of(service: &Service, at: Context) -> Frontends {
+        let mut found = Frontends::default();
+        if service.has_other_proxy || service.cluster_ips.is_empty() {
+            return found;
+        }
+        let pool = at.options.service_pool();
+        for ip in found.only_ipv4("cluster IP", &service.cluster_ips) {
+            if !pool.contains(ip) {
+                let message =
+                    format!("cluster IP {ip} is outside the service CIDR {pool}; correct the agent's --service-cidr");
+                found.findings.push((Reason::UnsupportedAddress, message));
+            } else if ip != at.options.cluster_dns {
+                found.cluster_ip = Some(ip);
+            }
+        }
+        let external_ips = found.external_ips(service, at);
+        let mut seen = BTreeSet::new();
+        for (port_index, port) in service.ports.iter().enumerate() {
+            if !port.protocol.is_supported() {
+                let message = format!(
+                    "port {}/{} is not served: only TCP and UDP are supported",
+                    port.port,
+                    port.protocol.name().to_uppercase()
+                );
+                found.findings.push((Reason::UnsupportedProtocol, message));
+                continue;
+            }
+            // The API server allocates node ports, so the newest claim is right. Anybody can name an external IP, so
+            // the oldest claim keeps it.
+            let claim = (Address::NodePort(port.protocol, port.node_port), -service.created_s);
+            let node_port = Outside { port_index, claim, number: port.node_port, ip: None, is_balancer: false };
+            let external = external_ips.iter().map(|&(ip, is_balancer)| {
+                let address = match at.topology.of_address(ip) {
+                    Some(_) => Address::NodePort(port.protocol, port.port),
+                    None => Address::External(ip, port.protocol, port.port),
+                };
+                Outside {
+                    port_index,
+                    claim: (address, service.created_s),
+                    number: port.port,
+                    ip: Some(ip),
+                    is_balancer,
+                }
+            });
+            let all = [node_port].into_iter().chain(external);
+            found.outside.extend(all.filter(|one| one.number != 0 && seen.insert(one.claim.0)));
+        }
+        found
+    }
+
+    pub(super) fn claims(&self, service: &Service) -> Box<[Claim]> {
+        let cluster_ip = self.cluster_ip.map(|ip| (Address::Ip(ip), -service.created_s));
+        cluster_ip.into_iter().chain(self.outside.iter().map(|one| one.claim)).collect()
+    }
+
+    /// Each with whether it is a load balancer's. A port can be bound to only one address of a node, so this node's
+    /// come first. Outside clients do not send packets for the other nodes' addresses here.
+    fn external_ips(&mut self, service: &Service, at: Context) -> Vec<(Ipv4Addr, bool)> {
+        let mut usable = Vec::new();
+        for (what, ips, is_balancer) in
+            [("load balancer IP", &service.balancer_ips, true), ("external IP", &service.external_ips, false)]
+        {
+            for ip in self.only_ipv4(what, ips) {
+                let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_link_local() || ip.is_multicast();
+                if is_special || at.options.is_pod_address(ip) || at.options.service_pool().contains(ip) {
+                    let message = format!("{what} {ip} is ignored: it is reserved, or in the cluster or service CIDR");
+                    self.findings.push((Reason::UnsupportedAddress, message));
+                } else {
+                    usable.push((ip, is_balancer));
+                }
+            }
+        }
+        usable.sort_by_key(|(ip, _)| at.topology.of_address(*ip) != Some(at.topology.own_id));
+        let mut own = usable.iter().filter(|(ip, _)| at.topology.of_address(*ip) == Some(at.topology.own_id));
+        if let Some((first, _)) = own.next()
+            && let Some((second, _)) = own.find(|(ip, _)| ip != first)
+        {
+            let message =
+                format!("{second} is not served: a port can use only one address of a node, which is {first}");
+            self.findings.push((Reason::UnsupportedAddress, message));
+        }
+        usable
+    }
+
+    fn only_ipv4(&mut self, what: &str, ips: &[IpAddr]) -> Vec<Ipv4Addr> {
+        let mut kept = Vec::new();
+        for ip in ips {
+            match ip {
+                IpAddr::V4(ip) => kept.push(*ip),
+                IpAddr::V6(_) => {
+                    let message = format!("{what} {ip} is not served: only IPv4 is supported");
+                    self.findings.push((Reason::UnsupportedAddress, message));
+                }
+            }
+        }
+        kept
+    }
+}
+
+/// The clients that a load balancer's address serves. If the service has ranges and none is usable, it serves nobody.
+pub(super) fn source_ranges(service: &Service, findings: &mut Findings) -> Vec<String> {
+    let mut ranges = Vec::new();
+    for text in &service.source_ranges {
+        match text.trim().parse::<IpNetwork>() {
+            Ok(IpNetwork::V4(range)) => ranges.push(format!("{}/{}", range.network(), range.prefix())),
+            Ok(IpNetwork::V6(_)) => {}
+            Err(_) => findings.push((Reason::UnsupportedAddress, format!("source range {text:?} is invalid"))),
+        }
+    }
+    if ranges.is_empty() && !service.source_ranges.is_empty() {
+        ranges.push(NO_CLIENT.into());
+    }
+    ranges
+}

@@ -1,0 +1,12 @@
+//! Tests of the translation, checked with the agent's own model, and of the client, against a server on loopback.
+
+#[path = "."]
+mod kubernetes_source {
+    mod changes;
+    mod client;
+    mod cluster;
+    mod nodes;
+    mod policies;
+    mod services;
+    mod tables;
+}

@@ -1,0 +1,140 @@
+//! Nodes and pods.
+
+use remuda_agent_kubernetes::Options;
+use remuda_agent_kubernetes::objects::Kind;
+use remuda_agent_kubernetes::translate::Reason;
+use serde_json::json;
+
+use super::cluster::*;
+
+fn names(cluster: &Cluster) -> Vec<String> {
+    cluster.assignment().nodes.into_iter().map(|node| node.name).collect()
+}
+
+#[test]
+fn all_nodes_agree_on_ids_and_on_the_hash_seed() {
+    let first = Cluster::new();
+    let (one, other) = (first.assignment(), first.restarted("n3", &[]).assignment());
+    assert_eq!((&one.nodes, &one.environment, &one.fleet), (&other.nodes, &other.environment, &other.fleet));
+    assert_eq!([one.own_node().unwrap().name.as_str(), other.own_node().unwrap().name.as_str()], ["n1", "n3"]);
+    assert_eq!(first.desired().host.overlay_ip.to_string(), "10.244.1.1");
+}
+
+#[test]
+fn a_node_comes_and_goes_without_changing_the_others() {
+    let mut cluster = Cluster::new();
+    cluster.put([service("web", "10.96.0.1", json!({})), slice("web-a", 80, vec![ready("10.244.2.5")])]);
+    let delta = cluster.put([node(0)]).unwrap();
+    assert_eq!((delta.nodes.len(), delta.services.len(), delta.endpoints.len()), (1, 0, 0));
+    cluster.delete(Kind::Node, "n2");
+    assert_eq!(names(&cluster), ["n0", "n1", "n3"]);
+    assert!(cluster.targets(vip("10.96.0.1", TCP, 80)).is_empty());
+    cluster.put([node(2)]);
+    assert_eq!(cluster.targets(vip("10.96.0.1", TCP, 80)), ["10.244.2.5:80"]);
+}
+
+#[test]
+fn nothing_is_sent_until_the_own_node_has_a_pod_cidr() {
+    let mut cluster = Cluster::with(options("n9"));
+    assert!(cluster.translator.problem().unwrap().contains("n9 does not exist"));
+    cluster.put([with(node(9), json!({ "spec": { "podCIDRs": [] } })), service("web", "10.96.0.1", json!({}))]);
+    assert!(cluster.translator.problem().unwrap().contains("--allocate-node-cidrs") && !cluster.has_assignment());
+    cluster.put([node(9)]);
+    assert_eq!((cluster.translator.problem(), cluster.assignment().services.len()), (None, 1));
+}
+
+#[test]
+fn a_node_whose_own_object_is_deleted_keeps_its_network() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.delete(Kind::Node, "n1"), None);
+    assert!(cluster.translator.problem().is_some());
+    cluster.put([service("web", "10.96.0.1", json!({}))]);
+    assert!(cluster.has(vip("10.96.0.1", TCP, 80)) && names(&cluster).len() == 3);
+}
+
+#[test]
+fn a_new_pod_cidr_of_the_own_node_gives_a_full_assignment() {
+    let mut cluster = Cluster::new();
+    let open = policy("open", "{podSelector: {}, ingress: [{}]}");
+    cluster.put([service("web", "10.96.0.1", json!({})), pod("a", "10.244.2.2", json!({})), open]);
+    let before = cluster.assignment();
+    cluster.put([with(node(1), json!({ "spec": { "podCIDRs": ["10.244.9.0/24"] } }))]);
+    let after = cluster.assignment();
+    assert_ne!(before.node_id, after.node_id);
+    assert_eq!((before.services, before.endpoints), (after.services, after.endpoints));
+    assert_eq!((before.identities, before.policies), (after.identities, after.policies));
+}
+
+#[test]
+fn an_unusable_node_gets_a_warning_and_affects_no_other() {
+    for (cidr, reason) in [
+        ("172.16.0.0/24", Reason::UnsupportedAddress),
+        ("fd00::/64", Reason::UnsupportedAddress),
+        ("10.244.9.0/32", Reason::UnsupportedAddress),
+        ("10.244.2.0/24", Reason::AddressConflict),
+        ("10.244.2.128/25", Reason::AddressConflict),
+        ("10.244.0.0/22", Reason::AddressConflict),
+    ] {
+        let mut cluster = Cluster::new();
+        let delta = cluster.put([created(with(node(9), json!({ "spec": { "podCIDRs": [cidr] } })), 5)]);
+        assert_eq!((delta, cluster.take_warnings()), (None, vec![("n9".into(), reason)]), "{cidr}");
+    }
+}
+
+#[test]
+fn a_replacement_takes_the_address_of_a_stale_node() {
+    let mut cluster = Cluster::new();
+    cluster.put([created(with(node(9), json!({ "status": node(2)["status"] })), 5)]);
+    assert_eq!(names(&cluster), ["n1", "n3", "n9"]);
+    assert_eq!(cluster.take_warnings(), [("n2".into(), Reason::AddressConflict)]);
+}
+
+#[test]
+fn wireguard_is_required_and_uses_the_valid_keys_in_annotations() {
+    let keyed = |number, key: &str| {
+        with(node(number), json!({ "metadata": { "annotations": { "remuda.io/wireguard-key": key } } }))
+    };
+    let mut cluster = Cluster::with(Options { wireguard: true, ..options("n1") });
+    cluster.put([keyed(2, &"ab".repeat(32)), keyed(3, "not a key")]);
+    let assignment = cluster.assignment();
+    assert!(assignment.fleet.unwrap().encryption.unwrap().is_required);
+    assert_eq!(assignment.nodes.iter().map(|node| node.public_keys.len()).collect::<Vec<_>>(), [0, 1, 0]);
+    assert_eq!(Cluster::new().assignment().fleet.unwrap().encryption, None);
+}
+
+#[test]
+fn a_local_pod_has_an_endpoint_before_it_has_an_address() {
+    let pending =
+        |name, node| object("Pod", name, json!({ "spec": { "nodeName": node }, "status": { "phase": "Pending" } }));
+    let mut cluster = Cluster::new();
+    cluster.put([pending("here", "n1"), pending("there", "n2"), pending("nowhere", "")]);
+    let endpoints = cluster.assignment().endpoints;
+    let found: Vec<_> = endpoints.iter().map(|one| (&*one.name, &*one.ip, &*one.task_name)).collect();
+    assert_eq!(found, [("default/here", "", "uid-here")]);
+}
+
+#[test]
+fn finished_and_host_network_pods_have_no_endpoint() {
+    let mut cluster = Cluster::new();
+    cluster.put([pod("job", "10.244.1.2", json!({}))]);
+    let done = with(pod("job", "10.244.1.2", json!({})), json!({ "status": { "phase": "Succeeded" } }));
+    cluster.put([
+        done,
+        with(pod("host", "192.0.2.1", json!({})), json!({ "spec": { "nodeName": "n1", "hostNetwork": true } })),
+    ]);
+    assert_eq!(cluster.assignment().endpoints, []);
+}
+
+#[test]
+fn a_reused_address_belongs_to_the_newest_pod_that_is_not_terminating() {
+    let mut cluster = Cluster::new();
+    let owners = |cluster: &Cluster| cluster.assignment().endpoints.into_iter().map(|one| one.name).collect::<Vec<_>>();
+    let new = created(pod("new", "10.244.2.2", json!({})), 5);
+    cluster.put([pod("old", "10.244.2.2", json!({}))]);
+    cluster.put([new.clone()]);
+    assert_eq!(owners(&cluster), ["default/new"]);
+    cluster.put([with(new, json!({ "metadata": { "deletionTimestamp": time(6) } }))]);
+    assert_eq!(owners(&cluster), ["default/old"]);
+    cluster.delete(Kind::Pod, "default/old");
+    assert_eq!(owners(&cluster), ["default/new"]);
+}

@@ -1,0 +1,76 @@
+//! The Maglev tables of different nodes.
+
+use std::net::Ipv4Addr;
+
+use remuda_agent_kubernetes::translate::Reason;
+use remuda_ring::Ring;
+use serde_json::{Value, json};
+
+use super::cluster::*;
+
+fn web() -> Value {
+    service("web", "10.96.0.20", json!({ "type": "NodePort", "ports": [{ "port": 80, "nodePort": 30080 }] }))
+}
+
+fn ready_pod(ip: &str, minute: u32) -> Value {
+    let status = json!({ "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": time(minute) }] });
+    created(with(pod(&pod_name(ip), ip, json!({})), json!({ "status": status })), minute)
+}
+
+/// For each slot, the address of its owner and the nodes of its previous owners, as the dataplane uses them.
+fn slots(cluster: &Cluster) -> Vec<(Option<Ipv4Addr>, Vec<u16>)> {
+    let ring = cluster.frontend(node_port(30080)).ring.as_ref().expect("a table");
+    let ring = Ring::of_checkpoint(&ring.0.checkpoint).expect("a valid checkpoint");
+    let backend = |id: &u32| cluster.desired().backends.get(id);
+    let nodes = |ids: &[u32]| ids.iter().filter_map(backend).map(|backend| backend.node_id).collect();
+    ring.slots().iter().map(|slot| (backend(&slot.owner).map(|owner| owner.ip), nodes(&slot.previous))).collect()
+}
+
+#[test]
+fn nodes_with_different_histories_and_ids_have_the_same_table() {
+    let mut first = Cluster::new();
+    first.put((4..=8).map(node).chain([web()]));
+    let ips: Vec<String> = (1..=8).map(|node| format!("10.244.{node}.2")).collect();
+    for count in 1..=ips.len() {
+        first.put([slice("web-a", 8080, ips[..count].iter().map(|ip| ready(ip)).collect())]);
+        first.put([ready_pod(&ips[count - 1], count as u32)]);
+    }
+    let inherited: Vec<_> = ips.iter().zip(1..).map(|(ip, id)| (id, ip.parse().unwrap(), 0)).collect();
+    let second = first.restarted("n5", &inherited);
+    assert_eq!(second.frontend(node_port(30080)).backends, [1, 2, 3, 4, 5, 6, 7, 8]);
+    assert!(slots(&first) == slots(&second));
+}
+
+#[test]
+fn a_flow_is_found_from_a_node_that_started_after_its_backend_was_replaced() {
+    let (old, new) = (["10.244.1.2", "10.244.2.2"], ["10.244.3.2", "10.244.3.3"]);
+    let mut cluster = Cluster::new();
+    cluster.put(old.map(|ip| ready_pod(ip, 1)).into_iter().chain([web(), slice("web-a", 8080, old.map(ready).into())]));
+    let before = slots(&cluster);
+    let endpoints = old.map(terminating).into_iter().chain(new.map(ready)).collect();
+    cluster.put(new.map(|ip| ready_pod(ip, 9)).into_iter().chain([slice("web-a", 8080, endpoints)]));
+    let node_of = |ip| cluster.desired().backends.values().find(|backend| Some(backend.ip) == ip).unwrap().node_id;
+    for ((was, _), (is, previous)) in before.into_iter().zip(slots(&cluster.restarted("n3", &[]))) {
+        assert!(new.contains(&is.unwrap().to_string().as_str()) && previous.contains(&node_of(was)));
+    }
+}
+
+#[test]
+fn a_pod_that_is_still_starting_does_not_change_the_table() {
+    let mut cluster = Cluster::new();
+    cluster.put([web(), slice("web-a", 8080, vec![ready("10.244.1.2")])]);
+    let starting = pod(&pod_name("10.244.2.2"), "10.244.2.2", json!({}));
+    let delta = cluster.put([starting, slice("web-a", 8080, vec![ready("10.244.1.2"), unready("10.244.2.2")])]);
+    assert_eq!(delta.unwrap().rings, []);
+}
+
+#[test]
+fn an_annotation_sets_the_size_of_the_table() {
+    let sized = |size: &str| with(web(), json!({ "metadata": { "annotations": { "remuda.io/table-slots": size } } }));
+    let mut cluster = Cluster::new();
+    cluster.put([sized("16372"), slice("web-a", 8080, vec![ready("10.244.1.2")])]);
+    assert_eq!((slots(&cluster).len(), cluster.take_warnings()), (16_372, vec![]));
+    cluster.put([sized("many")]);
+    let warning = ("default/web".into(), Reason::UnsupportedSetting);
+    assert_eq!((slots(&cluster).len(), cluster.take_warnings()), (4093, vec![warning]));
+}
