@@ -75,6 +75,11 @@ impl Watchdog {
         Duration::from_secs(1).min(limits.header_timeout / 4)
     }
 
+    /// Whether a request has waited for its backend for a whole tick.
+    pub(crate) fn awaits_backend(&self) -> bool {
+        self.seen.0 == Phase::Busy && !self.unchanged.is_zero()
+    }
+
     pub(crate) fn check(&mut self, activity: &Activity, limits: &Limits, is_draining: bool, is_http2: bool) -> Verdict {
         let cancellations = activity.cancellations.load(Relaxed);
         activity.cancellations.store(cancellations.saturating_sub(CANCELLATIONS_FORGIVEN_PER_TICK), Relaxed);

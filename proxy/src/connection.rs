@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method};
@@ -77,7 +78,7 @@ impl fmt::Debug for Resolver {
 }
 
 pub(crate) async fn run(stream: TcpStream, admission: Admission, port: u16, tls: Arc<Tls>) {
-    let (shared, mut has_spoken) = (&admission.shared, false);
+    let (shared, descriptor, mut has_spoken) = (&admission.shared, stream.as_raw_fd(), false);
     // Boxed, so that an established connection does not keep the memory of a handshake.
     let opening =
         Box::pin(timeout(shared.limits.header_timeout, open(stream, &admission, port, &tls, &mut has_spoken)));
@@ -96,7 +97,7 @@ pub(crate) async fn run(stream: TcpStream, admission: Admission, port: u16, tls:
     match target {
         Some(target) => Box::pin(forward(stream, client, *target)).await,
         None if is_http2 => Box::pin(serve::http2(stream, client)).await,
-        None => serve::http1(stream, client).await,
+        None => serve::http1(stream, descriptor, client).await,
     }
 }
 

@@ -84,6 +84,7 @@ pub(crate) async fn handle(
     if request.method == Method::HEAD {
         (*response.body_mut(), encoder) = (Payload::empty(), None);
     }
+    headers::recycle(request.headers);
     Ok(response.map(|payload| ResponseBody { payload, encoder, record }))
 }
 

@@ -1,5 +1,6 @@
 //! Headers that belong to one connection, and headers that describe the client.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -11,6 +12,27 @@ pub(crate) static FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwar
 pub(crate) static FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 pub(crate) static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(crate) static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+
+/// A larger map is freed instead of reused.
+const SPARE_MAX_HEADERS: usize = 48;
+
+thread_local! {
+    static SPARE: Cell<HeaderMap> = Cell::default();
+}
+
+/// Keeps the map of a finished request for the next response. hyper then reuses it for another request, so a busy
+/// worker allocates none.
+pub(crate) fn recycle(mut headers: HeaderMap) {
+    if headers.capacity() <= SPARE_MAX_HEADERS {
+        headers.clear();
+        SPARE.set(headers);
+    }
+}
+
+/// An empty map.
+pub(crate) fn spare_map() -> HeaderMap {
+    SPARE.take()
+}
 
 /// The elements of a comma-separated header.
 pub(crate) fn elements<'a>(

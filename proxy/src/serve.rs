@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::future::poll_fn;
+use std::os::fd::RawFd;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -29,14 +30,19 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 /// Closing with unread data sends a reset, which can destroy the last response. So input is discarded for this long.
 const LINGER: Duration = Duration::from_secs(2);
 
-pub(crate) async fn http1(stream: Box<dyn Stream>, client: Arc<Client>) {
+/// `descriptor` is that of the TCP socket in `stream`.
+pub(crate) async fn http1(stream: Box<dyn Stream>, descriptor: RawFd, client: Arc<Client>) {
     let socket = TokioIo::new(Socket::new(stream, client.clone(), true));
     let owner = client.clone();
     let service = service_fn(move |request| handle(Record::new(owner.clone()), request));
     let mut builder = http1::Builder::new();
     builder.max_header_size(HEAD_MAX_BYTES).max_buf_size(BUFFER_MAX_BYTES).header_read_timeout(None);
+    // Otherwise hyper reads during each request to see whether the client has left. That allocates a new buffer every
+    // time, and costs 5% of the throughput. The watchdog looks instead.
+    builder.half_close(true);
     let mut connection = builder.title_case_headers(true).serve_connection(socket, service).with_upgrades();
-    let has_ended = watch(Pin::new(&mut connection), |connection| connection.graceful_shutdown(), &client, false).await;
+    let has_ended =
+        watch(Pin::new(&mut connection), |connection| connection.graceful_shutdown(), &client, Some(descriptor)).await;
     if has_ended && let Some(mut socket) = connection.into_parts().map(|parts| parts.io.into_inner()) {
         let _ = timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;
     }
@@ -53,11 +59,11 @@ pub(crate) async fn http2(stream: Box<dyn Stream>, client: Arc<Client>) {
     // Between the two limits, the handler rejects a request and logs it.
     builder.max_header_list_size(2 * HEAD_MAX_BYTES as u32).max_send_buf_size(64 << 10);
     let connection = pin!(builder.serve_connection(socket, service));
-    watch(connection, |connection| connection.graceful_shutdown(), &client, true).await;
+    watch(connection, |connection| connection.graceful_shutdown(), &client, None).await;
 }
 
-/// Drives a connection. Returns whether it ended in an orderly way.
-async fn watch<C>(mut connection: Pin<&mut C>, close: fn(Pin<&mut C>), client: &Client, is_http2: bool) -> bool
+/// Drives a connection. Returns whether it ended in an orderly way. `http1` is its socket, unless it uses HTTP/2.
+async fn watch<C>(mut connection: Pin<&mut C>, close: fn(Pin<&mut C>), client: &Client, http1: Option<RawFd>) -> bool
 where
     C: Future<Output = hyper::Result<()>>,
 {
@@ -76,17 +82,21 @@ where
                 break;
             }
             tick.as_mut().reset(Instant::now() + period);
-            match watchdog.check(activity, &shared.limits, shared.is_draining.load(Relaxed), is_http2) {
+            match watchdog.check(activity, &shared.limits, shared.is_draining.load(Relaxed), http1.is_none()) {
+                Verdict::Continue if watchdog.awaits_backend() && http1.is_some_and(has_hung_up) => {
+                    return Poll::Ready(Ok(None));
+                }
                 Verdict::Continue => {}
                 Verdict::Close => close(connection.as_mut()),
                 Verdict::Abort(reason, detail) => return Poll::Ready(Err((reason, detail))),
             }
         }
-        connection.as_mut().poll(cx).map(Ok)
+        connection.as_mut().poll(cx).map(|result| Ok(Some(result)))
     });
     match outcome.await {
-        Ok(Ok(())) => true,
-        Ok(Err(error)) => {
+        Ok(None) => false,
+        Ok(Some(Ok(()))) => true,
+        Ok(Some(Err(error))) => {
             if let Some(reason) = classify(&error) {
                 let cause = error.source().map_or_else(String::new, |cause| format!(": {cause}"));
                 client.log_error(reason, &format!("{error}{cause}"));
@@ -98,6 +108,13 @@ where
             false
         }
     }
+}
+
+/// Whether the client has closed or reset the connection.
+fn has_hung_up(descriptor: RawFd) -> bool {
+    let mut watched = libc::pollfd { fd: descriptor, events: libc::POLLRDHUP, revents: 0 };
+    // SAFETY: The pointer refers to one initialised `pollfd`.
+    unsafe { libc::poll(&raw mut watched, 1, 0) > 0 }
 }
 
 /// `None` if the client has merely disconnected.

@@ -1,7 +1,7 @@
 //! Connections to backends. Each worker thread keeps its own, so using one takes no lock.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -29,7 +29,7 @@ const LARGE_READ_BYTES: usize = 64 << 10;
 
 thread_local! {
     /// The most recently used connection of each backend is last.
-    static IDLE: RefCell<HashMap<SocketAddr, Vec<Connection>>> = RefCell::default();
+    static IDLE: RefCell<BTreeMap<SocketAddr, Vec<Connection>>> = RefCell::default();
 }
 
 /// An HTTP/1.1 connection. It is boxed because it moves several times per request.

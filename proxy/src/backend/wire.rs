@@ -36,10 +36,13 @@ pub(super) fn write_head(out: &mut Vec<u8>, request: &request::Parts, length: Op
             continue;
         }
         // Some old servers know names only in their usual capitalisation.
-        let mut starts_word = true;
-        out.extend(name.as_str().bytes().map(|byte| {
-            if std::mem::replace(&mut starts_word, byte == b'-') { byte.to_ascii_uppercase() } else { byte }
-        }));
+        let start = out.len();
+        out.extend_from_slice(name.as_ref());
+        for word in out[start..].split_mut(|byte| *byte == b'-') {
+            if let Some(first) = word.first_mut() {
+                first.make_ascii_uppercase();
+            }
+        }
         out.extend_from_slice(b": ");
         out.extend_from_slice(value.as_bytes());
         out.extend_from_slice(b"\r\n");
@@ -77,8 +80,8 @@ pub(super) fn read_head(input: &mut Bytes, method: &Method) -> io::Result<Option
     let parsed = httparse::ParserConfig::default().parse_response_with_uninit_headers(&mut response, input, &mut lines);
     let httparse::Status::Complete(head_bytes) = parsed.map_err(invalid)? else { return incomplete(input) };
     let status = StatusCode::from_u16(response.code.unwrap_or_default()).map_err(invalid)?;
-    // hyper reuses this map for the next request, which gains the forwarding headers.
-    let mut headers = HeaderMap::with_capacity(response.headers.len() + 5);
+    let mut headers = headers::spare_map();
+    headers.reserve(response.headers.len());
     let (mut length, mut is_chunked, mut is_persistent) = (None, false, response.version == Some(1));
     let mut listed = Vec::new();
     for line in &*response.headers {

@@ -146,3 +146,16 @@ async fn unusual_responses_are_forwarded_and_broken_ones_are_not_completed() {
     assert!(ingress.get("/").await.ends_with("\r\n\r\nok"));
     assert_has(&ingress.get("/").await, &["204"]);
 }
+
+#[tokio::test]
+async fn a_request_is_cancelled_when_its_client_disconnects() {
+    let mut ingress = Ingress::start().await;
+    let (address, seen) = counted_backend("site").await;
+    ingress.route("site", "Host(`a.test`)", &[address]);
+    ingress.apply().await;
+    let mut client = tokio::net::TcpStream::connect(ingress.http).await.unwrap();
+    client.write_all(b"GET /hang HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
+    assert!(eventually(|| seen.requests.load(SeqCst) == 1).await);
+    drop(client);
+    assert!(eventually(|| seen.open.load(SeqCst) == 0).await, "the backend's connection stays open");
+}

@@ -16,6 +16,9 @@ use crate::{cargo, setup};
 
 const ROUNDS: usize = 7;
 const ROUND_SECONDS: u32 = 2;
+/// wrk stalls for about 50 ms while it does its TLS handshakes. In a round of this length, that is less than 1% of the time.
+const LATENCY_ROUND_SECONDS: u32 = 10;
+const LATENCY_ROUNDS: usize = 5;
 const CONNECTIONS: u32 = 64;
 const MANY_ROUTES: usize = 10_000;
 const IDLE_CONNECTIONS: u32 = 1000;
@@ -36,6 +39,7 @@ pub fn run() -> Result<()> {
     for scheme in ["http", "https"] {
         compare(&site, &servers, scheme, &mut report)?;
     }
+    compare_latency(&site, &servers[..2], &mut report)?;
     drop(servers);
     let (ours, mut control) = site.remuda(&program, MANY_ROUTES)?;
     let scaled = scale(&site, &ours, &mut control, &mut report);
@@ -64,6 +68,19 @@ fn compare(site: &Site, servers: &[Server], scheme: &str, report: &mut Report) -
     }
     let name = format!("{scheme}, p99 latency: remuda / nginx");
     report.ratio(&name, &format!("{scheme} p99: remuda"), &format!("{scheme} p99: nginx"));
+    Ok(())
+}
+
+/// The p99 of established TLS connections. `servers` are our proxy and nginx.
+fn compare_latency(site: &Site, servers: &[Server], report: &mut Report) -> Result<()> {
+    let series = |name: &str| format!("https p99, long rounds: {name}");
+    for round in 0..LATENCY_ROUNDS {
+        for server in servers.iter().cycle().skip(round).take(servers.len()) {
+            let load = wrk::run(site, &server.url("https"), CONNECTIONS, LATENCY_ROUND_SECONDS)?;
+            report.sample(&series(server.name), "ms", load.p99_us / 1000.0);
+        }
+    }
+    report.ratio("https, p99 latency in long rounds: remuda / nginx", &series("remuda"), &series("nginx"));
     Ok(())
 }
 
