@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use remuda_api::blob::Content;
 use remuda_api::ingress::AcmeSettings;
 use remuda_api::resource::HostState;
 use remuda_decide::state::State;
@@ -19,7 +18,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::environments::Environments;
 use crate::fleet::Fleet;
-use crate::vault::Vault;
 
 /// How often to look for new environments and for certificates that are due.
 const TICK: Duration = Duration::from_secs(1);
@@ -38,16 +36,6 @@ const DELIVERY_MARGIN: Duration = Duration::from_millis(500);
 pub(crate) struct Derived {
     pub(crate) tables: Cache,
     encoder: Encoder,
-}
-
-impl Cipher for Vault {
-    fn encrypt(&self, name: &str, bytes: &[u8]) -> Content {
-        self.seal_bytes(name, bytes)
-    }
-
-    fn decrypt(&self, name: &str, encrypted: &Content) -> Option<Vec<u8>> {
-        self.open_bytes(name, encrypted)
-    }
 }
 
 /// The proxy's configuration, if the host runs one.
