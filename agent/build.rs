@@ -14,6 +14,15 @@ fn generate_client() {
         .method(method("renew", "Renew", &format!("{link}::RenewRequest"), &format!("{link}::Credentials")).build())
         .method(method("leave", "Leave", &format!("{link}::LeaveRequest"), &format!("{link}::LeaveReply")).build())
         .method(method("permit", "Permit", &format!("{link}::PermitRequest"), &format!("{link}::Permits")).build())
+        .method(
+            method(
+                "docker_api",
+                "DockerApi",
+                &format!("{link}::docker_api::ApiRequest"),
+                &format!("{link}::docker_api::ApiResponse"),
+            )
+            .build(),
+        )
         .method(method("resync", "Resync", &format!("{link}::ResyncRequest"), &format!("{link}::ResyncReply")).build())
         .method(
             method(

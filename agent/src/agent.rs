@@ -30,7 +30,7 @@ use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
 use crate::source::{Assignments, file, stored, stream};
 use crate::upkeep::{flows, heap, network, pins, private_network, ways};
-use crate::{admin, external_dns, images, leftovers, peers, permits, preflight, see, telemetry};
+use crate::{admin, cni, external_dns, images, kubernetes, leftovers, peers, permits, preflight, see, telemetry};
 
 /// Requests come from people, one at a time.
 const REQUESTS_MAX: usize = 8;
@@ -46,7 +46,7 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
     preflight::machine()?;
     let network = facts::network(&options).map_err(anyhow::Error::msg)?;
     let uplinks = network.uplinks.clone();
-    let _lock = preflight::data_dir(&options.data_dir)?;
+    let lock = preflight::data_dir(&options.data_dir)?;
     let engine = docker::engine(&options.data_dir, options.docker.as_deref()).await;
     let host = Host { options, uplinks, engine };
     let (problems, freshness) = (Problems::default(), Freshness::default());
@@ -57,12 +57,19 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
             AssignmentSource::File(path) => {
                 let assignments = file::follow(path, &host.uplinks.names, problems.clone(), freshness.clone())
                     .with_context(|| format!("watch the directory of {}", path.display()))?;
-                serve(&host, network, assignments, None, (problems, freshness)).await
+                serve(&host, network, assignments, (None, None), (problems, freshness)).await
+            }
+            AssignmentSource::Kubernetes(cluster) => {
+                let shared = (problems.clone(), freshness);
+                let agent = |assignments, feedback| serve(&host, network, assignments, (None, Some(feedback)), shared);
+                kubernetes::run(&host, cluster, problems, agent).await?;
+                drop(lock);
+                kubernetes::idle(&host.options).await
             }
             AssignmentSource::Server { address, token_file } => {
                 let identity = link::identity(&host, address, token_file.as_deref()).await?;
                 let assignments = stream::follow(&host, identity.clone(), problems.clone(), freshness.clone())?;
-                serve(&host, network, assignments, Some(identity), (problems, freshness)).await
+                serve(&host, network, assignments, (Some(identity), None), (problems, freshness)).await
             }
         }
     };
@@ -95,7 +102,7 @@ async fn serve(
     host: &Host,
     network: Network,
     mut assignments: Assignments,
-    identity: Option<Arc<Identity>>,
+    (identity, cluster): (Option<Arc<Identity>>, Option<kubernetes::Feedback>),
     (problems, freshness): (Problems, Freshness),
 ) -> anyhow::Result<()> {
     let options = &host.options;
@@ -110,6 +117,7 @@ async fn serve(
         Some(identity) => identity.node_id(),
         None => first_node_id(&mut assignments).await?,
     };
+    let cni = cni::open(options, &mut assignments)?;
     let (verdicts, health) = watch::channel(kept::load(&options.data_dir));
     let fleet = identity.as_ref().map_or_else(|| FILE_FLEET.to_owned(), |identity| identity.fleet());
     let (permits, permitted) = watch::channel(Permits::load(&options.data_dir));
@@ -135,6 +143,8 @@ async fn serve(
     };
     let mut tasks = JoinSet::new();
     tasks.spawn(ingress);
+    cni::spawn(&mut tasks, cni, &agent);
+    kubernetes::spawn(&mut tasks, cluster, &agent);
     tasks.spawn(checks::run(agent.shown.clone(), results));
     tasks.spawn(ways::keep(agent.parts.kernel.clone(), agent.parts.problems.clone()));
     tasks.spawn(pins::keep(agent.parts.kernel.clone(), node_id, agent.parts.problems.clone()));
@@ -277,6 +287,7 @@ fn spawn_link(
         problems: problems.clone(),
         facts,
     };
+    agent.parts.runtimes.relay_docker_api(link::docker_api::relay(identity.clone()));
     let images = images::spawn(tasks, identity.clone(), &agent);
     tasks.spawn(report::run_with_images(identity.clone(), seen, images));
     tasks.spawn(orders::run(identity.clone(), move |client, order| session::answer(client, agent.clone(), order)));
@@ -291,7 +302,8 @@ fn forget(options: &AgentOptions, identity: Option<&Identity>) {
         .and_then(|()| crate::connections::forget(&options.data_dir))
         .and_then(|()| crate::encryption::forget(&options.data_dir))
         .and_then(|()| facts::membership::forget(&options.data_dir))
-        .and_then(|()| identity.map_or(Ok(()), Identity::forget));
+        .and_then(|()| identity.map_or(Ok(()), Identity::forget))
+        .and_then(|()| cni::forget(options));
     if let Err(error) = forgotten {
         tracing::warn!("{}: {error}; remove it manually", options.data_dir.display());
     }

@@ -51,7 +51,7 @@ impl Host {
     pub fn tell_engine(&self, facts: &mut HostFacts) {
         let Some(engine) = &self.engine else { return };
         let features =
-            FEATURES.iter().copied().chain([remuda_api::image::FEATURE]).chain(metrics_feature(&self.options));
+            FEATURES.iter().copied().chain([remuda_api::image::FEATURE]).chain(optional_features(&self.options));
         facts.features = features.map(str::to_owned).collect();
         let state = engine.state().borrow().clone();
         facts.runtimes = vec!["process".to_owned()];
@@ -82,13 +82,21 @@ const FEATURES: &[&str] = &[
     remuda_api::encryption::FEATURE,
     remuda_api::policy::FEATURE,
     remuda_api::ingress::FEATURE,
+    remuda_api::link::docker_api::FEATURE,
     remuda_api::rotation::FEATURE,
+    remuda_api::login::identity::FEATURE,
     remuda_api::network::HOST_IP_FEATURE,
     remuda_api::resource::history::FEATURE,
     remuda_api::assignment::COPIES_FEATURE,
 ];
 /// The server keeps no more than this.
 const ROUTES_MAX: usize = 1_000;
+
+/// The features that depend on the agent's flags.
+fn optional_features(options: &AgentOptions) -> impl Iterator<Item = &'static str> {
+    let cni = options.cni.as_ref().map(|_| remuda_api::network::CNI_FEATURE);
+    metrics_feature(options).into_iter().chain(cni)
+}
 
 /// Tells the server that services may publish the default metrics port.
 fn metrics_feature(options: &AgentOptions) -> Option<&'static str> {
@@ -127,7 +135,7 @@ fn facts(options: &AgentOptions, uplinks: &Uplinks) -> HostFacts {
         engine: String::new(),
         arch: std::env::consts::ARCH.to_owned(),
         engine_labels: Vec::new(),
-        features: FEATURES.iter().copied().chain(metrics_feature(options)).map(str::to_owned).collect(),
+        features: FEATURES.iter().copied().chain(optional_features(options)).map(str::to_owned).collect(),
         is_manager: is_manager(options),
         ..Default::default()
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use remuda_api::event::EventKind;
+use remuda_api::link::docker_api::{ApiRequest, ApiResponse};
 use remuda_api::link::{
     Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LeaveReply, LeaveRequest, Order,
     OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply, ResyncRequest, SERVICE,
@@ -48,12 +49,13 @@ const MESSAGE_MAX_BYTES: usize = 16 << 20;
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Link {
+    docker_api: remuda_docker_api::relay::Relay,
     environments: Arc<Environments>,
 }
 
 /// All calls of the service.
 pub fn router(environments: Arc<Environments>) -> axum::Router {
-    let link = Arc::new(Link { environments });
+    let link = Arc::new(Link { docker_api: Default::default(), environments });
     let others = AgentLinkServer::from_arc(link.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES);
     let assign = move |request: axum::extract::Request| async move {
         link.assign(Request::from_http(request)).await.unwrap_or_else(Status::into_http)
@@ -158,6 +160,15 @@ impl AgentLink for Link {
         };
         resync::answer(&self.environments, node_id, &key, request.into_inner()).await?;
         Ok(Response::new(ResyncReply {}))
+    }
+
+    async fn docker_api(&self, request: Request<ApiRequest>) -> Result<Response<ApiResponse>, Status> {
+        let (fleet, node_id) = self.authorise(&request)?;
+        // A proxy would replace its routes with those of the backup.
+        if fleet.state().restore.suspends(node_id) {
+            return Err(Status::unavailable("the server was restored and has not resynced yet"));
+        }
+        Ok(Response::new(self.docker_api.answer(&|| fleet.state(), node_id, request.into_inner()).await))
     }
 
     async fn manifest(&self, request: Request<ContentRequest>) -> Result<Response<ImageManifest>, Status> {
@@ -277,7 +288,7 @@ async fn refused(fleet: &Arc<Fleet>, object: String, error: ChangeError<Refusal>
         ChangeError::Refused(Refusal::Join(why @ JoinError::Full(_))) => Status::resource_exhausted(why.to_string()),
         ChangeError::Refused(Refusal::Join(why)) => Status::failed_precondition(why.to_string()),
         ChangeError::Refused(Refusal::Pki(why)) => Status::invalid_argument(why.to_string()),
-        ChangeError::Store(_) | ChangeError::Fault(_) => return Status::unavailable(error.to_string()),
+        _ => return Status::unavailable(error.to_string()),
     };
     fleet.audit_refusal(object, status.message().to_owned()).await;
     status

@@ -4,6 +4,7 @@
 //! [`docker`] (images, run by a container engine). What they have in common: [`log`] and [`exec`], what is read from a
 //! unit and said to it; [`contents`], what its secrets and configs hold. Whichever it is, a unit and its network namespace outlive the agent.
 
+mod api_socket;
 mod contents;
 pub mod docker;
 mod exec;
@@ -23,6 +24,7 @@ use remuda_agent_model::observed::Unit;
 use remuda_api::assignment::{Blob, Container, Registry};
 use tokio::sync::{mpsc, watch};
 
+pub use self::api_socket::Relay;
 use self::contents::Contents;
 use self::docker::DockerRuntime;
 pub use self::docker::{DockerOptions, Engine, EngineState};
@@ -181,6 +183,13 @@ impl Runtimes {
         self.docker.iter().for_each(|docker| docker.log_in(registries));
     }
 
+    /// Sets how requests to the containers' read-only Docker sockets reach the server. Only the first call counts.
+    pub fn relay_docker_api(&self, relay: Relay) {
+        if let Some(docker) = &self.docker {
+            docker.sockets().relay_through(relay);
+        }
+    }
+
     /// The images of the container engine, if this agent uses one.
     pub fn images(&self) -> Option<docker::Images> {
         self.docker.as_ref().map(DockerRuntime::images)
@@ -188,7 +197,11 @@ impl Runtimes {
 
     /// What secrets and configs of this host's units hold, from now on.
     pub fn learn(&self, blobs: &[Blob]) {
-        self.contents.learn(blobs);
+        let changed = self.contents.learn(blobs);
+        if !changed.is_empty() {
+            self.process.refresh_files(&changed);
+            self.docker.iter().for_each(|docker| docker.refresh_files(&changed));
+        }
     }
 
     /// Removes a volume of the container engine's; one that is not there is removed already.

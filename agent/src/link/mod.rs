@@ -6,6 +6,7 @@
 
 mod address;
 mod connection;
+pub(crate) mod docker_api;
 pub(crate) mod failover;
 mod identity;
 mod keys;

@@ -42,4 +42,4 @@ pub use remuda_state::{restore, state};
 pub use scheduling::{rebalance, why};
 pub use stack::{accept, declare, difference, policy};
 pub use storage::{change, persist, resume};
-pub use workload::{blobs, drain, place, rollout, runtime, sidekicks, volumes};
+pub use workload::{blobs, docker_socket, drain, place, rollout, runtime, sidekicks, volumes};

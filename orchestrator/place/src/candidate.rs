@@ -27,6 +27,8 @@ pub struct Candidate {
     pub is_manager: bool,
     /// Its agent can receive images from the server.
     pub receives_images: bool,
+    /// Its agent can serve the read-only Docker socket.
+    pub serves_docker_api: bool,
     /// Most of its peers cannot reach it through the tunnel.
     pub has_tunnel_fault: bool,
     pub cpu_milli: u64,
@@ -61,6 +63,7 @@ impl Candidate {
             underlay_ip: facts.underlay_ip.parse().ok(),
             is_manager: facts.is_manager,
             receives_images: facts.features.iter().any(|feature| feature == remuda_api::image::FEATURE),
+            serves_docker_api: facts.features.iter().any(|feature| feature == remuda_api::link::docker_api::FEATURE),
             cpu_milli: facts.cpu_milli,
             memory_bytes: facts.memory_bytes,
             runtimes: facts.runtimes.clone(),

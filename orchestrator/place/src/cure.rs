@@ -63,7 +63,7 @@ fn steps(wish: &Wish, host: &Candidate) -> Option<Vec<Step>> {
     if host.has_tunnel_fault && wish.pinned_node == 0 && wish.data.is_none() {
         add(Effort::Other, format!("repair the tunnel to {name}: `remuda doctor --host {name}` shows the cause"));
     }
-    if wish.is_image_pushed && !host.receives_images {
+    if (wish.is_image_pushed && !host.receives_images) || (wish.needs_docker_api && !host.serves_docker_api) {
         add(Effort::Other, format!("upgrade Remuda on {name}"));
     }
     for constraint in wish.constraints.iter().filter(|constraint| !rule::meets(host, constraint)) {

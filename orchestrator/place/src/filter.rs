@@ -17,6 +17,8 @@ pub enum Lack {
     Platform,
     /// The agent is too old to receive a pushed image.
     PushedImage,
+    /// The agent is too old to serve the read-only Docker socket.
+    DockerApi,
     Constraint(usize),
     /// The host takes only containers with certain labels.
     Required,
@@ -59,6 +61,9 @@ pub fn lack_of_kind(wish: &Wish, host: &Candidate) -> Option<Lack> {
     }
     if !rule::runs_platform(host, wish.platforms) {
         return Some(Lack::Platform);
+    }
+    if wish.needs_docker_api && !host.serves_docker_api {
+        return Some(Lack::DockerApi);
     }
     if wish.is_image_pushed && !host.receives_images {
         return Some(Lack::PushedImage);

@@ -70,6 +70,8 @@ pub struct Wish<'a> {
     pub platforms: &'a [String],
     /// Its image comes from the server instead of a registry.
     pub is_image_pushed: bool,
+    /// It has the read-only Docker socket.
+    pub needs_docker_api: bool,
     /// Hosts on which containers of the service keep failing. They are chosen only if no other host fits.
     pub penalized: Vec<u32>,
 }
@@ -95,6 +97,7 @@ impl<'a> Wish<'a> {
             toward: 0,
             platforms: &[],
             is_image_pushed: false,
+            needs_docker_api: false,
             penalized: Vec::new(),
         }
     }

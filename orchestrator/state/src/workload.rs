@@ -1,7 +1,9 @@
 //! What a service needs from a host, and the rules for starting and stopping its containers.
 
 pub mod blobs;
+pub mod docker_socket;
 pub mod drain;
+pub mod identity;
 pub mod leave;
 pub mod place;
 pub mod rollout;

@@ -1,8 +1,10 @@
-//! Secrets and configs of containers: files in memory, bound one by one to where the container finds them.
+//! Secrets, configs and the read-only Docker socket of containers: files in memory, bound one by one to where the container finds them.
 //!
 //! Each unit has a small file system of its own, where the engine sees it: in the engine's mount namespace, which need not
 //! be this agent's. It outlives restarts of both, so a container starts again while nobody can tell its secrets, and goes
 //! with the unit. A machine that boots has none: they are written before each start, if they are not there.
+
+mod refresh;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -10,7 +12,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -23,6 +25,7 @@ use super::labels::Owner;
 use super::shared::{Job, Shared};
 use super::state::Placed;
 use super::trouble::Trouble;
+use crate::api_socket::{self, Process};
 use crate::contents::Filled;
 
 /// For what lives as long as the machine runs.
@@ -34,7 +37,8 @@ pub(super) fn binds(spec: &UnitSpec, owner: &Owner) -> Vec<String> {
     let bind = |(index, file): (usize, &remuda_api::assignment::File)| {
         format!("{}:{}:ro,z", folder.join(index.to_string()).display(), file.target)
     };
-    spec.files.iter().enumerate().map(bind).collect()
+    let socket = |target: &str| format!("{}:{target}:ro,z", folder.join(api_socket::FILE).display());
+    spec.files.iter().enumerate().map(bind).chain(api_socket::targets(spec).map(socket)).collect()
 }
 
 /// Of all units of one host: several may share a machine.
@@ -45,6 +49,10 @@ fn folder(owner: &Owner) -> PathBuf {
 impl Job {
     /// All files of the unit are there afterwards.
     pub(super) async fn place_files(&self) -> Result<(), Trouble> {
+        if api_socket::targets(&self.spec).next().is_some() {
+            let provided = self.shared.provide_socket(&self.spec, None).await;
+            provided.map_err(|error| Trouble::new(format!("open the read-only Docker socket: {error}")))?;
+        }
         if self.spec.files.is_empty() {
             return Ok(());
         }
@@ -62,12 +70,56 @@ impl Job {
     }
 }
 
+/// What the problem is about if a container's socket cannot be restored.
+fn socket_of(unit: &str) -> String {
+    format!("Docker socket of {unit}")
+}
+
 impl Shared {
+    async fn provide_socket(&self, spec: &Arc<UnitSpec>, process: Option<Process>) -> io::Result<()> {
+        let (folder, runtime) = (folder(&self.owner).join(&spec.name), tokio::runtime::Handle::current());
+        let (spec, sockets) = (spec.clone(), self.sockets.clone());
+        self.placed.lock().insert(spec.name.clone());
+        let provide = move || put(&folder, &[]).and_then(|()| sockets.provide(&spec, &folder, process, &runtime));
+        where_the_engine_is(&self.engine, provide).await
+    }
+
+    /// Gives a working socket to each running container whose socket an earlier agent served.
+    pub(super) async fn attach_sockets(&self) {
+        for record in self.table.all() {
+            let name = &record.spec.name;
+            let has_socket = api_socket::targets(&record.spec).next().is_some();
+            let Some(unit) = record.unit.as_ref().filter(|unit| has_socket && unit.is_running()) else { continue };
+            let run = (unit.pid, unit.pid_began);
+            if self.sockets.is_attached(name, run) {
+                continue;
+            }
+            let namespace = File::open(format!("/proc/{}/ns/mnt", unit.pid));
+            // Checked after the open, because the process id may have been reused.
+            if !unit.lives() {
+                continue;
+            }
+            let attached = match namespace {
+                Ok(mount_namespace) => self.provide_socket(&record.spec, Some(Process { run, mount_namespace })).await,
+                Err(error) => Err(error),
+            };
+            match attached {
+                Err(error) if unit.lives() => {
+                    self.problems
+                        .set(&socket_of(name), format!("cannot mount it again ({error}): restart the container"));
+                }
+                _ => self.problems.clear(&socket_of(name)),
+            }
+        }
+    }
+
     /// Removes the files of a unit, if it has any.
     pub(super) async fn remove_files(&self, unit: &str) -> Result<(), EngineError> {
         if !self.placed.lock().contains(unit) {
             return Ok(());
         }
+        self.sockets.close(unit);
+        self.problems.clear(&socket_of(unit));
         let folder = folder(&self.owner).join(unit);
         let removed = where_the_engine_is(&self.engine, move || remove(&folder)).await;
         removed.map_err(|error| EngineError::Silent(format!("remove secrets and configs from memory: {error}")))?;

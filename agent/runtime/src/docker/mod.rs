@@ -142,6 +142,10 @@ impl DockerRuntime {
         self.shared.images.log_in(registries);
     }
 
+    pub(super) fn sockets(&self) -> &crate::api_socket::Sockets {
+        &self.shared.sockets
+    }
+
     pub(super) fn images(&self) -> Images {
         self.shared.images.clone()
     }

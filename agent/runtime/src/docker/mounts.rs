@@ -24,6 +24,8 @@ pub(super) fn mounts(all: &[Mount]) -> Mounts {
     for mount in all {
         let has_colon = mount.source.contains(':') || mount.target.contains(':');
         match mount.kind.as_str() {
+            // Bound together with the secrets.
+            remuda_api::link::docker_api::MOUNT_KIND => {}
             "bind" if !mount.must_exist && !has_colon => said.binds.push(bind(mount)),
             "tmpfs" if !mount.tmpfs_options.is_empty() => {
                 said.tmpfs.insert(mount.target.clone(), tmpfs_options(mount));

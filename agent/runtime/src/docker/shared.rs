@@ -14,6 +14,7 @@ use super::images::Images;
 use super::labels::Owner;
 use super::state::{Kept, Looks, Placed};
 use super::table::Table;
+use crate::api_socket::Sockets;
 use crate::contents::Contents;
 use crate::past_logs::PastLogs;
 
@@ -53,6 +54,7 @@ pub(super) struct Shared {
     /// Of secrets and configs, and which units have files of them.
     pub(super) contents: Contents,
     pub(super) placed: Placed,
+    pub(super) sockets: Arc<Sockets>,
     pub(super) past_logs: PastLogs,
     pub(super) looks: Looks,
     /// The engine has told of all its containers since it was last away.
@@ -95,6 +97,7 @@ impl Shared {
             images,
             contents,
             placed,
+            sockets: Arc::default(),
             past_logs,
             looks,
             is_seen,

@@ -72,6 +72,7 @@ impl Shared {
         let mut events = self.engine.client(LIST_LIMIT)?.events(Some(options));
         self.list().await?;
         self.find_files().await;
+        self.attach_sockets().await;
         self.sweep_files().await;
         let mut listing = tokio::time::interval(LIST_EVERY);
         listing.reset();
@@ -86,6 +87,7 @@ impl Shared {
                     // Events are heard meanwhile.
                     let news = self.news().await?;
                     news.into_iter().for_each(|id| self.look_soon(id));
+                    self.attach_sockets().await;
                     self.sweep_files().await;
                 }
             }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use remuda_api::environment::{Environment, EnvironmentChange, EnvironmentCreate, EnvironmentSettings};
 use remuda_api::placement::Placement;
 use remuda_api::policy::{Isolation, PolicyMode};
+use remuda_api::spec::DockerSocket;
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
@@ -75,6 +76,9 @@ Settings:
   policy_mode=enforce|audit      if audit, networks and policies count what they would deny and drop nothing
   encryption=wireguard|off       encrypt traffic between hosts; open connections continue, and the command waits until
                                  every host has switched
+  docker_socket=engine|read-only
+                                 what a mount of /var/run/docker.sock gives to services deployed from now on: the
+                                 host's engine, or this environment's Swarm API, read-only (for Traefik or Prometheus)
   host_access=true|false         if false, reject settings that give access to a host (privileged mode, docker.sock,
                                  devices) for every API key; running services are not affected")]
     Set {
@@ -129,6 +133,7 @@ fn show(settings: &EnvironmentSettings, format: Format) -> Result<(), Failure> {
         ("isolation", settings.isolation.name().into()),
         ("policy_mode", settings.policy_mode.name().into()),
         ("encryption", settings.encryption.name().into()),
+        ("docker_socket", settings.docker_socket.name().into()),
     ];
     match format {
         Format::Json => out(&json(settings)?),
@@ -148,6 +153,11 @@ fn change(settings: &[String]) -> Result<EnvironmentChange, Failure> {
             }
             Some(("placement", "spread")) => change.placement.replace(Placement::Spread).is_some(),
             Some(("placement", "binpack")) => change.placement.replace(Placement::Binpack).is_some(),
+            Some(("docker_socket", "engine")) => change.docker_socket.replace(DockerSocket::Engine).is_some(),
+            Some(("docker_socket", "read-only")) => change.docker_socket.replace(DockerSocket::ReadOnly).is_some(),
+            Some(("docker_socket", value)) => {
+                return Err(Failure::usage(format!("docker_socket must be engine or read-only, not `{value}`")));
+            }
             Some(("isolation", "flat")) => change.isolation.replace(Isolation::Flat).is_some(),
             Some(("isolation", "stack")) => change.isolation.replace(Isolation::Stack).is_some(),
             Some(("isolation", value)) => {

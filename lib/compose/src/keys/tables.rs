@@ -206,8 +206,10 @@ tables! {
         now("metadata"), now_in("upgrade_strategy", Map(&rancher::UPGRADE_STRATEGY)),
         now("balance"), now("affinity_timeout"), now("dsr"), now("source_ranges"), now("weight"),
         now_in("dns", Map(&SERVICE_DNS)), now("sidekicks"), now("on_partition"), now_in("policy", Map(&POLICY)),
-        now("host_firewall"), now("link_local"), now("templates"), now("ship_mounts"), now("http"),
+        now("docker_socket"),
+        now_in("identity", Map(&IDENTITY)), now("host_firewall"), now("link_local"), now("templates"), now("ship_mounts"), now("http"),
     ];
+    IDENTITY, "a map with `role:` and `stacks:`": [now("role"), now("stacks")];
     HTTP_ROUTE, "a map with `host:`": [
         now("host"), now("path"), now("port"), now("tls"), now("protocol"), now("strip_prefix"), now("sticky"),
         now("compress"), now("basic_auth"), now("allow"),

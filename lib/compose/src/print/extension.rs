@@ -29,9 +29,13 @@ pub(super) fn print(service: &ServiceSpec) -> Value {
         printed.put("retain_ip", service.retain_ip);
         printed.put("weight", service.weight);
     }
+    if let Some(socket) = service.docker_socket {
+        printed.put("docker_socket", socket.name());
+    }
     traffic(&service.traffic, &mut printed);
     printed.put_some("dns", dns(&service.dns));
     printed.put_some("policy", json!(service.policy));
+    printed.put_some("identity", json!(service.identity));
     printed.put_some("sidekicks", service.sidekicks.clone());
     printed.put_some("on_partition", partition::print(service.on_partition));
     if let Some(balancer) = &service.balancer {

@@ -1,6 +1,6 @@
 //! `x-remuda`: what Compose has no key for.
 
-use remuda_api::spec::{RuntimeKind, ServiceSpec};
+use remuda_api::spec::{DockerSocket, RuntimeKind, ServiceSpec};
 
 use crate::document::context::Context;
 use crate::document::field::Field;
@@ -12,15 +12,18 @@ use crate::storage::shipping;
 use crate::{keys, rancher};
 
 const RUNTIMES: &[(&str, RuntimeKind)] = &[("process", RuntimeKind::Process), ("docker", RuntimeKind::Docker)];
+const SOCKETS: &[(&str, DockerSocket)] = &[("read-only", DockerSocket::ReadOnly), ("engine", DockerSocket::Engine)];
 
 /// Reads everything under `x-remuda` of service `name`.
 pub(crate) fn read(field: &Field, name: &str, service: &mut ServiceSpec, context: &mut Context) {
     for entry in keys::acted(field, &keys::X_REMUDA, &mut context.report) {
         match entry.key() {
             "runtime" => service.runtime = entry.choice(RUNTIMES, &mut context.report),
+            "docker_socket" => service.docker_socket = entry.choice(SOCKETS, &mut context.report),
             "dns" => service.dns = dns::read(&entry, &mut context.report),
             "policy" => service.policy = crate::network::policy::read(&entry, context),
             "http" => service.http = crate::network::http::read(&entry, &mut context.report),
+            "identity" => service.identity = Some(super::identity::read(&entry, &mut context.report)),
             "sidekicks" => sidekicks::read(&entry, name, context),
             "ship_mounts" => shipping::read(&entry, name, context),
             "templates" => {

@@ -1,5 +1,6 @@
 //! The way out of a container: draining, stopping, forgotten; and who goes when there are too many.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use remuda_api::resource::HostState;
 
 use super::{names_where, number, numbers, wanted_counts};
 use crate::state::{Container, Live, Service, Stage, State, Vacancy};
+use crate::workload::docker_socket::Pollers;
 use crate::workload::leave::{forget_on_lost, leave};
 
 /// A host that does not confirm a generation holds up a stop no longer than this.
@@ -14,8 +16,9 @@ pub const CONFIRM_TIMEOUT_MS: u64 = 2_000;
 
 /// Something will change at this time although nobody says anything (unix ms).
 pub(super) fn next_deadline_ms(state: &State) -> Option<u64> {
+    let pollers = LazyCell::new(|| Pollers::of(state));
     let draining = state.containers.values().filter_map(|container| match container.stage {
-        Stage::Draining { since_ms, .. } => Some(since_ms + CONFIRM_TIMEOUT_MS),
+        Stage::Draining { since_ms, .. } => Some(since_ms + pollers.hold_ms(state, container).max(CONFIRM_TIMEOUT_MS)),
         _ => None,
     });
     draining.min()
@@ -29,10 +32,18 @@ pub(super) fn advance_leaving(state: &mut State, now_ms: u64) {
     // Who is suspect may be there: after a start of this server all are.
     let may_hear = |live: &&Live| matches!(live.state, HostState::Ready | HostState::Suspect);
     let confirmed = state.live.values().filter(may_hear).map(|live| live.generation).min().unwrap_or(u64::MAX);
-    for name in names_where(state, |container| match container.stage {
-        Stage::Draining { revision, since_ms } => revision <= confirmed || since_ms + CONFIRM_TIMEOUT_MS <= now_ms,
-        _ => false,
-    }) {
+    let drained = {
+        let state = &*state;
+        let pollers = LazyCell::new(|| Pollers::of(state));
+        names_where(state, |container| match container.stage {
+            Stage::Draining { revision, since_ms } => match pollers.hold_ms(state, container) {
+                0 => revision <= confirmed || since_ms + CONFIRM_TIMEOUT_MS <= now_ms,
+                hold_ms => since_ms + hold_ms <= now_ms,
+            },
+            _ => false,
+        })
+    };
+    for name in drained {
         state.edit_container(&name, |container| container.stage = Stage::Stopping);
     }
 }

@@ -158,7 +158,8 @@ fn place_one(
 /// Who still runs of a job, or of a service that is to have one container on what this one mounts, and what they would
 /// share: neither the work nor a database's files are for two.
 fn not_for_two(state: &State, service: &Service) -> Option<(String, &'static str)> {
-    let has_data = service.spec.engine.mounts.iter().any(|mount| mount.kind != "tmpfs" && !mount.read_only);
+    let mut mounts = service.spec.engine.mounts.iter().filter(|mount| !service.spec.is_read_only_socket(mount));
+    let has_data = mounts.any(|mount| mount.kind != "tmpfs" && !mount.read_only);
     let what = match service.spec.job {
         true => "run the same job",
         false if has_data && !service.is_global() && service.scale <= 1 => "write to the same data",

@@ -47,6 +47,7 @@ pub async fn change(
         super::encryption::check_switch(state, wish.encryption)?;
         let next = EnvironmentSettings {
             encryption: wish.encryption.unwrap_or(held.encryption),
+            docker_socket: wish.docker_socket.unwrap_or(held.docker_socket),
             dsr: wish.dsr.unwrap_or(held.dsr),
             placement: wish.placement.unwrap_or(held.placement),
             host_access: wish.host_access.unwrap_or(held.host_access),

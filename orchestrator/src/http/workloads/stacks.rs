@@ -8,6 +8,7 @@ use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::event::EventKind;
+use remuda_api::image::ResolveImage;
 use remuda_api::resource::{Problem, ServiceState, Stack};
 use remuda_api::spec::StackSpec;
 use remuda_decide::blobs::{self, Offered};
@@ -28,10 +29,14 @@ use crate::images::resolve;
 #[utoipa::path(get, path = "/v1/stacks", tag = "stacks", operation_id = "list_stacks",
     params(("state" = Option<Vec<ServiceState>>, Query, description = "Repeat to match any of several values."), Paged),
     responses((status = 200, body = [Stack]), (status = 422, body = Problem)))]
-pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
+pub async fn list(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Refusal> {
     let query = query.only(&["state", "limit", "after"])?;
     let (state, states) = (fleet.state(), query.words::<ServiceState>("state")?);
-    let all = state.stacks.values().map(|stack| view::stack(&state, stack));
+    let all = state.stacks.values().filter(|stack| caller.may_see(&stack.name)).map(|stack| view::stack(&state, stack));
     let chosen = all.filter(|stack| states.is_empty() || states.contains(&stack.state));
     page(&query, chosen, |stack| Place::named(&stack.name), |stack| stack)
 }
@@ -78,8 +83,11 @@ pub async fn apply(
     ingress::require_user_stack(&name)?;
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
-    let inputs = Inputs { offered, pinning: pinning(&fleet, &wish, &query).await, api_address: fleet.address.clone() };
+    let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
+    let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
+    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone() };
     if wish.dry_run {
+        remuda_access::trail::skip();
         let held = fleet.state();
         known.check(&Tag::stack(&held, &name))?;
         // As a change would begin: what it does must not look as if it had been so in this revision.
@@ -88,6 +96,10 @@ pub async fn apply(
         let mut declared = declare_stack(&mut draft, &name, &mut wish, &inputs, &caller)?;
         declared.changes.splice(..0, confirmed);
         declared.warnings.extend(ingress::admit(&fleet, &held, &mut draft, &name)?);
+        let excess = remuda_access::quota::check(&held, &draft);
+        if !excess.is_empty() {
+            return Err(Refusal::invalid(excess));
+        }
         let services = difference::stack(&held, &draft, &name, &wish.spec);
         let index = Some(view::stack_index(&held, &name));
         let blocked_connections = fleet.connections.blocked(&held, &draft);
@@ -104,10 +116,11 @@ pub async fn apply(
         let cause = if wish.cause.is_empty() { declared.changes.join("; ") } else { wish.cause.clone() };
         revisions::remember(&before, state, &name, &caller.key, &cause, now_ms);
         revisions::keep_old(&before, state, &name, wish.upgrade);
+        crate::identities::update(&owner, state, now_ms);
         let services = difference::stack(&before, state, &name, &wish.spec);
         if !declared.changes.is_empty() {
             for (service, power) in accept::powers(state, &wish.spec) {
-                let message = format!("{}; deployed by key {}", power.words, caller.key);
+                let message = format!("{}; deployed by {caller}", power.words);
                 state.record(now_ms, EventKind::HostAccess, format!("{name}/{service}"), message);
             }
             state.record(now_ms, EventKind::StackApplied, &name, declared.changes.join("; "));
@@ -162,12 +175,11 @@ struct Inputs {
 }
 
 /// Looks up the stack's images among the pushed ones, and then in their registries.
-async fn pinning(fleet: &Fleet, wish: &StackApply, query: &Query) -> Pinning {
-    let images = wish.spec.services.values().filter_map(|service| service.image.as_ref());
+pub(crate) async fn pinning(fleet: &Fleet, spec: &StackSpec, mode: ResolveImage, only: Option<Vec<String>>) -> Pinning {
+    let images = spec.services.values().filter_map(|service| service.image.as_ref());
     let pushed = images.filter_map(|image| Some((image.clone(), fleet.images.get()?.find(image)?))).collect();
-    let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
-    let (pinning, state) = (Pinning { mode: wish.resolve_image, only, pushed, ..Pinning::default() }, fleet.state());
-    let resolved = resolve::all(&fleet.orders, &state, pinning.orders(&state, &wish.spec)).await;
+    let (pinning, state) = (Pinning { mode, only, pushed, ..Pinning::default() }, fleet.state());
+    let resolved = resolve::all(&fleet.orders, &state, pinning.orders(&state, spec)).await;
     Pinning { resolved, ..pinning }
 }
 
@@ -178,6 +190,8 @@ fn declare_stack(
     inputs: &Inputs,
     caller: &Caller,
 ) -> Result<declare::Declared, Refusal> {
+    let sockets = remuda_decide::docker_socket::resolve(state, &mut wish.spec);
+    remuda_access::scope::require_own_data(caller, state, &wish.spec)?;
     let ports = declare::ports::prepare(state, &mut wish.spec, wish.publish_private_ports, &inputs.api_address);
     let mut faults = blobs::resolve(state, &inputs.offered, &mut wish.spec);
     faults.extend(ports.faults);
@@ -187,6 +201,7 @@ fn declare_stack(
     });
     faults.extend(accept::stack(state, name, &wish.spec, wish.prune));
     faults.extend(accept::unconfirmed(state, &wish.spec));
+    faults.extend(remuda_login::identity::exceeding(caller, &wish.spec));
     faults.extend(remuda_decide::volumes::changed_options(state, &wish.spec));
     faults.extend(accept::host_access(state, &wish.spec, wish.prune, caller.host_access));
     if !faults.is_empty() {
@@ -198,6 +213,7 @@ fn declare_stack(
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
     }
     remuda_decide::policy::deployed(state, &wish.spec, &mut declared);
+    warnings.extend(sockets);
     warnings.extend(ports.warnings);
     warnings.append(&mut declared.warnings);
     warnings.extend(unpinned);

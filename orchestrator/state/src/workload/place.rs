@@ -29,6 +29,7 @@ pub fn wish<'a>(
         image: service.spec.image.as_deref().unwrap_or_default(),
         platforms: if runtime == RuntimeKind::Docker { platforms(&service.spec) } else { &[] },
         is_image_pushed: runtime == RuntimeKind::Docker && service.spec.image_is_pushed,
+        needs_docker_api: service.spec.has_read_only_socket(),
         penalized: service.penalties.keys().copied().collect(),
         ..Wish::of(service.id, claim)
     }

@@ -86,7 +86,7 @@ pub fn has_local_data(state: &State, service: &Service, seat: u32) -> bool {
             let (_, spec) = meant(state, service, seat, &mount.source);
             spec.external || is_on_one_host(&spec)
         }
-        "bind" => !mount.read_only,
+        "bind" => !mount.read_only && !service.spec.is_read_only_socket(mount),
         _ => false,
     })
 }
@@ -100,7 +100,7 @@ pub fn left_behind(state: &State, service: &Service, seat: u32, moves: bool) -> 
             let (_, spec) = meant(state, service, seat, &mount.source);
             moves && !mount.read_only && (spec.external || is_on_one_host(&spec))
         }
-        "bind" => moves && !mount.read_only,
+        "bind" => moves && !mount.read_only && !service.spec.is_read_only_socket(mount),
         _ => false,
     };
     service.spec.engine.mounts.iter().filter(is_left).map(|mount| mount.target.clone()).collect()
@@ -141,6 +141,9 @@ pub fn forget_data(state: &mut State, name: &str) {
 /// Mounts as a host is told them: by full name, with all the engine needs to make the volume.
 pub fn told(state: &State, service: &Service, seat: u32) -> Vec<Mount> {
     let one = |mount: &Mount| {
+        if service.spec.is_read_only_socket(mount) {
+            return super::docker_socket::assigned_mount(mount);
+        }
         if mount.kind != "volume" || mount.source.is_empty() {
             return mount.clone();
         }

@@ -71,7 +71,7 @@ pub fn of(state: &State, name: &str, service: &ServiceSpec, stack: &StackSpec) -
         found.add("traffic.link_local", "can reach link-local addresses, such as the cloud's metadata service");
     }
     for (index, mount) in service.engine.mounts.iter().enumerate() {
-        if let Some(words) = of_mount(state, mount, stack) {
+        if let Some(words) = of_mount(state, mount, stack).filter(|_| !service.is_read_only_socket(mount)) {
             found.add(&format!("engine.mounts[{index}]"), words);
         }
     }

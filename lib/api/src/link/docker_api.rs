@@ -1,0 +1,41 @@
+//! Requests from a container's read-only Docker socket, which its agent relays to the server.
+
+/// In [`super::HostFacts::features`]: the agent serves mounts of kind [`MOUNT_KIND`].
+pub const FEATURE: &str = "docker-socket";
+/// The [`crate::engine::Mount::kind`] of the read-only socket. It occurs only in assignments.
+pub const MOUNT_KIND: &str = "docker-api";
+/// The largest response body. A list of 20,000 tasks fits.
+pub const BODY_MAX_BYTES: usize = 64 << 20;
+
+/// An HTTP request without its headers and body, which no read-only route uses.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ApiRequest {
+    /// The container whose socket received the request. The agent sets it.
+    #[prost(string, tag = "1")]
+    pub container: String,
+    #[prost(string, tag = "2")]
+    pub method: String,
+    /// The path and the query.
+    #[prost(string, tag = "3")]
+    pub target: String,
+}
+
+/// An HTTP response.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ApiResponse {
+    #[prost(uint32, tag = "1")]
+    pub status: u32,
+    /// Each is `name:value`.
+    #[prost(string, repeated, tag = "2")]
+    pub headers: Vec<String>,
+    #[prost(string, tag = "3")]
+    pub body: String,
+}
+
+impl ApiResponse {
+    /// An error in the form that Docker clients print.
+    pub fn error(status: u32, message: &str) -> Self {
+        let body = serde_json::json!({ "message": message }).to_string();
+        Self { status, headers: vec!["content-type:application/json".into()], body }
+    }
+}
