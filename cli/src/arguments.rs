@@ -12,7 +12,7 @@ use clap::{Parser, Subcommand};
 
 use crate::client::connection::ConnectionArgs;
 use crate::command::backup;
-use crate::command::compat::{node, rm, service, stack, swarm};
+use crate::command::compat::{docker_api, node, rm, service, stack, swarm};
 use crate::command::deploy::{down, export, rebalance, rollout, run, scale, start, up, wait};
 use crate::command::fleet::{env, host, key, resync, token};
 use crate::command::image;
@@ -49,6 +49,8 @@ pub struct Cli {
 pub enum Command {
     #[command(flatten)]
     Local(Box<local::HostCommand>),
+    #[command(flatten)]
+    Account(crate::command::account::Command),
     /// Store and switch between the connection settings of several fleets
     #[command(subcommand, arg_required_else_help = true, after_help = context::EXAMPLES)]
     Context(context::Command),
@@ -221,11 +223,20 @@ same file does not start a service that was stopped with this command.")]
         subcommand,
         arg_required_else_help = true,
         after_help = "Examples:
-  remuda key create ci --no-host-access > ci.key
+  remuda key create ci --role restricted > ci.key
   remuda key ls
   remuda key rm ci"
     )]
     Key(key::Command),
+    /// Show who changed what, and which requests were denied
+    #[command(after_help = crate::command::fleet::audit::EXAMPLES)]
+    Audit(crate::command::fleet::audit::Args),
+    /// Limit the CPU, memory, containers and ports of the environment or a stack
+    #[command(subcommand, arg_required_else_help = true, after_help = crate::command::fleet::quota::EXAMPLES)]
+    Quota(crate::command::fleet::quota::Command),
+    /// Manage deploy hooks: secret URLs that redeploy or scale a service
+    #[command(subcommand, arg_required_else_help = true, after_help = crate::command::fleet::hook::EXAMPLES)]
+    Hook(crate::command::fleet::hook::Command),
     /// Manage external addresses, on which every host serves published ports
     #[command(
         subcommand,
@@ -378,4 +389,7 @@ The exit code is that of the command.")]
   remuda swarm join-token worker"
     )]
     Swarm(swarm::Command),
+    /// Serve the Docker Engine API on a local socket, for the docker CLI and other Swarm tools
+    #[command(after_help = docker_api::EXAMPLES)]
+    DockerApi(docker_api::Args),
 }

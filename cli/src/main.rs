@@ -24,6 +24,10 @@ use crate::common::escape;
 use crate::common::failure::{Context, Failure, Outcome};
 
 fn main() -> ExitCode {
+    #[cfg(feature = "host")]
+    if let Some(code) = command::local::cni::run_as_plugin() {
+        return code;
+    }
     let cli = parse().unwrap_or_else(|error| exit_with(&error));
     let is_plan = match &cli.command {
         Command::Up(args) => args.plan,
@@ -95,6 +99,7 @@ fn ask(command: Command, connection: &ConnectionArgs) -> Outcome {
 async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
     let client = || Client::new(connection.connection()?);
     match command {
+        Command::Account(command) => command::account::run(command, connection).await,
         Command::Rollout(command) => command::deploy::rollout::run(command, &client()?).await,
         Command::Up(args) => command::deploy::up::run(args, connection).await,
         Command::Version(args) => command::tool::version::run(args, connection).await,
@@ -110,6 +115,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Service(command) => command::compat::service::run(command, connection).await,
         Command::Node(command) => command::compat::node::run(command, connection).await,
         Command::Swarm(command) => command::compat::swarm::run(command, connection).await,
+        Command::DockerApi(args) => command::compat::docker_api::run(args, &client()?).await,
         Command::Stop(args) => command::deploy::start::run(args, Ask::Stop, &client()?).await,
         Command::Start(args) => command::deploy::start::run(args, Ask::Start, &client()?).await,
         Command::Restart(args) => command::deploy::start::run(args, Ask::Restart, &client()?).await,
@@ -131,6 +137,9 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Env(command) => command::fleet::env::run(command, &client()?).await,
         Command::Encryption(command) => command::fleet::encryption::run(command, &client()?).await,
         Command::Key(command) => command::fleet::key::run(command, &client()?).await,
+        Command::Audit(args) => command::fleet::audit::run(args, &client()?).await,
+        Command::Quota(command) => command::fleet::quota::run(command, &client()?).await,
+        Command::Hook(command) => command::fleet::hook::run(command, &client()?).await,
         Command::Backup(args) => command::backup::create::run(args, &client()?).await,
         Command::Ca(command) => command::fleet::ca::run(command, &client()?).await,
         Command::Resync(command) => command::fleet::resync::run(command, &client()?).await,

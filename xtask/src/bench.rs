@@ -9,6 +9,7 @@ mod figure;
 mod fleet;
 mod freshness;
 mod http;
+mod kubernetes;
 mod lb;
 mod listening;
 mod nat_table;
@@ -32,7 +33,7 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 16] = [
+const ALL: [(&str, Bench); 17] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
     ("encryption", overlay::encryption::run),
@@ -49,6 +50,7 @@ const ALL: [(&str, Bench); 16] = [
     ("disruption", faults::disruption),
     ("faults", faults::run),
     ("docker", docker::run),
+    ("kubernetes", kubernetes::run),
 ];
 /// Need no fleet: the kernel programs at most.
 const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
@@ -57,7 +59,7 @@ const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// Benchmarks to run: lb, overlay, encryption, policy, vip, conn, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker (default: all)
+    /// Benchmarks to run: lb, overlay, encryption, policy, vip, conn, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, kubernetes (default: all)
     names: Vec<String>,
 }
 

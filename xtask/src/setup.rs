@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use nix::mount::{MsFlags, mount};
 use remuda_lab::debian;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 /// Hosts as namespaces: root, iproute2, nftables, bpffs.
@@ -44,7 +45,30 @@ pub fn unit() -> Result<()> {
     apt::install(&[
         Package::new("etcd-server", "etcd", "tests with several servers"),
         Package::new("pebble", "pebble", "certificate tests: an ACME server"),
-    ])
+        Package::new("docker.io", "dockerd", "Docker API tests: the docker CLI"),
+        Package::new("slapd", "slapd", "login tests: an LDAP server"),
+        Package::new("npm", "npm", "login tests: an OpenID Connect provider"),
+    ])?;
+    oidc_provider()
+}
+
+/// Installs the locked version of npm's `oidc-provider` outside the checkout, where the login tests look for it.
+fn oidc_provider() -> Result<()> {
+    let source = cargo::at("orchestrator/tests/server/login_tests/oidc-provider");
+    let directory = Path::new("/usr/local/lib/remuda/oidc-provider");
+    let (lock, installed) = (fs::read(source.join("package-lock.json"))?, directory.join("installed-lock.json"));
+    if fs::read(&installed).is_ok_and(|installed| installed == lock) {
+        return Ok(());
+    }
+    println!("installing oidc-provider in {}: needed for login tests", directory.display());
+    fs::create_dir_all(directory).with_context(|| format!("creating {}; run this as root", directory.display()))?;
+    for name in ["package.json", "package-lock.json"] {
+        fs::copy(source.join(name), directory.join(name))?;
+    }
+    let mut npm = Command::new("npm");
+    npm.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(directory);
+    cargo::run(&mut npm, "npm could not install oidc-provider")?;
+    Ok(fs::write(installed, lock)?)
 }
 
 /// What the test build needs: clippy and rustfmt, and a C++ compiler for the fuzz targets.
@@ -141,6 +165,7 @@ fn test_packages() -> Vec<Package> {
         Package::new("wireguard-go", "wireguard-go", "encryption tests on a kernel without WireGuard"),
         Package::new("wireguard-tools", "wg", "encryption tests"),
         Package::new("openssl", "openssl", "certificate tests: a strict client"),
+        Package::new("prometheus", "prometheus", "Docker API tests: service discovery"),
         Package::new("systemd", "systemd-analyze", "checking the unit files"),
         Package::new("faketime", "faketime", "fault tests: another time of day for one process"),
     ]

@@ -3,20 +3,21 @@
 use clap::Command;
 
 /// Headings and their commands, everyday ones first.
-pub const GROUPS: [(&str, &[&str]); 11] = [
+pub const GROUPS: [(&str, &[&str]); 12] = [
     ("Common commands", &["up", "ps", "logs", "exec", "scale", "rollout", "down"]),
-    ("Set up a host", &["init", "join", "leave", "doctor", "server", "agent"]),
-    ("Manage stacks and services", &["stacks", "services", "run", "start", "stop", "restart", "rm", "wait", "export"]),
+    ("Set up a host", &["init", "join", "leave", "doctor", "server", "agent", "cni"]),
+    (
+        "Manage stacks and services",
+        &["stacks", "services", "run", "start", "stop", "restart", "rm", "wait", "export", "hook"],
+    ),
     ("Manage configuration and data", &["config", "secret", "volume", "network", "policy", "image", "registry"]),
     ("Route HTTP", &["ingress", "routes", "cert"]),
-    (
-        "Manage the fleet",
-        &["hosts", "host", "servers", "rebalance", "token", "key", "ca", "env", "encryption", "address"],
-    ),
+    ("Manage the fleet", &["hosts", "host", "servers", "rebalance", "token", "ca", "env", "encryption", "address"]),
+    ("Control access", &["login", "logout", "whoami", "user", "member", "provider", "key", "quota", "audit"]),
     ("Back up and recover", &["backup", "restore", "reconnect", "resync", "recover"]),
     ("Troubleshoot containers", &["why", "inspect", "events", "port-forward"]),
     ("Troubleshoot the network", &["dns", "trace", "flows", "drops", "top"]),
-    ("Docker Swarm equivalents", &["stack", "service", "node", "swarm"]),
+    ("Docker Swarm equivalents", &["stack", "service", "node", "swarm", "docker-api"]),
     ("Client", &["context", "version", "completion", "man"]),
 ];
 

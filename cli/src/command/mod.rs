@@ -1,5 +1,6 @@
 //! One folder per subject, one file per command.
 
+pub mod account;
 pub mod backup;
 pub mod compat;
 pub mod deploy;

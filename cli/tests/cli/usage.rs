@@ -15,6 +15,8 @@ const COMMANDS: &[&[&str]] = &[
     &["server"],
     &["agent"],
     &["leave"],
+    &["cni"],
+    &["cni", "uninstall"],
     &["backup"],
     &["restore"],
     &["reconnect"],
@@ -22,6 +24,22 @@ const COMMANDS: &[&[&str]] = &[
     &["recover"],
     &["token"],
     &["token", "create"],
+    &["login"],
+    &["logout"],
+    &["whoami"],
+    &["user", "create"],
+    &["member", "add"],
+    &["provider", "set", "oidc"],
+    &["audit"],
+    &["audit", "retention"],
+    &["quota"],
+    &["quota", "set"],
+    &["quota", "ls"],
+    &["quota", "rm"],
+    &["hook"],
+    &["hook", "create"],
+    &["hook", "ls"],
+    &["hook", "rm"],
     &["up"],
     &["down"],
     &["run"],
@@ -29,6 +47,7 @@ const COMMANDS: &[&[&str]] = &[
     &["restart"],
     &["export"],
     &["port-forward"],
+    &["docker-api"],
     &["service", "update"],
     &["ps"],
     &["services"],
@@ -149,12 +168,12 @@ fn the_list_of_commands_is_complete_and_hides_what_only_the_agent_starts() {
         .take_while(|line| *line != "Options:")
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next().filter(|word| !word.is_empty()))
         .collect();
-    let expected = "up ps logs exec scale rollout down init join leave doctor server agent \
+    let expected = "up ps logs exec scale rollout down init join leave doctor server agent cni \
                     stacks services run start stop restart rm wait export config secret volume network policy image \
                     registry ingress routes cert hosts host servers rebalance token key ca env encryption address \
                     backup restore reconnect resync recover \
                     why inspect events port-forward \
-                    dns trace flows drops top stack service node swarm context version completion man";
+                    dns trace flows drops top stack service node swarm docker-api context version completion man";
     assert_eq!(listed.join(" "), expected);
 }
 

@@ -10,26 +10,27 @@
 
 mod blob;
 mod check;
+mod cluster_names;
 mod container;
 mod copy;
 mod delta;
 mod dns;
 mod policy;
 mod ring;
+mod service;
 
 use serde::{Deserialize, Serialize};
 
-use crate::dns::Link;
-use crate::image::Prefetch;
-
 pub use blob::{Blob, File};
 pub use check::Check;
+pub use cluster_names::{ClusterNames, NameTarget, NamedPort};
 pub use container::Container;
 pub use copy::{COPIES_FEATURE, StateCopy};
 pub use delta::{ApplyError, Delta};
 pub use dns::ServiceDns;
 pub use policy::{Identity, Policy, PolicyAction, PolicyCidr, PolicyPorts, PolicyRule};
 pub use ring::{Ring, RingMember};
+pub use service::{Attachment, Service, ServicePort};
 
 /// Everything one host must know. `generation` is the fleet's store revision it reflects.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -114,6 +115,15 @@ pub struct Fleet {
     #[prost(string, tag = "30")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub other_gossip_key: String,
+    /// No host runs a server, so containers may reach every port of their host but the tunnel's.
+    #[prost(bool, tag = "100")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_serverless: bool,
+    /// A Kubernetes cluster domain, such as `cluster.local`. If set, DNS serves [`Service::cluster_names`] in this zone,
+    /// and none of the fleet's own names.
+    #[prost(string, tag = "119")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub cluster_domain: String,
 }
 
 /// The isolation unit this host belongs to.
@@ -188,118 +198,10 @@ pub struct Node {
     #[prost(message, repeated, tag = "55")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub public_keys: Vec<crate::encryption::PublicKey>,
-}
-
-/// A service of the environment: its names, VIP and ports.
-#[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Service {
-    /// Unique in the fleet, never 0, never reused while anything refers to it.
-    #[prost(uint32, tag = "1")]
-    pub id: u32,
-    #[prost(string, tag = "2")]
-    pub stack: String,
-    #[prost(string, tag = "3")]
-    pub name: String,
-    /// Empty = none. A VIP forwards every port, unchanged, to the service's endpoints.
-    #[prost(string, tag = "4")]
-    pub vip: String,
-    /// `list` or `vip`, environment default already applied.
-    #[prost(string, tag = "5")]
-    pub endpoint_mode: String,
-    #[prost(message, repeated, tag = "6")]
-    pub ports: Vec<ServicePort>,
-    /// Networks it is on: names are visible to askers that share one.
-    #[prost(message, repeated, tag = "7")]
-    pub networks: Vec<Attachment>,
-    /// Empty: its endpoints are its containers. `balancer`: it has none, its ports lead to those of other services.
-    /// `external`: it has none, its name leads to `addresses`, to `hostname` or to those of its `links` that have no name.
-    #[prost(string, tag = "8")]
-    pub kind: String,
-    /// Outside of the fleet, text.
-    #[prost(string, repeated, tag = "9")]
-    pub addresses: Vec<String>,
-    /// A name outside of the fleet; empty = none.
-    #[prost(string, tag = "10")]
-    pub hostname: String,
-    /// A [`crate::traffic::Balance`] by name; empty, or a word this host does not know: `default`.
-    #[prost(string, tag = "11")]
-    pub balance: String,
-    /// See [`crate::traffic::TrafficSpec::affinity_timeout_s`]; 0 = none.
-    #[prost(uint32, tag = "12")]
-    pub affinity_s: u32,
-    /// Environment default already applied.
-    #[prost(bool, tag = "13")]
-    pub dsr: bool,
-    /// CIDR; empty = all.
-    #[prost(string, repeated, tag = "14")]
-    pub source_ranges: Vec<String>,
-    /// It is being removed: no name leads here any more; who was told its VIP is served by containers that drain.
-    #[prost(bool, tag = "15")]
-    pub leaving: bool,
-    /// How its plain name is answered; None = as ever.
-    #[prost(message, optional, tag = "16")]
-    pub dns: Option<ServiceDns>,
-    /// Services that are found below its name, as `LINK.service`; a link without a name: in its place.
-    #[prost(message, repeated, tag = "17")]
-    pub links: Vec<Link>,
-    /// See [`crate::traffic::TrafficSpec::host_firewall`].
-    #[prost(bool, tag = "18")]
+    /// The one of `blocks` from which its agent allocates addresses for the CNI plugin. Empty if there is none.
+    #[prost(string, tag = "100")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
-    pub host_firewall: bool,
-    /// The images of its kept revisions: `NAME:TAG`, followed by `@DIGEST` if pinned.
-    #[prost(string, repeated, tag = "19")]
-    #[serde(default, skip_serializing_if = "crate::is_default")]
-    pub images: Vec<String>,
-    /// An image that some hosts must pull before an update stops any container.
-    #[prost(message, optional, tag = "20")]
-    #[serde(default, skip_serializing_if = "crate::is_default")]
-    pub prefetch: Option<Prefetch>,
-}
-
-#[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct ServicePort {
-    /// `tcp` or `udp`.
-    #[prost(string, tag = "1")]
-    pub protocol: String,
-    /// 0 = not published.
-    #[prost(uint32, tag = "2")]
-    pub published: u32,
-    #[prost(uint32, tag = "3")]
-    pub target: u32,
-    /// `ingress` or `host`.
-    #[prost(string, tag = "4")]
-    pub mode: String,
-    /// Frontend id of an ingress-published port, unique in the fleet; 0 when not published.
-    #[prost(uint32, tag = "5")]
-    pub frontend_id: u32,
-    /// Of a balancer: ids of the services whose endpoints serve this port, sorted, each at `target`.
-    #[prost(uint32, repeated, tag = "6")]
-    pub backend_services: Vec<u32>,
-    /// Of a balancer: the port at its VIP; 0 = not there.
-    #[prost(uint32, tag = "7")]
-    pub source: u32,
-    /// What it is found by in DNS, beside its number; empty = nothing.
-    #[prost(string, tag = "8")]
-    pub name: String,
-    /// What is spoken there, such as `https`; empty = not said.
-    #[prost(string, tag = "9")]
-    pub app_protocol: String,
-    /// The only address at which the port is published. Empty means all addresses.
-    #[prost(string, tag = "10")]
-    #[serde(default, skip_serializing_if = "crate::is_default")]
-    pub host_ip: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Attachment {
-    /// Full name of the network: `<stack>_<name>`, or the shared name of an external one.
-    #[prost(string, tag = "1")]
-    pub network: String,
-    #[prost(string, repeated, tag = "2")]
-    pub aliases: Vec<String>,
+    pub cni_block: String,
 }
 
 /// A container of the environment as others see it.
@@ -351,6 +253,15 @@ pub struct Endpoint {
     #[prost(uint32, tag = "40")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub identity: u32,
+    /// The record only makes `ip` a backend of its service, so several can have one address. It has no identity, and its
+    /// ID means nothing to other hosts. With `node_id` 0, the address is outside the fleet.
+    #[prost(bool, tag = "100")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_backend_only: bool,
+    /// The port at which it serves a [`ServicePort`] whose `target` is 0.
+    #[prost(uint32, tag = "101")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub port: u32,
 }
 
 impl Assignment {

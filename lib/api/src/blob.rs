@@ -142,6 +142,18 @@ pub struct BlobCreate {
     pub labels: BTreeMap<String, String>,
 }
 
+/// Request body of `PATCH /v1/secrets/{name}` and `PATCH /v1/configs/{name}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BlobUpdate {
+    /// Replaces all labels.
+    pub labels: BTreeMap<String, String>,
+    /// If set, the request fails unless the stored content is the same. Content never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Byte)]
+    pub content: Option<Content>,
+}
+
 /// Bytes that nobody prints by accident; base64 in JSON.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Content(pub Vec<u8>);

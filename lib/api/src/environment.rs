@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 use crate::encryption::Encryption;
 use crate::placement::Placement;
 use crate::policy::{Isolation, PolicyMode};
+use crate::spec::DockerSocket;
 
 /// The one that every server has.
 pub const DEFAULT: &str = "default";
@@ -58,6 +59,9 @@ pub struct EnvironmentSettings {
     /// If `audit`, networks and policies count what they would deny and drop nothing. Omitted if `enforce`.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub policy_mode: PolicyMode,
+    /// What a mount of `/var/run/docker.sock` gives to services that are deployed from now on. Omitted if `engine`.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub docker_socket: DockerSocket,
 }
 
 impl Default for EnvironmentSettings {
@@ -69,6 +73,7 @@ impl Default for EnvironmentSettings {
             encryption: Encryption::Off,
             isolation: Isolation::Flat,
             policy_mode: PolicyMode::Enforce,
+            docker_socket: DockerSocket::Engine,
         }
     }
 }
@@ -77,6 +82,9 @@ impl fmt::Display for EnvironmentSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.isolation != Isolation::Flat || self.policy_mode != PolicyMode::Enforce {
             write!(f, "isolation is {}, policy_mode is {}, ", self.isolation.name(), self.policy_mode.name())?;
+        }
+        if self.docker_socket != DockerSocket::Engine {
+            write!(f, "docker_socket is {}, ", self.docker_socket.name())?;
         }
         write!(f, "dsr is {}, placement is {}, host_access is {}", self.dsr, self.placement.name(), self.host_access)?;
         match self.encryption {
@@ -103,4 +111,6 @@ pub struct EnvironmentChange {
     pub isolation: Option<Isolation>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy_mode: Option<PolicyMode>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub docker_socket: Option<DockerSocket>,
 }

@@ -172,6 +172,12 @@ kinds! {
         KeyCreated = "key-created";
         /// An API key was revoked.
         KeyRevoked = "key-revoked";
+        /// The quota of the environment or of a stack was set or removed.
+        QuotaChanged = "quota-changed";
+        /// A deploy hook was created.
+        HookCreated = "hook-created";
+        /// A deploy hook was removed.
+        HookRemoved = "hook-removed";
         /// A join token was created.
         TokenCreated = "token-created";
         /// A host renewed its certificate.

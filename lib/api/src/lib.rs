@@ -10,6 +10,7 @@
 //!
 //! This crate never opens a socket, reads a clock or a file, and never knows about the kernel's maps.
 
+pub mod access;
 pub mod apply;
 pub mod assignment;
 pub mod blob;
@@ -23,6 +24,7 @@ pub mod health;
 pub mod image;
 pub mod ingress;
 pub mod link;
+pub mod login;
 pub mod moment;
 pub mod names;
 pub mod network;

@@ -14,10 +14,12 @@
 //! | `Leave` | unary [`LeaveRequest`] -> [`LeaveReply`] | certificate, void afterwards |
 //! | `Permit` | unary [`PermitRequest`] -> [`Permits`] | certificate |
 //! | `Resync` | unary [`ResyncRequest`] -> [`ResyncReply`] | certificate; only after a restore |
+//! | `DockerApi` | unary [`docker_api::ApiRequest`] -> [`docker_api::ApiResponse`] | certificate; only for the host's own containers |
 //! | `Manifest` | unary [`ContentRequest`] -> [`ImageManifest`] | certificate; only images of the host's environment |
 //! | `Download` | server stream [`ContentRequest`] -> [`Chunk`] | the same |
 
 pub mod discovery;
+pub mod docker_api;
 mod orders;
 mod permit;
 mod resync;

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::access::Role;
 use crate::spec::{Protocol, PublishMode};
 use crate::update::Change;
 
@@ -244,6 +245,17 @@ pub struct ApiKey {
     /// Whether it can deploy services with host access, such as bind mounts, devices or privileged mode.
     pub host_access: bool,
     pub created: String,
+    /// Missing only if the server predates roles.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// Whether it is a server administrator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub admin: bool,
+    /// The stacks that it is limited to. Omitted if it has no such limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
 }
 
 /// Request body of `POST /v1/keys`.
@@ -251,8 +263,18 @@ pub struct ApiKey {
 #[serde(deny_unknown_fields)]
 pub struct KeyCreate {
     pub name: String,
+    /// Without `role`, true creates an owner (in the default environment, an administrator) and false a member.
     #[serde(default)]
     pub host_access: bool,
+    /// Owners and members have host access, unless they are limited to stacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// Limit the key to these stacks. The default role is then `restricted`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<String>,
+    /// Lifetime of the key, in seconds. By default it does not expire.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_s: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -311,6 +333,9 @@ pub struct Event {
     /// The affected object, such as `stack/service` or the name of a container or host.
     pub object: String,
     pub message: String,
+    /// Who caused it, such as `key:ci` or `user:ann`. Omitted if the server did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor: Option<String>,
 }
 
 /// An error response (RFC 9457). `errors` lists all validation errors.

@@ -3,6 +3,7 @@
 //! Units are in the names. Absent means "the default", and the default is written here, once.
 
 mod containerless;
+mod docker_socket;
 mod http;
 mod networks;
 mod partition;
@@ -24,6 +25,7 @@ use crate::update::{UpdateSpec, UpgradeStrategy};
 
 pub use self::http::{BackendProtocol, HttpRoute, ProxyProtocol, ProxyRule, ProxySpec};
 pub use containerless::{BalancerRule, BalancerSpec, ExternalSpec};
+pub use docker_socket::DockerSocket;
 pub use networks::{AttachmentSpec, NetworkMode, NetworkSpec};
 pub use partition::OnPartition;
 pub use ports::{PortSpec, Protocol, PublishMode};
@@ -190,6 +192,15 @@ pub struct ServiceSpec {
     /// The layer-7 rules of a load balancer, which the built-in ingress serves. Omitted if not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<Box<ProxySpec>>,
+    /// What the containers receive as their Docker socket. If omitted, the environment's setting decides at deploy time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker_socket: Option<DockerSocket>,
+    /// Let a start-first update of a global service run the old and the new container on one host. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_overlap: bool,
+    /// Gives the containers a short-lived API key with these rights. Omitted if not set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<crate::login::identity::ServiceIdentity>,
 }
 
 impl ServiceSpec {
@@ -264,6 +275,9 @@ impl Default for ServiceSpec {
             policy: crate::policy::ServicePolicy::default(),
             http: Vec::new(),
             proxy: None,
+            docker_socket: None,
+            may_overlap: false,
+            identity: None,
         }
     }
 }

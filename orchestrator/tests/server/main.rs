@@ -1,8 +1,10 @@
 //! The orchestrator from outside: its port, its data directory, its store. One binary, because linking is what costs.
 
+mod access_control;
 mod api;
 mod common;
 mod compat;
+mod docker_socket;
 mod engine;
 mod environments;
 mod fleet;
@@ -13,6 +15,7 @@ mod ingress_control;
 mod join;
 mod key_rotation;
 mod liveness;
+mod login_tests;
 mod logs;
 mod metrics;
 mod netpolicy;

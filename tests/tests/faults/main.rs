@@ -15,6 +15,7 @@ mod fresh;
 mod gossip;
 mod health;
 mod high_availability;
+mod ingress_scale;
 mod keep;
 mod key_rotation;
 mod loss;

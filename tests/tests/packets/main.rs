@@ -3,6 +3,7 @@
 //!
 //! Each test thread makes a network namespace of its own that ends with the thread; maps are not pinned.
 
+mod cluster_dns;
 mod differential;
 mod events;
 mod explained;

@@ -2,8 +2,10 @@
 
 mod balancer;
 mod clients;
+mod cni_plugin;
 mod commands;
 mod docker;
+mod docker_socket;
 mod ends;
 mod environments;
 mod examples;
@@ -23,3 +25,4 @@ mod rings;
 mod scale;
 mod see;
 mod server_failover;
+mod swarm_api;

@@ -7,8 +7,16 @@ use std::path::Path;
 use std::process::Command;
 
 /// Copied from the checkout as they are.
-const COPIED: [&str; 7] =
-    ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "LICENSE-APACHE", "LICENSE-MIT", "docs", "deploy/systemd"];
+const COPIED: [&str; 8] = [
+    "README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "SECURITY.md",
+    "LICENSE-APACHE",
+    "LICENSE-MIT",
+    "docs",
+    "deploy/systemd",
+];
 
 /// Replaces `dir`. `native` is a `remuda` that runs on this machine.
 pub fn write(dir: &Path, binary: &Path, native: &Path) -> Result<()> {

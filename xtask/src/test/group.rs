@@ -19,6 +19,8 @@ pub enum Group {
     Scenarios,
     /// The .deb and the manual, on hosts that boot systemd
     Package,
+    /// The Helm chart, on a cluster with real kubelets
+    Kubernetes,
     /// Other kernels
     Vm,
 }

@@ -51,7 +51,7 @@ type Env = Vec<(&'static str, PathBuf)>;
 pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
     use Group::*;
     let (mut jobs, programs) = (Vec::new(), &artifacts.programs);
-    for group in [Package, Faults, Engine, Scenarios, Unit, Net, Packets, Vm] {
+    for group in [Kubernetes, Package, Faults, Engine, Scenarios, Unit, Net, Packets, Vm] {
         if !selection.groups.contains(&group) {
             continue;
         }
@@ -64,7 +64,7 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
                 let args = [&["--test-threads=1".to_owned()], &selection.libtest_args()[..]].concat();
                 jobs.push(sandboxed(group, "all", suite(programs, group)?, args, &env));
             }
-            Net | Faults | Scenarios | Package => {
+            Net | Faults | Scenarios | Package | Kubernetes => {
                 let program = suite(programs, group)?;
                 for name in list(program, selection)? {
                     let args = selection.libtest_flags().chain(["--exact".to_owned(), name.clone()]).collect();
@@ -125,6 +125,9 @@ fn environment(selection: &Selection, group: Group) -> Result<Env> {
     if selection.is_full && group == Group::Scenarios {
         setup::application_tests()?;
     }
+    if group == Group::Kubernetes {
+        crate::lab::kubernetes::install_programs()?;
+    }
     if group == Group::Package {
         setup::package_tests()?;
         if is_missing(DEB_ENV) {
@@ -152,6 +155,7 @@ fn list(program: &TestProgram, selection: &Selection) -> Result<Vec<String>> {
 fn sandboxed(group: Group, name: &str, program: &TestProgram, args: Vec<String>, env: &Env) -> Job {
     let lane = match group {
         Group::Packets | Group::Engine => Lane::Compute,
+        Group::Kubernetes => Lane::Quiet,
         _ if QUIET.iter().any(|(quiet, module)| *quiet == group && name.starts_with(module)) => Lane::Quiet,
         _ => Lane::Shared,
     };

@@ -20,7 +20,7 @@ pub fn manifests(root: &Path) -> Result<Vec<Finding>> {
                 findings.push(Finding {
                     file: file.clone(),
                     line,
-                    rule: "import table (see ARCHITECTURE.md)",
+                    rule: "import table (see xtask/src/tidy/table.rs)",
                     what_to_do,
                 });
             }
@@ -102,7 +102,7 @@ fn refused(module: &Module, source: &Source) -> Vec<Finding> {
         findings.extend(lines.into_iter().filter(|line| *line < source.tests_from).map(|line| Finding {
             file: source.path.clone(),
             line,
-            rule: "import table (see ARCHITECTURE.md)",
+            rule: "import table (see xtask/src/tidy/table.rs)",
             what_to_do: format!("`{name}` may not be used here: {}", module.instead),
         }));
     }

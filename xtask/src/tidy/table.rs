@@ -18,7 +18,7 @@ pub enum Rule {
 pub const UTILITIES: &[&str] = &["hex", "humantime", "strsim"];
 
 /// Dependencies of the CLI that only a host needs.
-pub const HOST_ONLY: &[&str] = &["remuda-agent", "remuda-orchestrator", "remuda-dns", "remuda-sys"];
+pub const HOST_ONLY: &[&str] = &["remuda-agent", "remuda-orchestrator", "remuda-cni", "remuda-dns", "remuda-sys"];
 
 pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf/abi", rule: Rule::Only(&[]) },
@@ -83,6 +83,14 @@ pub const CRATES: &[Crate] = &[
             &["tonic"],
         ),
     },
+    Crate { directory: "agent/cni", rule: Rule::Own(&["remuda-sys"], &["aya", "tonic"]) },
+    Crate {
+        directory: "agent/kubernetes",
+        rule: Rule::Own(
+            &["remuda-api", "remuda-abi", "remuda-agent-model", "remuda-ring", "remuda-sys"],
+            &["aya", "tonic"],
+        ),
+    },
     Crate {
         directory: "agent",
         rule: Rule::Own(
@@ -98,6 +106,8 @@ pub const CRATES: &[Crate] = &[
                 "remuda-agent-runtime",
                 "remuda-agent-gossip",
                 "remuda-agent-doctor",
+                "remuda-agent-kubernetes",
+                "remuda-cni",
                 "remuda-proxy",
                 "remuda-routes",
             ],
@@ -133,9 +143,34 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(&["remuda-api", "remuda-state", "remuda-sys"], &["aya"]),
     },
     Crate {
+        directory: "orchestrator/storage",
+        rule: Rule::Own(
+            &["remuda-api", "remuda-cluster", "remuda-decide", "remuda-ingress", "remuda-pki", "remuda-sys"],
+            &["aya"],
+        ),
+    },
+    Crate {
+        directory: "orchestrator/dispatch",
+        rule: Rule::Own(&["remuda-api", "remuda-decide", "remuda-ingress", "remuda-pki", "remuda-storage"], &["aya"]),
+    },
+    Crate { directory: "orchestrator/access", rule: Rule::Own(&["remuda-api", "remuda-state"], &["aya", "rand"]) },
+    Crate {
+        directory: "orchestrator/login",
+        rule: Rule::Own(&["remuda-api", "remuda-access", "remuda-pki", "remuda-state", "remuda-storage"], &["aya"]),
+    },
+    Crate {
+        directory: "orchestrator/docker",
+        rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-decide"], &["aya"]),
+    },
+    Crate {
         directory: "orchestrator",
         rule: Rule::Own(
             &[
+                "remuda-access",
+                "remuda-dispatch",
+                "remuda-docker-api",
+                "remuda-login",
+                "remuda-storage",
                 "remuda-api",
                 "remuda-cluster",
                 "remuda-pki",
@@ -155,6 +190,7 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(
             &[
                 "remuda-client",
+                "remuda-cni",
                 "remuda-output",
                 "remuda-policy",
                 "remuda-backup",
