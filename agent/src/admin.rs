@@ -50,12 +50,16 @@ pub async fn ask_about(
 
 /// Opens the socket, 0600, in place of one left by an agent before.
 pub fn listen(data_dir: &Path) -> io::Result<UnixListener> {
-    let path = data_dir.join(SOCKET);
-    let beside = data_dir.join("admin.sock.new");
+    listen_at(&data_dir.join(SOCKET))
+}
+
+/// The same for any socket whose name ends in `.sock`.
+pub(crate) fn listen_at(path: &Path) -> io::Result<UnixListener> {
+    let beside = path.with_extension("sock.new");
     let _ = std::fs::remove_file(&beside);
     let listener = UnixListener::bind(&beside)?;
     std::fs::set_permissions(&beside, std::fs::Permissions::from_mode(0o600))?;
-    std::fs::rename(&beside, &path)?;
+    std::fs::rename(&beside, path)?;
     Ok(listener)
 }
 

@@ -12,6 +12,7 @@
 
 pub mod admin;
 pub mod agent;
+mod cni;
 mod connections;
 mod encryption;
 mod external_dns;
@@ -22,6 +23,7 @@ pub mod health;
 pub mod hollow;
 mod images;
 mod ingress;
+pub mod kubernetes;
 pub mod leftovers;
 pub mod link;
 pub mod names;

@@ -182,6 +182,10 @@ impl Reconciler {
                         }
                         Look::All
                     }
+                    Some(Request::Connect { plug, netns, reply }) => {
+                        let _ = reply.send(self.connect_attached(plug, &netns).await);
+                        Look::Remembered
+                    }
                     None => return Ended::Asked,
                 },
             };

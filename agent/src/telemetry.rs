@@ -44,6 +44,21 @@ pub(crate) async fn serve_on(listener: TcpListener, agent: Agent) {
     endpoint::serve(TcpListenerStream::new(listener), move |path| answer(path, agent.clone())).await;
 }
 
+/// Serves the probes of an agent that is alive but has no dataplane. `status` explains why it is not ready.
+pub(crate) async fn serve_probes(
+    address: SocketAddr,
+    status: impl Fn() -> String + Clone + Send + 'static,
+) -> anyhow::Result<()> {
+    let answer = move |path: String| {
+        std::future::ready(match path.as_str() {
+            "/healthz" => text(StatusCode::OK, "ok\n"),
+            _ => text(StatusCode::SERVICE_UNAVAILABLE, status() + "\n"),
+        })
+    };
+    endpoint::serve(TcpListenerStream::new(listen(address).await?), answer).await;
+    Ok(())
+}
+
 async fn answer(path: String, agent: Agent) -> Page {
     match path.as_str() {
         "/metrics" => {
@@ -64,7 +79,13 @@ async fn answer(path: String, agent: Agent) -> Page {
 /// Ready: everything this host was told is done.
 fn ready(agent: &Agent) -> (StatusCode, String) {
     let shown = agent.shown.borrow();
-    let is_ready = shown.desired.is_some() && shown.generation == shown.wanted_generation;
+    // A node that cannot connect new pods must stop a rolling upgrade.
+    if let Some(problem) = agent.parts.problems.get(crate::cni::INSTALL_PROBLEM) {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("{}: {problem}\n", crate::cni::INSTALL_PROBLEM));
+    }
+    // The same holds for an agent that has not reached the API server since it started.
+    let is_current = shown.synced || !agent.options.is_kubernetes();
+    let is_ready = is_current && shown.desired.is_some() && shown.generation == shown.wanted_generation;
     let text = format!("generation {} of {}\n", shown.generation, shown.wanted_generation);
     (if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
 }

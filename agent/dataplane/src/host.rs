@@ -1,11 +1,12 @@
 //! This host's own part: its endpoint `remuda0`, the device that owns the tunnel port, hooks on the uplinks,
 //! settings, and what every program must know.
 
-mod cgroup;
+pub(crate) mod cgroup;
 mod egress;
 pub(crate) mod endpoint;
 mod host6;
 mod mss;
+pub(crate) mod namespaces;
 mod protection;
 pub(crate) mod state;
 mod uplinks;
@@ -20,7 +21,6 @@ use remuda_abi::admission::cost_ns;
 use remuda_abi::endpoint::{ENDPOINT_HOST, Endpoint, Local, LocalKey};
 use remuda_abi::host::{
     ANSWERS_PER_TICK, HOST_MORE_POOLS, HOST_TUNNEL_ADDRESS_CLOSED, HOST_XDP_REDIRECTS, Host, POOLS, Pool,
-    default_closed_ports,
 };
 use remuda_abi::names::program;
 use remuda_abi::socket::{SOCKET_HOST, SocketEndpoint};
@@ -288,7 +288,7 @@ fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &D
         prefix6_be: host6::prefix_be(config),
         node_ip6_be: host6::own_address(config),
         answers_per_tick: ANSWERS_PER_TICK,
-        closed_ports: default_closed_ports(config.tunnel_port),
+        closed_ports: protection::closed_ports(config),
         frontend_flow_cost_ns: cost_ns(kernel.flow_rates.port),
         endpoint_flow_cost_ns: cost_ns(kernel.flow_rates.container),
         pools,

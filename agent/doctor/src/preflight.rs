@@ -102,7 +102,10 @@ fn bpffs() -> Result<(), Obstacle> {
 
 /// Where cgroup v2 is mounted, wherever that is.
 pub fn cgroup2() -> Result<PathBuf, Obstacle> {
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    // An agent in a container can use the mount of the host's first process.
+    let mounts =
+        ["/proc/self/mountinfo", "/proc/1/mountinfo"].map(|path| std::fs::read_to_string(path).unwrap_or_default());
+    let mounts = mounts.concat();
     cgroup2_of(&mounts).ok_or_else(|| {
         Obstacle(
             "cgroup v2 is not mounted, but VIP load balancing requires it: run `mkdir -p /sys/fs/cgroup/unified \

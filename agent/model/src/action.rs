@@ -115,6 +115,8 @@ pub enum Route {
     Dns,
     /// Published ports answer there, on every host.
     External,
+    /// An external address at which only its own ports ([`FrontendKey::External`]) answer.
+    Dedicated,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +138,8 @@ pub struct Plug {
     pub no_egress: bool,
     /// May reach link-local addresses, such as a cloud's metadata service.
     pub link_local: bool,
+    /// May reach the API port of its own host, because it has a service identity.
+    pub reaches_api: bool,
 }
 
 /// What a runtime needs to hold and start a unit.
@@ -206,9 +210,13 @@ impl UnitSpec {
 /// One address and port that serves frontends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
-    /// Endpoint id, 24 bits.
     pub id: u32,
+    /// How tunnel packets name it, 24 bits. It is `id`, unless the backend is not an endpoint of its own.
+    pub endpoint_id: u32,
     pub ip: Ipv4Addr,
+    /// Used by frontends without a target port; 0 = the port dialled.
+    pub port: u16,
+    /// 0 = outside the fleet.
     pub node_id: u16,
     pub node_underlay_ip: Ipv4Addr,
     pub host_network: bool,
@@ -226,6 +234,8 @@ pub enum FrontendKey {
     Published { protocol: u8, port: u16 },
     /// A port of one container, on this host's addresses only (`mode: host`).
     HostPort { protocol: u8, port: u16 },
+    /// A port of a dedicated external address, on every host.
+    External { ip: Ipv4Addr, protocol: u8, port: u16 },
 }
 
 impl FrontendKey {
@@ -287,6 +297,19 @@ pub struct FrontendSettings {
     pub host_ip: Option<Ipv4Addr>,
     /// New connections must pass the host's firewall.
     pub host_firewall: bool,
+    /// The backends for outside clients, if they are not all of the frontend's.
+    pub outside: Option<Box<Members>>,
+    /// The port is served here only at this host's own addresses.
+    pub is_local: bool,
+    /// It has backends, but only on other hosts, which some of its clients may not use. Those are dropped.
+    pub is_elsewhere: bool,
+}
+
+/// Backend ids, sorted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Members {
+    pub backends: Vec<u32>,
+    pub draining: Vec<u32>,
 }
 
 /// Marks the id of a frontend that exists on one host only; the rest is protocol and port.
@@ -343,6 +366,7 @@ impl fmt::Display for Route {
             Self::HostAddress { node_id } => write!(f, "host address of node {node_id}"),
             Self::Dns => f.write_str("names"),
             Self::External => f.write_str("external address"),
+            Self::Dedicated => f.write_str("dedicated external address"),
         }
     }
 }
@@ -351,7 +375,9 @@ impl fmt::Display for FrontendKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Vip(ip) => write!(f, "{ip}"),
-            Self::VipPort { ip, protocol, port } => write!(f, "{ip}:{port}/{}", protocol_name(*protocol)),
+            Self::VipPort { ip, protocol, port } | Self::External { ip, protocol, port } => {
+                write!(f, "{ip}:{port}/{}", protocol_name(*protocol))
+            }
             Self::Published { protocol, port } => write!(f, "published {}/{port}", protocol_name(*protocol)),
             Self::HostPort { protocol, port } => write!(f, "host port {}/{port}", protocol_name(*protocol)),
         }

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use ipnetwork::IpNetwork;
+use ipnetwork::{IpNetwork, Ipv4Network};
 use remuda_abi::admission::{ENDPOINT_FLOWS_PER_S, FRONTEND_FLOWS_PER_S};
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +47,35 @@ pub struct AgentOptions {
     pub dns_allow: Vec<IpNetwork>,
     /// The address for `/metrics`, `/healthz` and `/readyz`; None = 127.0.0.1:8444.
     pub metrics_listen: Option<SocketAddr>,
+    /// None = the agent does not serve the CNI plugin.
+    pub cni: Option<CniOptions>,
     pub source: AssignmentSource,
+}
+
+impl AgentOptions {
+    pub fn is_kubernetes(&self) -> bool {
+        matches!(self.source, AssignmentSource::Kubernetes(_))
+    }
+}
+
+/// Where the agent installs the CNI plugin and its configuration.
+#[derive(Clone, Debug)]
+pub struct CniOptions {
+    pub bin_dir: PathBuf,
+    pub conf_dir: PathBuf,
+}
+
+/// The cluster of an agent that runs with `--kubernetes`.
+#[derive(Clone, Debug)]
+pub struct KubernetesOptions {
+    /// A URL; None = from the pod's environment or the kubeconfig.
+    pub api_server: Option<String>,
+    /// Empty = the default.
+    pub cluster_cidrs: Vec<Ipv4Network>,
+    pub service_cidr: Option<Ipv4Network>,
+    pub cluster_domain: String,
+    pub cluster_dns: Ipv4Addr,
+    pub wireguard: bool,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.
@@ -83,6 +111,7 @@ pub enum Xdp {
 pub enum AssignmentSource {
     /// YAML or JSON, followed when it changes.
     File(PathBuf),
+    Kubernetes(KubernetesOptions),
     Server {
         /// `ADDRESS:PORT`.
         address: String,

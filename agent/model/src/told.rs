@@ -262,7 +262,8 @@ impl Told {
 /// Of a balancer: the services its ports lead to.
 fn targets(service: &Service) -> Vec<u32> {
     let targets: BTreeSet<u32> = service.ports.iter().flat_map(|port| port.backend_services.iter().copied()).collect();
-    targets.into_iter().collect()
+    // A service's own endpoints already count as its own, so one that leads only to itself needs no entry.
+    targets.into_iter().filter(|id| *id != service.id).collect()
 }
 
 /// Of the ports it publishes on every host.

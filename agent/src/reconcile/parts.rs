@@ -1,9 +1,11 @@
 //! The handles that the reconcile loop shares with other tasks, and the requests that it accepts from them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::sync::{Mutex, oneshot, watch};
 
+use crate::action::Plug;
 use crate::freshness::Freshness;
 use crate::health::rota::Verdicts;
 use crate::kernel::Kernel;
@@ -16,6 +18,8 @@ use crate::runtime::Runtimes;
 pub enum Request {
     /// Stop and remove every unit and all of the dataplane; answered when nothing is left.
     Leave(oneshot::Sender<Result<(), String>>),
+    /// Apply the policy of the newest assignment, and then connect an attached container.
+    Connect { plug: Plug, netns: PathBuf, reply: oneshot::Sender<Result<(), String>> },
 }
 
 /// What the loop works with; the other tasks of the agent share it.

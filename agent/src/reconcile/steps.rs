@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::net::Ipv4Addr;
+use std::path::Path;
 
 use remuda_sys::clock::now_ms;
 
 use super::Reconciler;
-use crate::action::Action;
+use crate::action::{Action, Plug};
 
 /// Entries of the balancer's maps in one go; between two, others get at the kernel's side. Ten milliseconds of work.
 const BALANCED_AT_ONCE: usize = 16_384;
@@ -56,12 +57,24 @@ impl Reconciler {
 
     pub(super) async fn in_kernel(&self, action: &Action) -> Result<(), String> {
         let netns = action.unit().and_then(|unit| self.parts.runtimes.namespace(unit));
+        self.apply_in(action, netns.as_deref()).await
+    }
+
+    pub(super) async fn connect_attached(&mut self, plug: Plug, netns: &Path) -> Result<(), String> {
+        self.take_assignment().await;
+        let action = Action::PlugEndpoint(plug);
+        self.apply_in(&action, Some(netns)).await?;
+        tracing::info!("{action}");
+        Ok(())
+    }
+
+    async fn apply_in(&self, action: &Action, netns: Option<&Path>) -> Result<(), String> {
         let mut kernel = self.parts.kernel.lock().await;
         let kernel = kernel.as_mut().ok_or("this host has left the fleet")?;
         if matches!(action, Action::PlugEndpoint(_)) {
             self.enforce_policy_in(kernel)?;
         }
-        kernel.apply(action, netns.as_deref()).await.map_err(|error| error.to_string())
+        kernel.apply(action, netns).await.map_err(|error| error.to_string())
     }
 
     /// These steps were tried; returns those that failed.

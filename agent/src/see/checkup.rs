@@ -23,6 +23,14 @@ pub(crate) struct HostHandles {
     pub(crate) peers: Peers,
 }
 
+impl HostHandles {
+    /// The network namespace of a container, whichever runtime has started it.
+    pub(super) fn namespace(&self, container: &str) -> Option<std::path::PathBuf> {
+        let attached = || crate::cni::namespaces(&self.options).into_iter().find(|(name, _)| name == container);
+        self.runtimes.namespace(container).or_else(|| attached().map(|(_, netns)| netns))
+    }
+}
+
 pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &CheckupOptions) -> Result<Checkup, String> {
     let config = &shown.desired.as_ref().ok_or("this host has no assignment yet")?.host;
     let client = client(&host.runtimes, shown);

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use remuda_abi::addr::PROTO_TCP;
 use remuda_abi::names::map;
 use remuda_abi::socket::{SEEN_SLOTS, Seen};
+use remuda_agent_model::attachment::is_attached;
 use remuda_api::assignment::Assignment;
 use remuda_api::see::Flow;
 
@@ -16,29 +17,42 @@ use crate::kernel::live::LiveMaps;
 use crate::kernel::{OutboundSocket, outbound_sockets};
 use crate::runtime::Runtimes;
 
-/// A container whose namespace cannot be read is left out.
-pub(super) fn flows(maps: &LiveMaps, names: &Names, assignment: &Assignment, runtimes: &Runtimes) -> Vec<Flow> {
+/// A container whose namespace cannot be read is left out. `attached` are the namespaces of attached containers.
+pub(super) fn flows(
+    maps: &LiveMaps,
+    names: &Names,
+    assignment: &Assignment,
+    runtimes: &Runtimes,
+    attached: Vec<PathBuf>,
+) -> Vec<Flow> {
     let managed = assignment.containers.iter().filter(|container| !container.ip.is_empty());
-    let namespaces: Vec<PathBuf> = managed.filter_map(|container| runtimes.namespace(&container.name)).collect();
-    let sockets = namespaces.iter().flat_map(|netns| outbound_sockets(netns).unwrap_or_default());
+    let namespaces = managed.filter_map(|container| runtimes.namespace(&container.name)).chain(attached);
+    let sockets = namespaces.flat_map(|netns| outbound_sockets(&netns).unwrap_or_default());
     sockets.filter_map(|socket| flow(maps, names, &socket)).collect()
 }
 
 fn flow(maps: &LiveMaps, names: &Names, socket: &OutboundSocket) -> Option<Flow> {
     let container_at = |address: SocketAddr| names.container(names.inside(address.ip())?);
     let container = container_at(socket.peer)?;
-    let (stack, service) = names.service_of(container)?.clone();
+    let dialled = dialled(maps, names, socket);
+    // An attached container can be a backend of several services, or of none.
+    let (stack, service) = if is_attached(container) {
+        let of_vip = dialled.and_then(|to| names.dialled(names.inside(to.ip()), socket.protocol, to.port()));
+        of_vip.or_else(|| names.service_of(container)).cloned().unzip()
+    } else {
+        Some(names.service_of(container)?.clone()).unzip()
+    };
     Some(Flow {
         host: names.host.clone(),
         kind: "direct".to_owned(),
         protocol: proto_name(socket.protocol),
         client: socket.local.to_string(),
         client_name: container_at(socket.local).cloned(),
-        dialled: dialled(maps, names, socket).unwrap_or(socket.peer).to_string(),
+        dialled: dialled.unwrap_or(socket.peer).to_string(),
         backend: socket.peer.to_string(),
         container: Some(container.clone()),
-        stack: Some(stack),
-        service: Some(service),
+        stack,
+        service,
         state: (socket.protocol == PROTO_TCP).then(|| state_name(socket.state).to_owned()),
         idle_s: u64::from(socket.idle_ms / 1000),
         ..Flow::default()

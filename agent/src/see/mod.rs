@@ -19,6 +19,7 @@ pub(crate) mod nat;
 mod packet;
 mod policy;
 mod reach;
+mod resolve;
 mod trace;
 pub(crate) mod traffic;
 mod words;
@@ -107,7 +108,7 @@ pub(crate) async fn answer(agent: &Observer, question: &str, lines: &mpsc::Sende
             say_all(lines, checkup::links(&agent.host, &shown, 0, peer_ip.as_deref()).await?).await
         }
         Question::Send { container, packet, traced } => {
-            let netns = agent.host.runtimes.namespace(&container);
+            let netns = agent.host.namespace(&container);
             let netns = netns.ok_or_else(|| format!("{container} has no network namespace on this host"))?;
             say(lines, &live::send(&netns, &packet, &traced).await?).await
         }
@@ -130,8 +131,9 @@ async fn look<T: Send + 'static>(
 
 async fn all_flows(agent: &Observer, filter: FlowFilter) -> Result<Vec<remuda_api::see::Flow>, String> {
     let runtimes = agent.host.runtimes.clone();
+    let attached = crate::cni::namespaces(&agent.host.options).into_iter().map(|(_, netns)| netns).collect();
     look(agent, move |maps, names, assignment| {
-        flows::flows(maps, names, &filter, direct::flows(maps, names, assignment, &runtimes))
+        flows::flows(maps, names, &filter, direct::flows(maps, names, assignment, &runtimes, attached))
     })
     .await
 }

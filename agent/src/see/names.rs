@@ -6,8 +6,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use remuda_abi::addr::Ip6;
 use remuda_abi::frontend::FrontendKey;
 use remuda_abi::plain::Plain;
+use remuda_agent_model::attachment;
 use remuda_api::assignment::{Assignment, Service};
 
+use super::resolve::container_name;
 use crate::action::in_prefix;
 
 /// How many near addresses are named.
@@ -26,6 +28,8 @@ pub(crate) struct Names {
     services_by_container: HashMap<String, (String, String)>,
     vips: HashMap<Ipv4Addr, (String, String)>,
     published: HashMap<(u8, u16), (String, String)>,
+    /// The ports of dedicated external addresses.
+    external: HashMap<(Ipv4Addr, u8, u16), (String, String)>,
     rules: HashMap<u32, String>,
 }
 
@@ -44,21 +48,17 @@ impl Names {
             }
         }
         names.host = names.hosts.get(&assignment.node_id).cloned().unwrap_or_default();
-        let services: HashMap<u32, &Service> = assignment.services.iter().map(|s| (s.id, s)).collect();
-        for endpoint in &assignment.endpoints {
-            names.containers_by_id.insert(endpoint.id, endpoint.name.clone());
-            if let (Ok(ip), false) = (endpoint.ip.parse(), endpoint.host_network) {
-                names.containers.insert(ip, endpoint.name.clone());
-            }
-            if let Some(service) = services.get(&endpoint.service_id) {
-                names.services_by_container.insert(endpoint.name.clone(), named(service));
-            }
-        }
+        names.add_endpoints(assignment);
         for service in &assignment.services {
             if let Ok(vip) = service.vip.parse() {
                 names.vips.insert(vip, named(service));
             }
-            let published = service.ports.iter().filter(|port| port.published != 0);
+            for port in &service.ports {
+                if let (Ok(ip), Some(protocol)) = (port.external_ip.parse(), proto(&port.protocol)) {
+                    names.external.insert((ip, protocol, port.published as u16), named(service));
+                }
+            }
+            let published = service.ports.iter().filter(|port| port.published != 0 && port.external_ip.is_empty());
             names.published.extend(
                 published.filter_map(|port| {
                     Some(((proto(&port.protocol)?, port.published.try_into().ok()?), named(service)))
@@ -75,6 +75,31 @@ impl Names {
             );
         }
         names
+    }
+
+    fn add_endpoints(&mut self, assignment: &Assignment) {
+        let mut services: HashMap<u32, &Service> = assignment.services.iter().map(|s| (s.id, s)).collect();
+        // A group of backends without a record of its own belongs to the service that leads to it.
+        for service in &assignment.services {
+            for group in service.ports.iter().flat_map(|port| &port.backend_services) {
+                services.entry(*group).or_insert(service);
+            }
+        }
+        // The owner of an address comes after its backend-only records, so its name wins.
+        let (backends, owners): (Vec<_>, Vec<_>) = assignment.endpoints.iter().partition(|e| e.is_backend_only);
+        for endpoint in backends.into_iter().chain(owners) {
+            let name = container_name(&endpoint.name);
+            self.containers_by_id.insert(endpoint.id, name.to_owned());
+            if let (Ok(ip), false) = (endpoint.ip.parse(), endpoint.host_network) {
+                self.containers.insert(ip, name.to_owned());
+                if endpoint.is_backend_only {
+                    self.containers_by_id.insert(attachment::endpoint_id(ip), name.to_owned());
+                }
+            }
+            if let Some(service) = services.get(&endpoint.service_id) {
+                self.services_by_container.insert(name.to_owned(), named(service));
+            }
+        }
     }
 
     pub(crate) fn host(&self, node_id: u16) -> String {
@@ -103,13 +128,17 @@ impl Names {
     pub(crate) fn frontend(&self, key: &FrontendKey) -> Option<&(String, String)> {
         match key.addr_be {
             0 => self.published.get(&(key.proto, u16::from_be(key.port_be))),
-            vip => self.vips.get(&ip_of(vip)),
+            ip_be => {
+                let external = || self.external.get(&(ip_of(ip_be), key.proto, u16::from_be(key.port_be)));
+                self.vips.get(&ip_of(ip_be)).or_else(external)
+            }
         }
     }
 
     /// Stack and service behind what was dialled: a VIP, or a published port at any other address.
     pub(crate) fn dialled(&self, ip: Option<Ipv4Addr>, protocol: u8, port: u16) -> Option<&(String, String)> {
-        ip.and_then(|ip| self.vips.get(&ip)).or_else(|| self.published.get(&(protocol, port)))
+        ip.and_then(|ip| self.vips.get(&ip).or_else(|| self.external.get(&(ip, protocol, port))))
+            .or_else(|| self.published.get(&(protocol, port)))
     }
 
     /// The address with whose it is, as far as that is known: `10.42.0.5 (shop-web-1)`.

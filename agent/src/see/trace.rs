@@ -52,20 +52,13 @@ pub(crate) fn trace(scene: &Scene, begin: &Begin) -> Result<Vec<Hop>, String> {
 }
 
 fn from_container(scene: &Scene, container: &str, dial: &Dial) -> Result<Vec<Hop>, String> {
-    let record = scene.assignment.containers.iter().find(|record| record.name == container);
-    let record = record.ok_or_else(|| format!("container {container} is not on this host"))?;
-    let ip: Ipv4Addr = record.ip.parse().map_err(|_| {
-        format!(
-            "{container} has no address of its own (network mode {}): it sends traffic as its host",
-            record.network_mode
-        )
-    })?;
+    let (ip, stack) = source(scene, container)?;
     let key = LocalKey { vni: host(scene)?.vni, ip_be: be(ip) };
     let local: Local = scene
         .maps
         .value(map::LOCAL4, &key)
         .ok_or_else(|| format!("{container} is not connected to the network: see `remuda inspect {container}`"))?;
-    let dst = address(&dial.to)?;
+    let dst = super::resolve::address(scene.assignment, &dial.to, stack)?;
     let src = match (dst, scene.names.prefix6) {
         (IpAddr::V4(_), _) => ip.into(),
         (IpAddr::V6(_), Some(prefix)) => in_prefix(prefix, ip).into(),
@@ -73,7 +66,7 @@ fn from_container(scene: &Scene, container: &str, dial: &Dial) -> Result<Vec<Hop
     };
     let mut tuple = tuple(scene, src, dst, dial)?;
     let mut hops = Vec::new();
-    if let Some(hop) = at_socket(scene, record.endpoint_id, &mut tuple)? {
+    if let Some(hop) = at_socket(scene, local.id, &mut tuple)? {
         let is_refused = hop.verdict == TraceVerdict::Refused;
         hops.push(hop);
         if is_refused {
@@ -85,10 +78,34 @@ fn from_container(scene: &Scene, container: &str, dial: &Dial) -> Result<Vec<Hop
 }
 const NO_IPV6: &str = "IPv6 is not enabled in this fleet: enable it with `remuda server --ipv6-prefix auto`";
 
+/// The address of a container of this host, and its stack or namespace.
+fn source<'a>(scene: &Scene<'a>, container: &'a str) -> Result<(Ipv4Addr, &'a str), String> {
+    let assignment = scene.assignment;
+    if let Some(record) = assignment.containers.iter().find(|record| record.name == container) {
+        let mode = &record.network_mode;
+        let shared =
+            |_| format!("{container} has no address of its own (network mode {mode}): it sends traffic as its host");
+        return Ok((record.ip.parse().map_err(shared)?, &record.stack));
+    }
+    let absent = || format!("container {container} is not on this host");
+    let Some((namespace, _)) = container.split_once('/') else { return Err(absent()) };
+    let endpoint = assignment.endpoints.iter().find(|e| super::resolve::container_name(&e.name) == container);
+    match endpoint.ok_or_else(absent)? {
+        remote if remote.node_id != assignment.node_id => {
+            Err(format!("{}: run the trace on {}", absent(), scene.names.host(remote.node_id as u16)))
+        }
+        local => Ok((local.ip.parse().map_err(|_| format!("{container} has no address yet"))?, namespace)),
+    }
+}
+
 /// By XDP first, where an uplink has it.
 fn from_outside(scene: &Scene, client: &str, dial: &Dial) -> Result<Vec<Hop>, String> {
     let src = address(client)?;
-    let dst = if dial.to.is_empty() { own_address(scene, src)? } else { address(&dial.to)? };
+    let dst = if dial.to.is_empty() {
+        own_address(scene, src)?
+    } else {
+        super::resolve::address(scene.assignment, &dial.to, "")?
+    };
     let bytes = packet::from_outside(&tuple(scene, src, dst, dial)?);
     let uplink = uplink(scene)?;
     let mut hops = Vec::new();

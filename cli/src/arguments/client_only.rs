@@ -26,6 +26,8 @@ pub enum HostCommand {
     Server(AnyArgs),
     #[command(hide = true)]
     Agent(AnyArgs),
+    #[command(hide = true)]
+    Cni(AnyArgs),
 }
 
 #[derive(clap::Args)]
@@ -51,6 +53,7 @@ impl HostCommand {
             }
             Self::Server(_) => "server",
             Self::Agent(_) => "agent",
+            Self::Cni(_) => "cni",
         };
         Err(Failure::new(format!("`remuda {name}` is not available in this client-only build")).advice(
             "run it on a Linux host with the full package; `remuda context add` connects this client to a fleet",

@@ -2,7 +2,7 @@
 
 use crate::client::connection::ConnectionArgs;
 use crate::command::local::forwarded::Forwarded;
-use crate::command::local::{agent, doctor, hold, leave, server};
+use crate::command::local::{agent, cni, doctor, hold, leave, server};
 use crate::command::setup::{init, join, reconnect, recover, restore};
 use crate::common::failure::{Context, Outcome};
 
@@ -35,6 +35,9 @@ pub enum HostCommand {
     /// Run the agent in the foreground
     #[command(after_help = agent::EXAMPLES)]
     Agent(agent::Args),
+    /// Manage the CNI plugin on this host
+    #[command(subcommand, arg_required_else_help = true, after_help = cni::EXAMPLES)]
+    Cni(cni::Command),
     /// Keep a container or the DNS sockets alive across agent restarts (internal)
     #[command(hide = true)]
     Hold(hold::Args),
@@ -59,6 +62,7 @@ impl HostCommand {
             Self::Doctor(args) => doctor::dispatch(args, connection),
             Self::Server(args) => server::run(args),
             Self::Agent(args) => agent::run(args),
+            Self::Cni(command) => block_on(cni::run(command)),
             Self::Hold(args) => hold::run(args),
             Self::PromoteHost(args) => block_on(crate::command::setup::promote::run(args)),
             Self::Proxy => crate::command::local::proxy::run(),

@@ -189,6 +189,8 @@ numbered! {
         /// A tunnelled reply is addressed to an overlay, VIP, loopback, link-local or multicast address, not to an
         /// outside client.
         ReplyToOverlay = 27, "reply_to_overlay";
+        /// The service's traffic policy allows only backends on this host, and all its backends are on other hosts.
+        NoLocalBackend = 28, "no_local_backend";
 
         /// The outer header of the tunnel packet has an invalid length, IP options or unexpected VXLAN flags.
         TunnelBadHeader = 40, "tunnel_bad_header";

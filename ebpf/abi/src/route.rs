@@ -27,7 +27,7 @@ pub struct Route {
     pub kind: u16,
     /// Owner of a block or of a host address; 0 otherwise.
     pub node_id: u16,
-    /// Tunnel address of that owner; 0 otherwise.
+    /// Tunnel address of that owner. Of a dedicated external address, the address itself. 0 otherwise.
     pub node_underlay_ip_be: u32,
 }
 plain!(Route = 8 / 4);
@@ -61,6 +61,12 @@ impl Route {
             6 => RouteKind::External,
             _ => RouteKind::Pool,
         }
+    }
+    /// The address in the keys of the ports that are published here. A dedicated external address has ports of its own.
+    /// All other addresses share the ports under 0.
+    #[inline(always)]
+    pub const fn frontend_address_be(&self) -> u32 {
+        if self.kind == RouteKind::External as u16 { self.node_underlay_ip_be } else { 0 }
     }
     pub const fn new(kind: RouteKind, node_id: u16, node_underlay_ip_be: u32) -> Route {
         Route { kind: kind as u16, node_id, node_underlay_ip_be }

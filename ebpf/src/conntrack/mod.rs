@@ -34,7 +34,7 @@ use remuda_abi::{
     counter::{Counter, DropReason},
     event::EventKind,
     flow::*,
-    frontend::{Frontend, FrontendKey, LocalsKey},
+    frontend::{Frontend, LocalsKey},
     host::{HOST_TELLS_FLOWS, Host},
     traffic::Failure,
 };
@@ -392,7 +392,8 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
 #[inline(always)]
 pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Conntrack<W::Addr>, segment: Segment) {
     if let Some(why) = state::failure(entry, key.proto, segment)
-        && let Some(dialled) = t.frontend(&FrontendKey::published(key.vni, entry.dialled_port_be, key.proto))
+        && let at = Addresses::<W>::route(t, key.vni, entry.dialled_ip_be)
+        && let Some(dialled) = t.frontend(&crate::lb::published_key(key.vni, key.proto, entry.dialled_port_be, at))
     {
         t.flow_failed(dialled.traffic, why);
     }

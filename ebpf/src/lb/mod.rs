@@ -13,7 +13,9 @@ use crate::{
 use remuda_abi::{
     addr::RELAY_IP_BE,
     counter::DropReason,
-    frontend::{Backend, FRONTEND_BY_PORT, FRONTEND_HERE, Frontend, FrontendKey, RingSlot, ring_slot},
+    frontend::{
+        Backend, FRONTEND_BY_PORT, FRONTEND_ELSEWHERE, FRONTEND_HERE, Frontend, FrontendKey, RingSlot, ring_slot,
+    },
     host::{HOST_TUNNEL_ADDRESS_CLOSED, Host},
     route::{Route, RouteKind},
 };
@@ -21,7 +23,7 @@ use remuda_abi::{
 /// The frontend of a published port, if the destination is one of the fleet's host addresses.
 #[inline(always)]
 pub fn published<W: Width, T: Tables>(t: &T, vni: u32, flow: &Flow<W>, dst: Option<Route>) -> Option<Frontend> {
-    published_at(t, vni, flow.ip.proto, flow.dst_port_be(), is_host_address(dst))
+    published_at(t, vni, flow.ip.proto, flow.dst_port_be(), dst, is_host_address(dst))
 }
 /// ... if it is one of this host's.
 #[inline(always)]
@@ -29,7 +31,7 @@ pub fn published_here<W: Width, T: Tables>(t: &T, host: &Host, flow: &Flow<W>, d
     let is_closed =
         W::ETHER_TYPE == ETH_IPV4 && host.flags & HOST_TUNNEL_ADDRESS_CLOSED != 0 && flow.ip.dst_be == W::of_host(host);
     let is_here = is_own_address(host, dst) && !is_closed;
-    published_at(t, host.vni, flow.ip.proto, flow.dst_port_be(), is_here)
+    published_at(t, host.vni, flow.ip.proto, flow.dst_port_be(), dst, is_here)
 }
 /// ... if the source is: replies leave with a frontend's address.
 #[inline(always)]
@@ -39,7 +41,7 @@ pub fn published_source<W: Width, T: Tables>(
     flow: &Flow<W>,
     src: Option<Route>,
 ) -> Option<Frontend> {
-    published_at(t, host.vni, flow.ip.proto, flow.src_port_be(), is_own_address(host, src))
+    published_at(t, host.vni, flow.ip.proto, flow.src_port_be(), src, is_own_address(host, src))
 }
 
 /// The frontend of a VIP: one look-up, and a second one for those whose ports lead to different places.
@@ -54,11 +56,24 @@ pub fn vip<T: Tables>(t: &T, vni: u32, vip_be: u32, port_be: u16, proto: u8) -> 
 
 /// The bitmap first: it is the cheapest no.
 #[inline(always)]
-pub fn published_at<T: Tables>(t: &T, vni: u32, proto: u8, port_be: u16, is_address: bool) -> Option<Frontend> {
+pub fn published_at<T: Tables>(
+    t: &T,
+    vni: u32,
+    proto: u8,
+    port_be: u16,
+    at: Option<Route>,
+    is_address: bool,
+) -> Option<Frontend> {
     if !is_address || !t.is_published(proto, u16::from_be(port_be)) {
         return None;
     }
-    t.frontend(&FrontendKey::published(vni, port_be, proto))
+    t.frontend(&published_key(vni, proto, port_be, at))
+}
+
+/// The key of a port at the address whose route is `at`.
+#[inline(always)]
+pub(crate) fn published_key(vni: u32, proto: u8, port_be: u16, at: Option<Route>) -> FrontendKey {
+    FrontendKey::vip_port(vni, at.map_or(0, |route| route.frontend_address_be()), port_be, proto)
 }
 
 #[inline(always)]
@@ -81,11 +96,17 @@ pub(crate) fn is_meant(host: &Host, f: &Frontend, dst: Option<Route>) -> bool {
     !is_foreign && (f.flags & FRONTEND_HERE == 0 || is_own_address(host, dst))
 }
 
+/// Why a client of this frontend gets no backend.
+#[inline(always)]
+pub(crate) fn unserved(f: &Frontend) -> DropReason {
+    if f.flags & FRONTEND_ELSEWHERE == 0 { DropReason::NoBackend } else { DropReason::NoLocalBackend }
+}
+
 /// A backend for a connection from inside: the list's member at the hash.
 #[inline(always)]
 pub fn from_list<T: Tables>(t: &T, f: &Frontend, hash: u32) -> Result<(u32, Backend), DropReason> {
     if f.list_count == 0 {
-        return Err(DropReason::NoBackend);
+        return Err(unserved(f));
     }
     member(t, f, ring_slot(hash, f.list_count))
 }
@@ -103,7 +124,7 @@ fn member<T: Tables>(t: &T, f: &Frontend, index: u32) -> Result<(u32, Backend), 
 #[inline(always)]
 pub fn from_ring<T: Tables>(t: &T, f: &Frontend, hash: u32) -> Result<(RingSlot, Backend), DropReason> {
     if f.ring_slots == 0 {
-        return Err(DropReason::NoBackend);
+        return Err(unserved(f));
     }
     let at = f.ring_base.wrapping_add(ring_slot(hash, f.ring_slots));
     let slot = t.ring_slot(at).ok_or(DropReason::BrokenFrontend)?;
@@ -132,7 +153,7 @@ pub(crate) fn dialled<W: Width, T: TablesOf<W>>(
     let is_relayed = W::ETHER_TYPE == ETH_IPV4
         && W::fold(flow.ip.dst_be) == RELAY_IP_BE
         && W::fold(flow.ip.src_be) == host.endpoint_ip_be;
-    let frontend = published_at(t, vni, flow.ip.proto, flow.dst_port_be(), is_relayed || is_host_address(dst))?;
+    let frontend = published_at(t, vni, flow.ip.proto, flow.dst_port_be(), dst, is_relayed || is_host_address(dst))?;
     let is_served = is_relayed || (is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be));
     is_served.then_some(frontend)
 }

@@ -12,7 +12,8 @@ use crate::{
 use remuda_abi::{
     addr::{DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, RELAY_IP_BE},
     admission::Budget,
-    frontend::{Backend, Frontend, FrontendKey, Policy, backend_port_be},
+    counter::DropReason,
+    frontend::{Backend, Frontend, Policy, backend_port_be},
     host::HOST_RESCUES,
     netpolicy::HOST_POLICY,
     route::RouteKind,
@@ -91,7 +92,7 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
     if !is_host_address {
         return To::Leave;
     }
-    let key = FrontendKey::published(e.vni, port_be, proto);
+    let key = lb::published_key(e.vni, proto, port_be, route);
     match t.frontend(&key).filter(|f| guard::answers_at::<V4>(f, ip_be)) {
         Some(f) if is_loopback || t.host().is_some_and(|host| lb::is_meant(host, &f, route)) => {
             backend(t, e, &f, port_be, proto, choice)
@@ -132,7 +133,12 @@ pub fn datagram_peer<T: Tables>(
     if has_other_source || !is_container {
         return None;
     }
-    Some(if ip_be & e.vip_mask_be == e.vip_net_be { ip_be } else { RELAY_IP_BE })
+    if ip_be & e.vip_mask_be == e.vip_net_be {
+        return Some(ip_be);
+    }
+    // The relay address does not stand for the ports of a dedicated address.
+    let is_dedicated = Addresses::<V4>::route(t, e.vni, ip_be).is_some_and(|route| route.frontend_address_be() != 0);
+    if is_dedicated { None } else { Some(RELAY_IP_BE) }
 }
 
 /// [`dial`] for an address in the fleet's IPv6 prefix, by its last word: only VIPs are dialled there, and only endpoints
@@ -159,6 +165,8 @@ fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, port_be: u16, pro
     let is_counted = is_counted && f.policy == Policy::Least as u8;
     match policy::inside(t, f, &dialler) {
         Ok((id, b)) => at(f, &b, port_be, if is_counted { id } else { 0 }),
+        // The `endpoint` program drops its packets.
+        Err(DropReason::NoLocalBackend) => To::Leave,
         Err(_) => To::Unserved { traffic: f.traffic },
     }
 }

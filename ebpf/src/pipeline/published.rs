@@ -33,7 +33,10 @@ use remuda_abi::{
     addr::PROTO_TCP,
     counter::{Counter, DropReason},
     endpoint::ENDPOINT_HOST,
-    frontend::{BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend, FRONTEND_RANGES, Frontend, Policy, backend_port_be},
+    frontend::{
+        BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend, FRONTEND_RANGES, Frontend, LOCALS_BY_ENDPOINT, LocalsKey, Policy,
+        backend_port_be,
+    },
     host::Host,
     tunnel::{HOPS_MAX, Kind, Label, previous_mac, previous_nodes},
 };
@@ -95,7 +98,7 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
         }
         // Nobody owns the slot, and what begins now is not for those who drain.
         if next.underlay_ip_be == 0 || client.opens(flow) {
-            return Err(DropReason::NoBackend.into());
+            return Err(lb::unserved(frontend).into());
         }
         hand_to(&mut outer, host, &next, slot.previous_node_ids());
         t.count(Counter::HandedOn);
@@ -183,11 +186,15 @@ fn named_backend<W: Width, T: TablesOf<W>>(
     a: &Arrived<W>,
     frontend: &Frontend,
 ) -> Result<To<W>, Stop> {
-    let (key, local) = tunnel::named(t, a)?;
     let port_be = match frontend.target_port_be {
-        0 => a.inner.dst_port_be(),
+        0 => {
+            let place = LocalsKey { frontend_id: frontend.id, place: LOCALS_BY_ENDPOINT | a.label.endpoint_id };
+            let own_be = t.local_member(&place).and_then(|id| t.backend(id)).map_or(0, |backend| backend.port_be);
+            if own_be == 0 { a.inner.dst_port_be() } else { own_be }
+        }
         port_be => port_be,
     };
+    let (key, local) = tunnel::named(t, a)?;
     Ok(match local.flags & ENDPOINT_HOST {
         0 => To { ip_be: W::of_overlay(host, key.ip_be), port_be, client_port_be: 0, local },
         _ => To { ip_be: W::of_host(host), port_be, client_port_be: 0, local: NO_ENDPOINT },

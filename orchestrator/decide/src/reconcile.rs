@@ -8,6 +8,7 @@
 //! host says so.
 
 mod addresses;
+mod cni;
 mod depends;
 mod failing;
 mod heir;
@@ -57,6 +58,7 @@ use crate::workload::{runtime, volumes};
 /// Brings the records in line with what is declared and with what hosts said.
 pub fn reconcile(state: &mut State, now_ms: u64) {
     remuda_state::encryption::advance(state, now_ms);
+    cni::assign_blocks(state);
     one_shot::finish(state);
     forget_lost(state, now_ms);
     volumes::identity::follow(state, now_ms);

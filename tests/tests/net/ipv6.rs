@@ -213,7 +213,7 @@ fn connections_from_outside_stay_with_their_backend_though_the_ring_changes_and_
 fn a_backend_in_the_hosts_own_namespace_is_reached_over_ipv6_through_both_hosts() -> Result<()> {
     let pair = up(44)?;
     let _mirror = Mirror::start(&pair.host(2), "h2", "[::]:9000".parse()?)?;
-    let backend = Backend { id: 300, ip: underlay(2), host_network: true, ..pair.backend(2, 1) };
+    let backend = Backend { id: 300, endpoint_id: 300, ip: underlay(2), host_network: true, ..pair.backend(2, 1) };
     let key = FrontendKey::Published { protocol: 6, port: 9090 };
     for host in [1, 2] {
         pair.apply(host, &[Action::PutBackend(backend.clone()), frontend(key, 9, 9000, &[300])])?;

@@ -221,13 +221,16 @@ impl Pair {
             mtu: MTU,
             no_egress: false,
             link_local: false,
+            reaches_api: false,
         })
     }
 
     pub fn backend(&self, host: u8, n: u8) -> Backend {
         Backend {
             id: backend_id(host, n),
+            endpoint_id: backend_id(host, n),
             ip: address(host, n),
+            port: 0,
             node_id: self.node_id(host),
             node_underlay_ip: underlay(host),
             host_network: false,
@@ -260,6 +263,7 @@ impl Pair {
                 None => Vec::new(),
             },
             external6: Vec::new(),
+            is_serverless: false,
             protection: Default::default(),
         }
     }

@@ -5,9 +5,20 @@ use std::sync::OnceLock;
 
 use crate::error::KernelError;
 
+static ROOT: OnceLock<Option<PathBuf>> = OnceLock::new();
+
+/// Makes the socket hooks attach to the cgroup root of process 1. An agent in a container that shares the host's PID
+/// namespace calls this first, because its own mount shows only the container's cgroup.
+pub fn use_cgroup_root_of_init() {
+    let mounts = std::fs::read_to_string("/proc/1/mounts").unwrap_or_default();
+    let root = find(&mounts).map(|path| PathBuf::from(format!("/proc/1/root{}", path.display())));
+    if let Some(root) = root.filter(|root| root.is_dir()) {
+        let _ = ROOT.set(Some(root));
+    }
+}
+
 /// The mount point of cgroup v2.
 pub(crate) fn v2_root() -> Result<&'static Path, KernelError> {
-    static ROOT: OnceLock<Option<PathBuf>> = OnceLock::new();
     let found = ROOT.get_or_init(|| find(&std::fs::read_to_string("/proc/self/mounts").unwrap_or_default()));
     found.as_deref().ok_or_else(|| {
         KernelError::Unusable(

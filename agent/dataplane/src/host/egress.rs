@@ -105,6 +105,7 @@ mod tests {
             hosts6: vec![],
             external6: vec![],
             protection: Default::default(),
+            is_serverless: false,
         }
     }
 

@@ -1,7 +1,8 @@
 //! The part of map HOST that decides about encryption.
 
-use remuda_abi::host::{HOST_ENCRYPTS, HOST_REQUIRES_ENCRYPTION, Host};
-use remuda_agent_model::action::Protection;
+use remuda_abi::addr::PROTO_UDP;
+use remuda_abi::host::{CLOSED_PORTS, ClosedPort, HOST_ENCRYPTS, HOST_REQUIRES_ENCRYPTION, Host, default_closed_ports};
+use remuda_agent_model::action::{HostConfig, Protection};
 
 /// The first layout whose programs encrypt.
 const FIRST_ABI_VERSION: u32 = 9;
@@ -21,4 +22,14 @@ pub(super) fn with(protection: Protection, held: &Host, host: Host) -> Host {
         wireguard_ifindexes: held.wireguard_ifindexes,
         ..host
     }
+}
+
+/// The ports of the host that containers may not reach. Without a server, those of its services may belong to others.
+pub(super) fn closed_ports(config: &HostConfig) -> [ClosedPort; CLOSED_PORTS] {
+    if !config.is_serverless {
+        return default_closed_ports(config.tunnel_port);
+    }
+    let mut ports = [ClosedPort::default(); CLOSED_PORTS];
+    ports[0] = ClosedPort { port_be: config.tunnel_port.to_be(), proto: PROTO_UDP, pad: 0 };
+    ports
 }

@@ -6,9 +6,10 @@ use aya::Pod;
 use aya::maps::IterableMap;
 use remuda_abi::frontend::{
     BACKEND_DRAINING, BACKEND_HOST_NETWORK, Backend as BackendValue, FRONTEND_BOUND, FRONTEND_BY_PORT, FRONTEND_DSR,
-    FRONTEND_FIREWALL, FRONTEND_RANGES, Frontend as FrontendValue, FrontendKey as KeyValue, OwnerKey, Policy,
+    FRONTEND_ELSEWHERE, FRONTEND_FIREWALL, FRONTEND_HERE, FRONTEND_RANGES, Frontend as FrontendValue,
+    FrontendKey as KeyValue, OwnerKey, Policy,
 };
-use remuda_agent_model::action::{Backend, Frontend, FrontendSettings};
+use remuda_agent_model::action::{Backend, Frontend, FrontendKey, FrontendSettings};
 
 use super::balance::{Balance, is_served_outside};
 use super::keys::key_of;
@@ -58,7 +59,9 @@ pub(crate) fn capacity<K: Pod, V: Pod>(map: &impl IterableMap<K, V>) -> Result<u
 pub(super) fn backend(id: u32, value: &BackendValue) -> Backend {
     Backend {
         id,
+        endpoint_id: value.endpoint_id,
         ip: ip_of(value.ip_be),
+        port: u16::from_be(value.port_be),
         node_id: value.node_id,
         node_underlay_ip: ip_of(value.node_underlay_ip_be),
         host_network: value.flags & BACKEND_HOST_NETWORK != 0,
@@ -68,7 +71,7 @@ pub(super) fn backend(id: u32, value: &BackendValue) -> Backend {
 
 /// `lists` is all of map LISTS.
 fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings) -> Frontend {
-    let key = key_of(key, value.id);
+    let key = key_of(key, value);
     let Told { draining, silent, fleet: ring } =
         if is_served_outside(key) { rings.told(value.id) } else { Told::default() };
     Frontend {
@@ -87,6 +90,10 @@ fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings)
             ranges: Vec::new(),
             host_ip: (value.flags & FRONTEND_BOUND != 0).then(|| ip_of(value.host_ip_be)),
             host_firewall: value.flags & FRONTEND_FIREWALL != 0,
+            // A frontend that has these is written once more, with the same result.
+            outside: None,
+            is_elsewhere: value.flags & FRONTEND_ELSEWHERE != 0,
+            is_local: value.flags & FRONTEND_HERE != 0 && !matches!(key, FrontendKey::HostPort { .. }),
         },
     }
 }

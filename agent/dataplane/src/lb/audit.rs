@@ -87,7 +87,7 @@ fn frontends(
     kernel.balance.ranges = clients::observed_ranges(kernel.maps);
     let mut suspects = Vec::new();
     for (key, value) in found.into_iter().filter(|(key, _)| key.0.vni == vni) {
-        let key = key_of(&key.0, value.0.id);
+        let key = key_of(&key.0, &value.0);
         seen.insert(key);
         let is_as_written = kernel.balance.held.value(key) == Some(value.0)
             && kernel.balance.held.frontends().get(&key).is_some_and(|f| {

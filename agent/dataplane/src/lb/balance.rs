@@ -31,7 +31,7 @@ use super::keys::key_value;
 use super::locals::{self, Locals};
 use super::refusals::Refusals;
 use super::rings::{self, Rings};
-use super::values::{backend_value, flags_of};
+use super::values::{backend_value, flags_of, for_outside};
 use super::{adopt, clients, outbound, ports, state::LbState};
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::{Maps, Raw};
@@ -264,9 +264,7 @@ fn conclude(
 /// The reverse of [`put_frontends`]; absent is fine.
 pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Result<Results, KernelError> {
     let vni = kernel.maps.vni()?;
-    for key in keys {
-        ports::remove(kernel, *key)?;
-    }
+    ports::remove(kernel, keys)?;
     let values: Vec<_> = keys.iter().map(|key| Raw(key_value(vni, *key))).collect();
     let refused = batch::remove(kernel.maps.frontends4.map().fd(), &values);
     let what = |at: usize| format!("remove frontend {}", keys[at]);
@@ -306,8 +304,8 @@ fn place(
         policy: frontend.settings.policy as u8,
         ..FrontendValue::default()
     };
-    let (region, ring) = match is_served_outside(frontend.key) && has_members(frontend) {
-        true => place_ring(kernel, frontend, old.filter(|old| old.id == frontend.id))?,
+    let (region, ring) = match is_served_outside(frontend.key) && has_members(&for_outside(frontend)) {
+        true => place_ring(kernel, &for_outside(frontend), old.filter(|old| old.id == frontend.id))?,
         false => ((0, 0), Ring::from_slots(Vec::new())),
     };
     (value.ring_base, value.ring_slots) = region;

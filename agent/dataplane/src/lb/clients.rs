@@ -180,7 +180,7 @@ fn forget_inside(kernel: &mut LbState, frontend_id: u32, of: FrontendKey, servin
     let is_its = |port_be: u16| match of {
         FrontendKey::VipPort { port, .. } => port_be == port.to_be(),
         FrontendKey::Vip(_) => port_be == 0,
-        FrontendKey::Published { .. } | FrontendKey::HostPort { .. } => true,
+        FrontendKey::Published { .. } | FrontendKey::HostPort { .. } | FrontendKey::External { .. } => true,
     };
     let entries = kernel.maps.affinity.iter().flatten();
     let is_stale = |key: &AffinityKey, held: &Affinity| {

@@ -172,7 +172,8 @@ mod tests {
 
     fn backend(id: u32, node_id: u16, draining: bool) -> Backend {
         let ip = [10, 42, 0, id as u8].into();
-        Backend { id, ip, node_id, node_underlay_ip: [192, 0, 2, 1].into(), host_network: false, draining }
+        let node_underlay_ip = [192, 0, 2, 1].into();
+        Backend { id, endpoint_id: id, ip, port: 0, node_id, node_underlay_ip, host_network: false, draining }
     }
 
     fn frontend(backends: &[u32]) -> Frontend {

@@ -1,6 +1,6 @@
 //! Frontends' keys as the maps have them.
 
-use remuda_abi::frontend::FrontendKey as KeyValue;
+use remuda_abi::frontend::{FRONTEND_DEDICATED, Frontend as FrontendValue, FrontendKey as KeyValue};
 use remuda_agent_model::action::{FrontendKey, HOST_PORT_ID};
 
 use crate::bpf::entries::{be, ip_of};
@@ -8,18 +8,21 @@ use crate::bpf::entries::{be, ip_of};
 pub(super) fn key_value(vni: u32, key: FrontendKey) -> KeyValue {
     match key {
         FrontendKey::Vip(ip) => KeyValue::vip(vni, be(ip)),
-        FrontendKey::VipPort { ip, protocol, port } => KeyValue::vip_port(vni, be(ip), port.to_be(), protocol),
+        FrontendKey::VipPort { ip, protocol, port } | FrontendKey::External { ip, protocol, port } => {
+            KeyValue::vip_port(vni, be(ip), port.to_be(), protocol)
+        }
         FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => {
             KeyValue::published(vni, port.to_be(), protocol)
         }
     }
 }
 
-pub(super) fn key_of(key: &KeyValue, id: u32) -> FrontendKey {
+pub(super) fn key_of(key: &KeyValue, value: &FrontendValue) -> FrontendKey {
     let (protocol, port) = (key.proto, u16::from_be(key.port_be));
     match key.addr_be {
-        0 if id & HOST_PORT_ID != 0 => FrontendKey::HostPort { protocol, port },
+        0 if value.id & HOST_PORT_ID != 0 => FrontendKey::HostPort { protocol, port },
         0 => FrontendKey::Published { protocol, port },
+        ip if value.flags & FRONTEND_DEDICATED != 0 => FrontendKey::External { ip: ip_of(ip), protocol, port },
         vip if key.proto == 0 => FrontendKey::Vip(ip_of(vip)),
         vip => FrontendKey::VipPort { ip: ip_of(vip), protocol, port },
     }
@@ -38,7 +41,10 @@ mod tests {
             (FrontendKey::HostPort { protocol: 17, port: 53 }, HOST_PORT_ID | 1),
         ];
         for (key, id) in keys {
-            assert_eq!(key_of(&key_value(9, key), id), key);
+            assert_eq!(key_of(&key_value(9, key), &FrontendValue { id, ..FrontendValue::default() }), key);
         }
+        let key = FrontendKey::External { ip: [198, 51, 100, 1].into(), protocol: 6, port: 80 };
+        let value = FrontendValue { id: 7, flags: FRONTEND_DEDICATED, ..FrontendValue::default() };
+        assert_eq!(key_of(&key_value(9, key), &value), key);
     }
 }

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aya::maps::IterableMap;
-use remuda_abi::frontend::{LOCALS_MAX, LocalsKey, ServedKey};
-use remuda_agent_model::action::{Frontend, FrontendKey};
+use remuda_abi::frontend::{LOCALS_BY_ENDPOINT, LOCALS_MAX, LocalsKey, ServedKey};
+use remuda_agent_model::action::Frontend;
 
 use super::held::Held;
+use super::ports::bit_of;
 use super::state::LbState;
 use crate::bpf::batch;
 use crate::bpf::entries::gone;
@@ -22,6 +23,8 @@ const NOBODY: u32 = 0;
 pub(crate) struct Locals {
     /// By frontend id, as the programs see them, with [`NOBODY`] where one has left.
     members: BTreeMap<u32, Vec<u32>>,
+    /// By frontend id and place: the entries from [`LOCALS_BY_ENDPOINT`] on.
+    by_endpoint: BTreeMap<u32, BTreeMap<u32, u32>>,
     /// By frontend id; several may lead to one port.
     served: BTreeMap<u32, BTreeSet<Served>>,
     /// What is in map SERVED.
@@ -36,13 +39,15 @@ impl Locals {
     pub(crate) fn adopt(maps: &Maps, held: &Held) -> Result<Locals, KernelError> {
         let places: Vec<(Raw<LocalsKey>, u32)> = batch::all(maps.locals.map().fd()).attempt(|| "read map LOCALS")?;
         let mut by_place: BTreeMap<u32, BTreeMap<u32, u32>> = BTreeMap::new();
+        let mut by_endpoint = BTreeMap::new();
         for (key, id) in places {
-            by_place.entry(key.0.frontend_id).or_default().insert(key.0.place, id);
+            let entries = if key.0.place < LOCALS_BY_ENDPOINT { &mut by_place } else { &mut by_endpoint };
+            entries.entry(key.0.frontend_id).or_default().insert(key.0.place, id);
         }
         let members: BTreeMap<u32, Vec<u32>> =
             by_place.into_iter().map(|(frontend, places)| (frontend, places.into_values().collect())).collect();
         let ports: Vec<(Raw<ServedKey>, u32)> = batch::all(maps.served.map().fd()).attempt(|| "read map SERVED")?;
-        let mut locals = Locals { members, ..Locals::default() };
+        let mut locals = Locals { members, by_endpoint, ..Locals::default() };
         for (key, _) in ports {
             locals.held.insert((key.0.endpoint_id, key.0.port_be, key.0.proto));
         }
@@ -70,12 +75,15 @@ pub(crate) fn mend(kernel: &mut LbState) -> Result<(), KernelError> {
 /// After the frontend is written: who leaves it is asked until then.
 pub(crate) fn put(kernel: &mut LbState, frontend: &Frontend) -> Result<(), KernelError> {
     let (members, served) = wanted(kernel, frontend);
+    let entries = by_endpoint(kernel, frontend);
+    write_by_endpoint(kernel, frontend.id, entries)?;
     write_members(kernel, frontend.id, &members)?;
     write_served(kernel, frontend.id, served)
 }
 
 /// The reverse of [`put`].
 pub(crate) fn remove(kernel: &mut LbState, frontend_id: u32) -> Result<(), KernelError> {
+    write_by_endpoint(kernel, frontend_id, BTreeMap::new())?;
     write_members(kernel, frontend_id, &[])?;
     write_served(kernel, frontend_id, BTreeSet::new())
 }
@@ -86,7 +94,34 @@ fn is_whole(kernel: &LbState, frontend: &Frontend) -> bool {
     let locals = &kernel.balance.locals;
     let held = locals.living(frontend.id);
     let is_same = held.len() == members.len() && members.iter().all(|id| held.contains(id));
-    is_same && served.is_subset(&locals.held)
+    let entries = locals.by_endpoint.get(&frontend.id).cloned().unwrap_or_default();
+    is_same && served.is_subset(&locals.held) && entries == by_endpoint(kernel, frontend)
+}
+
+/// This host's backends by their endpoints, if the frontend leaves the port to them.
+fn by_endpoint(kernel: &LbState, frontend: &Frontend) -> BTreeMap<u32, u32> {
+    if frontend.key.is_inside() || frontend.target_port != 0 {
+        return BTreeMap::new();
+    }
+    let all =
+        frontend.draining.iter().chain(&frontend.backends).filter_map(|id| kernel.balance.held.backends().get(id));
+    let local = all.filter(|backend| backend.node_id == kernel.node_id && backend.port != 0);
+    local.map(|backend| (LOCALS_BY_ENDPOINT | backend.endpoint_id, backend.id)).collect()
+}
+
+fn write_by_endpoint(kernel: &mut LbState, frontend_id: u32, wanted: BTreeMap<u32, u32>) -> Result<(), KernelError> {
+    let what = || format!("write the backend ports of frontend {frontend_id} on this host");
+    let current = kernel.balance.locals.by_endpoint.remove(&frontend_id).unwrap_or_default();
+    for (place, id) in wanted.iter().filter(|(place, id)| current.get(place) != Some(id)) {
+        kernel.maps.locals.insert(Raw(LocalsKey { frontend_id, place: *place }), id, 0).attempt(what)?;
+    }
+    for place in current.into_keys().filter(|place| !wanted.contains_key(place)) {
+        gone(kernel.maps.locals.remove(&Raw(LocalsKey { frontend_id, place }))).attempt(what)?;
+    }
+    if !wanted.is_empty() {
+        kernel.balance.locals.by_endpoint.insert(frontend_id, wanted);
+    }
+    Ok(())
 }
 
 fn wanted(kernel: &LbState, frontend: &Frontend) -> (Vec<u32>, BTreeSet<Served>) {
@@ -105,13 +140,12 @@ fn wanted(kernel: &LbState, frontend: &Frontend) -> (Vec<u32>, BTreeSet<Served>)
     (members, served)
 }
 
-/// Ports on which these backends answer the frontend's clients. The id of a container's backend is its endpoint's.
+/// Ports on which these backends answer the frontend's clients.
 fn served(held: &Held, frontend: &Frontend, backends: &[u32]) -> BTreeSet<Served> {
-    let (FrontendKey::Published { protocol, .. } | FrontendKey::HostPort { protocol, .. }) = frontend.key else {
-        return BTreeSet::new();
-    };
-    let containers = backends.iter().filter(|id| !held.is_host_backend(**id));
-    containers.map(|id| (*id, frontend.target_port.to_be(), protocol)).collect()
+    let Some((protocol, _)) = bit_of(frontend.key) else { return BTreeSet::new() };
+    let containers = backends.iter().filter_map(|id| held.backends().get(id)).filter(|backend| !backend.host_network);
+    let port = |own: u16| if frontend.target_port == 0 { own } else { frontend.target_port };
+    containers.map(|backend| (backend.endpoint_id, port(backend.port).to_be(), protocol)).collect()
 }
 
 fn write_members(kernel: &mut LbState, frontend_id: u32, wanted: &[u32]) -> Result<(), KernelError> {

@@ -1,7 +1,7 @@
 //! What programs know of published ports before they ask map FRONTENDS4: that they are (map PUBLISHED), and, for XDP,
 //! where the ring is (map PORT_RINGS) and what is asked of clients (map PORT_RULES). All follow the frontends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aya::maps::IterableMap;
 use ipnetwork::IpNetwork;
@@ -26,14 +26,31 @@ pub(super) fn put(kernel: &mut LbState, frontend: &Frontend, value: &FrontendVal
     set_bit(kernel, frontend.key, true)
 }
 
-/// Before its frontend is removed.
-pub(super) fn remove(kernel: &mut LbState, key: FrontendKey) -> Result<(), KernelError> {
-    kernel.balance.xdp_ports.leave_to_tc(key);
-    set_bit(kernel, key, false)
+/// Before these frontends are removed. A port keeps its bit while it is published at another address.
+pub(super) fn remove(kernel: &mut LbState, keys: &[FrontendKey]) -> Result<(), KernelError> {
+    const FIRST: FrontendKey = FrontendKey::Published { protocol: 0, port: 0 };
+    let going: BTreeSet<FrontendKey> = keys.iter().copied().filter(|key| !key.is_inside()).collect();
+    if going.is_empty() {
+        return Ok(());
+    }
+    let staying = kernel.balance.held.frontends().keys_from(&FIRST).filter(|key| !going.contains(key));
+    let staying: BTreeSet<_> = staying.map(|key| bit_of(*key)).collect();
+    for key in going {
+        kernel.balance.xdp_ports.leave_to_tc(key);
+        if !staying.contains(&bit_of(key)) {
+            set_bit(kernel, key, false)?;
+        }
+    }
+    Ok(())
+}
+
+/// The protocol and port of its bit in map PUBLISHED; None for VIPs.
+pub(super) fn bit_of(key: FrontendKey) -> Option<(u8, u16)> {
+    if let FrontendKey::External { protocol, port, .. } = key { Some((protocol, port)) } else { port_of(key) }
 }
 
 fn set_bit(kernel: &mut LbState, key: FrontendKey, is_published: bool) -> Result<(), KernelError> {
-    let Some((protocol, port)) = port_of(key) else { return Ok(()) };
+    let Some((protocol, port)) = bit_of(key) else { return Ok(()) };
     let Some(word) = published_word(protocol, port) else {
         return Err(KernelError::Unusable(format!("{key}: only tcp and udp ports can be published")));
     };
@@ -44,16 +61,16 @@ fn set_bit(kernel: &mut LbState, key: FrontendKey, is_published: bool) -> Result
 }
 
 pub(super) fn is_published(kernel: &LbState, key: FrontendKey) -> bool {
-    let Some((protocol, port)) = port_of(key) else { return true };
+    let Some((protocol, port)) = bit_of(key) else { return true };
     let word = published_word(protocol, port).and_then(|word| kernel.maps.published.get(&word, 0).ok());
     word.is_some_and(|word| word & published_bit(port) != 0)
 }
 
-/// Protocol and port; None for VIPs.
+/// Protocol and port on the host's own addresses. XDP serves only these.
 pub(super) fn port_of(key: FrontendKey) -> Option<(u8, u16)> {
     match key {
         FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
-        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => None,
+        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } | FrontendKey::External { .. } => None,
     }
 }
 

@@ -21,7 +21,7 @@ pub fn inside<T: Send + 'static>(netns: &Path, work: impl FnOnce() -> io::Result
 }
 
 /// The cookie by which socket hooks know the calling thread's network namespace.
-pub(crate) fn netns_cookie() -> io::Result<u64> {
+pub fn netns_cookie() -> io::Result<u64> {
     const SO_NETNS_COOKIE: libc::c_int = 71;
     let socket = std::net::UdpSocket::bind("0.0.0.0:0")?;
     let mut cookie = 0u64;

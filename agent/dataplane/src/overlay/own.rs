@@ -41,7 +41,8 @@ pub(crate) fn adopt(maps: &mut Maps, node_id: u16) -> Result<(), KernelError> {
 fn is_own(route: Route, node_id: u16) -> bool {
     match route.kind() {
         RouteKind::HostAddress => route.node_id == node_id,
-        RouteKind::External => true,
+        // XDP finds a frontend by its port alone, so it leaves dedicated addresses to tc.
+        RouteKind::External => route.frontend_address_be() == 0,
         _ => false,
     }
 }

@@ -56,7 +56,7 @@ fn keep_resolved(kernel: &mut OverlayState, peer: Ipv4Addr) {
 /// Says what an address prefix is.
 pub(crate) fn put_route(kernel: &mut OverlayState, prefix: Ipv4Network, route: Route) -> Result<(), KernelError> {
     let key = route_key(kernel.maps.vni()?, prefix);
-    let value = route_value(kernel, route)?;
+    let value = route_value(kernel, prefix, route)?;
     let what = || format!("write route {prefix} -> {route}");
     kernel.maps.routes4.insert(&key, Raw(value), 0).attempt(what)?;
     own::note(kernel.maps, kernel.node_id, be(prefix.network()), Some(value)).attempt(what)
@@ -74,13 +74,14 @@ fn route_key(vni: u32, prefix: Ipv4Network) -> lpm_trie::Key<Raw<RouteKey>> {
     lpm_trie::Key::new(route_prefix_len(prefix.prefix().into()), Raw(RouteKey { vni, ip_be }))
 }
 
-fn route_value(kernel: &OverlayState, route: Route) -> Result<RouteValue, KernelError> {
+fn route_value(kernel: &OverlayState, prefix: Ipv4Network, route: Route) -> Result<RouteValue, KernelError> {
     Ok(match route {
         Route::Block { node_id, underlay_ip } => RouteValue::new(RouteKind::Block, node_id, be(underlay_ip)),
         Route::Pool => RouteValue::new(RouteKind::Pool, 0, 0),
         Route::Vip => RouteValue::new(RouteKind::Vip, 0, 0),
         Route::Dns => RouteValue::new(RouteKind::Dns, 0, 0),
         Route::External => RouteValue::new(RouteKind::External, 0, 0),
+        Route::Dedicated => RouteValue::new(RouteKind::External, 0, be(prefix.network())),
         Route::HostAddress { node_id } => {
             RouteValue::new(RouteKind::HostAddress, node_id, kernel.maps.tunnel_address_be(node_id)?)
         }
@@ -95,6 +96,7 @@ pub(crate) fn as_route(value: RouteValue) -> Option<Route> {
         RouteKind::Vip => Route::Vip,
         RouteKind::Dns => Route::Dns,
         RouteKind::HostAddress => Route::HostAddress { node_id: value.node_id },
+        RouteKind::External if value.frontend_address_be() != 0 => Route::Dedicated,
         RouteKind::External => Route::External,
     })
 }

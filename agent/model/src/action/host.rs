@@ -46,6 +46,9 @@ pub struct HostConfig {
     /// It takes effect with the first settings, before any peer is known, so a joining host never sends clear text.
     #[serde(default, skip_serializing_if = "Protection::is_off")]
     pub protection: Protection,
+    /// See [`remuda_api::assignment::Fleet::is_serverless`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_serverless: bool,
 }
 
 /// How the dataplane protects tunnel packets.

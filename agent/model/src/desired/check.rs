@@ -71,7 +71,8 @@ impl Checker {
         self.unique("services", "vip", vips);
         self.unique("endpoints", "id", assignment.endpoints.iter().map(|r| r.id));
         self.unique("endpoints", "name", assignment.endpoints.iter().map(|r| &r.name));
-        let own_ips = assignment.endpoints.iter().filter(|r| !r.host_network && !r.ip.is_empty()).map(|r| &r.ip);
+        let owners = assignment.endpoints.iter().filter(|r| !r.host_network && !r.is_backend_only);
+        let own_ips = owners.map(|r| &r.ip).filter(|ip| !ip.is_empty());
         self.unique("endpoints", "ip", own_ips);
         self.unique("checks", "endpoint_id", assignment.checks.iter().map(|r| r.endpoint_id));
         self.unique("rings", "frontend_id", assignment.rings.iter().map(|r| r.frontend_id));

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use ipnetwork::IpNetwork;
 use remuda_api::assignment::{Assignment, Container, Endpoint, Service, ServicePort};
 
 use super::CheckedNode;
 use super::check::{Checker, Name};
-use crate::action::{Backend, FleetRing, Frontend, FrontendKey, FrontendSettings, HOST_PORT_ID, Policy};
+use crate::action::{Backend, FleetRing, Frontend, FrontendKey, FrontendSettings, HOST_PORT_ID, Members, Policy};
+use crate::attachment;
 
 /// One backend for each endpoint that serves or drains.
 pub(super) fn backends(
@@ -21,7 +23,7 @@ pub(super) fn backends(
         let mut at = check.record(Name::Of("endpoint", &endpoint.name));
         let id = at.endpoint_id("id", endpoint.id);
         let node = u16::try_from(endpoint.node_id).ok().and_then(|id| nodes.get(&id));
-        if node.is_none() {
+        if node.is_none() && !(endpoint.is_backend_only && endpoint.node_id == 0) {
             at.problem("node_id", format!("is {}, but no entry in `nodes` has this id", endpoint.node_id));
         }
         if endpoint.serving && endpoint.draining {
@@ -32,15 +34,26 @@ pub(super) fn backends(
             continue;
         }
         let ip = at.ip("ip", &endpoint.ip);
-        let Some(CheckedNode { node, .. }) = node.filter(|_| in_service) else { continue };
+        if !in_service {
+            continue;
+        }
         at.range("id", id, 1..=remuda_abi::frontend::BACKEND_ID_MAX);
         // The server names the host's public address. Behind 1:1 NAT, this host may reach it at its private one.
-        let ip = if endpoint.host_network && is_advertised(assignment, endpoint) { node.underlay_ip } else { ip };
+        let (node_id, underlay_ip) = node.map_or((0, Ipv4Addr::UNSPECIFIED), |at| (at.node.id, at.node.underlay_ip));
+        let ip = if endpoint.host_network && is_advertised(assignment, endpoint) { underlay_ip } else { ip };
+        let endpoint_id = match node {
+            _ if !endpoint.is_backend_only => id,
+            Some(node) if endpoint.host_network => node.host_endpoint_id,
+            Some(_) => attachment::endpoint_id(ip),
+            None => 0,
+        };
         let backend = Backend {
             id,
+            endpoint_id,
             ip,
-            node_id: node.id,
-            node_underlay_ip: node.underlay_ip,
+            port: at.range("port", endpoint.port, 0..=u32::from(u16::MAX)) as u16,
+            node_id,
+            node_underlay_ip: underlay_ip,
             host_network: endpoint.host_network,
             draining: endpoint.draining,
         };
@@ -65,6 +78,11 @@ pub(super) fn frontends(
         let Some(backend) = backends.get(&endpoint.id) else { continue };
         let members = if backend.draining { &mut found.draining } else { &mut found.members };
         members.entry(endpoint.service_id).or_default().push(endpoint.id);
+        if endpoint.node_id == 0 {
+            found.foreign.insert(endpoint.id);
+        } else if endpoint.node_id == assignment.node_id {
+            found.local.insert(endpoint.id, endpoint.is_running);
+        }
         if endpoint.silent {
             found.silent.entry(endpoint.service_id).or_default().push(endpoint.id);
         }
@@ -110,13 +128,25 @@ fn of(members: &BTreeMap<u32, Vec<u32>>, services: &[u32]) -> Vec<u32> {
 
 /// What the service asks of its frontends. A policy that a newer server knows and we do not is the default one.
 fn settings(service: &Service, name: Name, check: &mut Checker) -> FrontendSettings {
+    let ranges = ranges(&service.source_ranges, name, check);
     let mut at = check.record(name);
-    let mut ranges: Vec<_> = service.source_ranges.iter().map(|range| at.block("source_ranges", range)).collect();
-    ranges.sort_unstable();
-    ranges.dedup();
     let affinity_s = at.range("affinity_s", service.affinity_s, 0..=u32::from(u16::MAX)) as u16;
     let (policy, host_firewall) = (policy(&service.balance), service.host_firewall);
-    FrontendSettings { policy, affinity_s, dsr: service.dsr, ranges, host_ip: None, host_firewall }
+    FrontendSettings { policy, affinity_s, dsr: service.dsr, ranges, host_firewall, ..FrontendSettings::default() }
+}
+
+fn ranges(texts: &[String], name: Name, check: &mut Checker) -> Vec<IpNetwork> {
+    let mut at = check.record(name);
+    let mut ranges: Vec<_> = texts.iter().map(|range| at.block("source_ranges", range)).collect();
+    ranges.sort_unstable();
+    ranges.dedup();
+    ranges
+}
+
+/// A balancer's port may leave the target to its backends.
+fn target_port(port: &ServicePort, name: Name, check: &mut Checker) -> u16 {
+    let is_of_backends = port.target == 0 && !port.backend_services.is_empty();
+    if is_of_backends { 0 } else { check.record(name).port("ports.target", port.target) }
 }
 
 /// The only address at which a port answers, if it names one.
@@ -152,6 +182,10 @@ struct Frontends {
     members: BTreeMap<u32, Vec<u32>>,
     draining: BTreeMap<u32, Vec<u32>>,
     silent: BTreeMap<u32, Vec<u32>>,
+    /// The backends outside the fleet.
+    foreign: BTreeSet<u32>,
+    /// This host's backends, and whether each runs.
+    local: BTreeMap<u32, bool>,
     rings: BTreeMap<u32, FleetRing>,
     frontends: BTreeMap<FrontendKey, Frontend>,
     ids: BTreeSet<u32>,
@@ -187,19 +221,52 @@ impl Frontends {
         }
         for port in service.ports.iter().filter(|port| port.published != 0 && port.mode != "host") {
             let (protocol, published, target_port) = self.port(port, name, check);
-            let key = FrontendKey::Published { protocol, port: published };
+            let key = match port.external_ip.as_str() {
+                "" => FrontendKey::Published { protocol, port: published },
+                ip => {
+                    let ip = check.record(name).ip("ports.external_ip", ip);
+                    FrontendKey::External { ip, protocol, port: published }
+                }
+            };
             let id = check.record(name).range("frontend_id", port.frontend_id, 1..=HOST_PORT_ID - 1);
             let services = if is_balancer { port.backend_services.clone() } else { vec![service.id] };
             let [backends, draining, silent] =
                 [&self.members, &self.draining, &self.silent].map(|all| of(all, &services));
-            let ring = self.rings.get(&id).cloned();
-            let settings = FrontendSettings { host_ip: host_ip(port, name, check), ..outside.clone() };
+            let ring = self.rings.get(&id).filter(|_| !port.is_local).cloned();
+            let mut settings = FrontendSettings {
+                host_ip: host_ip(port, name, check),
+                outside: self.for_outside(port, &backends, &draining).map(Box::new),
+                is_local: port.is_local,
+                ..outside.clone()
+            };
+            let is_empty = |members: &Members| members.backends.is_empty();
+            settings.is_elsewhere =
+                port.is_local && !backends.is_empty() && settings.outside.as_deref().is_some_and(is_empty);
+            if !port.source_ranges.is_empty() {
+                settings.ranges = ranges(&port.source_ranges, name, check);
+            }
             self.add(
                 Frontend { key, by_port: false, id, target_port, backends, draining, silent, ring, settings },
                 name,
                 check,
             );
         }
+    }
+
+    /// The backends that outside clients of `port` reach, if that is not all of them. No host can translate a client's
+    /// packets for a backend outside the fleet.
+    fn for_outside(&self, port: &ServicePort, backends: &[u32], draining: &[u32]) -> Option<Members> {
+        if !port.is_local && !backends.iter().chain(draining).any(|id| self.foreign.contains(id)) {
+            return None;
+        }
+        let is_reached =
+            |id: &u32| if port.is_local { self.local.contains_key(id) } else { !self.foreign.contains(id) };
+        let [mut backends, mut draining] =
+            [backends, draining].map(|ids| ids.iter().copied().filter(is_reached).collect::<Vec<_>>());
+        if port.is_local && backends.is_empty() {
+            backends = draining.extract_if(.., |id| self.local.get(id) == Some(&true)).collect();
+        }
+        Some(Members { backends, draining })
     }
 
     /// Whoever was told the VIP of a service just before it began to leave connects now: its name has gone, and who drains
@@ -215,10 +282,16 @@ impl Frontends {
             let mut at = check.record(name);
             let protocol = at.protocol("ports.protocol", &port.protocol);
             let source = at.port("ports.source", port.source);
-            let target_port = at.port("ports.target", port.target);
+            let target_port = target_port(port, name, check);
             let key = FrontendKey::VipPort { ip, protocol, port: source };
             let backends = self.behind_vip(service, &port.backend_services);
-            let one = Frontend { key, by_port: false, target_port, backends, ..vip.clone() };
+            let mut one = Frontend { key, by_port: false, target_port, backends, ..vip.clone() };
+            if port.is_local && port.published == 0 {
+                let draining = of(&self.draining, &port.backend_services);
+                let local = self.for_outside(port, &one.backends, &draining).unwrap_or_default().backends;
+                one.settings.is_elsewhere = local.is_empty() && !one.backends.is_empty();
+                one.backends = local;
+            }
             self.add(one, name, check);
         }
     }
@@ -257,7 +330,7 @@ impl Frontends {
         (
             at.protocol("ports.protocol", &port.protocol),
             at.port("ports.published", port.published),
-            at.port("ports.target", port.target),
+            target_port(port, name, check),
         )
     }
 

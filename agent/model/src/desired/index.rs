@@ -23,12 +23,7 @@ pub(super) struct Taken {
 
 pub(super) fn taken(assignment: &Assignment, frontends: &BTreeMap<FrontendKey, Frontend>) -> Taken {
     let with_own_id = frontends.values().filter(|frontend| !matches!(frontend.key, FrontendKey::VipPort { .. }));
-    let own_ips = assignment.endpoints.iter().filter(|endpoint| !endpoint.host_network);
-    let hash = |name: &str| {
-        let mut hasher = DefaultHasher::new();
-        name.hash(&mut hasher);
-        hasher.finish()
-    };
+    let own_ips = assignment.endpoints.iter().filter(|endpoint| !endpoint.host_network && !endpoint.is_backend_only);
     // In order, each goes to the end of its shelf.
     let mut ids: Vec<_> = with_own_id.map(|frontend| (frontend.id, ())).collect();
     let mut ips: Vec<_> =
@@ -38,6 +33,12 @@ pub(super) fn taken(assignment: &Assignment, frontends: &BTreeMap<FrontendKey, F
     ips.sort_unstable();
     names.sort_unstable();
     Taken { ids: ids.into_iter().collect(), ips: ips.into_iter().collect(), names: names.into_iter().collect() }
+}
+
+fn hash(name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    name.hash(&mut hasher);
+    hasher.finish()
 }
 
 pub(super) fn serves(
@@ -58,6 +59,11 @@ impl Desired {
     /// Who has this overlay address.
     pub fn endpoint_at(&self, ip: Ipv4Addr) -> Option<u32> {
         self.taken.ips.get(&ip).copied()
+    }
+
+    /// The endpoint whose name has the same hash as `name`.
+    pub fn endpoint_named(&self, name: &str) -> Option<u32> {
+        self.taken.names.get(&hash(name)).copied()
     }
 
     /// Whether a backend has this overlay address.

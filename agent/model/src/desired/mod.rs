@@ -139,7 +139,7 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
     let frontends: Shelf<_, _> = frontends.into_iter().collect();
     Ok(Desired {
         generation: assignment.generation,
-        routes: routes(&host, &nodes, &external_ips),
+        routes: ports::with_dedicated(routes(&host, &nodes, &external_ips), &frontends),
         nodes: peers(&host, &nodes),
         host: ports::with_ports(host, &frontends),
         taken,
@@ -162,6 +162,12 @@ impl Desired {
             (unit.stop, unit.keep, unit.drain_ms) = (true, false, 0);
         }
         rest
+    }
+
+    /// Updates the host's port lists and the routes of dedicated addresses after `frontends` has changed.
+    pub(crate) fn update_port_lists(&mut self) {
+        self.host = ports::with_ports(self.host.clone(), &self.frontends);
+        self.routes = ports::with_dedicated(std::mem::take(&mut self.routes), &self.frontends);
     }
 
     /// The host itself without anything on it.
@@ -282,6 +288,7 @@ fn host(
         hosts6: Vec::new(),
         external6: Vec::new(),
         protection: fleet.encryption.as_ref().map(crate::action::Protection::of).unwrap_or_default(),
+        is_serverless: fleet.is_serverless,
     };
     if told_environment {
         let mut at = check.record(Name::Of("environment", &environment.name));

@@ -56,7 +56,7 @@ fn changed(held: &Desired, before: &Told, told: &Told, uplinks: &[String]) -> Op
         (next.units, next.endpoints, next.checks) = (is.units, is.endpoints, is.checks);
     }
     if ports::differ(&was.frontends, &is.frontends) {
-        next.host = ports::with_ports(next.host, &next.frontends);
+        next.update_port_lists();
     }
     Some(next)
 }

@@ -1,8 +1,10 @@
 //! The lists of published ports in the host's settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::action::{Frontend, FrontendKey, FrontendSettings, HostConfig};
+use ipnetwork::Ipv4Network;
+
+use crate::action::{Frontend, FrontendKey, FrontendSettings, HostConfig, Route};
 use crate::shelf::Shelf;
 
 /// Frontends on host addresses come last in the order of keys.
@@ -23,6 +25,20 @@ pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Fronte
     }
 }
 
+/// Returns `routes` with the dedicated addresses of `frontends`. An address that has another use keeps that.
+pub(super) fn with_dedicated(
+    mut routes: BTreeMap<Ipv4Network, Route>,
+    frontends: &Shelf<FrontendKey, Frontend>,
+) -> BTreeMap<Ipv4Network, Route> {
+    routes.retain(|_, route| *route != Route::Dedicated);
+    for key in frontends.keys_from(&FIRST) {
+        if let FrontendKey::External { ip, .. } = key {
+            routes.entry(Ipv4Network::from(*ip)).or_insert(Route::Dedicated);
+        }
+    }
+    routes
+}
+
 /// Whether the two sets of frontends yield different port lists.
 pub(super) fn differ(one: &Shelf<FrontendKey, Frontend>, other: &Shelf<FrontendKey, Frontend>) -> bool {
     let summary = |frontends: &Shelf<FrontendKey, Frontend>| -> Vec<_> {
@@ -34,7 +50,7 @@ pub(super) fn differ(one: &Shelf<FrontendKey, Frontend>, other: &Shelf<FrontendK
 
 fn port(key: &FrontendKey) -> Option<(u8, u16)> {
     match *key {
-        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => None,
+        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } | FrontendKey::External { .. } => None,
         FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
     }
 }

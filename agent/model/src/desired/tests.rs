@@ -1,3 +1,4 @@
+mod backend_only;
 mod balancer;
 mod traffic;
 

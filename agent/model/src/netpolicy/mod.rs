@@ -178,7 +178,7 @@ fn vip(service: &Service) -> Option<u32> {
 }
 
 fn address(endpoint: &Endpoint) -> Option<u32> {
-    parse_be(&endpoint.ip).filter(|_| !endpoint.host_network)
+    parse_be(&endpoint.ip).filter(|_| !endpoint.host_network && !endpoint.is_backend_only)
 }
 
 fn local_identities<'a>(endpoints: impl Iterator<Item = &'a Endpoint>, node_id: u32) -> BTreeSet<u32> {

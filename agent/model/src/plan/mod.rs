@@ -24,6 +24,7 @@ pub use drain::drains;
 pub use restart::History;
 pub use restart::{is_due, wait_ms};
 pub use units::comes_back;
+pub(crate) use units::plugged;
 
 /// What to do now, and when to look again.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -115,6 +116,10 @@ fn remove_backends(differences: &Differences, desired: &Desired, observed: &Obse
     let mut broken = Vec::new();
     for backend in surplus.filter_map(|id| kernel.backends.get(id)) {
         actions.push(Action::RemoveBackend { id: backend.id });
+        // The address outlives a backend that is not an endpoint of its own, and so do its connections.
+        if backend.endpoint_id != backend.id {
+            continue;
+        }
         if backend.host_network {
             let ports = ports_at_host(differences, desired, kernel, backend);
             broken.extend(ports.into_iter().map(|port| SocketAddrV4::new(backend.ip, port)));

@@ -137,7 +137,7 @@ fn missing_plug(unit: &DesiredUnit, observed: &Observed) -> Option<Action> {
     (held != Some(&plugged(plug))).then(|| Action::PlugEndpoint(plug.clone()))
 }
 
-pub(super) fn plugged(plug: &Plug) -> Plugged {
+pub(crate) fn plugged(plug: &Plug) -> Plugged {
     Plugged {
         name: plug.name.clone(),
         endpoint_id: plug.endpoint_id,
@@ -145,6 +145,7 @@ pub(super) fn plugged(plug: &Plug) -> Plugged {
         mtu: plug.mtu,
         no_egress: plug.no_egress,
         link_local: plug.link_local,
+        reaches_api: plug.reaches_api,
     }
 }
 
@@ -169,7 +170,8 @@ fn surplus(desired: &Desired, observed: &Observed, actions: &mut Vec<Action>) {
     }
     let orphans = observed.kernel.endpoints.iter().filter(|(ip, plugged)| {
         let wanted = desired.units.get(&plugged.name).and_then(|unit| unit.plug.as_ref());
-        !observed.units.contains_key(&plugged.name) && wanted.is_none_or(|plug| plug.ip != **ip)
+        let is_kept = observed.units.contains_key(&plugged.name) || crate::attachment::is_attached(&plugged.name);
+        !is_kept && wanted.is_none_or(|plug| plug.ip != **ip)
     });
     let unplug =
         |(ip, plugged): (&std::net::Ipv4Addr, &Plugged)| Action::UnplugEndpoint { name: plugged.name.clone(), ip: *ip };

@@ -12,6 +12,9 @@ use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure};
 
+/// Exists in the data directory of an agent on a Kubernetes node, which has no server.
+const KUBERNETES_MARKER: &str = "kubernetes";
+
 #[derive(Clone, Debug, clap::Args)]
 pub struct LocalArgs {
     /// Query only this host, through the agent's admin socket; works without the server
@@ -30,9 +33,14 @@ pub enum Source {
 
 impl Source {
     pub fn of(local: &LocalArgs, connection: &ConnectionArgs) -> Result<Source, Failure> {
-        match local.local {
-            true => Ok(Source::Agent(local.data_dir.join(admin::SOCKET))),
-            false => Ok(Source::Server(Box::new(Client::new(connection.connection()?)?))),
+        let agent = Source::Agent(local.data_dir.join(admin::SOCKET));
+        if local.local {
+            return Ok(agent);
+        }
+        match connection.connection() {
+            Ok(connection) => Ok(Source::Server(Box::new(Client::new(connection)?))),
+            Err(_) if connection.api.is_none() && local.data_dir.join(KUBERNETES_MARKER).exists() => Ok(agent),
+            Err(failure) => Err(failure),
         }
     }
 

@@ -8,6 +8,7 @@ use ipnetwork::IpNetwork;
 use remuda_agent::kernel::{ARENA_BYTES_MAX, ARENA_BYTES_MIN};
 use remuda_agent::{AgentOptions, AssignmentSource, FlowRates, Xdp, hollow};
 
+use crate::command::local::cni::{self, KubernetesArgs};
 use crate::command::local::logging;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity;
@@ -22,6 +23,10 @@ pub const EXAMPLES: &str = "Examples:
   remuda agent --server 192.0.2.1:8443 --dns-listen 0.0.0.0:53 --dns-allow 192.0.2.0/24
                                             let an office resolver query remuda.internal
   remuda agent --assignment host.yaml       run without a server; the file is reloaded when it changes
+  remuda agent --server 192.0.2.1:8443 --cni
+                                            let podman and containerd attach containers to the fleet
+  remuda agent --kubernetes --api-server https://192.0.2.1:6443
+                                            run in a DaemonSet, as the cluster's pod network and kube-proxy
   remuda agent --hollow 250 --name rack1 --data-dir /tmp/rack1 --server 192.0.2.1:8443 --token-file token
                                             simulate the hosts rack1-1 to rack1-250 to load-test a server
 
@@ -103,6 +108,15 @@ pub struct HostArgs {
     /// Log each dataplane decision with its hook, verdict, drop reason and addresses. For debugging; it slows traffic
     #[arg(long)]
     pub bpf_log: bool,
+    /// Install and serve the CNI plugin, with which podman and containerd attach containers to the fleet's network
+    #[arg(long)]
+    pub cni: bool,
+    /// Directory in which the container runtime looks for CNI plugins [default: /opt/cni/bin]
+    #[arg(long, value_name = "DIR")]
+    pub cni_bin_dir: Option<PathBuf>,
+    /// Directory in which the container runtime looks for CNI configurations [default: /etc/cni/net.d]
+    #[arg(long, value_name = "DIR")]
+    pub cni_conf_dir: Option<PathBuf>,
 }
 
 /// IPv4's minimum of 576 bytes, plus the tunnel's headers.
@@ -151,6 +165,8 @@ pub struct Args {
     #[arg(long, value_name = "HOSTS", conflicts_with = "assignment",
         value_parser = clap::value_parser!(u16).range(1..=i64::from(hollow::HOSTS_MAX)))]
     pub hollow: Option<u16>,
+    #[command(flatten)]
+    pub cluster: KubernetesArgs,
 }
 
 /// Of the first hollow host, where none is given: for measurements, and in nobody's network (RFC 2544).
@@ -170,6 +186,11 @@ pub fn run(args: Args) -> Outcome {
 
 impl Args {
     fn options(&self) -> Result<AgentOptions, Failure> {
+        if let Some(cluster) = self.cluster.options() {
+            let name = self.cluster.node_name().or_else(|| self.service.host.name.clone());
+            let host = HostArgs { name, cni: true, docker: Some(NO_ENGINE.into()), ..self.service.host.clone() };
+            return host.options(self.service.data_dir.clone(), AssignmentSource::Kubernetes(cluster));
+        }
         let source = match (&self.server, &self.assignment) {
             (Some(address), _) => {
                 let addresses: Vec<String> = address.split(',').map(server_address).collect::<Result<_, _>>()?;
@@ -214,6 +235,7 @@ impl HostArgs {
             bpf_log: self.bpf_log,
             dns_listen: self.dns_listen.clone(),
             dns_allow: self.dns_allow.clone(),
+            cni: cni::options(self.cni, self.cni_bin_dir.as_deref(), self.cni_conf_dir.as_deref())?,
             source,
         })
     }

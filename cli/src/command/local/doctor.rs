@@ -57,8 +57,11 @@ fn run(args: Args) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().cannot("start")?;
     // The name says nothing about the host's health, and one that no fleet takes is said when joining.
     let host = HostArgs { name: args.host.name.clone().or_else(|| Some("this-host".into())), ..args.host.clone() };
-    let options = host.options(args.data_dir.clone(), AssignmentSource::File(PathBuf::new()))?;
-    let facts = runtime.block_on(look::look(&options, &args.pools));
+    let mut options = host.options(args.data_dir.clone(), AssignmentSource::File(PathBuf::new()))?;
+    // A Kubernetes node uses neither Docker nor a fleet's default pools.
+    let is_node = args.data_dir.join(remuda_agent::kubernetes::MARKER_FILE).exists();
+    options.docker.take_if(|_| is_node);
+    let facts = runtime.block_on(look::look(&options, if is_node { &[] } else { &args.pools }));
     let mut findings = judge(&facts);
     if facts.fleet.agent.is_some() {
         findings.extend(tunnel_findings(runtime.block_on(links(&args.data_dir))));

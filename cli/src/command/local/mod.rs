@@ -1,6 +1,7 @@
 //! Commands that run or change Remuda on the local host.
 
 pub mod agent;
+pub mod cni;
 pub mod doctor;
 pub mod forwarded;
 pub mod hold;

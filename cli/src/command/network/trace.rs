@@ -32,6 +32,7 @@ pub const EXAMPLES: &str = "Examples:
   remuda trace --from shop-api-1 --to web.shop:80 --pcap trace.pcap -o wide
   remuda trace --from shop-api-1 --to web.shop:80 --live    confirm the result with a real connection
   remuda trace --local --from shop-api-1 --to 10.43.0.3:80  query this host's agent directly, without the server
+  remuda trace --from shop/api-0 --to web.shop:80           in the agent's pod on Kubernetes: from a pod to a service
 
 The trace runs a synthetic packet through the loaded eBPF programs; the packet is never delivered. Each line shows
 one map lookup, in order, and -o wide adds the map entries. The exit code is 1 if the packet is dropped or rejected,
@@ -156,13 +157,13 @@ async fn by_server(args: &Args, client: &Client) -> Result<Trace, Failure> {
     client.look_up_query(&["trace"], &query).await.map_err(Refusal::into_failure)
 }
 
-/// This host alone: names are the server's business.
+/// This host alone. Its agent resolves names from its assignment.
 async fn by_agent(args: &Args, source: &Source) -> Result<Trace, Failure> {
     let (to, port) = split(&args.to, args.proto)?;
     let outside = client_of(&args.from, is_ipv6(args, to))?;
-    if to.parse::<IpAddr>().is_err() && !(to.is_empty() && outside.is_some()) {
+    if to.parse::<IpAddr>().is_err() && !to.is_empty() && args.ipv6 {
         return Err(Failure::usage(format!("`{to}` is not an IP address"))
-            .advice("--local cannot resolve names; use an IP address"));
+            .advice("--local resolves names only to IPv4; use an IPv6 address"));
     }
     let packet =
         Dial { to: to.to_owned(), port, protocol: args.proto.name().to_owned(), source_port: args.source_port };

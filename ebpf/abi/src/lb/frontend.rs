@@ -9,7 +9,8 @@ use crate::plain::plain;
 ///
 /// A VIP answers on any port: `addr_be` = VIP, `port_be` and `proto` 0. A port of a VIP that leads elsewhere has all
 /// three; the VIP's own entry then says [`FRONTEND_BY_PORT`]. A published port answers on every host and external
-/// address: `addr_be` 0, port and protocol given.
+/// address: `addr_be` 0, port and protocol given. A port of a dedicated external address has all three
+/// ([`crate::route::Route::frontend_address_be`]).
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct FrontendKey<A = u32> {
@@ -49,8 +50,8 @@ pub struct Frontend {
     pub ring_base: u32,
     pub ring_slots: u32,
     pub generation: u32,
-    /// The port backends listen on; 0 = the backend's own, or if that is 0 too, the dialled one. Always
-    /// set for a published port: a backend's host is told the endpoint, not the backend.
+    /// The port backends listen on; 0 = the backend's own, or if that is 0 too, the dialled one. A tunnel packet names
+    /// the endpoint and not the backend, so a published port with 0 needs entries at [`LOCALS_BY_ENDPOINT`].
     pub target_port_be: u16,
     /// [`FRONTEND_BY_PORT`], [`FRONTEND_DSR`], [`FRONTEND_RANGES`], [`FRONTEND_HERE`], [`FRONTEND_GUARDED`].
     pub flags: u16,
@@ -117,6 +118,11 @@ pub const FRONTEND_BOUND: u16 = 16;
 pub const FRONTEND_FIREWALL: u16 = 32;
 /// Outbound flows were using the port as their source when it was published. Map OUTBOUND4 lists them.
 pub const FRONTEND_OUTBOUND: u16 = 64;
+/// The key's address is a dedicated external address, not a VIP. Read by the agent alone.
+pub const FRONTEND_DEDICATED: u16 = 128;
+/// Only other hosts have backends. Clients that get none here are dropped and not rejected, so that a retransmission
+/// can reach another host.
+pub const FRONTEND_ELSEWHERE: u16 = 256;
 /// Any of these flags sends a port's packets to [`crate::stage::Stage::UplinkGuarded`].
 pub const FRONTEND_GUARDED: u16 = FRONTEND_BOUND | FRONTEND_FIREWALL | FRONTEND_OUTBOUND;
 
@@ -223,6 +229,8 @@ plain!(LocalsKey = 8 / 4);
 /// Places of a frontend in map LOCALS: more backends of one service on one host are not asked. Each costs a tail call, of
 /// which a packet has 33: four are for the programs before and after, and one is left.
 pub const LOCALS_MAX: u32 = 28;
+/// With an endpoint id added, the place in map LOCALS of that endpoint's backend. Only for frontends without a target port.
+pub const LOCALS_BY_ENDPOINT: u32 = 1 << 31;
 
 /// Key of map SERVED: a port on which an endpoint of this host serves clients from outside; the value is the frontend's
 /// id (u32). Written by the agent.

@@ -25,6 +25,7 @@ pub(super) fn fleet(state: &State) -> Fleet {
         overlay_prefix6: state.fleet.prefix6.map_or_else(String::new, |prefix| prefix.to_string()),
         lists_images: false,
         encryption: state.fleet.encryption.active().cloned(),
+        ..Fleet::default()
     }
 }
 
@@ -45,7 +46,8 @@ fn node(node: &state::Node) -> Node {
         id: node.id,
         name: node.name.clone(),
         underlay_ip: node.facts.underlay_ip.clone(),
-        blocks: node.blocks.iter().map(ToString::to_string).collect(),
+        blocks: node.blocks.iter().chain(&node.cni_block).map(ToString::to_string).collect(),
+        cni_block: node.cni_block.map(|block| block.to_string()).unwrap_or_default(),
         host_endpoint_id: node.host_endpoint_id,
         frontend_ips: node.facts.frontend_ips.clone(),
         private_ip: node.facts.private_ip.clone(),

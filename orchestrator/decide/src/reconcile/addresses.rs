@@ -77,7 +77,7 @@ impl Used {
 /// Blocks of hosts, and those of addresses that moved away from the host whose block it was: nobody gets these while such
 /// an address lives.
 pub(crate) fn taken_blocks(state: &State) -> BTreeSet<Ipv4Network> {
-    let of_hosts = state.nodes.values().flat_map(|node| node.blocks.iter().copied());
+    let of_hosts = state.nodes.values().flat_map(|node| node.blocks.iter().copied().chain(node.cni_block));
     let kept = state.containers.values().flat_map(|c| c.ip.into_iter().chain(c.heir_of)).filter_map(alloc::block_of);
     of_hosts.chain(kept).collect()
 }

@@ -6,6 +6,7 @@ mod chance;
 mod chance6;
 mod crowd;
 mod datagram;
+mod dedicated;
 mod guarded;
 mod place;
 mod policy;

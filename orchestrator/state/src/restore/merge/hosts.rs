@@ -65,7 +65,8 @@ impl Merge<'_> {
             other.name.eq_ignore_ascii_case(&node.name)
                 || other.facts.underlay_ip == node.facts.underlay_ip
                 || other.host_endpoint_id == node.host_endpoint_id
-                || other.blocks.iter().any(|block| node.blocks.contains(block))
+                || (other.blocks.iter().chain(&other.cni_block))
+                    .any(|block| node.blocks.contains(block) || node.cni_block == Some(*block))
         };
         let is_taken = |container: &Arc<Container>| {
             container.endpoint_id == node.host_endpoint_id && self.is_resumed(container.node_id)

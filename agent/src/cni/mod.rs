@@ -1,0 +1,152 @@
+//! Serves the CNI plugin, which connects containers that another runtime starts.
+//!
+//! [`attachments`] handles the requests. [`overlay`] adds the containers to the assignment, so that network policy and
+//! the load balancer treat them like any other.
+
+mod attachments;
+mod overlay;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use remuda_agent_model::attachment::Attached;
+use remuda_cni::error::Code;
+use remuda_cni::install::Directories;
+use remuda_cni::message::{MESSAGE_MAX_BYTES, SOCKET};
+use remuda_cni::store::{self, Store};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use self::attachments::Attachments;
+use crate::admin;
+use crate::handles::Agent;
+use crate::options::{AgentOptions, CniOptions};
+use crate::source::Assignments;
+
+const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
+const INSTALL_RETRY: Duration = Duration::from_secs(5);
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+pub(crate) const INSTALL_PROBLEM: &str = "CNI plugin";
+
+/// The plugin's server before the agent runs.
+pub(crate) struct Cni {
+    store: Store,
+    listener: UnixListener,
+    published: watch::Sender<Vec<Attached>>,
+    source: Assignments,
+    combined: Assignments,
+}
+
+/// If the plugin is on, adds the stored attachments to `assignments`, so that the first policy already covers them.
+pub(crate) fn open(options: &AgentOptions, assignments: &mut Assignments) -> anyhow::Result<Option<Cni>> {
+    if options.cni.is_none() {
+        return Ok(None);
+    }
+    let store = boot_id().and_then(|id| Store::open(&options.data_dir, &id)).context("read the attached containers")?;
+    let listener = admin::listen_at(&options.data_dir.join(SOCKET)).context("open the CNI socket")?;
+    let all = store.attachments().iter().map(|one| overlay::attached(&one.container, one.ip, options.is_kubernetes()));
+    let (published, attached) = watch::channel(all.collect());
+    let (combined, task) = overlay::follow(assignments.clone(), attached);
+    tokio::spawn(task);
+    let source = std::mem::replace(assignments, combined.clone());
+    Ok(Some(Cni { store, listener, published, source, combined }))
+}
+
+pub(crate) fn spawn(tasks: &mut JoinSet<()>, cni: Option<Cni>, agent: &Agent) {
+    let Some(Cni { store, listener, published, source, combined }) = cni else { return };
+    let attachments =
+        Arc::new(Attachments { agent: agent.clone(), store: Mutex::new(store), published, source, combined });
+    tasks.spawn(serve(listener, attachments.clone()));
+    tasks.spawn(install(agent.clone()));
+    tasks.spawn(async move {
+        attachments.allow_queries(&*attachments.store.lock().await).await;
+        // The reconcile loop may have published the DNS records already.
+        attachments.published.send_modify(|_| ());
+        loop {
+            sleep(REPAIR_INTERVAL).await;
+            // It fails only while there is no assignment or dataplane, which the reconcile loop reports.
+            let _ = attachments.repair().await;
+        }
+    });
+}
+
+async fn serve(listener: UnixListener, attachments: Arc<Attachments>) {
+    loop {
+        match listener.accept().await {
+            // A request runs to its end even if the plugin is killed.
+            Ok((stream, _)) => drop(tokio::spawn(respond(stream, attachments.clone()))),
+            Err(error) => {
+                tracing::warn!("cannot accept a connection on the CNI socket: {error}");
+                sleep(ACCEPT_RETRY).await;
+            }
+        }
+    }
+}
+
+async fn respond(stream: UnixStream, attachments: Arc<Attachments>) -> io::Result<()> {
+    let (read, mut write) = stream.into_split();
+    let mut line = String::new();
+    BufReader::new(read.take(MESSAGE_MAX_BYTES)).read_line(&mut line).await?;
+    let response = match serde_json::from_str(&line) {
+        Ok(request) => attachments.handle(request).await,
+        Err(error) => Err(Code::Undecodable.error(format!("the agent cannot parse the plugin's request: {error}"))),
+    };
+    write.write_all(format!("{}\n", serde_json::to_string(&response)?).as_bytes()).await
+}
+
+/// A kubelet reports its node as ready when the configuration appears, so that waits for the dataplane.
+async fn install(mut agent: Agent) {
+    if agent.shown.wait_for(|shown| shown.observed.kernel.host.is_some()).await.is_err() {
+        return;
+    }
+    loop {
+        let options = agent.options.clone();
+        match tokio::task::spawn_blocking(move || install_files(&options)).await {
+            Ok(Err(problem)) => agent.parts.problems.set(INSTALL_PROBLEM, problem),
+            Ok(Ok(())) | Err(_) => return agent.parts.problems.clear(INSTALL_PROBLEM),
+        }
+        sleep(INSTALL_RETRY).await;
+    }
+}
+
+fn install_files(options: &AgentOptions) -> Result<(), String> {
+    let Some(directories) = options.cni.as_ref().map(directories) else { return Ok(()) };
+    directories.install(Path::new("/proc/self/exe"), &options.data_dir, options.is_kubernetes()).map_err(|error| {
+        format!("cannot install it in {} and {}: {error}", directories.bin.display(), directories.conf.display())
+    })?;
+    match directories.overriding_configuration().filter(|_| options.is_kubernetes()) {
+        Some(other) => Err(format!("new pods use {}, which sorts first: remove that file", other.display())),
+        None => Ok(()),
+    }
+}
+
+fn directories(options: &CniOptions) -> Directories<'_> {
+    Directories { bin: &options.bin_dir, conf: &options.conf_dir }
+}
+
+/// The name and network namespace of each attached container.
+pub(crate) fn namespaces(options: &AgentOptions) -> Vec<(String, PathBuf)> {
+    let stored = boot_id().and_then(|id| Store::read(&options.data_dir, &id));
+    let named = |one: &store::Attachment| {
+        (overlay::attached(&one.container, one.ip, options.is_kubernetes()).name, one.container.netns.clone())
+    };
+    stored.map(|store| store.attachments().iter().map(named).collect()).unwrap_or_default()
+}
+
+/// Removes the plugin and its state after the host has left.
+pub(crate) fn forget(options: &AgentOptions) -> io::Result<()> {
+    options.cni.as_ref().map(|cni| directories(cni).uninstall()).transpose()?;
+    let _ = std::fs::remove_file(options.data_dir.join(SOCKET));
+    let stored = options.data_dir.join(store::DIRECTORY);
+    if stored.exists() { std::fs::remove_dir_all(stored) } else { Ok(()) }
+}
+
+fn boot_id() -> io::Result<String> {
+    Ok(std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
+}

@@ -1,0 +1,231 @@
+//! The agent on a Kubernetes node: assignments from the API server, probes before the first one, and uninstalling.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Context, bail};
+use remuda_abi::addr::{METRICS_PORT, TUNNEL_PORT};
+pub use remuda_agent_kubernetes::rollout::await_daemon_set;
+use remuda_agent_kubernetes::{Options, Update};
+use remuda_api::encryption::HostReport;
+use remuda_api::tunnel::OVERHEAD_BYTES;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::desired::{desired, desired_after};
+use crate::encryption::Encryptor;
+use crate::facts::Host;
+use crate::handles::Agent;
+use crate::options::{AgentOptions, KubernetesOptions};
+use crate::problems::Problems;
+use crate::source::stored::{self, Store};
+use crate::source::{Assignments, Held};
+use crate::told::Told;
+use crate::{leftovers, telemetry};
+
+/// Exists in the data directory of an agent that runs with `--kubernetes`.
+pub const MARKER_FILE: &str = "kubernetes";
+/// The stored assignment is written anew once this many bytes of deltas follow it.
+const DELTAS_MAX_BYTES: u64 = 4 << 20;
+const INVALID_PROBLEM: &str = "cluster state";
+const STORE_PROBLEM: &str = "stored assignment";
+
+/// What the source needs from the running agent.
+pub(crate) struct Feedback {
+    encryption: watch::Sender<Option<HostReport>>,
+    is_ready: Arc<AtomicBool>,
+}
+
+/// Follows the cluster, and runs `serve` once there is an assignment. Returns when `serve` does.
+pub(crate) async fn run<F: Future<Output = anyhow::Result<()>>>(
+    host: &Host,
+    cluster: &KubernetesOptions,
+    problems: Problems,
+    serve: impl FnOnce(Assignments, Feedback) -> F,
+) -> anyhow::Result<()> {
+    let data_dir = &host.options.data_dir;
+    if data_dir.join("agent.node").exists() {
+        bail!("{} belongs to a host of a Remuda fleet: run `remuda leave` first", data_dir.display());
+    }
+    std::fs::write(data_dir.join(MARKER_FILE), "").context("write to the data directory")?;
+    crate::kernel::use_cgroup_root_of_init();
+    let (store, stored) = Store::open(data_dir);
+    let held = stored.and_then(|assignment| Held::whole(assignment, &host.uplinks.names, false).ok());
+    let backends = held.iter().flat_map(|held| held.desired.backends.values()).map(|b| (b.id, b.ip, b.port)).collect();
+    let latest = held.as_ref().map(|held| held.told.clone()).unwrap_or_default();
+    let (sender, mut assignments) = watch::channel(held.map(Arc::new));
+    let (encryption, reports) = watch::channel(None);
+    let feedback = Feedback { encryption, is_ready: Arc::default() };
+    let is_ready = feedback.is_ready.clone();
+    let node = remuda_agent_kubernetes::Host {
+        backends,
+        encryption: reports,
+        is_ready: Arc::new(move || is_ready.load(Ordering::Relaxed)),
+        problems: problems.clone(),
+    };
+    // With room for one update, the source merges the changes that arrive while the agent is busy.
+    let (updates, received) = mpsc::channel(1);
+    let mut tasks = JoinSet::new();
+    tasks.spawn(remuda_agent_kubernetes::run(source_options(host, cluster), node, updates));
+    let follower = Follower { store, latest, sender, uplinks: host.uplinks.names.clone(), problems: problems.clone() };
+    tasks.spawn(follower.run(received));
+    let work = async {
+        let status = move || [vec!["waiting for the API server".to_owned()], problems.lines()].concat().join("\n");
+        tokio::select! {
+            Err(error) = telemetry::serve_probes(probe_address(&host.options), status) => return Err(error),
+            () = async { drop(assignments.wait_for(Option::is_some).await) } => {}
+        }
+        serve(assignments, feedback).await
+    };
+    tokio::select! {
+        biased;
+        error = first_error(&mut tasks) => return Err(error),
+        served = work => served?,
+    }
+    tasks.shutdown().await;
+    forget(data_dir).context("clean the data directory")
+}
+
+async fn first_error(tasks: &mut JoinSet<anyhow::Result<()>>) -> anyhow::Error {
+    while let Some(ended) = tasks.join_next().await {
+        if let Err(error) = ended.map_err(anyhow::Error::from).and_then(|outcome| outcome) {
+            return error;
+        }
+    }
+    anyhow::anyhow!("the watch of the API server has ended")
+}
+
+fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
+    let underlay_mtu = host.uplinks.mtu;
+    let tunnel_mtu = if cluster.wireguard { remuda_api::encryption::inner_mtu(underlay_mtu) } else { underlay_mtu };
+    Options {
+        node_name: host.options.name.clone(),
+        api_server: cluster.api_server.clone(),
+        cluster_cidr: cluster.cluster_cidrs.clone(),
+        service_cidr: cluster.service_cidr,
+        cluster_domain: cluster.cluster_domain.clone(),
+        cluster_dns: cluster.cluster_dns,
+        endpoint_mtu: tunnel_mtu.saturating_sub(OVERHEAD_BYTES),
+        tunnel_port: host.options.tunnel_port.unwrap_or(TUNNEL_PORT),
+        wireguard: cluster.wireguard,
+        ..Options::default()
+    }
+}
+
+/// Starts the tasks that a server connection would otherwise start.
+pub(crate) fn spawn(tasks: &mut JoinSet<()>, feedback: Option<Feedback>, agent: &Agent) {
+    let Some(Feedback { encryption, is_ready }) = feedback else { return };
+    let (data_dir, parts) = (agent.options.data_dir.clone(), &agent.parts);
+    let (encryptor, mut reports) = Encryptor::new(data_dir, parts.kernel.clone(), parts.problems.clone());
+    tasks.spawn(encryptor.run(agent.shown.clone()));
+    tasks.spawn(async move {
+        while reports.changed().await.is_ok() {
+            encryption.send_replace(reports.borrow_and_update().clone());
+        }
+    });
+    let mut shown = agent.shown.clone();
+    tasks.spawn(async move {
+        is_ready.store(shown.wait_for(|shown| shown.is_applied).await.is_ok(), Ordering::Relaxed);
+    });
+}
+
+/// Stores, validates and publishes the source's updates.
+struct Follower {
+    store: Store,
+    /// The newest state, valid or not. Generations continue from the stored assignment.
+    latest: Told,
+    sender: watch::Sender<Option<Arc<Held>>>,
+    uplinks: Vec<String>,
+    problems: Problems,
+}
+
+impl Follower {
+    /// An error ends the agent. The dataplane keeps running, and the next agent starts from a full assignment.
+    async fn run(mut self, mut updates: mpsc::Receiver<Update>) -> anyhow::Result<()> {
+        while let Some(update) = updates.recv().await {
+            self.store(update)?;
+            let before = self.sender.borrow().clone();
+            let desired = match &before {
+                Some(held) if held.told.rest().node_id != self.latest.rest().node_id => {
+                    bail!("the pod CIDR of this node has changed; restart its pods once the agent runs again")
+                }
+                Some(held) => desired_after(&held.desired, &held.told, &self.latest, &self.uplinks),
+                None => desired(&self.latest.assignment(), &self.uplinks),
+            };
+            match desired {
+                Ok(desired) => {
+                    self.problems.clear(INVALID_PROBLEM);
+                    let held = Held { told: self.latest.clone(), desired: Arc::new(desired), synced: true };
+                    self.sender.send_replace(Some(Arc::new(held)));
+                }
+                Err(problems) => {
+                    let first = problems.first().map(ToString::to_string).unwrap_or_default();
+                    self.problems.set(INVALID_PROBLEM, format!("{first}; the node keeps its last valid state"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// An update is stored before it is applied, so that the next agent never starts from a state older than the maps.
+    fn store(&mut self, update: Update) -> anyhow::Result<()> {
+        let generation = self.latest.generation;
+        let saved = match update {
+            Update::Full(mut assignment) => {
+                assignment.generation = generation + 1;
+                let saved = self.store.save(&assignment);
+                self.latest = assignment.into();
+                saved
+            }
+            Update::Delta(mut delta) => {
+                (delta.from, delta.to) = (generation, generation + 1);
+                let is_added = self.store.deltas_bytes() < DELTAS_MAX_BYTES && self.store.add(&delta).unwrap_or(false);
+                self.latest = self.latest.after(delta)?;
+                if is_added { Ok(()) } else { self.store.save(&self.latest.assignment()) }
+            }
+        };
+        match saved {
+            Ok(()) => self.problems.clear(STORE_PROBLEM),
+            Err(error) => self.problems.set(STORE_PROBLEM, format!("cannot write it: {error}")),
+        }
+        Ok(())
+    }
+}
+
+/// Keeps the pod alive after the node was cleaned, because a restarted container would install everything again.
+pub(crate) async fn idle(options: &AgentOptions) -> anyhow::Result<()> {
+    loop {
+        // The listener of the agent's own tasks may still be open.
+        let _ = telemetry::serve_probes(probe_address(options), || "Remuda was uninstalled from this node".to_owned())
+            .await;
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+}
+
+fn probe_address(options: &AgentOptions) -> SocketAddr {
+    options.metrics_listen.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, METRICS_PORT).into())
+}
+
+/// Removes the dataplane and the state of a node whose agent is not running. Errors if it is.
+pub async fn clean_node(data_dir: &Path) -> anyhow::Result<()> {
+    leftovers::remove_all(data_dir, None).await?;
+    crate::encryption::forget(data_dir)?;
+    crate::connections::forget(data_dir)?;
+    for directory in [remuda_cni::store::DIRECTORY, "rings"] {
+        ignore_missing(std::fs::remove_dir_all(data_dir.join(directory)))?;
+    }
+    Ok(forget(data_dir)?)
+}
+
+/// The marker goes last, so an interrupted cleanup can be repeated.
+fn forget(data_dir: &Path) -> io::Result<()> {
+    stored::forget(data_dir)?;
+    ignore_missing(std::fs::remove_file(data_dir.join(MARKER_FILE)))
+}
+
+fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
+    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
