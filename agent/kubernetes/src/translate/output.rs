@@ -9,6 +9,7 @@ use crate::objects::{Key, Kind};
 
 /// A message for the agent. Records are sorted by their keys.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "one exists at a time")]
 pub enum Update {
     Full(Assignment),
     Delta(Delta),

@@ -75,7 +75,7 @@ impl<'a> Builder<'a, '_> {
         ports.shrink_to_fit();
         let has_health_check = service.health_check_port != 0 && !service.has_other_proxy;
         self.built.health_check =
-            has_health_check.then(|| HealthCheck { port: service.health_check_port, local_endpoints: local.len() });
+            has_health_check.then_some(HealthCheck { port: service.health_check_port, local_endpoints: local.len() });
         self.check_settings(&slices);
         let (namespace, name) = split(self.key);
         self.built.service = Some(assignment::Service {
@@ -162,7 +162,7 @@ impl<'a> Builder<'a, '_> {
                 node_id: backend.node_id,
                 is_serving: backend.is_serving,
                 created_s: pod.map_or(0, |pod| pod.created_s),
-                serving_since_s: if let Readiness::Since(time_s) = readiness { Some(time_s) } else { None },
+                ready_since_s: if let Readiness::Since(time_s) = readiness { Some(time_s) } else { None },
             });
         }
         let slot_count = self.slot_count();

@@ -22,14 +22,14 @@ pub(super) struct Member {
     pub(super) is_serving: bool,
     /// The Unix time before which it had no connections. 0 if that is unknown.
     pub(super) created_s: i64,
-    /// The Unix time since which it has been serving without interruption, if that is known.
-    pub(super) serving_since_s: Option<i64>,
+    /// The Unix time since which it has been ready without interruption, if that is known.
+    pub(super) ready_since_s: Option<i64>,
 }
 
 /// Takes `slot_count` times `members.len()` steps. The order of `members` does not matter.
 pub(super) fn table(seed: u64, members: &[Member], slot_count: u32) -> Ring {
     let mut members = members.to_vec();
-    let since_s = |member: &Member| member.serving_since_s.filter(|_| member.is_serving).unwrap_or(i64::MAX);
+    let since_s = |member: &Member| member.ready_since_s.unwrap_or(i64::MAX);
     members.sort_by_key(|member| (since_s(member), member.address));
     let senior_count =
         |member: &Member| members.partition_point(|one| since_s(one) < member.created_s - CLOCK_MARGIN_S);
@@ -37,29 +37,49 @@ pub(super) fn table(seed: u64, members: &[Member], slot_count: u32) -> Ring {
     let key = |member: &Member| u64::from(member.address.ip().to_bits()) << 16 | u64::from(member.address.port());
     let keys: Vec<u64> = members.iter().map(|member| mix(seed ^ mix(key(member)))).collect();
     let mut scores = vec![0; members.len()];
-    // Entry `n` is the highest score among the first `n` members.
+    // Entry `n` is the highest score of a serving member among the first `n`.
     let mut best_of_first = vec![0; members.len() + 1];
     let slot = |index: u32| {
         let (salt, mut owner) = (mix(index.into()), None);
         for (at, member) in members.iter().enumerate() {
             scores[at] = mix(keys[at] ^ salt) >> 1;
-            best_of_first[at + 1] = best_of_first[at].max(scores[at]);
-            if member.is_serving && owner.is_none_or(|owner: usize| scores[at] > scores[owner]) {
-                owner = Some(at);
+            best_of_first[at + 1] = best_of_first[at];
+            if member.is_serving && scores[at] >= best_of_first[at] {
+                (owner, best_of_first[at + 1]) = (Some(member), scores[at]);
             }
         }
-        let owner = owner.map(|at| &members[at]);
-        let mut previous = Shortlist::default();
         // A node finds the flows of all its backends, so the owner's node needs no entry.
-        for (at, member) in members.iter().enumerate() {
-            if owner.is_none_or(|owner| owner.node_id != member.node_id) {
-                let is_possible = scores[at] >= best_of_first[senior_counts[at]];
-                previous.offer(if is_possible { scores[at] | POSSIBLE } else { scores[at] }, member);
-            }
+        let is_elsewhere = |member: &Member| owner.is_none_or(|owner| owner.node_id != member.node_id);
+        let mut previous = Shortlist::default();
+        for (at, member) in members.iter().enumerate().filter(|(_, member)| is_elsewhere(member)) {
+            let is_possible = scores[at] >= best_of_first[senior_counts[at]];
+            previous.offer(if is_possible { scores[at] | POSSIBLE } else { scores[at] }, member);
+        }
+        if let Some(member) = longest_owner(&members, &scores).filter(|member| is_elsewhere(member)) {
+            previous.include(member);
         }
         Slot { owner: owner.map_or(0, |owner| owner.id), previous: previous.0.map(|entry| entry.id) }
     };
     Ring::from_slots((0..slot_count).map(slot).collect())
+}
+
+/// The member that had the highest score for the longest time before it lost it. `members` are in the order in which
+/// they became ready. After many backends were added at once, this one has the old flows.
+fn longest_owner<'a>(members: &'a [Member], scores: &[u64]) -> Option<&'a Member> {
+    let (mut current, mut best_score, mut longest, mut longest_s) = (None, 0, None, 0);
+    for (member, score) in members.iter().zip(scores) {
+        let Some(since_s) = member.ready_since_s else { break };
+        if *score < best_score {
+            continue;
+        }
+        best_score = *score;
+        if let Some((before, from_s)) = current.replace((member, since_s))
+            && since_s - from_s > longest_s
+        {
+            (longest, longest_s) = (Some(before), since_s - from_s);
+        }
+    }
+    longest
 }
 
 #[derive(Clone, Copy, Default)]
@@ -67,6 +87,7 @@ struct Entry {
     rank: u64,
     id: u32,
     node_id: u32,
+    is_draining: bool,
 }
 
 /// The backends with the highest ranks, best first, and at most one of each node.
@@ -86,7 +107,14 @@ impl Shortlist {
             self.0[at] = self.0[at - 1];
             at -= 1;
         }
-        self.0[at] = Entry { rank, id: member.id, node_id: member.node_id };
+        self.0[at] = Entry { rank, id: member.id, node_id: member.node_id, is_draining: !member.is_serving };
+    }
+
+    /// Gives the last place to `member`, unless its node is listed or a draining backend has that place.
+    fn include(&mut self, member: &Member) {
+        if self.0.iter().all(|entry| entry.node_id != member.node_id) && !self.0[REMEMBERED - 1].is_draining {
+            self.0[REMEMBERED - 1] = Entry { id: member.id, node_id: member.node_id, ..Entry::default() };
+        }
     }
 }
 
@@ -110,7 +138,7 @@ mod kubernetes_source {
     fn member(id: u32, minute: u32) -> Member {
         let (address, created_s) =
             (SocketAddrV4::new(Ipv4Addr::from(0x0af4_0002 + (id << 8)), 80), 60 * i64::from(minute));
-        Member { id, address, node_id: id, is_serving: true, created_s, serving_since_s: Some(created_s + 2) }
+        Member { id, address, node_id: id, is_serving: true, created_s, ready_since_s: Some(created_s + 2) }
     }
 
     fn owners(members: &[Member]) -> Vec<u32> {
@@ -184,15 +212,26 @@ mod kubernetes_source {
     }
 
     #[test]
-    fn scaling_up_by_three_loses_no_flow() {
-        let members: Vec<_> = (1..=33).map(|id| member(id, if id <= 30 { 1 } else { 9 })).collect();
-        assert_eq!(lost_percent(&members[..30], &members), 0.0);
+    fn one_scale_up_of_any_size_loses_no_flow() {
+        for (before, after) in [(30, 33), (4, 16), (2, 60)] {
+            let members: Vec<_> =
+                (1..=after).map(|id| member(id, if id <= before { 1 } else { 60 + id % 3 })).collect();
+            assert_eq!(lost_percent(&members[..before as usize], &members), 0.0, "{before} to {after}");
+        }
+    }
+
+    #[test]
+    fn replacing_all_backends_at_once_loses_no_flow() {
+        let before: Vec<_> = (1..=10).map(|id| member(id, 1)).collect();
+        let draining = before.iter().map(|member| Member { is_serving: false, ..*member });
+        let after: Vec<_> = draining.chain((11..=20).map(|id| member(id, 60))).collect();
+        assert_eq!(lost_percent(&before, &after), 0.0);
     }
 
     #[test]
     fn creation_times_keep_old_flows_that_scores_alone_would_lose() {
         let members: Vec<_> = (1..=16).map(|id| member(id, id.max(4))).collect();
-        let untimed: Vec<_> = members.iter().map(|member| Member { serving_since_s: None, ..*member }).collect();
+        let untimed: Vec<_> = members.iter().map(|member| Member { ready_since_s: None, ..*member }).collect();
         let (timed, untimed) = (lost_percent(&members[..4], &members), lost_percent(&members[..4], &untimed));
         println!("4 to 16 backends, one at a time: {timed:.1}% lost, {untimed:.1}% without times");
         assert!(timed < untimed / 3.0, "{timed} against {untimed}");
