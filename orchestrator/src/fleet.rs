@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use remuda_access::trail::Trail;
+use remuda_access::trail::{self, Trail};
 use remuda_api::event::EventKind;
 use remuda_api::link::Report;
 use remuda_api::resource::FieldError;
@@ -209,12 +209,16 @@ impl Fleet {
         F: FnOnce(&mut State, u64) -> Result<T, E> + Send + 'static,
     {
         let (fleet, trail) = (self.clone(), Trail::current());
-        let author = trail.as_ref().and_then(|trail| trail.edit(|notes| notes.author.clone()));
-        let edit =
-            move |old: &State, next: &mut State, now_ms| request::edit_as(author, old, next, |next| edit(next, now_ms));
+        let shared = trail.clone();
+        let edit = move |old: &State, next: &mut State, now_ms| {
+            let author = shared.as_ref().and_then(|trail| trail.edit(|notes| notes.author.clone()));
+            request::edit_as(author, old, next, |next| trail::within(shared, || edit(next, now_ms)))
+        };
         let task = tokio::spawn(async move { fleet.change_now(edit).await });
         let ((value, events), generation) = task.await.map_err(|fault| ChangeError::Fault(fault.to_string()))??;
-        trail.inspect(|trail| trail.describe(events.iter().map(Arc::as_ref)));
+        if let Some(trail) = trail {
+            trail.describe(events.iter().map(Arc::as_ref));
+        }
         Ok((value, generation))
     }
 

@@ -68,11 +68,7 @@ impl Caller {
 
     /// Whether it has every right that `other` gives.
     pub fn covers(&self, other: &Grant) -> bool {
-        let has_stacks = match &other.stacks {
-            Some(stacks) => stacks.iter().all(|stack| self.may_see(stack)),
-            None => !self.is_limited(),
-        };
-        self.grant.role >= other.role && (self.host_access || !other.host_access) && has_stacks
+        self.grant.covers(other)
     }
 
     /// `what` names the operation in the error.
@@ -116,8 +112,7 @@ impl Caller {
 
     /// Whoever controls a service's containers can read its key, so that key must give no further rights.
     pub fn require_identity_of(&self, state: &State, service_id: u32) -> Result<(), Denied> {
-        let mut keys = state.access.keys.values().filter(|key| key.service == Some(service_id));
-        match keys.find(|key| !self.covers(&key.grant)) {
+        match state.access.key_beyond(service_id, &self.grant) {
             Some(key) => Err(Denied(format!("service {} has an API key with more rights than {self}", key.name))),
             None => Ok(()),
         }

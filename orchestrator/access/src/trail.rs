@@ -61,6 +61,11 @@ pub fn carry<F: Future>(work: F) -> impl Future<Output = F::Output> + use<F> {
     TRAIL.scope(Trail::current(), work)
 }
 
+/// Runs blocking work with the trail of another task.
+pub fn within<T>(trail: Option<Trail>, work: impl FnOnce() -> T) -> T {
+    TRAIL.sync_scope(trail, work)
+}
+
 fn edit(edit: impl FnOnce(&mut Notes)) {
     if let Some(trail) = Trail::current() {
         trail.edit(edit);

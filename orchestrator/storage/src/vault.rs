@@ -159,6 +159,16 @@ impl Vault {
     }
 }
 
+impl remuda_ingress::certificates::Cipher for Vault {
+    fn encrypt(&self, name: &str, bytes: &[u8]) -> Content {
+        self.seal_bytes(name, bytes)
+    }
+
+    fn decrypt(&self, name: &str, encrypted: &Content) -> Option<Vec<u8>> {
+        self.open_bytes(name, encrypted)
+    }
+}
+
 #[cfg(test)]
 mod declared;
 

@@ -8,6 +8,7 @@ pub mod docker;
 pub mod drain_plan;
 mod ingress;
 pub mod listing;
+mod login;
 pub mod merged;
 pub mod pcap;
 pub mod plan;

@@ -5,6 +5,7 @@ mod backup;
 mod escaping;
 mod large;
 mod listings;
+mod login_tests;
 mod lost;
 mod messages;
 mod netpolicy;

@@ -6,7 +6,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
-use remuda_access::{Actor, ActorKind, hook, keys, trail};
+use remuda_access::{Actor, ActorKind, Denied, hook, keys, trail};
 use remuda_api::access::{Hook, HookAction, HookCreate, HookCreated};
 use remuda_api::apply::StackApplied;
 use remuda_api::event::EventKind;
@@ -79,8 +79,8 @@ pub async fn create(
             return Err(Refusal::invalid(errors));
         }
         state.record(now_ms, EventKind::HookCreated, name.clone(), format!("for {}, by {caller}", service.path()));
-        let (author, host_access) = (caller.actor.to_string(), caller.host_access);
-        let hook = state::Hook { name, service_id: service.id, action, created_ms: now_ms, author, host_access };
+        let (author, grant) = (caller.actor.to_string(), caller.grant);
+        let hook = state::Hook { name, service_id: service.id, action, created_ms: now_ms, author, grant };
         Arc::make_mut(&mut state.access).hooks.insert(digest, Arc::new(hook));
         Ok(())
     };
@@ -124,7 +124,7 @@ pub async fn trigger(
     let fleet = fleet.ok_or_else(|| unauthorized(UNKNOWN))?;
     let state = fleet.state();
     let (hook, service) = target(&state, &digest)?;
-    trail::set_author(&Actor { kind: ActorKind::Hook, name: hook.name.clone() }, hook.host_access);
+    trail::set_author(&Actor { kind: ActorKind::Hook, name: hook.name.clone() }, hook.grant.host_access);
     trail::set_environment(&state.fleet.environment);
     trail::set_object(&service.path());
     if state.restore.is_waiting {
@@ -150,6 +150,9 @@ pub async fn trigger(
         }
     });
     let (declared, generation) = changed.await?;
+    if declared.changes.is_empty() {
+        trail::skip();
+    }
     Ok(Json(applied(generation, declared)))
 }
 
@@ -188,9 +191,14 @@ fn redeploy(
     if !service.is_active() {
         return Err(Refusal::new(StatusCode::CONFLICT, format!("`{}` is stopped", service.path())));
     }
+    if state.access.key_beyond(service.id, &hook.grant).is_some() {
+        return Err(
+            Denied(format!("`{}` has an API key with more rights than the hook's author", service.path())).into()
+        );
+    }
     let mut own = alone(state, service);
     let warnings = pins.apply(state, &mut own).map_err(Refusal::invalid)?;
-    let mut errors = accept::host_access(state, &own, false, hook.host_access);
+    let mut errors = accept::host_access(state, &own, false, hook.grant.host_access);
     errors.extend(accept::unconfirmed(state, &own));
     if !errors.is_empty() {
         return Err(Refusal::invalid(errors));

@@ -44,6 +44,19 @@ impl Grant {
     pub fn new(role: Role, stacks: Option<BTreeSet<String>>) -> Grant {
         Grant { role, host_access: role >= Role::Member && stacks.is_none(), stacks }
     }
+
+    /// Whether it includes every right that `other` gives.
+    pub fn covers(&self, other: &Grant) -> bool {
+        let has_stacks = self.stacks.as_ref().is_none_or(|own| other.stacks.as_ref().is_some_and(|s| s.is_subset(own)));
+        self.role >= other.role && (self.host_access || !other.host_access) && has_stacks
+    }
+}
+
+impl Access {
+    /// A key of this service that has a right which `grant` lacks.
+    pub fn key_beyond(&self, service_id: u32, grant: &Grant) -> Option<&Arc<LimitedKey>> {
+        self.keys.values().find(|key| key.service == Some(service_id) && !grant.covers(&key.grant))
+    }
 }
 
 /// An API key with a role, an expiry time or a limit to stacks.
@@ -85,8 +98,8 @@ pub struct Hook {
     pub action: HookAction,
     pub created_ms: u64,
     pub author: String,
-    /// Whether its author had host access. Otherwise it cannot redeploy a service that has.
-    pub host_access: bool,
+    /// The rights that its author had. It cannot redeploy a service that has more.
+    pub grant: Grant,
 }
 
 /// Who requested a change.

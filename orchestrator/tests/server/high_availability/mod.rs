@@ -1,6 +1,7 @@
 //! The replicated store, the election and the forwarding of requests, with a real etcd that has its default limits.
 
-pub mod access_control;
-mod etcd;
+mod access_control;
+pub mod etcd;
 mod log;
+mod login_tests;
 mod servers;
