@@ -1,5 +1,6 @@
 //! Routes for volumes, secrets, configs, images, networks and registry credentials.
 
+pub(super) mod blob_update;
 mod blobs;
 pub(super) mod configs;
 pub(super) mod images;

@@ -1,5 +1,6 @@
 //! The Docker Swarm and Rancher spellings of commands.
 
+pub mod docker_api;
 pub mod node;
 pub mod refused;
 pub mod rm;

@@ -84,7 +84,9 @@ fn find(
             || format!("there is no {word} `{name}`: create it first with `remuda {word} create {name} FILE`");
         return held.map(|blob| blob.id()).ok_or_else(missing);
     }
-    if held.is_some_and(|blob| blob.stack.is_empty()) {
+    // `docker stack deploy` creates a stack's secrets and configs one by one, with this label.
+    let is_labelled = |blob: &Blob| blob.labels.get("com.docker.stack.namespace").is_some_and(|name| name == stack);
+    if held.is_some_and(|blob| blob.stack.is_empty() && !is_labelled(blob)) {
         return Err(format!(
             "{word} `{name}` was created outside a stack: set `external: true` to use it, or choose another name"
         ));

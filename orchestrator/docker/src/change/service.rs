@@ -1,0 +1,190 @@
+//! Creates, updates, rolls back and removes services.
+
+use std::collections::BTreeMap;
+
+use http::{HeaderValue, Method, StatusCode};
+use remuda_api::apply::StackApply;
+use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
+use remuda_decide::blobs;
+use remuda_decide::state::{Service, State};
+use serde_json::{Value, json};
+
+use crate::backend::{Backend, Call};
+use crate::error::{Error, Result};
+use crate::names::{self, STANDALONE_STACK};
+use crate::request::Target;
+use crate::translate::{self, Translated};
+use crate::view::View;
+use crate::view::spec::{DEFAULT_NETWORK, force_update};
+
+/// How often a change is tried while other services of its stack change. One of the clients wins each round.
+const ATTEMPTS_MAX: usize = 64;
+
+fn is_raced<T>(outcome: &Result<T>) -> bool {
+    outcome.as_ref().is_err_and(|error| error.status == StatusCode::PRECONDITION_FAILED)
+}
+
+fn too_busy() -> Error {
+    Error::conflict("update out of sequence: other clients keep changing the stack, so try again")
+}
+
+fn rest_path(service: &Service) -> String {
+    format!("/v1/services/{}", service.path())
+}
+
+fn tag(service: &Service) -> Option<HeaderValue> {
+    HeaderValue::from_str(&format!("\"{}\"", service.generation)).ok()
+}
+
+/// Returns the new service's ID, and warnings.
+pub(crate) async fn create(backend: &dyn Backend, docker: Value) -> Result<(String, Vec<String>)> {
+    let (stack, name) = translate::place_of(&docker, backend.now_ms())?;
+    let full_name = if stack == STANDALONE_STACK { name.clone() } else { format!("{stack}_{name}") };
+    for _ in 0..ATTEMPTS_MAX {
+        let state = backend.state();
+        if state.services.values().any(|other| !other.removing && names::service_name(other) == full_name) {
+            return Err(Error::conflict(format!("service {full_name} already exists")));
+        }
+        let translated = translate::new_service(&state, &stack, &name, docker.clone())?;
+        let outcome = apply(backend, &state, &stack, &name, translated).await;
+        if !is_raced(&outcome) {
+            let (warnings, _) = outcome?;
+            let id = backend.state().service(&stack, &name).map(|service| names::service_id(service));
+            return Ok((id.ok_or_else(|| Error::not_found("service", &full_name))?, warnings));
+        }
+    }
+    Err(too_busy())
+}
+
+/// Returns warnings.
+pub(crate) async fn update(
+    backend: &dyn Backend,
+    wanted: &str,
+    target: &Target<'_>,
+    docker: Value,
+) -> Result<Vec<String>> {
+    let version = target.version()?;
+    for _ in 0..ATTEMPTS_MAX {
+        let state = backend.state();
+        let view = View { state: &state, caller: Some(backend) };
+        let service = view.service(wanted)?;
+        if service.generation != version {
+            return Err(Error::out_of_sequence("service", &names::service_name(service)));
+        }
+        let outcome = match target.text("rollback") {
+            None | Some("none") => change(backend, view, service, docker.clone()).await,
+            Some("previous") => roll_back(backend, service).await,
+            Some(other) => Err(Error::invalid(format!("rollback must be `previous`, not {other:?}"))),
+        };
+        if !is_raced(&outcome) {
+            return outcome;
+        }
+    }
+    Err(too_busy())
+}
+
+async fn roll_back(backend: &dyn Backend, service: &Service) -> Result<Vec<String>> {
+    let call = Call::new(Method::POST, format!("{}/rollout", rest_path(service))).body(&json!({"action": "undo"}));
+    Ok(warnings_of(&call.if_match(tag(service)).send(backend).await?))
+}
+
+async fn change(backend: &dyn Backend, view: View<'_>, service: &Service, docker: Value) -> Result<Vec<String>> {
+    let full_name = names::service_name(service);
+    if docker["Name"].as_str().is_some_and(|name| !name.is_empty() && name != full_name) {
+        return Err(Error::invalid("renaming services is not supported"));
+    }
+    if !service.spec.has_containers() {
+        let why = "is a load balancer or an external service, which Docker cannot describe: change it with `remuda up`";
+        return Err(Error::invalid(format!("service {full_name} {why}")));
+    }
+    let translated = translate::updated_service(view, service, docker)?;
+    if let Some(replicas) = scale_only(view.state, service, &translated) {
+        // Unlike a deployment, this needs no host access, and cannot touch the image.
+        let body = json!({"services": {service.path(): replicas}});
+        Call::new(Method::POST, "/v1/scale".to_owned()).body(&body).if_match(tag(service)).send(backend).await?;
+        return Ok(translated.warnings);
+    }
+    let is_forced = force_update(&translated.spec) != force_update(&service.spec);
+    let (warnings, is_replaced) = apply(backend, view.state, &service.stack, &service.name, translated).await?;
+    if is_forced && !is_replaced {
+        // `force` of a deployment would also restart the services that this one depends on.
+        Call::new(Method::POST, format!("{}/restart", rest_path(service))).send(backend).await?;
+    }
+    Ok(warnings)
+}
+
+/// The number of replicas, if nothing else differs.
+fn scale_only(state: &State, service: &Service, translated: &Translated) -> Option<u32> {
+    let ServiceMode::Replicated { replicas: Some(replicas) } = translated.spec.mode else { return None };
+    let volumes = &state.stacks.get(&service.stack)?.volumes;
+    let is_same = !service.is_global()
+        && !translated.resolves_image
+        && ServiceSpec { mode: service.spec.mode, ..translated.spec.clone() } == service.spec
+        && translated.volumes.iter().all(|(key, volume)| volumes.get(key) == Some(volume));
+    (is_same && (service.sidekick_of == 0 || replicas != service.scale)).then_some(replicas)
+}
+
+/// Deploys one service, unless its stack has changed since `state`. Returns warnings, and whether containers are replaced.
+async fn apply(
+    backend: &dyn Backend,
+    state: &State,
+    stack: &str,
+    name: &str,
+    translated: Translated,
+) -> Result<(Vec<String>, bool)> {
+    let Translated { spec, networks, volumes, resolves_image, mut warnings } = translated;
+    let stored = remuda_decide::view::stack_spec(state, stack).unwrap_or_default();
+    let mut spec = StackSpec { name: stack.to_owned(), services: related(&stored, name, spec), ..stored };
+    spec.networks.extend(networks);
+    spec.volumes.extend(volumes);
+    drop_unused(&mut spec);
+    blobs::name_again(&mut spec);
+    let check_index = Some(remuda_decide::view::stack_index(state, stack));
+    let body = StackApply { spec, check_index, publish_private_ports: true, ..StackApply::default() };
+    // No service is called `.`, so then every service keeps its image.
+    let path = format!("/v1/stacks/{stack}?resolve={}", if resolves_image { name } else { "." });
+    let applied = Call::new(Method::PUT, path).body(&json!(body)).send(backend).await?;
+    warnings.extend(warnings_of(&applied));
+    let mut changes = applied["services"].as_array().into_iter().flatten();
+    Ok((warnings, changes.any(|change| change["service"] == name && change["replaces_containers"] == true)))
+}
+
+/// The service with the unchanged ones that validation needs beside it: dependencies, sidekicks and its primary.
+fn related(stored: &StackSpec, name: &str, spec: ServiceSpec) -> BTreeMap<String, ServiceSpec> {
+    let mut services = BTreeMap::new();
+    let mut pending = vec![(name.to_owned(), spec)];
+    while let Some((name, mut spec)) = pending.pop() {
+        if services.contains_key(&name) {
+            continue;
+        }
+        // Docker removes services one by one, so a dependency may be gone.
+        spec.depends_on.retain(|other, _| stored.services.contains_key(other));
+        let is_needed = |(other, its): &(&String, &ServiceSpec)| {
+            spec.depends_on.contains_key(*other) || spec.sidekicks.contains(other) || its.sidekicks.contains(&name)
+        };
+        pending.extend(stored.services.iter().filter(is_needed).map(|(other, its)| (other.clone(), its.clone())));
+        services.insert(name, spec);
+    }
+    services
+}
+
+/// The other entries stay in the stack, and the caller needs no rights for them.
+fn drop_unused(spec: &mut StackSpec) {
+    let StackSpec { services, networks, volumes, .. } = spec;
+    let is_attached = |service: &ServiceSpec, key: &str| {
+        service.networks.contains_key(key) || (service.networks.is_empty() && key == DEFAULT_NETWORK)
+    };
+    networks.retain(|key, _| services.values().any(|service| is_attached(service, key)));
+    let mounts = || services.values().flat_map(|service| &service.engine.mounts);
+    volumes.retain(|key, _| mounts().any(|mount| mount.source == *key));
+}
+
+fn warnings_of(applied: &Value) -> Vec<String> {
+    applied["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+pub(crate) async fn remove(backend: &dyn Backend, wanted: &str) -> Result<()> {
+    let state = backend.state();
+    let path = rest_path(View { state: &state, caller: Some(backend) }.service(wanted)?);
+    Call::new(Method::DELETE, path).send(backend).await.map(drop)
+}

@@ -1,0 +1,51 @@
+//! The routes that are answered from a state snapshot.
+
+use http::{Method, Response, StatusCode, Uri};
+use remuda_decide::state::State;
+
+use crate::error::{Error, Reply, Result, reply, with_headers};
+use crate::request::Target;
+use crate::view::node::Managers;
+use crate::view::{View, blob, network, node, service, system, task};
+
+/// Answers a request for a caller without a key. `uri` is Docker's own, such as `/v1.44/services`.
+///
+/// It rejects every change, and returns no environment variables, arguments, logs, secrets or configs.
+pub fn read_only(state: &State, method: &Method, uri: &Uri) -> Response<Vec<u8>> {
+    let forbidden = |why: &str| Error { status: StatusCode::FORBIDDEN, message: format!("this Docker socket {why}") };
+    let answer = || {
+        if method != Method::GET && method != Method::HEAD {
+            return Err(forbidden("is read-only"));
+        }
+        let target = Target::new(uri.path(), uri)?;
+        match target.segments[..] {
+            ["secrets" | "configs", ..] | ["services" | "tasks", _, "logs"] => {
+                Err(forbidden("is read-only, and does not serve secrets, configs or logs"))
+            }
+            _ => read(View { state, caller: None }, &Managers::new(), &target),
+        }
+    };
+    answer().unwrap_or_else(Error::into_reply)
+}
+
+pub(crate) fn read(view: View, managers: &Managers, target: &Target) -> Result<Reply> {
+    let state = view.state;
+    let body = match target.segments[..] {
+        ["_ping"] => return Ok(with_headers(StatusCode::OK, "text/plain; charset=utf-8", b"OK".to_vec())),
+        ["version"] => system::version(),
+        ["info"] => system::info(view),
+        ["swarm"] => system::swarm(state),
+        ["services"] => service::list(view, target)?,
+        ["services", name] => service::service(view, view.service(name)?).into(),
+        ["tasks"] => task::list(view, target)?,
+        ["tasks", name] => task::task(view, &task::find(view, name)?),
+        ["nodes"] => node::list(state, managers, target)?,
+        ["nodes", name] => node::node(state, managers, node::find(state, name)?),
+        ["networks"] => network::list(state, target)?,
+        ["networks", name] => network::network(state, &network::find(state, name)?),
+        [kind @ ("secrets" | "configs")] => blob::list(state, blob::kind_of(kind), target)?,
+        [kind @ ("secrets" | "configs"), name] => blob::blob(blob::find(state, blob::kind_of(kind), name)?),
+        _ => return Err(target.unsupported(&Method::GET)),
+    };
+    Ok(reply(StatusCode::OK, &body))
+}

@@ -1,0 +1,115 @@
+//! The routes for a caller with a key.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use http::{HeaderMap, Method, Request, Response, StatusCode};
+use serde_json::{Value, json};
+
+use crate::backend::{Backend, Call};
+use crate::change::{node, service, shared};
+use crate::error::{Error, Reply, Result, reply};
+use crate::logs;
+use crate::read::read;
+use crate::request::Target;
+use crate::view::node::Managers;
+use crate::view::{View, blob};
+
+const REGISTRY_AUTH_WARNING: &str =
+    "registry credentials are not stored with a service: if the image is private, run `remuda registry login`";
+
+/// Answers one request. `path` is Docker's own, such as `/v1.44/services`, and the query is that of the request.
+pub async fn serve(backend: Arc<dyn Backend>, path: &str, request: Request<Vec<u8>>) -> Response<Body> {
+    let answer = async {
+        let target = Target::new(path, request.uri())?;
+        let reply = match (request.method().as_str(), &target.segments[..]) {
+            ("GET", [kind @ ("services" | "tasks"), name, "logs"]) => {
+                return logs::open(backend, kind, name, &target).await;
+            }
+            ("GET" | "HEAD", _) => get(&*backend, &target).await?,
+            ("POST", _) => post(&*backend, &target, request.headers(), request.body()).await?,
+            ("DELETE", _) => delete(&*backend, &target).await?,
+            _ => return Err(target.unsupported(request.method())),
+        };
+        Ok(reply.map(Body::from))
+    };
+    answer.await.unwrap_or_else(|error: Error| error.into_reply().map(Body::from))
+}
+
+async fn get(backend: &dyn Backend, target: &Target<'_>) -> Result<Reply> {
+    let (state, mut managers) = (backend.state(), Managers::new());
+    match target.segments[..] {
+        // The CLI asks for an image's digest, and warns if it gets an error. Without a digest it sends the tag, which the
+        // server resolves itself.
+        ["distribution", _, .., "json"] => {
+            return Ok(reply(StatusCode::OK, &json!({"Descriptor": {}, "Platforms": []})));
+        }
+        ["configs", name] => {
+            let stored = blob::find(&state, blob::kind_of("configs"), name)?;
+            let path = format!("/v1/configs/{}@{}", stored.name, stored.version);
+            let content = Call::new(Method::GET, path).send(backend).await?["content"].take();
+            let mut config = blob::blob(stored);
+            config["Spec"]["Data"] = content;
+            return Ok(reply(StatusCode::OK, &config));
+        }
+        ["nodes", ..] if state.fleet.servers.len() > 1 => {
+            let hosts = Call::new(Method::GET, "/v1/hosts".to_owned()).send(backend).await?;
+            let status =
+                |host: &Value| Some((host["name"].as_str()?.to_owned(), host["manager_status"].as_str()?.to_owned()));
+            managers.extend(hosts.as_array().into_iter().flatten().filter_map(status));
+        }
+        _ => {}
+    }
+    read(View { state: &state, caller: Some(backend) }, &managers, target)
+}
+
+async fn post(backend: &dyn Backend, target: &Target<'_>, headers: &HeaderMap, body: &[u8]) -> Result<Reply> {
+    let parsed = || match serde_json::from_slice::<Value>(body) {
+        Ok(object) if object.is_object() => Ok(object),
+        Ok(_) => Err(Error::invalid("the request body must be a JSON object")),
+        Err(why) => Err(Error::invalid(format!("the request body is not valid JSON: {why}"))),
+    };
+    // Without credentials, some clients send `{}` in base64.
+    let has_credentials = headers.get("x-registry-auth").is_some_and(|value| value.len() > "e30=".len());
+    let with_auth = |mut warnings: Vec<String>| {
+        warnings.extend(has_credentials.then(|| REGISTRY_AUTH_WARNING.to_owned()));
+        warnings
+    };
+    let (status, body) = match target.segments[..] {
+        ["services", "create"] => {
+            let (id, warnings) = service::create(backend, parsed()?).await?;
+            (StatusCode::CREATED, json!({"ID": id, "Warnings": with_auth(warnings)}))
+        }
+        ["services", name, "update"] => {
+            let warnings = service::update(backend, name, target, parsed()?).await?;
+            (StatusCode::OK, json!({"Warnings": with_auth(warnings)}))
+        }
+        ["nodes", name, "update"] => {
+            node::update(backend, name, target, &parsed()?).await?;
+            (StatusCode::OK, Value::Null)
+        }
+        ["networks", "create"] => (StatusCode::CREATED, shared::create_network(backend, &parsed()?).await?),
+        [kind @ ("secrets" | "configs"), "create"] => {
+            (StatusCode::CREATED, shared::create_blob(backend, blob::kind_of(kind), &parsed()?).await?)
+        }
+        [kind @ ("secrets" | "configs"), name, "update"] => {
+            shared::update_blob(backend, blob::kind_of(kind), name, target, &parsed()?).await?;
+            (StatusCode::OK, Value::Null)
+        }
+        _ => return Err(target.unsupported(&Method::POST)),
+    };
+    Ok(reply(status, &body))
+}
+
+async fn delete(backend: &dyn Backend, target: &Target<'_>) -> Result<Reply> {
+    let status = match target.segments[..] {
+        ["services", name] => service::remove(backend, name).await.map(|()| StatusCode::OK)?,
+        ["nodes", name] => node::remove(backend, name, target).await.map(|()| StatusCode::OK)?,
+        ["networks", name] => shared::remove_network(backend, name).await.map(|()| StatusCode::NO_CONTENT)?,
+        [kind @ ("secrets" | "configs"), name] => {
+            shared::remove_blob(backend, blob::kind_of(kind), name).await.map(|()| StatusCode::NO_CONTENT)?
+        }
+        _ => return Err(target.unsupported(&Method::DELETE)),
+    };
+    Ok(reply(status, &Value::Null))
+}

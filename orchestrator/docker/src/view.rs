@@ -1,0 +1,53 @@
+//! Remuda's state as Docker's objects. Everything here is a pure function of one snapshot.
+
+pub(crate) mod blob;
+mod container;
+pub(crate) mod network;
+pub(crate) mod node;
+pub(crate) mod service;
+pub(crate) mod spec;
+pub(crate) mod system;
+pub(crate) mod task;
+
+use std::sync::Arc;
+
+use remuda_decide::state::{Service, State};
+
+use crate::backend::Backend;
+use crate::error::Result;
+use crate::names;
+
+/// What one caller can see of a snapshot.
+#[derive(Clone, Copy)]
+pub(crate) struct View<'a> {
+    pub state: &'a State,
+    /// None for the read-only socket, which has no key.
+    pub caller: Option<&'a dyn Backend>,
+}
+
+impl<'a> View<'a> {
+    /// Whether to leave out everything that can contain a password: variables, arguments, options and error texts.
+    pub fn is_redacted(self) -> bool {
+        self.caller.is_none()
+    }
+
+    /// As in Swarm, a removed service disappears at once, while its containers are still stopping.
+    fn shows(self, service: &Service) -> bool {
+        !service.removing && self.caller.is_none_or(|caller| caller.may_see(&service.stack))
+    }
+
+    pub fn services(self) -> impl Iterator<Item = &'a Arc<Service>> {
+        self.state.services.values().filter(move |service| self.shows(service))
+    }
+
+    /// Finds a service by ID, name or ID prefix.
+    pub fn service(self, wanted: &str) -> Result<&'a Arc<Service>> {
+        let numbered = names::service_number(wanted).and_then(|number| self.state.services.get(&number));
+        if let Some(service) = numbered.filter(|service| self.shows(service) && names::service_id(service) == wanted) {
+            return Ok(service);
+        }
+        let services: Vec<&Arc<Service>> = self.services().collect();
+        let known: Vec<_> = services.iter().map(|one| (names::service_id(one), names::service_name(one))).collect();
+        Ok(services[names::select("service", wanted, &known)?])
+    }
+}

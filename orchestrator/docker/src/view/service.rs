@@ -1,0 +1,97 @@
+//! Docker's `Service`.
+
+use std::net::Ipv4Addr;
+
+use remuda_api::moment::rfc3339;
+use remuda_decide::state::{Phase, Service};
+use serde_json::{Value, json};
+
+use super::{View, spec};
+use crate::error::Result;
+use crate::json::Object;
+use crate::names;
+use crate::request::Target;
+
+pub(crate) fn list(view: View, target: &Target) -> Result<Value> {
+    let filters = target.filters(&["id", "label", "mode", "name", "runtime"])?;
+    let matches = |service: &Service| {
+        filters.prefixes("id", &names::service_id(service))
+            && filters.prefixes("name", &names::service_name(service))
+            && filters.equals("mode", service.spec.kind())
+            && filters.equals("runtime", "container")
+            && filters.has_labels("label", &spec::labels(service, &service.spec))
+    };
+    let with_status = |one: &Service| {
+        let status = target.flag("status").then(|| status(view, one));
+        Value::from(service(view, one).with("ServiceStatus", status))
+    };
+    Ok(view.services().filter(|one| matches(one)).map(|one| with_status(one)).collect())
+}
+
+pub(crate) fn service(view: View, service: &Service) -> Object {
+    let created_ms = service.history.first().map_or(service.about.created_ms, |first| first.about.created_ms);
+    let previous = service.history.last().filter(|_| !view.is_redacted());
+    let current = spec::service_spec(view, service, &service.spec);
+    let endpoint = endpoint(view, service).with("Spec", current["EndpointSpec"].clone());
+    let job = service.spec.job.then(|| {
+        json!({"JobIteration": {"Index": service.spec_revision}, "LastExecution": rfc3339(service.about.created_ms)})
+    });
+    Object::new()
+        .with("ID", names::service_id(service))
+        .with("Version", json!({"Index": service.generation}))
+        .with("CreatedAt", rfc3339(created_ms))
+        .with("UpdatedAt", rfc3339(service.about.created_ms))
+        .with("Spec", current)
+        .with("PreviousSpec", previous.map(|previous| spec::service_spec(view, service, &previous.spec)))
+        .with("Endpoint", endpoint)
+        .with("UpdateStatus", update_status(view, service))
+        .with("JobStatus", job)
+}
+
+/// A service has one VIP, which works on all its networks.
+fn endpoint(view: View, service: &Service) -> Object {
+    let address = |key: &str, vip: Ipv4Addr| {
+        let id = names::id("network", &names::network_name(view.state, &service.stack, key));
+        json!({"NetworkID": id, "Addr": format!("{vip}/32")})
+    };
+    let addresses = spec::network_keys(&service.spec).into_iter().filter_map(|key| Some(address(key, service.vip?)));
+    let published = service.spec.ports.iter().filter(|port| port.published.is_some());
+    Object::new()
+        .with("Ports", published.map(|port| spec::port(port, port.published)).collect::<Value>())
+        .with("VirtualIPs", addresses.collect::<Value>())
+}
+
+/// As in Swarm, a task counts as running only once it is healthy.
+fn status(view: View, service: &Service) -> Value {
+    let shown = remuda_decide::view::service(view.state, service);
+    let completed = shown.completed.unwrap_or(0);
+    let (running, desired) = match service.spec.has_containers() {
+        true => (shown.healthy, shown.desired.saturating_sub(completed)),
+        false => (0, 0),
+    };
+    json!({"RunningTasks": running, "DesiredTasks": desired, "CompletedTasks": completed})
+}
+
+fn update_status(view: View, service: &Service) -> Option<Object> {
+    let rollout = &service.rollout;
+    let (state, summary) = match (rollout.phase, rollout.goes_back) {
+        // The CLI stops waiting when it sees a completed update, so a later change, such as scaling, must clear it.
+        (Phase::Settled | Phase::Upgraded, _) if rollout.generation != service.generation => return None,
+        (Phase::Settled | Phase::Upgraded, false) => ("completed", "update completed"),
+        (Phase::Settled | Phase::Upgraded, true) => ("rollback_completed", "rollback completed"),
+        (Phase::Updating, _) => ("updating", "update in progress"),
+        (Phase::RollingBack, _) => ("rollback_started", "rollback in progress"),
+        (Phase::Paused, false) => ("paused", "update paused"),
+        (Phase::Paused, true) => ("rollback_paused", "rollback paused"),
+    };
+    let message = match rollout.reason.lines().next().filter(|_| !view.is_redacted()) {
+        Some(reason) => format!("{summary}: {reason}"),
+        None => summary.to_owned(),
+    };
+    Some(
+        Object::new()
+            .with("State", state)
+            .with("StartedAt", rfc3339(service.about.created_ms))
+            .with("Message", message),
+    )
+}

@@ -1,0 +1,129 @@
+//! The real `docker` CLI against a fleet: progress, tasks, logs and nodes.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use remuda_lab::{wait_for, wait_until};
+use remuda_tests::stack::Fleet;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+struct Docker {
+    relay: Child,
+    socket: PathBuf,
+}
+
+impl Docker {
+    fn start(fleet: &Fleet) -> Docker {
+        let socket = fleet.file("config.json", "{}").unwrap().with_file_name("api.sock");
+        let listen = format!("unix://{}", socket.display());
+        let relay = fleet.lab.command(&["docker-api", "--listen", &listen]).unwrap().spawn().unwrap();
+        wait_until("the socket exists", LIMIT, || socket.exists()).unwrap();
+        Docker { relay, socket }
+    }
+
+    /// Whether the command succeeded, its standard output and its standard error.
+    fn run(&self, args: &[&str]) -> (bool, String, String) {
+        let mut command = Command::new("timeout");
+        command.args(["60", "docker"]).args(args).env("DOCKER_CONFIG", self.socket.parent().unwrap());
+        let output = command.env("DOCKER_HOST", format!("unix://{}", self.socket.display())).output().unwrap();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        (output.status.success(), text(&output.stdout), text(&output.stderr))
+    }
+
+    /// The arguments are separated by spaces, and `last` may contain some.
+    fn done_with(&self, line: &str, last: &[&str]) -> String {
+        let (is_done, out, err) = self.run(&[&line.split(' ').collect::<Vec<_>>(), last].concat());
+        assert!(is_done, "docker {line}: {out}\n{err}");
+        out
+    }
+
+    fn done(&self, line: &str) -> String {
+        self.done_with(line, &[])
+    }
+
+    fn running(&self, service: &str) -> BTreeSet<String> {
+        self.done(&format!("service ps -q -f desired-state=running {service}")).lines().map(str::to_owned).collect()
+    }
+}
+
+impl Drop for Docker {
+    fn drop(&mut self) {
+        drop(self.relay.kill().and_then(|()| self.relay.wait()));
+    }
+}
+
+#[test]
+fn the_docker_cli_follows_a_service_through_its_life() {
+    let fleet = Fleet::up("swarm-api", 2).unwrap();
+    let docker = Docker::start(&fleet);
+    assert_eq!(docker.done("node ls --format {{.Hostname}}:{{.Status}}"), "h1:Ready\nh2:Ready");
+    docker.done("node update --label-add zone=a h2");
+    assert!(docker.done("node inspect --pretty h2").contains("zone=a"));
+    docker.done_with(
+        "service create --name web -e WORD=one --constraint node.labels.zone==a --update-monitor 100ms \
+         --rollback-monitor 100ms --update-parallelism 0 --rollback-parallelism 0 localhost/web sh -c",
+        &["echo word $WORD; exec sleep 86400"],
+    );
+    let first = docker.running("web");
+    docker.done("service scale web=2");
+    let scaled = docker.running("web");
+    assert!(first.len() == 1 && scaled.len() == 2 && first.is_subset(&scaled), "{first:?} {scaled:?}");
+    assert_eq!(docker.done("service ls --format {{.Replicas}}"), "2/2");
+    assert_eq!(docker.done("service ps web --format {{.Name}}@{{.Node}}"), "web.1@h2\nweb.2@h2");
+    docker.done("service update --env-add WORD=two web");
+    assert!(docker.running("web").is_disjoint(&scaled));
+    let logs = wait_for("the logs of old and new tasks", LIMIT, || {
+        Ok(Some(docker.done("service logs web")).filter(|logs| logs.matches("word ").count() == 4))
+    });
+    let (logs, task) = (logs.unwrap(), first.first().unwrap());
+    let line = logs.lines().find(|line| line.starts_with(&format!("web.1.{task}@h2")));
+    assert!(line.is_some_and(|line| line.ends_with("| word one")), "{task}: {logs}");
+    assert_eq!(docker.done(&format!("service logs --raw {task}")), "word one");
+    assert_eq!(docker.done("service logs --tail 0 web"), "");
+    docker.done("service rollback web");
+    assert_eq!(docker.done("service inspect web --format {{.Spec.TaskTemplate.ContainerSpec.Env}}"), "[WORD=one]");
+    docker.done("node update --availability drain --label-rm zone h2");
+    assert_eq!(docker.done("node ls -f name=h2 --format {{.Availability}}"), "Drain");
+    docker.done("service rm web");
+    fleet.wait("its containers are gone", |all| all.is_empty().then_some(())).unwrap();
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn docker_stack_deploy_runs_images_and_reports_a_failed_update() {
+    let Some(fleet) = Fleet::with_docker("swarm-api-stack", 2).unwrap() else { return };
+    fleet.lab.load_image("localhost/web", 80).unwrap();
+    let docker = Docker::start(&fleet);
+    fleet.file("word.txt", "horse").unwrap();
+    let file = "version: '3.8'
+services:
+  web:
+    image: localhost/web
+    ports: ['8080:80']
+    secrets: [word]
+    volumes: ['data:/data']
+    deploy: {replicas: 2, update_config: {monitor: 1s}}
+volumes: {data: {}}
+secrets: {word: {file: word.txt}}
+";
+    let deploy = format!("stack deploy -c {} shop", fleet.file("shop.yml", file).unwrap().display());
+    docker.done(&deploy);
+    fleet.remuda(&["wait", "shop/web"]).unwrap();
+    let (tasks, containers) = (docker.running("shop_web"), fleet.containers().unwrap());
+    let secret = std::fs::read_to_string(format!("/proc/{}/root/run/secrets/word", containers[0]["pid"])).unwrap();
+    assert_eq!(secret, "horse");
+    let url = format!("http://{}:8080/", fleet.lab.state.hosts[0].underlay_ip);
+    let curl = ["curl", "--silent", "--show-error", "--fail", "--max-time", "5", &url];
+    wait_for("the port answers", LIMIT, || fleet.lab.output("client", &curl).map(Some)).unwrap();
+    docker.done(&deploy);
+    docker.done("service update --label-add team=shop shop_web");
+    assert_eq!((docker.running("shop_web"), fleet.containers().unwrap()), (tasks, containers));
+    let (is_done, out, err) = docker.run(&["service", "update", "--entrypoint", "/missing", "shop_web"]);
+    assert!(!is_done && format!("{out}{err}").contains("paused"), "{out}\n{err}");
+    docker.done("stack rm shop");
+    assert_eq!(docker.done("secret ls -q") + &docker.done("network ls -q -f driver=overlay"), "");
+    assert_eq!(fleet.containers().unwrap().len(), 0);
+}
