@@ -34,6 +34,8 @@ const PORT: u16 = 53;
 pub struct Names {
     server: Option<(Ipv4Addr, Arc<Server>)>,
     host_ips: HashSet<IpAddr>,
+    /// Containers that the CNI plugin attached. They have no record in the assignment, and see the host's names.
+    attached_ips: BTreeSet<IpAddr>,
     published: Option<Published>,
     /// Endpoints that were taken out since the loop began its last look: what it publishes does not bring them back.
     withdrawn: BTreeSet<u32>,
@@ -82,6 +84,7 @@ impl Names {
         Names {
             server: None,
             host_ips: host_ips.into_iter().collect(),
+            attached_ips: BTreeSet::new(),
             published: None,
             withdrawn: BTreeSet::new(),
             node_id,
@@ -107,6 +110,13 @@ impl Names {
     /// Also adds the addresses of external names to the rules that name them.
     pub(crate) fn with_policy(self, maps: Arc<PolicyMaps>) -> Names {
         Names { policy: Some(maps), ..self }
+    }
+
+    /// Serves these containers of the CNI plugin, from the next [`Names::publish`] on. A change rebuilds the zone.
+    pub fn allow_attached(&mut self, ips: BTreeSet<IpAddr>) {
+        if ips != self.attached_ips {
+            (self.attached_ips, self.published) = (ips, None);
+        }
     }
 
     /// Takes effect with the next [`Names::publish`].
@@ -195,13 +205,16 @@ impl Names {
     }
 
     fn local(&self, unlisted: &BTreeSet<u32>) -> Local {
-        Local { host_ips: self.host_ips.iter().copied().collect(), gone: unlisted.iter().copied().collect() }
+        let host_ips = self.host_ips.iter().chain(&self.attached_ips).copied().collect();
+        Local { host_ips, gone: unlisted.iter().copied().collect() }
     }
 
     /// `changed`: services as they were and are, if that is all. Where the kernel cannot be told, the name server is asked.
     fn tell_kernel(&mut self, told: &Told, changed: Option<Changed>) {
         let Some(server) = self.server.as_ref().map(|(_, server)| server.clone()) else { return };
-        let (records, fits) = (told.record_count(), told.service_count() <= SERVICES_MAX);
+        // In a cluster domain, most services have one name and some have none. If the map overflows, `speak` fails.
+        let is_cluster = told.rest().fleet.as_ref().is_some_and(|fleet| !fleet.cluster_domain.is_empty());
+        let (records, fits) = (told.record_count(), is_cluster || told.service_count() <= SERVICES_MAX);
         let (spoken, changed) = match std::mem::take(&mut self.kernel) {
             hushed @ InKernel::Hushed { records: then, .. } if !fits || records >= then => return self.kernel = hushed,
             InKernel::Answers(spoken) => (Ok(*spoken), changed),

@@ -3,11 +3,9 @@
 
 mod common;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -19,200 +17,20 @@ fn file(path: &str) -> (PathBuf, String) {
     (path, text)
 }
 
-/// The parts of Kubernetes' API (v1.28, apps/v1 and core/v1) that the manifest uses; a key it has not is refused.
-#[expect(dead_code, reason = "most keys are read only to know that they may be there")]
-mod kubernetes {
-    use super::*;
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct DaemonSet {
-        pub api_version: String,
-        pub kind: String,
-        pub metadata: Metadata,
-        pub spec: DaemonSetSpec,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct ConfigMap {
-        pub api_version: String,
-        pub kind: String,
-        pub metadata: Metadata,
-        pub data: BTreeMap<String, String>,
-    }
-
-    #[derive(Debug, Default, Deserialize)]
-    #[serde(deny_unknown_fields, default)]
-    pub struct Metadata {
-        pub name: String,
-        pub namespace: String,
-        pub labels: BTreeMap<String, String>,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct DaemonSetSpec {
-        pub selector: Selector,
-        pub update_strategy: UpdateStrategy,
-        pub template: Template,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct Selector {
-        pub match_labels: BTreeMap<String, String>,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct UpdateStrategy {
-        pub r#type: String,
-        pub rolling_update: BTreeMap<String, u32>,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    pub struct Template {
-        pub metadata: Metadata,
-        pub spec: PodSpec,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct PodSpec {
-        pub host_network: bool,
-        #[serde(rename = "hostPID")]
-        pub host_pid: bool,
-        pub dns_policy: String,
-        pub automount_service_account_token: bool,
-        pub enable_service_links: bool,
-        pub priority_class_name: String,
-        pub termination_grace_period_seconds: u64,
-        pub node_selector: BTreeMap<String, String>,
-        pub tolerations: Vec<BTreeMap<String, String>>,
-        pub containers: Vec<Container>,
-        pub volumes: Vec<Volume>,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct Container {
-        pub name: String,
-        pub image: String,
-        pub image_pull_policy: String,
-        pub args: Vec<String>,
-        pub env: Vec<Variable>,
-        pub security_context: SecurityContext,
-        pub ports: Vec<Port>,
-        pub resources: BTreeMap<String, BTreeMap<String, String>>,
-        pub volume_mounts: Vec<Mount>,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    pub struct SecurityContext {
-        pub privileged: bool,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct Variable {
-        pub name: String,
-        pub value_from: ValueFrom,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub enum ValueFrom {
-        ConfigMapKeyRef {
-            name: String,
-            key: String,
-        },
-        #[serde(rename_all = "camelCase")]
-        FieldRef {
-            field_path: String,
-        },
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct Port {
-        pub name: String,
-        pub container_port: u16,
-        pub host_port: u16,
-        pub protocol: String,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct Mount {
-        pub name: String,
-        pub mount_path: String,
-        #[serde(default)]
-        pub read_only: bool,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct Volume {
-        pub name: String,
-        pub host_path: Option<HostPath>,
-        pub secret: Option<Secret>,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    pub struct HostPath {
-        pub path: String,
-        pub r#type: String,
-    }
-
-    #[derive(Debug, Deserialize)]
-    #[serde(deny_unknown_fields, rename_all = "camelCase")]
-    pub struct Secret {
-        pub secret_name: String,
-        pub default_mode: u32,
-        pub optional: bool,
-    }
-}
-
 fn yaml<T: DeserializeOwned>(text: &str) -> T {
     serde_saphyr::from_str(text).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
+/// The `kubernetes` test group runs the manifest on a cluster.
 #[test]
-fn the_daemon_set_is_what_kubernetes_takes_and_its_parts_fit_each_other() {
-    let (_, text) = file("deploy/kubernetes/agent-daemonset.yaml");
-    let (settings, set) = text.split_once("\n---\n").expect("two documents");
-    let settings: kubernetes::ConfigMap = yaml(settings);
-    let set: kubernetes::DaemonSet = yaml(set);
-    assert_eq!((settings.api_version.as_str(), settings.kind.as_str()), ("v1", "ConfigMap"));
-    assert_eq!((set.api_version.as_str(), set.kind.as_str()), ("apps/v1", "DaemonSet"));
-    assert_eq!(set.spec.selector.match_labels, set.spec.template.metadata.labels, "the set would own no pod");
-    assert_eq!(
-        (settings.metadata.namespace, settings.metadata.name.as_str()),
-        (set.metadata.namespace, "remuda-agent")
-    );
-    let pod = set.spec.template.spec;
-    let [agent] = pod.containers.as_slice() else { panic!("one container") };
-    assert!(pod.host_network && pod.host_pid && agent.security_context.privileged);
-    for mount in &agent.volume_mounts {
-        let volume = pod.volumes.iter().find(|volume| volume.name == mount.name).expect(&mount.name);
-        assert!(volume.host_path.is_some() != volume.secret.is_some(), "{volume:?}");
-        assert!(mount.mount_path.starts_with('/'));
-    }
-    assert_eq!(agent.volume_mounts.len(), pod.volumes.len());
-    assert!(agent.ports.iter().all(|port| port.container_port == port.host_port), "the host's network has no other");
-    for variable in &agent.env {
-        assert!(agent.args.contains(&format!("$({})", variable.name)), "{} is not used", variable.name);
-        if let kubernetes::ValueFrom::ConfigMapKeyRef { key, .. } = &variable.value_from {
-            assert!(settings.data.contains_key(key));
-        }
-    }
-    is_taken_by_remuda(
-        agent.args.iter().map(|word| word.replace("$(REMUDA_SERVER)", "h1").replace("$(NODE_NAME)", "n1")),
-    );
+fn the_daemon_set_has_valid_arguments_and_pulls_no_image() {
+    let (_, text) = file("deploy/kubernetes/remuda.yaml");
+    let set: Value = yaml(text.split("\n---\n").find(|part| part.contains("kind: DaemonSet")).expect("a DaemonSet"));
+    let agent = &set["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(agent["image"], concat!("localhost/remuda:", env!("CARGO_PKG_VERSION")));
+    assert_eq!(agent["imagePullPolicy"], "Never");
+    let args = agent["args"].as_array().expect("arguments").iter().filter_map(Value::as_str);
+    is_taken_by_remuda(args.map(|word| word.replace("$(NODE_IP)", "192.0.2.2")));
 }
 
 /// The command line parses: it ends with the help it asks for.

@@ -39,6 +39,7 @@
 //! NXDOMAIN for `shop` may conclude that `web.shop` is gone too), everything one label below it, and below its
 //! services. Deeper names are forwarded, so that a stack called `dev` does not take `pkg.go.dev` away.
 
+mod cluster;
 pub(crate) mod external;
 mod meaning;
 pub mod prepared;
@@ -57,7 +58,7 @@ use crate::view::manner::Manner;
 use crate::view::{Asker, Member, Service, View, Web};
 use crate::wire::binding::Binding;
 use crate::wire::message::{
-    A, AAAA, ANY, AXFR, CLASS_IN, CNAME, HTTPS, IXFR, NS, OPT, PTR, Rcode, SOA, SRV, SVCB, TXT,
+    A, AAAA, ANY, AXFR, CLASS_IN, CNAME, HTTPS, IXFR, NS, OPT, PTR, Rcode, SOA, SRV, SVCB, TXT, kind_of,
 };
 use crate::wire::question::Query;
 pub(crate) use crate::wire::record::address;
@@ -161,6 +162,7 @@ fn records(view: &View, found: Found, kind: u16) -> Vec<Record> {
             };
             origins.iter().filter_map(binding).map(|binding| bound(kind, binding)).collect()
         }
+        (_, Found::Records(records)) => records.into_iter().filter(|record| kind_of(record) == kind).collect(),
         (_, Found::Alias(name)) => vec![Record::Cname(name.to_owned())],
         (PTR, Found::Name(name)) => vec![Record::Ptr(name.to_owned())],
         (SOA, Found::Apex | Found::Zone) => vec![Record::Soa],

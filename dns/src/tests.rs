@@ -3,6 +3,7 @@
 mod abuse_tests;
 mod binding_tests;
 mod bytes_tests;
+mod cluster_dns_tests;
 mod docker_names_tests;
 mod external_tests;
 mod forwarding_tests;

@@ -15,6 +15,7 @@ use ipnetwork::{IpNetwork, Ipv6Network};
 use remuda_api::assignment::{Assignment, Service as ServiceRecord};
 
 mod askers;
+pub(crate) mod cluster;
 mod hidden;
 pub(crate) mod hostnames;
 mod links;
@@ -22,6 +23,7 @@ pub mod manner;
 mod service;
 
 pub use askers::Asker;
+use cluster::Cluster;
 pub use hidden::Hidden;
 use hostnames::{Hostnames, NamedContainer};
 pub(crate) use links::{Link, is_alias};
@@ -62,6 +64,10 @@ pub struct View {
     /// The fleet's IPv6 prefix: an address in a pool has another that ends with it.
     prefix6: Option<Ipv6Addr>,
     complaints: Vec<String>,
+    /// In a Kubernetes cluster, its zone takes the place of all names of services and containers.
+    pub(crate) cluster: Option<Cluster>,
+    /// In a Kubernetes cluster, every address in these networks is a client.
+    pod_networks: Vec<IpNetwork>,
 }
 
 /// Is called with the addresses in a response for an external name, before the client gets the response.
@@ -113,6 +119,9 @@ impl View {
     }
 
     fn learn(&mut self, assignment: &Assignment, local: &Local) {
+        if let Some(cluster) = &mut self.cluster {
+            return assignment.services.iter().for_each(|service| cluster.add(service, &mut self.complaints));
+        }
         self.take_services(&assignment.services);
         let stacks: HashMap<u32, &str> = stacks(&assignment.services);
         for endpoint in &assignment.endpoints {
@@ -122,6 +131,9 @@ impl View {
 
     /// The reverse of [`View::learn`].
     fn forget(&mut self, was: &Assignment) {
+        if let Some(cluster) = &mut self.cluster {
+            return was.services.iter().for_each(|service| cluster.remove(service));
+        }
         let stacks = stacks(&was.services);
         for endpoint in &was.endpoints {
             let name = label(&endpoint.name);
@@ -266,6 +278,7 @@ impl View {
         let named = assignment.environment.as_ref().map(|environment| environment.name.as_str());
         self.environment = label(named.filter(|name| !name.is_empty()).unwrap_or("default"));
         let Some(fleet) = &assignment.fleet else { return };
+        self.cluster = Cluster::new(&fleet.cluster_domain);
         self.dns_ip = self.read(format_args!("fleet dns_ip"), &fleet.dns_ip);
         for pool in fleet.overlay_pools.iter().chain(&fleet.vip_pools) {
             match pool.parse() {

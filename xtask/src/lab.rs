@@ -1,5 +1,7 @@
 //! `cargo xtask lab`: a fleet of network namespaces, by hand.
 
+pub mod kubernetes;
+
 use crate::{cargo, setup};
 use anyhow::{Context, Result, bail};
 use clap::{Subcommand, ValueEnum};
@@ -27,6 +29,8 @@ const EXAMPLES: &str = "Examples:
   cargo xtask lab up --xdp native
   cargo xtask lab load-image rawmind/hms --port 8080
   cargo xtask lab exec h1 -- docker ps
+  cargo xtask lab up --kubernetes
+  cargo xtask lab reload
   cargo xtask lab down";
 
 #[derive(Subcommand)]
@@ -59,6 +63,11 @@ enum Command {
         #[arg(long, default_value_t = 80)]
         port: u16,
     },
+    /// Upgrade the DaemonSet of a Kubernetes lab
+    Reload {
+        /// The `remuda` to run; default: a new build
+        binary: Option<std::path::PathBuf>,
+    },
     /// Run a command on a host, or on `client`
     Exec {
         host: String,
@@ -70,7 +79,7 @@ enum Command {
 #[derive(clap::Args)]
 struct Up {
     /// 1 to 50, named h1, h2, …; hollow ones up to 2000, named p1-1, p1-2, …
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 3, default_value_if("kubernetes", "true", "2"))]
     hosts: usize,
     /// Number of servers, on the first hosts: `server`, `server2`, …
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
@@ -87,6 +96,9 @@ struct Up {
     /// Where assignments come from; default: a server, if this tree has one
     #[arg(long, value_enum)]
     source: Option<From>,
+    /// Start a Kubernetes cluster with the nodes n1, n2, … and install the Helm chart
+    #[arg(long, conflicts_with_all = ["servers", "runtime", "xdp", "source", "json"])]
+    kubernetes: bool,
     /// Take target/debug/remuda as it is
     #[arg(long)]
     no_build: bool,
@@ -126,7 +138,23 @@ enum From {
 pub const NAME: &str = "default";
 
 pub fn run(args: Args) -> Result<()> {
+    if let Some(cluster) = kubernetes::open() {
+        match &args.command {
+            Command::Down => cluster.down()?,
+            Command::Status { json } => return kubernetes::status(&cluster, *json),
+            Command::Exec { host, command } => return kubernetes::exec(&cluster, host, command),
+            Command::Reload { .. } => {}
+            _ => bail!("a Kubernetes lab is up; it supports `status`, `exec`, `reload` and `down`"),
+        }
+    }
     match args.command {
+        Command::Up(args) if args.kubernetes => {
+            if Lab::open(NAME).is_ok() {
+                bail!("a lab is already up; run `cargo xtask lab down` first");
+            }
+            kubernetes::up(args.hosts, matches!(args.encryption, Encryption::Wireguard), args.no_build)
+        }
+        Command::Reload { binary } => kubernetes::reload(binary),
         Command::Up(args) => up(&args),
         Command::Down => down(),
         Command::Status { json } => status(json),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use remuda_abi::dns::{NAME_V4_ONLY, NAME_V6_INSIDE, NameKey};
+use remuda_abi::dns::{NAME_DEFERRED, NAME_V4_ONLY, NAME_V6_INSIDE, NameKey};
 use remuda_api::assignment::Service;
 use remuda_dns::View;
 use remuda_dns::prepared::{Scopes, zone};
@@ -65,7 +65,7 @@ impl Spoken {
     pub fn answers(&self, view: &View, asker: IpAddr, name: &str, kind: &str) -> bool {
         let answer = self.scopes.key(view, asker, name).and_then(|key| self.maps.answer(&key));
         answer.is_some_and(|answer| match kind {
-            "A" => true,
+            "A" => answer.flags & NAME_DEFERRED == 0,
             "AAAA" => answer.flags & (NAME_V4_ONLY | NAME_V6_INSIDE) != 0,
             _ => false,
         })

@@ -6,12 +6,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use remuda_api::dns::AddressOrder;
 use remuda_api::spec::Protocol;
 
-use super::reverse;
 use super::whom::{Part, Whom, whom};
+use super::{cluster, reverse};
 use crate::view::hostnames;
 use crate::view::manner::Manner;
 use crate::view::{Asker, Member, Port, Service, View, Web};
 use crate::wire::message::SERVER_LABEL;
+use crate::wire::record::Record;
 
 /// What stands behind a name.
 pub(super) enum Found<'v> {
@@ -22,6 +23,8 @@ pub(super) enum Found<'v> {
     Ports(Vec<(u16, Listed<'v>)>),
     /// These, for web clients that know the port; there is at least one.
     Origins(Vec<(&'v Service, Web, Listed<'v>)>),
+    /// All records of the name, of any type.
+    Records(Vec<Record>),
     Name(&'v str),
     /// Another name, which has all the rest.
     Alias(&'v str),
@@ -67,6 +70,9 @@ impl<'v> Listed<'v> {
 
 /// What `labels` mean to `asker`, and how many of them name the zone that says so.
 pub(super) fn find<'v>(view: &'v View, asker: &Asker, labels: &[&[u8]]) -> (Found<'v>, usize) {
+    if let Some(found) = view.cluster.as_ref().and_then(|cluster| cluster::find(cluster, labels)) {
+        return found;
+    }
     let in_fleet = || whom(view, asker, labels).map(|whom| found(view, whom));
     match labels {
         [] => (Found::Foreign, 0),

@@ -8,12 +8,14 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use remuda_abi::addr::ip_be;
 use remuda_abi::dns::{
-    ADDRESSES_MAX, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, SCOPE_BARE_ONLY, Zone,
+    ADDRESSES_MAX, NAME_DEFERRED, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, SCOPE_BARE_ONLY,
+    Zone,
 };
 use remuda_api::assignment::Service;
 
 use crate::answer::why::is_unserved;
-use crate::answer::{Answer, Decision, Record, address, in_order};
+use crate::answer::{Answer, Decision, Record, address, cluster, in_order};
+use crate::view::cluster::Cluster;
 use crate::view::manner::Manner;
 use crate::view::{Asker, View, ZONE, is_alias};
 use crate::wire::message::{A, AAAA, HEADER_BYTES, Rcode, soa_record, write_query};
@@ -80,6 +82,14 @@ impl Scopes {
         services: impl IntoIterator<Item = &'s Service>,
         among: Option<&[u32]>,
     ) -> Prepared {
+        if let Some(cluster) = &view.cluster {
+            // No name of a cluster belongs to a scope.
+            return if among.is_some() {
+                Prepared::new()
+            } else {
+                of_cluster(view, cluster, &mut services.into_iter())
+            };
+        }
         let scopes: Vec<(&Asker, u32)> = self
             .numbers
             .iter()
@@ -109,7 +119,28 @@ impl Scopes {
 
 /// What goes with "no such data" in answers of this view.
 pub fn zone(view: &View) -> Option<Zone> {
-    Zone::new(&soa_record(view.generation()))
+    let zone = Zone::new(&soa_record(view.generation()))?;
+    let apex = view.cluster.as_ref().and_then(|cluster| key(0, &write_query(&cluster.domain, A)?));
+    Some(apex.map_or(zone, |apex| zone.with_complete_suffix(apex.bytes as u8)))
+}
+
+/// The kernel denies the names in a cluster domain that have no entry, so each name that exists gets one.
+fn of_cluster(view: &View, cluster: &Cluster, services: &mut dyn Iterator<Item = &Service>) -> Prepared {
+    let everybody = Asker::default();
+    let deferred = |name: &str| {
+        let packet = write_query(name, A)?;
+        let decision = in_order(view, &everybody, &read(&packet).ok()?);
+        let is_missing = matches!(decision, Decision::Answer(Answer { rcode: Rcode::NxDomain, .. }));
+        (!is_missing).then(|| NameAnswer { flags: NAME_DEFERRED, ..NameAnswer::default() })
+    };
+    let prepare = |name: &String| {
+        let (key, mut answer) = entry(view, &everybody, 0, name, false)?;
+        if let Some(apex) = answer.as_mut().filter(|_| *name == cluster.domain) {
+            apex.ips_be[0] = u32::from_ne_bytes(cluster::POD_LABEL);
+        }
+        Some((key, answer.or_else(|| deferred(name))))
+    };
+    cluster::names(cluster, services).iter().filter_map(prepare).collect()
 }
 
 /// For `name` in lower case; `None`: one the kernel could not be asked for. A name that leads on to other services is the

@@ -74,6 +74,19 @@ impl Spelling {
     }
 }
 
+/// The address that a whole name below `in-addr.arpa` or `ip6.arpa` stands for.
+pub(super) fn address(labels: &[&[u8]]) -> Option<IpAddr> {
+    let whole = |spelling: Spelling, reversed: &[&[u8]]| {
+        let begun = spelling.begun(reversed);
+        (!begun.has_more && begun.known_bits == spelling.bits).then_some(begun.address)
+    };
+    match labels {
+        [reversed @ .., b"in-addr", b"arpa"] => Some(Ipv4Addr::from_bits(whole(OCTETS, reversed)? as u32).into()),
+        [reversed @ .., b"ip6", b"arpa"] => Some(Ipv6Addr::from_bits(whole(NIBBLES, reversed)?).into()),
+        _ => None,
+    }
+}
+
 /// What `labels` below the family's zone mean, and how many labels the zone has that says so.
 pub(super) fn find<'v>(view: &'v View, asker: &Asker, labels: &[&[u8]], spelling: Spelling) -> (Found<'v>, usize) {
     let begun = spelling.begun(labels);

@@ -9,6 +9,9 @@ use remuda_api::assignment::{Assignment, Container, Node};
 
 use super::{Label, Link, Local, View, label};
 
+/// The addresses of a node's pod networks that the kernel serves: half of map DNS_ASKERS. The DNS server serves the rest.
+const POD_ADDRESSES_MAX: usize = 2048;
+
 /// Who sent a query: decides which bare names it sees and whether it may ask about the world outside.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Asker {
@@ -40,6 +43,10 @@ impl View {
     /// Who may ask, from the containers of this host and its own addresses.
     pub fn take_askers(&mut self, assignment: &Assignment, local: &Local) {
         self.askers.clear();
+        if self.cluster.is_some() {
+            self.take_pod_networks(assignment);
+            return self.take_host_askers(assignment, local);
+        }
         self.take_host_askers(assignment, local);
         let no_egress = assignment.environment.as_ref().is_some_and(|environment| environment.no_egress);
         for container in &assignment.containers {
@@ -52,7 +59,17 @@ impl View {
         static HOST: Asker = Asker::plain(false);
         let ip = ip.to_canonical();
         let fleet_is_known = !self.environment.is_empty();
-        self.askers.get(&ip).or_else(|| (fleet_is_known && ip.is_loopback()).then_some(&HOST))
+        let is_pod = || self.pod_networks.iter().any(|network| network.contains(ip));
+        self.askers.get(&ip).or_else(|| (fleet_is_known && ip.is_loopback() || is_pod()).then_some(&HOST))
+    }
+
+    /// All pods see the same names. Every address is a client before a pod gets it, so a pod's first query is answered.
+    fn take_pod_networks(&mut self, assignment: &Assignment) {
+        let blocks = assignment.own_node().into_iter().flat_map(|node| &node.blocks);
+        self.pod_networks = blocks.filter_map(|block| block.parse().ok()).collect();
+        let pod = Asker { stack: Some(Label::default()), ..Asker::default() };
+        let ips = self.pod_networks.iter().flat_map(IpNetwork::iter).take(POD_ADDRESSES_MAX);
+        self.askers.extend(ips.map(|ip| (ip, pod.clone())));
     }
 
     /// Containers of this host that may ask, each with what it sees.

@@ -21,6 +21,10 @@ impl View {
     /// The kernel has one set of qualified names for all clients. A client from which most services are hidden does not use
     /// that set, and the set leaves out what is hidden from any other client. Returns whether the set has changed.
     pub fn hide(&mut self, hidden: &Hidden) -> bool {
+        // A Kubernetes NetworkPolicy does not affect names.
+        if self.cluster.is_some() {
+            return false;
+        }
         let mut from_some = BTreeSet::new();
         for (ip, asker) in &mut self.askers {
             asker.hidden = hidden.get(ip).cloned();

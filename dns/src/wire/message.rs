@@ -188,7 +188,7 @@ impl Message {
     }
 }
 
-fn kind_of(record: &Record) -> u16 {
+pub(crate) fn kind_of(record: &Record) -> u16 {
     match record {
         Record::A(_) => A,
         Record::Aaaa(_) => AAAA,
@@ -197,7 +197,7 @@ fn kind_of(record: &Record) -> u16 {
         Record::Srv { .. } => SRV,
         Record::Https(_) => HTTPS,
         Record::Svcb(_) => SVCB,
-        Record::About => TXT,
+        Record::About | Record::Text(_) => TXT,
         Record::Ns => NS,
         Record::Soa => SOA,
         Record::Minimal => HINFO,
@@ -219,6 +219,7 @@ fn write_data(bytes: &mut Vec<u8>, record: &Record, generation: u64) {
             push_text(bytes, concat!("version=", env!("CARGO_PKG_VERSION")));
         }
         Record::Https(binding) | Record::Svcb(binding) => binding.write(bytes),
+        Record::Text(text) => push_text(bytes, text),
         Record::Ns => push_name(bytes, &server_name()),
         Record::Soa => write_soa(bytes, generation),
         Record::Minimal => bytes.extend(b"\x07RFC8482\x00"),

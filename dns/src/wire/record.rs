@@ -53,6 +53,8 @@ pub enum Record {
     Soa,
     /// TXT: generation and version of the name server.
     About,
+    /// TXT, of at most 255 bytes.
+    Text(&'static str),
     /// HINFO "RFC8482": all that type ANY gets.
     Minimal,
 }

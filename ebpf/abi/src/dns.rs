@@ -67,6 +67,8 @@ pub const NAME_V4_ONLY: u16 = 1;
 pub const NAME_V6_INSIDE: u16 = 2;
 /// It has addresses in better times: who asks with EDNS is told [`UNSERVED_OPTION`].
 pub const NAME_UNSERVED: u16 = 4;
+/// The name exists, and the DNS server answers for it. See [`Zone::complete_suffix_bytes`].
+pub const NAME_DEFERRED: u16 = 8;
 
 /// An extended error (RFC 8914, 2) as it is sent: option 15, its length, code 0 ("other"), words.
 pub const UNSERVED_OPTION: [u8; 42] = *b"\0\x0f\0\x26\0\0no member of this service is healthy";
@@ -79,11 +81,27 @@ pub struct Zone {
     pub soa: [u64; SOA_WORDS],
 }
 plain!(Zone = 88 / 8);
-/// Of the record; the rest of [`Zone::soa`] is zero.
+/// Of the record. The next byte of [`Zone::soa`] is [`Zone::complete_suffix_bytes`], and the rest is zero.
 pub const SOA_BYTES: usize = 81;
 const SOA_WORDS: usize = SOA_BYTES.div_ceil(8);
 
 impl Zone {
+    /// The length in wire format of the name of a zone that is complete in map DNS_NAMES, or 0 if there is none.
+    ///
+    /// A name below it that has no entry does not exist, with two exceptions, which go to the DNS server: names that start
+    /// with an underscore (RFC 8552), and those in one child zone. The entry of the zone's own name has no address, and
+    /// holds that child's label of three letters, in wire format, as the first of [`NameAnswer::ips_be`].
+    #[inline(always)]
+    pub fn complete_suffix_bytes(&self) -> u8 {
+        self.soa[SOA_WORDS - 1].to_ne_bytes()[1]
+    }
+
+    /// Sets [`Zone::complete_suffix_bytes`].
+    pub fn with_complete_suffix(mut self, bytes: u8) -> Zone {
+        self.soa[SOA_WORDS - 1] |= u64::from_ne_bytes([0, bytes, 0, 0, 0, 0, 0, 0]);
+        self
+    }
+
     /// `None` if the record has another length.
     pub fn new(soa: &[u8]) -> Option<Zone> {
         let mut zone = Zone::default();

@@ -24,7 +24,7 @@ use remuda_abi::{
     checksum::fold,
     counter::{Counter, DropReason},
     dns::{
-        ADDRESSES_MAX, NAME_BYTES_MAX, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey,
+        ADDRESSES_MAX, NAME_BYTES_MAX, NAME_DEFERRED, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey,
         SCOPE_BARE_ONLY, SOA_BYTES, UNSERVED_OPTION, Zone,
     },
     host::Host,
@@ -55,6 +55,8 @@ const MOST_BYTES: u32 = QUESTION_AT as u32 + NAME_BYTES_MAX as u32 + KIND_BYTES 
 const A_IN: u32 = 1 << 16 | 1;
 const AAAA_IN: u32 = 28 << 16 | 1;
 const OPT: u16 = 41;
+/// The response code NXDOMAIN, in the high byte of [`NameAnswer::flags`], which is zero in the map.
+const FLAGS_NXDOMAIN: u16 = 3 << 8;
 
 /// What a query asks.
 struct Asked {
@@ -119,13 +121,36 @@ fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Option<(Asked, Nam
     let is_one_label = u16::from(key.wire[0].to_ne_bytes()[0]) + 2 == bytes;
     // No name has the scope SCOPE_BARE_ONLY, so the look-up of a qualified name then fails.
     key.scope &= if is_one_label { !SCOPE_BARE_ONLY } else { SCOPE_BARE_ONLY };
-    let answer = t.name(&key)?;
     let zone = t.zone()?;
+    let answer = match t.name(&key) {
+        Some(answer) => answer,
+        None => denial(p, t, &mut key, zone.complete_suffix_bytes())?,
+    };
     let is_for_v6 = kind == AAAA_IN;
     let has_v6 = answer.flags & NAME_V6_INSIDE != 0 && host.has_ipv6();
     let is_known = !is_for_v6 || has_v6 || answer.flags & NAME_V4_ONLY != 0;
     let asked = Asked { bytes, is_for_v6, has_none: is_for_v6 && !has_v6, has_opt, dnssec_ok };
-    (is_known && zone.soa[0] != 0).then_some((asked, answer, zone))
+    (is_known && answer.flags & NAME_DEFERRED == 0 && zone.soa[0] != 0).then_some((asked, answer, zone))
+}
+
+/// NXDOMAIN, if the name in `key`, which has no entry, is in the complete zone ([`Zone::complete_suffix_bytes`]).
+#[inline(always)]
+fn denial<H: Hook, T: Tables>(p: &mut H, t: &T, key: &mut NameKey, suffix_bytes: u8) -> Option<NameAnswer> {
+    let suffix_bytes = u32::from(suffix_bytes);
+    if suffix_bytes == 0 || key.bytes <= suffix_bytes || key.wire[0].to_ne_bytes()[1] == b'_' {
+        return None;
+    }
+    // BOUNDS: a name has at most 64 bytes, and the mask shows that to the verifier.
+    let prefix_bytes = black_box(key.bytes - suffix_bytes) as u16 & 63;
+    let child = p.at::<Be32>(QUESTION_AT - 4 + prefix_bytes).ok()?.raw();
+    (key.bytes, key.wire) = (suffix_bytes, [black_box(0); 8]);
+    p.copy(QUESTION_AT + prefix_bytes, suffix_bytes, &mut key.wire).ok()?;
+    key.wire.iter_mut().for_each(|word| *word = lower(*word));
+    let mut apex = t.name(key)?;
+    // VERIFIER: the result has the same shape as an entry, so the code that writes the response is verified only once.
+    apex.zone_at = apex.zone_at.wrapping_add(prefix_bytes);
+    apex.flags |= FLAGS_NXDOMAIN;
+    (lower(u64::from(child)) as u32 != apex.ips_be[0]).then_some(apex)
 }
 
 /// Eight bytes with the letters among them in lower case. A label's length is below every letter.
@@ -173,7 +198,7 @@ fn write<H: Hook, T: Tables>(
     p.resize(u32::from(end))?;
     p.pull(u32::from(end));
 
-    let mut sums = header(p, was_bytes, is_bytes, count, asked.has_opt)?;
+    let mut sums = header(p, (was_bytes, is_bytes), count, asked.has_opt, (answer.flags >> 8) as u8)?;
     // What begins at an odd place has its words' bytes the other way round.
     let is_odd = asked.bytes & 1 != 0;
     sums.old += placed(was_opt, is_odd);
@@ -210,7 +235,13 @@ fn write<H: Hook, T: Tables>(
 
 /// Ports, length and the message's header. Exchanged ports and addresses change no sum.
 #[inline(always)]
-fn header<H: Hook>(p: &mut H, was: u16, is: u16, count: u16, has_opt: bool) -> Result<Difference, DropReason> {
+fn header<H: Hook>(
+    p: &mut H,
+    (was, is): (u16, u16),
+    count: u16,
+    has_opt: bool,
+    rcode: u8,
+) -> Result<Difference, DropReason> {
     let h = p.at_mut::<Query>(0)?;
     let (src, dst) = (h.udp.src.raw(), h.udp.dst.raw());
     h.udp.src.set_raw(dst);
@@ -220,7 +251,7 @@ fn header<H: Hook>(p: &mut H, was: u16, is: u16, count: u16, has_opt: bool) -> R
     let old = flags(&h.dns);
     // Authoritative response; recursion desired as it was. Recursion available; checking disabled as it was.
     h.dns.flags = 0x84 | h.dns.flags & 1;
-    h.dns.more_flags = 0x80 | h.dns.more_flags & 0x10;
+    h.dns.more_flags = 0x80 | h.dns.more_flags & 0x10 | rcode;
     h.dns.asked.set(1 << 16 | u32::from(count));
     h.dns.added.set(u32::from(count == 0) << 16 | u32::from(has_opt));
     let new = flags(&h.dns) + u64::from(count) + u64::from(count == 0);
@@ -288,6 +319,7 @@ fn word_sum(word_be: u32) -> u64 {
 fn no_data<H: Hook>(p: &mut H, at: u16, zone_at: u16, zone: &Zone) -> Result<u64, DropReason> {
     let owner = 0xc000 | zone_at;
     let [first, rest @ .., last] = zone.soa;
+    let last = last & u64::from_ne_bytes([0xff, 0, 0, 0, 0, 0, 0, 0]);
     let mut sum = raw_sum(first) + raw_sum(last);
     p.at_mut::<Raw64>(at)?.set_raw(first | u64::from(owner.to_be()));
     let mut off = 8;

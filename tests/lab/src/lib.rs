@@ -18,6 +18,7 @@ pub mod fault;
 mod fleet;
 mod hollow;
 pub mod image;
+pub mod kubernetes;
 mod lab;
 mod member;
 pub mod netns;

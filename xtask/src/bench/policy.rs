@@ -21,7 +21,7 @@ pub fn run() -> Result<()> {
 }
 
 /// Runs the tests of a suite that match `filter`, and adds their figures.
-fn collect(report: &mut Report, suite: &str, filter: &str) -> Result<()> {
+pub(super) fn collect(report: &mut Report, suite: &str, filter: &str) -> Result<()> {
     let args =
         ["test", "--release", "--workspace", "--test", suite, "--", "--test-threads=1", "--include-ignored", filter];
     let mut command = cargo::cargo(&args);

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: remuda
+description: Pod network, services, DNS and NetworkPolicy in eBPF. Replaces a CNI plugin, kube-proxy and CoreDNS.
+type: application
+version: 0.1.0
+appVersion: 0.1.0
+keywords: [cni, ebpf, kube-proxy, dns, network-policy]

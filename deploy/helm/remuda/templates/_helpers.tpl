@@ -1,0 +1,64 @@
+{{- define "remuda.image" -}}
+{{- $isLocal := hasPrefix "localhost/" .Values.image.repository -}}
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy | default (ternary "Never" "IfNotPresent" $isLocal) }}
+{{- end }}
+
+{{/* The agent implements the cluster IP of the API server, so it cannot use that address. */}}
+{{- define "remuda.apiServer" -}}
+{{- if .Values.apiServer -}}
+{{ .Values.apiServer }}
+{{- else -}}
+{{- $slice := lookup "discovery.k8s.io/v1" "EndpointSlice" "default" "kubernetes" -}}
+{{- if not (get $slice "endpoints") -}}
+{{ fail "cannot find the API server's address; pass --set apiServer=https://HOST:PORT" }}
+{{- end -}}
+https://{{ first (first $slice.endpoints).addresses }}:{{ (first $slice.ports).port }}
+{{- end -}}
+{{- end }}
+
+{{/* Once kube-dns is deleted, an upgrade keeps the address that is in use. */}}
+{{- define "remuda.dnsAddress" -}}
+{{- if .Values.dns.address -}}
+{{ .Values.dns.address }}
+{{- else -}}
+{{- $installed := lookup "apps/v1" "DaemonSet" .Release.Namespace .Release.Name | dig "metadata" "annotations" "remuda.io/dns-address" "" -}}
+{{ lookup "v1" "Service" "kube-system" "kube-dns" | dig "spec" "clusterIP" $installed | default "10.96.0.10" }}
+{{- end -}}
+{{- end }}
+
+{{/* What every pod of the chart needs to run on a node that has no pod network. */}}
+{{- define "remuda.placement" -}}
+hostNetwork: true
+dnsPolicy: Default
+enableServiceLinks: false
+priorityClassName: system-node-critical
+nodeSelector: {{- toYaml .Values.nodeSelector | nindent 2 }}
+tolerations: {{- toYaml .Values.tolerations | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "remuda.nodeAccess" -}}
+securityContext:
+  privileged: true
+volumeMounts:
+  - {name: data, mountPath: /var/lib/remuda}
+  - {name: bpf, mountPath: /sys/fs/bpf, mountPropagation: Bidirectional}
+  - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
+  - {name: cni-bin, mountPath: /opt/cni/bin}
+  - {name: cni-conf, mountPath: /etc/cni/net.d}
+{{- end }}
+
+{{- define "remuda.volumes" -}}
+volumes:
+  - {name: data, hostPath: {path: /var/lib/remuda, type: DirectoryOrCreate}}
+  - {name: bpf, hostPath: {path: /sys/fs/bpf, type: Directory}}
+  - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
+  - {name: cni-bin, hostPath: {path: {{ .Values.cni.binDir | quote }}, type: DirectoryOrCreate}}
+  - {name: cni-conf, hostPath: {path: {{ .Values.cni.confDir | quote }}, type: DirectoryOrCreate}}
+{{- end }}

@@ -1,0 +1,55 @@
+image:
+  # No image is published. Load the archive from `cargo xtask dist` on every node, or push it to a registry of yours.
+  repository: localhost/remuda
+  # Default: the chart's appVersion.
+  tag: ""
+  # Default: Never for a repository that starts with localhost/, and otherwise IfNotPresent.
+  pullPolicy: ""
+  pullSecrets: []
+
+# The URL at which nodes reach the API server without kube-proxy, such as https://192.0.2.1:6443.
+# Default: the first endpoint of the `kubernetes` service. Set it if you have several API servers.
+apiServer: ""
+
+# These must equal the controller manager's --cluster-cidr and the API server's --service-cluster-ip-range.
+clusterCIDR: 10.244.0.0/16
+serviceCIDR: 10.96.0.0/12
+
+dns:
+  # The address at which Remuda serves DNS; pods use it if it is the kubelets' clusterDNS.
+  # Default: the cluster IP of the kube-dns service, or 10.96.0.10 if there is none.
+  address: ""
+  domain: cluster.local
+
+# Between nodes: none or wireguard.
+encryption: none
+# The MTU of pods. 0 derives it from the node's interface.
+mtu: 0
+# The UDP port of the VXLAN tunnel.
+tunnelPort: 4789
+
+# The directories in which the container runtime looks for CNI plugins and their configuration.
+cni:
+  binDir: /opt/cni/bin
+  confDir: /etc/cni/net.d
+
+metrics:
+  # Serves /metrics and the probes, at the node's address.
+  port: 8444
+  # Creates a PodMonitor for the Prometheus Operator.
+  podMonitor: false
+
+# If true, `helm uninstall` removes the CNI plugin, the dataplane and the state from every node. Pods lose their network.
+cleanupOnUninstall: false
+
+# More arguments of `remuda agent`.
+extraArgs: []
+# How many agents restart at a time. Traffic continues while an agent restarts.
+maxUnavailable: 1
+resources:
+  requests: {cpu: 100m, memory: 64Mi}
+podAnnotations: {}
+nodeSelector:
+  kubernetes.io/os: linux
+tolerations:
+  - operator: Exists

@@ -1,0 +1,119 @@
+# Remuda as the pod network, service proxy and DNS server of a Kubernetes cluster; see docs/guides/kubernetes.md.
+# This is the Helm chart with its default values. Load the image on every node, check the two CIDRs, and then run:
+#
+#   sed 's/API_SERVER/192.0.2.1:6443/' remuda.yaml | kubectl apply -f -
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: remuda
+  namespace: kube-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: remuda
+rules:
+  - {apiGroups: [""], resources: [namespaces, nodes, pods, services], verbs: [list, watch]}
+  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch]}
+  # An event reports an object that Remuda cannot support.
+  - {apiGroups: [""], resources: [events], verbs: [create]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: remuda
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: remuda}
+subjects:
+  - {kind: ServiceAccount, name: remuda, namespace: kube-system}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: remuda
+  namespace: kube-system
+  labels:
+    app.kubernetes.io/name: remuda
+  annotations:
+    remuda.io/dns-address: "10.96.0.10"
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: remuda
+  updateStrategy:
+    rollingUpdate:
+      # A node runs one agent at a time. The new one adopts the dataplane of the old one.
+      maxSurge: 0
+      maxUnavailable: 1
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: remuda
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "8444"
+    spec:
+      serviceAccountName: remuda
+      # The agent finds the node's root cgroup through process 1.
+      hostPID: true
+      hostNetwork: true
+      dnsPolicy: Default
+      enableServiceLinks: false
+      priorityClassName: system-node-critical
+      nodeSelector:
+        kubernetes.io/os: linux
+      tolerations:
+        - operator: Exists
+      containers:
+        - name: agent
+          image: localhost/remuda:0.1.0
+          imagePullPolicy: Never
+          args:
+            - agent
+            - --kubernetes
+            - --advertise=$(NODE_IP)
+            - --metrics-listen=$(NODE_IP):8444
+            - --api-server=https://API_SERVER
+            - --cluster-dns=10.96.0.10
+            - --cluster-domain=cluster.local
+            - --tunnel-port=4789
+            - --cluster-cidr=10.244.0.0/16
+            - --service-cidr=10.96.0.0/12
+          env:
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+          ports:
+            - {name: metrics, containerPort: 8444}
+          startupProbe:
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 1
+            failureThreshold: 300
+          # It succeeds while the API server is down, because a restart would not help then.
+          livenessProbe:
+            httpGet: {path: /healthz, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          resources:
+            requests:
+              cpu: 100m
+              memory: 64Mi
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            privileged: true
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/remuda}
+            - {name: bpf, mountPath: /sys/fs/bpf, mountPropagation: Bidirectional}
+            - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
+            - {name: cni-bin, mountPath: /opt/cni/bin}
+            - {name: cni-conf, mountPath: /etc/cni/net.d}
+      volumes:
+        - {name: data, hostPath: {path: /var/lib/remuda, type: DirectoryOrCreate}}
+        - {name: bpf, hostPath: {path: /sys/fs/bpf, type: Directory}}
+        - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
+        - {name: cni-bin, hostPath: {path: "/opt/cni/bin", type: DirectoryOrCreate}}
+        - {name: cni-conf, hostPath: {path: "/etc/cni/net.d", type: DirectoryOrCreate}}

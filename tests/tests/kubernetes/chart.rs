@@ -1,0 +1,80 @@
+//! The Helm chart and the plain manifest: probes, metrics, commands in the pod, and removal.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use remuda_lab::kubernetes::{Cluster, output, programs};
+
+use crate::services;
+use crate::site::{deploy_services, eventually, on_remuda, remuda};
+
+const CHART: &str = "../deploy/helm/remuda";
+const MANIFEST: &str = "../deploy/kubernetes/remuda.yaml";
+const API_PLACEHOLDER: &str = "https://API_SERVER";
+
+/// `trace`, `flows`, `drops` and `doctor` work through `kubectl exec`, with the names of pods and services.
+pub fn commands(cluster: &Cluster) -> Result<()> {
+    let trace = remuda(cluster, "trace --from shop/client --to shop/web:80")?;
+    ensure!(trace.contains("shop/client") && trace.contains("shop/web"), "{trace}");
+    remuda(cluster, "doctor")?;
+    remuda(cluster, "drops")?;
+    remuda(cluster, "flows")?;
+    let metrics = cluster.shell("client", "curl -fsS -m 5 --noproxy '*' http://192.168.211.11:8444/metrics")?;
+    ensure!(metrics.lines().any(|line| line.starts_with("remuda_")), "{metrics}");
+    Ok(())
+}
+
+/// Everything of Remuda on a node.
+fn leftovers(cluster: &Cluster, node: &str) -> Result<String> {
+    let files = "find /opt/cni/bin /etc/cni/net.d /sys/fs/bpf -mindepth 1 -ipath '*remuda*' -o -xtype l";
+    cluster.shell(node, &format!("{files}; {{ ip -o link; ip route; nft list tables; }} | grep -i remuda || true"))
+}
+
+fn uninstall(cluster: &Cluster) -> Result<()> {
+    ensure!(!leftovers(cluster, "n1")?.is_empty(), "the check finds nothing even before the removal");
+    cluster.kubectl("-n shop delete pods --all --grace-period=1")?;
+    cluster.run("helm", &["uninstall", "remuda", "--namespace", "kube-system", "--timeout", "2m"])?;
+    eventually("clean nodes", &|| {
+        let objects = cluster.kubectl("-n kube-system get pods,daemonsets,jobs,roles,clusterroles -o name")?;
+        ensure!(!objects.contains("remuda"), "{objects}");
+        let left = leftovers(cluster, "n1")? + &leftovers(cluster, "n2")?;
+        ensure!(left.is_empty(), "{left}");
+        Ok(())
+    })
+}
+
+fn install_manifest(cluster: &Cluster) -> Result<()> {
+    let manifest = std::fs::read_to_string(MANIFEST)?.replace(API_PLACEHOLDER, "https://192.168.211.1:6443");
+    let image = concat!("localhost/remuda:", env!("CARGO_PKG_VERSION"));
+    cluster.submit("apply", &manifest.replace(image, "localhost/remuda:lab"))?;
+    cluster.kubectl("-n kube-system rollout status daemonset/remuda --timeout=180s")?;
+    deploy_services(cluster)
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn uninstalling_cleans_the_nodes_and_the_plain_manifest_installs_again() {
+    on_remuda(&["cleanupOnUninstall=true"], &[&uninstall, &install_manifest, &services::matrix]);
+}
+
+fn render(values: &str) -> Option<Result<String>> {
+    let mut helm = Command::new(programs::find("helm")?);
+    helm.args(["template", "remuda", CHART, "--namespace", "kube-system", "--set", values]);
+    Some(output(&mut helm, ""))
+}
+
+#[test]
+fn the_plain_manifest_is_the_chart_with_its_default_values() {
+    let Some(rendered) = render(&format!("apiServer={API_PLACEHOLDER}")) else {
+        return remuda_lab::skip("Kubernetes programs are not installed: helm");
+    };
+    let (manifest, rendered) = (std::fs::read_to_string(MANIFEST).unwrap(), rendered.unwrap());
+    let lines = |text: &str| -> Vec<String> {
+        text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
+    };
+    assert_eq!(lines(&manifest), lines(&rendered), "regenerate it as deploy/README.md describes");
+    assert!(manifest.contains("imagePullPolicy: Never"));
+    for mistake in ["encryption=ipsec", "clusterCidr=10.0.0.0/8", "apiServer=192.0.2.1"] {
+        assert!(render(&format!("apiServer=https://a,{mistake}")).unwrap().is_err(), "{mistake} was accepted");
+    }
+}

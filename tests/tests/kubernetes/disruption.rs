@@ -1,0 +1,140 @@
+//! Upgrades, crashes and outages under traffic: no open connection breaks, and no new one fails.
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use remuda_lab::built;
+use remuda_lab::kubernetes::Cluster;
+
+use crate::services;
+use crate::site::{AGENT_PID, ask, deploy, eventually, fixture, on_remuda, outcome};
+
+const API_OUTAGE: Duration = Duration::from_mins(2);
+const CLUSTER_IP: [&str; 2] = ["flows/10.96.1.1:80", "connects/10.96.1.1:80"];
+const FROM_OUTSIDE: [&str; 4] = [
+    "flows/192.168.211.11:30001",
+    "connects/192.168.211.11:30001",
+    "flows/192.168.211.12:30001",
+    "connects/198.51.100.2:80",
+];
+const EVERY_PATH: [(&str, &[&str]); 3] = [("n1/client", &CLUSTER_IP), ("n2", &CLUSTER_IP), ("client", &FROM_OUTSIDE)];
+
+/// Runs `fault` while each place sends traffic to its targets.
+fn under_traffic(
+    cluster: &Cluster,
+    what: &str,
+    paths: &[(&str, &[&str])],
+    fault: &dyn Fn() -> Result<()>,
+) -> Result<()> {
+    let mut clients = Vec::new();
+    for (place, targets) in paths {
+        let mut command = cluster.at(place);
+        command.arg(built("probe")).arg("traffic").args(*targets).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn()?;
+        let mut lines = BufReader::new(child.stdout.take().context("the output is not piped")?);
+        ensure!(lines.read_line(&mut String::new())? > 0, "{what}: the client at {place} did not start");
+        clients.push((place, child, lines));
+    }
+    let result = fault();
+    let (mut report, mut is_clean) = (String::new(), true);
+    for (place, mut child, mut lines) in clients {
+        drop(child.stdin.take());
+        report += &format!("{what}, from {place}:\n");
+        lines.read_to_string(&mut report)?;
+        is_clean &= child.wait()?.success();
+    }
+    println!("{report}");
+    result.context(what.to_owned())?;
+    ensure!(is_clean, "{report}");
+    Ok(())
+}
+
+pub fn rolling_upgrade(cluster: &Cluster) -> Result<()> {
+    under_traffic(cluster, "rolling upgrade of the DaemonSet", &EVERY_PATH, &|| {
+        cluster.kubectl("-n kube-system rollout restart daemonset/remuda")?;
+        cluster.kubectl("-n kube-system rollout status daemonset/remuda --timeout=180s").map(drop)
+    })
+}
+
+fn kill_agent(cluster: &Cluster, node: &str) -> Result<()> {
+    cluster
+        .shell(node, &format!("pid={AGENT_PID}; kill -KILL $pid; while [ -e /proc/$pid ]; do sleep 0.05; done"))
+        .map(drop)
+}
+
+fn await_agent(cluster: &Cluster, ip: &str) -> Result<()> {
+    let retry = "--retry 180 --retry-delay 1 --retry-all-errors";
+    cluster.shell("client", &format!("curl -fs -m 5 --noproxy '*' {retry} http://{ip}:8444/readyz")).map(drop)
+}
+
+fn killed_agents(cluster: &Cluster) -> Result<()> {
+    under_traffic(cluster, "kill -9 of both agents", &EVERY_PATH, &|| {
+        ["n1", "n2"].iter().try_for_each(|node| kill_agent(cluster, node))?;
+        ["192.168.211.11", "192.168.211.12"].iter().try_for_each(|ip| await_agent(cluster, ip))
+    })
+}
+
+/// One agent also restarts during the outage. Afterwards, both follow changes again.
+fn api_outage(cluster: &Cluster) -> Result<()> {
+    under_traffic(cluster, "API server down", &EVERY_PATH, &|| {
+        cluster.run("cluster", &["stop-api"])?;
+        std::thread::sleep(API_OUTAGE / 2);
+        let killed = kill_agent(cluster, "n2");
+        std::thread::sleep(API_OUTAGE / 2);
+        cluster.run("cluster", &["start-api"])?;
+        killed?;
+        await_agent(cluster, "192.168.211.12")?;
+        cluster.kubectl("-n shop expose pod a --name late --port 80 --target-port 7000 --cluster-ip 10.96.1.99")?;
+        let is_served = |node: &str| ask(cluster, node, 1, &["tcp/10.96.1.99:80"]).map(|all| outcome(&all[0]) == "a");
+        let both = || -> Result<Option<()>> { Ok((is_served("n1")? && is_served("n2")?).then_some(())) };
+        // The controllers reconnect with a back-off of up to a minute.
+        remuda_lab::wait_for("a new service", Duration::from_mins(2), both)?;
+        cluster.kubectl("-n shop delete service late").map(drop)
+    })
+}
+
+fn rolling_update(cluster: &Cluster) -> Result<()> {
+    let rolled_out = || cluster.kubectl("-n shop rollout status deployment/rolling --timeout=180s").map(drop);
+    deploy(cluster, &fixture("rolling.yaml")?)?;
+    rolled_out()?;
+    eventually("the node port", &|| {
+        let answers = ask(cluster, "client", 8, &["tcp/192.168.211.11:30020", "tcp/192.168.211.12:30020"])?;
+        ensure!(answers.iter().flatten().all(|answer| answer.starts_with("rolling-")), "{answers:?}");
+        Ok(())
+    })?;
+    let node_ports = ["connects/192.168.211.11:30020", "connects/192.168.211.12:30020"];
+    let paths: [(&str, &[&str]); 2] = [("client", &node_ports), ("n1/client", &["connects/10.96.1.20:80"])];
+    under_traffic(cluster, "rolling update of a Deployment", &paths, &|| {
+        let old = cluster.kubectl("-n shop get pods -l app=rolling -o name")?;
+        cluster.kubectl("-n shop rollout restart deployment/rolling")?;
+        rolled_out()?;
+        cluster.kubectl(&format!("-n shop wait --for=delete --timeout=120s {old}")).map(drop)
+    })
+}
+
+/// The client's route to a load balancer address moves to the other node, while its connections stay open.
+fn moved_ingress(cluster: &Cluster) -> Result<()> {
+    let route = |via: &str| cluster.shell("client", &format!("ip route replace 198.51.100.0/24 via {via}")).map(drop);
+    let result =
+        under_traffic(cluster, "change of the ingress node", &[("client", &["flows/198.51.100.2:80"])], &|| {
+            route("192.168.211.12")?;
+            // Each connection sends a line every 50 ms.
+            std::thread::sleep(Duration::from_secs(1));
+            Ok(())
+        });
+    route("192.168.211.11").and(result)
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn upgrades_crashes_and_an_api_outage_break_no_connection() {
+    on_remuda(&[], &[&services::matrix, &rolling_upgrade, &killed_agents, &api_outage, &services::matrix]);
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn a_rolling_update_and_a_new_ingress_node_fail_no_request() {
+    on_remuda(&[], &[&services::matrix, &rolling_update, &moved_ingress]);
+}

@@ -1,0 +1,12 @@
+//! The Helm chart on a cluster with real kubelets and containerd. Needs root.
+//!
+//! `short` runs by default, and the others with `--full`. The objects and expected results are in `fixtures`.
+
+mod chart;
+mod disruption;
+mod names;
+mod policy;
+mod scale;
+mod services;
+mod short;
+mod site;

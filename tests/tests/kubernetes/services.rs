@@ -1,0 +1,101 @@
+//! Which backends each kind of service reaches, from pods, from nodes and from outside.
+
+use anyhow::{Result, ensure};
+use remuda_lab::kubernetes::Cluster;
+
+use crate::names;
+use crate::site::{ask, eventually, fixture, on_kube_proxy, on_remuda, outcome, pod_ip, pod_ips, rows, with_ips};
+
+/// With so many connections, one of two backends is missed once in eight million times.
+const TRIES: usize = 24;
+const OUTSIDE_IP: &str = "192.168.211.100";
+
+/// Compares every cell of `fixtures/services.txt`.
+pub fn matrix(cluster: &Cluster) -> Result<()> {
+    let table = with_ips(&fixture("services.txt")?, &pod_ips(cluster)?);
+    let rows = rows(&table);
+    eventually("the reachability matrix", &|| {
+        let mut wrong = Vec::new();
+        for (column, place) in rows[0].iter().enumerate().skip(1) {
+            let cases: Vec<&Vec<&str>> = rows[1..].iter().filter(|row| row[column] != "-").collect();
+            let targets: Vec<&str> = cases.iter().map(|row| row[0]).collect();
+            for (row, answers) in cases.iter().zip(ask(cluster, place, TRIES, &targets)?) {
+                let found = outcome(&answers);
+                if !row[column].split('|').any(|expected| expected == found) {
+                    wrong.push(format!(
+                        "{place} -> {}: {found}, expected {}; {:?}",
+                        row[0],
+                        row[column],
+                        answers.last()
+                    ));
+                }
+            }
+        }
+        ensure!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+        Ok(())
+    })
+}
+
+/// kube-proxy replaces the client's address if the backend can be on another node.
+pub fn client_addresses(cluster: &Cluster) -> Result<()> {
+    let targets =
+        ["tcp/192.168.211.11:30001", "udp/192.168.211.12:30081", "tcp/198.51.100.1:80", "tcp/198.51.100.2:80"];
+    for (place, ip) in [("client", OUTSIDE_IP.to_owned()), ("n1/client", pod_ip(cluster, "client")?)] {
+        for (target, answers) in targets.iter().zip(ask(cluster, place, TRIES, &targets)?) {
+            let is_kept = answers.iter().all(|answer| answer.contains(&format!(" {ip}:")));
+            ensure!(is_kept, "{place} -> {target}: the backends did not see {ip}: {answers:?}");
+        }
+    }
+    Ok(())
+}
+
+/// The health-check node port, and the API server's own service.
+pub fn http_endpoints(cluster: &Cluster) -> Result<()> {
+    let curl = "curl -s -m 5 --noproxy '*' -o /dev/null -w '%{http_code}'";
+    let ca = cluster.dir().join("ca.crt");
+    let api = format!("--cacert '{}' https://10.96.0.1/readyz", ca.display());
+    eventually("HTTP endpoints", &|| {
+        for (place, request, expected) in [
+            ("client", "http://192.168.211.11:30099/healthz", "503"),
+            ("client", "http://192.168.211.12:30099/healthz", "200"),
+            ("n1/client", &api, "200"),
+            ("n2", &api, "200"),
+        ] {
+            let status = cluster.shell(place, &format!("{curl} {request}"))?;
+            ensure!(status == expected, "{place} -> {request}: {status}, expected {expected}");
+        }
+        Ok(())
+    })
+}
+
+/// The other ports of the service are part of the matrix.
+pub fn unsupported_port_event(cluster: &Cluster) -> Result<()> {
+    eventually("an event on the service with an SCTP port", &|| {
+        let events = cluster.kubectl("-n shop get events --field-selector involvedObject.name=sctp,type=Warning")?;
+        ensure!(events.contains("SCTP"), "{events}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn kube_proxy_and_coredns_give_the_results_that_remuda_is_tested_for() {
+    on_kube_proxy(&[&matrix, &http_endpoints, &names::records, &names::search_list]);
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn the_matrix_holds_with_wireguard() {
+    let is_encrypted = |cluster: &Cluster| {
+        let received = || -> Result<u64> {
+            let transfer = cluster.shell("n2", "cat /sys/class/net/remudawg*/statistics/rx_packets")?;
+            Ok(transfer.lines().filter_map(|line| line.parse::<u64>().ok()).sum())
+        };
+        let before = received()?;
+        let answers = ask(cluster, "n1/client", TRIES, &[&format!("tcp/{}:7000", pod_ip(cluster, "b")?)])?;
+        ensure!(outcome(&answers[0]) == "b", "{answers:?}");
+        ensure!(received()? >= before + 2 * TRIES as u64, "the connections did not pass the WireGuard device");
+        Ok(())
+    };
+    on_remuda(&["encryption=wireguard"], &[&matrix, &is_encrypted]);
+}

@@ -1,0 +1,23 @@
+//! The short form: one cluster, and one pass over each subject.
+
+use crate::site::on_remuda;
+use crate::{chart, disruption, names, policy, services};
+
+#[test]
+fn the_chart_gives_a_cluster_its_network_services_and_names() {
+    on_remuda(
+        &[],
+        &[
+            &services::matrix,
+            &services::client_addresses,
+            &services::http_endpoints,
+            &services::unsupported_port_event,
+            &names::records,
+            &names::search_list,
+            &names::answered_in_the_kernel,
+            &|cluster| policy::cases(cluster, 1),
+            &chart::commands,
+            &disruption::rolling_upgrade,
+        ],
+    );
+}
