@@ -1,7 +1,8 @@
 //! One port, one TLS configuration: people's REST and agents' gRPC, told apart by path.
 //!
 //! Strangers cost little: connections are counted, a handshake and a request head have a time limit each, HTTP/2
-//! streams are limited, and who holds a connection that answers no ping is dropped.
+//! streams are limited, and who holds a connection that answers no ping is dropped. A connection that shows no
+//! credentials is closed when it idles.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,10 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use http::Request;
+use axum::body::Body;
+use http::{HeaderValue, Request, header};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use remuda_login::limits::{self, Connection, Connections, Source, Tracked};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -69,15 +72,16 @@ pub fn rotating_tls(ca: Arc<Ca>, advertise: std::net::Ipv4Addr, names: &[String]
 /// Serves until dropped; connections end with it.
 pub async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, app: Router) {
     let (acceptor, slots) = (TlsAcceptor::from(tls), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
-    let mut connections = JoinSet::new();
+    let (mut connections, sources) = (JoinSet::new(), Connections::default());
     loop {
         // Closed never: the semaphore lives as long as this loop.
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, from)) => {
+                let Some(progress) = sources.accept(Source(from.ip().to_canonical())) else { continue };
                 let (acceptor, app) = (acceptor.clone(), app.clone());
                 connections.spawn(async move {
-                    connection(acceptor, stream, from, app).await;
+                    connection(acceptor, stream, from, progress, app).await;
                     drop(slot);
                 });
             }
@@ -90,9 +94,16 @@ pub async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, app: Router) {
     }
 }
 
-async fn connection(acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, app: Router) {
+async fn connection(
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+    from: SocketAddr,
+    progress: Arc<Connection>,
+    app: Router,
+) {
     // Small frames both ways, answers awaited: do not collect them.
     let _ = stream.set_nodelay(true);
+    let stream = Tracked(stream, progress.clone());
     let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return handshake_failed(from, &error),
@@ -102,14 +113,22 @@ async fn connection(acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, 
     let leaf = leaf.cloned().map(Arc::new);
     let revocation = Revocation::default();
     let (is_host, shared) = (leaf.is_some(), revocation.clone());
-    let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+    if is_host {
+        progress.authenticate();
+    }
+    let own = progress.clone();
+    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+        let mut request = limits::drained(with_host_header(request.map(Body::new)));
+        request.extensions_mut().insert(Source(from.ip().to_canonical()));
+        request.extensions_mut().insert(own.clone());
         // Judged per request: a certificate may expire while its connection lives.
         request.extensions_mut().insert(Peer::of(leaf.as_deref(), (now_ms() / 1000) as i64));
         if let Some(leaf) = &leaf {
             request.extensions_mut().insert(Leaf(leaf.clone()));
             request.extensions_mut().insert(shared.clone());
         }
-        app.clone().oneshot(request)
+        let (pending, response) = (own.begin(&request), app.clone().oneshot(request));
+        async move { response.await.inspect(|response| pending.finish(response.status())) }
     });
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
@@ -129,7 +148,16 @@ async fn connection(acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, 
             }
         }
         () = revocation.wait(), if is_host => tracing::debug!(%from, "closed the connection of a removed host"),
+        () = progress.idle() => tracing::debug!(%from, "closed an idle connection without credentials"),
     }
+}
+
+/// HTTP/2 has the host in its URI, which is lost if the request is forwarded to the leader.
+fn with_host_header(mut request: Request<Body>) -> Request<Body> {
+    if let Some(host) = request.uri().authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok()) {
+        request.headers_mut().insert(header::HOST, host);
+    }
+    request
 }
 
 fn handshake_failed(from: SocketAddr, error: &io::Error) {

@@ -90,6 +90,7 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
             mtu: device.mtu.try_into().ok()?,
             no_egress: entry.flags & ENDPOINT_NO_EGRESS != 0,
             link_local: entry.flags & ENDPOINT_LINK_LOCAL != 0,
+            reaches_api: entry.flags & remuda_abi::endpoint::ENDPOINT_API != 0,
         };
         fits.then(|| (ip_of(entry.ip_be), plugged))
     });

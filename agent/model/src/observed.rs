@@ -46,6 +46,7 @@ pub struct Plugged {
     pub mtu: u16,
     pub no_egress: bool,
     pub link_local: bool,
+    pub reaches_api: bool,
 }
 
 /// A unit as its holder tells it.

@@ -1,10 +1,14 @@
 //! What secrets and configs hold: in this agent's memory, as the orchestrator told it, and on no disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use remuda_agent_model::action::UnitSpec;
 use remuda_api::assignment::{Blob, File};
+use remuda_api::login::identity::BLOB_PREFIX;
 
 /// By id; clones share them.
 #[derive(Clone, Default)]
@@ -14,11 +18,25 @@ pub(super) struct Contents(Arc<Mutex<BTreeMap<String, Arc<Vec<u8>>>>>);
 pub(super) type Filled = (File, Arc<Vec<u8>>);
 
 impl Contents {
-    /// These are all there are from now on.
-    pub(super) fn learn(&self, blobs: &[Blob]) {
+    /// Replaces all contents. Returns the IDs of the identity files that are new or have changed.
+    pub(super) fn learn(&self, blobs: &[Blob]) -> BTreeSet<String> {
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let identity_files = blobs.iter().filter(|blob| blob.id.starts_with(BLOB_PREFIX));
+        let changed = identity_files.filter(|blob| held.get(&blob.id).is_none_or(|old| **old != blob.content));
+        let changed: BTreeSet<String> = changed.map(|blob| blob.id.clone()).collect();
+        held.retain(|id, _| !changed.contains(id));
         let known = |blob: &Blob| held.get(&blob.id).cloned().unwrap_or_else(|| Arc::new(blob.content.clone()));
-        *held = blobs.iter().map(|blob| (blob.id.clone(), known(blob))).collect();
+        // The ingress can have thousands of blobs, and no container mounts them.
+        let files = blobs.iter().filter(|blob| !blob.id.starts_with(remuda_api::ingress::BLOB_PREFIX));
+        *held = files.map(|blob| (blob.id.clone(), known(blob))).collect();
+        changed
+    }
+
+    /// The files of a unit whose blobs are among `changed`, with their positions in its spec.
+    pub(super) fn changed_files(&self, spec: &UnitSpec, changed: &BTreeSet<String>) -> Vec<(usize, Filled)> {
+        let held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = spec.files.iter().enumerate().filter(|(_, file)| changed.contains(&file.blob));
+        files.filter_map(|(index, file)| Some((index, (file.clone(), held.get(&file.blob)?.clone())))).collect()
     }
 
     /// Every file of a unit. Errors with the first that is not known, in words.
@@ -30,6 +48,14 @@ impl Contents {
         };
         spec.files.iter().map(fill).collect()
     }
+}
+
+/// Replaces the content of a file that is bind-mounted, where a rename would have no effect. The file is never empty.
+pub(super) fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
+    let flags = nix::fcntl::OFlag::O_NOFOLLOW | nix::fcntl::OFlag::O_NONBLOCK;
+    let file = std::fs::File::options().write(true).custom_flags(flags.bits()).open(path)?;
+    file.write_all_at(content, 0)?;
+    file.set_len(content.len() as u64)
 }
 
 /// `secret/shop_db@3f0c…` as `secret shop_db`.

@@ -53,6 +53,7 @@ impl Played {
                     mtu: plug.mtu,
                     no_egress: plug.no_egress,
                     link_local: plug.link_local,
+                    reaches_api: plug.reaches_api,
                 };
                 kernel.endpoints.insert(plug.ip, plugged);
                 self.units.get_mut(&plug.name).into_iter().for_each(|actor| actor.unit.plugged = true);

@@ -35,6 +35,8 @@ pub const ENDPOINT_PUBLISHED: u32 = 4;
 pub const ENDPOINT_V6: u32 = 16;
 /// May send to IPv4 link-local addresses, such as a cloud's instance metadata service.
 pub const ENDPOINT_LINK_LOCAL: u32 = 32;
+/// Has a service identity, so it may reach the API port of its own host.
+pub const ENDPOINT_API: u32 = 128;
 
 /// Key of map LOCAL4, and value of map LOCAL_IDS. With an IPv6 address: key of map HOSTS6.
 #[repr(C)]

@@ -31,7 +31,7 @@ pub fn from_endpoint<W: Width>(
     let from_host = from.flags & ENDPOINT_HOST != 0;
     if let Some(local) = local {
         if local.flags & ENDPOINT_HOST != 0 {
-            to_this_host(host, from_host, flow)?;
+            to_this_host(host, from, flow)?;
         }
         return Ok(To::Endpoint(local));
     }
@@ -59,7 +59,7 @@ pub fn from_endpoint<W: Width>(
         {
             Err(Stop::Stage(Stage::UplinkGuarded))
         }
-        RouteKind::HostAddress if route.node_id == host.node_id => to_this_host(host, from_host, flow),
+        RouteKind::HostAddress if route.node_id == host.node_id => to_this_host(host, from, flow),
         RouteKind::HostAddress | RouteKind::External => to_outside(from, from_host),
         RouteKind::Dns => to_name_server(from_host, flow),
     }
@@ -84,11 +84,13 @@ fn to_outside(from: &Endpoint, from_host: bool) -> Result<To, Stop> {
 }
 
 #[inline(always)]
-fn to_this_host<W: Width>(host: &Host, from_host: bool, flow: &Flow<W>) -> Result<To, Stop> {
-    if from_host {
+fn to_this_host<W: Width>(host: &Host, from: &Endpoint, flow: &Flow<W>) -> Result<To, Stop> {
+    use remuda_abi::addr::{API_PORT, PROTO_TCP};
+    if from.flags & ENDPOINT_HOST != 0 {
         return Err(DropReason::HostLoop.into());
     }
-    if is_closed(host, flow) {
+    let is_api = flow.ip.proto == PROTO_TCP && flow.dst_port_be() == API_PORT.to_be();
+    if is_closed(host, flow) && !(is_api && from.flags & remuda_abi::endpoint::ENDPOINT_API != 0) {
         return Err(DropReason::ClosedPort.into());
     }
     Ok(To::HostStack)

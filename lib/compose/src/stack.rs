@@ -2,6 +2,7 @@
 
 pub(crate) mod contents;
 mod extension;
+pub(crate) mod identity;
 mod service;
 
 use std::collections::{BTreeMap, HashMap};

@@ -52,7 +52,10 @@ pub fn assignment(state: &State, shared: &Shared, node_id: u32) -> Assignment {
         nodes: shared.nodes.clone(),
         services: shared.services.clone(),
         endpoints: shared.endpoints.clone(),
-        blobs: blobs::needed(&containers).into_iter().filter(|blob| state.blobs.contains_key(&blob.id)).collect(),
+        blobs: blobs::needed(&containers)
+            .iter()
+            .filter_map(|blob| crate::workload::identity::published(state, blob))
+            .collect(),
         copies: Vec::new(),
         containers,
         checks: shared.checks.of_host(node_id),
@@ -148,6 +151,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         host_firewall: service.spec.traffic.host_firewall,
         images: images(service),
         prefetch: prefetch(service),
+        cluster_names: None,
         dns: ServiceDns::told(&service.spec.dns),
         links: external
             .services
@@ -281,7 +285,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         hostname: container::host_name(state, container),
         is_running: container.is_wanted() && container.is_running() && !state.is_down(container.node_id),
         task_name: crate::workload::templates::task_name(state, container),
-        identity: 0,
+        ..Endpoint::default()
     })
 }
 

@@ -16,6 +16,7 @@ use hyper::body::{Frame, SizeHint};
 use remuda_api::link::SERVICE;
 use remuda_cluster::election::Election;
 use remuda_cluster::peer::Connection;
+use remuda_login::Source;
 use tokio::sync::watch;
 use tower::ServiceExt;
 
@@ -101,6 +102,9 @@ impl Gateway {
             }
             if let Some(leader) = election.leader().filter(|_| hops < HOPS_MAX) {
                 request.headers_mut().insert(HOPS_HEADER, (hops + 1).into());
+                if let Some(environments) = self.environments() {
+                    Source::forward(&mut request, &environments.default.vault);
+                }
                 match self.forward(election, &leader, request).await {
                     Ok(response) => return response,
                     Err(unsent) => {
@@ -162,10 +166,30 @@ struct Unsent {
     why: String,
 }
 
-async fn dispatch(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
+/// Every server applies the limits of a source, so a follower does not pass a flood on to the leader.
+async fn dispatch(State(gateway): State<Arc<Gateway>>, mut request: Request) -> Response {
+    let Some(environments) = gateway.environments() else { return deliver(&gateway, request).await };
+    Source::receive(&mut request, &environments.default.vault);
+    let admitted = environments.limits.admit(&request, &|| environments.states());
+    let limits = environments.limits.clone();
+    // A request that waits for an election must not keep the previous role's state in memory.
+    drop(environments);
+    match admitted {
+        Ok(attempt) => {
+            let response = deliver(&gateway, request).await;
+            limits.settle(attempt, &response);
+            response
+        }
+        Err(response) => *response,
+    }
+}
+
+async fn deliver(gateway: &Gateway, request: Request) -> Response {
     let path = request.uri().path();
+    let has_credentials =
+        [header::AUTHORIZATION, header::COOKIE].iter().any(|name| request.headers().contains_key(name));
     // Such a request is rejected in any case, so it need not occupy the leader.
-    let is_keyless = path.starts_with("/v1/") && !request.headers().contains_key(header::AUTHORIZATION);
+    let is_keyless = path.starts_with("/v1/") && !path.starts_with("/v1/login") && !has_credentials;
     let is_local = is_grpc(&request) || is_keyless || path == "/healthz" || path.starts_with("/peer/");
     match gateway.replication.election().filter(|_| !is_local) {
         Some(election) => gateway.route(election, request).await,
@@ -203,9 +227,11 @@ fn is_grpc(request: &Request) -> bool {
     request.uri().path().strip_prefix('/').is_some_and(|path| path.starts_with(SERVICE))
 }
 
-/// An upgrade is a GET too, but it runs a command or opens a connection.
+/// An upgrade is a GET too, but it runs a command or opens a connection. A login callback begins a session.
 fn is_read(request: &Request) -> bool {
-    [Method::GET, Method::HEAD].contains(request.method()) && !request.headers().contains_key(header::UPGRADE)
+    !request.uri().path().starts_with("/v1/login/callback/")
+        && [Method::GET, Method::HEAD].contains(request.method())
+        && !request.headers().contains_key(header::UPGRADE)
 }
 
 /// Makes `body` fail if it has to wait for data after `end` has completed.

@@ -27,7 +27,7 @@ use crate::netlink::namespace::{inside, netns_cookie};
 use crate::netlink::{Device, Netlink};
 
 /// The device's name inside the container.
-const INSIDE: &str = "eth0";
+pub(super) const INSIDE: &str = "eth0";
 
 /// Wires a namespace to the overlay. Done twice it changes nothing; failing it leaves nothing.
 pub(crate) fn plug(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelError> {
@@ -64,7 +64,7 @@ pub(crate) fn unplug(kernel: &mut HostState, name: &str, ip: Ipv4Addr) -> Result
 }
 
 /// Name of the host's end: the endpoint id is unique in the fleet, so the name is unique here.
-pub(crate) fn device_name(endpoint_id: u32) -> String {
+pub fn device_name(endpoint_id: u32) -> String {
     format!("rm{endpoint_id:x}")
 }
 
@@ -84,6 +84,7 @@ fn wire(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelE
     let mac = endpoint_mac(key.ip_be);
     let flags = if plug.no_egress { ENDPOINT_NO_EGRESS } else { 0 }
         | if plug.ip6.is_some() { ENDPOINT_V6 } else { 0 }
+        | if plug.reaches_api { remuda_abi::endpoint::ENDPOINT_API } else { 0 }
         | if plug.link_local { ENDPOINT_LINK_LOCAL } else { 0 };
     let endpoint =
         Endpoint { ip_be: key.ip_be, id: plug.endpoint_id, vni: config.vni, mac, flags, mtu_bytes: plug.mtu.into() };

@@ -35,6 +35,7 @@ fn unit(container: &Container, host: &HostConfig, at: &mut Record) -> DesiredUni
         mtu: host.endpoint_mtu,
         no_egress: container.internal || host.no_egress,
         link_local: container.link_local,
+        reaches_api: container.files.iter().any(|file| file.blob.starts_with(remuda_api::login::identity::BLOB_PREFIX)),
     });
     if container.network_mode == "shared" {
         at.label("beside", &container.beside);

@@ -9,6 +9,7 @@ mod holder;
 pub mod leftovers;
 mod logs;
 mod protocol;
+mod refresh;
 mod session;
 
 use std::collections::BTreeMap;

@@ -21,7 +21,8 @@ pub(crate) mod file {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
-    /// One more secret or config, before the first start. The holder keeps it in memory.
+    /// One more secret or config, before the first start. The holder keeps it in memory. A second one with the same
+    /// target replaces the content, also in a running unit.
     Give(Given),
     Start,
     /// `signal` as a name (`SIGTERM`, `TERM`) or number; SIGKILL follows after the grace time.

@@ -88,8 +88,25 @@ struct Selected {
 impl ConnectionArgs {
     /// What a command talks to: flags, then the environment, then the context, then the files of a server on this host.
     pub fn connection(&self) -> Result<Connection, Failure> {
-        let given = self.api.iter().flat_map(|list| list.split(',')).map(|address| api_url(address.trim()));
-        let mut other_apis = given.collect::<Result<Vec<_>, _>>()?;
+        self.resolve(true)
+    }
+
+    /// The same with an empty key, for logging in.
+    pub fn anonymous(&self) -> Result<Connection, Failure> {
+        self.resolve(false)
+    }
+
+    /// The name of the stored context that applies, if any.
+    pub fn selected_context(&self) -> Result<Option<String>, Failure> {
+        Ok(self.selected(&self.apis()?)?.map(|selected| selected.name))
+    }
+
+    fn apis(&self) -> Result<Vec<String>, Failure> {
+        self.api.iter().flat_map(|list| list.split(',')).map(|address| api_url(address.trim())).collect()
+    }
+
+    fn resolve(&self, needs_key: bool) -> Result<Connection, Failure> {
+        let mut other_apis = self.apis()?;
         let selected = self.selected(&other_apis)?;
         let context = selected.as_ref().map(|selected| &selected.context);
         let local = LocalServer::find();
@@ -108,9 +125,19 @@ impl ConnectionArgs {
         };
         let (ca_pem, key) = (context.map(|context| &context.ca_pem), context.map(|context| &context.key));
         let (ca_file, ca_pem) = load(&self.ca, ca_pem, CA_FILE, "CA certificate", "--ca (or REMUDA_CA)")?;
-        let (key_file, key) = load(&self.key_file, key, KEY_FILE, "API key", "--key-file (or REMUDA_KEY_FILE)")?;
-        let key = String::from_utf8(key).ok().map(|key| key.trim().to_owned()).filter(|key| is_key(key));
-        let key = key.ok_or_else(|| not_a_key(&key_file))?;
+        let (key_file, key) = match key {
+            _ if !needs_key => Default::default(),
+            Some(key) if key.is_empty() && self.key_file.is_none() => {
+                return Err(Failure::new("you are not logged in")
+                    .advice("run `remuda login`, or select another context with `remuda context use`"));
+            }
+            _ => {
+                let (file, key) = load(&self.key_file, key, KEY_FILE, "API key", "--key-file (or REMUDA_KEY_FILE)")?;
+                let key = String::from_utf8(key).ok().map(|key| key.trim().to_owned()).filter(|key| is_key(key));
+                let key = key.ok_or_else(|| not_a_key(&file))?;
+                (file, key)
+            }
+        };
         let environment = self.environment.as_ref().or(context.and_then(|context| context.environment.as_ref()));
         Ok(Connection { api, other_apis, ca_pem, ca_context, ca_file, key, key_file, headers: headers(environment)? })
     }

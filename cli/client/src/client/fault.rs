@@ -47,7 +47,13 @@ pub fn broken_stream(api: &str, error: &(dyn Error + 'static)) -> Failure {
 /// An answer that says no.
 pub fn refused(connection: &Connection, path: &str, problem: &Problem) -> Failure {
     let (api, key_file, reason) = (&connection.api, connection.key_file.display(), sentence(problem));
+    let is_session = connection.key.starts_with(remuda_api::login::SESSION_PREFIX);
     match problem.status {
+        401 | 403 | 502 if path.starts_with("/v1/login") => Failure::new(format!("cannot log in: {reason}")),
+        401 if is_session => Failure::new(reason),
+        403 if is_session => {
+            Failure::new(format!("permission denied: {reason}")).advice("`remuda whoami` shows your roles")
+        }
         401 => Failure::new(format!("the server at {api} rejected the API key: {reason}"))
             .advice(format!("the key was read from {key_file}; check --key-file (or REMUDA_KEY_FILE)")),
         403 => Failure::new(format!("permission denied: {reason}"))

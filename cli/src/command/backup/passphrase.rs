@@ -41,7 +41,12 @@ pub fn ask(prompt: &str) -> Result<String, Failure> {
         return Err(Failure::usage("the encrypted backup needs a passphrase, and there is no terminal to ask for it")
             .advice("give it with --passphrase-file FILE"));
     }
-    let action = "read the passphrase";
+    checked(&read_hidden(prompt)?)
+}
+
+/// Reads a line from standard input, which must be a terminal, without showing it.
+pub fn read_hidden(prompt: &str) -> Result<String, Failure> {
+    let (stdin, action) = (io::stdin(), "read from the terminal");
     let before = tcgetattr(stdin.as_fd()).cannot(action)?;
     let mut hidden = before.clone();
     hidden.local_flags.remove(LocalFlags::ECHO);
@@ -52,7 +57,7 @@ pub fn ask(prompt: &str) -> Result<String, Failure> {
     eprintln!();
     tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &before).cannot(action)?;
     read.cannot(action)?;
-    checked(&line)
+    Ok(line)
 }
 
 fn checked(text: &str) -> Result<String, Failure> {

@@ -11,8 +11,10 @@ use crate::document::field::Field;
 use crate::document::problem::shown;
 use crate::document::value::Value;
 use crate::scheduling::sidekicks;
+use crate::stack::identity;
 
 const PREFIX: &str = "io.rancher.";
+const CREATE_AGENT: &str = "io.rancher.container.create_agent";
 const OF_CONTAINERS: &str = "io.rancher.container.";
 /// Whom a service leads to by their labels: services, or containers, which here all have the labels of theirs.
 const SELECTORS: [&str; 2] = ["io.rancher.service.selector.link", "io.rancher.service.selector.container"];
@@ -51,6 +53,10 @@ pub(super) fn selector(service: &ServiceSpec) -> Option<Selector> {
     SELECTORS.iter().find_map(|label| service.labels.get(*label)?.parse().ok())
 }
 
+fn creates_agent(service: &ServiceSpec) -> bool {
+    service.labels.get(CREATE_AGENT).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
 fn act(label: &str, field: &Field, (name, service): (&str, &mut ServiceSpec), context: &mut Context) {
     let Some(value) = service.labels.get(label).filter(|_| label.starts_with(PREFIX)).cloned() else {
         return;
@@ -67,6 +73,8 @@ fn act(label: &str, field: &Field, (name, service): (&str, &mut ServiceSpec), co
                 service.engine.pull = "always".to_owned();
             }
         }
+        CREATE_AGENT if is_true && has_containers => identity::read_label(field, service, &mut context.report),
+        "io.rancher.container.agent.role" if creates_agent(service) => {}
         // That is what a container without `hostname` is called.
         "io.rancher.container.hostname_override" if value == "container_name" => service.hostname = None,
         "io.rancher.lb_service.target" if service.traffic.balance == Balance::Default => match value.as_str() {
@@ -112,7 +120,7 @@ fn meaning(label: &str, value: &str) -> Option<&'static str> {
             "the container will not get this address (`retain_ip: true` keeps the address that Remuda assigns)"
         }
         "io.rancher.container.dns" if !is_true => "containers on the overlay network always use Remuda's DNS server",
-        "io.rancher.container.create_agent" if is_true => "the container receives no API key",
+
         "io.rancher.container.agent.role" => "the container receives no API key",
         "io.rancher.service.selector.link" => {
             "no links are created (use the service name, or SERVICE.STACK for a service in another stack)"

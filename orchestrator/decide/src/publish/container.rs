@@ -9,7 +9,7 @@ use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, RestartPolicy, Runtim
 use super::{attachments, full_network};
 use crate::state::{self, Stage, State, replica_name};
 use crate::workload::templates::Expander;
-use crate::workload::{blobs, sidekicks, volumes};
+use crate::workload::{blobs, identity, sidekicks, volumes};
 
 /// One of Docker's default capabilities. Agents drop it unless the assignment adds it.
 const NET_RAW: &str = "NET_RAW";
@@ -116,7 +116,7 @@ fn body_at(state: &State, service: &state::Service, seat: u32) -> Container {
         link_local: spec.traffic.link_local,
         entrypoint: spec.entrypoint.clone().unwrap_or_default(),
         command: spec.command.clone().unwrap_or_default(),
-        environment: pairs(&spec.environment),
+        environment: pairs(&spec.environment).into_iter().chain(identity::variables(spec)).collect(),
         labels: pairs(&spec.labels),
         user: text(&spec.user),
         working_dir: text(&spec.working_dir),
@@ -135,7 +135,7 @@ fn body_at(state: &State, service: &state::Service, seat: u32) -> Container {
         restart_delay_ms: spec.restart_limits.delay_ms,
         restart_max_attempts: spec.restart_limits.max_attempts,
         restart_window_ms: spec.restart_limits.window_ms,
-        files: blobs::files(spec),
+        files: [blobs::files(spec), identity::files(service)].concat(),
         stop_after_ms: spec.on_partition.stop_after_ms().unwrap_or_default(),
         ..Container::default()
     }

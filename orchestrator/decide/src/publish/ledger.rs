@@ -16,7 +16,7 @@ use super::encoded::Encoded;
 use super::records::Records;
 use super::{Shared, environment_of, told};
 use crate::state::{self, State};
-use crate::workload::blobs;
+use crate::workload::{blobs, identity};
 
 /// Records that are gone and remembered, of one kind: more, and hosts that hold an old generation are told everything.
 const GONE_MAX: usize = 100_000;
@@ -95,8 +95,8 @@ impl Ledger {
             own.containers.follow_with(generation, named, |container, before| Told::of(state, container, before));
             let blobs = own.containers.changed(0).flat_map(|told| &told.blobs);
             // One that was lost in a restore is sent as soon as it is created again.
-            let blobs = blobs.filter(|blob| state.blobs.contains_key(&blob.id));
-            let blobs: BTreeMap<String, Blob> = blobs.map(|blob| (blob.id.clone(), blob.clone())).collect();
+            let blobs = blobs.filter_map(|blob| identity::published(state, blob));
+            let blobs: BTreeMap<String, Blob> = blobs.map(|blob| (blob.id.clone(), blob)).collect();
             own.blobs.follow(generation, blobs);
         }
         self.encoded.clear();

@@ -9,6 +9,7 @@ mod depends;
 mod dns;
 mod engine;
 mod health;
+mod identity;
 mod links;
 mod partition;
 mod placement;
@@ -59,6 +60,7 @@ pub fn stack(state: &State, name: &str, spec: &StackSpec, prune: bool) -> Vec<Fi
         service::check(service_name, service, spec, &mut faults);
         program::check(state, service_name, service, &mut faults);
         blobs::check(state, service_name, service, &mut faults);
+        identity::check(state, service_name, service, &mut faults);
     }
     containerless::check(state, spec, prune, &mut faults);
     links::check(state, spec, prune, &mut faults);

@@ -1,5 +1,6 @@
 //! The overlay network: ARP, routing, source checks, the tunnel and the uplink.
 
+mod api_port;
 pub mod arp;
 mod l3;
 mod link_local;

@@ -9,6 +9,7 @@ mod catalog;
 mod data;
 mod hms;
 mod images;
+mod login_tests;
 mod rejoin;
 mod scale;
 mod secrets;

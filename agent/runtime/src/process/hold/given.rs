@@ -7,11 +7,26 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Component, Path};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::unistd::{chdir, pivot_root};
+use nix::unistd::{Pid, chdir, pivot_root};
 use remuda_api::blob::SECRETS_FOLDER;
 
 use super::{Unit, words};
 use crate::process::protocol::Given;
+
+/// Adds a file, or replaces the content of the one with the same target. `init` is the unit's first process, if it runs.
+pub(super) fn add(unit: &mut Unit, given: Given, init: Option<Pid>) -> Result<(), String> {
+    let Some(index) = unit.given.iter().position(|held| held.target == given.target) else {
+        unit.given.push(given);
+        return Ok(());
+    };
+    let written = init.map_or(Ok(()), |init| {
+        let path = format!("/proc/{init}/root{}", unit.path(&index.to_string()).display());
+        crate::contents::overwrite(Path::new(&path), &given.content.0)
+    });
+    let written = written.map_err(|error| words(format!("update {}", given.target.display()), error));
+    unit.given[index] = given;
+    written
+}
 
 /// Puts them at their paths, in the calling process's own mount namespace.
 pub(super) fn mount_over(unit: &Unit) -> Result<(), String> {

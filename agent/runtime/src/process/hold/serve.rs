@@ -230,8 +230,9 @@ impl Server {
     fn answer(&mut self, index: usize, request: Request) -> Answer {
         match request {
             Request::Give(given) => {
-                self.unit.given.push(given);
-                Answer::Done
+                let init = self.process.as_ref().map(|process| process.init);
+                super::given::add(&mut self.unit, given, init)
+                    .map_or_else(|reason| Answer::Refused { reason }, |()| Answer::Done)
             }
             Request::Start => self.start(),
             Request::Stop { signal, grace_ms } => match signal::parse(&signal) {

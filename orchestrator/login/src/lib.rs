@@ -1,0 +1,23 @@
+//! Logins, and the limits that protect the API from its clients.
+//!
+//! - [`users`], [`members`], [`sessions`]: changes and views of the stored records; [`cookie`]: sessions in browsers
+//! - [`password`]: local accounts; [`provider`]: OpenID Connect, LDAP and GitHub
+//! - [`identity`]: the short-lived keys of services
+//! - [`limits`]: failures per source address, requests per identity, and idle connections
+//!
+//! A request with a key or session never waits for a provider or a password hash.
+
+pub mod cookie;
+mod error;
+pub mod identity;
+pub mod limits;
+mod lookup;
+pub mod members;
+pub mod password;
+pub mod provider;
+pub mod sessions;
+pub mod users;
+
+pub use error::Error;
+pub use limits::Source;
+pub use sessions::authenticate;

@@ -1,0 +1,189 @@
+//! LDAP and Active Directory: find the user's entry, bind as that entry, and search for its groups. Always over TLS.
+
+use std::sync::Arc;
+
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry, SearchOptions, ldap_escape};
+use remuda_api::login::LdapSettings;
+use reqwest::Url;
+use tokio::task::JoinSet;
+
+use super::{Connector, client};
+use crate::Error;
+use crate::error::shown;
+use crate::password::PASSWORD_MAX_BYTES;
+use crate::sessions::Account;
+use crate::users::{GROUPS_MAX, NAME_MAX_BYTES};
+
+/// Result codes of RFC 4511, appendix A.
+const SIZE_LIMIT_EXCEEDED: u32 = 4;
+const INVALID_CREDENTIALS: u32 = 49;
+const GROUP_NAME_ATTRIBUTE: &str = "cn";
+/// Covers `groupOfNames`, `groupOfUniqueNames` and `posixGroup`.
+const GROUP_FILTER: &str = "(|(member={dn})(uniqueMember={dn})(memberUid={name}))";
+/// The matching rule follows nested groups.
+const AD_GROUP_FILTER: &str = "(&(objectClass=group)(member:1.2.840.113556.1.4.1941:={dn}))";
+
+pub(super) fn validate(settings: &LdapSettings, has_password: bool) -> Result<(), String> {
+    let is_plain = |url: &Url| {
+        let has_host = url.host_str().is_some_and(|host| !host.is_empty()) && !url.authority().contains('@');
+        has_host && ["", "/"].contains(&url.path()) && url.query().is_none()
+    };
+    if !Url::parse(&settings.url).is_ok_and(|url| ["ldap", "ldaps"].contains(&url.scheme()) && is_plain(&url)) {
+        return Err("the URL must be ldaps://HOST[:PORT], or ldap://HOST[:PORT] for StartTLS".into());
+    }
+    if settings.bind_dn.is_some() != has_password {
+        return Err("a bind DN and its password must be given together".into());
+    }
+    if settings.group_filter.is_some() && settings.group_base.is_none() {
+        return Err("a group filter needs a group base".into());
+    }
+    if settings.group_filter.as_ref().is_some_and(|filter| !filter.contains("{dn}") && !filter.contains("{name}")) {
+        return Err("the group filter must contain {dn} or {name}, or every user would be in the same groups".into());
+    }
+    let attribute = user_attribute(settings);
+    if attribute.is_empty() || !attribute.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+        return Err(format!("`{}` is not an attribute name", shown(attribute)));
+    }
+    for filter in [user_filter(settings, "name"), group_filter(settings, "cn=name", "name")] {
+        ldap3::parse_filter(&filter).map_err(|()| format!("`{}` is not a valid LDAP filter", shown(&filter)))?;
+    }
+    Ok(())
+}
+
+fn user_attribute(settings: &LdapSettings) -> &str {
+    settings.user_attribute.as_deref().unwrap_or(if settings.active_directory { "sAMAccountName" } else { "uid" })
+}
+
+fn user_filter(settings: &LdapSettings, name: &str) -> String {
+    let default = if settings.active_directory { "(objectCategory=person)" } else { "" };
+    let further = settings.user_filter.as_deref().unwrap_or(default);
+    format!("(&({}={}){further})", user_attribute(settings), ldap_escape(name))
+}
+
+fn group_filter(settings: &LdapSettings, dn: &str, name: &str) -> String {
+    let default = if settings.active_directory { AD_GROUP_FILTER } else { GROUP_FILTER };
+    // One pass, so that a placeholder inside a value stays text.
+    let parts = settings.group_filter.as_deref().unwrap_or(default).split("{dn}");
+    parts.map(|part| part.replace("{name}", &ldap_escape(name))).collect::<Vec<_>>().join(&ldap_escape(dn))
+}
+
+/// A connection that closes when it is dropped.
+struct Directory {
+    ldap: Ldap,
+    _driver: JoinSet<()>,
+}
+
+impl Directory {
+    /// Binds as the search account, if there is one.
+    async fn open(connector: &Connector<'_>, settings: &LdapSettings) -> Result<Directory, Error> {
+        let tls = Arc::new(client::tls(connector.record.settings.ca_pem.as_deref())?);
+        // An `ldaps` URL overrides StartTLS.
+        let options = LdapConnSettings::new().set_config(tls).set_starttls(true);
+        let connected = LdapConnAsync::with_settings(options, &settings.url).await;
+        let (connection, mut ldap) =
+            connected.map_err(|error| failed(&format!("connect to {}", settings.url), &error))?;
+        let mut driver = JoinSet::new();
+        // An error of the connection also fails the operation in progress.
+        driver.spawn(async move { drop(connection.drive().await) });
+        if let (Some(dn), Some(password)) = (&settings.bind_dn, &connector.secret) {
+            let bound = ldap.simple_bind(dn, password).await.and_then(ldap3::LdapResult::success);
+            bound.map_err(|error| failed("bind as the search account", &error))?;
+        }
+        Ok(Directory { ldap, _driver: driver })
+    }
+
+    async fn search(
+        &mut self,
+        base: &str,
+        scope: Scope,
+        filter: &str,
+        attribute: &str,
+    ) -> Result<Vec<SearchEntry>, Error> {
+        let ldap = self.ldap.with_search_options(SearchOptions::new().sizelimit(GROUPS_MAX as i32));
+        let found = ldap.search(base, scope, filter, vec![attribute]).await.and_then(ldap3::SearchResult::success);
+        match found {
+            Ok((entries, _)) => Ok(entries.into_iter().map(SearchEntry::construct).collect()),
+            Err(LdapError::LdapResult { result }) if result.rc == SIZE_LIMIT_EXCEEDED => {
+                Err(Error::provider(format!("too many entries below `{}` match", shown(base))))
+            }
+            Err(error) => Err(failed(&format!("search below `{}`", shown(base)), &error)),
+        }
+    }
+}
+
+fn failed(operation: &str, error: &LdapError) -> Error {
+    Error::provider(format!("cannot {operation}: {}", shown(&error.to_string())))
+}
+
+/// Attribute names ignore case.
+fn values<'a>(entry: &'a SearchEntry, attribute: &'a str) -> impl Iterator<Item = &'a String> {
+    entry.attrs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(attribute)).flat_map(|(_, values)| values)
+}
+
+pub(super) async fn check(connector: &Connector<'_>, settings: &LdapSettings) -> Result<(), Error> {
+    let mut directory = Directory::open(connector, settings).await?;
+    for base in [&settings.user_base].into_iter().chain(&settings.group_base) {
+        directory.search(base, Scope::Base, "(objectClass=*)", "objectClass").await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn log_in(
+    connector: &Connector<'_>,
+    settings: &LdapSettings,
+    name: &str,
+    password: &str,
+) -> Result<Account, Error> {
+    // A bind with an empty password is anonymous, and succeeds (RFC 4513, section 5.1.2). Some servers also cut a
+    // password at its first NUL.
+    let is_password_valid = (1..=PASSWORD_MAX_BYTES).contains(&password.len()) && !password.contains('\0');
+    if !is_password_valid || !(1..=NAME_MAX_BYTES).contains(&name.len()) {
+        return Err(Error::wrong_password());
+    }
+    let (mut directory, attribute) = (Directory::open(connector, settings).await?, user_attribute(settings));
+    let found = directory.search(&settings.user_base, Scope::Subtree, &user_filter(settings, name), attribute).await?;
+    let [entry] = found.as_slice() else { return Err(Error::wrong_password()) };
+    // The directory's matching rule accepts variants of a name, and each would be another user here.
+    let name = name.to_lowercase();
+    let stored_name = values(entry, attribute).find(|value| value.to_lowercase() == name);
+    let stored_name = stored_name.ok_or_else(Error::wrong_password)?;
+    // A second connection keeps the first one bound as the search account.
+    let mut own = Directory::open(connector, &LdapSettings { bind_dn: None, ..settings.clone() }).await?;
+    match own.ldap.simple_bind(&entry.dn, password).await.and_then(ldap3::LdapResult::success) {
+        Ok(_) => {}
+        Err(LdapError::LdapResult { result }) if result.rc == INVALID_CREDENTIALS => {
+            return Err(Error::wrong_password());
+        }
+        Err(error) => return Err(failed("bind as the user", &error)),
+    }
+    let mut groups = Vec::new();
+    if let Some(base) = &settings.group_base {
+        let searcher = if settings.bind_dn.is_some() { &mut directory } else { &mut own };
+        let filter = group_filter(settings, &entry.dn, stored_name);
+        for group in searcher.search(base, Scope::Subtree, &filter, GROUP_NAME_ATTRIBUTE).await? {
+            groups.extend(values(&group, GROUP_NAME_ATTRIBUTE).map(|name| name.to_lowercase()));
+        }
+    }
+    Ok(Account { name, subject: String::new(), groups })
+}
+
+#[cfg(test)]
+mod login_tests {
+    use super::*;
+
+    #[test]
+    fn names_stay_text_in_filters() {
+        let plain = LdapSettings::default();
+        assert_eq!(user_filter(&plain, "*)(uid=\\\0"), r"(&(uid=\2a\29\28uid=\5c\00))");
+        let filter = group_filter(&plain, "uid={name}*", "{dn}(");
+        assert_eq!(filter, r"(|(member=uid={name}\2a)(uniqueMember=uid={name}\2a)(memberUid={dn}\28))");
+    }
+
+    #[test]
+    fn the_defaults_for_active_directory_are_valid_and_follow_nested_groups() {
+        let settings = LdapSettings { url: "ldaps://localhost".into(), active_directory: true, ..Default::default() };
+        assert_eq!(validate(&settings, false), Ok(()));
+        assert_eq!(user_filter(&settings, "ann"), "(&(sAMAccountName=ann)(objectCategory=person))");
+        assert!(group_filter(&settings, r"CN=Lee\, Ann", "ann").contains(r":1.2.840.113556.1.4.1941:=CN=Lee\5c, Ann)"));
+    }
+}

@@ -1,0 +1,53 @@
+//! Users, sessions and login providers, which only the default environment has, and the files of service identities.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use remuda_api::blob::Content;
+use remuda_api::login::ProviderSettings;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Logins {
+    /// By full name.
+    pub users: BTreeMap<String, Arc<User>>,
+    /// By hex SHA-256 of the token.
+    pub sessions: BTreeMap<String, Arc<Session>>,
+    /// By name. `local` is present only if its settings were changed.
+    pub providers: BTreeMap<String, Arc<Provider>>,
+    /// The encrypted files of service identities, by blob ID.
+    pub identity_files: BTreeMap<String, Arc<Content>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct User {
+    /// An Argon2 hash in PHC string format. External users have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_hash: Option<Content>,
+    /// The provider's permanent ID of the account, so that nobody inherits its rights by taking over its name.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub subject: String,
+    pub is_admin: bool,
+    pub is_disabled: bool,
+    /// Full names.
+    pub groups: Vec<String>,
+    pub created_ms: u64,
+    pub last_login_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Session {
+    pub user: String,
+    pub source: String,
+    pub created_ms: u64,
+    pub expires_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Provider {
+    pub settings: ProviderSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted_secret: Option<Content>,
+}

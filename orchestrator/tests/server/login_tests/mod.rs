@@ -1,0 +1,13 @@
+//! Logins against real providers, sessions, service identities, and the limits on clients.
+
+mod browser;
+mod flood;
+mod github;
+mod hosts;
+mod identity;
+mod ldap;
+mod limits;
+mod local;
+pub mod oidc;
+mod slapd;
+pub mod world;
