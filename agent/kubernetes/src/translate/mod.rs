@@ -2,14 +2,10 @@
 //!
 //! A change marks the objects that depend on it, and only those are translated again.
 
-mod claims;
-mod ids;
-mod nodes;
-mod output;
+mod common;
 mod pods;
 mod policy;
 mod service;
-mod store;
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -17,29 +13,22 @@ use remuda_agent_model::desired::WIRE_VERSION;
 use remuda_api::assignment::{Assignment, Delta, Environment, Fleet};
 use remuda_api::encryption::Plan;
 
-pub(crate) use self::ids::digest;
-pub(crate) use self::nodes::KEY_EPOCH;
-use self::nodes::{Nodes, Topology};
-use self::output::Output;
-pub use self::output::{HealthCheck, Reason, Translation, Update, Warning};
+pub(crate) use self::common::ids::digest;
+pub(crate) use self::common::nodes::KEY_EPOCH;
+use self::common::nodes::Nodes;
+use self::common::output::Output;
+pub use self::common::output::{HealthCheck, Reason, Translation, Update, Warning};
+pub use self::common::store::Change;
+use self::common::store::{Dirty, Store};
+use self::common::{Context, ids};
 use self::pods::Pods;
 use self::policy::Policies;
 use self::service::Services;
-pub use self::store::Change;
-use self::store::{Dirty, Store};
 use crate::objects::Kind;
 use crate::options::Options;
 
 /// The namespace whose UID identifies the cluster. It cannot be deleted.
 const SYSTEM_NAMESPACE: &str = "kube-system";
-
-/// The inputs of the translation of one object.
-#[derive(Clone, Copy)]
-struct Context<'a> {
-    options: &'a Options,
-    store: &'a Store,
-    topology: &'a Topology,
-}
 
 /// Holds the objects of a cluster and derives the assignment of one node from them.
 pub struct Translator {

@@ -5,12 +5,12 @@ use std::net::Ipv4Addr;
 
 use remuda_api::assignment::Endpoint;
 
-use super::Context;
-use super::claims::{Address, Claim, Claims};
-use super::ids::{POD_SERVICE, Pool, digest};
-use super::output::{Output, Sent};
 use super::policy::Policies;
 use crate::objects::{Key, Pod};
+use crate::translate::common::Context;
+use crate::translate::common::claims::{Address, Claim, Claims};
+use crate::translate::common::ids::{POD_SERVICE, Pool, digest};
+use crate::translate::common::output::{Output, Sent};
 
 #[derive(Default)]
 struct State {

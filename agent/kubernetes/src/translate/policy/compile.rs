@@ -10,8 +10,8 @@ use remuda_api::assignment::{Policy, PolicyAction, PolicyCidr, PolicyPorts, Poli
 
 use super::sets::{Block, Membership, PodSet, set_name};
 use crate::objects::{IpBlock, NetworkPolicy, Peer, Port, PortOrName, Protocol, Rule, split};
-use crate::translate::ids::digest;
-use crate::translate::output::{Findings, Reason};
+use crate::translate::common::ids::digest;
+use crate::translate::common::output::{Findings, Reason};
 
 const ALLOW_PRIORITY: u32 = 0;
 const ISOLATE_PRIORITY: u32 = 1;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::compile::{Compiled, compile};
 use self::sets::{Identities, PodSet};
-use super::Context;
-use super::output::{Output, Sent};
 use crate::objects::{Key, Kind};
+use crate::translate::common::Context;
+use crate::translate::common::output::{Output, Sent};
 
 #[derive(Default)]
 struct State {

@@ -10,9 +10,9 @@ use ipnetwork::IpNetwork;
 use remuda_api::assignment::Identity;
 
 use crate::objects::{Labels, Pod, Protocol, Selector, split};
-use crate::translate::ids::{Pool, digest};
-use crate::translate::output::{Output, Sent};
-use crate::translate::store::Store;
+use crate::translate::common::ids::{Pool, digest};
+use crate::translate::common::output::{Output, Sent};
+use crate::translate::common::store::Store;
 
 /// The pods that match all of its fields. The default is all pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

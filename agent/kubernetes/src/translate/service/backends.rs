@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use crate::objects::{Protocol, ServicePort, Slice, SliceEndpoint};
-use crate::translate::Context;
+use crate::translate::common::Context;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Backend<'a> {

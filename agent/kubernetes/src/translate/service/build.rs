@@ -11,10 +11,10 @@ use super::frontends::{Frontends, Outside, source_ranges};
 use super::names::cluster_names;
 use super::table::Member;
 use crate::objects::{Key, Readiness, Service, ServicePort, Slice, split};
-use crate::translate::Context;
-use crate::translate::claims::{Address, Claims};
-use crate::translate::ids::{Renewal, digest};
-use crate::translate::output::{Findings, HealthCheck, Reason};
+use crate::translate::common::Context;
+use crate::translate::common::claims::{Address, Claims};
+use crate::translate::common::ids::{Renewal, digest};
+use crate::translate::common::output::{Findings, HealthCheck, Reason};
 
 /// The longest affinity that the dataplane can store.
 const AFFINITY_MAX_S: u32 = u16::MAX as u32;

@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnetwork::IpNetwork;
 
 use crate::objects::Service;
-use crate::translate::Context;
-use crate::translate::claims::{Address, Claim};
-use crate::translate::output::{Findings, Reason};
+use crate::translate::common::Context;
+use crate::translate::common::claims::{Address, Claim};
+use crate::translate::common::output::{Findings, Reason};
 
 /// A range that contains no client.
 const NO_CLIENT: &str = "0.0.0.0/32";

@@ -13,12 +13,12 @@ use remuda_api::assignment::{Ring, RingMember};
 
 use self::build::{Builder, Built, TablePlan};
 use self::frontends::Frontends;
-use super::Context;
-use super::claims::{Claim, Claims};
-use super::ids::{Leases, Pool, Renewal, digest, shared_digest};
-use super::output::{HealthCheck, Output, Sent};
-use super::store::Pairs;
 use crate::objects::{Key, Kind};
+use crate::translate::common::Context;
+use crate::translate::common::claims::{Claim, Claims};
+use crate::translate::common::ids::{Leases, Pool, Renewal, digest, shared_digest};
+use crate::translate::common::output::{HealthCheck, Output, Sent};
+use crate::translate::common::store::Pairs;
 
 /// What is kept of a Service between translations.
 #[derive(Default)]

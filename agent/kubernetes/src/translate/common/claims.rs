@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use crate::objects::{Key, Protocol};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Address {
+pub(crate) enum Address {
     /// A cluster IP or the address of a pod.
     Ip(Ipv4Addr),
     /// A port on the addresses of the nodes.
@@ -18,14 +18,14 @@ pub(super) enum Address {
 }
 
 /// An address and a rank. The lowest rank wins, and then the lowest key, so all nodes decide alike.
-pub(super) type Claim = (Address, i64);
+pub(crate) type Claim = (Address, i64);
 
 #[derive(Default)]
-pub(super) struct Claims(BTreeSet<(Claim, Key)>);
+pub(crate) struct Claims(BTreeSet<(Claim, Key)>);
 
 impl Claims {
     /// Replaces the claims of one object, and adds to `rivals` the objects for which the outcome may have changed.
-    pub(super) fn replace(&mut self, owner: &Key, old: &[Claim], new: &[Claim], rivals: &mut BTreeSet<Key>) {
+    pub(crate) fn replace(&mut self, owner: &Key, old: &[Claim], new: &[Claim], rivals: &mut BTreeSet<Key>) {
         if old == new {
             return;
         }
@@ -38,7 +38,7 @@ impl Claims {
         }
     }
 
-    pub(super) fn winner(&self, address: Address) -> Option<&Key> {
+    pub(crate) fn winner(&self, address: Address) -> Option<&Key> {
         self.claimants(address).next()
     }
 

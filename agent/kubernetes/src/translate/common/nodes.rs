@@ -22,9 +22,9 @@ const BLOCK_PREFIX_MAX: u8 = 30;
 
 /// What the translation of pods and services needs to know about the nodes.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Topology {
-    pub(super) own_id: u32,
-    pub(super) own_zone: String,
+pub(crate) struct Topology {
+    pub(crate) own_id: u32,
+    pub(crate) own_zone: String,
     ids: BTreeMap<Key, u32>,
     /// By the first address of the block.
     blocks: BTreeMap<Ipv4Addr, (Ipv4Network, u32)>,
@@ -33,22 +33,22 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    pub(super) fn id(&self, name: &str) -> Option<u32> {
+    pub(crate) fn id(&self, name: &str) -> Option<u32> {
         self.ids.get(name).copied()
     }
 
     /// The node whose pod CIDR contains the address.
-    pub(super) fn of_pod(&self, ip: Ipv4Addr) -> Option<u32> {
+    pub(crate) fn of_pod(&self, ip: Ipv4Addr) -> Option<u32> {
         let (_, (block, id)) = self.blocks.range(..=ip).next_back()?;
         block.contains(ip).then_some(*id)
     }
 
-    pub(super) fn of_tunnel_address(&self, ip: Ipv4Addr) -> Option<u32> {
+    pub(crate) fn of_tunnel_address(&self, ip: Ipv4Addr) -> Option<u32> {
         self.tunnel_addresses.get(&ip).copied()
     }
 
     /// The node that has this address on an interface or in front of it.
-    pub(super) fn of_address(&self, ip: Ipv4Addr) -> Option<u32> {
+    pub(crate) fn of_address(&self, ip: Ipv4Addr) -> Option<u32> {
         self.addresses.get(&ip).copied()
     }
 
@@ -70,19 +70,19 @@ impl Topology {
 }
 
 #[derive(Default)]
-pub(super) struct Nodes {
-    pub(super) topology: Topology,
+pub(crate) struct Nodes {
+    pub(crate) topology: Topology,
     /// The last records that included this node.
     records: Vec<assignment::Node>,
     sent: Sent<u32>,
     reported: BTreeMap<Key, Box<[u64]>>,
     /// Why this node's own object cannot be used.
-    pub(super) problem: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
 impl Nodes {
     /// Reads all nodes, and returns whether the topology has changed. Without this node, the previous one stays.
-    pub(super) fn read(&mut self, store: &Store, options: &Options, output: &mut Output) -> bool {
+    pub(crate) fn read(&mut self, store: &Store, options: &Options, output: &mut Output) -> bool {
         let mut nodes: Vec<(&Key, &Node)> = store.nodes.iter().map(|(name, node)| (name, &**node)).collect();
         nodes.sort_by_key(|(name, node)| (node.created_s, *name));
         // The object of a machine that was replaced can outlive it, so an address belongs to the newest node.
@@ -122,7 +122,7 @@ impl Nodes {
         std::mem::replace(&mut self.topology, topology) != self.topology
     }
 
-    pub(super) fn send(&mut self, output: &mut Output) {
+    pub(crate) fn send(&mut self, output: &mut Output) {
         self.sent.replace(self.records.clone(), output);
     }
 }

@@ -19,7 +19,7 @@ const SERVICE_IDS: RangeInclusive<u32> = 1..=(1 << 29) - 1;
 /// A service's ID is also its policy identity, so the two ranges must not overlap.
 const IDENTITY_IDS: RangeInclusive<u32> = 1 << 29..=(1 << 30) - 1;
 /// A pod's endpoint has its own ID plus this as its `service_id`, so that a change to it touches no other endpoint.
-pub(super) const POD_SERVICE: u32 = 1 << 30;
+pub(crate) const POD_SERVICE: u32 = 1 << 30;
 /// A released ID is not reused until this many others have been released. The maps may still refer to it.
 const RESTING_MAX: usize = 4096;
 
@@ -30,11 +30,11 @@ pub(crate) fn digest(value: &impl Hash) -> u64 {
 }
 
 /// A digest that is the same in every build and on every architecture. Nodes must agree on it.
-pub(super) fn shared_digest(text: &str) -> u64 {
+pub(crate) fn shared_digest(text: &str) -> u64 {
     SipHasher13::new().hash(text.as_bytes())
 }
 
-pub(super) struct Pool {
+pub(crate) struct Pool {
     range: RangeInclusive<u32>,
     used: HashSet<u32>,
     resting: VecDeque<u32>,
@@ -47,25 +47,25 @@ impl Pool {
         Pool { range, used: HashSet::new(), resting: VecDeque::new(), inherited: BTreeSet::new() }
     }
 
-    pub(super) fn for_backends(inherited: impl Iterator<Item = (SocketAddrV4, u32)>) -> Pool {
+    pub(crate) fn for_backends(inherited: impl Iterator<Item = (SocketAddrV4, u32)>) -> Pool {
         let inherited: BTreeSet<_> = inherited.filter(|(_, id)| BACKEND_IDS.contains(id)).collect();
         Pool { used: inherited.iter().map(|(_, id)| *id).collect(), inherited, ..Pool::new(BACKEND_IDS) }
     }
 
-    pub(super) fn for_pods() -> Pool {
+    pub(crate) fn for_pods() -> Pool {
         Pool::new(POD_IDS)
     }
 
-    pub(super) fn for_services() -> Pool {
+    pub(crate) fn for_services() -> Pool {
         Pool::new(SERVICE_IDS)
     }
 
-    pub(super) fn for_identities() -> Pool {
+    pub(crate) fn for_identities() -> Pool {
         Pool::new(IDENTITY_IDS)
     }
 
     /// Returns `None` if all IDs are in use.
-    pub(super) fn take(&mut self, digest: u64, address: Option<SocketAddrV4>) -> Option<u32> {
+    pub(crate) fn take(&mut self, digest: u64, address: Option<SocketAddrV4>) -> Option<u32> {
         let (first, count) = (*self.range.start(), self.range.end() - self.range.start() + 1);
         let offset = (digest % u64::from(count)) as u32;
         let inherited =
@@ -80,7 +80,7 @@ impl Pool {
         (0..count).map(|step| first + (offset + step) % count).find(|id| self.used.insert(*id))
     }
 
-    pub(super) fn release(&mut self, id: u32) {
+    pub(crate) fn release(&mut self, id: u32) {
         self.resting.push_back(id);
         if self.resting.len() > RESTING_MAX
             && let Some(rested) = self.resting.pop_front()
@@ -90,7 +90,7 @@ impl Pool {
     }
 
     /// Releases the inherited IDs that no backend has claimed.
-    pub(super) fn release_inherited(&mut self) {
+    pub(crate) fn release_inherited(&mut self) {
         for (_, id) in std::mem::take(&mut self.inherited) {
             self.release(id);
         }
@@ -99,21 +99,21 @@ impl Pool {
 
 /// The IDs that one object holds, sorted by the digest of what each identifies.
 #[derive(Default)]
-pub(super) struct Leases(Box<[(u64, u32)]>);
+pub(crate) struct Leases(Box<[(u64, u32)]>);
 
 /// Collects the IDs for one translation of an object. It keeps those that the object already holds.
-pub(super) struct Renewal<'a> {
+pub(crate) struct Renewal<'a> {
     pool: &'a mut Pool,
     old: &'a mut Leases,
     new: BTreeMap<u64, u32>,
 }
 
 impl<'a> Renewal<'a> {
-    pub(super) fn new(pool: &'a mut Pool, old: &'a mut Leases) -> Self {
+    pub(crate) fn new(pool: &'a mut Pool, old: &'a mut Leases) -> Self {
         Renewal { pool, old, new: BTreeMap::new() }
     }
 
-    pub(super) fn id(&mut self, digest: u64, address: Option<SocketAddrV4>) -> Option<u32> {
+    pub(crate) fn id(&mut self, digest: u64, address: Option<SocketAddrV4>) -> Option<u32> {
         let held = self.old.0.binary_search_by_key(&digest, |(digest, _)| *digest).ok().map(|at| self.old.0[at].1);
         let id = held.or_else(|| self.new.get(&digest).copied()).or_else(|| self.pool.take(digest, address))?;
         self.new.insert(digest, id);
@@ -121,7 +121,7 @@ impl<'a> Renewal<'a> {
     }
 
     /// Releases the IDs that were not requested again.
-    pub(super) fn finish(self) {
+    pub(crate) fn finish(self) {
         for (_, id) in self.old.0.iter().filter(|(digest, _)| !self.new.contains_key(digest)) {
             self.pool.release(*id);
         }

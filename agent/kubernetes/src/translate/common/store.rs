@@ -21,12 +21,12 @@ pub enum Change {
 type Objects<T> = BTreeMap<Key, Box<T>>;
 
 #[derive(Default)]
-pub(super) struct Store {
-    pub(super) nodes: Objects<Node>,
-    pub(super) namespaces: Objects<Namespace>,
-    pub(super) pods: Objects<Pod>,
-    pub(super) services: Objects<Service>,
-    pub(super) policies: Objects<NetworkPolicy>,
+pub(crate) struct Store {
+    pub(crate) nodes: Objects<Node>,
+    pub(crate) namespaces: Objects<Namespace>,
+    pub(crate) pods: Objects<Pod>,
+    pub(crate) services: Objects<Service>,
+    pub(crate) policies: Objects<NetworkPolicy>,
     slices: Objects<Slice>,
     slices_by_service: Pairs,
     /// During a list: the known objects that it has not returned yet.
@@ -37,17 +37,17 @@ pub(super) struct Store {
 
 /// What must be translated again.
 #[derive(Default)]
-pub(super) struct Dirty {
-    pub(super) has_nodes: bool,
+pub(crate) struct Dirty {
+    pub(crate) has_nodes: bool,
     /// All pods in these namespaces.
-    pub(super) namespaces: BTreeSet<Key>,
-    pub(super) pods: BTreeSet<Key>,
-    pub(super) services: BTreeSet<Key>,
-    pub(super) policies: BTreeSet<Key>,
+    pub(crate) namespaces: BTreeSet<Key>,
+    pub(crate) pods: BTreeSet<Key>,
+    pub(crate) services: BTreeSet<Key>,
+    pub(crate) policies: BTreeSet<Key>,
 }
 
 impl Store {
-    pub(super) fn apply(&mut self, change: Change, dirty: &mut Dirty) {
+    pub(crate) fn apply(&mut self, change: Change, dirty: &mut Dirty) {
         match change {
             Change::ListStarted(kind) => drop(self.unseen.insert(kind, self.keys(kind))),
             Change::ListDone(kind) => {
@@ -66,21 +66,21 @@ impl Store {
     }
 
     /// The first kind that has never been listed completely.
-    pub(super) fn unlisted(&self) -> Option<Kind> {
+    pub(crate) fn unlisted(&self) -> Option<Kind> {
         Kind::ALL.into_iter().find(|kind| !self.listed.contains(kind))
     }
 
-    pub(super) fn slices_of(&self, service: &Key) -> Vec<&Slice> {
+    pub(crate) fn slices_of(&self, service: &Key) -> Vec<&Slice> {
         self.slices_by_service.of(service).filter_map(|key| self.slices.get(key)).map(|slice| &**slice).collect()
     }
 
-    pub(super) fn pods_in(&self, namespace: &str) -> impl Iterator<Item = &Key> {
+    pub(crate) fn pods_in(&self, namespace: &str) -> impl Iterator<Item = &Key> {
         let prefix = format!("{namespace}/");
         let from = self.pods.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         from.map(|(key, _)| key).take_while(move |key| key.starts_with(&prefix))
     }
 
-    pub(super) fn keys(&self, kind: Kind) -> BTreeSet<Key> {
+    pub(crate) fn keys(&self, kind: Kind) -> BTreeSet<Key> {
         let keys: Vec<&Key> = match kind {
             Kind::Node => self.nodes.keys().collect(),
             Kind::Namespace => self.namespaces.keys().collect(),
@@ -143,18 +143,18 @@ fn replace<T: PartialEq>(objects: &mut Objects<T>, key: Key, object: Box<T>) -> 
 
 /// A many-to-many index from one object to others.
 #[derive(Default)]
-pub(super) struct Pairs(BTreeSet<(Key, Key)>);
+pub(crate) struct Pairs(BTreeSet<(Key, Key)>);
 
 impl Pairs {
-    pub(super) fn insert(&mut self, from: &Key, to: &Key) {
+    pub(crate) fn insert(&mut self, from: &Key, to: &Key) {
         self.0.insert((from.clone(), to.clone()));
     }
 
-    pub(super) fn remove(&mut self, from: &Key, to: &Key) {
+    pub(crate) fn remove(&mut self, from: &Key, to: &Key) {
         self.0.remove(&(from.clone(), to.clone()));
     }
 
-    pub(super) fn of(&self, from: &Key) -> impl Iterator<Item = &Key> {
+    pub(crate) fn of(&self, from: &Key) -> impl Iterator<Item = &Key> {
         let pairs = self.0.range((from.clone(), Key::default())..);
         pairs.take_while(move |(first, _)| first == from).map(|(_, to)| to)
     }

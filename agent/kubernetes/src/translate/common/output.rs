@@ -36,7 +36,7 @@ pub struct Warning {
 }
 
 /// The warnings of one object, each with its message.
-pub(super) type Findings = Vec<(Reason, String)>;
+pub(crate) type Findings = Vec<(Reason, String)>;
 
 /// What the health-check node port of a service reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub struct HealthCheck {
     pub local_endpoints: usize,
 }
 
-/// The result of [`super::Translator::translate`].
+/// The result of one translation.
 #[derive(Debug, Default)]
 pub struct Translation {
     /// `None` if no record has changed.
@@ -59,16 +59,16 @@ pub struct Translation {
 
 /// A translation in progress.
 #[derive(Default)]
-pub(super) struct Output {
+pub(crate) struct Output {
     /// Unchanged records are needed too.
-    pub(super) is_full: bool,
-    pub(super) delta: Delta,
-    pub(super) warnings: Vec<Warning>,
+    pub(crate) is_full: bool,
+    pub(crate) delta: Delta,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 impl Output {
     /// Adds the findings that are not in `reported`, which holds the digests of the object's previous findings.
-    pub(super) fn warn(&mut self, kind: Kind, key: &Key, uid: &str, mut findings: Findings, reported: &mut Box<[u64]>) {
+    pub(crate) fn warn(&mut self, kind: Kind, key: &Key, uid: &str, mut findings: Findings, reported: &mut Box<[u64]>) {
         findings.sort();
         findings.dedup();
         let warning = |(reason, message)| Warning { kind, key: key.clone(), uid: uid.into(), reason, message };
@@ -78,7 +78,7 @@ impl Output {
     }
 
     /// Returns the delta with its lists sorted.
-    pub(super) fn sorted(mut delta: Delta) -> Delta {
+    pub(crate) fn sorted(mut delta: Delta) -> Delta {
         delta.nodes.sort_unstable_by_key(|node| node.id);
         delta.services.sort_unstable_by_key(|service| service.id);
         delta.endpoints.sort_unstable_by_key(|endpoint| endpoint.id);
@@ -90,7 +90,7 @@ impl Output {
 }
 
 /// A record of the assignment.
-pub(super) trait Record: prost::Message + Sized {
+pub(crate) trait Record: prost::Message + Sized {
     type Id: Ord + Clone;
 
     fn id(&self) -> Self::Id;
@@ -125,11 +125,11 @@ records! {
 
 /// The IDs and digests of the records that the agent has for one object, sorted. Copies would double the memory.
 #[derive(Default)]
-pub(super) struct Sent<Id>(Box<[(Id, u64)]>);
+pub(crate) struct Sent<Id>(Box<[(Id, u64)]>);
 
 impl<Id: Ord + Clone> Sent<Id> {
     /// Adds to the delta what differs between the object's previous records and these.
-    pub(super) fn replace<R: Record<Id = Id>>(&mut self, records: Vec<R>, output: &mut Output) {
+    pub(crate) fn replace<R: Record<Id = Id>>(&mut self, records: Vec<R>, output: &mut Output) {
         let (changed, removed) = R::lists(&mut output.delta);
         let mut digests = Vec::with_capacity(records.len());
         for record in records {
@@ -142,12 +142,12 @@ impl<Id: Ord + Clone> Sent<Id> {
         removed.extend(self.set(digests));
     }
 
-    pub(super) fn contains(&self, entry: &(Id, u64)) -> bool {
+    pub(crate) fn contains(&self, entry: &(Id, u64)) -> bool {
         self.0.binary_search(entry).is_ok()
     }
 
     /// Stores the digests, and returns the IDs that are no longer among them.
-    pub(super) fn set(&mut self, mut digests: Vec<(Id, u64)>) -> Vec<Id> {
+    pub(crate) fn set(&mut self, mut digests: Vec<(Id, u64)>) -> Vec<Id> {
         digests.sort_unstable();
         let before = std::mem::replace(&mut self.0, digests.into());
         let is_gone = |id: &Id| self.0.binary_search_by(|(kept, _)| kept.cmp(id)).is_err();
