@@ -12,6 +12,7 @@
 
 pub mod admin;
 pub mod agent;
+mod attached;
 mod cni;
 mod connections;
 mod encryption;

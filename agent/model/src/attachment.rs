@@ -9,25 +9,14 @@ use remuda_abi::frontend::BACKEND_ID_MAX;
 use remuda_api::assignment::{Delta, Endpoint};
 
 use crate::action::{Backend, Frontend, FrontendKey, FrontendSettings, HOST_PORT_ID, Plug, in_prefix};
+pub use crate::attached_names::{endpoint_id, is_attached};
 use crate::desired::Desired;
 use crate::observed::ObservedKernel;
 use crate::plan::plugged;
 use crate::told::Told;
 
-/// Set in the ID of every endpoint whose ID is derived from its address. A server assigns only smaller IDs.
-const DERIVED_ID: u32 = 1 << 23;
 /// The backends of host ports take their IDs from this many at the top of the range.
 const HOST_PORT_BACKENDS: u32 = 1024;
-
-/// The ID of the attached endpoint at `ip`. Every host can compute it, so hosts need not agree on one.
-pub fn endpoint_id(ip: Ipv4Addr) -> u32 {
-    DERIVED_ID | ip.to_bits() & (DERIVED_ID - 1)
-}
-
-/// Whether an endpoint with this name is attached. The name of a container that the agent runs has no slash.
-pub fn is_attached(name: &str) -> bool {
-    name.contains('/')
-}
 
 /// One attached container.
 #[derive(Clone, Debug, PartialEq, Eq)]

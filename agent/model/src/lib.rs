@@ -6,6 +6,7 @@
 //! This crate is pure: it has no clock, no randomness and no I/O.
 
 pub mod action;
+mod attached_names;
 pub mod attachment;
 pub mod desired;
 pub mod devices;

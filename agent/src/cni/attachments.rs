@@ -16,7 +16,6 @@ use remuda_cni::store::{Attachment, Store};
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::timeout;
 
-use super::overlay;
 use crate::action::{Action, Plug};
 use crate::handles::Agent;
 use crate::kernel::{device_name, namespace_facts, netns_cookie};
@@ -292,7 +291,7 @@ impl Attachments {
     }
 
     fn model(&self, container: &Container, ip: Ipv4Addr) -> Attached {
-        overlay::attached(container, ip, self.agent.options.is_kubernetes())
+        crate::attached::model(container, ip, self.agent.options.is_kubernetes())
     }
 }
 

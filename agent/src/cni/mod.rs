@@ -7,7 +7,7 @@ mod attachments;
 mod overlay;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use tokio::time::sleep;
 
 use self::attachments::Attachments;
 use crate::admin;
+use crate::attached::{self, boot_id};
 use crate::handles::Agent;
 use crate::options::{AgentOptions, CniOptions};
 use crate::source::Assignments;
@@ -50,9 +51,9 @@ pub(crate) fn open(options: &AgentOptions, assignments: &mut Assignments) -> any
     }
     let store = boot_id().and_then(|id| Store::open(&options.data_dir, &id)).context("read the attached containers")?;
     let listener = admin::listen_at(&options.data_dir.join(SOCKET)).context("open the CNI socket")?;
-    let all = store.attachments().iter().map(|one| overlay::attached(&one.container, one.ip, options.is_kubernetes()));
-    let (published, attached) = watch::channel(all.collect());
-    let (combined, task) = overlay::follow(assignments.clone(), attached);
+    let all = store.attachments().iter().map(|one| attached::model(&one.container, one.ip, options.is_kubernetes()));
+    let (published, current) = watch::channel(all.collect());
+    let (combined, task) = overlay::follow(assignments.clone(), current);
     tokio::spawn(task);
     let source = std::mem::replace(assignments, combined.clone());
     Ok(Some(Cni { store, listener, published, source, combined }))
@@ -130,23 +131,10 @@ fn directories(options: &CniOptions) -> Directories<'_> {
     Directories { bin: &options.bin_dir, conf: &options.conf_dir }
 }
 
-/// The name and network namespace of each attached container.
-pub(crate) fn namespaces(options: &AgentOptions) -> Vec<(String, PathBuf)> {
-    let stored = boot_id().and_then(|id| Store::read(&options.data_dir, &id));
-    let named = |one: &store::Attachment| {
-        (overlay::attached(&one.container, one.ip, options.is_kubernetes()).name, one.container.netns.clone())
-    };
-    stored.map(|store| store.attachments().iter().map(named).collect()).unwrap_or_default()
-}
-
 /// Removes the plugin and its state after the host has left.
 pub(crate) fn forget(options: &AgentOptions) -> io::Result<()> {
     options.cni.as_ref().map(|cni| directories(cni).uninstall()).transpose()?;
     let _ = std::fs::remove_file(options.data_dir.join(SOCKET));
     let stored = options.data_dir.join(store::DIRECTORY);
     if stored.exists() { std::fs::remove_dir_all(stored) } else { Ok(()) }
-}
-
-fn boot_id() -> io::Result<String> {
-    Ok(std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }

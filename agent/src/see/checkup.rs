@@ -26,17 +26,19 @@ pub(crate) struct HostHandles {
 impl HostHandles {
     /// The network namespace of a container, whichever runtime has started it.
     pub(super) fn namespace(&self, container: &str) -> Option<std::path::PathBuf> {
-        let attached = || crate::cni::namespaces(&self.options).into_iter().find(|(name, _)| name == container);
+        let attached = || crate::attached::namespaces(&self.options).into_iter().find(|(name, _)| name == container);
         self.runtimes.namespace(container).or_else(|| attached().map(|(_, netns)| netns))
     }
 }
 
 pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &CheckupOptions) -> Result<Checkup, String> {
     let config = &shown.desired.as_ref().ok_or("this host has no assignment yet")?.host;
-    let client = client(&host.runtimes, shown);
+    let client = client(host, shown);
+    let fleet = shown.told.as_ref().and_then(|told| told.rest().fleet.as_ref());
+    let domain = fleet.map_or("", |fleet| fleet.cluster_domain.as_str());
     let (links, dns, egress) = tokio::join!(
         links(host, shown, options.peers_max, None),
-        reach::dns(client.as_ref(), config.dns_ip, options.resolve.as_deref()),
+        reach::dns(client.as_ref(), config.dns_ip, domain, options.resolve.as_deref()),
         reach::egress(client.as_ref(), options.egress),
     );
     // This reads many files and runs programs, so it comes after the latency measurements and has its own thread.
@@ -85,12 +87,12 @@ pub(super) async fn links(
 }
 
 /// Any connected container that may reach the outside.
-fn client(runtimes: &Runtimes, shown: &Shown) -> Option<Client> {
+fn client(host: &HostHandles, shown: &Shown) -> Option<Client> {
     let node_id = u16::try_from(shown.told.as_ref()?.rest().node_id).ok()?;
     let endpoints = shown.observed.kernel.endpoints.iter();
     let mut open =
         endpoints.filter(|(ip, plugged)| !plugged.no_egress && !super::policy::restricts_egress(node_id, **ip));
-    open.find_map(|(_, plugged)| Some(Client { netns: runtimes.namespace(&plugged.name)?, name: plugged.name.clone() }))
+    open.find_map(|(_, plugged)| Some(Client { netns: host.namespace(&plugged.name)?, name: plugged.name.clone() }))
 }
 
 fn check(finding: Finding) -> Check {

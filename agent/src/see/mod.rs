@@ -107,7 +107,16 @@ pub(crate) async fn answer(agent: &Observer, question: &str, lines: &mpsc::Sende
             let shown = agent.shown.borrow().clone();
             say_all(lines, checkup::links(&agent.host, &shown, 0, peer_ip.as_deref()).await?).await
         }
-        Question::Send { container, packet, traced } => {
+        Question::Send { container, mut packet, traced } => {
+            if packet.to.parse::<std::net::IpAddr>().is_err() {
+                let (from, to) = (container.clone(), packet.to.clone());
+                let resolved = look(agent, move |_, _, assignment| {
+                    let record = assignment.containers.iter().find(|record| record.name == from);
+                    let namespace = from.split('/').next().unwrap_or_default();
+                    resolve::address(assignment, &to, record.map_or(namespace, |record| record.stack.as_str()))
+                });
+                packet.to = resolved.await?.to_string();
+            }
             let netns = agent.host.namespace(&container);
             let netns = netns.ok_or_else(|| format!("{container} has no network namespace on this host"))?;
             say(lines, &live::send(&netns, &packet, &traced).await?).await
@@ -131,7 +140,7 @@ async fn look<T: Send + 'static>(
 
 async fn all_flows(agent: &Observer, filter: FlowFilter) -> Result<Vec<remuda_api::see::Flow>, String> {
     let runtimes = agent.host.runtimes.clone();
-    let attached = crate::cni::namespaces(&agent.host.options).into_iter().map(|(_, netns)| netns).collect();
+    let attached = crate::attached::namespaces(&agent.host.options).into_iter().map(|(_, netns)| netns).collect();
     look(agent, move |maps, names, assignment| {
         flows::flows(maps, names, &filter, direct::flows(maps, names, assignment, &runtimes, attached))
     })

@@ -31,14 +31,24 @@ fn check(name: &str, verdict: CheckVerdict, message: String) -> Check {
 }
 
 /// Without a container, the host queries the same DNS server.
-pub(super) async fn dns(client: Option<&Client>, server: Ipv4Addr, outside_name: Option<&str>) -> Vec<Check> {
+/// `cluster_domain` is empty in a fleet.
+pub(super) async fn dns(
+    client: Option<&Client>,
+    server: Ipv4Addr,
+    cluster_domain: &str,
+    outside_name: Option<&str>,
+) -> Vec<Check> {
+    let (own_name, whose) = match cluster_domain {
+        "" => (OWN_NAME.to_owned(), "fleet"),
+        domain => (format!("kubernetes.default.svc.{domain}"), "cluster"),
+    };
     let (who, netns) = client.map_or(("the host", None), |client| (&client.name, Some(client.netns.as_path())));
-    if let Err(error) = resolve(netns, server, OWN_NAME).await {
-        let failed = check("dns", Fail, format!("{who} cannot resolve {OWN_NAME} at {server}: {error}"));
+    if let Err(error) = resolve(netns, server, &own_name).await {
+        let failed = check("dns", Fail, format!("{who} cannot resolve {own_name} at {server}: {error}"));
         return vec![failed.with_fix("allow UDP and TCP port 53 from remuda0 in the host's firewall")];
     }
     let own = match client {
-        Some(_) => check("dns", Pass, format!("{who} resolves the fleet's names")),
+        Some(_) => check("dns", Pass, format!("{who} resolves the {whose}'s names")),
         None => check("dns", Pass, "the DNS server answers the host; there is no container to test from".to_owned()),
     };
     let outside = match (outside_name, resolve(netns, server, outside_name.unwrap_or(".")).await) {

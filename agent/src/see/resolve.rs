@@ -7,8 +7,8 @@ use remuda_api::assignment::Assignment;
 /// The address of `text`: an address, a container, a host, or a service as `STACK/NAME` or by its DNS name.
 /// A bare service name is looked for in `stack`.
 pub(super) fn address(assignment: &Assignment, text: &str, stack: &str) -> Result<IpAddr, String> {
-    if let Ok(ip) = text.parse() {
-        return Ok(ip);
+    if let Ok(ip) = text.parse::<IpAddr>() {
+        return Ok(ip.to_canonical());
     }
     let (stack, name) = text.split_once('/').unwrap_or_else(|| {
         let mut labels = text.split('.');

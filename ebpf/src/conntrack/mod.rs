@@ -392,8 +392,7 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
 #[inline(always)]
 pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Conntrack<W::Addr>, segment: Segment) {
     if let Some(why) = state::failure(entry, key.proto, segment)
-        && let at = Addresses::<W>::route(t, key.vni, entry.dialled_ip_be)
-        && let Some(dialled) = t.frontend(&crate::lb::published_key(key.vni, key.proto, entry.dialled_port_be, at))
+        && let Some(dialled) = crate::lb::of_entry::<W, T>(t, key, entry)
     {
         t.flow_failed(dialled.traffic, why);
     }

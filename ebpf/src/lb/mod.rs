@@ -8,11 +8,12 @@ pub mod vip;
 
 use crate::{
     packet::{ETH_IPV4, parse::Flow, width::Width},
-    tables::{Tables, TablesOf},
+    tables::{Addresses, Tables, TablesOf},
 };
 use remuda_abi::{
     addr::RELAY_IP_BE,
     counter::DropReason,
+    flow::{Conntrack, FlowKey},
     frontend::{
         Backend, FRONTEND_BY_PORT, FRONTEND_ELSEWHERE, FRONTEND_HERE, Frontend, FrontendKey, RingSlot, ring_slot,
     },
@@ -68,6 +69,17 @@ pub fn published_at<T: Tables>(
         return None;
     }
     t.frontend(&published_key(vni, proto, port_be, at))
+}
+
+/// The frontend that the client of a tracked flow dialled.
+#[inline(always)]
+pub(crate) fn of_entry<W: Width, T: TablesOf<W>>(
+    t: &T,
+    key: &FlowKey<W::Addr>,
+    entry: &Conntrack<W::Addr>,
+) -> Option<Frontend> {
+    let at = Addresses::<W>::route(t, key.vni, entry.dialled_ip_be);
+    t.frontend(&published_key(key.vni, key.proto, entry.dialled_port_be, at))
 }
 
 /// The key of a port at the address whose route is `at`.

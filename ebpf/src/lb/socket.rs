@@ -72,8 +72,13 @@ pub fn meant<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32) -> u32 {
 #[inline(always)]
 pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, proto: u8, choice: Choice) -> To {
     if ip_be & e.vip_mask_be == e.vip_net_be {
-        let frontend = lb::vip(t, e.vni, ip_be, port_be, proto);
-        return frontend.map_or(To::Refuse, |f| backend(t, e, &f, port_be, proto, choice));
+        if let Some(f) = lb::vip(t, e.vni, ip_be, port_be, proto) {
+            return backend(t, e, &f, port_be, proto, choice);
+        }
+        // In a Kubernetes cluster, the DNS server has an address in the VIP pool.
+        let is_dns =
+            Addresses::<V4>::route(t, e.vni, ip_be).is_some_and(|route| matches!(route.kind(), RouteKind::Dns));
+        return if is_dns { To::Leave } else { To::Refuse };
     }
     if ip_be == DOCKER_DNS_IP_BE && port_be == DNS_PORT.to_be() && e.flags & SOCKET_HOST == 0 {
         return To::Backend { ip_be: DNS_IP_BE, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0 };

@@ -10,7 +10,7 @@ use remuda_api::assignment::{Assignment, Container, Endpoint, Service, ServicePo
 use super::CheckedNode;
 use super::check::{Checker, Name};
 use crate::action::{Backend, FleetRing, Frontend, FrontendKey, FrontendSettings, HOST_PORT_ID, Members, Policy};
-use crate::attachment;
+use crate::attached_names;
 
 /// One backend for each endpoint that serves or drains.
 pub(super) fn backends(
@@ -44,7 +44,7 @@ pub(super) fn backends(
         let endpoint_id = match node {
             _ if !endpoint.is_backend_only => id,
             Some(node) if endpoint.host_network => node.host_endpoint_id,
-            Some(_) => attachment::endpoint_id(ip),
+            Some(_) => attached_names::endpoint_id(ip),
             None => 0,
         };
         let backend = Backend {

@@ -170,7 +170,7 @@ fn surplus(desired: &Desired, observed: &Observed, actions: &mut Vec<Action>) {
     }
     let orphans = observed.kernel.endpoints.iter().filter(|(ip, plugged)| {
         let wanted = desired.units.get(&plugged.name).and_then(|unit| unit.plug.as_ref());
-        let is_kept = observed.units.contains_key(&plugged.name) || crate::attachment::is_attached(&plugged.name);
+        let is_kept = observed.units.contains_key(&plugged.name) || crate::attached_names::is_attached(&plugged.name);
         !is_kept && wanted.is_none_or(|plug| plug.ip != **ip)
     });
     let unplug =

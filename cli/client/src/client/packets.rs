@@ -99,6 +99,10 @@ impl Source {
                 Err(Failure::new("the server closed the stream").advice("run the command again"))
             }
             Source::Agent(socket) => admin::ask_about(socket, question, each).await.map_err(|error| {
+                // The agent was reached, and this is its own message.
+                if error.kind() == std::io::ErrorKind::Other {
+                    return Failure::new(error.to_string());
+                }
                 Failure::new(format!("cannot query the agent at {}: {error}", socket.display()))
                     .advice("run this command as root, and check that the agent is running and that --data-dir is its data directory")
             }),

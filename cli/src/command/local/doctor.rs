@@ -8,7 +8,7 @@ use ipnetwork::Ipv4Network;
 use remuda_agent::AssignmentSource;
 use remuda_agent::doctor::{Finding, Verdict, judge, look};
 use remuda_api::see::Question;
-use remuda_api::see::doctor::{CheckVerdict, Link};
+use remuda_api::see::doctor::{CheckVerdict, Checkup, CheckupOptions, Link};
 use remuda_api::tunnel::Cause;
 
 use super::agent::HostArgs;
@@ -63,11 +63,48 @@ fn run(args: Args) -> Outcome {
     options.docker.take_if(|_| is_node);
     let facts = runtime.block_on(look::look(&options, if is_node { &[] } else { &args.pools }));
     let mut findings = judge(&facts);
-    if facts.fleet.agent.is_some() {
+    if is_node && facts.fleet.agent.is_some() {
+        findings = node_findings(findings, runtime.block_on(checkup(&args.data_dir)));
+    } else if facts.fleet.agent.is_some() {
         findings.extend(tunnel_findings(runtime.block_on(links(&args.data_dir))));
     }
     runtime.shutdown_background();
     show(&findings, &args)
+}
+
+/// Has the agent run its checks with real packets.
+async fn checkup(data_dir: &Path) -> Result<Checkup, String> {
+    let (mut checkup, question) = (None, Question::Checkup(CheckupOptions::default()));
+    let socket = data_dir.join(admin::SOCKET);
+    let asked = admin::ask_about(&socket, &question, |line| {
+        checkup = serde_json::from_str::<Checkup>(line).ok();
+        true
+    });
+    let answer = tokio::time::timeout(2 * LINKS_TIMEOUT, asked).await;
+    answer.map_err(|_| "the agent did not respond".to_owned())?.map_err(|error| error.to_string())?;
+    checkup.ok_or_else(|| "the agent sent no result".to_owned())
+}
+
+/// The findings of a Kubernetes node. No server can run the checks from a pod there, so they are included.
+fn node_findings(mut findings: Vec<Finding>, checkup: Result<Checkup, String>) -> Vec<Finding> {
+    findings.retain(|found| found.section != "engine");
+    for found in findings.iter_mut().filter(|found| found.check == "trust" && found.cure.is_some()) {
+        found.cure = Some("let only the nodes reach that port, or set the chart value encryption=wireguard".into());
+    }
+    for check in checkup.iter().flat_map(|checkup| &checkup.checks).filter(|check| check.section == "containers") {
+        let name = ["dns", "resolvers", "egress"].into_iter().find(|name| *name == check.check);
+        let verdict = match check.verdict {
+            CheckVerdict::Ok => Verdict::Ok,
+            CheckVerdict::Warn => Verdict::Warn,
+            CheckVerdict::Fail => Verdict::Fail,
+        };
+        // The other fixes name flags that only work with a server.
+        let cure = check.cure.clone().filter(|cure| !cure.contains(" --"));
+        let message = check.message.clone();
+        findings.push(Finding { section: "pods", check: name.unwrap_or("other"), verdict, message, cure });
+    }
+    findings.extend(tunnel_findings(checkup.map(|checkup| checkup.links)));
+    findings
 }
 
 /// Has the agent measure the tunnel to the peers that it probes.

@@ -3,7 +3,7 @@
 use remuda_api::assignment::{Assignment, Endpoint, Service, ServicePort};
 
 use crate::action::{FrontendKey, Route};
-use crate::attachment::endpoint_id;
+use crate::attached_names::endpoint_id;
 use crate::desired::fixtures::two_hosts;
 use crate::desired::{Desired, desired, desired_after};
 use crate::told::Told;
