@@ -46,7 +46,7 @@ fn service(random: &mut Random) -> String {
         _ => format!(
             "{{image: rancher/lb-service-haproxy, ports: ['80:80'], x-remuda: {{lb_config: {{default_cert: {name}, \
              port_rules: [{{source_port: 80, target_port: 80, hostname: {host}, {}}}]}}}}}}",
-            random.pick(&["selector: tier=m", "service: s0/one", "service: s1/one"])
+            random.pick(&["selector: tier=m", "service: s0/one", "service: s1/two"])
         ),
     }
 }
@@ -65,7 +65,10 @@ fn change(state: &mut State, random: &mut Random) {
         }
         _ => {
             let text = format!("services: {{{}: {}}}", random.pick(&["one", "two"]), service(random));
-            declare::stack(state, &load(&stack, &text).unwrap(), false).unwrap();
+            // A file cannot name a service of its own stack without defining it.
+            if !text.contains(&format!("service: {stack}/")) {
+                declare::stack(state, &load(&stack, &text).unwrap(), false).unwrap();
+            }
         }
     }
 }

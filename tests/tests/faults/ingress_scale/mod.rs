@@ -19,7 +19,8 @@ use super::LIMIT;
 const STACKS: usize = 10;
 const SERVICES_PER_STACK: usize = 100;
 const ROUTES_PER_SERVICE: usize = 10;
-const CHANGES: usize = 9;
+/// Only the times of a release build are of interest.
+const CHANGES: usize = if cfg!(debug_assertions) { 3 } else { 15 };
 const IDLE_CONNECTIONS: usize = 1_000;
 const MEMORY_MAX_BYTES: u64 = 60_000_000;
 
@@ -136,9 +137,14 @@ fn a_route_is_added_to_10000_and_the_proxy_stays_small() -> Result<()> {
     let proxy = fleet.list(&["ps", "remuda-ingress"])?[0]["pid"].as_u64().context("the proxy has no process")?;
     let resident = process::rss_bytes(u32::try_from(proxy)?);
     figure("ingress, 10,000 routes: proxy memory with 1,000 idle connections", resident as f64 / 1e6, "MB");
-    println!("{}", std::fs::read_to_string(format!("/proc/{proxy}/status"))?);
+    let details = std::fs::read_to_string(format!("/proc/{proxy}/status"))?;
+    let heap_kib =
+        details.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB")?.trim().parse().ok());
+    let heap_kib: u64 = heap_kib.context("no RssAnon")?;
+    figure("ingress, 10,000 routes: the same without code", heap_kib as f64 * 1024e-6, "MB");
     // The code of an unoptimised build is several times as large.
-    assert!(resident > 0 && (cfg!(debug_assertions) || resident < MEMORY_MAX_BYTES), "{resident} bytes");
+    let counted = if cfg!(debug_assertions) { heap_kib * 1024 } else { resident };
+    assert!(counted < MEMORY_MAX_BYTES, "{details}");
     for (host, code) in expected {
         assert_eq!(status(&mut idle[0], host)?, code, "{host}");
     }

@@ -58,11 +58,15 @@ fn policy_holds_and_connections_survive_while_agents_restart_and_upgrade() {
             "an upgrade" => program.upgrade().unwrap(),
             _ => program.go_back().unwrap(),
         }
-        fleet.lab.stop("h1").unwrap();
-        fleet.lab.kill("h2").unwrap();
-        check(&format!("without agents, before {step}"));
-        ["h1", "h2"].iter().for_each(|host| fleet.lab.start(host).unwrap());
-        check(&format!("after {step}"));
+        // One at a time, because the server reschedules the containers of a host that no agent can vouch for.
+        for host in ["h1", "h2"] {
+            if host == "h1" { fleet.lab.stop(host) } else { fleet.lab.kill(host) }.unwrap();
+            check(&format!("without the agent of {host}, before {step}"));
+            fleet.lab.start(host).unwrap();
+            let are_ready = || fleet.list(&["hosts"]).is_ok_and(|all| all.iter().all(|one| one["state"] == "ready"));
+            wait_until("both hosts are ready", LIMIT, are_ready).unwrap();
+            check(&format!("after {step} of {host}"));
+        }
         assert_eq!(pins::layouts(&fleet.lab, "h2").unwrap() != first_maps, step == "an upgrade", "maps after {step}");
     }
     assert_eq!(pids(&fleet), before, "no container was restarted");
