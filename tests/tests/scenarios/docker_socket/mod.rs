@@ -12,7 +12,7 @@ use self::support::{Diagnosed, LIMIT, deploy, request, running};
 
 const SOCKET: &str = "/var/run/docker.sock";
 /// The requests that the Swarm visualizer repeats.
-const VISUALIZER: [&str; 3] = ["/nodes", "/services", "/tasks?filters={\"desired-state\":[\"running\"]}"];
+const VISUALIZER: [&str; 3] = ["/nodes", "/services", "/tasks"];
 
 const STACK: &str = "services:
   viewer:
@@ -36,13 +36,16 @@ fn get(container: &Value, target: &str) -> Value {
 
 fn check_visualizer(container: &Value) {
     let [nodes, services, tasks] = VISUALIZER.map(|target| get(container, target));
-    let (node, tasks) = (&nodes[0], tasks.as_array().unwrap());
+    let tasks: Vec<_> = tasks.as_array().unwrap().iter().filter(|task| task["DesiredState"] == "running").collect();
+    let node = &nodes[0];
+    assert_eq!(node["Description"]["Platform"]["OS"], "linux", "{node}");
     assert_eq!((text(&node["Description"], "Hostname"), text(&node["Spec"], "Role")), ("h1", "manager"), "{node}");
     assert!(node["Description"]["Resources"]["MemoryBytes"].as_u64() > Some(0), "{node}");
     assert_eq!(tasks.len(), 2, "{tasks:?}");
     for task in tasks {
         assert!(services.as_array().unwrap().iter().any(|service| service["ID"] == task["ServiceID"]), "{task}");
         assert_eq!((&task["NodeID"], text(&task["Status"], "State")), (&node["ID"], "running"), "{task}");
+        assert!(task["Status"]["ContainerStatus"]["ContainerID"].is_string(), "{task}");
         assert!(text(&task["Spec"]["ContainerSpec"], "Image").starts_with("localhost/app"), "{task}");
     }
 }

@@ -1,5 +1,6 @@
 //! Images, deployment and requests that the tests of the read-only Docker socket share.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -45,8 +46,10 @@ pub fn installed(name: &str) -> Option<PathBuf> {
 pub fn program_image(names: &[&str], program: &Path, flags: &[&str], trusted_ca: Option<&str>) -> Result<Vec<u8>> {
     let mut layer = tar::Builder::new(Vec::new());
     layer.append_path_with_name(program, "program")?;
-    let libraries = String::from_utf8(Command::new("ldd").arg(program).output()?.stdout)?;
-    for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
+    // The shell contributes the dynamic loader, which `ldd` omits for a program that needs no library.
+    let listed = String::from_utf8(Command::new("ldd").arg(program).arg("/bin/sh").output()?.stdout)?;
+    let is_library = |word: &&str| word.starts_with('/') && !word.ends_with(':');
+    for library in listed.split_whitespace().filter(is_library).collect::<BTreeSet<_>>() {
         layer.append_path_with_name(library, &library[1..])?;
     }
     if let Some(file) = trusted_ca {
@@ -59,7 +62,7 @@ pub fn program_image(names: &[&str], program: &Path, flags: &[&str], trusted_ca:
 /// Deploys without asking a registry. Returns the warnings and the progress.
 pub fn deploy(fleet: &Fleet, stack: &str, text: &str) -> String {
     let file = fleet.file(&format!("{stack}.yml"), text).unwrap().display().to_string();
-    let args = ["up", "--resolve-image", "never", "--timeout", "4m", "-f", &file, "-s", stack];
+    let args = ["up", "--resolve-image", "never", "--timeout", "2m", "-f", &file, "-s", stack];
     fleet.remuda_in(&fleet.lab.dir(), &args).unwrap()
 }
 
