@@ -73,7 +73,11 @@ async fn no_route_leads_a_key_into_another_environment() {
         let path = parts.join("/");
         assert_eq!(sly.send(&method, &path, None).await.0, 403, "{method} {path}");
         if path != "/v1/watch" {
-            let (status, body) = ann.send(&method, &path, None).await;
+            let (status, mut body) = ann.send(&method, &path, None).await;
+            if path == "/v1/audit" {
+                // Her own requests have these names in their paths.
+                body.as_array_mut().expect("entries").retain(|entry| entry["actor"] != "key:ann");
+            }
             let is_nothing = status >= 400 || (path == pattern && !body.to_string().contains("ours"));
             assert!(is_nothing, "{method} {path}: {status} {body}");
         }

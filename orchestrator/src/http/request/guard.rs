@@ -135,7 +135,10 @@ async fn note_other_environment(environments: &Environments, identity: &Identity
     trail::set_environment(&fleet.state().fleet.environment);
     // Keys without a role also cause an event, as they did before the audit log existed.
     if !identity.is_admin && fleet.state().keys.contains_key(&identity.digest) {
-        fleet.audit_refusal(format!("key {}", identity.actor.name), "tried to access another environment".into()).await;
+        let event =
+            fleet.audit_refusal(format!("key {}", identity.actor.name), "tried to access another environment".into());
+        // The event does not describe the request's object.
+        Trail::default().scope(event).await;
     }
 }
 

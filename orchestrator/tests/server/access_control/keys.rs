@@ -52,7 +52,7 @@ async fn revoking_a_key_ends_its_streams_and_its_exec() {
 async fn a_key_for_one_stack_neither_sees_nor_uses_what_belongs_to_another() {
     let fleet = Fleet::start().await;
     let mount = |source: &str| json!({"mounts": [{"kind": "volume", "source": source, "target": "/data"}]});
-    let db = json!({"image": "localhost/db:1", "engine": mount("data"), "secrets": [{"source": "pw"}]});
+    let db = json!({"image": "localhost/db:1", "engine": mount("data"), "secrets": [{"source": "pw", "target": "/run/secrets/pw"}]});
     let bank = json!({"name": "bank", "services": {"db": db}, "volumes": {"data": {}}, "secrets": {"pw": {"content": "eA=="}}});
     ok(&fleet.api, "PUT", "/v1/stacks/bank", json!({"spec": bank})).await;
     let ci = key(&fleet.api, json!({"name": "ci", "stacks": ["shop"]})).await;

@@ -73,7 +73,9 @@ async fn status(api: &Api, method: &str, path: &str, body: &Value) -> u16 {
 async fn populated() -> Fleet {
     let fleet = Fleet::start().await;
     ok(&fleet.api, "POST", "/v1/environments", json!({"name": "staging"})).await;
-    fleet.join(&fleet.token(), crate::common::facts()).await.unwrap();
+    let mut facts = crate::common::facts();
+    facts.runtimes.push("docker".into());
+    fleet.join(&fleet.token(), facts).await.unwrap();
     for api in [fleet.api.clone(), Api::in_environment(fleet.server(), "staging")] {
         api.up("shop", json!({"web": app(1)})).await;
         key(&api, json!({"name": "target", "role": "read-only"})).await;
@@ -110,12 +112,13 @@ async fn callers(fleet: &Fleet) -> Vec<(&'static str, Api, &'static str)> {
     all
 }
 
-/// Everything that is stored, except for events and hosts, which also change without a request.
+/// Everything that is stored, except for what the failure detector changes without a request.
 fn stored(fleet: &Fleet) -> Vec<remuda_decide::persist::Write> {
     let records = fleet.server().environments.all().into_iter().flat_map(|environment| {
         let mut state = remuda_decide::state::State::clone(&environment.state());
         state.events.clear();
         state.containers.clear();
+        state.nodes.values_mut().for_each(|node| std::sync::Arc::make_mut(node).loss = Default::default());
         remuda_decide::persist::writes(&Default::default(), &state).unwrap()
     });
     records.collect()

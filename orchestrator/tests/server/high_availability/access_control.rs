@@ -5,7 +5,7 @@ use remuda_orchestrator::replicated;
 use serde_json::json;
 
 use super::etcd::LocalEtcd;
-use super::servers::{eventually, pair};
+use super::servers::{eventually, on, pair, serve};
 use crate::access_control::{app, entries, hook, key, trigger};
 use crate::common::{Api, Fleet};
 
@@ -36,16 +36,15 @@ async fn forwarded_requests_are_audited_with_the_clients_address_and_the_next_le
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_moves_to_etcd_with_the_state() {
     let Some(etcd) = LocalEtcd::start() else { return };
-    let fleet = Fleet::start().await;
+    let mut fleet = Fleet::start().await;
     key(&fleet.api, json!({"name": "before", "role": "read-only"})).await;
     let client = Etcd::connect(Settings { endpoints: vec![etcd.url.clone()], tls: None }).await.unwrap();
     replicated::migrate(&fleet.server().environments, client).await.unwrap();
     assert!(!fleet.dir.path().join("audit.redb").exists());
-    let created = fleet.api.send("POST", "/v1/tokens", Some(json!({"server": true}))).await.1;
-    let token = Some(remuda_cluster::member::token::Token::parse(created["token"].as_str().unwrap()).unwrap());
-    let join = Some(remuda_cluster::member::options::Join { address: fleet.address().to_string(), token });
-    let options = remuda_cluster::member::Options { join, etcd_urls: vec![etcd.url.clone()], ..Default::default() };
-    let follower = super::servers::new_server(options).await;
-    let replica = follower.server().current().audit.entries().await.unwrap();
-    assert_eq!(replica.iter().map(|entry| entry.action.as_str()).collect::<Vec<_>>(), ["key.create", "token.create"]);
+    key(&fleet.api, json!({"name": "after", "role": "read-only"})).await;
+    let address = fleet.address();
+    fleet.server.take().unwrap().stop().await;
+    fleet.server = Some(serve(fleet.dir.path(), address, on(&etcd)).await);
+    let all = entries(&fleet.api, "").await;
+    assert_eq!(all.iter().map(|entry| entry.object.as_str()).collect::<Vec<_>>(), ["before", "after"]);
 }

@@ -32,7 +32,7 @@ pub async fn eventually(what: &str, mut check: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(LIMIT, poll).await.expect(what);
 }
 
-async fn serve(dir: &Path, listen: SocketAddr, cluster: Options) -> Server {
+pub async fn serve(dir: &Path, listen: SocketAddr, cluster: Options) -> Server {
     let SocketAddr::V4(address) = listen else { panic!("{listen} is not IPv4") };
     start(ServerOptions { listen, cluster, ..ServerOptions::new(dir.to_owned(), *address.ip()) }).await.unwrap()
 }
@@ -43,7 +43,7 @@ pub async fn new_server(cluster: Options) -> Fleet {
     Fleet { api: Api::new(&server), server: Some(server), dir }
 }
 
-fn on(etcd: &LocalEtcd) -> Options {
+pub fn on(etcd: &LocalEtcd) -> Options {
     Options { etcd_urls: vec![etcd.url.clone()], ..Options::default() }
 }
 
