@@ -97,6 +97,10 @@ fn wire(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelE
     let netns_id = device.peer_netns_id;
     let local = Local { ifindex: device.index, mac, id: plug.endpoint_id, flags, netns_id };
     kernel.maps.local4.insert(Raw(key), Raw(local), 0).attempt(what)?;
+    // The record serves to reset connections to lost containers, which only a server reports. Writing it is slow.
+    if config.is_serverless {
+        return Ok(());
+    }
     flows::note_namespace(kernel.record, plug.ip, cookie, netns)
 }
 

@@ -34,7 +34,7 @@ pub async fn methods(State(all): All) -> Json<Vec<LoginMethod>> {
 /// Log in with a password
 ///
 /// For local accounts and LDAP.
-#[utoipa::path(post, path = "/v1/login", tag = "login", operation_id = "log_in", request_body = PasswordLogin,
+#[utoipa::path(post, path = "/v1/login", tag = "login", operation_id = "begin_session", request_body = PasswordLogin,
     responses((status = 200, body = LoggedIn), (status = 401, body = Problem), (status = 403, body = Problem),
         (status = 429, body = Problem), (status = 502, body = Problem), (status = "default", body = Problem)))]
 pub async fn with_password(

@@ -26,7 +26,7 @@ pub async fn whoami(State(all): All, Extension(caller): Extension<Caller>, heade
 }
 
 /// End the session of the request
-#[utoipa::path(post, path = "/v1/logout", tag = "login", operation_id = "log_out",
+#[utoipa::path(post, path = "/v1/logout", tag = "login", operation_id = "end_session",
     responses((status = 204), (status = 409, body = Problem)))]
 pub async fn log_out(State(all): All, Extension(caller): Extension<Caller>) -> Result<Response, Refusal> {
     trail::set_object(&caller.actor.name);

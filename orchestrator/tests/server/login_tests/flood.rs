@@ -1,14 +1,17 @@
 //! The latency of a client with a valid key while others send 1,000 wrong credentials per second.
+//!
+//! The figures are meaningful only for a release build on an idle machine.
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::task::JoinSet;
 
-use super::world::{World, status};
+use super::world::{World, status, tls_over};
 
 const RATE_PER_S: u32 = 1_000;
 const CLIENTS: u8 = 50;
@@ -31,21 +34,38 @@ async fn p99_ms(world: &World) -> f64 {
     samples[samples.len() * 99 / 100].as_secs_f64() * 1000.0
 }
 
-/// Alternates between a wrong password and a wrong key.
-async fn guess(client: reqwest::Client, base: String, index: u8, count: Arc<AtomicU32>) {
+/// Sends its share of the flood over one connection, whether or not the server keeps up. Every other request has a wrong
+/// password, and the rest a wrong key.
+async fn guess(source: [u8; 4], server: SocketAddr, ca_pem: String, index: u8, count: Arc<AtomicU32>) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind((source, 0).into()).unwrap();
+    let stream = TokioIo::new(tls_over(socket.connect(server).await.unwrap(), &ca_pem, b"h2").await);
+    let (mut sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+    tokio::spawn(connection);
     let gap = Duration::from_secs(1) / RATE_PER_S;
-    let mut ticks = tokio::time::interval_at((Instant::now() + gap * index.into()).into(), gap * CLIENTS.into());
+    let mut ticks =
+        tokio::time::interval_at((Instant::now() + gap * u32::from(index)).into(), gap * u32::from(CLIENTS));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut requests = JoinSet::new();
     for is_password in [true, false].into_iter().cycle() {
         ticks.tick().await;
-        let request = match is_password {
-            true => client.post(format!("{base}/v1/login")).json(&json!({"user": "ann", "password": "wrong"})),
-            false => client.get(format!("{base}/v1/stacks")).bearer_auth("remuda_key_wrong"),
+        let request = if is_password {
+            let request =
+                http::Request::post("https://remuda-server/v1/login").header("content-type", "application/json");
+            request.body(r#"{"user": "ann", "password": "wrong"}"#.to_owned())
+        } else {
+            let request = http::Request::get("https://remuda-server/v1/stacks");
+            request.header("authorization", "Bearer remuda_key_wrong").body(String::new())
         };
-        requests.spawn(request.send());
-        while let Some(response) = requests.try_join_next() {
-            assert!([401, 429].contains(&response.unwrap().unwrap().status().as_u16()));
+        let response = sender.send_request(request.unwrap());
+        requests.spawn(async move {
+            let (head, body) = response.await.unwrap().into_parts();
+            // A dropped body would reset the stream, and the server closes a connection with many resets.
+            http_body_util::BodyExt::collect(body).await.unwrap();
+            head.status.as_u16()
+        });
+        while let Some(found) = requests.try_join_next() {
+            assert!([401, 429].contains(&found.unwrap()));
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -58,21 +78,23 @@ async fn a_valid_key_is_served_during_a_flood_of_wrong_credentials() {
     let quiet_ms = p99_ms(&world).await;
     figure("API p99 without a flood", quiet_ms, "ms");
     for (name, sources) in [("one address", 1), ("50 addresses", CLIENTS)] {
+        // The flood has a thread of its own, so that only the server's work delays the server.
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (count, mut flood) = (Arc::new(AtomicU32::new(0)), JoinSet::new());
         for index in 0..CLIENTS {
-            let client = world.client_at([127, 3, sources, 1 + index % sources]);
-            flood.spawn(guess(client, world.fleet.api.base.clone(), index, count.clone()));
+            let source = [127, 3, sources, 1 + index % sources];
+            let client = guess(source, world.fleet.address(), world.fleet.ca(), index, count.clone());
+            flood.spawn_on(client, runtime.handle());
         }
         // The clients connect meanwhile.
         p99_ms(&world).await;
         count.store(0, Ordering::Relaxed);
         let flooded_ms = p99_ms(&world).await;
-        assert!(flood.try_join_next().is_none(), "a wrong credential was not rejected");
-        figure(
-            &format!("wrong credentials from {name}"),
-            f64::from(count.load(Ordering::Relaxed)) / PHASE.as_secs_f64(),
-            "/s",
-        );
+        let (rate_per_s, ended) =
+            (f64::from(count.load(Ordering::Relaxed)) / PHASE.as_secs_f64(), flood.try_join_next());
+        runtime.shutdown_background();
+        assert!(ended.is_none(), "a wrong credential was not rejected: {ended:?}");
+        figure(&format!("wrong credentials from {name}"), rate_per_s, "/s");
         figure(&format!("API p99 in a flood from {name}, relative"), flooded_ms / quiet_ms, "x");
     }
 }

@@ -157,13 +157,19 @@ impl Certificates {
 }
 
 /// A connection to the server that offers one application protocol.
-pub async fn tls(fleet: &Fleet, protocol: &[u8]) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {
+pub async fn tls(fleet: &Fleet, protocol: &[u8]) -> Tls {
+    tls_over(tokio::net::TcpStream::connect(fleet.address()).await.unwrap(), &fleet.ca(), protocol).await
+}
+
+pub type Tls = tokio_rustls::client::TlsStream<tokio::net::TcpStream>;
+
+pub async fn tls_over(stream: tokio::net::TcpStream, ca_pem: &str, protocol: &[u8]) -> Tls {
     use rustls::pki_types::pem::PemObject;
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(rustls::pki_types::CertificateDer::from_pem_slice(fleet.ca().as_bytes()).unwrap()).unwrap();
+    roots.add(rustls::pki_types::CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();
     let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
-    let stream = tokio::net::TcpStream::connect(fleet.address()).await.unwrap();
+    stream.set_nodelay(true).unwrap();
     let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config));
     connector.connect("remuda-server".try_into().unwrap(), stream).await.unwrap()
 }
