@@ -7,16 +7,13 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
 
 use crate::backend::{Backend, Call};
-use crate::change::{node, service, shared};
+use crate::change::{node, registry, service, shared};
 use crate::error::{Error, Reply, Result, reply};
 use crate::logs;
 use crate::read::read;
 use crate::request::Target;
 use crate::view::node::Managers;
 use crate::view::{View, blob};
-
-const REGISTRY_AUTH_WARNING: &str =
-    "registry credentials are not stored with a service: if the image is private, run `remuda registry login`";
 
 /// Answers one request. `path` is Docker's own, such as `/v1.44/services`, and the query is that of the request.
 pub async fn serve(backend: Arc<dyn Backend>, path: &str, request: Request<Vec<u8>>) -> Response<Body> {
@@ -69,20 +66,20 @@ async fn post(backend: &dyn Backend, target: &Target<'_>, headers: &HeaderMap, b
         Ok(_) => Err(Error::invalid("the request body must be a JSON object")),
         Err(why) => Err(Error::invalid(format!("the request body is not valid JSON: {why}"))),
     };
-    // Without credentials, some clients send `{}` in base64.
-    let has_credentials = headers.get("x-registry-auth").is_some_and(|value| value.len() > "e30=".len());
-    let with_auth = |mut warnings: Vec<String>| {
-        warnings.extend(has_credentials.then(|| REGISTRY_AUTH_WARNING.to_owned()));
-        warnings
-    };
     let (status, body) = match target.segments[..] {
         ["services", "create"] => {
-            let (id, warnings) = service::create(backend, parsed()?).await?;
-            (StatusCode::CREATED, json!({"ID": id, "Warnings": with_auth(warnings)}))
+            let docker = parsed()?;
+            let unstored = registry::store(backend, headers, &docker).await?;
+            let (id, mut warnings) = service::create(backend, docker).await?;
+            warnings.extend(unstored);
+            (StatusCode::CREATED, json!({"ID": id, "Warnings": warnings}))
         }
         ["services", name, "update"] => {
-            let warnings = service::update(backend, name, target, parsed()?).await?;
-            (StatusCode::OK, json!({"Warnings": with_auth(warnings)}))
+            let docker = parsed()?;
+            let unstored = registry::store(backend, headers, &docker).await?;
+            let mut warnings = service::update(backend, name, target, docker).await?;
+            warnings.extend(unstored);
+            (StatusCode::OK, json!({"Warnings": warnings}))
         }
         ["nodes", name, "update"] => {
             node::update(backend, name, target, &parsed()?).await?;

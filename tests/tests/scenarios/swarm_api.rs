@@ -79,7 +79,7 @@ fn the_docker_cli_follows_a_service_through_its_life() {
         Ok(Some(docker.done("service logs web")).filter(|logs| logs.matches("word ").count() == 4))
     });
     let (logs, task) = (logs.unwrap(), first.first().unwrap());
-    let line = logs.lines().find(|line| line.starts_with(&format!("web.1.{task}@h2")));
+    let line = logs.lines().find(|line| line.starts_with(&format!("web.1.{}@h2", &task[..12])));
     assert!(line.is_some_and(|line| line.ends_with("| word one")), "{task}: {logs}");
     assert_eq!(docker.done(&format!("service logs --raw {task}")), "word one");
     assert_eq!(docker.done("service logs --tail 0 web"), "");
@@ -89,6 +89,24 @@ fn the_docker_cli_follows_a_service_through_its_life() {
     assert_eq!(docker.done("node ls -f name=h2 --format {{.Availability}}"), "Drain");
     docker.done("service rm web");
     fleet.wait("its containers are gone", |all| all.is_empty().then_some(())).unwrap();
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn the_docker_cli_waits_for_global_services_jobs_and_automatic_rollbacks() {
+    let fleet = Fleet::up("swarm-api-modes", 2).unwrap();
+    let docker = Docker::start(&fleet);
+    docker.done("service create --name job --mode replicated-job --replicas 2 localhost/job true");
+    docker.done(
+        "service create --name agent --mode global --update-monitor 2s --rollback-monitor 100ms \
+         --update-failure-action rollback localhost/agent sleep 86400",
+    );
+    assert_eq!(docker.done("service ls --format {{.Name}}:{{.Replicas}}"), "agent:2/2\njob:0/0 (2/2 completed)");
+    let (_, out, err) = docker.run(&["service", "update", "--args", "false", "agent"]);
+    assert!(format!("{out}{err}").contains("roll"), "{out}\n{err}");
+    let state = || docker.done("service inspect agent --format {{.UpdateStatus.State}}");
+    wait_until("the rollback is complete", LIMIT, || state() == "rollback_completed").unwrap();
+    assert!(docker.done("service ps agent --format {{.CurrentState}}").contains("Failed"));
 }
 
 #[test]

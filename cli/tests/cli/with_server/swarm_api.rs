@@ -187,6 +187,10 @@ fn a_service_is_created_updated_and_rolled_back() {
         let before = replacements(fleet);
         docker.done("service update -d --force web");
         assert_eq!(replacements(fleet), before + 1);
+        // `ann:horse` in base64.
+        fleet.folder.file("config.json", r#"{"auths": {"localhost": {"auth": "YW5uOmhvcnNl"}}}"#);
+        docker.done("service update -d --with-registry-auth web");
+        assert_eq!(fleet.list(&["registry", "ls"]), [json!({"address": "localhost", "username": "ann"})]);
         docker.done("service rm web");
         for removal in ["network rm public", "secret rm word", "config rm page"] {
             docker.done(removal);
