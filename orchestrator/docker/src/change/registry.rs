@@ -28,7 +28,7 @@ pub(crate) async fn store(backend: &dyn Backend, headers: &HeaderMap, docker: &V
 
 /// Clients use either alphabet, with or without padding.
 fn decode(header: &str) -> Option<Value> {
-    let mut text = header.replace('-', "+").replace('_', "/");
-    text += &"=".repeat(text.len().next_multiple_of(4) - text.len());
+    let padding = "=".repeat(header.len().next_multiple_of(4) - header.len());
+    let text = header.replace('-', "+").replace('_', "/") + &padding;
     serde_json::from_slice(&serde_json::from_value::<Content>(Value::String(text)).ok()?.0).ok()
 }
