@@ -68,7 +68,7 @@ fn identity(identity: Identity) -> &'static str {
 
 pub(super) fn describe(ruling: Ruling, names: &Names) -> String {
     match (ruling.action(), names.rule(ruling.rule_id())) {
-        (ACTION_ALLOW, None) => "no rule denies the connection".to_owned(),
+        (ACTION_ALLOW, None) => "no rule of this direction denies the connection".to_owned(),
         (ACTION_ALLOW, Some(rule)) => format!("allowed by rule {rule}"),
         (ACTION_AUDIT, Some(rule)) => format!("rule {rule} would deny the connection, but is in audit mode"),
         (ACTION_DENY, Some(rule)) => format!("denied by rule {rule}"),

@@ -17,6 +17,8 @@ const ENTRIES_MAX: usize = 200_000;
 const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 const PRUNE_INTERVAL_MS: u64 = 60_000;
 const RULE_NAME_MAX_BYTES: usize = 1_024;
+/// Linux sends at most this many SYNs for one connection, with its default settings.
+const SYNS_MAX: u64 = 11;
 
 /// A client and one port of a server. An identity of 0 is outside the overlay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -157,9 +159,10 @@ impl Record {
         }
         let merge = |(edge, (sum, at_server)): (Edge, (Observed, Counts))| {
             // The client's host counts an attempt that the server's host denies as allowed, and for TCP also as failed. The
-            // server's host counts each retransmission.
+            // server's host counts each retransmission. No failure is counted while the client waits, or if it times out.
             let is_tcp = edge.protocol == Protocol::Tcp.number();
-            let dropped = if is_tcp { at_server.denied.min(sum.counts.failed) } else { at_server.denied };
+            let attempts = at_server.denied.min(sum.counts.failed).max(at_server.denied.div_ceil(SYNS_MAX));
+            let dropped = if is_tcp { attempts } else { at_server.denied };
             let counts = Counts {
                 allowed: at_server.allowed.max(sum.counts.allowed.saturating_sub(dropped)),
                 failed: sum.counts.failed.saturating_sub(dropped),

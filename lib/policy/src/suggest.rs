@@ -28,7 +28,9 @@ pub fn suggest(stack: &StackSpec, connections: &[Connection]) -> BTreeMap<String
     let relative = |path: &String| path.strip_prefix(&prefix).unwrap_or(path).to_owned();
     // By service and whether it is the client.
     let mut used: BTreeMap<(String, bool), Used> = BTreeMap::new();
-    for connection in connections.iter().filter(|connection| connection.allowed > connection.failed) {
+    // Each denial can hide one attempt that is still counted as allowed. An audited connection did pass.
+    let has_succeeded = |seen: &&Connection| seen.audited > 0 || seen.allowed.saturating_sub(seen.failed) > seen.denied;
+    for connection in connections.iter().filter(|seen| seen.allowed > seen.failed).filter(has_succeeded) {
         let Some(client) = connection.client.as_ref().filter(|client| **client != proxy).map(relative) else {
             continue;
         };

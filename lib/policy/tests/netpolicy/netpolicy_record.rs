@@ -35,6 +35,14 @@ fn an_attempt_that_the_servers_host_denied_is_not_counted_as_allowed() {
 }
 
 #[test]
+fn a_denied_attempt_whose_client_still_waits_is_not_counted_as_allowed() {
+    let mut record = Record::default();
+    let denied = ConnectionCount { identity: 2, is_egress: false, peer_identity: 1, denied: 3, ..sent(0) };
+    record.report(1, &[sent(1), denied], 0, &|_| true);
+    assert_eq!(counts(&record), [Counts { denied: 3, ..Counts::default() }]);
+}
+
+#[test]
 fn the_record_is_bounded_and_drops_malformed_and_old_entries() {
     let mut record = Record::default();
     let malformed = [
@@ -70,6 +78,7 @@ fn suggested_rules_cover_the_connections_that_succeeded_and_no_others() {
         seen("ops/backup", "shop/db", 5432),
         seen("remuda-ingress/proxy", "shop/web", 80),
         Connection { allowed: 0, denied: 4, ..seen("shop/db", "shop/web", 80) },
+        Connection { allowed: 2, denied: 3, ..seen("shop/db", "shop/web", 81) },
         Connection { failed: 1, ..seen("shop/web", "shop/db", 22) },
         Connection { dns_name: Some("api.example.com".into()), ..outside.clone() },
         Connection { protocol: "udp".into(), port: 123, ..outside },
