@@ -51,6 +51,6 @@ load_remuda() {
     cp -L "$1" "$ROOT/usr/local/bin/remuda"
     add_libraries "$1"
     add_programs "$(type -P nft)" "$(type -P iptables)" "${@:2}"
-    cp -a --parents -t "$ROOT" /usr/lib/*/xtables /etc/protocols /etc/services
+    (cd / && cp -a --parents -t "$ROOT" usr/lib/*/xtables etc/protocols etc/services)
     import remuda '"Entrypoint": ["/usr/local/bin/remuda"]'
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use remuda_lab::kubernetes::{Cluster, output, programs};
 
 use crate::services;
-use crate::site::{deploy_services, eventually, on_remuda, remuda};
+use crate::site::{ask, deploy_services, eventually, on_remuda, remuda};
 
 const CHART: &str = "../deploy/helm/remuda";
 const MANIFEST: &str = "../deploy/kubernetes/remuda.yaml";
@@ -17,8 +17,11 @@ pub fn commands(cluster: &Cluster) -> Result<()> {
     let trace = remuda(cluster, "trace --from shop/client --to shop/web:80")?;
     ensure!(trace.contains("shop/client") && trace.contains("shop/web"), "{trace}");
     remuda(cluster, "doctor")?;
-    remuda(cluster, "drops")?;
-    remuda(cluster, "flows")?;
+    // The outside client is not in the source ranges of the second address.
+    ask(cluster, "client", 1, &["tcp/192.168.211.11:30011", "tcp/198.51.100.14:80"])?;
+    let (flows, drops) = (remuda(cluster, "flows --service shop/ending")?, remuda(cluster, "drops")?);
+    ensure!(flows.lines().any(|line| line.contains("shop/ending") && line.contains("shop/a")), "{flows}");
+    ensure!(drops.contains("source_not_allowed"), "{drops}");
     let metrics = cluster.shell("client", "curl -fsS -m 5 --noproxy '*' http://192.168.211.11:8444/metrics")?;
     ensure!(metrics.lines().any(|line| line.starts_with("remuda_")), "{metrics}");
     Ok(())
