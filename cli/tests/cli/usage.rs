@@ -169,9 +169,9 @@ fn the_list_of_commands_is_complete_and_hides_what_only_the_agent_starts() {
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next().filter(|word| !word.is_empty()))
         .collect();
     let expected = "up ps logs exec scale rollout down init join leave doctor server agent cni \
-                    stacks services run start stop restart rm wait export config secret volume network policy image \
-                    registry ingress routes cert hosts host servers rebalance token key ca env encryption address \
-                    backup restore reconnect resync recover \
+                    stacks services run start stop restart rm wait export hook config secret volume network policy image \
+                    registry ingress routes cert hosts host servers rebalance token ca env encryption address \
+                    login logout whoami user member provider key quota audit backup restore reconnect resync recover \
                     why inspect events port-forward \
                     dns trace flows drops top stack service node swarm docker-api context version completion man";
     assert_eq!(listed.join(" "), expected);
