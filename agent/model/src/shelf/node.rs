@@ -6,6 +6,8 @@ use std::sync::Arc;
 const FAN: usize = 48;
 /// A node with fewer joins a neighbour if both fit in one.
 const FEW: usize = FAN / 4;
+/// A full leaf grows by this many entries. Doubling would leave half of a large shelf's memory unused.
+const GROWTH: usize = 4;
 
 pub(super) enum Node<K, V> {
     /// By key.
@@ -98,6 +100,9 @@ fn put<K: Ord + Clone, V>(node: &mut Arc<Node<K, V>>, key: K, value: Arc<V>) -> 
         Node::Leaf(entries) => match entries.binary_search_by(|(held, _)| held.cmp(&key)) {
             Ok(at) => (Some(std::mem::replace(&mut entries[at].1, value)), None),
             Err(at) => {
+                if entries.len() == entries.capacity() {
+                    entries.reserve_exact(GROWTH);
+                }
                 entries.insert(at, (key, value));
                 let right = split(entries, at).map(|right| (right[0].0.clone(), Arc::new(Node::Leaf(right))));
                 (None, right)
@@ -124,7 +129,9 @@ fn split<T>(items: &mut Vec<T>, at: usize) -> Option<Vec<T>> {
     if items.len() <= FAN {
         return None;
     }
-    Some(items.split_off(if at + 1 == items.len() { at } else { FAN / 2 }))
+    let right = items.split_off(if at + 1 == items.len() { at } else { FAN / 2 });
+    items.shrink_to_fit();
+    Some(right)
 }
 
 /// The key is there.

@@ -106,7 +106,11 @@ impl Store {
             Body::Service(service) => dirty.services.extend(replace(&mut self.services, key, service)),
             Body::Policy(policy) => dirty.policies.extend(replace(&mut self.policies, key, policy)),
             Body::Slice(slice) if self.slices.get(&key) == Some(&slice) => {}
-            Body::Slice(slice) => {
+            Body::Slice(mut slice) => {
+                // Sharing the service's key saves an allocation per slice.
+                if let Some((service, _)) = self.services.get_key_value(&slice.service) {
+                    slice.service = service.clone();
+                }
                 self.delete(Kind::EndpointSlice, key.clone(), dirty);
                 self.slices_by_service.insert(&slice.service, &key);
                 dirty.services.insert(slice.service.clone());

@@ -129,6 +129,7 @@ impl<'a> Builder<'a, '_> {
             let (external_ip, host_ip) = if is_dedicated { (ip, String::new()) } else { (String::new(), ip) };
             ports.push(assignment::ServicePort {
                 published: one.number.into(),
+                mode: "ingress".into(),
                 frontend_id: self.id(digest(&(self.key, one.claim.0))),
                 external_ip,
                 host_ip,
@@ -187,7 +188,6 @@ impl<'a> Builder<'a, '_> {
         assignment::ServicePort {
             protocol: port.protocol.name().into(),
             target: if group.backends.is_empty() { port.port } else { group.target }.into(),
-            mode: "ingress".into(),
             backend_services: vec![group_id],
             ..Default::default()
         }
