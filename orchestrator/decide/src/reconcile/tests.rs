@@ -11,6 +11,7 @@ use remuda_api::spec::{PortSpec, PublishMode, Resources, ServiceMode, ServiceSpe
 mod avoided;
 mod beside;
 mod data;
+mod docker_socket;
 mod failing;
 mod heir;
 mod held;
