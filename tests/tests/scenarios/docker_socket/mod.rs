@@ -66,7 +66,7 @@ fn the_socket_is_read_only_and_survives_agent_restarts() {
 
     let mounts =
         || std::fs::read_to_string(format!("/proc/{}/mountinfo", viewer["pid"])).unwrap().matches(SOCKET).count();
-    for _ in 0..2 {
+    for _ in 0..remuda_tests::size::short_or_full(1, 2) {
         fleet.lab.kill("h1").unwrap();
         fleet.lab.start("h1").unwrap();
         check_visualizer(&viewer);
