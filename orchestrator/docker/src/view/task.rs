@@ -139,6 +139,8 @@ pub(crate) fn task(view: View, task: &Task) -> Value {
         }
     };
     let updated = status["Timestamp"].clone();
+    // Swarm numbers the slots of a job from 0, and the CLI would never count the last one as completed.
+    let slot = task.replica.saturating_sub(u32::from(service.spec.job));
     Object::new()
         .with("ID", task.id.as_str())
         .with("Version", json!({"Index": task.spec_revision}))
@@ -147,7 +149,7 @@ pub(crate) fn task(view: View, task: &Task) -> Value {
         .always("Labels", json!({}))
         .with("Spec", template)
         .with("ServiceID", names::service_id(service))
-        .with("Slot", (!service.is_global()).then_some(task.replica))
+        .with("Slot", (!service.is_global()).then_some(slot))
         .with("NodeID", nonzero(task.node_id.into()).map(|id| id.to_string()))
         .with("Status", status)
         .with("DesiredState", task.desired_state(view.state))
