@@ -67,7 +67,7 @@ async fn no_route_leads_a_key_into_another_environment() {
         post(&fleet.api, path, body).await;
     }
     let sly = Api { key: ann.key.clone(), ..Api::in_environment(fleet.server(), "default") };
-    for (method, pattern, _) in operations().filter(|(_, path, _)| path.starts_with("/v1/")) {
+    for (method, pattern, _) in operations().filter(|(_, _, operation)| operation["x-permission"] != "public") {
         let name = if pattern.starts_with("/v1/containers") { "ours-ours-1" } else { "ours" };
         let parts: Vec<&str> = pattern.split('/').map(|part| if part.starts_with('{') { name } else { part }).collect();
         let path = parts.join("/");

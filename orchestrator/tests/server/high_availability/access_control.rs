@@ -1,7 +1,5 @@
 //! Access control with several servers.
 
-use remuda_cluster::etcd::{Etcd, Settings};
-use remuda_orchestrator::replicated;
 use serde_json::json;
 
 use super::etcd::LocalEtcd;
@@ -37,14 +35,18 @@ async fn forwarded_requests_are_audited_with_the_clients_address_and_the_next_le
 async fn the_log_moves_to_etcd_with_the_state() {
     let Some(etcd) = LocalEtcd::start() else { return };
     let mut fleet = Fleet::start().await;
-    key(&fleet.api, json!({"name": "before", "role": "read-only"})).await;
-    let client = Etcd::connect(Settings { endpoints: vec![etcd.url.clone()], tls: None }).await.unwrap();
-    replicated::migrate(&fleet.server().environments, client).await.unwrap();
-    assert!(!fleet.dir.path().join("audit.redb").exists());
-    key(&fleet.api, json!({"name": "after", "role": "read-only"})).await;
     let address = fleet.address();
-    fleet.server.take().unwrap().stop().await;
-    fleet.server = Some(serve(fleet.dir.path(), address, on(&etcd)).await);
+    // The first restart migrates, and the second one reads only from etcd.
+    for name in ["before", "after"] {
+        key(&fleet.api, json!({"name": name, "role": "read-only"})).await;
+        let server = fleet.server.take().unwrap();
+        let environments = server.current();
+        server.stop().await;
+        environments.close().await;
+        fleet.server = Some(serve(fleet.dir.path(), address, on(&etcd)).await);
+        eventually("a leader", async || fleet.server().current().is_leading()).await;
+    }
+    assert!(!fleet.dir.path().join("audit.redb").exists());
     let all = entries(&fleet.api, "").await;
     assert_eq!(all.iter().map(|entry| entry.object.as_str()).collect::<Vec<_>>(), ["before", "after"]);
 }
