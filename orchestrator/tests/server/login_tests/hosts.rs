@@ -22,6 +22,28 @@ where
     response.map(drop).map_err(|status| status.code())
 }
 
+/// Only the host of `shop-web-1` can answer a request for its logs.
+async fn assert_logs_cannot_be_forged(fleet: &Fleet, owner: &Identity, other: &Identity) {
+    let api = &fleet.api;
+    let mut client = fleet.client(owner).await;
+    let mut orders = server_stream::<_, Order>(&mut client, "Orders", OrdersRequest {}).await.unwrap();
+    let logs = api.client.get(format!("{}/v1/containers/shop-web-1/logs", api.base)).bearer_auth(&api.key).send();
+    let answers = async {
+        let order_id = orders.message().await.unwrap().unwrap().id;
+        let frames = |text: &str| {
+            let kinds = [None, Some(FrameKind::Stdout(text.into())), Some(FrameKind::Exit(0))];
+            kinds.map(|kind| Frame { order_id: order_id.clone(), kind }).to_vec()
+        };
+        assert_eq!(stream::<_, Frame>(fleet, other, "Session", frames("forged\n")).await, Err(Code::NotFound));
+        let mut client = fleet.client(owner).await;
+        client.ready().await.unwrap();
+        let codec = tonic_prost::ProstCodec::<Frame, Frame>::default();
+        client.streaming(Request::new(tokio_stream::iter(frames("real\n"))), path("Session"), codec).await.unwrap()
+    };
+    let (logs, _session) = tokio::join!(logs, answers);
+    assert_eq!(logs.unwrap().text().await.unwrap(), "real\n");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_gives_no_access_to_another_hosts_secrets_logs_or_reports() {
     let world = World::start().await;
@@ -52,26 +74,7 @@ async fn a_certificate_gives_no_access_to_another_hosts_secrets_logs_or_reports(
         assert_eq!(rest.get(format!("{}/v1/{route}", api.base)).send().await.unwrap().status(), 401, "{route}");
     }
 
-    let mut client = fleet.client(&owner.identity).await;
-    let mut orders = server_stream::<_, Order>(&mut client, "Orders", OrdersRequest {}).await.unwrap();
-    let logs = api.client.get(format!("{}/v1/containers/shop-web-1/logs", api.base)).bearer_auth(&api.key).send();
-    let answers = async {
-        let order_id = orders.message().await.unwrap().unwrap().id;
-        let frames = |text: &str| {
-            let kinds = [None, Some(FrameKind::Stdout(text.into())), Some(FrameKind::Exit(0))];
-            kinds.map(|kind| Frame { order_id: order_id.clone(), kind }).to_vec()
-        };
-        assert_eq!(
-            stream::<_, Frame>(fleet, &other.identity, "Session", frames("forged\n")).await,
-            Err(Code::NotFound)
-        );
-        let mut client = fleet.client(&owner.identity).await;
-        client.ready().await.unwrap();
-        let codec = tonic_prost::ProstCodec::<Frame, Frame>::default();
-        client.streaming(Request::new(tokio_stream::iter(frames("real\n"))), path("Session"), codec).await.unwrap()
-    };
-    let (logs, _session) = tokio::join!(logs, answers);
-    assert_eq!(logs.unwrap().text().await.unwrap(), "real\n");
+    assert_logs_cannot_be_forged(fleet, &owner.identity, &other.identity).await;
 
     let (identity, name) = (other.identity.clone(), own.containers[0].name.clone());
     drop(other);
