@@ -58,7 +58,7 @@ struct Entry {
     pod_count: usize,
 }
 
-pub(in crate::translate) struct Identities {
+pub(crate) struct Identities {
     /// By [`PodSet::namespace`] and digest, each with the number of policies that name it.
     sets: BTreeMap<String, BTreeMap<u64, (PodSet, usize)>>,
     by_memberships: BTreeMap<Vec<Membership>, u32>,
@@ -104,7 +104,7 @@ impl Identities {
     }
 
     /// Returns the identity of a pod, or 0. The caller must release it later.
-    pub(in crate::translate) fn acquire(&mut self, key: &str, pod: &Pod, ip: Option<Ipv4Addr>, store: &Store) -> u32 {
+    pub(crate) fn acquire(&mut self, key: &str, pod: &Pod, ip: Option<Ipv4Addr>, store: &Store) -> u32 {
         let (namespace, _) = split(key);
         let labels = store.namespaces.get(namespace).map(|namespace| &namespace.labels);
         let sets = ["", namespace].into_iter().filter_map(|scope| self.sets.get(scope)).flatten();
@@ -124,7 +124,7 @@ impl Identities {
         id
     }
 
-    pub(in crate::translate) fn release(&mut self, id: u32) {
+    pub(crate) fn release(&mut self, id: u32) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.pod_count -= 1;
             self.has_changed |= entry.pod_count == 0;
