@@ -25,7 +25,7 @@ pub struct Args {
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const DIST: &str = "target/dist";
 const CHECKSUMS: &str = "SHA256SUMS";
-/// A larger binary has lost its optimisation or kept its symbols.
+/// The project's limit for the binary. It is checked last, so that the packages of a larger one can still be used.
 const BINARY_LIMIT_BYTES: u64 = 50_000_000;
 
 pub fn run(args: &Args) -> Result<()> {
@@ -33,8 +33,6 @@ pub fn run(args: &Args) -> Result<()> {
     // Manual pages and completions are printed by the binary, so one that runs here is needed in any case.
     let native = Arch::NATIVE.release_binary()?;
     let binary = if arch == Arch::NATIVE { native.clone() } else { arch.release_binary()? };
-    let size = fs::metadata(&binary)?.len();
-    ensure!(size <= BINARY_LIMIT_BYTES, "{} has {size} bytes; the limit is {BINARY_LIMIT_BYTES}", binary.display());
 
     let dist = cargo::at(DIST);
     let name = format!("remuda-{VERSION}-{}", arch.cpu());
@@ -50,6 +48,11 @@ pub fn run(args: &Args) -> Result<()> {
     for file in files.iter().map(String::as_str).chain([CHECKSUMS]) {
         println!("{:>6.1} MB  {DIST}/{file}", fs::metadata(dist.join(file))?.len() as f64 / 1e6);
     }
+    let size = fs::metadata(&binary)?.len();
+    ensure!(
+        size <= BINARY_LIMIT_BYTES,
+        "the packages in {DIST} are complete, but the binary has {size} bytes and the limit is {BINARY_LIMIT_BYTES}"
+    );
     Ok(())
 }
 
