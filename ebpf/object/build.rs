@@ -7,10 +7,12 @@ use std::process::ExitCode;
 use std::{env, fs};
 
 const OBJECT_ENV: &str = "REMUDA_EBPF_OBJECT";
+/// Room for the upgrade tests, which replace the object in a copy of the binary with a changed one.
+const PADDING_BYTES: usize = 4096;
 
 fn main() -> ExitCode {
     println!("cargo::rerun-if-env-changed={OBJECT_ENV}");
-    match object() {
+    match object().and_then(|object| compress(&object).map(|()| object)) {
         Ok(object) => {
             println!("cargo::rustc-env={OBJECT_ENV}={}", object.display());
             ExitCode::SUCCESS
@@ -39,6 +41,14 @@ fn object() -> Result<PathBuf> {
     let object = fs::read(&built).with_context(|| format!("cannot read {}", built.display()))?;
     fs::write(&copy, without_dwarf(&object)?).with_context(|| format!("cannot write {}", copy.display()))?;
     Ok(copy)
+}
+
+fn compress(object: &Path) -> Result<()> {
+    let bytes = fs::read(object).with_context(|| format!("cannot read {}", object.display()))?;
+    let mut compressed = miniz_oxide::deflate::compress_to_vec_zlib(&bytes, 6);
+    compressed.resize(compressed.len() + PADDING_BYTES, 0);
+    let path = PathBuf::from(env::var_os("OUT_DIR").context("OUT_DIR is not set")?).join("object.zlib");
+    fs::write(&path, compressed).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// `target/ebpf`. The object is the same for every profile and architecture, so it is compiled only once.

@@ -29,6 +29,7 @@ mod entry {
         p.conclude(v)
     }
     #[xdp]
+    #[inline(always)]
     pub fn uplink_xdp(c: XdpContext) -> u32 {
         xdp_md::uplink(&c)
     }
@@ -293,6 +294,34 @@ mod entry {
     }
     #[classifier]
     #[inline(always)]
+    pub fn native_send(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = stages::native_send(&mut p, &Maps);
+        p.conclude(v)
+    }
+    #[classifier]
+    #[inline(always)]
+    pub fn native_receive(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = stages::native_receive(&mut p, &Maps);
+        p.conclude(v)
+    }
+    #[classifier]
+    #[inline(always)]
+    pub fn native_send_v6(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = stages::native_send_v6(&mut p, &Maps);
+        p.conclude(v)
+    }
+    #[classifier]
+    #[inline(always)]
+    pub fn native_receive_v6(c: TcContext) -> i32 {
+        let mut p = Skb::new(&c);
+        let v = stages::native_receive_v6(&mut p, &Maps);
+        p.conclude(v)
+    }
+    #[classifier]
+    #[inline(always)]
     pub fn log_tc(c: TcContext) -> i32 {
         log::write_tc(&c)
     }
@@ -337,6 +366,11 @@ mod entry {
     pub fn sock_release(c: SockContext) -> i32 {
         failed::given_up(&c);
         open::release(&c)
+    }
+    #[aya_ebpf::macros::sock_ops]
+    pub fn sock_handshake(c: aya_ebpf::programs::SockOpsContext) -> u32 {
+        crate::bpf::handshakes::follow(&c);
+        1
     }
     #[btf_tracepoint(function = "tcp_receive_reset")]
     pub fn sock_reset(c: BtfTracePointContext) -> i32 {

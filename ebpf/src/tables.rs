@@ -84,7 +84,21 @@ pub trait PolicyTables: PolicyFlows<V4> + PolicyFlows<V6> {
     fn record_ruling(&self, key: &ConnectionKey, ruling: Ruling);
 }
 
-pub trait Tables: Addresses<V4> + Addresses<V6> + PolicyTables {
+/// The map of native routing.
+pub trait NativeTables {
+    fn native_peer(&self, node_underlay_ip_be: u32) -> Option<remuda_abi::native::NativePeer>;
+    /// [`Tables::tick`] as it was a jiffy ago at most.
+    fn native_tick(&self) -> u32;
+}
+
+/// The outcomes of TCP connections, per backend.
+pub trait OutcomeTables {
+    fn is_avoided(&self, key: &remuda_abi::outcome::OutcomeKey) -> bool;
+    /// It does nothing unless the backend is watched.
+    fn note_outcome(&self, key: &remuda_abi::outcome::OutcomeKey, outcome: remuda_abi::outcome::Outcome);
+}
+
+pub trait Tables: OutcomeTables + NativeTables + Addresses<V4> + Addresses<V6> + PolicyTables {
     /// `None` until the agent has described this host. A reference into the live value: fields may
     /// change between two reads, each field is written whole.
     fn host(&self) -> Option<&Host>;
@@ -159,6 +173,13 @@ pub trait Ways {
     fn is_own_address(&self, ip_be: u32) -> bool;
     /// Whatever is in the node's slot: see [`NextHop::holds`].
     fn next_hop(&self, node_id: u16) -> Option<NextHop>;
+    /// [`Ways::next_hop`] by reference, with `copy` as its storage if it needs any. In the kernel it refers to the map,
+    /// which saves moving eight fields to the stack and back.
+    #[inline(always)]
+    fn next_hop_in<'a>(&'a self, node_id: u16, copy: &'a mut Option<NextHop>) -> Option<&'a NextHop> {
+        *copy = self.next_hop(node_id);
+        copy.as_ref()
+    }
     /// [`remuda_abi::next_hop::lease_tick`] of now.
     fn lease_tick(&self) -> u32;
     /// [`Tables::tick`] as it was a jiffy ago at most.

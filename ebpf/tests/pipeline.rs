@@ -252,6 +252,7 @@ proptest! {
             _ if counted.contains_key("refused") => prop_assert!(out.len() >= 54, "headers of an answer"),
             // A later fragment may be known, and yet be for nobody here.
             Verdict::Next => prop_assert!(out == p && counted.keys().all(|k| *k == "fragments_followed")),
+            Verdict::Transmit { .. } => prop_assert!(false, "native routing is off"),
             Verdict::Leave(_) if counted.contains_key("pushed") => {
                 prop_assert_eq!(out.len(), p.len() + 50);
                 outer_is_right(&out);

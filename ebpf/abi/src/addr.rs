@@ -144,6 +144,10 @@ pub const DOCKER_DNS_IP_BE: u32 = ip_be([127, 0, 0, 11]);
 pub const DNS_OCTETS: [u8; 4] = [169, 254, 169, 250];
 pub const DNS_IP_BE: u32 = ip_be(DNS_OCTETS);
 pub const DNS_PORT: u16 = 53;
+/// The TCP port at [`DNS_IP_BE`] that clients of the metadata API dial.
+pub const METADATA_PORT: u16 = 80;
+/// The port at which the agent serves that API, so that port 80 remains free for other programs on the host.
+pub const METADATA_LISTEN_PORT: u16 = 8449;
 
 /// API, page and agent connections (TCP).
 pub const API_PORT: u16 = 8443;

@@ -88,6 +88,12 @@ numbered! {
         XdpPassed = 24, "xdp_passed";
         /// Packets that XDP passed to tc because the next hop to the backend's host was unknown or not usable by XDP.
         XdpNoWay = 25, "xdp_no_way";
+        /// Packets sent to another host without encapsulation, probes included.
+        NativeSent = 26, "native_sent";
+        /// Packets received from another host without encapsulation.
+        NativeReceived = 27, "native_received";
+        /// Packets that took the tunnel although native routing is on, because no native path to their host is verified.
+        NativeFallback = 30, "native_fallback";
 
         /// Packets from outside without a matching conntrack entry for which the sockets of local backends were
         /// searched.
@@ -123,6 +129,13 @@ numbered! {
         IcmpTranslated = 38, "icmp_translated";
         /// Packets from a container that reached the same container through a VIP.
         Hairpinned = 39, "hairpinned";
+        /// Connections sent to another backend because the chosen one had failed several connections in a row.
+        BackendAvoided = 31, "backend_avoided";
+        /// Connections sent to a failing backend because more than half of the service's backends were failing.
+        BackendAvoidanceLimited = 32, "backend_avoidance_limited";
+        /// Connections whose outcome was not counted for their backend because the map was full. They were not
+        /// interrupted.
+        OutcomesNotRecorded = 33, "outcomes_not_recorded";
         /// Connections that passed although a network policy in audit mode would deny them.
         PolicyAudited = 60, "policy_audited";
         /// Connections that are missing from the connection record because its map was full. They were not interrupted.
@@ -284,6 +297,10 @@ numbered! {
         /// The packet needs an eBPF program that the agent has not finished loading.
         StageMissing = 110, "stage_missing";
 
+        /// The service is asleep or starting. A TCP connection attempt wakes it, and succeeds when a container is
+        /// ready.
+        ServiceAsleep = 140, "service_asleep";
+
         /// The client is not in the allowed source ranges of the published port.
         SourceNotAllowed = 120, "source_not_allowed";
         /// The destination is an external address of a service, but no service publishes that port.
@@ -298,6 +315,15 @@ numbered! {
         PolicyEgress = 124, "policy_egress";
         /// The container's network policy is not in place yet, or it does not fit into the policy map.
         PolicyMissing = 125, "policy_missing";
+
+        /// A packet without encapsulation has an overlay source address, but did not come from the MAC address and link of
+        /// the host that owns it, or that host does not use native routing.
+        NativeStranger = 130, "native_stranger";
+        /// The destination of a packet without encapsulation is not an endpoint on this host.
+        NativeNoEndpoint = 131, "native_no_endpoint";
+        /// A local process sent a packet for an overlay address directly through an uplink, where a peer could take it for
+        /// native container traffic.
+        UnmarkedNative = 132, "unmarked_native";
     }
 }
 

@@ -11,12 +11,14 @@ use crate::plain::plain;
 pub const EVENTS_BYTES: u32 = 256 << 10;
 /// Drops told of each reason, second and CPU.
 pub const DROPS_PER_SECOND: u32 = 8;
+/// The same for [`crate::counter::DropReason::ServiceAsleep`], whose events wake services.
+pub const WAKES_PER_SECOND: u32 = 1_024;
 /// Events of flows told each second and CPU.
 pub const FLOWS_PER_SECOND: u32 = 256;
 /// Of a dropped packet, so many bytes are told: Ethernet, tunnel header and the inner packet's headers.
 pub const HEAD_BYTES: usize = 96;
 /// Size of map SHARES: one cell per [`crate::counter::DropReason`], and the last one for flows.
-pub const SHARES: u32 = 128;
+pub const SHARES: u32 = crate::counter::COUNTERS - crate::counter::DROP_BASE + 1;
 /// The cell of map SHARES for events of flows.
 pub const SHARE_OF_FLOWS: u32 = SHARES - 1;
 

@@ -116,6 +116,12 @@ pub struct ClosedPort {
 plain!(ClosedPort = 4 / 2);
 
 impl Host {
+    /// Whether the address is in one of [`Host::pools`].
+    #[inline(always)]
+    pub const fn is_in_pools(&self, ip_be: u32) -> bool {
+        let [a, b, c, d] = &self.pools;
+        a.contains(ip_be) || b.contains(ip_be) || c.contains(ip_be) || d.contains(ip_be)
+    }
     /// Does the fleet carry IPv6?
     #[inline(always)]
     pub const fn has_ipv6(&self) -> bool {

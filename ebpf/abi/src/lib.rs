@@ -11,12 +11,14 @@
 //! - [`counter`]: what is counted, and the named reason of every drop
 //! - [`admission`]: how many new flows are let in
 //! - [`tunnel`]: wire format 1
+//! - [`native`]: peers that are reached without the tunnel
 //! - [`frontend`]: frontends, backends, lists, rings, owners
 //! - [`port_ring`], [`port_rules`], [`own`]: what XDP knows of a published port, its clients and its addresses
 //! - [`flow`]: conntrack entries and per-packet VIP translations
 //! - [`policy`]: clients' last backends, whom a frontend serves, open connections
 //! - [`clients`]: where those of outside clients are kept
 //! - [`socket`]: what the socket hooks know and remember
+//! - [`outcome`]: accepted and failed connections per backend
 //! - [`rescue`]: addresses of dead members that clients kept
 //! - [`netpolicy`], [`connection`]: network policy, and the record of connections
 //! - [`stage`]: programs reached by tail call
@@ -43,6 +45,7 @@ pub mod host;
 pub mod lb;
 pub mod log;
 pub mod names;
+pub mod native;
 pub mod netpolicy;
 pub mod next_hop;
 pub mod plain;
@@ -51,14 +54,14 @@ pub mod socket;
 pub mod stage;
 pub mod tunnel;
 
-pub use lb::{admission, clients, frontend, own, policy, port_ring, port_rules, rescue, traffic};
+pub use lb::{admission, clients, frontend, outcome, own, policy, port_ring, port_rules, rescue, traffic};
 
 /// The version of everything in this crate. Raised when a layout, a number or a meaning changes. Agents take over what
 /// another build pinned if they know it ([`ABI_OLDEST`]), and refuse it otherwise: nothing is reinterpreted.
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 10;
+pub const ABI_VERSION: u32 = 11;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;

@@ -24,6 +24,8 @@ pub mod map {
     pub const NODE_ADDRESSES: &str = "NODE_ADDRESSES";
     /// Array of [`crate::next_hop::NEXT_HOPS`]: [`crate::next_hop::next_hop_slot`] -> [`crate::next_hop::NextHop`].
     pub const NEXT_HOPS: &str = "NEXT_HOPS";
+    /// Hash: node_underlay_ip_be (u32) -> [`crate::native::NativePeer`].
+    pub const NATIVE_PEERS: &str = "NATIVE_PEERS";
     /// Hash: one of this host's frontend addresses, `_be` (u32) -> u32 (1).
     pub const OWN4: &str = "OWN4";
     /// Array: [`crate::own::own_near`], u32.
@@ -133,6 +135,10 @@ pub mod map {
     pub const CONNECTIONS: &str = "CONNECTIONS";
     /// Array of [`crate::connection::ATTEMPT_SLOTS`]: [`crate::connection::Attempt`].
     pub const ATTEMPTS: &str = "ATTEMPTS";
+    /// Hash: a backend's address (u32, `_be`) -> the first value of its entries in [`OUTCOMES`].
+    pub const WATCHED: &str = "WATCHED";
+    /// Hash: [`crate::outcome::OutcomeKey`] -> [`crate::outcome::Outcomes`].
+    pub const OUTCOMES: &str = "OUTCOMES";
 
     /// Program array: [`crate::stage::Stage`] -> its program.
     pub const STAGES: &str = "STAGES";
@@ -159,6 +165,7 @@ pub mod map {
         NODES,
         NODE_ADDRESSES,
         NEXT_HOPS,
+        NATIVE_PEERS,
         OWN4,
         OWN_NEAR,
         COUNTERS,
@@ -218,6 +225,8 @@ pub mod map {
         POLICY_CACHE6,
         CONNECTIONS,
         ATTEMPTS,
+        WATCHED,
+        OUTCOMES,
         AYA_LOGS,
         LOG_DECISION,
         LOG_TC,
@@ -279,6 +288,10 @@ pub mod program {
     pub const POLICY_DECIDE: &str = "policy_decide";
     pub const POLICY_CHECK_V6: &str = "policy_check_v6";
     pub const POLICY_DECIDE_V6: &str = "policy_decide_v6";
+    pub const NATIVE_SEND: &str = "native_send";
+    pub const NATIVE_RECEIVE: &str = "native_receive";
+    pub const NATIVE_SEND_V6: &str = "native_send_v6";
+    pub const NATIVE_RECEIVE_V6: &str = "native_receive_v6";
     /// tc and XDP, never attached: they write the decision log and are loaded only if it is on.
     pub const LOG_TC: &str = "log_tc";
     pub const LOG_XDP: &str = "log_xdp";
@@ -287,6 +300,8 @@ pub mod program {
         ["connect4", "connect6", "sendmsg4", "sendmsg6", "recvmsg4", "recvmsg6", "getpeername4", "getpeername6"];
     /// cgroup sock program, at the same place: a socket is closed.
     pub const SOCK_RELEASE: &str = "sock_release";
+    /// cgroup sock_ops program, at the same place: follows handshakes. It is loaded only while a service is watched.
+    pub const SOCK_HANDSHAKE: &str = "sock_handshake";
     /// BTF tracepoint [`TCP_RECEIVE_RESET`], all of the host: a socket's connection is reset by its peer.
     pub const SOCK_RESET: &str = "sock_reset";
     pub const TCP_RECEIVE_RESET: &str = "tcp_receive_reset";

@@ -25,7 +25,7 @@ pub const fn route_prefix_len(ip_prefix_len: u32) -> u32 {
 pub struct Route {
     /// A [`RouteKind`] as number; an unknown number is treated as [`RouteKind::Pool`].
     pub kind: u16,
-    /// Owner of a block or of a host address; 0 otherwise.
+    /// Owner of a block or of a host address; 1 for a floating address; 0 otherwise.
     pub node_id: u16,
     /// Tunnel address of that owner. Of a dedicated external address, the address itself. 0 otherwise.
     pub node_underlay_ip_be: u32,
@@ -50,6 +50,15 @@ pub enum RouteKind {
 }
 
 impl Route {
+    /// An external address that one host has on an interface, only so that its kernel answers ARP.
+    pub const FLOATING: Route = Route { kind: RouteKind::External as u16, node_id: 1, node_underlay_ip_be: 0 };
+
+    /// Whether this is [`Route::FLOATING`].
+    #[inline(always)]
+    pub const fn is_floating(&self) -> bool {
+        self.kind == RouteKind::External as u16 && self.node_id != 0
+    }
+
     /// The checked way from the number to the kind.
     #[inline(always)]
     pub const fn kind(&self) -> RouteKind {

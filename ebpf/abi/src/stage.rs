@@ -59,13 +59,19 @@ pub enum Stage {
     PolicyDecide = 26,
     PolicyCheckV6 = 27,
     PolicyDecideV6 = 28,
+    /// Sends an endpoint's packet to another host, without the tunnel if that path is verified.
+    NativeSend = 29,
+    /// Checks and delivers a packet that arrived without the tunnel.
+    NativeReceive = 30,
+    NativeSendV6 = 31,
+    NativeReceiveV6 = 32,
 }
 
 /// Size of map STAGES.
-pub const STAGES: u32 = 32;
+pub const STAGES: u32 = 48;
 
 impl Stage {
-    pub const ALL: [Stage; 29] = [
+    pub const ALL: [Stage; 33] = [
         Stage::EndpointRare,
         Stage::UplinkRare,
         Stage::EndpointV6,
@@ -95,6 +101,10 @@ impl Stage {
         Stage::PolicyDecide,
         Stage::PolicyCheckV6,
         Stage::PolicyDecideV6,
+        Stage::NativeSend,
+        Stage::NativeReceive,
+        Stage::NativeSendV6,
+        Stage::NativeReceiveV6,
     ];
 
     #[inline(always)]
@@ -133,10 +143,23 @@ impl Stage {
             Stage::PolicyDecide => program::POLICY_DECIDE,
             Stage::PolicyCheckV6 => program::POLICY_CHECK_V6,
             Stage::PolicyDecideV6 => program::POLICY_DECIDE_V6,
+            Stage::NativeSend => program::NATIVE_SEND,
+            Stage::NativeReceive => program::NATIVE_RECEIVE,
+            Stage::NativeSendV6 => program::NATIVE_SEND_V6,
+            Stage::NativeReceiveV6 => program::NATIVE_RECEIVE_V6,
         }
     }
     pub const fn is_needed(self, has_v6: bool, has_policy: bool) -> bool {
-        (has_v6 || !self.is_v6()) && (has_policy || !self.is_policy())
+        (has_v6 || !self.is_v6()) && (has_policy || !self.is_policy()) && !self.is_on_demand()
+    }
+    /// Loaded only when its feature is switched on.
+    pub const fn is_on_demand(self) -> bool {
+        self.is_native()
+    }
+    /// Needed only with native routing.
+    #[inline(always)]
+    pub const fn is_native(self) -> bool {
+        matches!(self, Stage::NativeSend | Stage::NativeReceive | Stage::NativeSendV6 | Stage::NativeReceiveV6)
     }
     /// Needed only on a host with network policy.
     #[inline(always)]
@@ -150,12 +173,14 @@ impl Stage {
             || matches!(self, Stage::UplinkEgressV6 | Stage::TunnelV6 | Stage::HandedV6)
             || matches!(self, Stage::UplinkChanceV6 | Stage::HandedRareV6 | Stage::OutsideRareV6)
             || matches!(self, Stage::PolicyCheckV6 | Stage::PolicyDecideV6)
+            || matches!(self, Stage::NativeSendV6 | Stage::NativeReceiveV6)
     }
     /// Is it an endpoint's, or for what is dropped anyway? Where such a stage is missing its packets are dropped; at an uplink they pass.
     #[inline(always)]
     pub const fn is_endpoints(self) -> bool {
         matches!(self, Stage::EndpointRare | Stage::EndpointIcmp | Stage::EndpointDns | Stage::Refuse)
             || self.is_policy()
+            || self.is_native()
             || matches!(self, Stage::EndpointV6 | Stage::EndpointRareV6 | Stage::EndpointIcmpV6 | Stage::RefuseV6)
     }
 }

@@ -85,6 +85,13 @@ pub fn failed(socket_cookie: u64) {
     }
 }
 
+/// Where a container's TCP socket has connected to, unless a newer socket has taken its slot.
+#[inline(always)]
+pub fn peer_of(socket_cookie: u64) -> Option<&'static ConnectionKey> {
+    let attempt = ATTEMPTS.get(socket_cookie as u32 & (ATTEMPT_SLOTS - 1))?;
+    (attempt.socket_cookie == socket_cookie).then_some(&attempt.key)
+}
+
 /// Counts a denied or audited connection.
 #[inline(always)]
 pub fn ruling(key: &ConnectionKey, ruling: Ruling) {

@@ -50,7 +50,9 @@ pub fn reset(c: &BtfTracePointContext) {
 fn count(socket: *mut c_void, why: Failure) {
     // SAFETY: live, as the callers say.
     let cookie = unsafe { bpf_get_socket_cookie(socket) };
-    if !matches!(why, Failure::Broken) {
+    if matches!(why, Failure::Broken) {
+        crate::bpf::handshakes::reset(cookie);
+    } else {
         connections::failed(cookie);
     }
     if let Some(cell) = seen(cookie).and_then(|seen| seen.counts_for.checked_sub(1)) {

@@ -49,7 +49,8 @@ impl Addresses<V6> for Maps {
     }
     #[inline(always)]
     fn route(&self, vni: u32, ip_be: Ip6) -> Option<Route> {
-        let found = match V6::inside(self.host()?, ip_be) {
+        // VERIFIER: no early return, which would bypass `known`.
+        let found = match self.host().and_then(|host| V6::inside(host, ip_be)) {
             Some(ip_be) => Some(inside6(Addresses::<V4>::route(self, vni, ip_be))),
             // SAFETY: copied at once.
             None => unsafe { HOSTS6.get(LocalKey { vni, ip_be }) }.copied(),

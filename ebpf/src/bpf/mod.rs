@@ -3,12 +3,15 @@
 pub mod connections;
 pub mod failed;
 pub mod fib;
+pub mod handshakes;
 pub mod log;
 pub mod lru;
 pub mod maps;
 pub mod maps6;
+pub mod native;
 pub mod netpolicy;
 pub mod open;
+pub mod outcomes;
 pub mod pop6;
 pub mod remembered;
 pub mod skb;

@@ -68,6 +68,9 @@ impl Skb {
                 log::redirected(skb, Action::ToHost, unsafe { bpf_redirect(ifindex, u64::from(BPF_F_INGRESS)) as i32 })
             }
             Verdict::Leave(n) => log::redirected(skb, Action::Forward, leave(&n)),
+            Verdict::Transmit { ifindex } => {
+                log::redirected(skb, Action::Forward, unsafe { bpf_redirect(ifindex, 0) as i32 })
+            }
             Verdict::Stage(stage) => self.hand_to(stage),
             Verdict::Drop(reason) => self.drop(reason),
         };
@@ -165,8 +168,9 @@ impl Hook for Skb {
     }
     #[inline(always)]
     fn set_mark(&mut self, mark: u32) {
-        // SAFETY: as in data().
-        unsafe { (*self.0).mark = mark }
+        // VERIFIER: where the mark is also read, LLVM would keep a moved context pointer for both accesses.
+        // SAFETY: as in data(); `mark` is at offset 8.
+        unsafe { asm!("*(u32 *)({} + 8) = {}", in(reg) self.0, in(reg) u64::from(mark), options(nostack)) }
     }
     #[inline(always)]
     fn note(&self) -> u32 {

@@ -16,7 +16,9 @@ use remuda_abi::{
 pub fn drop(reason: DropReason, rule_id: u32, ifindex: u32, len_bytes: u32, load: impl FnOnce(*mut u8, u32) -> bool) {
     // SAFETY: no arguments.
     let now_ns = unsafe { bpf_ktime_get_boot_ns() };
-    if !is_admitted(reason as u32, DROPS_PER_SECOND, tick(now_ns)) {
+    let is_wake = matches!(reason, DropReason::ServiceAsleep);
+    let per_second = if is_wake { remuda_abi::event::WAKES_PER_SECOND } else { DROPS_PER_SECOND };
+    if !is_admitted(reason as u32, per_second, tick(now_ns)) {
         return;
     }
     let Some(mut room) = EVENTS.reserve_bytes(size_of::<Event>(), 0) else { return count(Counter::EventsLost) };

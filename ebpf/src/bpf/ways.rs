@@ -82,6 +82,10 @@ impl Ways for Maps {
         NEXT_HOPS.get(next_hop_slot(node_id)).copied()
     }
     #[inline(always)]
+    fn next_hop_in<'a>(&'a self, node_id: u16, _: &'a mut Option<NextHop>) -> Option<&'a NextHop> {
+        NEXT_HOPS.get(next_hop_slot(node_id))
+    }
+    #[inline(always)]
     fn lease_tick(&self) -> u32 {
         clocks().map_or(u32::MAX, |read| read.lease_tick)
     }

@@ -8,6 +8,7 @@
 pub mod admission;
 pub mod client;
 pub(crate) mod fragment;
+mod outcome;
 pub mod place;
 pub mod sockets;
 pub mod state;
@@ -32,10 +33,10 @@ use crate::{
 use remuda_abi::{
     addr::PROTO_TCP,
     counter::{Counter, DropReason},
-    event::EventKind,
     flow::*,
     frontend::{Frontend, LocalsKey},
-    host::{HOST_TELLS_FLOWS, Host},
+    host::Host,
+    outcome::Outcome,
     traffic::Failure,
 };
 
@@ -148,7 +149,7 @@ pub fn serve<W: Width, H: Hook, T: TablesOf<W>>(
     let key = key_at(host, flow, &owner, place.port_be);
     create(t, host, &key, flow, &client, state, now);
     t.flow_began(client.traffic);
-    tell::<W, T>(t, EventKind::FlowBegan, &key);
+    outcome::began::<W, T>(t, &key, opens);
     Served::by(To { client_port_be: place.port_be, ..owner })
 }
 
@@ -371,6 +372,7 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
             t.flow_began(client.traffic);
         } else if state::waits_in_vain(entry, client.segment, now) {
             t.flow_failed(client.traffic, Failure::Unanswered);
+            outcome::note::<W, T>(t, key, Outcome::Unanswered);
         }
         let entry = Conntrack {
             state,
@@ -395,6 +397,7 @@ pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Co
         && let Some(dialled) = crate::lb::of_entry::<W, T>(t, key, entry)
     {
         t.flow_failed(dialled.traffic, why);
+        outcome::failed::<W, T>(t, key, entry.state, why);
     }
     let now = t.tick();
     let state = state::after_reply(entry, key.proto, segment);
@@ -402,14 +405,9 @@ pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Co
     let syn_ack = if is_syn_ack { state::syn_ack(segment) } else { entry.syn_ack };
     if state != entry.state || syn_ack != entry.syn_ack || now != entry.last_seen_tick {
         write::<W, T>(t, key, &Conntrack { state, syn_ack, last_seen_tick: now, ..*entry });
-    }
-}
-
-/// Nobody listens most of the time.
-#[inline(always)]
-fn tell<W: Width, T: TablesOf<W>>(t: &T, kind: EventKind, key: &FlowKey<W::Addr>) {
-    if t.host().is_some_and(|host| host.flags & HOST_TELLS_FLOWS != 0) {
-        Addresses::<W>::tell(t, kind, key);
+        if syn_ack != entry.syn_ack {
+            outcome::note::<W, T>(t, key, Outcome::Accepted);
+        }
     }
 }
 

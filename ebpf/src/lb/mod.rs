@@ -1,5 +1,6 @@
 //! Which frontend a packet dials, and which backend serves it.
 
+mod eject;
 pub(crate) mod guard;
 pub mod policy;
 pub mod socket;
@@ -111,6 +112,9 @@ pub(crate) fn is_meant(host: &Host, f: &Frontend, dst: Option<Route>) -> bool {
 /// Why a client of this frontend gets no backend.
 #[inline(always)]
 pub(crate) fn unserved(f: &Frontend) -> DropReason {
+    if f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0 {
+        return DropReason::ServiceAsleep;
+    }
     if f.flags & FRONTEND_ELSEWHERE == 0 { DropReason::NoBackend } else { DropReason::NoLocalBackend }
 }
 

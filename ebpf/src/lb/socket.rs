@@ -10,7 +10,7 @@ use crate::{
     tables::{Addresses, Tables},
 };
 use remuda_abi::{
-    addr::{DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, RELAY_IP_BE},
+    addr::{DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, METADATA_LISTEN_PORT, METADATA_PORT, PROTO_TCP, RELAY_IP_BE},
     admission::Budget,
     counter::DropReason,
     frontend::{Backend, Frontend, Policy, backend_port_be},
@@ -83,6 +83,9 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
     if ip_be == DOCKER_DNS_IP_BE && port_be == DNS_PORT.to_be() && e.flags & SOCKET_HOST == 0 {
         return To::Backend { ip_be: DNS_IP_BE, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0 };
     }
+    if ip_be == DNS_IP_BE && port_be == METADATA_PORT.to_be() && proto == PROTO_TCP {
+        return To::Backend { ip_be, port_be: METADATA_LISTEN_PORT.to_be(), traffic: NO_TRAFFIC_CELL, counted_id: 0 };
+    }
     if !t.is_published(proto, u16::from_be(port_be)) {
         return To::Leave;
     }
@@ -100,6 +103,11 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
     let key = lb::published_key(e.vni, proto, port_be, route);
     match t.frontend(&key).filter(|f| guard::answers_at::<V4>(f, ip_be)) {
         Some(f) if is_loopback || t.host().is_some_and(|host| lb::is_meant(host, &f, route)) => {
+            // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
+            let is_asleep = f.list_count == 0 && f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0;
+            if is_asleep && e.flags & SOCKET_HOST != 0 && proto == remuda_abi::addr::PROTO_TCP {
+                return To::Backend { ip_be: RELAY_IP_BE, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0 };
+            }
             backend(t, e, &f, port_be, proto, choice)
         }
         _ => To::Leave,
@@ -169,9 +177,12 @@ fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, port_be: u16, pro
     let dialler = Dialler { any, endpoint_id: e.endpoint_id, port_be, proto, is_counted };
     let is_counted = is_counted && f.policy == Policy::Least as u8;
     match policy::inside(t, f, &dialler) {
-        Ok((id, b)) => at(f, &b, port_be, if is_counted { id } else { 0 }),
+        Ok(first) => {
+            let (id, b) = lb::eject::around(t, f, &dialler, first);
+            at(f, &b, port_be, if is_counted { id } else { 0 })
+        }
         // The `endpoint` program drops its packets.
-        Err(DropReason::NoLocalBackend) => To::Leave,
+        Err(DropReason::NoLocalBackend | DropReason::ServiceAsleep) => To::Leave,
         Err(_) => To::Unserved { traffic: f.traffic },
     }
 }

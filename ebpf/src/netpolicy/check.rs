@@ -9,6 +9,7 @@ use crate::{
     },
     overlay::{
         delivery::to_host_stack,
+        native,
         tunnel::{self, Outer},
     },
     packet::{
@@ -77,6 +78,10 @@ fn forward<W: Width, H: Hook, T: TablesOf<W>>(
 ) -> Result<Verdict, Stop> {
     let action = note & ACTION_MASK;
     if action == handoff::TO_NODE {
+        // Only the tunnel's label can tell the receiver that the client dialled a published port.
+        if native::is_on(host) && note & PUBLISHED == 0 {
+            return Ok(native::to_sender::<W, H>(p, p.target()));
+        }
         let outer = Outer {
             dst_underlay_ip_be: p.target(),
             ingress_node_id: 0,

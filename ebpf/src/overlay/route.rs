@@ -60,6 +60,8 @@ pub fn from_endpoint<W: Width>(
             Err(Stop::Stage(Stage::UplinkGuarded))
         }
         RouteKind::HostAddress if route.node_id == host.node_id => to_this_host(host, from, flow),
+        // This host may be the holder.
+        RouteKind::External if route.is_floating() && is_closed(host, flow) => Err(DropReason::ClosedPort.into()),
         RouteKind::HostAddress | RouteKind::External => to_outside(from, from_host),
         RouteKind::Dns => to_name_server(from_host, flow),
     }
@@ -96,16 +98,18 @@ fn to_this_host<W: Width>(host: &Host, from: &Endpoint, flow: &Flow<W>) -> Resul
     Ok(To::HostStack)
 }
 
-/// The name server's address belongs to the host: only names and pings, so that nothing else that
+/// The name server's address belongs to the host: only names, metadata and pings, so that nothing else that
 /// listens on all of the host's addresses is reached through it.
 #[inline(always)]
 fn to_name_server<W: Width>(from_host: bool, flow: &Flow<W>) -> Result<To, Stop> {
     if from_host {
         return Err(DropReason::HostLoop.into());
     }
-    let is_name = flow.has_ports && flow.dst_port_be() == DNS_PORT.to_be();
+    use remuda_abi::addr::{METADATA_LISTEN_PORT, PROTO_TCP};
+    let is_metadata = flow.ip.proto == PROTO_TCP && flow.dst_port_be() == METADATA_LISTEN_PORT.to_be();
+    let is_served = flow.has_ports && (flow.dst_port_be() == DNS_PORT.to_be() || is_metadata);
     // A later fragment carries no port; without its first one it is never put together.
-    if is_name || flow.ip.proto == W::ICMP || flow.ip.is_later_fragment {
+    if is_served || flow.ip.proto == W::ICMP || flow.ip.is_later_fragment {
         return Ok(To::HostStack);
     }
     Err(DropReason::ClosedPort.into())

@@ -95,6 +95,11 @@ impl Width for V6 {
         Ok(ip)
     }
     #[inline(always)]
+    fn last_word(a: Ip6) -> u32 {
+        let [.., last] = a.words_be();
+        last
+    }
+    #[inline(always)]
     fn fold(a: Ip6) -> u32 {
         let [w, x, y, z] = a.words_be();
         let high = ((w ^ y.rotate_left(13)) as u64).wrapping_mul(0x9e37_79b1);

@@ -21,6 +21,10 @@ pub enum Verdict {
     },
     /// Out to the underlay.
     Leave(NextHop),
+    /// Out of this uplink, with the MAC addresses that the frame has.
+    Transmit {
+        ifindex: u32,
+    },
     /// On to another program, by tail call.
     Stage(Stage),
     Drop(DropReason),

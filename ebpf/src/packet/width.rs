@@ -108,6 +108,8 @@ pub trait Width: Copy + Sized + 'static {
     fn quoted<H: Hook>(p: &mut H, off: u16) -> Result<Ip<Self>, DropReason>;
     /// The address as one word, for the flow hash.
     fn fold(a: Self::Addr) -> u32;
+    /// The IPv4 form of an address that is known to be in the overlay.
+    fn last_word(a: Self::Addr) -> u32;
     /// Loopback, link-local, multicast, broadcast, "this network": never routed.
     fn is_martian(a: Self::Addr) -> bool;
     /// The overlay address or VIP as the maps know it, network order; `None` = outside.
@@ -231,6 +233,10 @@ impl Width for V4 {
         })
     }
     #[inline(always)]
+    fn last_word(a: u32) -> u32 {
+        a
+    }
+    #[inline(always)]
     fn fold(a: u32) -> u32 {
         a
     }
@@ -273,8 +279,12 @@ impl Width for V4 {
         if check != 0 {
             p.fix_l4(check, L4Change { old_be, new_be, what: Changed::Address, is_udp })?;
         }
-        p.fix_l3(old_be, new_be)?;
-        p.store32(at, new_be)
+        // The header's own checksum evens the change out, so it is written without the two helper calls.
+        let ip = p.at_mut::<Ipv4>(ETH_BYTES).map_err(|_| DropReason::NatFailed)?;
+        ip.check.set_raw(update(ip.check.raw(), old_be, new_be));
+        let address = if at == ETH_BYTES + V4::SRC_AT { &mut ip.src } else { &mut ip.dst };
+        address.set_raw(new_be);
+        Ok(())
     }
     #[inline(always)]
     fn set_addresses<H: Hook>(p: &mut H, off: u16, src_be: u32, dst_be: u32) -> Result<(u16, u16), DropReason> {

@@ -5,6 +5,7 @@ pub(crate) mod chance;
 pub(crate) mod control;
 pub(crate) mod guarded;
 pub(crate) mod l3;
+pub(crate) mod native_stages;
 pub(crate) mod published;
 pub(crate) mod rare;
 pub mod stages;
@@ -20,7 +21,7 @@ use crate::{
     overlay::{
         arp,
         delivery::{to_endpoint, to_host_stack},
-        route,
+        native, route,
         tunnel::{self, Outer},
     },
     packet::{
@@ -222,6 +223,9 @@ pub(crate) fn forward<W: Width, H: Hook, T: TablesOf<W>>(
         route::To::HostStack if handoff::is_on(host) => Ok(handoff::with::<W, H>(p, handoff::TO_HOST_STACK, 0)),
         route::To::Node { node_underlay_ip_be } if handoff::is_on(host) => {
             Ok(handoff::with::<W, H>(p, handoff::TO_NODE, node_underlay_ip_be))
+        }
+        route::To::Node { node_underlay_ip_be } if native::is_on(host) => {
+            Ok(native::to_sender::<W, H>(p, node_underlay_ip_be))
         }
         route::To::HostStack => to_host_stack(p, t, host),
         route::To::Node { node_underlay_ip_be } => {

@@ -10,7 +10,7 @@ use crate::{
         verdict::{Stop, Verdict},
         width::{V4, Width},
     },
-    pipeline::{self, chance, control, guarded, l3, rare, uplink},
+    pipeline::{self, chance, control, guarded, l3, native_stages, rare, uplink},
     tables::Tables,
 };
 use remuda_abi::{counter::DropReason, stage::Stage, tunnel::NAT_REPLY_MARK};
@@ -48,6 +48,10 @@ pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
         Stage::PolicyDecide => policy_decide(p, t),
         Stage::PolicyCheckV6 => policy_check_v6(p, t),
         Stage::PolicyDecideV6 => policy_decide_v6(p, t),
+        Stage::NativeSend => native_send(p, t),
+        Stage::NativeReceive => native_receive(p, t),
+        Stage::NativeSendV6 => native_send_v6(p, t),
+        Stage::NativeReceiveV6 => native_receive_v6(p, t),
     }
 }
 
@@ -72,6 +76,30 @@ pub fn policy_decide<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
 #[inline(always)]
 pub fn policy_decide_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = decide::run::<V6, H, T>(p, t);
+    conclude6(p, t, outcome)
+}
+
+/// Sends an endpoint's packet to another host, without the tunnel if that path is verified.
+#[inline(always)]
+pub fn native_send<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = native_stages::send::<V4, H, T>(p, t);
+    conclude(p, t, outcome)
+}
+#[inline(always)]
+pub fn native_send_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = native_stages::send::<V6, H, T>(p, t);
+    conclude6(p, t, outcome)
+}
+
+/// Checks and delivers a packet that arrived without the tunnel.
+#[inline(always)]
+pub fn native_receive<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = native_stages::receive::<V4, H, T>(p, t);
+    conclude(p, t, outcome)
+}
+#[inline(always)]
+pub fn native_receive_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = native_stages::receive::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 

@@ -4,7 +4,7 @@ use crate::{
     conntrack::{self, client::Sockets, fragment},
     lb::{self, guard},
     overlay::{
-        route,
+        native, route,
         tunnel::{self, Arrived},
     },
     packet::{
@@ -23,7 +23,7 @@ use remuda_abi::{
     endpoint::ENDPOINT_HOST,
     flow::KEY_REPLY,
     frontend::{FRONTEND_GUARDED, Policy},
-    host::{HOST_HAS_HOST_BACKENDS, HOST_REQUIRES_ENCRYPTION, Host},
+    host::{HOST_HAS_HOST_BACKENDS, HOST_MORE_POOLS, HOST_REQUIRES_ENCRYPTION, Host},
     route::{Route, RouteKind},
     stage::Stage,
     tunnel::{Kind, TUNNEL_MARK},
@@ -50,7 +50,20 @@ pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
         }
         return from_tunnel(p, t, host, &flow);
     }
+    if is_hosts_own(t, host, &flow) {
+        return Err(Stop::Pass);
+    }
     from_outside(p, t, host, flow)
+}
+
+/// Recognises most of the host's own traffic without the two trie look-ups of [`from_outside`], which would pass it too.
+#[inline(always)]
+fn is_hosts_own<T: Tables>(t: &T, host: &Host, flow: &Flow<V4>) -> bool {
+    flow.ip.dst_be == host.node_underlay_ip_be
+        && flow.is_plain()
+        && !t.is_published(flow.ip.proto, u16::from_be(flow.dst_port_be()))
+        && host.flags & HOST_MORE_POOLS == 0
+        && !host.is_in_pools(flow.ip.src_be)
 }
 
 /// [`Stage::UplinkIngressV6`].
@@ -119,6 +132,9 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
     mut flow: Flow<W>,
 ) -> Result<Verdict, Stop> {
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
+    if native::is_on(host) && native::is_in_block(dst) {
+        return Ok(native::to_receiver::<W, H>(p));
+    }
     if !flow.is_plain() && lb::is_own_address(host, dst) {
         return Err(Stop::Stage(W::STAGES.uplink_rare));
     }
@@ -150,6 +166,10 @@ pub(crate) fn to_host<W: Width, H: Hook, T: TablesOf<W>>(
     dst: Option<Route>,
 ) -> Result<Verdict, Stop> {
     route::from_outside::<W>(t, host.vni, flow, dst)?;
+    // The holder of a floating address must not expose its own ports there. ICMP includes neighbour discovery.
+    if dst.is_some_and(|r| r.is_floating()) && flow.ip.proto != W::ICMP {
+        return Err(DropReason::ExternalClosed.into());
+    }
     // Sent on, it would come back by the router that brought it: unless the host has the address, it ends here.
     if dst.is_some_and(|r| matches!(r.kind(), RouteKind::External))
         && W::next_hop(p, flow.ip.src_be, flow.ip.dst_be).is_ok()
@@ -252,6 +272,9 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
     let has_host_backends = host.flags & HOST_HAS_HOST_BACKENDS != 0;
     match p.at::<Eth>(0).map_err(|_| Stop::Pass)?.kind.get() {
         ETH_IPV4 => (),
+        ETH_IPV6 if native::is_on(host) && host.has_ipv6() && native::is_for_fleet6(p, host) => {
+            return Err(DropReason::UnmarkedNative.into());
+        }
         ETH_IPV6 if has_host_backends && host.has_ipv6() => return Err(Stop::Stage(Stage::UplinkEgressV6)),
         _ => return Err(Stop::Pass),
     }
@@ -259,6 +282,9 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
     if tunnel::is_for_tunnel(&flow, host) && t.node(flow.ip.dst_be).is_some() {
         // A tagged frame has passed the hook of its VLAN interface, or comes from XDP there, which cannot set a mark.
         return Err(if p.has_vlan_id() { Stop::Pass } else { DropReason::UnmarkedTunnel.into() });
+    }
+    if native::is_on(host) && native::is_in_block(Addresses::<V4>::route(t, host.vni, flow.ip.dst_be)) {
+        return Err(DropReason::UnmarkedNative.into());
     }
     if !has_host_backends {
         return Err(Stop::Pass);

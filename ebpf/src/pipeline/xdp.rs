@@ -2,7 +2,7 @@
 //!
 //! It serves what needs no memory of flows and no second thought: an outside client's plain TCP or UDP packet whose slot is
 //! owned on another host, to which the way is known. Everything else goes on to tc, which knows all of it: backends of
-//! this host, fragments, IP options, ICMP, expired TTLs, packets too big for the tunnel, sources and destinations to
+//! this host, fragments, IP options, extension headers, ICMP, expired TTLs, packets too big for the tunnel, sources and destinations to
 //! be refused, tunnel packets. XDP itself drops nothing, so the two
 //! cannot disagree; what it pushes is what tc would have pushed, byte for byte.
 //!
@@ -10,17 +10,21 @@
 //! is asked here stands in arrays, whose look-ups the verifier puts in line.
 
 use crate::{
-    lb::source::{self, Caller},
+    lb::{
+        self,
+        source::{self, Caller},
+    },
     overlay::tunnel::{self, Outer},
     packet::{
         hook::Bytes,
+        ipv6::V6,
         width::{V4, Width},
         *,
     },
-    tables::{Addresses, Tables, Ways},
+    tables::{Addresses, Tables, TablesOf, Ways},
 };
 use remuda_abi::{
-    addr::{PROTO_TCP, PROTO_UDP},
+    addr::{Ip6, PROTO_TCP, PROTO_UDP},
     clients::ClientKey,
     counter::Counter,
     frontend::{BACKEND_LOCAL, Backend, RingSlot, ring_slot},
@@ -54,14 +58,22 @@ pub enum Fate {
 }
 
 /// Of a packet all that is asked.
-struct Opening {
-    src_be: u32,
-    dst_be: u32,
+struct Opening<W: Width> {
+    src_be: W::Addr,
+    dst_be: W::Addr,
     ports_be: u32,
     dst_port: u16,
     /// Of the IP packet.
     len_bytes: u16,
     proto: u8,
+}
+
+impl<W: Width> Opening<W> {
+    /// The same as tc computes.
+    #[inline(always)]
+    fn hash(&self, host: &Host) -> u32 {
+        flow_hash(host.hash_seed, W::fold(self.src_be), W::fold(self.dst_be), self.ports_be)
+    }
 }
 
 #[inline(always)]
@@ -71,11 +83,26 @@ pub(crate) fn arrives<H: Express, T: Tables + Ways>(p: &mut H, t: &T) -> Fate {
         return Fate::Pass;
     }
     let Some(host) = t.host() else { return Fate::Pass };
-    let Some(o) = opening(p) else { return Fate::Pass };
-    let Some(ring) = dialled(t, host, &o) else { return Fate::Pass };
+    if let Some(o) = opening(p) {
+        let Some(ring) = dialled(t, host, &o) else { return Fate::Pass };
+        return serve(p, t, host, &o, ring);
+    }
+    let Some(o) = opening6(p).filter(|_| host.has_ipv6()) else { return Fate::Pass };
+    let Some(ring) = dialled6(t, host, &o) else { return Fate::Pass };
+    serve(p, t, host, &o, ring)
+}
+
+#[inline(always)]
+fn serve<W: Width, H: Express, T: TablesOf<W> + Ways>(
+    p: &mut H,
+    t: &T,
+    host: &Host,
+    o: &Opening<W>,
+    ring: PortRing,
+) -> Fate {
     let fate = match ring.slots() {
-        0 => by_rules(p, t, host, &o, ring),
-        _ => by_flow(p, t, host, &o, ring),
+        0 => by_rules(p, t, host, o, ring),
+        _ => by_flow(p, t, host, o, ring),
     };
     let Some(fate) = fate else {
         t.count(Counter::XdpPassed);
@@ -86,7 +113,7 @@ pub(crate) fn arrives<H: Express, T: Tables + Ways>(p: &mut H, t: &T) -> Fate {
 
 /// A whole, plain TCP or UDP packet over IPv4.
 #[inline(always)]
-fn opening<H: Bytes>(p: &H) -> Option<Opening> {
+fn opening<H: Bytes>(p: &H) -> Option<Opening<V4>> {
     let h = p.at::<Start>(0).ok()?;
     let len = h.ip.len.get();
     let is_plain = h.eth.kind.get() == ETH_IPV4
@@ -113,17 +140,63 @@ const ANY_FRAGMENT: u16 = 0x3fff;
 /// The IP header, and what TCP and UDP have at least.
 const SHORTEST: u16 = (size_of::<Ipv4>() + size_of::<Ports>()) as u16;
 
-/// The ring of the published port an outside client dials here.
+/// A whole TCP or UDP packet over IPv6, without extension headers.
 #[inline(always)]
-fn dialled<T: Tables + Ways>(t: &T, host: &Host, o: &Opening) -> Option<PortRing> {
+fn opening6<H: Bytes>(p: &H) -> Option<Opening<V6>> {
+    let h = p.at::<Start6>(0).ok()?;
+    let len = u32::from(h.ip.len.get()) + u32::from(V6::HEADER_BYTES);
+    let is_plain = h.eth.kind.get() == ETH_IPV6
+        && h.ip.version_class_flow.get() >> 28 == 6
+        && h.ip.hops > 1
+        && (h.ip.next == PROTO_TCP || h.ip.next == PROTO_UDP)
+        && len >= (size_of::<Ipv6>() + size_of::<Ports>()) as u32
+        && len + u32::from(ETH_BYTES) <= p.len();
+    let ports_be = h.ports.both.raw();
+    is_plain.then_some(Opening {
+        src_be: h.ip.src.get(),
+        dst_be: h.ip.dst.get(),
+        ports_be,
+        dst_port: u32::from_be(ports_be) as u16,
+        len_bytes: len as u16,
+        proto: h.ip.next,
+    })
+}
+
+/// The IPv6 counterpart of [`Start`].
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct Start6 {
+    eth: Eth,
+    ip: Ipv6,
+    ports: Ports,
+}
+wire!(Start6 = 62);
+
+/// The ring of the destination port, if it is published.
+#[inline(always)]
+fn published<W: Width, T: Ways>(t: &T, host: &Host, o: &Opening<W>) -> Option<PortRing> {
     // An agent that does not know the words leaves them as they were.
     if host.abi_version < PORT_RINGS_SINCE {
         return None;
     }
     let ring = t.port_ring(o.proto, o.dst_port);
-    if !ring.is_published() {
-        return None;
-    }
+    ring.is_published().then_some(ring)
+}
+
+/// As [`dialled`]. The fleet has one IPv6 prefix, so one comparison finds a forged source.
+#[inline(always)]
+fn dialled6<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V6>) -> Option<PortRing> {
+    let ring = published(t, host, o)?;
+    let is_own = (o.dst_be == host.node_ip6_be && o.dst_be != Ip6::NONE)
+        || lb::is_own_address(host, Addresses::<V6>::route(t, host.vni, o.dst_be));
+    let is_client = !V6::is_martian(o.src_be) && V6::inside(host, o.src_be).is_none();
+    (is_own && is_client && host.flags & (HOST_MORE_POOLS | HOST_ENCRYPTS) == 0).then_some(ring)
+}
+
+/// The ring of the published port an outside client dials here.
+#[inline(always)]
+fn dialled<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V4>) -> Option<PortRing> {
+    let ring = published(t, host, o)?;
     if o.dst_be != host.node_underlay_ip_be && !t.is_own_address(o.dst_be) {
         return None;
     }
@@ -131,34 +204,42 @@ fn dialled<T: Tables + Ways>(t: &T, host: &Host, o: &Opening) -> Option<PortRing
     if o.proto == PROTO_UDP && port_be == host.tunnel_port_be {
         return None;
     }
-    if host.flags & (HOST_MORE_POOLS | HOST_ENCRYPTS) != 0 || V4::is_martian(o.src_be) || is_inside(host, o.src_be) {
+    if host.flags & (HOST_MORE_POOLS | HOST_ENCRYPTS) != 0 || V4::is_martian(o.src_be) || host.is_in_pools(o.src_be) {
         return None;
     }
     Some(ring)
 }
 
-#[inline(always)]
-fn is_inside(host: &Host, ip_be: u32) -> bool {
-    let [a, b, c, d] = &host.pools;
-    a.contains(ip_be) || b.contains(ip_be) || c.contains(ip_be) || d.contains(ip_be)
-}
-
 /// `None`, here and below: this one is for tc, and nothing has changed.
 #[inline(always)]
-fn by_flow<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening, ring: PortRing) -> Option<Fate> {
-    let hash = flow_hash(host.hash_seed, o.src_be, o.dst_be, o.ports_be);
+fn by_flow<W: Width, H: Express, T: TablesOf<W> + Ways>(
+    p: &mut H,
+    t: &T,
+    host: &Host,
+    o: &Opening<W>,
+    ring: PortRing,
+) -> Option<Fate> {
+    let hash = o.hash(host);
     let owned = owner(t, ring, hash)?;
     push(p, t, host, o, owned, ring.traffic())
 }
 
 /// Of a port that asks who its client is.
 #[inline(always)]
-fn by_rules<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Opening, asks: PortRing) -> Option<Fate> {
+fn by_rules<W: Width, H: Express, T: TablesOf<W> + Ways>(
+    p: &mut H,
+    t: &T,
+    host: &Host,
+    o: &Opening<W>,
+    asks: PortRing,
+) -> Option<Fate> {
     if !asks.has_rules() {
         return None;
     }
     let (ring, frontend_id, affinity_s) = t.port_rules(asks.traffic(), |rules| {
-        let is_in_range = || rules.lets_in(o.src_be) || Addresses::<V4>::is_in_range(t, rules.frontend_id, o.src_be);
+        // The rules hold only IPv4 ranges.
+        let is_near = || W::ETHER_TYPE == ETH_IPV4 && rules.lets_in(W::fold(o.src_be));
+        let is_in_range = || is_near() || Addresses::<W>::is_in_range(t, rules.frontend_id, o.src_be);
         let is_served = rules.port == o.dst_port && (!asks.has_ranges() || is_in_range());
         is_served.then_some((rules.ring, rules.frontend_id, rules.affinity_s))
     })?;
@@ -166,13 +247,14 @@ fn by_rules<H: Express, T: Tables + Ways>(p: &mut H, t: &T, host: &Host, o: &Ope
         return by_flow(p, t, host, o, ring);
     }
     // tc drops what is too short to have flags.
-    let begins = o.proto != PROTO_TCP || p.at::<Tcp>(ETH_BYTES + size_of::<Ipv4>() as u16).ok()?.flags & TCP_SYN != 0;
-    let owned = owner(t, ring, source::hash(host, o.src_be))?;
+    let begins = o.proto != PROTO_TCP || p.at::<Tcp>(ETH_BYTES + W::HEADER_BYTES).ok()?.flags & TCP_SYN != 0;
+    let client = W::fold(o.src_be);
+    let owned = owner(t, ring, source::hash(host, client))?;
     if affinity_s == 0 {
         return push(p, t, host, o, owned, ring.traffic());
     }
     let caller =
-        Caller { key: ClientKey::new(host.hash_seed, frontend_id, o.src_be), affinity_s, begins, now: t.recent_tick() };
+        Caller { key: ClientKey::new(host.hash_seed, frontend_id, client), affinity_s, begins, now: t.recent_tick() };
     let choice = caller.choose(t, t.client_at_once(caller.key), owned);
     let fate = push(p, t, host, o, (choice.slot, choice.backend), ring.traffic())?;
     caller.note(t, &choice);
@@ -188,11 +270,11 @@ fn owner<T: Tables>(t: &T, ring: PortRing, hash: u32) -> Option<(RingSlot, Backe
 
 /// To the backend's host; `traffic` is the cell it is counted in.
 #[inline(always)]
-fn push<H: Express, T: Tables + Ways>(
+fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
     p: &mut H,
     t: &T,
     host: &Host,
-    o: &Opening,
+    o: &Opening<W>,
     (slot, backend): (RingSlot, Backend),
     traffic: u32,
 ) -> Option<Fate> {
@@ -204,10 +286,22 @@ fn push<H: Express, T: Tables + Ways>(
     if backend.flags & BACKEND_LOCAL != 0 {
         return None;
     }
-    let Some(way) = way(p, t, host, backend.node_id, backend.node_underlay_ip_be) else {
-        t.count(Counter::XdpNoWay);
-        return None;
+    let (now_tick, mut copy) = (t.lease_tick(), None);
+    let looked_up;
+    let way = match t.next_hop_in(backend.node_id, &mut copy) {
+        Some(way) if way.holds(backend.node_id, now_tick) => way,
+        _ => {
+            // VERIFIER: not kept as an Option, whose empty case LLVM fills from registers that were never written.
+            let Some(way) = p.way(host.node_underlay_ip_be, backend.node_underlay_ip_be) else { return no_way(t) };
+            looked_up = way;
+            &looked_up
+        }
     };
+    // XDP can send only through its own interface, or one that accepts redirected frames.
+    let ifindex = way.ifindex;
+    if ifindex != p.ifindex() && way.flags & NEXT_HOP_REDIRECT == 0 {
+        return no_way(t);
+    }
     if !p.grow() {
         return None;
     }
@@ -216,29 +310,23 @@ fn push<H: Express, T: Tables + Ways>(
         ingress_node_id: host.node_id,
         label: Label::new(Kind::Ingress, backend.endpoint_id),
         previous: previous_mac(slot.previous_node_ids()),
-        entropy: flow_hash(host.hash_seed, o.src_be, o.dst_be, o.ports_be),
+        entropy: o.hash(host),
     };
     // BOUNDS: grow() moved the head; this view is fresh.
     let h = p.at_mut::<Head>(0).ok()?;
     h.eth.dst.set(way.dst);
     h.eth.src.set(way.src);
-    tunnel::write::<V4>(h, host, &outer, len as u16);
+    tunnel::write::<W>(h, host, &outer, len as u16);
     t.traffic(traffic, u32::from(o.len_bytes));
     t.count(Counter::XdpPushed);
-    Some(match way.ifindex == p.ifindex() && host.flags & HOST_XDP_REDIRECTS == 0 {
+    Some(match ifindex == p.ifindex() && host.flags & HOST_XDP_REDIRECTS == 0 {
         true => Fate::Transmit,
-        false => Fate::Redirect { ifindex: way.ifindex },
+        false => Fate::Redirect { ifindex },
     })
 }
 
-/// The way as it was looked up beforehand, or else by the kernel now; where it leads to an interface that XDP may put
-/// frames out at.
 #[inline(always)]
-fn way<H: Express, T: Ways>(p: &mut H, t: &T, host: &Host, node_id: u16, node_underlay_ip_be: u32) -> Option<NextHop> {
-    let known = t.next_hop(node_id).filter(|way| way.holds(node_id, t.lease_tick()));
-    let way = match known {
-        Some(way) => way,
-        None => p.way(host.node_underlay_ip_be, node_underlay_ip_be)?,
-    };
-    (way.ifindex == p.ifindex() || way.flags & NEXT_HOP_REDIRECT != 0).then_some(way)
+fn no_way<T: Tables>(t: &T) -> Option<Fate> {
+    t.count(Counter::XdpNoWay);
+    None
 }

@@ -5,4 +5,6 @@ pub mod host;
 pub mod live;
 pub mod model;
 mod model6;
+mod native;
 pub mod netpolicy;
+mod outcomes;

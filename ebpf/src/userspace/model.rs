@@ -54,6 +54,7 @@ pub struct Model {
     pub routes: Vec<(u32, RouteKey, Route)>,
     pub nodes: HashMap<u32, Node>,
     pub node_addresses: HashMap<u32, u32>,
+    pub native_peers: HashMap<u32, remuda_abi::native::NativePeer>,
     pub local_ids: HashMap<u32, LocalKey>,
     pub frontends: HashMap<FrontendKey, Frontend>,
     /// (protocol, port).
@@ -64,6 +65,8 @@ pub struct Model {
     pub owners: HashMap<OwnerKey, u32>,
     pub locals: HashMap<LocalsKey, u32>,
     pub served: HashMap<ServedKey, u32>,
+    /// The backends that fail.
+    pub avoided: HashSet<remuda_abi::outcome::OutcomeKey>,
     pub outbound: HashMap<FlowKey, u32>,
     /// Sockets of this host's backends.
     pub sockets: Vec<Socket>,

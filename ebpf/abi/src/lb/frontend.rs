@@ -123,6 +123,8 @@ pub const FRONTEND_DEDICATED: u16 = 128;
 /// Only other hosts have backends. Clients that get none here are dropped and not rejected, so that a retransmission
 /// can reach another host.
 pub const FRONTEND_ELSEWHERE: u16 = 256;
+/// The service starts on demand. While it has no backend, its packets are dropped and not rejected, so that clients wait.
+pub const FRONTEND_WAKES: u16 = 1 << 14;
 /// Any of these flags sends a port's packets to [`crate::stage::Stage::UplinkGuarded`].
 pub const FRONTEND_GUARDED: u16 = FRONTEND_BOUND | FRONTEND_FIREWALL | FRONTEND_OUTBOUND;
 

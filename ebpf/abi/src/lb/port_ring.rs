@@ -5,7 +5,7 @@
 
 use crate::{
     addr::{PROTO_TCP, PROTO_UDP},
-    frontend::{FRONTEND_DSR, FRONTEND_RANGES, Frontend, Policy},
+    frontend::{FRONTEND_DSR, FRONTEND_RANGES, FRONTEND_WAKES, Frontend, Policy},
     plain::plain,
     traffic::TRAFFIC_SHARED,
 };
@@ -48,7 +48,7 @@ impl PortRing {
         let has_room =
             f.ring_slots >> SLOTS_BITS == 0 && f.traffic >> TRAFFIC_BITS == 0 && f.ring_base >> BASE_BITS == 0;
         // Who answers is the backend's matter.
-        if f.flags & !(FRONTEND_DSR | FRONTEND_RANGES) != 0 || !has_room || f.ring_slots == 0 {
+        if f.flags & !(FRONTEND_DSR | FRONTEND_RANGES | FRONTEND_WAKES) != 0 || !has_room || f.ring_slots == 0 {
             return PortRing(PUBLISHED);
         }
         let base = (f.ring_base as u64) << (SLOTS_BITS + TRAFFIC_BITS);
