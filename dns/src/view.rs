@@ -39,6 +39,8 @@ pub struct View {
     pub(crate) host: String,
     pub(crate) environment: Label,
     pub(crate) dns_ip: Option<IpAddr>,
+    /// The metadata API is served at `dns_ip`.
+    pub(crate) has_metadata: bool,
     /// Where containers reach this host: its own address on the overlay.
     pub(crate) host_ip: Option<IpAddr>,
     services: Vec<Service>,
@@ -277,6 +279,7 @@ impl View {
         self.host_ip = assignment.own_node().and_then(askers::overlay_ip);
         let named = assignment.environment.as_ref().map(|environment| environment.name.as_str());
         self.environment = label(named.filter(|name| !name.is_empty()).unwrap_or("default"));
+        self.has_metadata = assignment.environment.as_ref().is_some_and(|environment| environment.has_metadata);
         let Some(fleet) = &assignment.fleet else { return };
         self.cluster = Cluster::new(&fleet.cluster_domain);
         self.dns_ip = self.read(format_args!("fleet dns_ip"), &fleet.dns_ip);

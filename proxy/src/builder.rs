@@ -69,7 +69,8 @@ impl Builder {
     }
 
     fn set_upstream(&mut self, table: &mut Table, name: String, source: Option<remuda_routes::Upstream>) {
-        let new = source.map(|source| Arc::new(Upstream::new(&name, &source)));
+        let before = self.upstreams.get(name.as_str()).map(Arc::as_ref);
+        let new = source.map(|source| Arc::new(Upstream::new(&name, &source).with_counts_of(before)));
         let key: Arc<str> = name.as_str().into();
         for (_, position) in self.users.range((key.clone(), 0)..=(key, usize::MAX)) {
             if let Some((_, upstream)) = table.target_mut(*position) {
@@ -115,6 +116,12 @@ impl Builder {
         count_stream_ports(table, &route, -1);
         table.matcher.remove(position, &route.rule);
         Some(route)
+    }
+
+    /// The responses and 5xx responses since the last call, of each backend that has had any.
+    pub(crate) fn take_responses(&self) -> Vec<(std::net::IpAddr, u64, u64)> {
+        let backends = self.upstreams.values().flat_map(|upstream| &upstream.backends);
+        backends.filter_map(|backend| backend.take_responses()).collect()
     }
 
     pub(crate) fn route_count(&self) -> usize {

@@ -260,6 +260,7 @@ pub(crate) async fn forward(
         Err(failure) => return failed(record, failure),
     };
     record.backend = Some(backend.address);
+    backend.count_response(response.status().is_server_error());
     let new_cookie = route.sticky.as_ref().filter(|_| sticky.is_none_or(|sticky| sticky.address != backend.address));
     if let Some(cookie) = new_cookie.and_then(|cookie| backend.set_cookie(cookie)) {
         response.headers_mut().append(header::SET_COOKIE, cookie);

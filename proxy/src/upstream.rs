@@ -25,12 +25,16 @@ pub(crate) struct Upstream {
 pub(crate) struct Backend {
     pub address: SocketAddr,
     pub weight: u32,
+    /// It stands for a service that the connection starts.
+    pub is_sleeping: bool,
     /// The sum of the weights up to and including this backend.
     weight_end: u64,
     /// The value of the sticky cookie. Every proxy derives the same one.
     id: u64,
     /// 0 if the backend has not failed.
     avoid_until_ns: AtomicU64,
+    /// Its responses since the agent last read them: the others, then those with a 5xx status.
+    responses: std::sync::Arc<[AtomicU64; 2]>,
 }
 
 impl Upstream {
@@ -40,11 +44,32 @@ impl Upstream {
             total_weight += u64::from(weight);
             let digest = ring::digest::digest(&ring::digest::SHA256, format!("{name} {address}").as_bytes());
             let id = digest.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes);
-            Backend { address, weight, weight_end: total_weight, id, avoid_until_ns: AtomicU64::new(0) }
+            let is_sleeping = upstream.sleeping.contains(&address.ip());
+            Backend {
+                is_sleeping,
+                address,
+                weight,
+                weight_end: total_weight,
+                id,
+                responses: Default::default(),
+                avoid_until_ns: AtomicU64::new(0),
+            }
         });
         let backends = backends.collect();
         let has_equal_weights = upstream.backends.windows(2).all(|pair| pair[0].weight == pair[1].weight);
         Upstream { protocol: upstream.protocol, backends, total_weight, has_equal_weights, turn: AtomicU32::new(0) }
+    }
+
+    /// Shares the counters of the backends that `before` has too, because requests in progress still count there.
+    pub(crate) fn with_counts_of(mut self, before: Option<&Upstream>) -> Upstream {
+        let known: std::collections::HashMap<_, _> =
+            before.iter().flat_map(|before| &before.backends).map(|one| (one.address, &one.responses)).collect();
+        for backend in &mut self.backends {
+            if let Some(responses) = known.get(&backend.address) {
+                backend.responses.clone_from(responses);
+            }
+        }
+        self
     }
 
     /// The next backend. It is one that failed recently, or the one in `failed`, only if there is no other.
@@ -76,6 +101,16 @@ impl Upstream {
 }
 
 impl Backend {
+    pub(crate) fn count_response(&self, is_server_error: bool) {
+        self.responses[usize::from(is_server_error)].fetch_add(1, Relaxed);
+    }
+
+    /// Its address, responses and 5xx responses since the last call. `None` if it has had none.
+    pub(crate) fn take_responses(&self) -> Option<(std::net::IpAddr, u64, u64)> {
+        let [others, errors] = self.responses.each_ref().map(|count| count.swap(0, Relaxed));
+        (others + errors > 0).then_some((self.address.ip(), others + errors, errors))
+    }
+
     pub(crate) fn avoid(&self) {
         self.avoid_until_ns.store(boot_ns() + AVOID_NS, Relaxed);
     }

@@ -100,6 +100,9 @@ fn in_zone<'v>(view: &'v View, inside: &[&[u8]]) -> Found<'v> {
 /// Names without the zone that are no service's and no container's.
 fn relative<'v>(view: &'v View, labels: &[&[u8]]) -> Found<'v> {
     match labels {
+        [b"rancher-metadata"] | [b"rancher-metadata", b"rancher", b"internal"] if view.has_metadata => {
+            Found::Addresses(view.dns_ip.into_iter().collect())
+        }
         [stack] if view.has_stack(stack) => Found::Empty,
         [_, service, stack] if view.services_called(service, stack).is_some() => Found::Missing,
         [before @ .., _, stack] if view.has_stack(stack) && Part::read(before).is_some() => Found::Missing,

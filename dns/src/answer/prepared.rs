@@ -126,15 +126,15 @@ pub fn zone(view: &View) -> Option<Zone> {
 
 /// The kernel denies the names in a cluster domain that have no entry, so each name that exists gets one.
 fn of_cluster(view: &View, cluster: &Cluster, services: &mut dyn Iterator<Item = &Service>) -> Prepared {
-    let everybody = Asker::default();
+    let any_client = Asker::default();
     let deferred = |name: &str| {
         let packet = write_query(name, A)?;
-        let decision = in_order(view, &everybody, &read(&packet).ok()?);
+        let decision = in_order(view, &any_client, &read(&packet).ok()?);
         let is_missing = matches!(decision, Decision::Answer(Answer { rcode: Rcode::NxDomain, .. }));
         (!is_missing).then(|| NameAnswer { flags: NAME_DEFERRED, ..NameAnswer::default() })
     };
     let prepare = |name: &String| {
-        let (key, mut answer) = entry(view, &everybody, 0, name, false)?;
+        let (key, mut answer) = entry(view, &any_client, 0, name, false)?;
         if let Some(apex) = answer.as_mut().filter(|_| *name == cluster.domain) {
             apex.ips_be[0] = u32::from_ne_bytes(cluster::POD_LABEL);
         }

@@ -15,6 +15,7 @@ mod container;
 mod copy;
 mod delta;
 mod dns;
+pub mod floating;
 mod policy;
 mod ring;
 mod service;
@@ -150,6 +151,14 @@ pub struct Environment {
     /// External addresses: published ports answer there, on every host.
     #[prost(string, repeated, tag = "7")]
     pub external_ips: Vec<String>,
+    /// Hosts serve the metadata API.
+    #[prost(bool, tag = "175")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub has_metadata: bool,
+    /// The external addresses that one host announces on its link.
+    #[prost(message, repeated, tag = "135")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating: Vec<floating::FloatingAddress>,
 }
 
 /// Who this environment is to a registry of images.
@@ -202,6 +211,10 @@ pub struct Node {
     #[prost(string, tag = "100")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub cni_block: String,
+    /// It exchanges container traffic without the tunnel with other hosts that have this flag, where the network allows.
+    #[prost(bool, tag = "130")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub routes_natively: bool,
 }
 
 /// A container of the environment as others see it.
@@ -258,6 +271,14 @@ pub struct Endpoint {
     #[prost(bool, tag = "100")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub is_backend_only: bool,
+    /// Its relative share of new connections during a canary step. 0 means [`crate::traffic::WEIGHT_DEFAULT`].
+    #[prost(uint32, tag = "140")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub weight: u32,
+    /// It is out of service because it failed connections.
+    #[prost(bool, tag = "141")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_ejected: bool,
     /// The port at which it serves a [`ServicePort`] whose `target` is 0.
     #[prost(uint32, tag = "101")]
     #[serde(default, skip_serializing_if = "crate::is_default")]

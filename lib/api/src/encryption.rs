@@ -175,7 +175,7 @@ pub struct UnconnectedPair {
 /// How a host's traffic reaches other hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostPath {
-    /// `vxlan` or `wireguard`, or `none` if the host must encrypt and cannot.
+    /// `vxlan`, `wireguard`, `native` if it reaches any peer without the tunnel, or `none` if the host must encrypt and cannot.
     pub kind: String,
     /// `kernel` or `wireguard-go`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -186,4 +186,7 @@ pub struct HostPath {
     /// Whether other hosts see it behind masquerading NAT.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_behind_nat: bool,
+    /// Present with native routing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peers: Option<crate::tunnel::native::PeerCounts>,
 }

@@ -9,6 +9,7 @@ use crate::encryption::Encryption;
 use crate::placement::Placement;
 use crate::policy::{Isolation, PolicyMode};
 use crate::spec::DockerSocket;
+use crate::tunnel::native::Routing;
 
 /// The one that every server has.
 pub const DEFAULT: &str = "default";
@@ -53,6 +54,9 @@ pub struct EnvironmentSettings {
     /// Encryption of traffic between hosts. Omitted if `off`. `GET /v1/encryption` shows whether it is in effect.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub encryption: Encryption,
+    /// Whether container traffic between hosts on one subnet bypasses the tunnel. Omitted if `vxlan`.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub routing: Routing,
     /// Whether the default networks of stacks are separate. Omitted if `flat`.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub isolation: Isolation,
@@ -62,6 +66,9 @@ pub struct EnvironmentSettings {
     /// What a mount of `/var/run/docker.sock` gives to services that are deployed from now on. Omitted if `engine`.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub docker_socket: DockerSocket,
+    /// Whether containers can read Rancher's metadata API. A new environment has it on. Omitted if false.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub metadata: bool,
 }
 
 impl Default for EnvironmentSettings {
@@ -71,9 +78,11 @@ impl Default for EnvironmentSettings {
             placement: Placement::default(),
             host_access: true,
             encryption: Encryption::Off,
+            routing: Routing::Vxlan,
             isolation: Isolation::Flat,
             policy_mode: PolicyMode::Enforce,
             docker_socket: DockerSocket::Engine,
+            metadata: false,
         }
     }
 }
@@ -82,6 +91,12 @@ impl fmt::Display for EnvironmentSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.isolation != Isolation::Flat || self.policy_mode != PolicyMode::Enforce {
             write!(f, "isolation is {}, policy_mode is {}, ", self.isolation.name(), self.policy_mode.name())?;
+        }
+        if self.metadata {
+            f.write_str("metadata is true, ")?;
+        }
+        if self.routing != Routing::Vxlan {
+            write!(f, "routing is {}, ", self.routing.name())?;
         }
         if self.docker_socket != DockerSocket::Engine {
             write!(f, "docker_socket is {}, ", self.docker_socket.name())?;
@@ -107,10 +122,15 @@ pub struct EnvironmentChange {
     /// Only an administrator key can turn encryption off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+    /// `native` cannot be combined with encryption.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routing: Option<Routing>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub isolation: Option<Isolation>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy_mode: Option<PolicyMode>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker_socket: Option<DockerSocket>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<bool>,
 }

@@ -66,6 +66,10 @@ kinds! {
         ContainerHealthy = "container-healthy";
         /// A container failed its health checks.
         ContainerUnhealthy = "container-unhealthy";
+        /// A container was taken out of service because it refused or ignored connections.
+        ContainerEjected = "container-ejected";
+        /// An ejected container was put back into service.
+        ContainerReadmitted = "container-readmitted";
         /// An unhealthy container is being replaced.
         ContainerRecreated = "container-recreated";
         /// A container is being replaced because of `remuda restart`.
@@ -86,6 +90,18 @@ kinds! {
         StackRemoved = "stack-removed";
         /// A service's replica count changed.
         ServiceScaled = "service-scaled";
+        /// A service was scaled to zero because it had no connections.
+        ServiceAsleep = "service-asleep";
+        /// A sleeping service is being started. The event states why.
+        ServiceWoken = "service-woken";
+        /// A run of a scheduled job started.
+        JobStarted = "job-started";
+        /// A run of a scheduled job succeeded.
+        JobSucceeded = "job-succeeded";
+        /// A run of a scheduled job failed.
+        JobFailed = "job-failed";
+        /// A run of a scheduled job was skipped, missed or cancelled. The event states why.
+        JobSkipped = "job-skipped";
         /// A service was started with `remuda start`.
         ServiceStarted = "service-started";
         /// A service was stopped with `remuda stop`.
@@ -94,6 +110,8 @@ kinds! {
         ServiceRestarted = "service-restarted";
         /// A user paused or resumed a rolling update.
         ServiceUpdate = "service-update";
+        /// A rolling update reached a canary step, or left the last one.
+        ServiceCanary = "service-canary";
         /// A rolling update finished.
         ServiceUpdated = "service-updated";
         /// A rolling update failed and was paused.
@@ -118,6 +136,10 @@ kinds! {
         RegistryLogin = "registry-login";
         /// Credentials for a registry were removed.
         RegistryLogout = "registry-logout";
+        /// A catalog was added, or its settings were replaced.
+        CatalogAdded = "catalog-added";
+        /// A catalog was removed.
+        CatalogRemoved = "catalog-removed";
         /// A secret was created.
         SecretCreated = "secret-created";
         /// A secret was removed.

@@ -15,11 +15,13 @@
 //! | `Permit` | unary [`PermitRequest`] -> [`Permits`] | certificate |
 //! | `Resync` | unary [`ResyncRequest`] -> [`ResyncReply`] | certificate; only after a restore |
 //! | `DockerApi` | unary [`docker_api::ApiRequest`] -> [`docker_api::ApiResponse`] | certificate; only for the host's own containers |
+//! | `Metadata` | unary [`metadata::MetadataRequest`] -> [`docker_api::ApiResponse`] | certificate; only for the host and its own containers |
 //! | `Manifest` | unary [`ContentRequest`] -> [`ImageManifest`] | certificate; only images of the host's environment |
 //! | `Download` | server stream [`ContentRequest`] -> [`Chunk`] | the same |
 
 pub mod discovery;
 pub mod docker_api;
+pub mod metadata;
 mod orders;
 mod permit;
 mod resync;
@@ -114,6 +116,14 @@ pub struct HostFacts {
     #[prost(message, optional, tag = "22")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<VolumeInventory>,
+    /// The on-link subnets of the interfaces that serve published ports, in CIDR notation.
+    #[prost(string, repeated, tag = "135")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subnets: Vec<String>,
+    /// The floating addresses for which this host is a candidate.
+    #[prost(message, repeated, tag = "136")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub announcements: Vec<crate::assignment::floating::Announcement>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -163,6 +173,7 @@ pub struct Update {
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
+#[allow(clippy::large_enum_variant, reason = "one exists at a time")]
 pub enum UpdateKind {
     #[prost(message, tag = "1")]
     Full(Assignment),
@@ -213,9 +224,24 @@ pub struct Report {
     /// Absent without encryption, and just after the agent has started.
     #[prost(message, optional, tag = "55")]
     pub encryption: Option<crate::encryption::HostReport>,
+    /// Absent without native routing.
+    #[prost(message, optional, tag = "130")]
+    pub native: Option<crate::tunnel::native::PeerCounts>,
+    /// The sleeping or starting services for which this host holds a connection attempt. Each report has all of them.
+    #[prost(uint32, repeated, tag = "150")]
+    pub awaited_services: Vec<u32>,
+    /// Absent unless this host runs a container of a service with [`crate::assignment::Service::counts_connections`].
+    #[prost(message, optional, tag = "151")]
+    pub open_connections: Option<crate::scaling::OpenConnections>,
     /// The connection counts that changed since the last report, or all of them if `complete`.
     #[prost(message, repeated, tag = "40")]
     pub connections: Vec<crate::policy::ConnectionCount>,
+    /// What this host has counted per backend since the last report.
+    #[prost(message, repeated, tag = "140")]
+    pub backends: Vec<crate::traffic::BackendCounts>,
+    /// Set if resource usage was measured since the last report, and in the first report of a connection.
+    #[prost(message, optional, tag = "165")]
+    pub stats: Option<crate::stats::HostSample>,
 }
 
 impl Report {

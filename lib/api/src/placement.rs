@@ -153,7 +153,7 @@ impl Placement {
 }
 
 /// Why a container was scheduled on its host, or why it is pending.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Why {
     pub container: String,
     /// Null if it has no host.
@@ -169,6 +169,9 @@ pub struct Why {
     /// Why it has failed on its host. Omitted unless its state is `failed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// Its connections, failures and ejection. Omitted if none were recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<crate::traffic::BackendTraffic>,
 }
 
 /// One scheduling decision.

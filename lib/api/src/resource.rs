@@ -1,8 +1,11 @@
 //! What the REST API shows and takes: field names are DESIGN.md section 5's contract.
 
+mod address;
 mod drain;
 pub mod history;
 mod resync;
+pub mod status;
+pub mod ui;
 mod volume;
 
 use std::collections::BTreeMap;
@@ -15,6 +18,7 @@ use crate::spec::{Protocol, PublishMode};
 use crate::update::Change;
 
 pub use crate::container_state::{ContainerState, Health};
+pub use address::{Address, AddressAdd};
 pub use drain::{DrainAction, DrainPlan, DrainedContainer};
 pub use history::PastContainer;
 pub use resync::{AwaitedHost, NewerContainer, Resync, ResyncAction, ResyncApplied, ResyncOrder, ResyncState};
@@ -76,6 +80,9 @@ pub struct Service {
     /// The update that is in progress, paused, awaiting confirmation or rolled back. Otherwise null.
     #[serde(default)]
     pub change: Option<Change>,
+    /// Omitted unless the service sets `idle`, `autoscale` or `schedule`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scaling: Option<Box<crate::scaling::Scaling>>,
     /// Labels of the service itself (`deploy.labels`).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
@@ -150,7 +157,7 @@ pub struct Host {
     /// Faults of the host, such as a tunnel that does not work. The message states whether the host gets new containers.
     #[serde(default)]
     pub conditions: Vec<Condition>,
-    /// How its traffic reaches other hosts. Omitted if the environment is not encrypted.
+    /// How its traffic reaches other hosts. Omitted if the environment uses neither encryption nor native routing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<crate::encryption::HostPath>,
 }
@@ -193,7 +200,7 @@ pub struct Volume {
     pub driver: String,
     /// The host that stores its data. Null if it has no data yet, or if every host that uses it has a copy.
     pub host: Option<String>,
-    /// Names of the containers that mount it.
+    /// Names of the containers that mount it, and sleeping services and scheduled jobs as `stack/service`.
     pub used_by: Vec<String>,
 }
 
@@ -222,20 +229,6 @@ pub struct Registry {
 pub struct RegistryLogin {
     pub username: String,
     pub password: String,
-}
-
-/// An external address. Every host serves published ports on it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Address {
-    /// IPv4 or IPv6.
-    pub address: String,
-}
-
-/// Request body of `POST /v1/addresses`. If one address is rejected, none is added.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct AddressAdd {
-    pub addresses: Vec<String>,
 }
 
 /// An API key, without its secret.

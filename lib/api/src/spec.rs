@@ -198,6 +198,15 @@ pub struct ServiceSpec {
     /// Let a start-first update of a global service run the old and the new container on one host. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_overlap: bool,
+    /// Scale to zero after this time without connections, and start again at the next one. Omitted if not set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_ms: Option<u64>,
+    /// Adjusts the replica count automatically. Omitted if not set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Box<crate::scaling::Autoscale>>,
+    /// Runs a job at these times instead of once. Omitted if not set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Box<crate::scaling::Schedule>>,
     /// Gives the containers a short-lived API key with these rights. Omitted if not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<crate::login::identity::ServiceIdentity>,
@@ -277,6 +286,9 @@ impl Default for ServiceSpec {
             proxy: None,
             docker_socket: None,
             may_overlap: false,
+            idle_ms: None,
+            autoscale: None,
+            schedule: None,
             identity: None,
         }
     }

@@ -1,7 +1,11 @@
 //! How connections to a service are spread over its containers, how these answer clients outside, and who those may be.
 
+mod backends;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub use backends::*;
 
 /// Load balancing options for a service's VIP and published ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -21,6 +25,15 @@ pub struct TrafficSpec {
     /// Let the containers reach link-local addresses, such as a cloud's metadata service. Requires host access.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub link_local: bool,
+    /// Take a container that refuses or ignores connections out of service for a while.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub eject: bool,
+    /// Steps that a rolling update goes through before it replaces the remaining containers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub canary: Vec<CanaryStep>,
+    /// Do not compare the failures of new and old containers during a rolling update.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_rollout_analysis: bool,
 }
 
 /// The algorithm that selects a container for a new connection.

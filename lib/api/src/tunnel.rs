@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub mod native;
+
 /// What the tunnel adds to a packet: outer IPv4, UDP and VXLAN headers, and the inner Ethernet header.
 pub const OVERHEAD_BYTES: u32 = 50;
 
@@ -115,8 +117,8 @@ impl Cause {
                 "allow UDP port {tunnel_port} between the hosts, in both directions, in every firewall and security group"
             ),
             Cause::PathMtu => "raise the MTU of the network between the hosts, or start an agent with --mtu".to_owned(),
-            Cause::Nat => "connect the hosts without address translation, for example over a VPN, or give the host a \
-                           1:1 NAT address and pass it as --advertise"
+            Cause::Nat => "connect the hosts without address translation, for example over a VPN, give the host a 1:1 \
+                           NAT address and pass it as --advertise, or run `remuda env set encryption=wireguard`"
                 .to_owned(),
         }
     }

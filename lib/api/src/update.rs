@@ -116,6 +116,9 @@ pub struct Change {
     /// Whether it is an upgrade, which keeps the old containers until it is confirmed or rolled back.
     #[serde(default)]
     pub keeps_old: bool,
+    /// The canary step or the check of traffic that it is waiting for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,6 +1,7 @@
 //! The foundation of the loader: inputs, the YAML tree with positions, typed access to it, limits and diagnostics.
 
 pub(crate) mod context;
+pub(crate) mod entry;
 pub(crate) mod field;
 pub(crate) mod limits;
 pub(crate) mod path;

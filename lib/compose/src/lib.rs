@@ -6,12 +6,13 @@
 //! 2. `keys`: every Compose and Rancher key, and whether it is supported.
 //! 3. `variables`, `yaml`, `project`: from the text of several files to one tree.
 //! 4. `storage`, `container`, `health`, `scheduling`, `network`, `rancher`: readers for groups of keys.
-//! 5. `stack`: whole services, and the checks between them.
+//! 5. `catalog`: Go templates, and Rancher's rules for catalog entries. `stack`: whole services, and the checks between them.
 //! 6. `print`: from a stack back to a Compose file. `locate`: from a key path to a file and line.
 //!
 //! This crate is pure: it never opens a file (its caller does, see [`Sources::read`]), a socket or the process environment, and reads no clock. It bounds time and
 //! memory for any input (see `limits`) and reports every problem at once.
 
+pub mod catalog;
 mod container;
 mod document;
 mod health;
@@ -32,8 +33,8 @@ pub use document::limits::{FILE_MAX_BYTES, FILES_MAX_BYTES, SHIPPED_FILES_MAX, S
 pub use document::problem::{Notice, Position, Problem};
 pub use document::quantity;
 pub use document::sources::{Dialect, SourceFile, Sources};
-pub use locate::{Located, locate};
-pub use print::{print, print_two};
+pub use locate::{Located, fields, locate, rejection};
+pub use print::{print, print_two, to_yaml};
 pub use project::project_name::name_in;
 pub use stack::contents::{Loaded, Missing, ReadBytes};
 pub use storage::shipping::{LocalFile, ReadTree, Shippable};

@@ -1,5 +1,8 @@
 //! Finds where a key is written, so that errors reported by the server can point to a file and line.
 
+pub mod fields;
+pub mod rejection;
+
 use crate::document::context::Context;
 use crate::document::problem::Position;
 use crate::document::report;

@@ -9,9 +9,12 @@ mod engine;
 mod extension;
 mod http;
 mod rancher;
+mod scaling;
 mod service;
 mod stack;
+mod text;
 mod words;
 
 pub use rancher::print_two;
 pub use stack::print;
+pub use text::to_yaml;

@@ -9,14 +9,14 @@ mod affinity;
 pub(crate) mod alias;
 pub(crate) mod balancer;
 pub(crate) mod external;
-mod image;
+pub(crate) mod image;
 
 mod label;
 mod metadata;
 mod overlay;
 mod proxy;
 pub(crate) mod questions;
-mod refusal;
+pub(crate) mod refusal;
 pub(crate) mod service;
 
 use std::collections::BTreeMap;
@@ -78,7 +78,7 @@ pub(crate) fn check_names<'n>(
             Some(near) => format!("did you mean {}?", shown(near)),
             None => "add it to a Compose file, or remove it here".to_owned(),
         };
-        entry.problem_at_key(format!("no Compose file has a service {}: {advice}", shown(name)), report);
+        report.tolerable_problem(entry.key_place(), format!("no Compose file has a service {}: {advice}", shown(name)));
     }
 }
 

@@ -27,12 +27,13 @@ use crate::scheduling::{depends_on, sidekicks};
 use crate::storage::{blobs, volumes, volumes_from};
 use crate::variables::templates;
 use crate::yaml::parse;
-use crate::{keys, rancher};
+use crate::{catalog, keys, rancher};
 
 /// The stack the files describe, and how to build its images; what is wrong goes to the report, and the result then
 /// means nothing.
 pub(crate) fn read(context: &mut Context) -> (StackSpec, Vec<Build>) {
     let mut builds = Vec::new();
+    context.report.is_lenient = context.is_entry;
     let (files, rancher) = (context.sources.files, context.sources.rancher);
     let is_readable = check_files(files, rancher, context)
         && (rancher.is_none() || rancher::questions::answer(files.len() as u32, context));
@@ -42,8 +43,11 @@ pub(crate) fn read(context: &mut Context) -> (StackSpec, Vec<Build>) {
     if !is_readable {
         return (spec, builds);
     }
-    let rancher = rancher.and_then(|_| parse::parse(files.len() as u32, context));
-    if let Some(project) = project {
+    let mut rancher = rancher.and_then(|_| parse::parse(files.len() as u32, context));
+    if let Some(mut project) = project {
+        if let Some(rancher) = rancher.as_mut().filter(|_| context.is_entry) {
+            catalog::repair::run(&mut project.root, project.format, rancher, &mut context.report);
+        }
         read_project(&project, rancher.as_deref(), &mut spec, &mut builds, context);
     }
     (spec, builds)
@@ -114,6 +118,9 @@ fn read_project(
     if !spec.services.is_empty() {
         let names = spec.services.keys().chain(&context.left_out).map(String::as_str);
         rancher::check_names(&overlays, names, &mut context.report);
+    }
+    if context.is_entry {
+        catalog::references::repair(spec, context);
     }
     rancher::balancer::check_targets(spec, context);
     check_networks(spec, context);
@@ -189,6 +196,8 @@ fn read_services(
         let merged = rancher::merge(&entry, overlay, format, &mut context.report);
         let mut service = service::read(&entry.over(&merged.read), format, builds, context);
         rancher::complete(&entry, &merged, overlay, &mut service, context);
+        crate::scheduling::schedule::complete(&entry, &mut service, context);
+        crate::scheduling::scaling::complete(&entry, &mut service, &mut context.report);
         spec.services.insert(name.to_owned(), service);
     }
 }

@@ -19,6 +19,11 @@ const PRUNE_INTERVAL_MS: u64 = 60_000;
 const RULE_NAME_MAX_BYTES: usize = 1_024;
 /// Linux sends at most this many SYNs for one connection, with its default settings.
 const SYNS_MAX: u64 = 11;
+/// [`Record::rates`] returns counts per this many seconds, which keeps low rates in integers.
+pub const RATE_SECONDS: u64 = 1000;
+/// A host reports counts that keep growing at this interval, or up to a few seconds later.
+const REPORT_INTERVAL_MS: u64 = 5000;
+const REPORT_INTERVAL_MAX_MS: u64 = 8000;
 
 /// A client and one port of a server. An identity of 0 is outside the overlay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +60,9 @@ struct Entry {
     observed: Observed,
     /// The host's last totals. They start again at 0 if it loses them.
     reported: Counts,
+    /// The last increase per [`RATE_SECONDS`], and when it was reported. The first totals are no increase.
+    rate: Counts,
+    increased_ms: u64,
 }
 
 /// The counts of all hosts.
@@ -144,11 +152,26 @@ impl Record {
 
     /// The sums over all hosts, for the edges that satisfy `is_wanted`.
     pub fn edges(&self, is_wanted: &dyn Fn(&Edge) -> bool) -> BTreeMap<Edge, Observed> {
+        self.sums(is_wanted, &|entry| Some(entry.observed.counts))
+    }
+
+    /// As [`Record::edges`], but with the current rates as counts, and without the edges that are idle.
+    pub fn rates(&self, is_wanted: &dyn Fn(&Edge) -> bool, now_ms: u64) -> BTreeMap<Edge, Observed> {
+        let is_current = |entry: &Entry| now_ms.saturating_sub(entry.increased_ms) <= REPORT_INTERVAL_MAX_MS;
+        self.sums(is_wanted, &|entry| is_current(entry).then_some(entry.rate))
+    }
+
+    fn sums(
+        &self,
+        is_wanted: &dyn Fn(&Edge) -> bool,
+        counts_of: &dyn Fn(&Entry) -> Option<Counts>,
+    ) -> BTreeMap<Edge, Observed> {
         let mut sums: BTreeMap<Edge, (Observed, Counts)> = BTreeMap::new();
         for ((edge, is_egress), entry) in self.hosts.values().flatten().filter(|((edge, _), _)| is_wanted(edge)) {
+            let Some(counts) = counts_of(entry) else { continue };
             let ((sum, at_server), seen) = (sums.entry(*edge).or_default(), &entry.observed);
             let side = if *is_egress { &mut sum.counts } else { at_server };
-            side.add(seen.counts);
+            side.add(counts);
             let is_newer = seen.last_seen_ms >= sum.last_seen_ms;
             for (text, new) in [(&mut sum.rule, &seen.rule), (&mut sum.dns_name, &seen.dns_name)] {
                 if !new.is_empty() && (is_newer || text.is_empty()) {
@@ -187,12 +210,29 @@ impl Record {
 }
 
 impl Entry {
+    fn note_rate(&mut self, increase: Counts, now_ms: u64) {
+        if increase == Counts::default() {
+            return;
+        }
+        if self.increased_ms != 0 {
+            let elapsed_ms = Some(now_ms.saturating_sub(self.increased_ms));
+            let regular = elapsed_ms.filter(|ms| (REPORT_INTERVAL_MS..=REPORT_INTERVAL_MAX_MS).contains(ms));
+            let rate = |count: u64| count.saturating_mul(RATE_SECONDS * 1000) / regular.unwrap_or(REPORT_INTERVAL_MS);
+            let Counts { allowed, denied, audited, failed } = increase;
+            self.rate =
+                Counts { allowed: rate(allowed), denied: rate(denied), audited: rate(audited), failed: rate(failed) };
+        }
+        self.increased_ms = now_ms;
+    }
+
     /// Agents are not trusted, so their text is validated.
     fn update(&mut self, count: &ConnectionCount, now_ms: u64) {
         let totals =
             Counts { allowed: count.allowed, denied: count.denied, audited: count.audited, failed: count.failed };
+        let increase = totals.since(self.reported);
+        self.note_rate(increase, now_ms);
         let observed = &mut self.observed;
-        observed.counts.add(totals.since(self.reported));
+        observed.counts.add(increase);
         self.reported = totals;
         observed.last_seen_ms = observed.last_seen_ms.max(now_ms.saturating_sub(count.idle_ms));
         if (1..=RULE_NAME_MAX_BYTES).contains(&count.rule.len()) && !count.rule.contains(char::is_control) {

@@ -32,6 +32,7 @@ pub use member::Member;
 pub use next::{next, seed};
 pub use ring::{REMEMBERED, Ring, Slot};
 pub use step::Step;
+pub use walk::mix;
 
 /// The sizes a ring may have, smallest first. Each is four times the one before, so that raising a living ring
 /// repeats each slot four times and its owners stay right.

@@ -62,7 +62,9 @@ impl Walker {
 }
 
 /// splitmix64's finaliser (Steele, Lea, Flood 2014): every input bit reaches every output bit.
-pub(crate) fn mix(value: u64) -> u64 {
+///
+/// Hosts with different builds must agree on it, so it can never change.
+pub fn mix(value: u64) -> u64 {
     let z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

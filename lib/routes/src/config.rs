@@ -39,6 +39,9 @@ pub struct Upstream {
     pub backends: Vec<Backend>,
     #[serde(skip_serializing_if = "is_default")]
     pub protocol: BackendProtocol,
+    /// The addresses among `backends` that accept a connection only after a container has started.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sleeping: Vec<std::net::IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

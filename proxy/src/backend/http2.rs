@@ -39,8 +39,8 @@ pub(super) fn take(address: SocketAddr) -> Option<Lease> {
     })
 }
 
-pub(super) async fn connect(address: SocketAddr) -> io::Result<Lease> {
-    let stream = TokioIo::new(pool::connect(address).await?);
+pub(super) async fn connect(backend: &crate::upstream::Backend) -> io::Result<Lease> {
+    let (address, stream) = (backend.address, TokioIo::new(pool::connect(backend).await?));
     let mut builder = Builder::new(TokioExecutor::new());
     // Stalled streams must not use up the window that other clients' streams share with them.
     builder.initial_stream_window_size(STREAM_WINDOW_BYTES);

@@ -59,7 +59,7 @@ pub(crate) async fn connect(upstream: &Upstream) -> Result<(TcpStream, SocketAdd
     let (mut failure, mut failed) = (Failure::NoBackend, None);
     for _ in 0..ATTEMPTS_MAX {
         let backend = upstream.choose(failed).ok_or(Failure::NoBackend)?;
-        match pool::connect(backend.address).await {
+        match pool::connect(backend).await {
             Ok(stream) => return Ok((stream, backend.address)),
             Err(error) => (failure, failed) = (Failure::Backend(backend.address, error), Some(backend.address)),
         }
@@ -122,7 +122,7 @@ impl Outgoing<'_> {
         let connection = match may_reuse.then(|| pool::take(address, is_repeatable)).flatten() {
             Some(connection) => connection,
             None => {
-                let stream = Box::pin(pool::connect(address)).await.map_err(|error| unreachable(backend, error))?;
+                let stream = Box::pin(pool::connect(backend)).await.map_err(|error| unreachable(backend, error))?;
                 pool::Buffered::new(stream, address)
             }
         };
@@ -149,7 +149,7 @@ impl Outgoing<'_> {
         let address = backend.address;
         let mut lease = match may_reuse.then(|| http2::take(address)).flatten() {
             Some(lease) => lease,
-            None => http2::connect(address).await.map_err(|error| unreachable(backend, error))?,
+            None => http2::connect(backend).await.map_err(|error| unreachable(backend, error))?,
         };
         let request = http2::request(self.parts, address);
         let mut request = request.map_err(|error| Attempt::Sent(Fault::Client(wire::invalid(error))))?;

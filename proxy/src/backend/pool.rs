@@ -16,6 +16,10 @@ use tokio::net::TcpStream;
 
 /// Allows one lost SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A service that has to start first gets a new connection this often, because retransmissions back off.
+const WAKE_RETRY: Duration = Duration::from_millis(500);
+/// 20 seconds for each of a request's three attempts.
+const WAKE_TRIES: u32 = 40;
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request that cannot be repeated uses only a connection that the backend is not about to close as idle.
 /// The shortest common keep-alive timeout is 2 s.
@@ -57,8 +61,15 @@ pub(crate) fn tune(socket: &impl AsFd, probe_after_seconds: u32) -> io::Result<(
     Ok(setsockopt(socket, sockopt::TcpKeepInterval, &(probe_after_seconds / 2))?)
 }
 
-pub(super) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+pub(super) async fn connect(backend: &crate::upstream::Backend) -> io::Result<TcpStream> {
+    let (limit, mut tries) = if backend.is_sleeping { (WAKE_RETRY, WAKE_TRIES) } else { (CONNECT_TIMEOUT, 1) };
+    let stream = loop {
+        tries -= 1;
+        match tokio::time::timeout(limit, TcpStream::connect(backend.address)).await {
+            Err(_) if tries > 0 => {}
+            result => break result??,
+        }
+    };
     // Several probes fit into the time that a host may stay silent.
     tune(&stream, 5)?;
     Ok(stream)

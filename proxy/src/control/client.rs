@@ -32,6 +32,7 @@ enum Call<'a> {
     Apply(&'a Config, Option<&'a Touched>),
     Status,
     Stats,
+    TakeResponses,
     Drain,
 }
 
@@ -63,6 +64,11 @@ impl Client {
 
     pub async fn stats(&mut self) -> io::Result<Stats> {
         self.call(&Call::Stats).await
+    }
+
+    /// Each backend's address, responses and 5xx responses since the last call of any client. An address can repeat.
+    pub async fn take_responses(&mut self) -> io::Result<Vec<(std::net::IpAddr, u64, u64)>> {
+        self.call(&Call::TakeResponses).await
     }
 
     /// From now on, the proxy closes each connection as soon as that loses no request. It still accepts new ones.
@@ -98,6 +104,7 @@ impl Session {
             })),
             Call::Status => Request::Status,
             Call::Stats => Request::Stats,
+            Call::TakeResponses => Request::TakeResponses,
             Call::Drain => Request::Drain,
         };
         write_line(&mut self.stream, serde_json::to_vec(&request)?).await?;

@@ -18,6 +18,7 @@ pub(super) enum Request {
     Update(Box<Update>),
     Status,
     Stats,
+    TakeResponses,
     Drain,
 }
 

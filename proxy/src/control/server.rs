@@ -75,6 +75,7 @@ impl Controller {
                     encode(Ok(()))
                 }
                 Ok(Request::Stats) => encode(Ok(self.stats())),
+                Ok(Request::TakeResponses) => encode(Ok(self.state.lock().await.builder.take_responses())),
                 // The parser's message can quote the request, which may contain a key.
                 Err(error) => encode::<()>(Err(format!(
                     "version {} cannot read the request at byte {}; restart the proxy to upgrade it",

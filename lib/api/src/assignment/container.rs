@@ -126,4 +126,8 @@ pub struct Container {
     #[prost(bool, tag = "42")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub link_local: bool,
+    /// Sidekicks may join its network namespace, although they need not be assigned yet.
+    #[prost(bool, tag = "135")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub has_sidekicks: bool,
 }

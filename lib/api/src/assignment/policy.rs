@@ -12,7 +12,7 @@
 //! 4. After the last policy, the connection is allowed.
 //!
 //! No policy applies to replies, to an endpoint's connections to itself or to the fleet's DNS server, or to connections
-//! that a host opens to an endpoint, such as health checks.
+//! that a host opens to an endpoint, such as health checks. On Kubernetes, that holds only for the endpoint's own host.
 
 use serde::{Deserialize, Serialize};
 

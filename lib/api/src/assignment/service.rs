@@ -71,6 +71,24 @@ pub struct Service {
     #[prost(message, optional, tag = "20")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub prefetch: Option<Prefetch>,
+    /// While it has no backend, connection attempts are held and reported instead of rejected.
+    #[prost(bool, tag = "150")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub wakes: bool,
+    /// Hosts report the open connections of its containers.
+    #[prost(bool, tag = "151")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub counts_connections: bool,
+
+    /// See [`crate::traffic::TrafficSpec::eject`].
+    #[prost(bool, tag = "140")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub eject: bool,
+    /// Hosts time the handshakes with its containers, tell kinds of failure apart and report without delay.
+    #[prost(bool, tag = "141")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_watched: bool,
+
     /// Its records in [`Fleet::cluster_domain`].
     #[prost(message, optional, boxed, tag = "119")]
     #[serde(default, skip_serializing_if = "crate::is_default")]

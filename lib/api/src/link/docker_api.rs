@@ -1,5 +1,7 @@
 //! Requests from a container's read-only Docker socket, which its agent relays to the server.
 
+use http::{HeaderName, HeaderValue, Response, StatusCode};
+
 /// In [`super::HostFacts::features`]: the agent serves mounts of kind [`MOUNT_KIND`].
 pub const FEATURE: &str = "docker-socket";
 /// The [`crate::engine::Mount::kind`] of the read-only socket. It occurs only in assignments.
@@ -37,5 +39,18 @@ impl ApiResponse {
     pub fn error(status: u32, message: &str) -> Self {
         let body = serde_json::json!({ "message": message }).to_string();
         Self { status, headers: vec!["content-type:application/json".into()], body }
+    }
+
+    /// An invalid status becomes 502, and invalid headers are left out.
+    pub fn into_http(self) -> Response<String> {
+        let mut response = Response::new(self.body);
+        let status = u16::try_from(self.status).ok().and_then(|status| StatusCode::from_u16(status).ok());
+        *response.status_mut() = status.unwrap_or(StatusCode::BAD_GATEWAY);
+        for (name, value) in self.headers.iter().filter_map(|header| header.split_once(':')) {
+            if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+                response.headers_mut().append(name, value);
+            }
+        }
+        response
     }
 }

@@ -22,7 +22,7 @@ pub struct VolumeDetails {
     pub stored_on: Vec<String>,
     /// Other hosts that report a volume of this name. Their data is not in use.
     pub also_found_on: Vec<String>,
-    /// Names of the containers that mount it.
+    /// Names of the containers that mount it, and sleeping services and scheduled jobs as `stack/service`.
     pub used_by: Vec<String>,
 }
 

@@ -324,6 +324,9 @@ pub struct Rate {
     pub bytes_per_second: f64,
     /// Drops on the host. Null in the row of a service.
     pub drops_per_second: Option<f64>,
+    /// The service's containers on this host that have had traffic.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backends: Vec<crate::traffic::BackendTraffic>,
 }
 
 /// The combined responses of several hosts.

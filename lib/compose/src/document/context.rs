@@ -24,6 +24,10 @@ pub(crate) struct Context<'a> {
     pub env: &'a BTreeMap<String, String>,
     pub stack: &'a str,
     pub dialect: Dialect,
+    /// The stack is a catalog entry. As in Rancher, keys can contain variables and the last of two equal keys is used.
+    pub is_entry: bool,
+    /// Variables are not replaced.
+    pub is_literal: bool,
     /// Every file that is read as YAML, in the order of `Span::file`: those given, the Rancher file, those that files name.
     pub files: Vec<File>,
     /// Files that files name, by absolute path: the text, None when there is none, or why it cannot be read.
@@ -168,6 +172,8 @@ impl<'a> Context<'a> {
             named: HashMap::new(),
             text_left_bytes: FILES_MAX_BYTES.saturating_sub(given_bytes),
             has_tags: false,
+            is_entry: sources.rancher.is_some_and(|file| super::entry::catalog_block(&file.text).is_some()),
+            is_literal: false,
             sources,
             env: sources.env,
             stack: sources.stack,

@@ -14,6 +14,8 @@ pub(crate) struct Report {
     dropped_count: usize,
     /// The stack is only displayed. See [`Report::deploy_problem`].
     pub is_for_display: bool,
+    /// The stack is a catalog entry. See [`Report::tolerable_problem`].
+    pub is_lenient: bool,
     /// Message -> its first place and how many places there are.
     notices: BTreeMap<String, (Place, usize)>,
 }
@@ -50,6 +52,14 @@ impl Report {
     pub(crate) fn deploy_problem(&mut self, place: Place, message: impl Into<String>) {
         match self.is_for_display {
             true => self.notice(place, format!("deploying this file will fail: {}", message.into())),
+            false => self.problem(place, message),
+        }
+    }
+
+    /// Reports a setting that is left out. It is a warning in a catalog entry, because Rancher ignored such settings.
+    pub(crate) fn tolerable_problem(&mut self, place: Place, message: String) {
+        match self.is_lenient && !place.field.contains("x-remuda") {
+            true => self.notice(place, format!("ignored, as in Rancher: {message}")),
             false => self.problem(place, message),
         }
     }

@@ -57,7 +57,13 @@ const EMPTY_IS_UNSET: &[&str] = &[
 /// keys are checked all the same. `x-…` is anybody's and passed over.
 pub(crate) fn acted<'a>(field: &'a Field<'_>, table: &'static Table, report: &mut Report) -> Vec<Field<'a>> {
     let mut entries = field.entries(table.expected, report);
-    entries.retain(|entry| match table.find(entry.key()) {
+    // Rancher accepts the service keys of both formats in either one.
+    let other = match report.is_lenient {
+        true if std::ptr::eq(table, &SERVICE_V1) => &SERVICE,
+        true if std::ptr::eq(table, &SERVICE) => &SERVICE_V1,
+        _ => table,
+    };
+    entries.retain(|entry| match table.find(entry.key()).or_else(|| other.find(entry.key())) {
         Some(key) if entry.node.is_blank() && EMPTY_IS_UNSET.contains(&key.name) => false,
         Some(Key { fate: Fate::Acted, .. }) => true,
         Some(Key { name, fate: Fate::Noticed(meaning), inner, .. }) => {
@@ -112,11 +118,11 @@ fn check_table(field: &Field, table: &'static Table, report: &mut Report) {
 }
 
 fn unknown(entry: &Field, table: &Table, report: &mut Report) {
-    let advice = match report.is_full() {
-        true => String::new(),
-        false => advice(entry.key(), table),
-    };
-    entry.problem_at_key(format!("unknown key {}: {advice}", shown(entry.key())), report);
+    if report.is_full() {
+        return entry.problem_at_key("unknown key", report);
+    }
+    let message = format!("unknown key {}: {}", shown(entry.key()), advice(entry.key(), table));
+    report.tolerable_problem(entry.key_place(), message);
 }
 
 pub(crate) fn advice(key: &str, table: &Table) -> String {

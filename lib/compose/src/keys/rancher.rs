@@ -86,7 +86,7 @@ pub(crate) fn unknown_in_file(entry: &Field, report: &mut Report) {
         Some(_) => "it belongs in the Compose file".to_owned(),
         None => check::advice(entry.key(), &FILE),
     };
-    entry.problem_at_key(format!("unknown key {}: {advice}", shown(entry.key())), report);
+    report.tolerable_problem(entry.key_place(), format!("unknown key {}: {advice}", shown(entry.key())));
 }
 
 /// Reports a key of a service that neither Rancher nor Compose knows.
@@ -101,7 +101,7 @@ pub(crate) fn unknown_in_service(entry: &Field, compose: &Table, report: &mut Re
         (None, None) if PORT_RULE.find(entry.key()).is_some() => "it belongs under `lb_config.port_rules:`".to_owned(),
         (None, None) => "remove it, or prefix it with `x-` to keep it as an extension field".to_owned(),
     };
-    entry.problem_at_key(format!("unknown key {}: {advice}", shown(entry.key())), report);
+    report.tolerable_problem(entry.key_place(), format!("unknown key {}: {advice}", shown(entry.key())));
 }
 
 /// The block that describes an entry; the second is format 1's.

@@ -206,8 +206,18 @@ tables! {
         now("metadata"), now_in("upgrade_strategy", Map(&rancher::UPGRADE_STRATEGY)),
         now("balance"), now("affinity_timeout"), now("dsr"), now("source_ranges"), now("weight"),
         now_in("dns", Map(&SERVICE_DNS)), now("sidekicks"), now("on_partition"), now_in("policy", Map(&POLICY)),
-        now("docker_socket"),
+        now("idle"), now_in("autoscale", Map(&AUTOSCALE)), now_in("schedule", Map(&SCHEDULE)),
+        now_in("scale_policy", Map(&rancher::SCALE_POLICY)),
+        now("docker_socket"), now("eject"), now("rollout_analysis"), now_in("canary", List(&CANARY_STEP)),
         now_in("identity", Map(&IDENTITY)), now("host_firewall"), now("link_local"), now("templates"), now("ship_mounts"), now("http"),
+    ];
+    CANARY_STEP, "a step such as `{weight: 10, pause: 1m}`": [now("weight"), now("pause")];
+    AUTOSCALE, "a map such as `{min: 2, max: 10, cpu: 70%}`": [
+        now("min"), now("max"), now("cpu"), now("memory"), now("connections"), now("requests"), now("stabilization"),
+        now("up_stabilization"),
+    ];
+    SCHEDULE, "a cron expression, or a map with `cron:`": [
+        now("cron"), now("time_zone"), now("overlap"), now("catch_up"), now("history"),
     ];
     IDENTITY, "a map with `role:` and `stacks:`": [now("role"), now("stacks")];
     HTTP_ROUTE, "a map with `host:`": [

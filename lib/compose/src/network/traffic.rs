@@ -1,13 +1,17 @@
-//! `balance`, `affinity_timeout`, `dsr`, `source_ranges`, `host_firewall` and `link_local` of `x-remuda`.
+//! The keys of `x-remuda` that control load balancing, such as `balance`, `source_ranges`, `eject` and `canary`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use remuda_api::spec::ServiceSpec;
-use remuda_api::traffic::{AFFINITY_MAX_S, Balance, SOURCE_RANGES_MAX, TrafficSpec};
+use remuda_api::traffic::{
+    AFFINITY_MAX_S, Balance, CANARY_PAUSE_DEFAULT_MS, CanaryStep, SOURCE_RANGES_MAX, TrafficSpec,
+};
+use remuda_api::update::DELAY_MAX_MS;
 
 use crate::document::field::Field;
 use crate::document::quantity;
 use crate::document::report::Report;
+use crate::keys;
 
 /// Reads one of these keys; false = it is another.
 pub(crate) fn read(entry: &Field, traffic: &mut TrafficSpec, report: &mut Report) -> bool {
@@ -24,9 +28,30 @@ pub(crate) fn read(entry: &Field, traffic: &mut TrafficSpec, report: &mut Report
         "host_firewall" => traffic.host_firewall = entry.boolean(report).unwrap_or(false),
         "link_local" => traffic.link_local = entry.boolean(report).unwrap_or(false),
         "source_ranges" => traffic.source_ranges = read_ranges(entry, report),
+        "eject" => traffic.eject = entry.boolean(report).unwrap_or(false),
+        "rollout_analysis" => traffic.skip_rollout_analysis = entry.boolean(report) == Some(false),
+        "canary" => {
+            let items = entry.items("a list of steps such as `{weight: 10, pause: 1m}`", report);
+            traffic.canary = items.iter().filter_map(|item| read_step(item, report)).collect();
+        }
         _ => return false,
     }
     true
+}
+
+fn read_step(item: &Field, report: &mut Report) -> Option<CanaryStep> {
+    if item.entry("weight").is_none() {
+        item.expected("a step such as `{weight: 10, pause: 1m}`", report);
+        return None;
+    }
+    let (mut weight, mut pause_ms) = (None, Some(CANARY_PAUSE_DEFAULT_MS));
+    for entry in keys::acted(item, &keys::CANARY_STEP, report) {
+        match entry.key() {
+            "weight" => weight = entry.number("a percentage", 1..=99, report),
+            _ => pause_ms = quantity::duration_ms(&entry, 0..=DELAY_MAX_MS, report),
+        }
+    }
+    Some(CanaryStep { weight: u32::try_from(weight?).ok()?, pause_ms: pause_ms? })
 }
 
 /// Sorted, each once.

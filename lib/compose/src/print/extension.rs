@@ -37,6 +37,7 @@ pub(super) fn print(service: &ServiceSpec) -> Value {
     printed.put_some("policy", json!(service.policy));
     printed.put_some("identity", json!(service.identity));
     printed.put_some("sidekicks", service.sidekicks.clone());
+    super::scaling::print(service, &mut printed);
     printed.put_some("on_partition", partition::print(service.on_partition));
     if let Some(balancer) = &service.balancer {
         let rules = balancer.rules.iter().map(rule).collect();
@@ -68,6 +69,12 @@ fn traffic(traffic: &TrafficSpec, printed: &mut Object) {
     printed.put_some("source_ranges", traffic.source_ranges.clone());
     printed.put_some("host_firewall", traffic.host_firewall);
     printed.put_some("link_local", traffic.link_local);
+    printed.put_some("eject", traffic.eject);
+    let steps = traffic.canary.iter().map(|step| json!({"weight": step.weight, "pause": duration(step.pause_ms)}));
+    printed.put_some("canary", steps.collect::<Vec<_>>());
+    if traffic.skip_rollout_analysis {
+        printed.put("rollout_analysis", false);
+    }
 }
 
 fn dns(dns: &DnsSpec) -> Value {

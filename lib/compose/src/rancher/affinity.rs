@@ -43,7 +43,7 @@ pub(super) fn read(
             shown(rule),
             FIELDS.map(|field| format!("`{field}`")).join(", ")
         );
-        return field.problem(message, &mut context.report);
+        return context.report.tolerable_problem(field.place(), message);
     };
     // An optional catalog question that was left unanswered.
     if value.trim().is_empty() {
@@ -59,7 +59,7 @@ pub(super) fn read(
         match beside(rule, part) {
             None => {
                 let expected = if rule.about == "container" { "a container name" } else { "`label=value`" };
-                field.problem(format!("{} is not {expected}", shown(part)), &mut context.report);
+                context.report.tolerable_problem(field.place(), format!("{} is not {expected}", shown(part)));
             }
             Some(to) => add(rule, to, &own, field, (service, context)),
         }

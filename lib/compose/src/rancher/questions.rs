@@ -1,7 +1,7 @@
 //! Questions of a catalog's entry (`catalog.questions`): variables that its files need, with defaults and types. Answers come
 //! from where all variables do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::document::context::Context;
@@ -29,21 +29,39 @@ pub(crate) fn answer(file: u32, context: &mut Context) -> bool {
     let root = Field::root(&root);
     let block = CATALOG_BLOCKS.iter().find_map(|key| root.entry(key));
     let Some(questions) = block.as_ref().and_then(|block| block.entry("questions")) else { return true };
-    let questions = questions.items("a list of questions", &mut context.report);
+    let mut questions = questions.items("a list of questions", &mut context.report);
+    drop_repeated(&mut questions, &mut context.report);
     let answers = questions.iter().filter_map(|question| answered(question, context.env, &mut context.report));
     let answers: Rc<BTreeMap<String, String>> = Rc::new(answers.collect());
     context.files.iter_mut().for_each(|file| file.defaults = answers.clone());
     !context.report.has_problems()
 }
 
+/// Keeps the last question for each variable, which is the one that the catalog shows.
+fn drop_repeated(questions: &mut Vec<Field>, report: &mut Report) {
+    let mut seen = BTreeSet::new();
+    questions.reverse();
+    questions.retain(|question| {
+        let Some(Value::Text { text, .. }) = question.node.get("variable").map(|node| &node.value) else { return true };
+        let is_last = seen.insert(Rc::clone(text));
+        if !is_last {
+            report.notice(question.place(), format!("this question is ignored: a later one also sets {}", shown(text)));
+        }
+        is_last
+    });
+    questions.reverse();
+}
+
 /// Variable and value of one question.
 fn answered(question: &Field, env: &BTreeMap<String, String>, report: &mut Report) -> Option<(String, String)> {
     let Some(variable) = question.entry("variable") else {
-        question.expected("a question with a `variable`", report);
+        report.tolerable_problem(question.place(), "expected a question with a `variable`".to_owned());
         return None;
     };
     let name = variable.line("the name of a variable", report)?;
     let default = said(question, "default").and_then(|field| field.text("text or a number", report));
+    let is_boolean = said(question, "type").and_then(|field| field.text("a type", report)) == Some("boolean");
+    let default = default.filter(|default| !default.is_empty()).or(is_boolean.then_some("false"));
     let value = env.get(name).map(String::as_str).or(default).unwrap_or_default();
     let is_required = said(question, "required").and_then(|field| field.boolean(report)) == Some(true);
     if value.is_empty() && is_required {
@@ -51,7 +69,9 @@ fn answered(question: &Field, env: &BTreeMap<String, String>, report: &mut Repor
         let about = label.map(|label| format!(" ({})", shown(label))).unwrap_or_default();
         let advice = "set it in the environment, or in a file passed with `--answers FILE`";
         variable.problem(format!("{}{about} needs an answer: {advice}", shown(name)), report);
-    } else if let Some(expected) = expected(question, value, report).filter(|_| !value.is_empty()) {
+    } else if let Some(expected) =
+        expected(question, value, report).filter(|_| !value.is_empty() && Some(value) != default)
+    {
         variable.problem(format!("the answer for {} is {}: expected {expected}", shown(name), shown(value)), report);
     }
     Some((name.to_owned(), value.to_owned()))
@@ -67,10 +87,16 @@ fn expected(question: &Field, value: &str, report: &mut Report) -> Option<String
             let options = said(question, "options")?;
             let options = options.items("a list of answers", report);
             let options: Vec<&str> = options.iter().filter_map(|option| option.text("an answer", report)).collect();
-            (!options.contains(&value)).then(|| options.into_iter().map(shown).collect::<Vec<_>>().join(" or "))
+            (!options.iter().any(|option| is_same_option(option, value)))
+                .then(|| options.into_iter().map(shown).collect::<Vec<_>>().join(" or "))
         }
         _ => None,
     }
+}
+
+/// YAML has several spellings of `true` and `false`, and tools that read the options may write another one.
+pub(crate) fn is_same_option(option: &str, answer: &str) -> bool {
+    option == answer || (option.eq_ignore_ascii_case(answer) && option.to_ascii_lowercase().parse::<bool>().is_ok())
 }
 
 /// Catalogs are full of keys with nothing behind them.

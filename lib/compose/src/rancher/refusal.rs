@@ -7,10 +7,6 @@ use crate::document::value::{Node, Value};
 /// Notices or refuses `entry` by its key; true if it was one of those. Values that say nothing (`certs: []`) pass silently.
 pub(crate) fn tell(entry: &Field, report: &mut Report) -> bool {
     let (is_refused, message) = match entry.key() {
-        "scale_policy" => (
-            false,
-            "the service does not scale automatically, and runs `scale` containers (or `min` if `scale` is not set)",
-        ),
         "service_schemas" => (false, "the schemas are not added to the API"),
         "storage_driver" => (false, "the containers run, but no storage driver is registered"),
         "network_driver" => (false, "the containers run, but no network driver is registered"),
@@ -39,7 +35,7 @@ pub(crate) fn tell(entry: &Field, report: &mut Report) -> bool {
     true
 }
 
-pub(super) fn says_nothing(node: &Node) -> bool {
+pub(crate) fn says_nothing(node: &Node) -> bool {
     match &node.value {
         Value::Null | Value::Broken => true,
         Value::Text { text, .. } => text.is_empty(),

@@ -36,7 +36,7 @@ pub(crate) fn read_key(entry: &Field, service: &mut ServiceSpec, context: &mut C
     let report = &mut context.report;
     match entry.key() {
         "scale" => read_scale(entry, service, report),
-        "scale_policy" => read_scale_policy(entry, service, report),
+        "scale_policy" => crate::scheduling::scaling::read_scale_policy(entry, service, report),
         "start_on_create" => service.start_on_create = entry.boolean(report).unwrap_or(true),
         "retain_ip" => service.retain_ip = entry.boolean(report).unwrap_or(false),
         "health_check" => service.health_check = health_check::read(entry, report),
@@ -80,16 +80,6 @@ fn read_scale(entry: &Field, service: &mut ServiceSpec, report: &mut Report) {
         let message = "this replica count is ignored: a global service runs one container on every host".to_owned();
         report.notice(entry.key_place(), message);
     }
-}
-
-/// Rancher began with `min` and went on to `max` as long as hosts had room.
-fn read_scale_policy(field: &Field, service: &mut ServiceSpec, report: &mut Report) {
-    for entry in field.members().iter().filter(|entry| entry.key() == "min") {
-        if service.mode == (ServiceMode::Replicated { replicas: None }) {
-            read_scale(entry, service, report);
-        }
-    }
-    refusal::tell(field, report);
 }
 
 fn read_upgrade(field: &Field, report: &mut Report) -> UpgradeStrategy {

@@ -31,7 +31,7 @@ pub(crate) fn note(name: &str, primary: &str, place: Place, context: &mut Contex
 }
 
 fn shares_network(place: &Place) -> bool {
-    place.field.ends_with(".network_mode")
+    place.field.ends_with(".network_mode") || place.field.ends_with(".net")
 }
 
 /// Points each `network_mode: service:NAME` at the service that owns the network, which may be several steps away. If that

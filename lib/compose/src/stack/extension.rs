@@ -1,9 +1,11 @@
 //! `x-remuda`: what Compose has no key for.
 
+use remuda_api::scaling::IDLE_MS;
 use remuda_api::spec::{DockerSocket, RuntimeKind, ServiceSpec};
 
 use crate::document::context::Context;
 use crate::document::field::Field;
+use crate::document::quantity;
 use crate::document::report::Report;
 use crate::health::health_check;
 use crate::network::{dns, traffic};
@@ -24,6 +26,9 @@ pub(crate) fn read(field: &Field, name: &str, service: &mut ServiceSpec, context
             "policy" => service.policy = crate::network::policy::read(&entry, context),
             "http" => service.http = crate::network::http::read(&entry, &mut context.report),
             "identity" => service.identity = Some(super::identity::read(&entry, &mut context.report)),
+            "idle" => service.idle_ms = quantity::duration_ms(&entry, IDLE_MS, &mut context.report),
+            "autoscale" => crate::scheduling::scaling::read_autoscale(&entry, service, &mut context.report),
+            "schedule" => service.schedule = crate::scheduling::schedule::read(&entry, &mut context.report),
             "sidekicks" => sidekicks::read(&entry, name, context),
             "ship_mounts" => shipping::read(&entry, name, context),
             "templates" => {

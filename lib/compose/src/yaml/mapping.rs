@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
+use crate::document::context::Context;
 use crate::document::problem::shown;
+use crate::document::report::Place;
 use crate::document::value::{Entry, Node, Span, Value};
 
 #[derive(Default)]
@@ -23,6 +25,19 @@ pub(crate) enum Key {
 }
 
 impl MapFrame {
+    /// Like [`MapFrame::take_key`]. In a catalog entry, a repeated key replaces the earlier one.
+    pub(crate) fn take_key_in(&mut self, node: &Node, context: &mut Context) -> Option<String> {
+        if let Value::Text { text, .. } = &node.value
+            && context.is_entry
+            && self.lines_by_key.remove(text).is_some()
+        {
+            self.entries.retain(|entry| entry.key != *text);
+            let message = format!("key {} is defined twice: as in Rancher, the last value is used", shown(text));
+            context.report.notice(Place { span: node.span, field: String::new() }, message);
+        }
+        self.take_key(node)
+    }
+
     /// Remembers the key; says what is wrong with it, if anything.
     pub(crate) fn take_key(&mut self, node: &Node) -> Option<String> {
         self.key = Some(Key::Ignore);

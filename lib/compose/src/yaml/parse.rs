@@ -136,7 +136,7 @@ impl<'t> Builder<'t> {
             return Value::Null;
         }
         let is_for_people = || context.is_rancher(self.file) && is_in_catalog(&self.path());
-        if self.expects_key() || !text.contains('$') || is_for_people() {
+        if !text.contains('$') || context.is_literal || (self.expects_key() && !context.is_entry) || is_for_people() {
             return Value::Text { text: text.into(), plain };
         }
         let look_up = |name: &str| context.env.get(name).or_else(|| self.defaults.get(name));
@@ -247,7 +247,7 @@ impl<'t> Builder<'t> {
                 return;
             }
             Some(Frame { items: Items::Map(map), .. }) => match map.key.take() {
-                None => map.take_key(&node).map(|message| (node.span, message)),
+                None => map.take_key_in(&node, context).map(|message| (node.span, message)),
                 Some(Key::Name(key, key_span)) => {
                     map.entries.push(Entry { key, key_span, value: node });
                     None

@@ -1,8 +1,10 @@
 //! Tests of the loader through its public interface. They form one binary, which is linked once.
 
+mod autoscaling_tests;
 mod bad;
 mod blobs;
 mod build;
+mod catalog_tests;
 mod common;
 mod containers;
 mod corpus;

@@ -365,7 +365,6 @@ services:
     let said = both_notices(compose, rancher);
     let parts = [
         ("docker:6:7:", "the container receives no API key (2 occurrences)"),
-        ("rancher:4:5: services.web.scale_policy", "does not scale automatically"),
         ("rancher:5:5:", "determined by its image"),
         ("rancher:6:5: services.web.lb_config", "only a service with the image `rancher/lb-service-haproxy`"),
     ];

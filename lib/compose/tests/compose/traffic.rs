@@ -61,3 +61,20 @@ fn ranges_of_a_service_that_publishes_nothing_are_noticed() {
     let said = notices(&web_file("x-remuda: {source_ranges: 203.0.113.0/24}"));
     assert!(said.iter().any(|line| line.contains("publishes no port")), "{said:?}");
 }
+
+mod eject_tests {
+    use super::*;
+
+    #[test]
+    fn eject_canary_and_rollout_analysis_are_read_and_bad_steps_are_rejected() {
+        let read = traffic("eject: true, rollout_analysis: false, canary: [{weight: 5, pause: 2m}, {weight: 50}]");
+        let steps: Vec<_> = read.canary.iter().map(|step| (step.weight, step.pause_ms)).collect();
+        assert_eq!((read.eject, read.skip_rollout_analysis, steps), (true, true, vec![(5, 120_000), (50, 30_000)]));
+        for steps in
+            ["10", "[10]", "[{pause: 1s}]", "[{weight: 100}]", "[{weight: 5, pause: 3}]", "[{weight: 5, wait: 1s}]"]
+        {
+            let found = format!("{:?}", problems(&web_file(&format!("x-remuda: {{canary: {steps}}}"))));
+            assert!(found.contains("canary"), "{steps}: {found}");
+        }
+    }
+}

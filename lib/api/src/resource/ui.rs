@@ -1,0 +1,80 @@
+//! One-time login links and stacks as Compose text, which the web UI uses.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::apply::StackApplied;
+use crate::spec::StackSpec;
+
+/// Request body of `POST /v1/ui/links`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct LoginLinkCreate {
+    /// The path to open after the login. The default is the overview of the request's environment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub return_to: Option<String>,
+}
+
+/// A link that logs one browser in.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct LoginLink {
+    /// The path and query to open on any server of the fleet. It is returned only once.
+    pub path: String,
+    pub expires: String,
+}
+
+/// A stack, or one revision of a service, as a Compose file.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ComposeText {
+    pub text: String,
+    /// The generation of the stack's latest change.
+    pub index: u64,
+}
+
+/// Request body of `POST /v1/stacks/{stack}/plan`.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ComposeDraft {
+    /// A Compose file. It cannot refer to other files.
+    pub text: String,
+    /// The values for `${NAME}`.
+    #[serde(default)]
+    pub variables: BTreeMap<String, String>,
+    /// As in `PUT /v1/stacks/{stack}`.
+    #[serde(default)]
+    pub prune: bool,
+    /// As in `PUT /v1/stacks/{stack}`.
+    #[serde(default)]
+    pub upgrade: bool,
+}
+
+/// The result of checking a Compose file.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ComposePlan {
+    pub errors: Vec<ComposeDiagnostic>,
+    pub warnings: Vec<ComposeDiagnostic>,
+    /// The spec to send to `PUT /v1/stacks/{stack}`. Null if there are errors.
+    pub spec: Option<StackSpec>,
+    /// What applying the spec would change. Null if there are errors.
+    pub plan: Option<StackApplied>,
+    /// The deployed stack as a Compose file. Empty if it does not exist.
+    pub before: String,
+    /// The new spec in the same form. Empty if there are errors.
+    pub after: String,
+}
+
+/// An error or a warning with its position in the file.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ComposeDiagnostic {
+    /// From 1.
+    pub line: u32,
+    /// From 1, in characters.
+    pub column: u32,
+    /// In bytes. It can be 0, and ends within the line.
+    pub length: u32,
+    /// The key, such as `services.web.ports[0]`. Empty for the whole file.
+    pub field: String,
+    pub message: String,
+}
