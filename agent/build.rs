@@ -7,6 +7,7 @@ fn main() {
 
 fn generate_client() {
     let link = "remuda_api::link";
+    let response = format!("{link}::docker_api::ApiResponse");
     let service = tonic_build::manual::Service::builder()
         .package("remuda.v1")
         .name("AgentLink")
@@ -14,15 +15,8 @@ fn generate_client() {
         .method(method("renew", "Renew", &format!("{link}::RenewRequest"), &format!("{link}::Credentials")).build())
         .method(method("leave", "Leave", &format!("{link}::LeaveRequest"), &format!("{link}::LeaveReply")).build())
         .method(method("permit", "Permit", &format!("{link}::PermitRequest"), &format!("{link}::Permits")).build())
-        .method(
-            method(
-                "docker_api",
-                "DockerApi",
-                &format!("{link}::docker_api::ApiRequest"),
-                &format!("{link}::docker_api::ApiResponse"),
-            )
-            .build(),
-        )
+        .method(method("docker_api", "DockerApi", &format!("{link}::docker_api::ApiRequest"), &response).build())
+        .method(method("metadata", "Metadata", &format!("{link}::metadata::MetadataRequest"), &response).build())
         .method(method("resync", "Resync", &format!("{link}::ResyncRequest"), &format!("{link}::ResyncReply")).build())
         .method(
             method(

@@ -128,7 +128,10 @@ async fn serve(
     let ingress = crate::ingress::run(assignments.clone(), parts.runtimes.clone(), parts.problems.clone());
     let (reconciler, shown) = Reconciler::new(parts.clone(), node_id, assignments, asked);
     let peers = identity.as_ref().map_or_else(Peers::default, |identity| Peers::new(identity.is_back()));
+    let mut tasks = JoinSet::new();
+    let stats = telemetry::measure(&mut tasks, shown.clone(), &parts);
     let agent = Agent {
+        stats,
         node_id,
         options: Arc::new(options.clone()),
         flow_rates: options.flow_rates,
@@ -141,7 +144,6 @@ async fn serve(
         answered: Arc::default(),
         lately: Lately::default(),
     };
-    let mut tasks = JoinSet::new();
     tasks.spawn(ingress);
     cni::spawn(&mut tasks, cni, &agent);
     kubernetes::spawn(&mut tasks, cluster, &agent);
@@ -229,9 +231,14 @@ async fn watch_and_work(
     tasks.spawn(see::drops::drain(agent.node_id, agent.lately.clone()));
     tasks.spawn(see::drops::tell_whether_anybody_listens(agent.lately.clone(), agent.parts.kernel.clone()));
     tasks.spawn(flows::reap_flows(agent.parts.kernel.clone()));
+    let (kernel, problems) = (agent.parts.kernel.clone(), agent.parts.problems.clone());
+    tasks.spawn(
+        crate::upkeep::native::Router { kernel, shown: agent.shown.clone(), peers: agent.peers.clone(), problems }
+            .run(),
+    );
     tasks.spawn(heap::trim_after_changes(agent.shown.clone()));
     let network = follow_network(&mut tasks, network, &agent);
-    let handles = (agent.parts.kernel.clone(), agent.parts.runtimes.clone());
+    let handles = (agent.parts.kernel.clone(), agent.parts.runtimes.clone(), agent.parts.problems.clone());
     let connections =
         crate::connections::spawn(&mut tasks, handles, agent.shown.clone(), host.options.data_dir.clone());
     if let Some(identity) = identity.clone() {
@@ -272,22 +279,27 @@ fn spawn_link(
     let (agent, problems) = (agent.clone(), agent.parts.problems.clone());
     let (current, facts) = watch::channel(None);
     let gathered = report::facts_of(host.clone());
-    tasks.spawn(network::update_facts(agent.options.clone(), gathered, network.subscribe(), current));
+    crate::upkeep::floating::spawn(tasks, &agent, network.subscribe());
+    let announcements = agent.peers.floating().view.subscribe();
+    tasks.spawn(network::update_facts(agent.options.clone(), gathered, network.subscribe(), announcements, current));
     tasks.spawn(private_network::keep(host.options.data_dir.clone(), agent.shown.clone(), network));
     let data_dir = host.options.data_dir.clone();
     let (encryptor, encryption) =
         crate::encryption::Encryptor::new(data_dir, agent.parts.kernel.clone(), problems.clone());
     tasks.spawn(encryptor.run(agent.shown.clone()));
     let seen = Seen {
+        wake: report::watch_sleepers(tasks, &agent),
         connections,
         encryption,
         shown: agent.shown.clone(),
         checks: agent.checks.clone(),
+        stats: agent.stats.clone(),
         peers: agent.peers.clone(),
         problems: problems.clone(),
         facts,
     };
     agent.parts.runtimes.relay_docker_api(link::docker_api::relay(identity.clone()));
+    tasks.spawn(link::metadata::run(identity.clone(), agent.shown.clone(), problems.clone()));
     let images = images::spawn(tasks, identity.clone(), &agent);
     tasks.spawn(report::run_with_images(identity.clone(), seen, images));
     tasks.spawn(orders::run(identity.clone(), move |client, order| session::answer(client, agent.clone(), order)));

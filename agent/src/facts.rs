@@ -72,15 +72,21 @@ pub(crate) fn describe_network(options: &AgentOptions, network: &Network, facts:
     facts.private_network = membership::load(&options.data_dir, network.private_ip.unwrap_or(underlay_ip));
     facts.frontend_ips = network.published_ips.iter().map(ToString::to_string).collect();
     facts.uplink_mtu = mtu;
+    let links = crate::kernel::floating::links(&network.interfaces.published).unwrap_or_default();
+    let subnets: std::collections::BTreeSet<_> = links.into_iter().flat_map(|link| link.subnets).collect();
+    facts.subnets = subnets.iter().take(ROUTES_MAX).map(ToString::to_string).collect();
     facts.routes = network.routes.iter().take(ROUTES_MAX).map(ToString::to_string).collect();
 }
 
 /// The optional parts of the protocol that every agent of this version implements.
 const FEATURES: &[&str] = &[
     remuda_api::link::PACKED_FEATURE,
+    remuda_api::assignment::floating::FEATURE,
     remuda_api::servers::PROMOTE_FEATURE,
     remuda_api::encryption::FEATURE,
+    remuda_api::tunnel::native::FEATURE,
     remuda_api::policy::FEATURE,
+    remuda_api::scaling::WAKE_FEATURE,
     remuda_api::ingress::FEATURE,
     remuda_api::link::docker_api::FEATURE,
     remuda_api::rotation::FEATURE,

@@ -35,6 +35,7 @@ pub struct Agent {
     pub answered: Arc<Notify>,
     /// Packets the programs told of lately.
     pub lately: Lately,
+    pub stats: remuda_agent_stats::Latest,
 }
 
 impl Agent {

@@ -58,11 +58,11 @@ pub fn run_proxy() -> io::Result<()> {
     remuda_proxy::run(Options::default())
 }
 
-fn containers(assignment: &Told) -> impl Iterator<Item = &Container> {
+pub(crate) fn containers(assignment: &Told) -> impl Iterator<Item = &Container> {
     assignment.rest().containers.iter().filter(|container| container.stack == STACK && container.service == SERVICE)
 }
 
-fn client(runtimes: &Arc<Runtimes>, container: &str) -> Client {
+pub(crate) fn client(runtimes: &Arc<Runtimes>, container: &str) -> Client {
     let (runtimes, container) = (runtimes.clone(), container.to_owned());
     Client::new(move || {
         let namespace = runtimes.namespace(&container).ok_or(io::ErrorKind::NotFound)?;

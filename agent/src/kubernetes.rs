@@ -28,7 +28,7 @@ use crate::{leftovers, telemetry};
 
 /// Exists in the data directory of an agent that runs with `--kubernetes`.
 pub const MARKER_FILE: &str = "kubernetes";
-/// The stored assignment is written anew once this many bytes of deltas follow it.
+/// The stored assignment is rewritten when this many bytes of deltas follow it.
 const DELTAS_MAX_BYTES: u64 = 4 << 20;
 const INVALID_PROBLEM: &str = "cluster state";
 const STORE_PROBLEM: &str = "stored assignment";

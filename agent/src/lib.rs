@@ -8,7 +8,7 @@
 //! Operators reach the agent through [`orders`] from the server, the [`admin`] socket and [`telemetry`]. [`see`]
 //! answers their questions about packets. [`hollow`] simulates many hosts in one process.
 //!
-//! The model, dataplane, runtimes, gossip and host checks are separate crates, re-exported here.
+//! The model, dataplane, runtimes, gossip, health checks and host checks are separate crates, re-exported here.
 
 pub mod admin;
 pub mod agent;
@@ -20,7 +20,6 @@ mod external_dns;
 pub mod facts;
 pub mod freshness;
 mod handles;
-pub mod health;
 pub mod hollow;
 mod images;
 mod ingress;
@@ -44,6 +43,7 @@ pub use names::keeper;
 pub use options::{AgentOptions, AssignmentSource, FlowRates, Xdp};
 pub use remuda_agent_dataplane as kernel;
 pub use remuda_agent_doctor::{self as doctor, preflight};
+pub use remuda_agent_health as health;
 pub use remuda_agent_model::{action, desired, netpolicy, observed, options, plan, shelf, status, told};
 pub use remuda_agent_runtime as runtime;
 pub use remuda_sys::problems;

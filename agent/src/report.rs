@@ -49,10 +49,25 @@ pub(crate) struct Seen {
     pub(crate) shown: watch::Receiver<Arc<Shown>>,
     pub(crate) checks: watch::Receiver<Results>,
     pub(crate) peers: Peers,
+    pub(crate) stats: remuda_agent_stats::Latest,
     pub(crate) connections: crate::connections::Connections,
     pub(crate) encryption: watch::Receiver<Option<remuda_api::encryption::HostReport>>,
+    pub(crate) wake: watch::Receiver<remuda_agent_wake::Findings>,
     pub(crate) problems: Problems,
     pub(crate) facts: watch::Receiver<Option<HostFacts>>,
+}
+
+/// Starts the tasks of wake on connect.
+pub(crate) fn watch_sleepers(
+    tasks: &mut tokio::task::JoinSet<()>,
+    agent: &crate::handles::Agent,
+) -> watch::Receiver<remuda_agent_wake::Findings> {
+    let (findings, receiver) = watch::channel(remuda_agent_wake::Findings::default());
+    let (lately, runtimes, shown) = (agent.lately.clone(), agent.parts.runtimes.clone(), agent.shown.clone());
+    let events = Box::new(move || lately.follow());
+    tasks.spawn(remuda_agent_wake::hold(shown.clone(), events, findings.clone()));
+    tasks.spawn(remuda_agent_wake::measure(shown, Arc::new(move |name: &str| runtimes.namespace(name)), findings));
+    receiver
 }
 
 /// Gathers the host's facts from now on.
@@ -92,21 +107,30 @@ async fn changed(engine: &mut Option<watch::Receiver<EngineState>>) {
 async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Receiver<Vec<ImageStatus>>) {
     let began = Instant::now();
     let mut told = Told::default();
+    seen.stats.mark_changed();
     let mut tick = tokio::time::interval(Duration::from_millis(REPORT_INTERVAL_MS));
     tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         let made_ms = began.elapsed().as_millis() as u64;
-        let mut report = told.report(&seen.shown.borrow_and_update(), seen.problems.lines());
+        let shown = seen.wake.borrow_and_update().gate(seen.shown.borrow_and_update().clone());
+        let mut report = told.report(&shown, seen.problems.lines());
+        drop(shown);
+        seen.wake.borrow().add_to(&mut report);
         told.add_checks(&mut report, &seen.checks.borrow_and_update());
         if report.complete {
             told.connections = None;
         }
+        report.backends = seen.connections.backends.take(told.connections.is_none(), remuda_sys::clock::now_ms());
         report.connections = seen.connections.since(&mut told.connections);
         report.peers = seen.peers.take_seen();
         report.tunnels = seen.peers.paths();
+        report.native = seen.peers.native().as_deref().map(crate::peers::tunnel::native::status::counts);
         report.images.clone_from(&images.borrow_and_update());
         report.facts = told.changed_facts(seen.facts.borrow_and_update().clone());
         report.encryption.clone_from(&seen.encryption.borrow_and_update());
+        if seen.stats.has_changed().unwrap_or(false) {
+            report.stats = seen.stats.borrow_and_update().sample();
+        }
         report.made_ms = Some(made_ms);
         if send.send(report).await.is_err() {
             return;
@@ -117,6 +141,8 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
             changed = seen.checks.changed() => if changed.is_err() { return },
             Ok(()) = seen.facts.changed() => {}
             Ok(()) = images.changed() => {}
+            Ok(()) = seen.wake.changed() => {}
+            () = seen.connections.backends.has_fault() => {}
             Ok(()) = seen.encryption.changed() => {}
         }
     }
@@ -203,11 +229,13 @@ mod tests {
         let (_show, shown) = watch::channel(Arc::new(shown(&[])));
         let (_find, checks) = watch::channel(Results::new());
         let seen = Seen {
+            wake: watch::channel(Default::default()).1,
             connections: crate::connections::Connections::default(),
             encryption: watch::channel(None).1,
             shown,
             checks,
             peers: Peers::default(),
+            stats: watch::channel(Arc::default()).1,
             problems: Problems::default(),
             facts,
         };

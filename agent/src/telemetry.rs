@@ -2,23 +2,51 @@
 
 mod catalog;
 mod endpoint;
+mod floating;
 mod metrics;
 mod snapshot;
 mod tunnel;
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use anyhow::Context;
 use http::StatusCode;
 use remuda_abi::addr::METRICS_PORT;
+use remuda_agent_model::shown::Shown;
+use remuda_sys::metrics::Scrape;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio_stream::wrappers::TcpListenerStream;
 
 use self::endpoint::{Page, text};
 use self::snapshot::Snapshot;
 use crate::admin::rss_bytes;
 use crate::handles::Agent;
+use crate::reconcile::Parts;
 use crate::see;
+
+/// Starts the task that measures resource usage.
+pub(crate) fn measure(
+    tasks: &mut JoinSet<()>,
+    shown: watch::Receiver<Arc<Shown>>,
+    parts: &Parts,
+) -> remuda_agent_stats::Latest {
+    let ((publish, latest), runtimes) = (watch::channel(Arc::default()), parts.runtimes.clone());
+    let oom_exits = Box::new(move |name: &str| runtimes.oom_exits(name));
+    tasks.spawn(remuda_agent_stats::run(shown, parts.uplinks.clone(), oom_exits, publish));
+    latest
+}
+
+/// All metrics of this agent.
+pub(crate) async fn scrape(agent: &Agent) -> Scrape {
+    let stats = crate::ingress::stats(agent).await;
+    let mut scrape = snapshot(agent).await.scrape();
+    stats.iter().for_each(|stats| stats.write(&mut scrape));
+    remuda_agent_stats::metrics::add(&mut scrape, &agent.stats.borrow());
+    scrape
+}
 
 /// Binds the address that the operator chose.
 pub(crate) async fn listen(address: SocketAddr) -> anyhow::Result<TcpListener> {
@@ -61,12 +89,7 @@ pub(crate) async fn serve_probes(
 
 async fn answer(path: String, agent: Agent) -> Page {
     match path.as_str() {
-        "/metrics" => {
-            let stats = crate::ingress::stats(&agent).await;
-            let mut scrape = snapshot(&agent).await.scrape();
-            stats.iter().for_each(|stats| stats.write(&mut scrape));
-            endpoint::metrics(scrape)
-        }
+        "/metrics" => endpoint::metrics(scrape(&agent).await),
         "/healthz" => text(StatusCode::OK, "ok\n"),
         "/readyz" => {
             let (status, body) = ready(&agent);

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::plugin::LOOPBACK;
 
@@ -40,29 +40,34 @@ impl Directories<'_> {
         if is_primary && self.bin.join(LOOPBACK).symlink_metadata().is_err() {
             symlink(NAME, self.bin.join(LOOPBACK))?;
         }
+        let path = self.conf.join(if is_primary { PRIMARY_FILE } else { SECONDARY_FILE });
+        let current = read_json(&path);
+        let own = json!({ "type": NAME, "dataDir": std::path::absolute(data_dir)?, "capabilities": { "portMappings": true } });
+        // Service meshes and operators chain their plugins by appending them to this file.
+        let chained = current["plugins"].as_array().into_iter().flatten().filter(|entry| entry["type"] != NAME);
+        let plugins: Vec<Value> = std::iter::once(own).chain(chained.cloned()).collect();
         // Older runtimes read only `cniVersion`. Newer ones take the highest of `cniVersions` that they know.
         let configuration = json!({
             "cniVersion": "1.0.0",
             "cniVersions": ["1.0.0", "1.1.0"],
             "name": NAME,
-            "plugins": [{ "type": NAME, "dataDir": std::path::absolute(data_dir)?, "capabilities": { "portMappings": true } }],
+            "plugins": plugins,
         });
-        let (text, path) =
-            (format!("{configuration:#}\n"), self.conf.join(if is_primary { PRIMARY_FILE } else { SECONDARY_FILE }));
         fs::create_dir_all(self.conf)?;
-        if fs::read_to_string(&path).is_ok_and(|current| current == text) {
+        if current == configuration {
             return Ok(());
         }
-        remuda_sys::durable::write(&path, text.as_bytes(), 0o644)
+        remuda_sys::durable::write(&path, format!("{configuration:#}\n").as_bytes(), 0o644)
     }
 
-    /// The configuration that a CRI runtime prefers to the primary one, if there is any.
+    /// The configuration that a CRI runtime prefers to the primary one, unless it also leads to this plugin.
     pub fn overriding_configuration(&self) -> Option<PathBuf> {
         let is_configuration = |path: &PathBuf| {
             path.extension().is_some_and(|ending| ["conf", "conflist", "json"].iter().any(|e| ending == *e))
         };
         let paths = fs::read_dir(self.conf).ok()?.flatten().map(|entry| entry.path());
-        paths.filter(is_configuration).min().filter(|first| *first < self.conf.join(PRIMARY_FILE))
+        let first = paths.filter(is_configuration).min()?;
+        (first < self.conf.join(PRIMARY_FILE) && !names_plugin(&read_json(&first))).then_some(first)
     }
 
     /// Removes what [`Directories::install`] has added, and returns the paths. Other plugins stay.
@@ -80,6 +85,21 @@ impl Directories<'_> {
             }
         }
         Ok(removed)
+    }
+}
+
+/// `Null` if the file is missing or is not JSON.
+fn read_json(path: &Path) -> Value {
+    fs::read(path).ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok()).unwrap_or_default()
+}
+
+/// Whether a configuration contains this plugin or refers to its file, as one that Multus generates does.
+fn names_plugin(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => value["type"] == NAME || fields.values().any(names_plugin),
+        Value::Array(elements) => elements.iter().any(names_plugin),
+        Value::String(text) => Path::new(text).ends_with(PRIMARY_FILE),
+        _ => false,
     }
 }
 

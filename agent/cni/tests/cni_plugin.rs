@@ -161,6 +161,40 @@ mod cni_plugin {
     }
 
     #[test]
+    fn installing_again_keeps_the_chained_plugins() {
+        let root = tempfile::tempdir().unwrap();
+        let (bin, conf, program) = (root.path().join("bin"), root.path().join("net.d"), root.path().join("program"));
+        let directories = Directories { bin: &bin, conf: &conf };
+        std::fs::write(&program, "plugin").unwrap();
+        directories.install(&program, Path::new("/data"), true).unwrap();
+        let path = conf.join("05-remuda.conflist");
+        let read = || serde_json::from_slice::<Value>(&std::fs::read(&path).unwrap()).unwrap();
+        let mut expected = read();
+        expected["plugins"].as_array_mut().unwrap().push(json!({ "type": "istio-cni", "log_level": "info" }));
+        std::fs::write(&path, expected.to_string()).unwrap();
+        directories.install(&program, Path::new("/moved"), true).unwrap();
+        expected["plugins"][0]["dataDir"] = json!("/moved");
+        assert_eq!(read(), expected);
+    }
+
+    #[test]
+    fn a_configuration_that_delegates_to_the_plugin_does_not_override_it() {
+        let root = tempfile::tempdir().unwrap();
+        let (bin, conf, program) = (root.path().join("bin"), root.path().join("net.d"), root.path().join("program"));
+        let directories = Directories { bin: &bin, conf: &conf };
+        std::fs::write(&program, "plugin").unwrap();
+        directories.install(&program, Path::new("/data"), true).unwrap();
+        for (configuration, is_overriding) in [
+            (json!({ "type": "multus", "delegates": [{ "plugins": [{ "type": "remuda" }] }] }), false),
+            (json!({ "type": "multus-shim", "clusterNetwork": "/host/etc/cni/net.d/05-remuda.conflist" }), false),
+            (json!({ "type": "multus", "delegates": [{ "plugins": [{ "type": "flannel" }] }] }), true),
+        ] {
+            std::fs::write(conf.join("00-multus.conf"), configuration.to_string()).unwrap();
+            assert_eq!(directories.overriding_configuration().is_some(), is_overriding, "{configuration}");
+        }
+    }
+
+    #[test]
     fn uninstalling_removes_what_was_installed_and_nothing_else() {
         let root = tempfile::tempdir().unwrap();
         let (bin, conf, program) = (root.path().join("bin"), root.path().join("net.d"), root.path().join("program"));

@@ -81,6 +81,7 @@ pub(crate) fn remove(kernel: &mut HostState) -> Result<(), KernelError> {
     for name in [HOST_DEVICE, GRO_DEVICE] {
         kernel.netlink.delete(name).attempt(|| format!("delete device {name}"))?;
     }
+    kernel.netlink.delete_floating_addresses().attempt(|| "release the floating addresses")?;
     xdp::remove(&mut kernel.overlay())?;
     for name in kernel.uplinks() {
         kernel.record.hooks.entry(name).or_default();

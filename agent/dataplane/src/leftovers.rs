@@ -128,6 +128,7 @@ fn remove_unnumbered(netlink: &mut Netlink, pins: &Pins) -> Result<(), KernelErr
     for name in [HOST_DEVICE, GRO_DEVICE] {
         netlink.delete(name).attempt(|| format!("delete device {name}"))?;
     }
+    netlink.delete_floating_addresses().attempt(|| "release the floating addresses")?;
     crate::wireguard::remove_all(netlink)?;
     uplink_filters::remove(&netlink.devices().attempt(|| "list devices")?);
     firewall::remove_unrecorded_rules();

@@ -2,6 +2,8 @@
 //!
 //! Blocking on purpose: an answer takes microseconds, and the same code serves the threads that enter containers.
 
+mod floating;
+pub mod inbound;
 pub mod inventory;
 pub(crate) mod namespace;
 pub(crate) mod netfilter;

@@ -11,7 +11,7 @@ mod walk;
 
 use std::net::Ipv4Addr;
 
-use remuda_abi::addr::{API_PORT, DNS_PORT, GOSSIP_PORT};
+use remuda_abi::addr::{API_PORT, DNS_PORT, GOSSIP_PORT, METADATA_LISTEN_PORT};
 use remuda_agent_model::devices::WIREGUARD_PORTS;
 
 use self::walk::name;
@@ -29,6 +29,8 @@ const DOCKER_CHAIN: &str = "DOCKER-USER";
 const HTTPS_PORT: u16 = 443;
 /// The only check that follows an IPv6 packet.
 const FORWARD6: &str = "firewall-forward6";
+/// The only check whose packets come from the other servers instead of all hosts.
+const ETCD: &str = "firewall-etcd";
 
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
@@ -43,6 +45,10 @@ pub struct Facts {
     pub has_ipv6: bool,
     /// The fleet has WireGuard devices. Unlike the plain tunnel, their packets pass the firewall.
     pub has_wireguard: bool,
+    /// The peer port of the etcd member that this host's server runs, and the addresses of the other servers.
+    pub etcd: Option<(u16, Vec<Ipv4Addr>)>,
+    /// The environment serves the metadata API.
+    pub has_metadata: bool,
     /// The published ports that bypass the firewall: protocol and number.
     pub bypassing_ports: Vec<(String, u16)>,
     /// The addresses that the other hosts send from.
@@ -117,13 +123,7 @@ fn wants(uplink: &str, facts: &Facts) -> Vec<Want> {
             port: String::new(),
         },
     ];
-    wants.extend([("firewall-dns", "udp"), ("firewall-dns-tcp", "tcp")].map(|(check, protocol)| Want {
-        check,
-        packet: input(HOST_DEVICE, protocol, Some(DNS_PORT)),
-        verdict: Verdict::Fail,
-        meaning: "containers cannot reach the DNS server on this host, so names do not resolve",
-        port: String::new(),
-    }));
+    wants.extend(from_containers(facts));
     if facts.has_wireguard {
         let checks = ["firewall-wireguard", "firewall-wireguard-2"].into_iter().zip(WIREGUARD_PORTS);
         wants.extend(checks.map(|(check, number)| Want {
@@ -152,14 +152,41 @@ fn wants(uplink: &str, facts: &Facts) -> Vec<Want> {
             port: port(API_PORT, "tcp"),
         });
     }
+    wants.extend(facts.etcd.iter().map(|(number, _)| Want {
+        check: ETCD,
+        packet: input(uplink, "tcp", Some(*number)),
+        verdict: Verdict::Fail,
+        meaning: "the other servers cannot reach this server's etcd",
+        port: port(*number, "tcp"),
+    }));
     wants
+}
+
+/// The requests of containers to the agent.
+fn from_containers(facts: &Facts) -> impl Iterator<Item = Want> {
+    let dns = [("firewall-dns", "udp"), ("firewall-dns-tcp", "tcp")].map(|(check, protocol)| Want {
+        check,
+        packet: Packet::input(HOST_DEVICE, protocol, Some(DNS_PORT)),
+        verdict: Verdict::Fail,
+        meaning: "containers cannot reach the DNS server on this host, so names do not resolve",
+        port: String::new(),
+    });
+    let metadata = facts.has_metadata.then(|| Want {
+        check: "firewall-metadata",
+        packet: Packet::input(HOST_DEVICE, "tcp", Some(METADATA_LISTEN_PORT)),
+        verdict: Verdict::Warn,
+        meaning: "containers on this host cannot reach the metadata API",
+        port: String::new(),
+    });
+    dns.into_iter().chain(metadata)
 }
 
 fn troubled(want: &Want, ruleset: &Ruleset, facts: &Facts, is_agent_here: bool) -> Option<Finding> {
     let family = if want.check == FORWARD6 { "ip6" } else { "ip" };
+    let peers = facts.etcd.as_ref().filter(|_| want.check == ETCD).map_or(&facts.peers, |(_, servers)| servers);
     let (fate, peer) = match want.packet.iif == HOST_DEVICE {
         true => (walk_family(ruleset, &want.packet, family), None),
-        false => sources::walk_from_hosts(ruleset, &want.packet, &facts.peers, facts.own_ip),
+        false => sources::walk_from_hosts(ruleset, &want.packet, peers, facts.own_ip),
     };
     let (by, is_certain) = match fate {
         Fate::Passes => return None,
@@ -272,6 +299,16 @@ mod tests {
         assert_eq!(findings[0].cure.as_deref(), Some("nft insert rule inet filter input udp dport 8445 accept"));
         let dns = r#"nft insert rule inet filter input iifname "remuda0" udp dport 53 accept"#;
         assert_eq!(findings[2].cure.as_deref(), Some(dns));
+    }
+
+    #[test]
+    fn the_peer_port_of_a_managed_etcd_must_be_open() {
+        let etcd = |port| {
+            let findings = of(&Facts { etcd: Some((port, vec![Ipv4Addr::new(192, 0, 2, 2)])), ..facts(CLOSED) });
+            findings.into_iter().find(|found| found.check == ETCD).map(|found| (found.verdict, found.cure))
+        };
+        let cure = "nft insert rule inet filter input tcp dport 8446 accept";
+        assert_eq!((etcd(8446), etcd(8100)), (Some((Verdict::Fail, Some(cure.into()))), None));
     }
 
     #[test]

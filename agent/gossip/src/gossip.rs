@@ -90,6 +90,7 @@ impl<'a> Gossip<'a> {
                         return true;
                     }
                 },
+                () = self.peers.floating().has_outgoing.notified() => self.send_heartbeat(),
                 () = until(due) => {
                     self.swim.work(self.begin.elapsed());
                     self.judge_silence();
@@ -143,7 +144,11 @@ impl<'a> Gossip<'a> {
                 if let Some(answer) = heard.answer {
                     self.send(heard.from, &answer);
                 }
-                if !heard.payload.is_empty() && self.swim.receive(heard.from, &heard.payload, now).is_err() {
+                if let [crate::floating::HEARTBEAT, claims @ ..] = &heard.payload[..] {
+                    self.peers.floating().deliver(heard.from, claims);
+                } else if let [crate::floating::NOTICE, addresses @ ..] = &heard.payload[..] {
+                    self.peers.floating().deliver_notice(heard.from, addresses);
+                } else if !heard.payload.is_empty() && self.swim.receive(heard.from, &heard.payload, now).is_err() {
                     self.peers.counts().dropped(Refusal::Payload);
                 }
             }
@@ -152,6 +157,22 @@ impl<'a> Gossip<'a> {
                 if let Some((to, answer)) = dropped.answer {
                     self.send(to, &answer);
                 }
+            }
+        }
+    }
+
+    fn send_heartbeat(&mut self) {
+        let (message, peers) = self.peers.floating().take_outgoing();
+        self.send_to_each(peers.into_iter().collect(), &message);
+        if let Some(notice) = self.peers.floating().take_notice() {
+            self.send_to_each(self.talks.peer_ids(), &notice);
+        }
+    }
+
+    fn send_to_each(&mut self, peers: Vec<u16>, message: &[u8]) {
+        for to in peers {
+            if let Some(datagram) = self.talks.write(to, message, self.begin.elapsed()) {
+                self.send(to, &datagram);
             }
         }
     }

@@ -5,6 +5,7 @@
 //! 8445; [`probe`] asks the host endpoints of the next three hosts through the overlay, which their kernel answers
 //! without their agent. [`tunnel`] tests whether the overlay carries full-size packets.
 
+pub mod floating;
 pub mod gossip;
 pub mod private;
 pub mod probe;
@@ -46,6 +47,7 @@ pub struct Peers(Arc<Shared>);
 struct Shared {
     seen: Mutex<Seen>,
     counts: Counts,
+    floating: floating::Floating,
     /// Everyone who waits to try again is woken when the first peer is heard after silence.
     is_back: Arc<Notify>,
 }
@@ -55,6 +57,7 @@ struct Seen {
     gossip: BTreeMap<u16, Sign>,
     probe: BTreeMap<u16, Sign>,
     last_word: Option<Instant>,
+    native: Option<Arc<tunnel::native::status::Statuses>>,
     paths: Vec<PeerPath>,
     /// The outer source and time of the last rejected tunnel packet, by its inner source.
     strangers: BTreeMap<Ipv4Addr, (Ipv4Addr, Instant)>,
@@ -124,6 +127,15 @@ impl Peers {
         put(&mut self.seen().probe, node_id, lived_after);
     }
 
+    /// The path to each peer. None without native routing.
+    pub fn native(&self) -> Option<Arc<tunnel::native::status::Statuses>> {
+        self.seen().native.clone()
+    }
+
+    pub fn set_native(&self, statuses: Option<tunnel::native::status::Statuses>) {
+        self.seen().native = statuses.map(Arc::new);
+    }
+
     /// The current results of the tunnel probes.
     pub fn paths(&self) -> Vec<PeerPath> {
         self.seen().paths.clone()
@@ -149,6 +161,15 @@ impl Peers {
 
     fn last_gossip(&self, node_id: u16) -> Option<Instant> {
         self.seen().gossip.get(&node_id).map(|sign| sign.lived_after)
+    }
+
+    /// When the newest probe was sent that the peer's kernel has answered through the tunnel.
+    pub fn last_probe(&self, node_id: u16) -> Option<Instant> {
+        self.seen().probe.get(&node_id).map(|sign| sign.lived_after)
+    }
+
+    pub fn floating(&self) -> &floating::Floating {
+        &self.0.floating
     }
 
     pub fn counts(&self) -> &Counts {

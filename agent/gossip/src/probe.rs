@@ -13,6 +13,7 @@ use remuda_sys::problems::Problems;
 use tokio::net::UdpSocket;
 use tokio::time::MissedTickBehavior;
 
+use super::roster::Roster;
 use super::{Counts, Peers, Rosters};
 
 const ABOUT: &str = "witness probes";
@@ -20,8 +21,8 @@ const ABOUT: &str = "witness probes";
 const INTERVAL: Duration = Duration::from_millis(500);
 /// An answer that takes longer proves nothing any more.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// What a probe may wait for: more than three hosts are asked in [`ANSWER_MAX`].
-const WAITING_MAX: usize = 16;
+/// Unanswered probes: three hosts and the holders of 32 floating addresses are probed twice in [`ANSWER_MAX`].
+const WAITING_MAX: usize = 80;
 /// So many rounds in a row that could not be sent are a problem; `remuda0` may come a little later than its host.
 const FAILURES_MAX: u32 = 6;
 
@@ -41,7 +42,7 @@ pub async fn run(rosters: Rosters, peers: Peers, problems: Problems) {
             _ = tick.tick() => {}
             () = prober.listen() => continue,
         }
-        let targets = rosters.borrow().as_ref().map_or_else(Vec::new, |roster| roster.witnessed());
+        let targets = rosters.borrow().as_ref().map_or_else(Vec::new, |roster| targets(roster, &prober.peers));
         match prober.ask(&targets).await {
             Ok(()) => {
                 failures = 0;
@@ -57,6 +58,15 @@ pub async fn run(rosters: Rosters, peers: Peers, problems: Problems) {
             }
         }
     }
+}
+
+/// The hosts that this one witnesses, and the holders of floating addresses that it may have to replace.
+fn targets(roster: &Roster, peers: &Peers) -> Vec<(u16, Ipv4Addr)> {
+    let mut targets = roster.witnessed();
+    targets.extend(peers.floating().watched().into_iter().filter_map(|id| Some((id, roster.peers.get(&id)?.host_ip?))));
+    targets.sort_unstable();
+    targets.dedup();
+    targets
 }
 
 struct Prober {

@@ -155,6 +155,11 @@ impl Talks {
         self.seal(to, echo, payload, now)
     }
 
+    /// The node IDs of all peers.
+    pub fn peer_ids(&self) -> Vec<u16> {
+        self.peers.keys().copied().collect()
+    }
+
     /// Where datagrams to this peer go.
     pub fn underlay_ip(&self, peer: u16) -> Option<Ipv4Addr> {
         self.peers.get(&peer).map(|talk| talk.underlay_ip)

@@ -3,6 +3,7 @@
 //! [`targets`] selects the peers, [`path`] plans the probes for one of them, and [`prober`] sends them through
 //! [`sockets`]. The results go to the server, which decides whether a host is at fault.
 
+pub mod native;
 mod path;
 mod prober;
 mod sockets;

@@ -115,6 +115,8 @@ pub enum Route {
     Dns,
     /// Published ports answer there, on every host.
     External,
+    /// An external address that one host has on an interface. The host's own ports are closed at it.
+    Floating,
     /// An external address at which only its own ports ([`FrontendKey::External`]) answer.
     Dedicated,
 }
@@ -195,6 +197,9 @@ pub struct UnitSpec {
     /// A health command of its own is run by `remuda_agent::health`: the image's is not wanted.
     #[serde(default)]
     pub has_health_command: bool,
+    /// Sidekicks may share its network namespace, which must therefore outlive its process.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_holder: bool,
     /// Secrets and configs it finds; what they hold is told apart, and is on no disk.
     #[serde(default)]
     pub files: Vec<File>,
@@ -254,7 +259,7 @@ pub struct Frontend {
     pub id: u32,
     /// 0 = the port dialled.
     pub target_port: u16,
-    /// Backend ids, sorted; empty = refused at once.
+    /// Backend ids, sorted; empty = refused at once. During canary steps, each is repeated by its weight.
     pub backends: Vec<u32>,
     /// Backend ids, sorted, that keep the flows from outside they have and get no new ones. Always empty for a VIP:
     /// connections from inside stay with the backend they were made to.
@@ -303,6 +308,8 @@ pub struct FrontendSettings {
     pub is_local: bool,
     /// It has backends, but only on other hosts, which some of its clients may not use. Those are dropped.
     pub is_elsewhere: bool,
+    /// Without a backend, clients wait for the service to start.
+    pub wakes: bool,
 }
 
 /// Backend ids, sorted.
@@ -366,6 +373,7 @@ impl fmt::Display for Route {
             Self::HostAddress { node_id } => write!(f, "host address of node {node_id}"),
             Self::Dns => f.write_str("names"),
             Self::External => f.write_str("external address"),
+            Self::Floating => f.write_str("floating address"),
             Self::Dedicated => f.write_str("dedicated external address"),
         }
     }

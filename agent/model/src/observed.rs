@@ -71,6 +71,19 @@ pub struct Unit {
     pub health: Health,
     /// What the engine finds by the image's own check (`HEALTHCHECK`); None: it runs none of this unit.
     pub image_health: Option<Health>,
+    pub gate: Gate,
+}
+
+/// The state of the program that delays a Docker container's application until its network is connected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Gate {
+    /// The unit has a holder, or no network namespace of its own.
+    #[default]
+    Unused,
+    /// The unit has no namespace. Starting it creates one, and leaves it [`UnitState::Created`].
+    Stopped,
+    /// The namespace exists until the application exits.
+    Started,
 }
 
 /// Of one start of a unit.

@@ -129,6 +129,7 @@ impl Outcome {
             plugged: false,
             health: Health::default(),
             image_health: None,
+            gate: Default::default(),
         }
     }
 }

@@ -194,6 +194,7 @@ mod tests {
             exited_ms: 2,
             can_start: true,
             plugged: false,
+            gate: Default::default(),
             health: Health::default(),
             image_health: None,
         };
@@ -226,6 +227,7 @@ mod tests {
                 exited_ms: 0,
                 can_start: true,
                 plugged: true,
+                gate: Default::default(),
                 health: Health { verdict, reason: reason.into() },
                 image_health: None,
             };

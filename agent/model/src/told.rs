@@ -85,6 +85,10 @@ impl Told {
         self.services.values()
     }
 
+    pub fn service(&self, id: u32) -> Option<&Service> {
+        self.services.get(&id)
+    }
+
     pub fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         self.endpoints.values()
     }

@@ -2,6 +2,9 @@
 
 use nix::sys::signal::Signal;
 
+/// The start of the reason after an OOM kill.
+pub(super) const OUT_OF_MEMORY: &str = "killed by the kernel: out of memory";
+
 /// What is known beside its code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
@@ -15,7 +18,7 @@ pub(super) enum Cause {
 /// `code` as a shell shows it: 128 + signal. The last line of its log says most.
 pub(super) fn reason(code: i32, cause: Cause, last_line: Option<&str>) -> String {
     let mut text = match (cause, Signal::try_from(code - 128)) {
-        (Cause::OutOfMemory, _) => "killed by the kernel: out of memory".to_string(),
+        (Cause::OutOfMemory, _) => OUT_OF_MEMORY.to_string(),
         (Cause::GraceOver, _) => "killed: still running after the stop grace period".into(),
         (Cause::Own, Ok(signal)) => format!("killed by {signal}"),
         (Cause::Own, Err(_)) => format!("exited with code {code}"),

@@ -1,6 +1,24 @@
-//! A container's own entry in its `/etc/hosts`.
+//! A container's own entries in its `/etc/hosts`.
 
 use remuda_agent_model::action::UnitSpec;
+
+/// In an extra host, this stands for the address of the container's host.
+const HOST_GATEWAY: &str = "host-gateway";
+
+/// The service's extra hosts and the container's own names, each as `NAMES:ADDRESS`.
+pub(crate) fn extra_hosts(spec: &UnitSpec) -> Vec<String> {
+    let mut hosts: Vec<String> = Vec::new();
+    for asked in &spec.engine.extra_hosts {
+        let gateway = asked.strip_suffix(HOST_GATEWAY).filter(|name| name.ends_with([':', '=']));
+        hosts.push(gateway.zip(spec.host_ip).map_or_else(|| asked.clone(), |(name, ip)| format!("{name}{ip}")));
+    }
+    if let Some(ip) = spec.ip {
+        // Docker copies the text before the colon to one line of the file, spaces included.
+        hosts.push(format!("{}:{ip}", own_names(spec)));
+        hosts.extend((spec.hostname != spec.name).then(|| format!("{}:{ip}", spec.name)));
+    }
+    hosts
+}
 
 /// The container's host names, separated by spaces. The fully qualified name comes first, because `hostname -f` prints
 /// the first name of the line that contains the host name.

@@ -12,6 +12,7 @@ mod exit;
 mod hosts;
 mod interface;
 mod log;
+mod oom;
 mod ownership;
 mod past_logs;
 pub mod process;
@@ -44,6 +45,7 @@ pub struct Runtimes {
     contents: Contents,
     changes: Changes,
     past_logs: PastLogs,
+    oom_exits: oom::OomExits,
     data_dir: PathBuf,
 }
 
@@ -64,7 +66,7 @@ impl Runtimes {
         let (changes, contents) = (Changes::default(), Contents::default());
         let process = ProcessRuntime::open(data_dir, program, changes.clone(), contents.clone()).await?;
         let (past_logs, data_dir) = (PastLogs::open(data_dir), data_dir.to_owned());
-        Ok(Runtimes { process, docker: None, contents, changes, past_logs, data_dir })
+        Ok(Runtimes { process, docker: None, contents, changes, past_logs, oom_exits: Default::default(), data_dir })
     }
 
     /// The agent's data directory.
@@ -74,7 +76,14 @@ impl Runtimes {
 
     /// What is known of every unit. One whose holder was killed is gone, and so is its namespace.
     pub async fn observe(&self) -> BTreeMap<String, Unit> {
-        self.units()
+        let units = self.units();
+        self.oom_exits.note(&units);
+        units
+    }
+
+    /// How many runs of a container ended in an OOM kill, and the start of the last of them in Unix milliseconds.
+    pub fn oom_exits(&self, name: &str) -> (u64, u64) {
+        self.oom_exits.of(name)
     }
 
     fn units(&self) -> BTreeMap<String, Unit> {

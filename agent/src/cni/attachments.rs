@@ -299,7 +299,7 @@ fn current(assignments: &Assignments) -> Result<Arc<Held>, Error> {
     assignments.borrow().clone().ok_or_else(|| Code::TryAgainLater.error("the agent has no assignment yet"))
 }
 
-/// Without a server, nobody else allocates from the host's own block.
+/// Without a server, only the agent allocates from the host's own block.
 fn block(held: &Held) -> Result<Ipv4Network, Error> {
     let node = held.told.rest().own_node();
     let text =

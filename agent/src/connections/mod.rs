@@ -1,5 +1,6 @@
 //! The connection record: which service connects to which. The kernel counts, and this module sums, stores and reports.
 
+mod backends;
 mod record;
 mod resolve;
 
@@ -8,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use remuda_abi::addr::PROTO_TCP;
+use remuda_agent_balance::backends::{Pending, Watcher};
 use remuda_agent_model::shown::Shown;
 use remuda_api::policy::ConnectionCount;
 use remuda_sys::clock::now_ms;
@@ -18,6 +20,7 @@ use self::record::Record;
 pub(crate) use self::resolve::rule_names;
 use self::resolve::{Directories, Directory};
 use crate::kernel::{Kernel, PolicyMaps, outbound_sockets};
+use crate::problems::Problems;
 use crate::runtime::Runtimes;
 use crate::told::Told;
 
@@ -31,7 +34,10 @@ const ESTABLISHED: u8 = 1;
 
 /// A handle to the record.
 #[derive(Clone, Default)]
-pub(crate) struct Connections(Arc<Mutex<Record>>);
+pub(crate) struct Connections {
+    record: Arc<Mutex<Record>>,
+    pub(crate) backends: Arc<Pending>,
+}
 
 impl Connections {
     /// The records for a report: those that changed since `version`, or all without one. `version` is advanced.
@@ -42,18 +48,20 @@ impl Connections {
     }
 
     fn lock(&self) -> MutexGuard<'_, Record> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Starts the task that keeps the record.
+/// Starts the tasks that keep the record.
 pub(crate) fn spawn(
     tasks: &mut JoinSet<()>,
-    (kernel, runtimes): (Arc<tokio::sync::Mutex<Option<Kernel>>>, Arc<Runtimes>),
+    (kernel, runtimes, problems): (Arc<tokio::sync::Mutex<Option<Kernel>>>, Arc<Runtimes>, Problems),
     shown: watch::Receiver<Arc<Shown>>,
     data_dir: PathBuf,
 ) -> Connections {
     let connections = Connections::default();
+    let pending = connections.backends.clone();
+    tasks.spawn(Watcher { kernel: kernel.clone(), shown: shown.clone(), pending, problems }.run());
     tasks.spawn(Recorder { connections: connections.clone(), kernel, runtimes, shown, data_dir }.run());
     connections
 }
@@ -79,15 +87,20 @@ impl Recorder {
             return;
         }
         let (mut directories, mut is_unsaved) = (Directories::default(), false);
+        let mut proxies = backends::Proxies::default();
         for reading in 0_u64.. {
             let Some(assignment) = self.shown.borrow().told.clone() else { return };
             let taken = maps.take_connections().inspect_err(|error| tracing::debug!(%error)).unwrap_or_default();
-            if reading == 0 || (!taken.is_empty() && assignment.generation != directories.0[0].generation) {
+            let responses = proxies.take_responses(&assignment, &self.runtimes).await;
+            let has_counts = !taken.is_empty() || !responses.is_empty();
+            if reading == 0 || (has_counts && assignment.generation != directories.0[0].generation) {
                 directories.0.swap(0, 1);
                 directories.0[0] = Directory::of(&assignment);
                 self.connections.lock().retain(|identity| directories.0[0].identities.contains(&identity));
             }
             self.add(directories.convert(&taken), &maps);
+            backends::add_attempts(&self.connections.backends, &directories.0[0], &taken);
+            backends::add_responses(&self.connections.backends, &directories.0[0], &responses);
             if reading == 0 {
                 let open = self.open_connections(&assignment, &directories).await;
                 self.add(open, &maps);

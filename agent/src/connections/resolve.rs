@@ -8,6 +8,7 @@ use remuda_abi::addr::{PROTO_TCP, PROTO_UDP};
 use remuda_abi::connection::{CONNECTION_INGRESS, CONNECTION_UNSENT, CONNECTION_V6, ConnectionCounts, ConnectionKey};
 use remuda_abi::netpolicy::rule_id;
 use remuda_api::policy::ConnectionCount;
+use remuda_api::traffic::BackendCounts;
 
 use crate::action::in_prefix;
 use crate::told::Told;
@@ -23,6 +24,9 @@ pub(super) struct Directory {
     by_address: HashMap<Ipv4Addr, u32>,
     /// The identities of this host's endpoints.
     by_endpoint: HashMap<u32, u32>,
+    /// The endpoint ID and service ID of each container.
+    backends: HashMap<Ipv4Addr, (u32, u32)>,
+    watched_services: HashSet<u32>,
     pub(super) identities: HashSet<u32>,
     pools: Vec<Ipv4Network>,
     prefix6: Option<Ipv6Addr>,
@@ -36,11 +40,17 @@ impl Directory {
             Directory { generation: assignment.generation, rules: rule_names(&rest.policies), ..Directory::default() };
         for service in assignment.services() {
             directory.identities.insert(service.id);
+            directory.watched_services.extend((service.is_watched || service.eject).then_some(service.id));
             directory.by_address.extend(service.vip.parse().ok().map(|vip| (vip, service.id)));
         }
         for endpoint in assignment.endpoints().filter(|endpoint| !endpoint.host_network) {
             let identity = endpoint.policy_identity();
             directory.identities.insert(identity);
+            // A replacement can have the address of a container that is leaving.
+            let is_owner = |ip: &Ipv4Addr| endpoint.serving || !directory.backends.contains_key(ip);
+            if let Some(ip) = endpoint.ip.parse().ok().filter(is_owner) {
+                directory.backends.insert(ip, (endpoint.id, endpoint.service_id));
+            }
             directory.by_address.extend(endpoint.ip.parse().ok().map(|ip| (ip, identity)));
             directory.by_endpoint.extend((endpoint.node_id == rest.node_id).then_some((endpoint.id, identity)));
         }
@@ -50,6 +60,13 @@ impl Directory {
             directory.prefix6 = fleet.overlay_prefix6.split('/').next().and_then(|prefix| prefix.parse().ok());
         }
         directory
+    }
+
+    /// Empty counts for the container at `address`, and whether its service is watched.
+    pub(super) fn backend(&self, address: IpAddr) -> Option<(BackendCounts, bool)> {
+        let (endpoint_id, service_id) = *self.backends.get(&self.inside(address)?)?;
+        let none = BackendCounts { endpoint_id, service_id, ..BackendCounts::default() };
+        Some((none, self.watched_services.contains(&service_id)))
     }
 
     /// The IPv4 form of an address in the overlay.
@@ -123,7 +140,7 @@ impl Directories {
     }
 }
 
-fn peer_of(key: &ConnectionKey) -> IpAddr {
+pub(super) fn peer_of(key: &ConnectionKey) -> IpAddr {
     let octets @ [a, b, c, d, ..] = key.peer_be.octets();
     if key.flags & CONNECTION_V6 == 0 { IpAddr::from([a, b, c, d]) } else { IpAddr::from(octets) }
 }

@@ -36,11 +36,13 @@ pub(super) async fn run(host: Host, facts: HostFacts, identity: Arc<Identity>) {
     let (find, checks) = watch::channel(Results::new());
     let (_, told) = watch::channel(Some(facts.clone()));
     let seen = Seen {
+        wake: watch::channel(Default::default()).1,
         connections: crate::connections::Connections::default(),
         encryption: watch::channel(None).1,
         shown,
         checks,
         peers: Peers::default(),
+        stats: watch::channel(Arc::default()).1,
         problems: problems.clone(),
         facts: told,
     };

@@ -100,6 +100,7 @@ impl Actor {
             plugged: false,
             health: Health { verdict: Verdict::Healthy, reason: String::new() },
             image_health: None,
+            gate: Default::default(),
         };
         Actor { unit, script: Script::of(&spec.labels), next: None }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use remuda_api::assignment::Blob;
 use remuda_api::ingress::BLOB_PREFIX;
+use remuda_api::traffic::WEIGHT_DEFAULT;
 use remuda_routes::part::{Part, Target, Targets};
 use remuda_routes::{Backend, Config, Touched, Upstream};
 
@@ -119,15 +120,29 @@ impl Assembly {
         for endpoint in services.endpoints.iter().filter(|endpoint| endpoint.serving) {
             serving.entry(endpoint.service_id).or_default().extend(endpoint.ip.parse::<IpAddr>().ok());
         }
+        // A connection to the VIP of a sleeping service starts it, and succeeds when a container is ready.
+        let sleeping = services.services.iter().filter(|one| one.wakes && !serving.contains_key(&one.id));
+        let vips: HashMap<u32, IpAddr> = sleeping.filter_map(|one| Some((one.id, one.vip.parse().ok()?))).collect();
+        serving.extend(vips.iter().map(|(id, vip)| (*id, vec![*vip])));
         let backends = |target: &Target| {
             let Target { service_id, port, weight } = *target;
             let addresses = serving.get(&service_id).into_iter().flatten();
             addresses.map(move |ip| Backend { address: SocketAddr::new(*ip, port), weight })
         };
+        let weighted = services.endpoints.iter().filter(|endpoint| endpoint.serving && endpoint.weight != 0);
+        let weights: HashMap<IpAddr, u32> =
+            weighted.filter_map(|one| Some((one.ip.parse().ok()?, one.weight))).collect();
         for name in upstreams {
             let Some(targets) = self.targets.get(&name) else { continue };
-            let backends = targets.services.iter().flat_map(backends).collect();
-            self.config.upstreams.insert(name.clone(), Upstream { backends, protocol: targets.protocol });
+            let mut backends: Vec<Backend> = targets.services.iter().flat_map(backends).collect();
+            if backends.iter().any(|backend| weights.contains_key(&backend.address.ip())) {
+                for backend in &mut backends {
+                    let own = weights.get(&backend.address.ip()).unwrap_or(&WEIGHT_DEFAULT);
+                    backend.weight = backend.weight.saturating_mul(*own);
+                }
+            }
+            let sleeping = targets.services.iter().filter_map(|one| vips.get(&one.service_id).copied()).collect();
+            self.config.upstreams.insert(name.clone(), Upstream { backends, protocol: targets.protocol, sleeping });
             self.touched.upstreams.insert(name);
         }
     }

@@ -12,15 +12,20 @@ pub(crate) fn relay(identity: Arc<Identity>) -> Relay {
     Box::new(move |request| {
         // Leaves room for the headers.
         let mut client = identity.client().max_decoding_message_size(2 * BODY_MAX_BYTES);
-        async move {
-            match client.docker_api(request).await {
-                Ok(response) => Ok(response.into_inner()),
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    Ok(ApiResponse::error(501, "the Remuda server is too old to serve the Docker API: upgrade it"))
-                }
-                Err(status) => Err(words(&status)),
-            }
-        }
-        .boxed()
+        async move { relayed("Docker API", client.docker_api(request).await) }.boxed()
     })
+}
+
+/// The server's response to a request for `api`, or why there is none.
+pub(super) fn relayed(
+    api: &str,
+    result: Result<tonic::Response<ApiResponse>, tonic::Status>,
+) -> Result<ApiResponse, String> {
+    match result {
+        Ok(response) => Ok(response.into_inner()),
+        Err(status) if status.code() == tonic::Code::Unimplemented => {
+            Ok(ApiResponse::error(501, &format!("the Remuda server is too old to serve the {api}: upgrade it")))
+        }
+        Err(status) => Err(words(&status)),
+    }
 }

@@ -10,6 +10,7 @@ pub(crate) mod docker_api;
 pub(crate) mod failover;
 mod identity;
 mod keys;
+pub(crate) mod metadata;
 pub(crate) mod packed;
 mod servers;
 pub(crate) mod skimmed;

@@ -4,6 +4,7 @@ use remuda_api::image::ResolveOrder;
 use remuda_api::link::{
     DnsOrder, ExecOrder, Frame, FrameKind, LeaveOrder, LogsOrder, Order, OrderKind, RemoveVolumeOrder, SeeOrder,
 };
+use remuda_api::stats::METRICS_QUESTION;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -17,6 +18,8 @@ use crate::see;
 
 /// Frames under way; HTTP/2's window holds back a fast writer behind them.
 const FRAMES_MAX: usize = 16;
+/// Metrics are sent in frames of this size, far below the limit of a message.
+const METRICS_FRAME_BYTES: usize = 64 << 10;
 
 /// Opens the session, does the order, and closes with `Exit` or `Error`.
 pub(crate) async fn answer(client: Client, agent: Agent, order: Order) {
@@ -68,12 +71,21 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
         Some(OrderKind::Logs(order)) => logs(agent, &order, out).await,
         Some(OrderKind::Exec(order)) => exec(agent, &order, input, out).await,
         Some(OrderKind::RemoveVolume(order)) => remove_volume(agent, &order).await,
+        Some(OrderKind::See(order)) if order.question == METRICS_QUESTION => metrics(agent, out).await,
         Some(OrderKind::See(order)) => see(agent, &order, out).await,
         Some(OrderKind::Forward(order)) => forward(&agent.parts.runtimes, &order, input, out).await,
         Some(OrderKind::Resolve(order)) => resolve(agent, &order, out).await,
         Some(OrderKind::Promote(order)) => super::promote::promote(&agent.options.data_dir, &order).await,
         None => Err("this agent does not support the request: it is older than the server".to_owned()),
     }
+}
+
+async fn metrics(agent: &Agent, out: &Out) -> Result<i32, String> {
+    let text = crate::telemetry::scrape(agent).await.encode();
+    for piece in text.as_bytes().chunks(METRICS_FRAME_BYTES) {
+        out.send(FrameKind::Stdout(piece.to_vec())).await;
+    }
+    Ok(0)
 }
 
 async fn remove_volume(agent: &Agent, order: &RemoveVolumeOrder) -> Result<i32, String> {

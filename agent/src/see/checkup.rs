@@ -52,6 +52,7 @@ pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &Checkup
         checks.push(failed.with_fix("see this host's other findings and the agent's log"));
         Vec::new()
     });
+    checks.extend(host.peers.native().as_deref().map(tunnel::native::status::checks).unwrap_or_default());
     Ok(Checkup { host: host.options.name.clone(), checks, links })
 }
 

@@ -126,6 +126,12 @@ fn fate(scene: &Scene, explained: &Explained) -> Fate {
             (TraceVerdict::HostStack, None, says, None)
         }
         Verdict::Leave(_) => leaves(scene, explained, destination),
+        Verdict::Transmit { .. } => {
+            let to = native_peer(scene, explained.bytes.get(..6)).and_then(|(ip, _)| peer(scene, ip));
+            let host = to.as_ref().map_or("its host", |(host, _)| host);
+            let says = format!("routed natively to {host}, without encapsulation");
+            (TraceVerdict::Pushed, None, says, to.map(|(_, ip)| ip))
+        }
         Verdict::Answer => (TraceVerdict::Left, None, "answered directly by the eBPF program".to_owned(), None),
         Verdict::Drop(reason) => {
             let mut says = format!("dropped: {}", reason.meaning());
@@ -148,6 +154,13 @@ fn leaves(scene: &Scene, explained: &Explained, destination: Option<IpAddr>) -> 
     }
     let to = explained.towards.map_or_else(String::new, |ip| format!(" to {ip}"));
     (TraceVerdict::Left, None, format!("sent through an uplink{to}"), None)
+}
+
+/// The tunnel address of the native routing peer with this MAC address, and the index of the uplink on its link.
+pub(super) fn native_peer(scene: &Scene, mac: Option<&[u8]>) -> Option<(IpAddr, u32)> {
+    let peers: Vec<(u32, remuda_abi::native::NativePeer)> = scene.maps.entries(map::NATIVE_PEERS).ok()?;
+    let (ip_be, peer) = peers.into_iter().find(|(_, peer)| mac == Some(&peer.mac.bytes()[..]))?;
+    Some((ip_be.ip(), peer.ifindex))
 }
 
 /// The host of the fleet with this tunnel address, if it is one.

@@ -39,11 +39,12 @@ pub(crate) fn trace(scene: &Scene, begin: &Begin) -> Result<Vec<Hop>, String> {
         Begin::Container { container, packet } => from_container(scene, container, packet),
         Begin::Outside { client, packet } => from_outside(scene, client, packet),
         Begin::Arrives { packet } => {
-            let bytes = packet::unhex(packet).filter(|bytes| packet::is_whole(bytes));
+            let sender = |bytes: &[u8]| hop::native_peer(scene, bytes.get(6..12));
+            let bytes = packet::unhex(packet).filter(|bytes| packet::is_whole(bytes) || sender(bytes).is_some());
             let bytes = bytes.ok_or("expected a tunnel packet in hexadecimal")?;
             // In an encrypted fleet, a tunnel packet arrives at the WireGuard device.
             let ifindex = match host(scene)?.wireguard_send_ifindex {
-                0 => uplink(scene)?.index,
+                0 => sender(&bytes).map_or(uplink(scene)?.index, |(_, ifindex)| ifindex),
                 ifindex => ifindex,
             };
             Ok(vec![hop::through(scene, program::UPLINK_INGRESS, bytes, ifindex)?])
@@ -106,7 +107,22 @@ fn from_outside(scene: &Scene, client: &str, dial: &Dial) -> Result<Vec<Hop>, St
     } else {
         super::resolve::address(scene.assignment, &dial.to, "")?
     };
-    let bytes = packet::from_outside(&tuple(scene, src, dst, dial)?);
+    let tuple = tuple(scene, src, dst, dial)?;
+    let mut hops = at_uplink(scene, packet::from_outside(&tuple))?;
+    if let Some(first) = hops.first_mut() {
+        first.steps.extend(ejections(scene, &tuple));
+    }
+    Ok(hops)
+}
+
+/// The destination's ejected containers and canary weights.
+fn ejections(scene: &Scene, tuple: &Tuple) -> impl Iterator<Item = Step> + use<> {
+    let address = scene.names.inside(tuple.dst).map_or(tuple.dst, IpAddr::V4);
+    let notes = remuda_agent_balance::backends::explain(scene.assignment, address, tuple.dst_port);
+    notes.into_iter().map(|says| Step { says, map: None, entry: None })
+}
+
+fn at_uplink(scene: &Scene, bytes: Vec<u8>) -> Result<Vec<Hop>, String> {
     let uplink = uplink(scene)?;
     let mut hops = Vec::new();
     if scene.maps.has_xdp(&uplink) {
@@ -168,6 +184,7 @@ fn at_socket(scene: &Scene, endpoint_id: u32, tuple: &mut Tuple) -> Result<Optio
         (_, false) => "sendmsg6",
     };
     let mut steps = words::steps(&live.take_notes(), scene.names, &[asked]);
+    steps.extend(ejections(scene, &asked));
     let chance = "this is one possible backend; another connection may get a different one";
     if verdict == TraceVerdict::Translated {
         steps.push(Step { says: chance.to_owned(), map: None, entry: None });

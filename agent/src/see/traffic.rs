@@ -20,7 +20,7 @@ pub(crate) fn traffic(maps: &LiveMaps, names: &Names, wanted: &str) -> Result<Ve
         if !wanted.is_empty() && stack.as_deref() != Some(wanted) {
             continue;
         }
-        let backends = u64::from(value.list_count);
+        let backends = backend_count(maps, value);
         all.push(row(
             maps,
             names,
@@ -37,6 +37,18 @@ pub(crate) fn traffic(maps: &LiveMaps, names: &Names, wanted: &str) -> Result<Ve
         all.push(shared);
     }
     Ok(all)
+}
+
+/// During canary steps, a list repeats its backends. Such a list is never short.
+fn backend_count(maps: &LiveMaps, frontend: &Frontend) -> u64 {
+    const WEIGHTED_MIN: u32 = 150;
+    if frontend.list_count < WEIGHTED_MIN {
+        return frontend.list_count.into();
+    }
+    let positions = frontend.list_base..frontend.list_base.saturating_add(frontend.list_count);
+    let mut ids: Vec<u32> = positions.filter_map(|position| maps.value(map::LISTS, &position)).collect();
+    ids.dedup();
+    ids.len() as u64
 }
 
 fn row(maps: &LiveMaps, names: &Names, cell: u32, about: Traffic) -> Result<Traffic, String> {

@@ -93,10 +93,12 @@ fn found(name: &str, key: &[u8], value: &[u8], names: &Names, tuples: &[Tuple]) 
         map::CLIENTS | map::AFFINITY => format!("the client last used {}", last_backend(value, names)?),
         map::OWN4 => format!("published ports are served at {} on this host", names.address(ip_of(read(key)?))),
         map::NEXT_HOPS => way(&read(value)?, names),
+        map::NATIVE_PEERS => format!("{} is on the same link and uses native routing", ip_of(read(key)?)),
         map::VIPUSERS if read::<u32>(value)? == 0 => "it has had no flows that use per-packet NAT".to_owned(),
         map::VIPUSERS => "it may have flows that use per-packet NAT".to_owned(),
         map::OUTBOUND4 => "this is a reply to an outbound connection that used the port first".to_owned(),
         map::RESCUES4 => rescue(read(key)?, &read(value)?),
+        map::OUTCOMES => outcomes(key, Some(value), names)?,
         map::NODES => format!("{} is a peer: {}", ip_of(read(key)?), names.host(read::<Node>(value)?.node_id)),
         map::NODE_ADDRESSES => format!("{} is at {}", host_of(key, names)?, ip_of(read(value)?)),
         map::LOCAL_IDS => {
@@ -129,6 +131,8 @@ fn missing(name: &str, key: &[u8], names: &Names) -> Option<String> {
         map::CLIENTS | map::AFFINITY => "the client has no affinity entry".to_owned(),
         map::OUTBOUND4 => "this is not a reply to an outbound connection".to_owned(),
         map::RESCUES4 => "the address has no failover entry".to_owned(),
+        map::OUTCOMES => outcomes(key, None, names)?,
+        map::NATIVE_PEERS => format!("{} cannot be reached natively", ip_of(read(key)?)),
         map::NODES => format!("{} is not a host of the fleet", ip_of(read(key)?)),
         map::NODE_ADDRESSES => format!("{} is unknown to this host", host_of(key, names)?),
         map::LOCAL_IDS => format!("{} is not an endpoint of this host", names.container_by_id(read(key)?)),
@@ -138,6 +142,12 @@ fn missing(name: &str, key: &[u8], names: &Names) -> Option<String> {
         }
         _ => return policy::step(name, key, None, names),
     })
+}
+
+fn outcomes(key: &[u8], value: Option<&[u8]>, names: &Names) -> Option<String> {
+    let key: remuda_abi::outcome::OutcomeKey = read(key)?;
+    let backend = names.address(ip_of(key.ip_be));
+    Some(remuda_agent_balance::backends::outcomes_in_words(&backend, &key, value.and_then(read)))
 }
 
 fn rescue(ip_be: u32, rescue: &Rescue) -> String {
@@ -192,6 +202,7 @@ fn route(ip: IpAddr, value: &Route, names: &Names) -> String {
         RouteKind::Vip => format!("{address} is a VIP"),
         RouteKind::HostAddress => format!("{address} is an address of {host}"),
         RouteKind::Dns => format!("{address} is the DNS server"),
+        RouteKind::External if value.is_floating() => format!("{address} is a floating address, served by every host"),
         RouteKind::External => format!("{address} is an external address, served by every host"),
     }
 }

@@ -1,7 +1,6 @@
 //! The assignment from a YAML or JSON file, read again whenever the file changes.
 
 use std::ffi::OsStr;
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use remuda_api::assignment::Assignment;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
+use super::decode::{json, yaml};
 use super::{Assignments, Held, list};
 use crate::desired::desired;
 use crate::freshness::Freshness;
@@ -20,9 +20,6 @@ use crate::told::Told;
 
 /// A larger file is refused: 50 MB of assignment would be some 100,000 containers.
 const FILE_MAX_BYTES: u64 = 50 << 20;
-/// 50,000 services of two containers, a port and a network each are 250,000. The largest record takes 1 KB where its text is
-/// `{}`, so this also is the most memory that a file of nothing else can cost: 300 MB.
-const JSON_RECORDS_MAX: usize = 300_000;
 
 /// What the file source calls itself in problems.
 const ABOUT: &str = "assignment file";
@@ -55,66 +52,12 @@ pub fn parse(path: &Path, text: &str) -> Result<Assignment, String> {
     let is_json = path.extension().is_some_and(|extension| extension == "json");
     let parsed = if is_json { json(text) } else { yaml(text) };
     let mut assignment = parsed.map_err(|wrong| format!("{}{wrong}", path.display()))?;
+    if assignment.environment.as_ref().is_some_and(|environment| !environment.floating.is_empty()) {
+        return Err(format!("{}: `environment.floating` requires a server: use `external_ips`", path.display()));
+    }
     assignment.sort();
     desired(&assignment, &[]).map_err(|problems| format!("{}:\n  {}", path.display(), list(&problems)))?;
     Ok(assignment)
-}
-
-/// What is wrong where.
-struct Wrong {
-    /// Line and column.
-    place: Option<(usize, usize)>,
-    field: Option<String>,
-    what: String,
-}
-
-impl fmt::Display for Wrong {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.place.iter().try_for_each(|(line, column)| write!(f, ":{line}:{column}"))?;
-        f.write_str(":")?;
-        self.field.iter().try_for_each(|field| write!(f, " `{field}`"))?;
-        write!(f, " {}", self.what)
-    }
-}
-
-/// Where in the tree an error is; none at its root.
-fn field<E>(error: &serde_path_to_error::Error<E>) -> Option<String> {
-    Some(error.path().to_string()).filter(|path| path != ".")
-}
-
-/// Written by people: the reader's own limits keep aliases and nesting within bounds, and end at some 5,000 services.
-fn yaml(text: &str) -> Result<Assignment, Wrong> {
-    let mut at = None;
-    let parsed = serde_saphyr::with_deserializer_from_str(text, |deserializer| {
-        serde_path_to_error::deserialize(deserializer).map_err(|error| {
-            at = field(&error);
-            error.into_inner()
-        })
-    });
-    parsed.map_err(|error: serde_saphyr::Error| Wrong {
-        place: error.location().map(|at| (at.line() as usize, at.column() as usize)),
-        field: at,
-        what: error.without_snippet().to_string(),
-    })
-}
-
-/// Written by programs: there are no aliases, so only the number of records needs a limit.
-fn json(text: &str) -> Result<Assignment, Wrong> {
-    let records = text.bytes().filter(|byte| *byte == b'{').count();
-    if records > JSON_RECORDS_MAX {
-        let what = format!("{records} records; the limit is {JSON_RECORDS_MAX}");
-        return Err(Wrong { place: None, field: None, what });
-    }
-    let mut deserializer = serde_json::Deserializer::from_str(text);
-    let parsed =
-        serde_path_to_error::deserialize(&mut deserializer).map_err(|error| (field(&error), error.into_inner()));
-    let parsed = parsed.and_then(|assignment| deserializer.end().map(|()| assignment).map_err(|error| (None, error)));
-    parsed.map_err(|(field, error)| {
-        let (line, column) = (error.line(), error.column());
-        let what = error.to_string();
-        let what = what.trim_end_matches(&format!(" at line {line} column {column}")).to_owned();
-        Wrong { place: Some((line, column)), field, what }
-    })
 }
 
 struct File {
@@ -207,6 +150,7 @@ mod tests {
 
     use remuda_api::assignment::Service;
 
+    use super::super::decode::JSON_RECORDS_MAX;
     use super::*;
     use remuda_agent_model::desired::fixtures::two_hosts;
 

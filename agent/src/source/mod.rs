@@ -3,6 +3,7 @@
 //! A source hands over whole assignments, newest last; what is not valid it keeps to itself and names the problem.
 
 mod copies;
+mod decode;
 pub mod file;
 mod own;
 mod step;

@@ -82,6 +82,23 @@ pub const PEER_PROBES_ANSWERED: Metric =
     Metric::counter("remuda_peer_probes_answered_total", &[], "Probes that other hosts answered in time.");
 pub const GOSSIP_DROPPED: Metric =
     Metric::counter("remuda_gossip_dropped_total", &["reason"], "Gossip datagrams that were rejected, by reason.");
+pub const FLOATING_HELD: Metric = Metric::gauge(
+    "remuda_floating_address_held",
+    &["address"],
+    "1 if this host announces a floating address, and 0 if it is on standby for it.",
+);
+pub const FLOATING_TAKEOVERS: Metric =
+    Metric::counter("remuda_floating_takeovers_total", &[], "Times that this host took a floating address.");
+pub const FLOATING_CONFLICTS: Metric = Metric::counter(
+    "remuda_floating_conflicts_total",
+    &[],
+    "Times that this host released a floating address because another host held it too.",
+);
+pub const FLOATING_ANNOUNCEMENTS: Metric = Metric::counter(
+    "remuda_floating_announcements_total",
+    &[],
+    "Gratuitous ARP requests and unsolicited neighbour advertisements that this host sent.",
+);
 pub const TUNNEL_FAULT: Metric = Metric::gauge(
     "remuda_tunnel_fault",
     &["peer", "cause"],
@@ -161,6 +178,10 @@ pub const ALL: &[Metric] = &[
     PEER_PROBES_SENT,
     PEER_PROBES_ANSWERED,
     GOSSIP_DROPPED,
+    FLOATING_HELD,
+    FLOATING_TAKEOVERS,
+    FLOATING_CONFLICTS,
+    FLOATING_ANNOUNCEMENTS,
     TUNNEL_FAULT,
     TUNNEL_MTU_BYTES,
     TUNNEL_RTT_SECONDS,
@@ -192,6 +213,11 @@ mod tests {
     #[test]
     fn the_reference_page_is_current() {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
-        reference::check_page(&page, "agent", &[ALL, remuda_proxy::metrics::METRICS].concat()).unwrap();
+        reference::check_page(
+            &page,
+            "agent",
+            &[ALL, &remuda_agent_stats::metrics::all(), remuda_proxy::metrics::METRICS].concat(),
+        )
+        .unwrap();
     }
 }

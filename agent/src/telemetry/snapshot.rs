@@ -61,6 +61,8 @@ impl Snapshot {
             scrape.single(&catalog::SNAT_FAILURES, count);
         }
         add_peers(&mut scrape, self.peers.counts());
+        let node_id = self.shown.told.as_ref().map_or(0, |told| told.rest().node_id);
+        super::floating::add(&mut scrape, self.peers.floating(), node_id);
         let nodes = self.shown.told.as_ref().map(|told| told.rest().nodes.as_slice());
         tunnel::add(&mut scrape, &self.peers.paths(), nodes.unwrap_or_default());
         if let Some(stats) = &self.dns {

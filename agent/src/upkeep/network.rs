@@ -146,7 +146,7 @@ pub(crate) async fn keep_firewall(kernel: SharedKernel, problems: Problems) {
 }
 
 /// Runs `work`, which may start other programs, off the runtime's threads. Returns whether it succeeded.
-async fn with_kernel(
+pub(super) async fn with_kernel(
     kernel: &SharedKernel,
     problems: &Problems,
     about: &str,
@@ -166,16 +166,20 @@ pub(crate) async fn update_facts(
     options: Arc<AgentOptions>,
     mut gathered: watch::Receiver<Option<HostFacts>>,
     mut network: watch::Receiver<Network>,
+    mut announcements: watch::Receiver<Vec<remuda_api::assignment::floating::Announcement>>,
     current: watch::Sender<Option<HostFacts>>,
 ) {
     loop {
         let mut facts = gathered.borrow_and_update().clone();
         let now = network.borrow_and_update().clone();
         facts.iter_mut().for_each(|facts| describe_network(&options, &now, facts));
+        let view = announcements.borrow_and_update().clone();
+        facts.iter_mut().for_each(|facts| facts.announcements.clone_from(&view));
         current.send_if_modified(|held| std::mem::replace(held, facts.clone()) != facts);
         tokio::select! {
             Ok(()) = gathered.changed() => {}
             Ok(()) = network.changed() => {}
+            Ok(()) = announcements.changed() => {}
             else => return,
         }
     }

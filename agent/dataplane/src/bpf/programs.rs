@@ -5,6 +5,7 @@
 //! netlink filters of a fixed place, replaced in place and never removed by our own end.
 
 mod filter_query;
+mod native;
 mod netpolicy;
 mod probe;
 mod socket_hooks;
@@ -23,7 +24,6 @@ use aya::programs::{LinkOrder, Program, ProgramError, SchedClassifier, TcAttachT
 use aya::{Ebpf, EbpfLoader};
 use remuda_abi::names::{global, map, program};
 use remuda_abi::stage::Stage;
-use remuda_ebpf_object::OBJECT;
 
 use self::probe::ENTRY_POINTS;
 pub use self::probe::{kernel_has_tcx, verify_on_this_kernel};
@@ -76,7 +76,8 @@ impl Programs {
     ) -> Result<(Programs, Maps, Takeover), KernelError> {
         pins.prepare()?;
         pins::recover_maps(pins)?;
-        let mut layouts = layout::of_object(OBJECT)?;
+        let object = remuda_ebpf_object::decompress();
+        let mut layouts = layout::of_object(&object)?;
         layout::check(pins, &layouts)?;
         let (is_xdp_local_only, log_switch) = (u32::from(is_xdp_local_only), u32::from(has_log));
         let mut loader = EbpfLoader::new();
@@ -99,7 +100,7 @@ impl Programs {
         resize(map::POLICY_FLOWS6, if has_policy && has_v6 { flows } else { capacity::IDLE });
         let takeover = Takeover::begin(&mut loader, pins, &layouts)?;
         let mut ebpf =
-            loader.load(OBJECT).attempt(|| "load the eBPF programs (requires the BPF features of Linux 6.1)")?;
+            loader.load(&object).attempt(|| "load the eBPF programs (requires the BPF features of Linux 6.1)")?;
         let maps = Maps::of(&mut ebpf)?;
         let stages = open(&mut ebpf, map::STAGES)?;
         let (pinned, has_tcx) = (Pinned::none(pins), kernel_has_tcx());
@@ -112,6 +113,8 @@ impl Programs {
         programs.put_stages(|stage| stage.is_needed(has_v6, has_policy))?;
         programs.release_unused_policy()?;
         programs.adopt_wireguard()?;
+        programs.adopt_handshakes()?;
+        programs.adopt_native()?;
         programs.renew_links()?;
         if !has_log {
             decision_log::unload_programs(&mut programs.ebpf)?;
@@ -167,13 +170,14 @@ impl Programs {
             return Ok(());
         }
         capacity::make_room6(maps, &self.pins, &mut self.pinned, self.flows)?;
-        let is_new = |stage: Stage| stage.is_v6() && !stage.is_policy();
+        let is_new = |stage: Stage| stage.is_v6() && stage.is_needed(true, false);
         for stage in Stage::ALL.into_iter().filter(|stage| is_new(*stage)) {
             self.load_stage(stage)?;
             self.pinned.add(&self.pins.program(stage.program()));
         }
         self.put_stages(is_new)?;
         self.has_v6 = true;
+        self.extend_native()?;
         give_back_memory();
         if self.has_policy { self.serve_policy() } else { Ok(()) }
     }

@@ -4,10 +4,11 @@ use super::command::run;
 
 /// Outbound connections of containers, and their replies.
 const FORWARD_RULES: [&str; 2] = ["-i remuda0 -j ACCEPT", "-o remuda0 -j ACCEPT"];
-/// Queries to the DNS server, and probes from other hosts. Both use IPv4 only.
-const INPUT_RULES: [&str; 3] = [
+/// Queries to the DNS server, requests to the metadata API, and probes from other hosts. All use IPv4 only.
+const INPUT_RULES: [&str; 4] = [
     "-i remuda0 -p udp -m udp --dport 53 -j ACCEPT",
     "-i remuda0 -p tcp -m tcp --dport 53 -j ACCEPT",
+    "-i remuda0 -p tcp -m tcp --dport 8449 -j ACCEPT",
     "-i remuda0 -p icmp -j ACCEPT",
 ];
 const DOCKER_CHAIN: &str = "DOCKER-USER";

@@ -104,6 +104,7 @@ mod tests {
             prefix6: None,
             hosts6: vec![],
             external6: vec![],
+            floating6: vec![],
             protection: Default::default(),
             is_serverless: false,
         }

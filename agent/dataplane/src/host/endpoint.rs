@@ -90,6 +90,10 @@ fn wire(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelE
         Endpoint { ip_be: key.ip_be, id: plug.endpoint_id, vni: config.vni, mac, flags, mtu_bytes: plug.mtu.into() };
     kernel.maps.endpoints.insert(device.index, Raw(endpoint), 0).attempt(what)?;
     let socket = socket_endpoint(&config, plug.endpoint_id, 0);
+    // A container without a holder has a new namespace after every restart.
+    if kernel.maps.netns.get(&cookie, 0).is_err() && kernel.maps.local_ids.get(&plug.endpoint_id, 0).is_ok() {
+        forget_sockets(kernel, plug.endpoint_id)?;
+    }
     kernel.maps.netns.insert(cookie, Raw(socket), 0).attempt(what)?;
     kernel.programs.attach(program::ENDPOINT, &device)?;
     // Delivery last: from here on others reach it.

@@ -95,7 +95,8 @@ fn wanted_routes(config: &HostConfig) -> BTreeMap<Ipv6Addr, Route> {
     }
     let hosts = config.hosts6.iter().map(|(ip, node_id)| (*ip, Route::new(RouteKind::HostAddress, *node_id, 0)));
     // After the hosts' own: one that moves between hosts is nobody's, even while one of them holds it.
-    hosts.chain(config.external6.iter().map(|ip| (*ip, Route::new(RouteKind::External, 0, 0)))).collect()
+    let external = config.external6.iter().map(|ip| (*ip, Route::new(RouteKind::External, 0, 0)));
+    hosts.chain(external).chain(config.floating6.iter().map(|ip| (*ip, Route::FLOATING))).collect()
 }
 
 fn present_routes(kernel: &HostState) -> BTreeMap<Ipv6Addr, Route> {

@@ -14,6 +14,7 @@ mod keys;
 pub(crate) mod locals;
 pub(crate) mod nft;
 pub(crate) mod outbound;
+pub(crate) mod outcomes;
 mod ports;
 pub mod refusals;
 pub(crate) mod rescues;

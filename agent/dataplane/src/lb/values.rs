@@ -34,7 +34,8 @@ pub(super) fn flags_of(frontend: &Frontend) -> u16 {
     let bound = if frontend.settings.host_ip.is_some() { FRONTEND_BOUND } else { 0 };
     let firewall = if frontend.settings.host_firewall { FRONTEND_FIREWALL } else { 0 };
     let elsewhere = if frontend.settings.is_elsewhere { FRONTEND_ELSEWHERE } else { 0 };
-    by_port | dsr | ranges | here | bound | firewall | dedicated | elsewhere
+    let wakes = if frontend.settings.wakes { remuda_abi::frontend::FRONTEND_WAKES } else { 0 };
+    wakes | by_port | dsr | ranges | here | bound | firewall | dedicated | elsewhere
 }
 
 /// The frontend with only the backends that outside clients reach.

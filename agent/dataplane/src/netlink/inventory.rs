@@ -78,6 +78,10 @@ fn is_container_device(device: &Device) -> bool {
 /// On a point-to-point link, `IFA_ADDRESS` is the other end and `IFA_LOCAL` is ours.
 fn address(message: &RouteNetlinkMessage) -> Option<(u32, IpAddr)> {
     let RouteNetlinkMessage::NewAddress(address) = message else { return None };
+    // A floating address belongs to the fleet, whichever host holds it.
+    if super::floating::is_floating(address) {
+        return None;
+    }
     let mut found = None;
     for attribute in &address.attributes {
         match attribute {

@@ -81,6 +81,7 @@ fn route_value(kernel: &OverlayState, prefix: Ipv4Network, route: Route) -> Resu
         Route::Vip => RouteValue::new(RouteKind::Vip, 0, 0),
         Route::Dns => RouteValue::new(RouteKind::Dns, 0, 0),
         Route::External => RouteValue::new(RouteKind::External, 0, 0),
+        Route::Floating => RouteValue::FLOATING,
         Route::Dedicated => RouteValue::new(RouteKind::External, 0, be(prefix.network())),
         Route::HostAddress { node_id } => {
             RouteValue::new(RouteKind::HostAddress, node_id, kernel.maps.tunnel_address_be(node_id)?)
@@ -97,6 +98,7 @@ pub(crate) fn as_route(value: RouteValue) -> Option<Route> {
         RouteKind::Dns => Route::Dns,
         RouteKind::HostAddress => Route::HostAddress { node_id: value.node_id },
         RouteKind::External if value.frontend_address_be() != 0 => Route::Dedicated,
+        RouteKind::External if value.is_floating() => Route::Floating,
         RouteKind::External => Route::External,
     })
 }

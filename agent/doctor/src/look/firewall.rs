@@ -1,6 +1,7 @@
 //! Reads the rules with the programs that own them; both only list.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
@@ -10,7 +11,7 @@ use crate::firewall::{Chain, Facts, Ruleset, legacy, nft, published, sources};
 /// Holds the older iptables' tables that are in use (in this network namespace).
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
-pub(super) fn look(is_server_here: bool, assignment: &Value, own_ip: Option<Ipv4Addr>) -> Facts {
+pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, own_ip: Option<Ipv4Addr>) -> Facts {
     let read = run("nft", &["-j", "list", "ruleset"]).and_then(|text| nft::parse(&text));
     let (mut ruleset, unread) = match read {
         Ok(ruleset) => (Some(ruleset), String::new()),
@@ -27,7 +28,29 @@ pub(super) fn look(is_server_here: bool, assignment: &Value, own_ip: Option<Ipv4
     let has_ipv6 = assignment["fleet"]["overlay_prefix6"].as_str().is_some_and(|prefix| !prefix.is_empty());
     let (bypassing_ports, peers) = (published::bypassing(assignment), sources::peers(assignment));
     let has_wireguard = assignment["fleet"]["encryption"].is_object();
-    Facts { ruleset, unread, is_server_here, manager, has_ipv6, has_wireguard, bypassing_ports, peers, own_ip }
+    let has_metadata = assignment["environment"]["has_metadata"] == true;
+    Facts {
+        ruleset,
+        unread,
+        is_server_here,
+        manager,
+        has_ipv6,
+        has_wireguard,
+        has_metadata,
+        etcd: etcd(agent_dir),
+        bypassing_ports,
+        peers,
+        own_ip,
+    }
+}
+
+/// The server's data directory contains that of its agent.
+fn etcd(agent_dir: &Path) -> Option<(u16, Vec<Ipv4Addr>)> {
+    let dir = agent_dir.parent()?.join("cluster");
+    let read = |name: &str| serde_json::from_slice::<Value>(&std::fs::read(dir.join(name)).ok()?).ok();
+    let port = read("member.json")?["backend"]["managed"]["peer_port"].as_u64()?.try_into().ok()?;
+    let servers: Vec<SocketAddrV4> = read("peers.json").and_then(|peers| serde_json::from_value(peers).ok())?;
+    Some((port, servers.iter().map(|server| *server.ip()).collect()))
 }
 
 /// Replaces the `filter` table of `family` with what `program` lists, if that program manages it. `nft` shows only the

@@ -5,8 +5,9 @@ use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
-use nix::sys::socket::sockopt::{BindToDevice, RcvBufForce, SndBufForce};
+use nix::sys::socket::sockopt::{BindToDevice, Mark, RcvBufForce, SndBufForce};
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, setsockopt, socket};
+use remuda_abi::native::NATIVE_PROBE_MARK;
 use remuda_agent_model::devices::HOST_DEVICE;
 use tokio::net::UdpSocket;
 
@@ -21,6 +22,11 @@ const MESSAGE_BYTES: usize = 24;
 const BUFFER_BYTES: usize = 4 << 20;
 /// From linux/icmp.h: a set bit blocks that ICMP type.
 const ICMP_FILTER: libc::c_int = 1;
+/// The sequence number of native routing probes, which are no evidence that the tunnel works.
+const NATIVE_SEQUENCE: [u8; 2] = *b"NR";
+/// RFC 4443, 4.
+const ECHO_REQUEST6: u8 = 128;
+const ECHO_REPLY6: u8 = 129;
 
 /// An echo request (RFC 792) that makes an IP packet of `size_bytes`. `token` identifies the prober.
 pub fn request(token: u64, sent: Duration, size_bytes: u16) -> Vec<u8> {
@@ -34,9 +40,25 @@ pub fn request(token: u64, sent: Duration, size_bytes: u16) -> Vec<u8> {
     message
 }
 
+/// A probe of the native path that makes an IP packet of `size_bytes`. The kernel computes the checksum of ICMPv6.
+pub fn native_request(token: u64, is_ipv6: bool, size_bytes: u16) -> Vec<u8> {
+    let longer_header_bytes = if is_ipv6 { IP_HEADER_BYTES as u16 } else { 0 };
+    let mut message = request(token, Duration::ZERO, size_bytes.saturating_sub(longer_header_bytes));
+    message[..4].copy_from_slice(&[if is_ipv6 { ECHO_REQUEST6 } else { ECHO_REQUEST }, 0, 0, 0]);
+    message[6..8].copy_from_slice(&NATIVE_SEQUENCE);
+    let sum = checksum(&message[..MESSAGE_BYTES]);
+    message[2..4].copy_from_slice(&sum.to_be_bytes());
+    message
+}
+
+/// Whether this ICMPv6 message is the reply to a request with our token.
+pub fn is_reply6(token: u64, message: &[u8]) -> bool {
+    message.first() == Some(&ECHO_REPLY6) && message.get(8..16) == Some(&token.to_be_bytes()[..])
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub enum Echo {
-    /// Any echo request.
+    /// Any echo request that came through the tunnel.
     Request { source: Ipv4Addr },
     /// The reply to a request with our token.
     Reply { source: Ipv4Addr, size_bytes: u16, sent: Duration },
@@ -47,7 +69,7 @@ pub fn parse(token: u64, packet: &[u8]) -> Option<Echo> {
     let (source, message) = icmp(packet)?;
     let number = |at: usize| Some(u64::from_be_bytes(*message.get(at..)?.first_chunk()?));
     match *message.first()? {
-        ECHO_REQUEST => Some(Echo::Request { source }),
+        ECHO_REQUEST if message.get(6..8) != Some(&NATIVE_SEQUENCE[..]) => Some(Echo::Request { source }),
         ECHO_REPLY if number(8)? == token => Some(Echo::Reply {
             source,
             size_bytes: u16::from_be_bytes([packet[2], packet[3]]),
@@ -66,6 +88,23 @@ pub fn overlay() -> io::Result<UdpSocket> {
     let _ = setsockopt(&socket, RcvBufForce, &BUFFER_BYTES);
     let _ = setsockopt(&socket, SndBufForce, &BUFFER_BYTES);
     UdpSocket::from_std(socket.into())
+}
+
+/// A non-blocking raw socket whose echo requests the dataplane sends natively or not at all. It never fragments.
+pub fn native(is_ipv6: bool) -> io::Result<std::net::UdpSocket> {
+    let (socket, level, discovery) = if is_ipv6 {
+        let socket = socket(AddressFamily::Inet6, SockType::Raw, flags(), SockProtocol::IcmpV6)?;
+        (socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER)
+    } else {
+        (raw_icmp()?, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER)
+    };
+    setsockopt(&socket, BindToDevice, &HOST_DEVICE.into())?;
+    setsockopt(&socket, Mark, &NATIVE_PROBE_MARK)?;
+    // The value is the same for both families.
+    set_option(&socket, level, discovery, &libc::IP_PMTUDISC_PROBE)?;
+    let _ = setsockopt(&socket, RcvBufForce, &BUFFER_BYTES);
+    let _ = setsockopt(&socket, SndBufForce, &BUFFER_BYTES);
+    Ok(socket.into())
 }
 
 /// A raw socket for echo requests on the host's own network.
@@ -144,6 +183,9 @@ mod tests {
         let reply = Echo::Reply { source: PEER, size_bytes: 1349, sent: SENT };
         assert_eq!(parse(7, &packet(ECHO_REPLY, 7, 1349)[..HEAD_BYTES]), Some(reply));
         assert_eq!(parse(7, &packet(ECHO_REQUEST, 8, 64)), Some(Echo::Request { source: PEER }));
+        let native = native_request(8, false, 64);
+        assert_eq!((checksum(&native), native_request(8, true, 1450).len()), (0, 1410));
+        assert_eq!(parse(7, &[&packet(ECHO_REQUEST, 8, 64)[..IP_HEADER_BYTES], &native].concat()), None);
     }
 
     #[test]

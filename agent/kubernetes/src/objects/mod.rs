@@ -157,6 +157,15 @@ impl<'de> Deserialize<'de> for Timestamp {
     }
 }
 
+/// The JSON form of an object that has a spec and a status.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Document<Spec: Default, Status: Default> {
+    metadata: Metadata,
+    spec: Spec,
+    status: Status,
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Metadata {

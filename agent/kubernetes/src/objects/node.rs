@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use serde::Deserialize;
 
-use super::{Body, Labels, Metadata, Object};
+use super::{Body, Document, Labels, Object};
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Node {
@@ -22,14 +22,6 @@ pub(crate) struct Node {
 pub(crate) struct Namespace {
     pub(crate) uid: Box<str>,
     pub(crate) labels: Labels,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Document {
-    metadata: Metadata,
-    spec: Spec,
-    status: Status,
 }
 
 #[derive(Default, Deserialize)]
@@ -55,7 +47,7 @@ struct Address {
 }
 
 pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
-    let Document { metadata, spec, status } = serde_json::from_str(json)?;
+    let Document::<Spec, Status> { metadata, spec, status } = serde_json::from_str(json)?;
     let mut addresses = Vec::new();
     for kind in ["InternalIP", "ExternalIP"] {
         let of_kind = status.addresses.iter().filter(|one| one.r#type == kind);
@@ -79,7 +71,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
 
 pub(super) fn parse_namespace(json: &str) -> serde_json::Result<Object> {
     // A Namespace has none of the other fields, so the same parser serves.
-    let Document { metadata, .. } = serde_json::from_str(json)?;
+    let Document::<Spec, Status> { metadata, .. } = serde_json::from_str(json)?;
     let key = metadata.key();
     Ok(Object { key, body: Body::Namespace(Box::new(Namespace { uid: metadata.uid, labels: metadata.labels })) })
 }

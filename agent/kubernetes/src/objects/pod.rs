@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use serde::Deserialize;
 
-use super::{Body, Labels, Metadata, Object, Protocol, Timestamp};
+use super::{Body, Document, Labels, Object, Protocol, Timestamp};
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Pod {
@@ -37,14 +37,6 @@ pub(crate) struct ContainerPort {
     pub(crate) name: Box<str>,
     pub(crate) protocol: Protocol,
     pub(crate) container_port: u16,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Document {
-    metadata: Metadata,
-    spec: Spec,
-    status: Status,
 }
 
 #[derive(Default, Deserialize)]
@@ -90,7 +82,7 @@ struct Condition {
 }
 
 pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
-    let Document { metadata, spec, status } = serde_json::from_str(json)?;
+    let Document::<Spec, Status> { metadata, spec, status } = serde_json::from_str(json)?;
     let readiness = match status.conditions.iter().find(|condition| condition.r#type == "Ready") {
         Some(ready) if ready.status == "True" => Readiness::Since(ready.last_transition_time.0),
         // The kubelet sets the start time together with the first value of the condition.

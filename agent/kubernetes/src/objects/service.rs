@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde::Deserialize;
 
-use super::{Body, Key, Metadata, Object, Protocol, key};
+use super::{Body, Document, Key, Metadata, Object, Protocol, key};
 
 /// The API server's default for `sessionAffinityConfig`.
 const DEFAULT_AFFINITY_S: u32 = 10_800;
@@ -39,14 +39,6 @@ pub(crate) struct ServicePort {
     pub(crate) protocol: Protocol,
     pub(crate) port: u16,
     pub(crate) node_port: u16,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Document {
-    metadata: Metadata,
-    spec: Spec,
-    status: Status,
 }
 
 #[derive(Default, Deserialize)]
@@ -102,7 +94,7 @@ struct Ingress {
 }
 
 pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
-    let Document { metadata, spec, status } = serde_json::from_str(json)?;
+    let Document::<Spec, Status> { metadata, spec, status } = serde_json::from_str(json)?;
     let addresses = |texts: &[String]| texts.iter().filter_map(|text| text.parse().ok()).collect::<Box<[IpAddr]>>();
     let cluster_ips = if spec.cluster_ips.is_empty() { vec![spec.cluster_ip] } else { spec.cluster_ips };
     let ingress = status.load_balancer.ingress.into_iter();

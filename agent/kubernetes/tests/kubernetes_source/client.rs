@@ -191,7 +191,9 @@ async fn the_wireguard_key_is_written_to_the_node() {
 
 #[tokio::test]
 async fn the_health_check_node_port_follows_the_local_endpoints() {
-    let occupied = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    // Below the ephemeral range, so that no other test takes the port while it is free.
+    let occupied = (21_000..22_000).find_map(|port| std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok());
+    let occupied = occupied.unwrap();
     let port = occupied.local_addr().unwrap().port();
     let spec = json!({ "type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": port });
     let mut setup =

@@ -5,6 +5,7 @@ mod kubernetes_source {
     mod changes;
     mod client;
     mod cluster;
+    mod node_traffic;
     mod nodes;
     mod policies;
     mod services;

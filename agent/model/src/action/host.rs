@@ -43,6 +43,9 @@ pub struct HostConfig {
     /// External IPv6 addresses: published ports answer there, on every host. Those of IPv4 are [`Route::External`].
     #[serde(default)]
     pub external6: Vec<Ipv6Addr>,
+    /// Those of `external6` that are floating. See [`Route::Floating`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating6: Vec<Ipv6Addr>,
     /// It takes effect with the first settings, before any peer is known, so a joining host never sends clear text.
     #[serde(default, skip_serializing_if = "Protection::is_off")]
     pub protection: Protection,

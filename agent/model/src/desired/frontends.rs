@@ -83,6 +83,9 @@ pub(super) fn frontends(
         } else if endpoint.node_id == assignment.node_id {
             found.local.insert(endpoint.id, endpoint.is_running);
         }
+        if endpoint.weight != 0 {
+            found.weights.insert(endpoint.id, endpoint.weight);
+        }
         if endpoint.silent {
             found.silent.entry(endpoint.service_id).or_default().push(endpoint.id);
         }
@@ -182,6 +185,8 @@ struct Frontends {
     members: BTreeMap<u32, Vec<u32>>,
     draining: BTreeMap<u32, Vec<u32>>,
     silent: BTreeMap<u32, Vec<u32>>,
+    /// The weights of backends during canary steps.
+    weights: BTreeMap<u32, u32>,
     /// The backends outside the fleet.
     foreign: BTreeSet<u32>,
     /// This host's backends, and whether each runs.
@@ -194,8 +199,9 @@ struct Frontends {
 impl Frontends {
     fn of_service(&mut self, service: &Service, check: &mut Checker) {
         let name = Name::Service(&service.name, &service.stack);
-        let outside = settings(service, name, check);
+        let outside = FrontendSettings { wakes: service.wakes, ..settings(service, name, check) };
         let inside = FrontendSettings { policy: outside.policy, affinity_s: outside.affinity_s, ..Default::default() };
+        let inside = FrontendSettings { wakes: service.wakes, ..inside };
         let mut at = check.record(name);
         at.range("id", service.id, 1..=HOST_PORT_ID - 1);
         let known = [("", false), ("balancer", true), ("external", false)];
@@ -334,7 +340,8 @@ impl Frontends {
         )
     }
 
-    fn add(&mut self, frontend: Frontend, name: Name, check: &mut Checker) {
+    fn add(&mut self, mut frontend: Frontend, name: Name, check: &mut Checker) {
+        super::weights::repeat(&mut frontend.backends, &self.weights);
         let (key, id) = (frontend.key, frontend.id);
         let has_own_id = !matches!(key, FrontendKey::VipPort { .. });
         if has_own_id && !self.ids.insert(id) {

@@ -15,6 +15,7 @@ mod next;
 mod ports;
 mod rescues;
 mod units;
+mod weights;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +123,8 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
     check.unique_keys(assignment);
     let nodes = nodes(assignment, &mut check);
     let (external_ips, external6) = external_ips(assignment, &mut check);
-    let host = HostConfig { external6, ..host(assignment, uplinks, &nodes, &mut check) };
+    let (floating, floating6) = floating_ips(assignment, &mut check);
+    let host = HostConfig { external6, floating6, ..host(assignment, uplinks, &nodes, &mut check) };
     let backends = frontends::backends(assignment, &nodes, &mut check);
     let mut frontends = frontends::frontends(assignment, &backends, &mut check);
     let units = units::units(assignment, &host, &mut check);
@@ -137,9 +139,11 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
         near::choose(frontend, |id| backends.get(&id).map(|backend| backend.node_id), host.node_id);
     }
     let frontends: Shelf<_, _> = frontends.into_iter().collect();
+    let mut routes = routes(&host, &nodes, &external_ips);
+    routes.extend(floating.into_iter().map(|ip| (Ipv4Network::from(ip), Route::Floating)));
     Ok(Desired {
         generation: assignment.generation,
-        routes: ports::with_dedicated(routes(&host, &nodes, &external_ips), &frontends),
+        routes: ports::with_dedicated(routes, &frontends),
         nodes: peers(&host, &nodes),
         host: ports::with_ports(host, &frontends),
         taken,
@@ -287,6 +291,7 @@ fn host(
         prefix6: None,
         hosts6: Vec::new(),
         external6: Vec::new(),
+        floating6: Vec::new(),
         protection: fleet.encryption.as_ref().map(crate::action::Protection::of).unwrap_or_default(),
         is_serverless: fleet.is_serverless,
     };
@@ -321,6 +326,13 @@ pub const WIRE_VERSION: u32 = 1;
 /// The host endpoint's: the first address behind the network's own.
 pub fn first_address(block: &Ipv4Network) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(block.network()).saturating_add(1))
+}
+
+/// The external addresses that one host announces.
+fn floating_ips(assignment: &Assignment, check: &mut Checker) -> (Vec<Ipv4Addr>, Vec<Ipv6Addr>) {
+    let mut at = check.record("environment");
+    let all = assignment.environment.iter().flat_map(|environment| &environment.floating);
+    by_family(&all.map(|floating| at.address("floating", &floating.address)).collect::<Vec<_>>())
 }
 
 /// Where published ports answer on every host.

@@ -1,6 +1,6 @@
 //! What this host runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::assignment::{Assignment, Container};
 use remuda_api::dns::TTL_DEFAULT_S;
@@ -15,9 +15,13 @@ use crate::action::{HostConfig, Plug, UnitSpec, in_prefix};
 const STOP_SIGNAL: &str = "SIGTERM";
 
 pub(super) fn units(assignment: &Assignment, host: &HostConfig, check: &mut Checker) -> BTreeMap<String, DesiredUnit> {
+    let primaries: BTreeSet<&String> = assignment.containers.iter().map(|container| &container.beside).collect();
     let units = assignment.containers.iter().map(|container| {
         let mut at = check.record(Name::Of("container", &container.name));
-        (container.name.clone(), unit(container, host, &mut at))
+        let mut unit = unit(container, host, &mut at);
+        // An older server does not mark primaries.
+        unit.spec.needs_holder |= primaries.contains(&container.name);
+        (container.name.clone(), unit)
     });
     units.collect()
 }
@@ -87,6 +91,7 @@ fn unit(container: &Container, host: &HostConfig, at: &mut Record) -> DesiredUni
             stop_signal: container.stop_signal.clone(),
             stop_grace_ms: container.stop_grace_ms,
             has_health_command: container.health_command.is_some(),
+            needs_holder: container.has_sidekicks,
             files: container.files.clone(),
         },
     }

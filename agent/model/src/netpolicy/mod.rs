@@ -3,6 +3,7 @@
 //! A table is named by a digest of its contents. A changed policy therefore gets a new table, and writing an endpoint's
 //! identity switches the endpoint to it at once. Tables do not depend on endpoints, so scaling a service changes none.
 
+mod nodes;
 mod outside;
 mod ports;
 mod table;
@@ -11,15 +12,15 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use ipnetwork::Ipv4Network;
 use remuda_abi::addr::{DNS_IP_BE, HAIRPIN_IP_BE, ip_be};
 use remuda_abi::netpolicy::{
     IDENTITY_DNS, IDENTITY_HOST, Identity, TABLE_CLOSED, TABLE_ENTRIES_MAX, TABLE_FIRST, TABLE_OPEN,
 };
-use remuda_api::assignment::{Assignment, Endpoint, Service};
+use remuda_api::assignment::{Assignment, Endpoint, Node, Service};
 use remuda_policy::Index;
 pub use remuda_policy::dns_name_matches;
 
+use self::nodes::{OtherNodes, overlay_address};
 pub use self::table::{Entry, Table};
 use crate::shelf::Shelf;
 use crate::told::Told;
@@ -34,6 +35,7 @@ pub struct HostPolicy {
     subjects: BTreeMap<u32, Subject>,
     /// Every identity that the policies know.
     known: Arc<BTreeSet<u32>>,
+    nodes: Arc<OtherNodes>,
     /// The assignment that it was made from. Absent without policy.
     source: Option<Told>,
 }
@@ -69,7 +71,11 @@ impl HostPolicy {
         let local = local_identities(assignment.endpoints(), rest.node_id);
         let is_same =
             |before: &Told| before.rest().policies == rest.policies && before.rest().identities == rest.identities;
-        if source.is_some_and(is_same) && next.closed_identities().next().is_none() {
+        next.nodes = Arc::new(OtherNodes::of(rest));
+        if source.is_some_and(is_same)
+            && next.nodes.groups == self.nodes.groups
+            && next.closed_identities().next().is_none()
+        {
             next.subjects.retain(|id, _| local.contains(id));
         } else {
             (next.subjects, next.known) = (BTreeMap::new(), Arc::new(known_identities(rest)));
@@ -78,7 +84,7 @@ impl HostPolicy {
         next.tables.retain(|number, _| used.contains(number));
         next.add_subjects(rest, local);
         let mut identities = next.identities_of(assignment.services(), assignment.endpoints(), rest.node_id);
-        identities.extend(infrastructure(rest));
+        identities.extend(infrastructure(rest, &next.nodes));
         next.identities = identities.into_iter().collect();
         next
     }
@@ -117,11 +123,12 @@ impl HostPolicy {
             return;
         }
         let (index, known) = (Index::new(&rest.identities, &rest.policies), self.known.clone());
+        let nodes = self.nodes.clone();
         let mut room = TABLE_ENTRIES_MAX.saturating_sub(self.tables.values().map(|table| table.entry_count()).sum());
         for id in ids {
             let [ingress, egress] = [false, true].map(|is_egress| match index.chain(id, is_egress) {
                 chain if chain.is_empty() => TABLE_OPEN,
-                chain => self.add_table(Table::of_chain(&index, id, &chain, &known), &mut room),
+                chain => self.add_table(Table::of_chain(&index, id, &chain, &known, &nodes.groups), &mut room),
             });
             let hidden: BTreeSet<u32> = known.iter().copied().filter(|other| !index.can_resolve(id, *other)).collect();
             let pings = if hidden.is_empty() {
@@ -192,10 +199,13 @@ fn known_identities(rest: &Assignment) -> BTreeSet<u32> {
 }
 
 /// The endpoints of all hosts, the DNS server, and the address from which a container appears to reach itself.
-fn infrastructure(rest: &Assignment) -> Vec<(u32, Identity)> {
-    let host_ip_be = |block: &String| Some(ip_be(block.parse::<Ipv4Network>().ok()?.nth(1)?.octets()));
-    let hosts = rest.nodes.iter().filter_map(|node| host_ip_be(node.blocks.first()?)).chain([HAIRPIN_IP_BE]);
+fn infrastructure(rest: &Assignment, others: &OtherNodes) -> Vec<(u32, Identity)> {
+    let flagged = |flags: u32| Identity { flags, ..Identity::default() };
+    let of_host = |node: &Node| {
+        let restricted = others.identities.get(&node.id).map(|id| Identity { id: *id, ..Identity::default() });
+        Some((ip_be(overlay_address(node)?.octets()), restricted.unwrap_or(flagged(IDENTITY_HOST))))
+    };
     let dns_ip_be = rest.fleet.as_ref().and_then(|fleet| parse_be(&fleet.dns_ip)).unwrap_or(DNS_IP_BE);
-    let flagged = hosts.map(|ip_be| (ip_be, IDENTITY_HOST)).chain([(dns_ip_be, IDENTITY_DNS)]);
-    flagged.map(|(ip_be, flags)| (ip_be, Identity { flags, ..Identity::default() })).collect()
+    let fixed = [(HAIRPIN_IP_BE, flagged(IDENTITY_HOST)), (dns_ip_be, flagged(IDENTITY_DNS))];
+    rest.nodes.iter().filter_map(of_host).chain(fixed).collect()
 }

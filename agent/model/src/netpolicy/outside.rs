@@ -73,8 +73,28 @@ impl OutsidePeers {
 
     /// The rules that match every address of `range`, apart from rules by name. They are not sorted.
     pub(super) fn matching(&self, range: Range) -> Vec<u32> {
-        let covering = self.lengths.range(..=range.len_bits).filter_map(|len| self.ranges.get(&range.widened(*len)));
-        let uses: BTreeSet<Use> = covering.flatten().copied().collect();
+        self.rules_of(&self.uses(range).collect())
+    }
+
+    /// The rules that match a node, sorted. A CIDR matches if it contains any of the node's addresses and excepts none.
+    /// An exception for the overlay address is meant for pods, so it does not count against the node's own addresses.
+    pub(super) fn matching_node(&self, own: &[Range], overlay: Range) -> Vec<u32> {
+        let mut uses: BTreeSet<Use> = own.iter().flat_map(|range| self.uses(*range)).collect();
+        let mut rules = self.rules_of(&uses);
+        uses.extend(self.uses(overlay));
+        rules.extend(self.rules_of(&uses));
+        rules.sort_unstable();
+        rules.dedup();
+        rules
+    }
+
+    /// The uses of the ranges that contain `range`.
+    fn uses(&self, range: Range) -> impl Iterator<Item = Use> {
+        let lengths = self.lengths.range(..=range.len_bits);
+        lengths.filter_map(move |len| self.ranges.get(&range.widened(*len))).flatten().copied()
+    }
+
+    fn rules_of(&self, uses: &BTreeSet<Use>) -> Vec<u32> {
         let is_match = |(rule, cidr, _): &&Use| !uses.contains(&(*rule, *cidr, true));
         uses.iter().filter(is_match).map(|(rule, ..)| *rule).chain(self.any.iter().copied()).collect()
     }

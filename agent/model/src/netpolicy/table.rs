@@ -14,6 +14,7 @@ use remuda_abi::netpolicy::{
 use remuda_api::assignment::Policy;
 use remuda_policy::Index;
 
+use super::nodes::Addresses;
 use super::outside::{OutsidePeers, Range};
 use super::ports::{self, Rule, Rulings};
 
@@ -35,8 +36,14 @@ pub struct Table {
 }
 
 impl Table {
-    /// `known`: every identity that a peer can have, apart from 0.
-    pub(super) fn of_chain(index: &Index, subject: u32, chain: &[&Policy], known: &BTreeSet<u32>) -> Table {
+    /// `known` and `nodes`: every identity that a peer can have, apart from 0.
+    pub(super) fn of_chain(
+        index: &Index,
+        subject: u32,
+        chain: &[&Policy],
+        known: &BTreeSet<u32>,
+        nodes: &BTreeMap<u32, Addresses>,
+    ) -> Table {
         let (mut rules, mut outside) = (Vec::new(), OutsidePeers::default());
         let (mut for_all, mut by_peer) = (Vec::new(), BTreeMap::<u32, Vec<u32>>::new());
         for (at, policy) in chain.iter().enumerate() {
@@ -62,6 +69,12 @@ impl Table {
             let class =
                 classes.entry(own).or_insert_with(|| builder.class(&evaluate(&rules, [own, &for_all].concat())));
             peers.push((*id, *class));
+        }
+        // As a destination, a node's overlay address is like any other that has no identity.
+        let is_egress = chain.iter().any(|policy| policy.is_egress);
+        for (id, addresses) in nodes {
+            let positions = if is_egress { for_all.clone() } else { addresses.matching(&outside) };
+            peers.push((*id, builder.class(&evaluate(&rules, positions))));
         }
         builder.identities(&peers);
         let mut restricts_outside = false;

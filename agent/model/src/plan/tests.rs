@@ -35,6 +35,7 @@ fn model(observed: &mut Observed, action: &Action) {
                 plugged: false,
                 health: Health::default(),
                 image_health: None,
+                gate: Default::default(),
             };
             observed.units.insert(spec.name, unit);
         }

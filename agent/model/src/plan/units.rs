@@ -2,7 +2,7 @@
 
 use crate::action::{Action, Plug};
 use crate::desired::{Desired, DesiredUnit, Restart};
-use crate::observed::{Observed, Plugged, Unit, UnitState};
+use crate::observed::{Gate, Observed, Plugged, Unit, UnitState};
 
 use super::drain::{Drain, drain, drains};
 use super::restart::History;
@@ -53,6 +53,10 @@ pub(super) fn plan(
                     starts.push(Action::StartUnit(name.clone()));
                 }
             }
+            // There is no namespace to plug before this start.
+            Step::Start if observed_unit.is_some_and(|held| held.gate == Gate::Stopped) => {
+                starts.push(Action::StartUnit(name.clone()));
+            }
             Step::Start => {
                 // Its namespace may be a new one, while the old one's interface is still on its way out.
                 let is_bare = observed_unit.is_some_and(|held| !held.plugged);
@@ -89,6 +93,7 @@ fn step(unit: &DesiredUnit, held: Option<&Unit>, observed: &Observed, history: &
             }
         }
         UnitState::Running { .. } if unit.stop || is_outdated => Step::Stop,
+        UnitState::Running { .. } if has_lost_network(unit, held, observed) => Step::Stop,
         UnitState::Running { .. } => Step::Keep,
         UnitState::Stopping { .. } => Step::Nothing,
         UnitState::Exited { .. } | UnitState::Failed { .. } if unit.keep && !is_outdated => Step::Nothing,
@@ -106,6 +111,12 @@ fn step(unit: &DesiredUnit, held: Option<&Unit>, observed: &Observed, history: &
 fn has_network(unit: &DesiredUnit, observed: &Observed) -> bool {
     let runs = |other: &Unit| matches!(other.state, UnitState::Running { .. });
     unit.spec.network_mode != "shared" || observed.units.get(&unit.spec.beside).is_some_and(runs)
+}
+
+/// The sidekick is in the namespace of an earlier run of its primary, which has no holder.
+fn has_lost_network(unit: &DesiredUnit, held: &Unit, observed: &Observed) -> bool {
+    let is_newer = |primary: &Unit| primary.gate == Gate::Started && primary.started_ms > held.started_ms;
+    unit.spec.network_mode == "shared" && observed.units.get(&unit.spec.beside).is_some_and(is_newer)
 }
 
 /// By the restart policy, which says nothing about a unit that could not even be made.

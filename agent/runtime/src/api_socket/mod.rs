@@ -1,7 +1,7 @@
 //! The read-only Docker sockets of this host's containers.
 //!
 //! Each container has a socket of its own, so the socket identifies the client and the container needs no key. A bind
-//! mount refers to the socket's inode, and nobody can listen on that inode again once its listener is gone. A new agent
+//! mount refers to the socket's inode, and that inode cannot be bound again after its listener has closed. A new agent
 //! therefore creates a new socket and mounts it in the running container ([`attach`]).
 
 mod attach;

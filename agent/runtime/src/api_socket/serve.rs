@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -88,7 +88,7 @@ async fn serve(stream: UnixStream, client: Arc<Client>) {
             let target = request.uri().path_and_query().map_or("/", |target| target.as_str()).to_owned();
             let relayed =
                 ApiRequest { container: client.container.clone(), method: request.method().to_string(), target };
-            Ok::<_, Infallible>(http_response(client.send(&relayed).await))
+            Ok::<_, Infallible>(client.send(&relayed).await.into_http())
         }
     });
     let mut builder = http1::Builder::new();
@@ -114,18 +114,6 @@ impl Client {
         let outcome = timeout_at(Instant::now() + REQUEST_TIMEOUT, attempts).await;
         outcome.unwrap_or_else(|_| ApiResponse::error(503, &format!("cannot reach the Remuda server: {reason}")))
     }
-}
-
-fn http_response(relayed: ApiResponse) -> Response<String> {
-    let mut response = Response::new(relayed.body);
-    let status = u16::try_from(relayed.status).ok().and_then(|status| StatusCode::from_u16(status).ok());
-    *response.status_mut() = status.unwrap_or(StatusCode::BAD_GATEWAY);
-    for (name, value) in relayed.headers.iter().filter_map(|header| header.split_once(':')) {
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
-            response.headers_mut().append(name, value);
-        }
-    }
-    response
 }
 
 #[cfg(test)]

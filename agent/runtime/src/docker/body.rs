@@ -12,7 +12,7 @@ use remuda_api::engine::EngineSpec;
 use super::files;
 use super::labels::{Owner, Role, labels};
 use super::mounts::{Mounts, mounts};
-use crate::hosts::own_names;
+use crate::hosts::extra_hosts;
 use crate::interface::AS_IT_IS;
 
 /// How much of a container's log the engine keeps: 3 x 10 MB is what a host with 200 units can spare (6 GB).
@@ -20,8 +20,6 @@ const LOG_DRIVER: &str = "json-file";
 const LOG_OPTIONS: [(&str, &str); 2] = [("max-size", "10m"), ("max-file", "3")];
 /// The scheduler's period, microseconds; quotas are shares of it.
 const CPU_PERIOD_US: i64 = 100_000;
-/// Who reads `host-gateway` in an extra host wants this host.
-const HOST_GATEWAY: &str = "host-gateway";
 
 /// The unit's own container. It joins its holder's network namespace, or has the host's or none.
 pub(super) fn unit(spec: &UnitSpec, owner: &Owner) -> ContainerCreateBody {
@@ -166,21 +164,6 @@ impl Network {
             sysctls,
         }
     }
-}
-
-/// Those asked for, and the unit's own names at its own address.
-fn extra_hosts(spec: &UnitSpec) -> Vec<String> {
-    let mut hosts: Vec<String> = Vec::new();
-    for asked in &spec.engine.extra_hosts {
-        let gateway = asked.strip_suffix(HOST_GATEWAY).filter(|name| name.ends_with([':', '=']));
-        hosts.push(gateway.zip(spec.host_ip).map_or_else(|| asked.clone(), |(name, ip)| format!("{name}{ip}")));
-    }
-    if let Some(ip) = spec.ip {
-        // Docker copies the text before the colon to one line of the file, spaces included.
-        hosts.push(format!("{}:{ip}", own_names(spec)));
-        hosts.extend((spec.hostname != spec.name).then(|| format!("{}:{ip}", spec.name)));
-    }
-    hosts
 }
 
 /// What an engine gives or takes beside limits.

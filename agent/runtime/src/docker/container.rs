@@ -5,8 +5,8 @@ use remuda_agent_model::action::UnitSpec;
 use remuda_agent_model::observed::Health;
 use remuda_api::moment::unix_ns;
 
-use super::image_health;
 use super::labels::{self, Owner, Role};
+use super::{gate, image_health};
 
 /// What an inspection says.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -30,6 +30,12 @@ pub(super) struct Container {
     pub(super) health: Option<Health>,
     /// Of its log since it started, if it ended badly; oldest first.
     pub(super) last_lines: Vec<String>,
+    /// Its entrypoint is the gate, and it has no holder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_gate: bool,
+    /// The gate runs and has not executed the application yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_waiting: bool,
     /// Number of the question this answers, by which answers are ordered; 0 = it was told to an agent before.
     #[serde(skip)]
     pub(super) asked: u64,
@@ -60,8 +66,11 @@ impl Container {
         let state = told.state.unwrap_or_default();
         let phase = phase(&state);
         let pid = state.pid.and_then(|pid| u32::try_from(pid).ok()).filter(|_| phase == Phase::Running).unwrap_or(0);
+        let has_gate = told.path.as_deref() == Some(gate::PATH);
         let container = Container {
             id: told.id?,
+            has_gate,
+            is_waiting: has_gate && pid != 0 && gate::process::is_waiting(pid),
             phase,
             pid,
             pid_began: began(pid).unwrap_or(0),
@@ -100,8 +109,10 @@ impl Container {
     /// What the engine would say if it could: nothing outlives its first process.
     pub(super) fn seen_without_engine(&self) -> Container {
         match self.is_running() && !self.lives() {
-            true => Container { phase: Phase::Exited, pid: 0, exit_code: CODE_UNKNOWN, ..self.clone() },
-            false => self.clone(),
+            true => {
+                Container { phase: Phase::Exited, pid: 0, exit_code: CODE_UNKNOWN, is_waiting: false, ..self.clone() }
+            }
+            false => Container { is_waiting: self.is_waiting && gate::process::is_waiting(self.pid), ..self.clone() },
         }
     }
 }

@@ -32,7 +32,12 @@ impl Job {
         self.make_volumes().await?;
         self.place_files().await?;
         if self.spec.network_mode != "managed" {
-            return self.put_unit().await;
+            return self.put_unit(false).await;
+        }
+        if self.uses_gate() {
+            self.put_unit(true).await?;
+            // The namespace exists only while the gate runs.
+            return self.start().await;
         }
         let holder = self.record().and_then(|record| record.holder).filter(Container::stays);
         // By the kernel's word: the engine's may be from before it was away.
@@ -44,7 +49,7 @@ impl Job {
             }
         };
         // It has to run only when the other starts.
-        let (holder, unit) = tokio::join!(self.start_holder(id, lives), self.put_unit());
+        let (holder, unit) = tokio::join!(self.start_holder(id, lives), self.put_unit(false));
         unit.and(holder)
     }
 
@@ -87,7 +92,7 @@ impl Job {
         created.map_err(Trouble::of("create the holder container"))
     }
 
-    async fn put_unit(&self) -> Result<(), Trouble> {
+    async fn put_unit(&self, has_gate: bool) -> Result<(), Trouble> {
         match self.record().and_then(|record| record.unit) {
             Some(unit) if unit.phase == Phase::Dead => {
                 self.shared.remove_container(&unit.id).await.map_err(Trouble::of("remove the leftover container"))?;
@@ -95,12 +100,11 @@ impl Job {
             Some(_) => return Ok(()),
             None => {}
         }
-        let body = self.unit_body().await?;
-        let created = match self.create_container(Role::Unit, body.clone()).await {
+        let created = match self.create_container(Role::Unit, self.unit_body(has_gate).await?).await {
             Err(error) if is_image_missing(&error) => {
                 self.pull_missing().await?;
                 self.say("creating the container");
-                self.create_container(Role::Unit, body).await
+                self.create_container(Role::Unit, self.unit_body(has_gate).await?).await
             }
             created => created,
         };
@@ -109,10 +113,14 @@ impl Job {
     }
 
     /// An empty command is the image's to the engine, unless it is told the image's entrypoint by us.
-    async fn unit_body(&self) -> Result<ContainerCreateBody, Trouble> {
+    async fn unit_body(&self, has_gate: bool) -> Result<ContainerCreateBody, Trouble> {
         let mut body = body::unit(&self.spec, &self.shared.owner);
         if self.spec.engine.clear_command && self.spec.command.is_empty() && body.entrypoint.is_none() {
             body.entrypoint = self.entrypoint_of_image().await?;
+        }
+        self.join_gated_primary(&mut body);
+        if has_gate {
+            self.add_gate(&mut body).await?;
         }
         Ok(body)
     }

@@ -23,9 +23,20 @@ impl Job {
         self.when_there(|job| job.start_once(has_run)).await
     }
 
+    /// Starts the application behind a gate that waits.
+    pub(super) async fn release(self) -> Result<(), Trouble> {
+        let Some(unit) = self.record().and_then(|record| record.unit) else { return Ok(()) };
+        self.open_gate(&unit).await
+    }
+
     async fn start_once(self, has_run: bool) -> Result<(), Trouble> {
         let name = &self.spec.name;
         self.place_files().await?;
+        match self.record().and_then(|record| record.unit).filter(|unit| unit.has_gate) {
+            Some(unit) if unit.lives() => return Ok(()),
+            Some(_) => self.place_gate().await?,
+            None => {}
+        }
         let _place = self.shared.place().await;
         let unit = self.record().and_then(|record| record.unit);
         let unit = unit.ok_or_else(|| Trouble::new("the container was removed outside Remuda"))?;

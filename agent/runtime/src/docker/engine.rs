@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ struct Inner {
     api: Mutex<(usize, usize)>,
     state: watch::Sender<EngineState>,
     volumes_changed: Notify,
+    /// See [`super::gate::suits_engine`]. False until the engine has described itself.
+    allows_gate: AtomicBool,
 }
 
 /// How the engine is.
@@ -62,6 +65,7 @@ impl Engine {
             api: Mutex::new(newest_api()),
             state,
             volumes_changed: Notify::new(),
+            allows_gate: AtomicBool::new(false),
         }))
     }
 
@@ -105,9 +109,17 @@ impl Engine {
     async fn labels(&self) -> Option<Vec<String>> {
         let info = self.ask(VERSION_LIMIT, |docker| async move { docker.info().await }).await;
         match info {
-            Ok(info) => Some(info.labels.unwrap_or_default()),
+            Ok(info) => {
+                self.0.allows_gate.store(super::gate::suits_engine(&info), Ordering::Relaxed);
+                Some(info.labels.unwrap_or_default())
+            }
             Err(_) => self.0.state.borrow().labels.clone(),
         }
+    }
+
+    /// Whether containers can start behind a gate on this engine.
+    pub(super) fn allows_gate(&self) -> bool {
+        self.0.allows_gate.load(Ordering::Relaxed)
     }
 
     /// Asks whether it is there, and changes nothing of what is known of it.

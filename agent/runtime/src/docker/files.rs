@@ -42,7 +42,7 @@ pub(super) fn binds(spec: &UnitSpec, owner: &Owner) -> Vec<String> {
 }
 
 /// Of all units of one host: several may share a machine.
-fn folder(owner: &Owner) -> PathBuf {
+pub(super) fn folder(owner: &Owner) -> PathBuf {
     Path::new(ROOT).join(format!("{}-{}", owner.fleet, owner.node_id))
 }
 
@@ -76,6 +76,17 @@ fn socket_of(unit: &str) -> String {
 }
 
 impl Shared {
+    /// Runs `work` in the unit's file system, which is mounted first if necessary.
+    pub(super) async fn in_folder(
+        &self,
+        unit: &str,
+        work: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let folder = folder(&self.owner).join(unit);
+        self.placed.lock().insert(unit.to_owned());
+        where_the_engine_is(&self.engine, move || put(&folder, &[]).and_then(|()| work(&folder))).await
+    }
+
     async fn provide_socket(&self, spec: &Arc<UnitSpec>, process: Option<Process>) -> io::Result<()> {
         let (folder, runtime) = (folder(&self.owner).join(&spec.name), tokio::runtime::Handle::current());
         let (spec, sockets) = (spec.clone(), self.sockets.clone());
@@ -223,6 +234,7 @@ fn remove(folder: &Path) -> io::Result<()> {
     if is_mounted(folder) {
         umount2(folder, MntFlags::MNT_DETACH)?;
     }
+    super::gate::remove_empty_sources(folder);
     match fs::remove_dir(folder) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}

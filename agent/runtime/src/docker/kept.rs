@@ -76,7 +76,11 @@ impl Content {
     pub(super) fn records(self) -> Vec<Record> {
         let record = |kept: serde_json::Value| {
             // The engine tells of one that cannot be read.
-            let KeptUnit { spec, holder, unit, restarts } = serde_json::from_value(kept).ok()?;
+            let KeptUnit { spec, holder, mut unit, restarts } = serde_json::from_value(kept).ok()?;
+            // The last agent may have opened a gate after it wrote the file.
+            for unit in unit.iter_mut().filter(|unit| unit.is_waiting) {
+                unit.is_waiting = super::gate::process::is_waiting(unit.pid);
+            }
             Some(Record { holder, unit, restarts, ..Record::new(Arc::new(labels::spec_of(spec)?)) })
         };
         self.units.into_iter().filter_map(record).collect()

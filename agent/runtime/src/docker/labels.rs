@@ -139,6 +139,7 @@ fn outdated(name: &str) -> UnitSpec {
         stop_signal: String::new(),
         stop_grace_ms: 0,
         has_health_command: false,
+        needs_holder: false,
         files: Vec::new(),
     }
 }

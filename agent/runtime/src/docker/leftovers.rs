@@ -28,6 +28,8 @@ pub struct Leftover {
     name: String,
     owner: Owner,
     role: Role,
+    /// It is in a network namespace that Remuda connects, and not in the host's.
+    is_managed: bool,
     grace_s: u64,
     has_our_directory: bool,
     attachment: Attachment,
@@ -61,6 +63,7 @@ pub async fn find(
             name: role.container_name(&spec.name),
             owner,
             role,
+            is_managed: spec.network_mode == "managed",
             grace_s: spec.stop_grace_ms.div_ceil(1000).min(GRACE_MAX_S),
             has_our_directory: all_labels.get(DATA_DIR) == Some(&directory),
             attachment: pid.map(|pid| probe(format!("/proc/{pid}/ns/net").as_ref())).unwrap_or_default(),
@@ -74,7 +77,7 @@ fn of_this_host(candidates: &[Leftover]) -> Vec<Leftover> {
     let is_ours = |owner: &Owner| {
         let all = || candidates.iter().filter(|other| other.owner == *owner);
         let is_connected_here = all().any(|found| found.attachment.node_ids.contains(&owner.node_id));
-        let is_connected = all().any(|found| found.role == Role::Holder && found.attachment.has_interface);
+        let is_connected = all().any(|found| found.is_managed && found.attachment.has_interface);
         is_connected_here || (!is_connected && all().any(|found| found.has_our_directory))
     };
     candidates.iter().filter(|found| is_ours(&found.owner)).cloned().collect()
@@ -150,6 +153,7 @@ mod tests {
             name: String::new(),
             owner: super::super::tests::owner(),
             role: Role::Holder,
+            is_managed: true,
             grace_s: 0,
             has_our_directory,
             attachment: Attachment { node_ids: node_ids.to_vec(), has_interface },

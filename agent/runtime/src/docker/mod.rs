@@ -1,6 +1,7 @@
 //! Runtime `docker`: images, run by a container engine (Docker 20.10 or newer).
 //!
-//! A unit is two containers: its holder, from an image of ours ([`hold_image`]) whose program only pauses, owns the
+//! Most units are one container, which waits behind a [`gate`] until its network is connected. The others, and those of
+//! earlier releases, are two: a holder, from an image of ours ([`hold_image`]) whose program only pauses, owns the
 //! network namespace from before the first process until after the last; the unit's own joins that. Both bear labels
 //! that say what they were made for ([`labels`]), so that any agent of this fleet's node finds them again. Containers
 //! without them are never touched. The engine restarts nothing: that is for the plan.
@@ -15,6 +16,7 @@ mod create;
 mod end;
 mod engine;
 mod files;
+mod gate;
 mod hold_image;
 mod image_health;
 mod images;
@@ -49,7 +51,6 @@ use remuda_agent_model::action::{Action, UnitSpec};
 use remuda_agent_model::observed::Unit;
 use remuda_api::assignment::Registry;
 
-use self::container::Container;
 pub use self::engine::{Engine, EngineError, EngineState};
 use self::hold_image::HoldImage;
 pub use self::images::{ImageRequest, ImageSource, Images, Needed};
@@ -188,10 +189,12 @@ impl DockerRuntime {
             Action::CreateUnit(spec) => self.create(spec),
             Action::StartUnit(name) => {
                 let record = self.record(name)?;
-                let lives = record.unit.as_ref().is_some_and(Container::lives);
+                let lives = record.unit.as_ref().is_some_and(|unit| unit.lives() && !unit.is_waiting);
                 // One that has just ended is seen to have before who stopped it is done.
                 let is_free = record.work.as_ref().is_none_or(|work| work.kind == WorkKind::Stopping);
-                if is_free && !lives {
+                if is_free && !lives && record.unit.as_ref().is_some_and(|unit| unit.is_waiting) {
+                    self.shared.begin(&record.spec, WorkKind::Starting, Job::release);
+                } else if is_free && !lives {
                     self.shared.begin(&record.spec, WorkKind::Starting, Job::start);
                 }
                 Ok(())

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use remuda_agent_model::action::UnitSpec;
-use remuda_agent_model::observed::{Health, Unit, UnitState};
+use remuda_agent_model::observed::{Gate, Health, Unit, UnitState};
 
 use super::container::{Container, Phase};
 use super::labels::Role;
@@ -62,7 +62,7 @@ impl Record {
             return;
         }
         if role == Role::Unit {
-            if container.is_running() {
+            if container.is_running() && !container.is_waiting {
                 self.failure = None;
             }
             // The unit's own container says what the unit is.
@@ -92,8 +92,9 @@ impl Record {
         self.holder.is_none() && self.unit.is_none() && self.work.is_none() && self.failure.is_none()
     }
 
+    /// Whether the application runs. A gate that still waits does not count.
     pub(super) fn is_running(&self) -> bool {
-        self.unit.as_ref().is_some_and(Container::is_running)
+        self.unit.as_ref().is_some_and(|unit| unit.is_running() && !unit.is_waiting)
     }
 
     fn is_managed(&self) -> bool {
@@ -129,7 +130,13 @@ impl Record {
     pub(super) fn observed(&self) -> Unit {
         let unit = self.unit.as_ref();
         let failed_ms = self.failure.as_ref().map_or(0, |failure| failure.at_ms);
+        let gate = match unit.filter(|unit| unit.has_gate) {
+            None => Gate::Unused,
+            Some(unit) if unit.is_running() => Gate::Started,
+            Some(_) => Gate::Stopped,
+        };
         Unit {
+            gate,
             name: self.spec.name.clone(),
             spec_revision: self.spec.spec_revision,
             ip: self.spec.ip,
@@ -138,7 +145,7 @@ impl Record {
             started_ms: unit.map_or(0, |unit| unit.started_ms),
             exited_ms: unit.map_or(0, |unit| unit.finished_ms).max(failed_ms),
             can_start: unit.is_some_and(|unit| unit.phase != Phase::Dead)
-                && (!self.is_managed() || self.process_of_namespace().is_some()),
+                && (!self.is_managed() || gate != Gate::Unused || self.process_of_namespace().is_some()),
             plugged: false,
             health: Health::default(),
             image_health: unit.and_then(|unit| unit.health.clone()),
@@ -153,7 +160,8 @@ impl Record {
                 UnitState::Working { what: self.work.as_ref().map_or_else(String::new, |work| work.what.clone()) }
             }
             (Some(WorkKind::Stopping), Some(unit)) if unit.is_running() => UnitState::Stopping { pid },
-            (_, Some(unit)) if unit.is_running() => UnitState::Running { pid },
+            (_, Some(unit)) if unit.is_waiting && self.failure.is_none() => UnitState::Created,
+            (_, Some(_)) if self.is_running() => UnitState::Running { pid },
             (_, Some(unit)) if unit.phase == Phase::Removing => UnitState::Stopping { pid },
             (_, unit) => self.not_running(unit),
         }
@@ -206,6 +214,8 @@ mod tests {
             stop_signal: String::new(),
             health: None,
             last_lines: vec!["no database".into()],
+            has_gate: false,
+            is_waiting: false,
             asked: 1,
         }
     }

@@ -198,6 +198,8 @@ mod tests {
             stop_signal: String::new(),
             health: None,
             last_lines: Vec::new(),
+            has_gate: false,
+            is_waiting: false,
             asked: table.next_sequence(),
         }
     }

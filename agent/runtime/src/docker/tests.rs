@@ -37,6 +37,7 @@ pub(crate) fn spec() -> UnitSpec {
         stop_signal: String::new(),
         stop_grace_ms: 10_000,
         has_health_command: false,
+        needs_holder: false,
         files: Vec::new(),
     }
 }

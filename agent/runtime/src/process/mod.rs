@@ -274,6 +274,7 @@ impl Held {
             plugged: false,
             health: Health::default(),
             image_health: None,
+            gate: Default::default(),
         }
     }
 }

@@ -5,7 +5,6 @@ use aya::programs::Program;
 use aya::util::KernelVersion;
 use remuda_abi::names::program;
 use remuda_abi::stage::Stage;
-use remuda_ebpf_object::OBJECT;
 
 use crate::bpf;
 use crate::error::{Attempt, KernelError};
@@ -28,8 +27,8 @@ pub fn kernel_has_tcx() -> bool {
 ///
 /// Needs root and takes about a second. The error names the first map or program that the kernel rejects.
 pub fn verify_on_this_kernel() -> Result<(), KernelError> {
-    let mut ebpf =
-        EbpfLoader::new().load(OBJECT).map_err(|error| root_cause(&error)).attempt(|| "create the eBPF maps")?;
+    let loaded = EbpfLoader::new().load(&remuda_ebpf_object::decompress());
+    let mut ebpf = loaded.map_err(|error| root_cause(&error)).attempt(|| "create the eBPF maps")?;
     let stages = Stage::ALL.into_iter().filter(|stage| stage.is_needed(false, true)).map(Stage::program);
     // The socket hooks use the newest helpers and are quick to verify, so they go first.
     let hooks = program::SOCKET.into_iter().chain([program::SOCK_RELEASE, program::UPLINK_XDP]);

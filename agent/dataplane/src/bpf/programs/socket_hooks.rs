@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use aya::programs::{CgroupSock, CgroupSockAddr};
+use aya::programs::{CgroupSock, CgroupSockAddr, SockOps};
 use aya_obj::generated::bpf_attach_type::*;
 use remuda_abi::names::program;
 
@@ -27,6 +27,26 @@ impl Programs {
             true => resets::attach(&mut self.ebpf, &self.pins, &mut self.pinned),
             false => Ok(()),
         }
+    }
+
+    /// Loads the handshake program if an earlier agent attached it, so that its link can be renewed.
+    pub(super) fn adopt_handshakes(&mut self) -> Result<(), KernelError> {
+        if self.pins.link(program::SOCK_HANDSHAKE).exists() { self.load_handshakes() } else { Ok(()) }
+    }
+
+    fn load_handshakes(&mut self) -> Result<(), KernelError> {
+        let name = program::SOCK_HANDSHAKE;
+        let hook: &mut SockOps = self.program(name)?.try_into().attempt(|| format!("program {name}"))?;
+        if hook.fd().is_ok() { Ok(()) } else { hook.load().attempt(|| format!("load program {name}")) }
+    }
+
+    pub(crate) fn attach_handshakes(&mut self, cgroup_root: &Path) -> Result<(), KernelError> {
+        self.load_handshakes()?;
+        self.attach_socket(program::SOCK_HANDSHAKE, cgroup_root)
+    }
+
+    pub(crate) fn detach_handshakes(&mut self) -> Result<(), KernelError> {
+        self.pinned.remove(&self.pins.link(program::SOCK_HANDSHAKE))
     }
 
     fn attach_socket(&mut self, name: &str, cgroup_root: &Path) -> Result<(), KernelError> {
@@ -73,6 +93,7 @@ fn attach_type(name: &str) -> io::Result<u32> {
         "getpeername4" => BPF_CGROUP_INET4_GETPEERNAME,
         "getpeername6" => BPF_CGROUP_INET6_GETPEERNAME,
         program::SOCK_RELEASE => BPF_CGROUP_INET_SOCK_RELEASE,
+        program::SOCK_HANDSHAKE => BPF_CGROUP_SOCK_OPS,
         _ => return Err(io::Error::other("it is not a socket hook")),
     } as u32)
 }

@@ -60,7 +60,7 @@ impl Frontends {
                 found.findings.push((Reason::UnsupportedProtocol, message));
                 continue;
             }
-            // The API server allocates node ports, so the newest claim is right. Anybody can name an external IP, so
+            // The API server allocates node ports, so the newest claim is right. Any Service can name an external IP, so
             // the oldest claim keeps it.
             let claim = (Address::NodePort(port.protocol, port.node_port), -service.created_s);
             let node_port = Outside { port_index, claim, number: port.node_port, ip: None, is_balancer: false };
@@ -132,7 +132,7 @@ impl Frontends {
     }
 }
 
-/// The clients that a load balancer's address serves. If the service has ranges and none is usable, it serves nobody.
+/// The clients that a load balancer's address serves. If the service has ranges and none is usable, it serves no client.
 pub(super) fn source_ranges(service: &Service, findings: &mut Findings) -> Vec<String> {
     let mut ranges = Vec::new();
     for text in &service.source_ranges {

@@ -6,7 +6,7 @@
 
 use std::net::SocketAddrV4;
 
-use remuda_ring::{REMEMBERED, Ring, Slot};
+use remuda_ring::{REMEMBERED, Ring, Slot, mix};
 
 /// The allowance for clock differences between a kubelet and the API server.
 const CLOCK_MARGIN_S: i64 = 5;
@@ -116,14 +116,6 @@ impl Shortlist {
             self.0[REMEMBERED - 1] = Entry { id: member.id, node_id: member.node_id, ..Entry::default() };
         }
     }
-}
-
-/// The finaliser of splitmix64. Nodes with different builds must agree on it, so it can never change.
-fn mix(value: u64) -> u64 {
-    let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ (value >> 31)
 }
 
 #[cfg(test)]

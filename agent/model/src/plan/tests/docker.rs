@@ -89,3 +89,12 @@ fn one_that_is_not_wanted_any_more_is_given_up_while_it_is_made() {
     assert_eq!(planned(&desired, unit(working(), false)), [REMOVE]);
     assert!(planned(&desired, unit(UnitState::Stopping { pid: 0 }, false)).is_empty(), "once is enough");
 }
+
+#[test]
+fn a_unit_with_a_gate_is_plugged_between_its_two_starts() {
+    use crate::observed::Gate;
+    let with = |state, gate| planned(&wanted_docker(), unit(state, true).map(|unit| Unit { gate, ..unit }));
+    assert_eq!(with(exited(1), Gate::Stopped), [START]);
+    assert_eq!(with(UnitState::Created, Gate::Stopped), [START]);
+    assert_eq!(with(UnitState::Created, Gate::Started), [PLUG, START]);
+}

@@ -123,7 +123,8 @@ enum Watched {
     /// It has ended; this was its first process.
     Ended(u32),
     /// Its processes are not to be seen from here: by the engine, which is asked.
-    Unseen,
+    /// This is also the case if the first process, whose pid this is, ended before the engine noticed.
+    Unseen(u32),
 }
 
 type Connection = TokioIo<Upgraded>;
@@ -177,7 +178,7 @@ impl Run {
                     (Some(pid @ 1..), Some(_)) => return Begun::Running(Watched::Ended(pid)),
                     (Some(pid @ 1..), None) => {
                         let leader = Leader::of(pid, &self.container);
-                        return Begun::Running(leader.map_or(Watched::Unseen, Watched::Leader));
+                        return Begun::Running(leader.map_or(Watched::Unseen(pid), Watched::Leader));
                     }
                     _ => resized.err().unwrap_or_else(|| EngineError::Silent("the command did not start".into())),
                 },
@@ -254,7 +255,7 @@ impl Run {
     async fn ended(&self, watched: &Watched, reader: &mut JoinHandle<()>) -> bool {
         match watched {
             Watched::Ended(_) => true,
-            Watched::Unseen => {
+            Watched::Unseen(_) => {
                 while timeout(LOOK_AGAIN_LONGEST, &mut *reader).await.is_err() {
                     if self.look().await.is_ok_and(|told| told.exit_code.is_some()) {
                         break;
@@ -302,7 +303,7 @@ impl Run {
         let (is_check, container) = (self.is_check, self.container.clone());
         let work = move || match watched {
             Watched::Leader(leader) if has_ended && is_check => kill_rest(leader.pid(), &container),
-            Watched::Ended(pid) if is_check => kill_rest(pid, &container),
+            Watched::Ended(pid) | Watched::Unseen(pid) if is_check => kill_rest(pid, &container),
             Watched::Leader(leader) if !has_ended && is_check => leader.kill(),
             Watched::Leader(leader) if !has_ended => leader.hang_up(),
             _ => {}

@@ -56,13 +56,13 @@ fn pin_devices() -> Result<(), String> {
 }
 
 /// The file must exist on the host to be covered; a link (systemd-resolved makes one) is followed.
-fn bind(source: &Path, target: &Path) -> io::Result<()> {
+pub(super) fn bind(source: &Path, target: &Path) -> io::Result<()> {
     let target = fs::canonicalize(target)?;
     mount(Some(source), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
     Ok(())
 }
 
-fn contents(unit: &Unit) -> Vec<(&'static str, String)> {
+pub(super) fn contents(unit: &Unit) -> Vec<(&'static str, String)> {
     let spec = &unit.spec;
     let mut files = vec![("hostname", format!("{}\n", spec.hostname))];
     if spec.network_mode == "host" {

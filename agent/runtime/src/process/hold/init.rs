@@ -17,9 +17,13 @@ pub(super) enum Hangup {
 /// Waits for `workload`; the caller must be process 1 with all signals blocked. Returns its code as a shell shows it.
 /// Whatever else still runs is killed by the kernel when process 1 ends.
 pub(super) fn wait_for(workload: Pid, hangup: Hangup) -> i32 {
-    let signals = SigSet::all();
+    wait_with(workload, hangup, || SigSet::all().wait())
+}
+
+/// Like [`wait_for`], with a function that blocks until a signal arrives.
+pub(super) fn wait_with(workload: Pid, hangup: Hangup, mut next_signal: impl FnMut() -> nix::Result<Signal>) -> i32 {
     loop {
-        match signals.wait() {
+        match next_signal() {
             Ok(Signal::SIGCHLD) => {
                 if let Some(code) = reap(workload) {
                     if hangup == Hangup::Kills {

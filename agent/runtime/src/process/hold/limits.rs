@@ -18,12 +18,16 @@ const CPU_PERIOD_US: u64 = 100_000;
 /// The cgroups of one unit.
 pub(super) struct Limits {
     dirs: Vec<PathBuf>,
+    /// Further cgroups that only count its CPU time and memory. The unit also runs without them.
+    accounting: Vec<PathBuf>,
 }
 
 impl Limits {
     /// Makes the cgroups the unit needs and writes its limits. A limit nobody can keep is refused.
     pub(super) fn make(unit: &Unit) -> Result<Limits, String> {
         let mounts = Mounts::read();
+        // Each run starts with new cgroups, so that their counters do not include earlier runs.
+        mounts.all.iter().for_each(|mount| drop(fs::remove_dir(mount.path.join(group(&unit.dir)))));
         let mut dirs = Vec::new();
         for (controller, files) in wanted(&unit.spec) {
             let mount = mounts
@@ -38,11 +42,13 @@ impl Limits {
             }
             dirs.push(dir);
         }
-        Ok(Limits { dirs })
+        let accounting = accounting(&mounts, &unit.dir).into_iter().filter(|dir| !dirs.contains(dir)).collect();
+        Ok(Limits { dirs, accounting })
     }
 
     /// Moves a process into them.
     pub(super) fn admit(&self, pid: u32) -> Result<(), String> {
+        self.accounting.iter().for_each(|dir| drop(fs::write(dir.join("cgroup.procs"), pid.to_string())));
         for dir in &self.dirs {
             let file = dir.join("cgroup.procs");
             fs::write(&file, pid.to_string()).map_err(|e| words(format!("write {pid} to {}", file.display()), e))?;
@@ -52,13 +58,33 @@ impl Limits {
 
     /// How many processes the kernel killed here for lack of memory.
     pub(super) fn out_of_memory_kills(&self) -> u64 {
-        let texts = self.dirs.iter().flat_map(|d| [d.join("memory.events"), d.join("memory.oom_control")]);
+        let texts = self
+            .dirs
+            .iter()
+            .chain(&self.accounting)
+            .flat_map(|d| [d.join("memory.events"), d.join("memory.oom_control")]);
         let counts = texts.filter_map(|file| {
             let text = fs::read_to_string(file).ok()?;
             text.lines().find_map(|l| l.strip_prefix("oom_kill ")).and_then(|n| n.trim().parse::<u64>().ok())
         });
         counts.sum()
     }
+}
+
+/// Creates the cgroups that count the CPU time and memory of the unit in `dir`, and returns those that exist.
+fn accounting(mounts: &Mounts, dir: &Path) -> Vec<PathBuf> {
+    let mut dirs = Vec::new();
+    if let Some(mount) = mounts.of("memory") {
+        let group = mount.path.join(group(dir));
+        dirs.extend(make(mount, &group, "memory").ok().map(|()| group));
+    }
+    // Version 2 counts CPU time without a controller, so scheduling stays as it is.
+    if let Some(mount) = mounts.all.iter().find(|mount| mount.is_v2).or_else(|| mounts.of("cpuacct")) {
+        let group = mount.path.join(group(dir));
+        dirs.extend(fs::create_dir_all(&group).ok().map(|()| group));
+    }
+    dirs.dedup();
+    dirs
 }
 
 /// Removes what [`Limits::make`] made for the unit in `dir`, after its last process.

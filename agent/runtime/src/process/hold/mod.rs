@@ -14,6 +14,7 @@ mod init;
 mod limits;
 mod log;
 mod process;
+mod remount;
 mod serve;
 mod signal;
 mod user;

@@ -205,7 +205,10 @@ fn first_process(
         Ok(ForkResult::Parent { child }) => {
             drop((output, report));
             close_streams();
-            init::wait_for(child, init::Hangup::IsPassedOn)
+            match super::remount::Watch::new(unit) {
+                Ok(mut watch) => init::wait_with(child, init::Hangup::IsPassedOn, || watch.next_signal()),
+                Err(_) => init::wait_for(child, init::Hangup::IsPassedOn),
+            }
         }
         Err(e) => {
             let _ = report.write_all(words("fork", e.into()).as_bytes());

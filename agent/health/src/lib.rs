@@ -16,3 +16,6 @@ pub mod rota;
 pub mod slot;
 pub mod streak;
 pub mod tally;
+
+use remuda_agent_model::{desired, observed};
+use remuda_agent_runtime as runtime;

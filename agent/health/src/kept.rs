@@ -33,8 +33,8 @@ pub fn forget(data_dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::rota::Known;
     use crate::observed::{Health, Verdict};
+    use crate::rota::Known;
 
     #[test]
     fn what_was_saved_is_loaded_again_and_a_damaged_file_is_like_none() {

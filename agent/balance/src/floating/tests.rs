@@ -1,0 +1,172 @@
+//! Simulates the candidates of one address, with their kernels and their link.
+
+use super::*;
+
+const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 200));
+/// The takeover time that the manual promises.
+const PROMISE: Duration = Duration::from_millis(2500);
+
+#[derive(Default)]
+struct Host {
+    /// None while the agent is down.
+    agent: Option<Election>,
+    has_address: bool,
+    /// Hosts exchange IP packets only within their side.
+    side: u8,
+    is_link_down: bool,
+}
+
+#[derive(Default)]
+struct Link {
+    /// By node ID, which is also the order of preference.
+    hosts: Vec<Host>,
+    now: Duration,
+    /// ARP crosses a partition, as if a firewall had caused it.
+    passes_arp: bool,
+    has_foreign_owner: bool,
+    last_announcer: Option<usize>,
+    takeovers: u32,
+}
+
+impl Link {
+    fn settled(hosts: u16) -> Link {
+        let host = |id| Host { agent: Some(Election::new(id)), ..Host::default() };
+        let mut link = Link { hosts: (0..hosts).map(host).collect(), ..Link::default() };
+        assert_eq!(link.run(PROMISE * 2), [0]);
+        assert_eq!(link.takeovers, 1);
+        link
+    }
+
+    /// Returns the holders afterwards.
+    fn run(&mut self, time: Duration) -> Vec<usize> {
+        for _ in 0..time.div_duration_f64(TICK) as u32 {
+            self.now += TICK;
+            (0..self.hosts.len()).for_each(|id| self.step(id));
+        }
+        (0..self.hosts.len()).filter(|id| self.hosts[*id].has_address).collect()
+    }
+
+    fn step(&mut self, id: usize) {
+        let Some(mut agent) = self.hosts[id].agent.take() else { return };
+        let (side, is_usable, now) = (self.hosts[id].side, !self.hosts[id].is_link_down, self.now);
+        let present = self.hosts[id].has_address.then_some(IP).into_iter().collect();
+        agent.configure(&[(IP, (0..self.hosts.len() as u16).collect())].into(), &present, now);
+        for (_, action) in agent.tick(now, &|_| is_usable, &|other| self.hosts[usize::from(other)].side == side) {
+            let answers = |(other, host): (usize, &Host)| {
+                other != id && host.has_address && (host.side == side || self.passes_arp)
+            };
+            match action {
+                Action::Probe if self.has_foreign_owner || self.hosts.iter().enumerate().any(answers) => {
+                    agent.answered(IP, now);
+                }
+                Action::Probe => {}
+                Action::Take => (self.hosts[id].has_address, self.takeovers) = (true, self.takeovers + 1),
+                Action::Announce => self.last_announcer = Some(id),
+                Action::Release => self.hosts[id].has_address = false,
+            }
+        }
+        let (message, peers) = agent.heartbeat();
+        for peer in peers {
+            let host = &mut self.hosts[usize::from(peer)];
+            if let Some(other) = host.agent.as_mut().filter(|_| host.side == side) {
+                other.receive(id as u16, &message, now);
+            }
+        }
+        self.hosts[id].agent = Some(agent);
+    }
+
+    fn holder_seen_by(&self, id: usize) -> Holder {
+        self.hosts[id].agent.as_ref().unwrap().holder(IP, self.now)
+    }
+}
+
+#[test]
+fn the_next_host_takes_over_and_keeps_the_address_when_the_partition_heals() {
+    for passes_arp in [false, true] {
+        let mut link = Link { passes_arp, ..Link::settled(3) };
+        link.hosts[0].side = 1;
+        assert_eq!(link.run(PROMISE), [0, 1]);
+        link.hosts[0].side = 0;
+        assert_eq!(link.run(TICK * 2), [1]);
+        assert_eq!((link.run(PROMISE), link.last_announcer, link.takeovers), (vec![1], Some(1), 2));
+    }
+}
+
+#[test]
+fn a_standby_that_was_isolated_does_not_displace_the_holder() {
+    for hosts in [2, 3] {
+        let mut link = Link::settled(hosts);
+        link.hosts[1].side = 1;
+        link.run(PROMISE * 4);
+        link.hosts[1].side = 0;
+        assert_eq!((link.run(PROMISE), link.last_announcer), (vec![0], Some(0)));
+    }
+}
+
+#[test]
+fn the_address_stays_while_its_agent_is_down_and_after_it_restarts() {
+    let mut link = Link::settled(3);
+    link.hosts[0].agent = None;
+    assert_eq!((link.run(PROMISE * 10), link.holder_seen_by(1)), (vec![0], Holder::Host(0)));
+    link.hosts[1].agent = Some(Election::new(1));
+    assert_eq!(link.run(PROMISE * 2), [0]);
+    link.hosts[0].agent = Some(Election::new(0));
+    assert_eq!((link.run(PROMISE * 2), link.takeovers), (vec![0], 1));
+}
+
+#[test]
+fn a_holder_without_an_agent_is_replaced_when_it_is_cut_off_and_has_no_rival_when_it_returns() {
+    let mut link = Link::settled(3);
+    link.hosts[0].agent = None;
+    link.run(PROMISE);
+    link.hosts[0].side = 1;
+    assert_eq!(link.run(PROMISE), [0, 1]);
+    link.hosts[0].side = 0;
+    assert_eq!(link.run(PROMISE), [0]);
+    assert_eq!((link.run(PROMISE * 4), link.takeovers), (vec![0], 2));
+}
+
+#[test]
+fn a_host_whose_link_is_down_is_passed_over() {
+    let mut link = Link::settled(3);
+    (link.hosts[0].is_link_down, link.hosts[1].is_link_down) = (true, true);
+    assert_eq!(link.run(PROMISE), [2]);
+}
+
+#[test]
+fn an_address_that_another_machine_uses_is_taken_only_when_that_stops() {
+    let hosts = vec![Host { agent: Some(Election::new(0)), ..Host::default() }];
+    let mut link = Link { hosts, has_foreign_owner: true, ..Link::default() };
+    assert_eq!((link.run(PROMISE * 4), link.holder_seen_by(0)), (vec![], Holder::Unknown));
+    link.has_foreign_owner = false;
+    assert_eq!(link.run(PROMISE), [0]);
+}
+
+#[test]
+fn any_sequence_of_faults_ends_with_one_holder() {
+    for seed in 0..500_u64 {
+        let (mut link, mut state) = (Link { passes_arp: seed % 2 == 0, ..Link::settled(5) }, seed);
+        let mut random = |below: u64| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (state >> 33) % below
+        };
+        for _ in 0..30 {
+            let id = random(5) as usize;
+            match random(5) {
+                0 => link.hosts[id].agent = None,
+                1 => link.hosts[id].agent = Some(Election::new(id as u16)),
+                2 => link.hosts[id].has_address = false,
+                _ => link.hosts[id].side = random(3) as u8,
+            }
+            link.run(TICK * random(15) as u32);
+        }
+        for (id, host) in link.hosts.iter_mut().enumerate() {
+            host.side = 0;
+            host.agent.get_or_insert_with(|| Election::new(id as u16));
+        }
+        let holders = link.run(PROMISE * 2);
+        assert_eq!(holders.len(), 1, "seed {seed}");
+        assert_eq!(link.run(PROMISE * 4), holders, "seed {seed}");
+        assert_eq!(link.last_announcer, Some(holders[0]), "seed {seed}");
+    }
+}

@@ -1,0 +1,65 @@
+//! Floating addresses in the kernel. They carry our protocol number, by which any later agent recognises them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+
+use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, AddressProtocol, CacheInfo};
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
+use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
+
+use super::{Netlink, ROUTE_PROTOCOL, ignoring};
+
+const MARK: AddressAttribute = AddressAttribute::Protocol(AddressProtocol::Other(ROUTE_PROTOCOL));
+
+impl Netlink {
+    /// The floating addresses that this host holds, with their interfaces.
+    pub fn floating_addresses(&mut self) -> io::Result<BTreeMap<IpAddr, u32>> {
+        let mut found = BTreeMap::new();
+        for message in self.request(RouteNetlinkMessage::GetAddress(AddressMessage::default()), NLM_F_DUMP)? {
+            let RouteNetlinkMessage::NewAddress(address) = message else { continue };
+            for attribute in &address.attributes {
+                if let (AddressAttribute::Address(ip), true) = (attribute, is_floating(&address)) {
+                    found.insert(*ip, address.header.index);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Fails if another program has put the address on the interface.
+    pub fn add_floating_address(&mut self, interface: u32, ip: IpAddr) -> io::Result<()> {
+        let mut message = message(interface, ip);
+        message.attributes.push(MARK);
+        if ip.is_ipv6() {
+            // A deprecated address is never the source of the host's own connections (RFC 6724).
+            let mut lifetimes = CacheInfo::default();
+            (lifetimes.ifa_preferred, lifetimes.ifa_valid) = (0, u32::MAX);
+            let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
+            message.attributes.extend([AddressAttribute::CacheInfo(lifetimes), AddressAttribute::Flags(flags)]);
+        }
+        self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_EXCL)
+    }
+
+    pub fn delete_floating_address(&mut self, interface: u32, ip: IpAddr) -> io::Result<()> {
+        let deleted = self.order(RouteNetlinkMessage::DelAddress(message(interface, ip)), 0);
+        ignoring(&[libc::EADDRNOTAVAIL, libc::ENODEV], deleted)
+    }
+
+    pub(crate) fn delete_floating_addresses(&mut self) -> io::Result<()> {
+        self.floating_addresses()?.into_iter().try_for_each(|(ip, index)| self.delete_floating_address(index, ip))
+    }
+}
+
+pub(super) fn is_floating(address: &AddressMessage) -> bool {
+    address.attributes.contains(&MARK)
+}
+
+fn message(interface: u32, ip: IpAddr) -> AddressMessage {
+    let mut message = AddressMessage::default();
+    message.header.index = interface;
+    (message.header.family, message.header.prefix_len) =
+        if ip.is_ipv4() { (AddressFamily::Inet, 32) } else { (AddressFamily::Inet6, 128) };
+    message.attributes = vec![AddressAttribute::Local(ip), AddressAttribute::Address(ip)];
+    message
+}

@@ -1,0 +1,76 @@
+//! The steps that create and start a unit behind a gate.
+
+use std::time::{Duration, Instant};
+
+use bollard::models::ContainerCreateBody;
+
+use super::{files, process, suits_unit, wrap};
+use crate::docker::container::Container;
+use crate::docker::engine::LOOK_LIMIT;
+use crate::docker::files::folder;
+use crate::docker::labels::Role;
+use crate::docker::shared::Job;
+use crate::docker::trouble::Trouble;
+
+/// A gate reacts within a millisecond, unless its container is paused or has very little CPU.
+const RELEASE_LIMIT: Duration = Duration::from_secs(30);
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(100);
+
+impl Job {
+    /// Whether the unit starts behind a gate. A unit that has a container keeps its kind.
+    pub(in crate::docker) fn uses_gate(&self) -> bool {
+        match self.record().map(|record| (record.unit, record.holder)).unwrap_or_default() {
+            (Some(unit), _) if unit.stays() => unit.has_gate,
+            (_, Some(_)) => false,
+            _ => suits_unit(&self.spec) && self.shared.engine.allows_gate(),
+        }
+    }
+
+    /// Puts the gate before the container's entrypoint. The image is pulled if the engine lacks it.
+    pub(in crate::docker) async fn add_gate(&self, body: &mut ContainerCreateBody) -> Result<(), Trouble> {
+        let image = self.spec.image.as_str();
+        let inspect = || self.shared.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image).await });
+        let mut found = inspect().await;
+        if found.as_ref().is_err_and(|error| error.is_missing()) {
+            self.pull_missing().await?;
+            self.say("creating the container");
+            found = inspect().await;
+        }
+        let config = found.map_err(Trouble::of(format!("inspect image {image}")))?.config.unwrap_or_default();
+        wrap(body, &self.spec, config, &folder(&self.shared.owner).join(&self.spec.name)).map_err(Trouble::new)
+    }
+
+    /// A sidekick that was added to a running primary finds no holder, and joins the primary's own container.
+    pub(in crate::docker) fn join_gated_primary(&self, body: &mut ContainerCreateBody) {
+        let primary = self.shared.table.get(&self.spec.beside).and_then(|record| record.unit);
+        if self.spec.network_mode == "shared" && primary.is_some_and(|primary| primary.has_gate) {
+            let (host, name) = (body.host_config.get_or_insert_default(), &self.spec.beside);
+            host.network_mode = Some(format!("container:{}", Role::Unit.container_name(name)));
+            host.binds.get_or_insert_default().extend(files::binds(&self.spec, &folder(&self.shared.owner).join(name)));
+        }
+    }
+
+    /// Writes the gate and the network's files. Like Docker, it resets those at every start.
+    pub(in crate::docker) async fn place_gate(&self) -> Result<(), Trouble> {
+        let spec = self.spec.clone();
+        let placed = self.shared.in_folder(&self.spec.name, move |folder| files::write(&spec, folder)).await;
+        placed.map_err(|error| Trouble::new(format!("write the container's network files to memory: {error}")))
+    }
+
+    /// Lets a waiting gate execute the application, and returns when it has.
+    pub(in crate::docker) async fn open_gate(&self, unit: &Container) -> Result<(), Trouble> {
+        let (deadline, mut pause) = (Instant::now() + RELEASE_LIMIT, POLL_MIN);
+        while unit.lives() && process::release(unit.pid) {
+            if Instant::now() > deadline {
+                return Err(Trouble::new("start: the container's first process does not respond: is it paused?"));
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(POLL_MAX);
+        }
+        self.shared.table.update(&self.spec.name, |record| {
+            record.unit.iter_mut().filter(|now| now.pid == unit.pid).for_each(|now| now.is_waiting = false);
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,257 @@
+//! Runs the election of floating addresses, and applies its decisions to the host's interfaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use remuda_agent_balance::floating::{Action, Election, Holder, TICK, TUNNEL_TIMEOUT};
+use remuda_agent_model::devices::HOST_DEVICE;
+use remuda_agent_model::shown::Shown;
+use remuda_api::assignment::floating::Announcement;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinSet;
+
+use crate::facts::Network;
+use crate::handles::Agent;
+use crate::kernel::Kernel;
+use crate::kernel::floating::{Link, NeighbourSocket, links};
+use crate::kernel::netlink::Netlink;
+use crate::peers::Peers;
+use crate::problems::Problems;
+
+const ABOUT: &str = "floating addresses";
+/// How often the interfaces are read. That is slow on a host with many containers.
+const LINKS_INTERVAL: Duration = Duration::from_secs(1);
+/// A socket is closed after this long without a probe or an announcement.
+const SOCKET_IDLE: Duration = Duration::from_secs(1);
+
+/// The addresses for which this host is a candidate.
+#[derive(Default)]
+struct Wanted {
+    candidates: BTreeMap<IpAddr, Vec<u16>>,
+    /// The addresses that are in no host's subnet.
+    off_link: BTreeSet<IpAddr>,
+}
+
+/// Starts the tasks. Without a floating address, they only wait.
+pub(crate) fn spawn(tasks: &mut JoinSet<()>, agent: &Agent, network: watch::Receiver<Network>) {
+    let (peers, problems) = (agent.peers.clone(), agent.parts.problems.clone());
+    tasks.spawn(follow_holders(peers.clone(), agent.parts.kernel.clone(), problems.clone()));
+    tasks.spawn(elect(agent.node_id, agent.shown.clone(), network, peers, problems));
+}
+
+/// Takes part in the elections for which this host is a candidate.
+async fn elect(
+    node_id: u16,
+    mut shown: watch::Receiver<Arc<Shown>>,
+    network: watch::Receiver<Network>,
+    peers: Peers,
+    problems: Problems,
+) {
+    let mut host = Candidate::new(node_id, peers);
+    // The first round removes what an earlier agent held.
+    let mut is_clean = false;
+    loop {
+        let current = shown.borrow_and_update().clone();
+        let (wanted, is_ready) = (wanted(&current, node_id), current.is_applied);
+        drop(current);
+        let Some(wanted) = wanted.filter(|wanted| !(wanted.candidates.is_empty() && is_clean)) else {
+            if shown.changed().await.is_err() {
+                return;
+            }
+            continue;
+        };
+        let (next, network, is_empty) =
+            (tokio::time::Instant::now() + TICK, network.borrow().clone(), wanted.candidates.is_empty());
+        let round = tokio::task::spawn_blocking(move || (host.round(&wanted, &network, is_ready), host));
+        let Ok((result, returned)) = round.await else { return };
+        (host, is_clean) = (returned, is_empty && result.is_ok());
+        match result {
+            Ok(()) => problems.clear(ABOUT),
+            Err(error) => problems.set(ABOUT, error.to_string()),
+        }
+        tokio::time::sleep_until(next).await;
+    }
+}
+
+/// None before the first assignment.
+fn wanted(shown: &Shown, node_id: u16) -> Option<Wanted> {
+    let mut wanted = Wanted::default();
+    for floating in &shown.told.as_ref()?.rest().environment.as_ref()?.floating {
+        let candidates: Vec<u16> = floating.candidates.iter().filter_map(|id| u16::try_from(*id).ok()).collect();
+        if let (Ok(ip), true) = (floating.address.parse(), candidates.contains(&node_id)) {
+            wanted.candidates.insert(ip, candidates);
+            wanted.off_link.extend((!floating.is_on_link).then_some(ip));
+        }
+    }
+    Some(wanted)
+}
+
+/// Sends this host's replies through the current holder of each address.
+pub(crate) async fn follow_holders(peers: Peers, kernel: Arc<Mutex<Option<Kernel>>>, problems: Problems) {
+    let (mut holders, mut followed) = (peers.floating().holders.subscribe(), BTreeMap::new());
+    holders.mark_changed();
+    while holders.changed().await.is_ok() {
+        let current = holders.borrow_and_update().clone();
+        let mut moved = current.clone();
+        moved.retain(|ip, holder| followed.get(ip) != Some(holder));
+        let follow = move |kernel: &mut Kernel| kernel.follow_holders(&moved);
+        if current == followed || super::network::with_kernel(&kernel, &problems, "floating connections", follow).await
+        {
+            followed = current;
+        } else {
+            tokio::time::sleep(LINKS_INTERVAL).await;
+            holders.mark_changed();
+        }
+    }
+}
+
+struct Candidate {
+    node_id: u16,
+    election: Election,
+    peers: Peers,
+    began: Instant,
+    links: Vec<Link>,
+    links_due: Duration,
+    /// Each with the time of its last use.
+    sockets: BTreeMap<IpAddr, (NeighbourSocket, Duration)>,
+    /// The MAC address that last answered a probe.
+    owners: BTreeMap<IpAddr, [u8; 6]>,
+    /// Why an address could not be taken. It is not tried again before the given time, so another host gets its turn.
+    failures: BTreeMap<IpAddr, (String, Duration)>,
+}
+
+impl Candidate {
+    fn new(node_id: u16, peers: Peers) -> Candidate {
+        let (links, links_due, sockets, owners, failures) = Default::default();
+        let (election, began) = (Election::new(node_id), Instant::now());
+        Candidate { node_id, election, peers, began, links, links_due, sockets, owners, failures }
+    }
+
+    fn round(&mut self, wanted: &Wanted, network: &Network, is_ready: bool) -> io::Result<()> {
+        let Wanted { candidates: wanted, off_link } = wanted;
+        let (now, mut netlink) = (self.began.elapsed(), Netlink::open()?);
+        if now >= self.links_due && !wanted.is_empty() {
+            (self.links, self.links_due) = (links(&network.interfaces.published)?, now + LINKS_INTERVAL);
+        }
+        let chosen: BTreeMap<IpAddr, Link> = wanted
+            .keys()
+            .filter_map(|ip| Some((*ip, self.link_for(*ip, off_link.contains(ip), network)?.clone())))
+            .collect();
+        let mut present = BTreeSet::new();
+        for (ip, interface) in netlink.floating_addresses()? {
+            if chosen.get(&ip).is_some_and(|link| link.index == interface) {
+                present.insert(ip);
+            } else {
+                netlink.delete_floating_address(interface, ip)?;
+                tracing::info!("released the floating address {ip}");
+            }
+        }
+        self.election.configure(wanted, &present, now);
+        self.listen(wanted, now);
+        // The device is missing before the dataplane is set up, and while the host leaves the fleet.
+        let is_ready = is_ready && nix::net::if_::if_nametoindex(HOST_DEVICE).is_ok();
+        let is_usable = |ip| {
+            let has_carrier = chosen.get(&ip).is_some_and(|link| link.has_carrier);
+            has_carrier && (present.contains(&ip) || (is_ready && !self.failures.contains_key(&ip)))
+        };
+        let is_reachable = |id| self.peers.last_probe(id).is_some_and(|time| time.elapsed() < TUNNEL_TIMEOUT);
+        let mut announced = Vec::new();
+        for (ip, action) in self.election.tick(now, &is_usable, &is_reachable) {
+            // An address that could not be taken is not announced.
+            let is_skipped = action == Action::Announce && !present.contains(&ip) && self.failures.contains_key(&ip);
+            let Some(link) = chosen.get(&ip).filter(|_| !is_skipped) else { continue };
+            announced.extend((action == Action::Announce).then_some(ip));
+            if let Err(error) = self.execute(&mut netlink, link, ip, action, now) {
+                let problem = format!("cannot announce {ip} on {}: {error}", link.name);
+                self.failures.entry(ip).or_insert((problem, now + 5 * LINKS_INTERVAL));
+            }
+        }
+        let ((message, peers), floating) = (self.election.heartbeat(), self.peers.floating());
+        if !announced.is_empty() {
+            floating.publish(self.node_id, &announced);
+        }
+        floating.send(&message, peers, self.election.watched());
+        floating.conflicts.store(self.election.conflicts, Relaxed);
+        let view: Vec<_> = wanted.keys().map(|ip| self.describe(*ip, chosen.get(ip), now)).collect();
+        floating.view.send_if_modified(|old| std::mem::replace(old, view.clone()) != view);
+        Ok(())
+    }
+
+    /// The interface in whose subnet the address is, or the first uplink for an address outside all subnets.
+    fn link_for(&self, ip: IpAddr, is_off_link: bool, network: &Network) -> Option<&Link> {
+        let on_link = self.links.iter().find(|link| link.subnets.iter().any(|subnet| subnet.contains(ip)));
+        on_link
+            .or_else(|| self.links.iter().find(|link| is_off_link && network.interfaces.primary.contains(&link.name)))
+    }
+
+    /// Passes heartbeats and the answers to probes to the election.
+    fn listen(&mut self, wanted: &BTreeMap<IpAddr, Vec<u16>>, now: Duration) {
+        for (ip, (socket, _)) in &self.sockets {
+            if let Some(mac) = socket.owner() {
+                self.owners.insert(*ip, mac);
+                self.election.answered(*ip, now);
+            }
+        }
+        for (from, message) in self.peers.floating().receive() {
+            self.election.receive(from, &message, now);
+        }
+        self.sockets.retain(|ip, (_, used)| wanted.contains_key(ip) && now < *used + SOCKET_IDLE);
+        self.owners.retain(|ip, _| wanted.contains_key(ip));
+        self.failures.retain(|_, (_, until)| now < *until);
+    }
+
+    fn execute(
+        &mut self,
+        netlink: &mut Netlink,
+        link: &Link,
+        ip: IpAddr,
+        action: Action,
+        now: Duration,
+    ) -> io::Result<()> {
+        let floating = self.peers.floating();
+        match action {
+            Action::Take => {
+                netlink.add_floating_address(link.index, ip)?;
+                floating.takeovers.fetch_add(1, Relaxed);
+                tracing::info!("announcing the floating address {ip} on {}", link.name);
+            }
+            Action::Release => {
+                netlink.delete_floating_address(link.index, ip)?;
+                tracing::info!("released the floating address {ip}");
+            }
+            Action::Probe | Action::Announce => {
+                let open = self.sockets.remove(&ip).map(|(socket, _)| Ok(socket));
+                let socket = open.unwrap_or_else(|| NeighbourSocket::open(link, ip))?;
+                if action == Action::Probe {
+                    socket.probe()?;
+                } else {
+                    socket.announce()?;
+                    floating.announcements.fetch_add(1, Relaxed);
+                }
+                self.sockets.insert(ip, (socket, now));
+            }
+        }
+        Ok(())
+    }
+
+    fn describe(&self, ip: IpAddr, link: Option<&Link>, now: Duration) -> Announcement {
+        let holder = self.election.holder(ip, now);
+        let problem = match (link, self.failures.get(&ip), self.owners.get(&ip)) {
+            (None, ..) => "no Ethernet interface that serves published ports is on its link".to_owned(),
+            (Some(link), ..) if !link.has_carrier => format!("{} has no carrier", link.name),
+            (_, Some((problem, _)), _) => problem.clone(),
+            (.., Some(mac)) if holder == Holder::Unknown => {
+                let mac = mac.map(|byte| format!("{byte:02x}")).join(":");
+                format!("the address is in use by {mac}, which is another machine or a host whose agent is down")
+            }
+            _ => String::new(),
+        };
+        let holder = if let Holder::Host(node_id) = holder { node_id.into() } else { 0 };
+        let interface = link.map(|link| link.name.clone()).unwrap_or_default();
+        Announcement { address: ip.to_string(), holder, interface, problem }
+    }
+}

@@ -1,0 +1,135 @@
+//! Native routing: probes the path to each peer, and tells the dataplane which paths to use.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use remuda_agent_gossip::tunnel::native::status::{Status, Statuses};
+use remuda_agent_gossip::tunnel::native::{Prober, TICK};
+use remuda_agent_model::desired::first_address;
+use remuda_agent_model::shown::Shown;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::action::in_prefix;
+use crate::kernel::{Kernel, KernelError, NativeTarget};
+use crate::peers::Peers;
+use crate::problems::Problems;
+
+const PROBLEM: &str = "native routing";
+/// How often peers, routes and neighbours are read and the dataplane's lease is renewed.
+const REFRESH: Duration = Duration::from_secs(1);
+/// Each refresh looks up the route to every peer. The sum stays below half of the lease.
+const REFRESH_PER_PEER: Duration = Duration::from_millis(4);
+const REFRESH_MAX: Duration = Duration::from_secs(4);
+/// After the switch to the tunnel, native packets are accepted until every peer has had time to switch too.
+const LINGER: Duration = Duration::from_secs(10);
+
+/// The task's handles.
+pub(crate) struct Router {
+    pub(crate) kernel: Arc<Mutex<Option<Kernel>>>,
+    pub(crate) shown: watch::Receiver<Arc<Shown>>,
+    pub(crate) peers: Peers,
+    pub(crate) problems: Problems,
+}
+
+/// A peer that uses native routing, with the addresses of its host endpoint.
+struct Candidate {
+    name: String,
+    underlay_ip: Ipv4Addr,
+    ip: IpAddr,
+    ip6: Option<IpAddr>,
+}
+
+impl Router {
+    /// Runs until the agent ends. While native routing is off, it only waits for the setting.
+    pub(crate) async fn run(mut self) {
+        while self.shown.wait_for(|shown| shown.observed.kernel.host.is_some()).await.is_ok() {
+            self.probe().await;
+            self.peers.set_native(None);
+            let is_draining = self.with_kernel(Kernel::drain_native_routing).await;
+            let is_back = async { self.shown.wait_for(|shown| is_wanted(shown)).await.is_ok() };
+            if is_draining != Some(false) {
+                if timeout(LINGER, is_back).await.is_err() {
+                    self.with_kernel(Kernel::stop_native_routing).await;
+                }
+            } else if !is_back.await {
+                return;
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    /// Returns when native routing is off.
+    async fn probe(&mut self) {
+        let (mut prober, mut due) = (Prober::default(), Instant::now());
+        loop {
+            let shown = self.shown.borrow().clone();
+            if !is_wanted(&shown) {
+                return;
+            }
+            let has_changed = shown.desired.as_ref().is_some_and(|desired| prober.tick(desired.host.endpoint_mtu));
+            if has_changed || Instant::now() >= due {
+                let statuses = self.refresh(&shown, &mut prober).await;
+                due = Instant::now() + REFRESH_MAX.min(REFRESH + REFRESH_PER_PEER * statuses.len() as u32);
+                self.peers.set_native(Some(statuses));
+            }
+            drop(shown);
+            sleep(TICK).await;
+        }
+    }
+
+    async fn refresh(&self, shown: &Shown, prober: &mut Prober) -> Statuses {
+        let (candidates, mut statuses) = candidates(shown).unwrap_or_default();
+        let target = |peer: &Candidate| NativeTarget {
+            underlay_ip: peer.underlay_ip,
+            sends_ipv4: prober.works(peer.ip),
+            sends_ipv6: peer.ip6.is_some_and(|ip6| prober.works(ip6)),
+        };
+        let targets: Vec<NativeTarget> = candidates.iter().map(target).collect();
+        let obstacles = self.with_kernel(|kernel| kernel.route_natively(&targets)).await;
+        let obstacles = obstacles.unwrap_or_else(|| vec![Some("the dataplane is not ready for it"); targets.len()]);
+        let mut probed = Vec::new();
+        for (peer, obstacle) in candidates.into_iter().zip(obstacles) {
+            if obstacle.is_none() {
+                probed.extend([peer.ip].into_iter().chain(peer.ip6));
+            }
+            statuses.insert(peer.name, obstacle.map_or(prober.status(peer.ip, peer.ip6), Status::Unreachable));
+        }
+        prober.set_targets(&probed);
+        statuses
+    }
+
+    async fn with_kernel<T>(&self, work: impl FnOnce(&mut Kernel) -> Result<T, KernelError>) -> Option<T> {
+        let result = work(self.kernel.lock().await.as_mut()?);
+        match &result {
+            Ok(_) | Err(KernelError::HostNotSet) => self.problems.clear(PROBLEM),
+            Err(error) => self.problems.set(PROBLEM, error.to_string()),
+        }
+        result.ok()
+    }
+}
+
+fn is_wanted(shown: &Shown) -> bool {
+    let Some(assignment) = shown.told.as_ref().map(|assignment| assignment.rest()) else { return false };
+    assignment.nodes.iter().any(|node| node.id == assignment.node_id && node.routes_natively)
+}
+
+/// The peers that use native routing, and the status of the others.
+fn candidates(shown: &Shown) -> Option<(Vec<Candidate>, Statuses)> {
+    let (assignment, desired) = (shown.told.as_ref()?.rest(), shown.desired.as_ref()?);
+    let (mut candidates, mut statuses) = (Vec::new(), Statuses::new());
+    for node in assignment.nodes.iter().filter(|node| node.id != assignment.node_id) {
+        let name = node.name.clone();
+        let underlay_ip = desired.nodes.get(&(node.id as u16)).map(|node| node.underlay_ip);
+        let ip = node.blocks.first().and_then(|block| block.parse().ok()).map(|block| first_address(&block));
+        let Some((underlay_ip, ip)) = underlay_ip.zip(ip) else { continue };
+        if node.routes_natively {
+            let ip6 = desired.host.prefix6.map(|prefix| in_prefix(prefix, ip).into());
+            candidates.push(Candidate { name, underlay_ip, ip: ip.into(), ip6 });
+        } else {
+            statuses.insert(name, Status::OldAgent);
+        }
+    }
+    Some((candidates, statuses))
+}

@@ -1,0 +1,124 @@
+//! Finds the services for which clients are waiting.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddrV4;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use remuda_abi::counter::DropReason;
+use remuda_abi::event::{Event, EventKind};
+use remuda_agent_model::shown::Shown;
+use remuda_api::assignment::{Service, ServicePort};
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{broadcast, watch};
+
+use crate::watched::Watched;
+use crate::{Findings, syn};
+
+/// A client's first retransmission comes after one second (RFC 6298). The rest is a margin.
+const GAP_MIN: Duration = Duration::from_secs(2);
+/// The longest gap between two SYNs of a Linux client, with the same margin.
+const GAP_MAX: Duration = Duration::from_secs(66);
+
+/// The dropped SYNs for one service.
+#[derive(Clone, Copy)]
+struct Waiting {
+    first: Instant,
+    last: Instant,
+}
+
+impl Waiting {
+    /// By then every client has sent its next SYN, because each gap is at most as long as all earlier ones together.
+    /// The service must not sleep again before that.
+    fn until(self) -> Instant {
+        self.last + (self.last - self.first + GAP_MIN).min(GAP_MAX)
+    }
+}
+
+/// Runs until the agent stops. `events` subscribes to the dataplane's event buffer.
+pub async fn hold(
+    mut shown: watch::Receiver<Arc<Shown>>,
+    events: Box<dyn Fn() -> broadcast::Receiver<Event> + Send>,
+    findings: watch::Sender<Findings>,
+) {
+    let mut watched = Watched::default();
+    loop {
+        watched.follow(&shown.borrow_and_update());
+        if watched.waking().next().is_some() {
+            let events = events();
+            listen(&mut watched, &mut shown, events, &findings).await;
+            findings.send_modify(|findings| findings.awaited_services.clear());
+        }
+        if shown.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns when no service wakes on connect any more.
+async fn listen(
+    watched: &mut Watched,
+    shown: &mut watch::Receiver<Arc<Shown>>,
+    mut events: broadcast::Receiver<Event>,
+    findings: &watch::Sender<Findings>,
+) {
+    let mut waiting: BTreeMap<u32, Waiting> = BTreeMap::new();
+    while watched.waking().next().is_some() {
+        let expiry = waiting.values().map(|one| one.until()).min();
+        tokio::select! {
+            event = events.recv() => match event {
+                Ok(event) => {
+                    let now = Instant::now();
+                    for id in awaited(watched, &event).unwrap_or_default() {
+                        waiting.entry(id).or_insert(Waiting { first: now, last: now }).last = now;
+                    }
+                }
+                Err(RecvError::Lagged(_)) => {}
+                Err(RecvError::Closed) => return,
+            },
+            changed = shown.changed() => match changed {
+                Ok(()) => watched.follow(&shown.borrow_and_update()),
+                Err(_) => return,
+            },
+            () = tokio::time::sleep_until(expiry.unwrap_or_else(Instant::now).into()), if expiry.is_some() => {}
+        }
+        waiting.retain(|_, one| one.until() > Instant::now());
+        let ids: Vec<u32> = waiting.keys().copied().collect();
+        findings.send_if_modified(|held| std::mem::replace(&mut held.awaited_services, ids.clone()) != ids);
+    }
+}
+
+/// The services behind the frontend that a dropped SYN was addressed to.
+fn awaited(watched: &Watched, event: &Event) -> Option<Vec<u32>> {
+    if event.kind != EventKind::Drop as u32 || event.reason != DropReason::ServiceAsleep as u32 {
+        return None;
+    }
+    let to: SocketAddrV4 = syn::destination(event.head.get(..event.head_bytes as usize)?)?;
+    let (vip, port) = (to.ip().to_string(), u32::from(to.port()));
+    let behind = |service: &Service, number: fn(&ServicePort) -> u32| {
+        let rule = service.ports.iter().find(|one| one.protocol == "tcp" && number(one) == port)?;
+        Some(if service.kind == "balancer" { rule.backend_services.clone() } else { vec![service.id] })
+    };
+    match watched.waking().find(|service| service.vip == vip) {
+        Some(service) if service.kind == "balancer" => behind(service, |rule| rule.source),
+        Some(service) => Some(vec![service.id]),
+        None => watched.waking().find_map(|service| behind(service, |rule| rule.published)),
+    }
+}
+
+#[cfg(test)]
+mod autoscaling_tests {
+    use super::*;
+
+    #[test]
+    fn a_service_is_awaited_until_the_next_retransmission() {
+        let first = Instant::now();
+        let at = |seconds: u64| first + Duration::from_secs(seconds);
+        // Linux before and since 6.5.
+        for times in [&[0, 1, 3, 7, 15, 31, 63, 127][..], &[0, 1, 2, 3, 4, 5, 7, 11, 19, 35, 67]] {
+            for pair in times.windows(2) {
+                assert!(Waiting { first, last: at(pair[0]) }.until() > at(pair[1]), "{pair:?}");
+            }
+        }
+    }
+}
