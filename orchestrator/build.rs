@@ -20,6 +20,7 @@ fn main() {
         .method(method("leave", "Leave", "LeaveRequest", "LeaveReply").build())
         .method(method("permit", "Permit", "PermitRequest", "Permits").build())
         .method(method("docker_api", "DockerApi", "docker_api::ApiRequest", "docker_api::ApiResponse").build())
+        .method(method("metadata", "Metadata", "metadata::MetadataRequest", "docker_api::ApiResponse").build())
         .method(method("resync", "Resync", "ResyncRequest", "ResyncReply").build())
         .method(method("manifest", "Manifest", "ContentRequest", "ImageManifest").build())
         .method(method("download", "Download", "ContentRequest", "Chunk").server_streaming().build())

@@ -240,12 +240,15 @@ async fn begin(
     prefix6: Option<Ipv6Prefix>,
 ) -> anyhow::Result<()> {
     tokio::spawn(collect_periodically(Arc::downgrade(fleet.images.get_or_init(|| images)), fleet.watch()));
+    fleet.catalogs.get_or_init(|| remuda_catalog::library::Library::open(folder));
     report_unreadable(fleet, folder).await?;
     let prefix6 = prefix6::settle(prefix6, fleet.state().fleet.prefix6).map_err(|why| anyhow!(why))?;
     let begun = fleet.change(move |state, _| {
         let record = Arc::make_mut(&mut state.fleet);
         if record.overlay_pools.is_empty() {
             *record = FleetRecord { hash_seed: rand::random(), ..first };
+            // An environment from before the metadata API has it off until its owner opts in.
+            record.settings.metadata = true;
         }
         // A store of a version without gossip has none either.
         if record.gossip_key.is_empty() {

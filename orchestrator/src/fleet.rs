@@ -3,9 +3,11 @@
 //! Changes run one after the other. What a change answers is on disk; who watches sees states in order, the latest
 //! one always, and nobody who is slow holds up anybody.
 
+mod erased;
 mod request;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod view;
 
 use std::collections::{BTreeSet, HashSet};
@@ -22,6 +24,7 @@ use remuda_decide::state::{Roster, State};
 use remuda_decide::{persist, report, restore, resume};
 use tokio::sync::{mpsc, watch};
 
+use self::erased::Erased;
 use crate::clock::{self, Clock};
 use crate::images::store::ImageStore;
 use crate::liveness::{self, Liveness};
@@ -66,9 +69,12 @@ pub struct Fleet {
     pub liveness: Liveness,
     pub streams: Streams,
     pub orders: Orders,
+    pub(crate) scaler: crate::scaling::Scaler,
     pub(crate) connections: crate::connections::ConnectionRecord,
+    pub(crate) stats: remuda_stats::Statistics,
     /// Set when the environment is opened.
     pub images: OnceLock<Arc<ImageStore>>,
+    pub(crate) catalogs: OnceLock<Arc<remuda_catalog::library::Library>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -138,8 +144,11 @@ impl Fleet {
             liveness,
             streams: Streams::default(),
             orders: Orders::default(),
+            scaler: Default::default(),
             connections: Default::default(),
+            stats: Default::default(),
             images: OnceLock::new(),
+            catalogs: OnceLock::new(),
         });
         Ok((fleet, queue))
     }
@@ -208,6 +217,10 @@ impl Fleet {
         E: Send + 'static,
         F: FnOnce(&mut State, u64) -> Result<T, E> + Send + 'static,
     {
+        erased::restore(self.change_erased(erased::edit(edit)).await)
+    }
+
+    async fn change_erased(self: &Arc<Self>, edit: erased::Edit) -> Result<(Erased, u64), ChangeError<Erased>> {
         let (fleet, trail) = (self.clone(), Trail::current());
         let shared = trail.clone();
         let edit = move |old: &State, next: &mut State, now_ms| {
@@ -261,7 +274,9 @@ impl Fleet {
             let old = fleet.state();
             let changed = change::change(&old, fleet.now_ms(), |state, now_ms| {
                 fleet.permits.look_up(state);
-                edit(&old, state, now_ms)
+                let value = edit(&old, state, now_ms)?;
+                remuda_decide::traffic::analysis::mark(state, &fleet.connections.traffic(), now_ms);
+                Ok(value)
             });
             changed.map_err(|why| match why {
                 Unchanged::Refused(error) => error,
@@ -357,7 +372,10 @@ async fn write_reports(fleet: std::sync::Weak<Fleet>, mut queue: Reports) {
             report::apply_all(state, reports.iter().map(|(node_id, said)| (*node_id, said)), now_ms);
             Ok::<(), ()>(())
         });
-        if let Err(error) = outcome.await {
+        let outcome = outcome.await;
+        // Hosts report every new generation, so this follows each deployment.
+        crate::scaling::start_if_needed(&fleet, &fleet.state());
+        if let Err(error) = outcome {
             // Their streams end, and each agent says everything again when it has reconnected.
             tracing::error!(%error, "cannot store host reports");
             hosts.iter().for_each(|node_id| fleet.streams.restart(*node_id));

@@ -29,6 +29,7 @@ pub use remuda_pki as pki;
 pub mod prefix6;
 pub mod replicated;
 pub mod rotation;
+mod scaling;
 pub mod server;
 pub mod servers;
 

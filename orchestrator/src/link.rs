@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures::Stream;
 use remuda_api::event::EventKind;
 use remuda_api::link::docker_api::{ApiRequest, ApiResponse};
+use remuda_api::link::metadata::MetadataRequest;
 use remuda_api::link::{
     Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LeaveReply, LeaveRequest, Order,
     OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply, ResyncRequest, SERVICE,
@@ -115,10 +116,13 @@ impl AgentLink for Link {
                 next = reports.message() => next?,
                 () = restart.notified() => return Err(Status::aborted("reconnect and send a full report")),
             };
-            let Some(report) = report else { return Ok(Response::new(ReportEnd {})) };
+            let Some(mut report) = report else { return Ok(Response::new(ReportEnd {})) };
             fleet.liveness.reported(node_id, &report);
             let state = fleet.state();
             fleet.connections.report(&state, node_id, &report.connections, fleet.now_ms());
+            fleet.note_traffic(&state, node_id, &report.backends);
+            crate::scaling::report(&fleet, &state, node_id, &report);
+            fleet.stats.report(&state, node_id, report.stats.take().as_ref(), fleet.now_ms());
             if state.restore.suspends(node_id) {
                 // It describes containers that the state may not have yet.
                 has_skipped = true;
@@ -169,6 +173,20 @@ impl AgentLink for Link {
             return Err(Status::unavailable("the server was restored and has not resynced yet"));
         }
         Ok(Response::new(self.docker_api.answer(&|| fleet.state(), node_id, request.into_inner()).await))
+    }
+
+    async fn metadata(&self, request: Request<MetadataRequest>) -> Result<Response<ApiResponse>, Status> {
+        let (fleet, node_id) = self.authorise(&request)?;
+        if fleet.state().restore.suspends(node_id) {
+            return Err(Status::unavailable("the server was restored and has not resynced yet"));
+        }
+        let request = request.into_inner();
+        // An agent cannot obtain further budgets by inventing names.
+        let is_known = fleet.state().containers.get(&request.container).is_some_and(|known| known.node_id == node_id);
+        let client = (node_id, if is_known { request.container.clone() } else { String::new() });
+        let build: remuda_docker_api::relay::Build =
+            Box::new(move |state| remuda_catalog::metadata::answer(state, node_id, &request));
+        Ok(Response::new(self.docker_api.limited(&|| fleet.state(), client, build).await))
     }
 
     async fn manifest(&self, request: Request<ContentRequest>) -> Result<Response<ImageManifest>, Status> {
@@ -322,7 +340,7 @@ fn says_something(state: &State, node_id: u32, report: &Report) -> bool {
     let is_back = report.generation > 0 && live.state != HostState::Ready;
     let has_content = !report.containers.is_empty() || !report.gone.is_empty() || report.facts.is_some();
     let is_news = is_news || remuda_decide::encryption::is_news(state, node_id, report.encryption.as_ref());
-    let is_found = health::is_news(live, report);
+    let is_found = health::is_news(live, report) || live.native != report.native;
     is_news || is_found || is_back || has_content || report.complete
 }
 

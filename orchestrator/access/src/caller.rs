@@ -110,7 +110,7 @@ impl Caller {
         if self.is_limited() { Err(self.outside(what)) } else { Ok(()) }
     }
 
-    /// Whoever controls a service's containers can read its key, so that key must give no further rights.
+    /// A caller that controls a service's containers can read its key, so that key must give no further rights.
     pub fn require_identity_of(&self, state: &State, service_id: u32) -> Result<(), Denied> {
         match state.access.key_beyond(service_id, &self.grant) {
             Some(key) => Err(Denied(format!("service {} has an API key with more rights than {self}", key.name))),

@@ -2,6 +2,7 @@
 //!
 //! Use is computed from the declared scale, not from running containers, so a plan and a deployment get the same result.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remuda_api::access::{Quota, QuotaLimits, QuotaUsage};
@@ -36,12 +37,12 @@ const KINDS: [Kind; 4] = [
     Kind { name: "published ports", limit: |l| l.ports, used: |u| u.ports, format: number, setting: None },
 ];
 
-fn claim(state: &State, service: &Service) -> QuotaUsage {
-    let primary = state.services.get(&service.sidekick_of).map_or(service, Arc::as_ref);
+/// `primary` is the service itself, unless that is a sidekick.
+fn claim(state: &State, service: &Service, primary: &Service) -> QuotaUsage {
     let containers = match primary.is_global() {
         _ if !service.is_active() || !service.spec.has_containers() => 0,
         true => state.nodes.len().max(1) as u64,
-        false => u64::from(primary.scale),
+        false => u64::from(primary.scale_max()),
     };
     let resources = &service.spec.resources;
     let published = service.spec.ports.iter().filter(|port| port.published.is_some() || port.auto_publish);
@@ -59,8 +60,19 @@ fn counted<'a>(state: &'a State, key: &'a str) -> impl Iterator<Item = &'a Arc<S
     services.filter(move |service| key == ENVIRONMENT_QUOTA || service.stack == key)
 }
 
+/// The primary of each sidekick, by stack and name. It is read from the specs, because a change is checked before the
+/// reconciler sets `sidekick_of`.
+fn primaries(state: &State) -> BTreeMap<(&str, &str), &Service> {
+    let services = state.services.values().filter(|service| !service.removing);
+    let pairs = services.flat_map(|service| service.spec.sidekicks.iter().map(move |name| (name, service.as_ref())));
+    pairs.map(|(name, primary)| ((primary.stack.as_str(), name.as_str()), primary)).collect()
+}
+
 fn usage(state: &State, key: &str) -> QuotaUsage {
-    counted(state, key).map(|service| claim(state, service)).fold(QuotaUsage::default(), |sum, one| QuotaUsage {
+    let primaries = primaries(state);
+    let primary = |service: &Service| primaries.get(&(service.stack.as_str(), service.name.as_str())).copied();
+    let claims = counted(state, key).map(|service| claim(state, service, primary(service).unwrap_or(service)));
+    claims.fold(QuotaUsage::default(), |sum, one| QuotaUsage {
         cpu_millis: sum.cpu_millis.saturating_add(one.cpu_millis),
         memory_bytes: sum.memory_bytes.saturating_add(one.memory_bytes),
         containers: sum.containers + one.containers,
@@ -118,7 +130,7 @@ pub fn check(before: &State, after: &State) -> Vec<FieldError> {
 /// Whether the change adds containers to `service` that declare no amount of this resource.
 fn adds_unlimited(kind: &Kind, before: &State, after: &State, service: &Service) -> bool {
     let unlimited = |state: &State, service: &Service| {
-        let claim = claim(state, service);
+        let claim = claim(state, service, state.services.get(&service.sidekick_of).map_or(service, Arc::as_ref));
         if (kind.used)(&claim) == 0 { claim.containers } else { 0 }
     };
     unlimited(after, service) > before.services.get(&service.id).map_or(0, |old| unlimited(before, old))

@@ -29,7 +29,7 @@ pub fn may_see_event(caller: &Caller, state: &State, event: &Event) -> bool {
     match event.kind.split('-').next() {
         _ if !caller.is_limited() => true,
         Some("container") => is_own_replica(caller, state, &event.object),
-        Some("stack" | "service") => caller.may_see(event.object.split('/').next().unwrap_or_default()),
+        Some("stack" | "service" | "job") => caller.may_see(event.object.split('/').next().unwrap_or_default()),
         _ => false,
     }
 }

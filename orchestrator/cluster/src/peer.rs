@@ -48,6 +48,10 @@ impl Connection {
         until: BoxFuture<'static, ()>,
     ) -> io::Result<Response<Body>> {
         let client = hyper::upgrade::on(&mut request);
+        // HTTP/2 has the address that the client dialled in the URI, and HTTP/1.1 in a header.
+        if let Some(host) = request.uri().authority().and_then(|authority| authority.as_str().parse().ok()) {
+            request.headers_mut().entry(header::HOST).or_insert(host);
+        }
         *request.uri_mut() = request.uri().path_and_query().cloned().map_or_else(Uri::default, Uri::from);
         *request.version_mut() = Version::HTTP_11;
         let headers = request.headers_mut();

@@ -37,6 +37,7 @@ use remuda_api::event::EventKind;
 use remuda_api::health::HealthCheck;
 use remuda_api::link::REPORT_INTERVAL_MS;
 use remuda_api::resource::Health;
+use remuda_api::scaling::NOT_LISTENING;
 
 pub use crate::state::Recreation;
 pub use checkers::{Checks, ask};
@@ -107,6 +108,9 @@ pub fn reason(state: &State, container: &Container) -> Option<String> {
         Health::Unhealthy => Some(container.verdict.reason.clone()),
         Health::Initializing => match inside(service, container) {
             Finding::Fails(why) => Some(why),
+            Finding::Open if container.status.as_ref().is_some_and(|status| status.reason == NOT_LISTENING) => {
+                Some(NOT_LISTENING.into())
+            }
             Finding::Open => Some("its health check command has not passed yet".into()),
             Finding::Passes => {
                 let outside = outside(state, &BTreeSet::new(), container, container.verdict.since_ms);

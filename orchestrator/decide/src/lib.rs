@@ -34,10 +34,11 @@ pub mod view;
 use remuda_state::{network, text, workload};
 
 pub use fleet::{detector, environments, facts, join, permits, report};
-pub use network::{alloc, balancer, pools};
+pub use network::{alloc, balancer, floating, pools};
 pub use publish::rings;
 pub use reconcile::revisions;
 pub use remuda_state::encryption;
+pub use remuda_state::traffic;
 pub use remuda_state::{restore, state};
 pub use scheduling::{rebalance, why};
 pub use stack::{accept, declare, difference, policy};

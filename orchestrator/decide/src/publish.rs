@@ -19,6 +19,7 @@ use remuda_api::image::{self, Prefetch};
 use remuda_api::resource::HostState;
 use remuda_api::spec::{EndpointMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
 use remuda_api::traffic::Balance;
+use remuda_state::traffic::{analysis, canary};
 
 use crate::health::Checks;
 use crate::network::balancer;
@@ -112,8 +113,10 @@ fn environment(state: &State) -> Environment {
         hash_seed: state.fleet.hash_seed,
         endpoint_mode: "list".into(),
         no_egress: false,
+        has_metadata: state.fleet.settings.metadata,
         registries: Vec::new(),
         external_ips: state.fleet.external_ips.iter().map(ToString::to_string).collect(),
+        floating: crate::network::floating::assigned(state),
     }
 }
 
@@ -132,7 +135,10 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         stack: service.stack.clone(),
         name: service.name.clone(),
         vip: service.vip.map(|vip| vip.to_string()).unwrap_or_default(),
-        endpoint_mode: endpoint_mode(&service.spec).into(),
+        // A list of addresses has no weights, so during canary steps the name leads to the VIP.
+        endpoint_mode: canary::share_percent(service).map_or(endpoint_mode(&service.spec), |_| "vip").into(),
+        eject: service.spec.traffic.eject,
+        is_watched: service.wakes() || service.spec.traffic.eject || analysis::is_judged(service),
         ports: match &service.spec.balancer {
             Some(spec) => balancer::ports(state, service, spec, ports),
             None => ports.collect(),
@@ -152,6 +158,9 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         images: images(service),
         prefetch: prefetch(service),
         cluster_names: None,
+        wakes: remuda_scale::idle::holds_connections(state, service),
+        counts_connections: service.wakes()
+            || service.spec.autoscale.as_ref().is_some_and(|autoscale| autoscale.connections.is_some()),
         dns: ServiceDns::told(&service.spec.dns),
         links: external
             .services
@@ -216,7 +225,7 @@ fn has_successor(state: &State, port: &PortSpec) -> bool {
 /// A balancer has no endpoints to list: its name is its VIP's.
 fn endpoint_mode(spec: &ServiceSpec) -> &'static str {
     match spec.endpoint_mode {
-        _ if spec.balancer.is_some() => "vip",
+        _ if spec.balancer.is_some() || spec.idle_ms.is_some() => "vip",
         EndpointMode::Vip => "vip",
         EndpointMode::Inherit | EndpointMode::List => "list",
     }
@@ -282,6 +291,8 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         host_network: container.ip.is_none(),
         silent: state.host_state(container.node_id) == HostState::Dead,
         replica: container.replica(),
+        weight: canary::weight(state, container).unwrap_or(0),
+        is_ejected: container.is_ejected(),
         hostname: container::host_name(state, container),
         is_running: container.is_wanted() && container.is_running() && !state.is_down(container.node_id),
         task_name: crate::workload::templates::task_name(state, container),
@@ -298,8 +309,11 @@ pub(crate) struct Standing {
 
 pub(crate) fn standing(state: &State, container: &state::Container, reachable: &BTreeSet<u32>) -> Standing {
     let is_lost = state.is_lost(container.node_id);
+    if state.services.get(&container.service_id).is_some_and(|service| service.scaling.sleep.is_some()) {
+        return Standing { serving: false, draining: !is_lost && container.is_alive() };
+    }
     let is_avoided = state.is_avoided(container.node_id) && reachable.contains(&container.service_id);
-    let serving = container.is_serving() && !is_lost && !is_avoided;
+    let serving = container.is_serving() && !is_lost && !is_avoided && !container.is_ejected();
     Standing { serving, draining: !serving && !is_lost && container.is_alive() }
 }
 

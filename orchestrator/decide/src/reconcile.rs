@@ -60,6 +60,7 @@ pub fn reconcile(state: &mut State, now_ms: u64) {
     remuda_state::encryption::advance(state, now_ms);
     cni::assign_blocks(state);
     one_shot::finish(state);
+    remuda_scale::idle::follow(state, now_ms);
     forget_lost(state, now_ms);
     volumes::identity::follow(state, now_ms);
     single::note_ends(state, now_ms);
@@ -70,6 +71,7 @@ pub fn reconcile(state: &mut State, now_ms: u64) {
     follow_specs(state, now_ms);
     retire_unfit(state, now_ms);
     failing::follow(state, now_ms);
+    remuda_scale::cron::follow(state, now_ms);
     start_moving(state, now_ms);
     retire_surplus(state, now_ms);
     create_missing(state, now_ms);
@@ -83,6 +85,7 @@ pub fn reconcile(state: &mut State, now_ms: u64) {
     sweep(state);
     blobs::sweep(state);
     volumes::follow_hosts(state);
+    remuda_state::traffic::ejection::follow(state, now_ms);
     balancer::announce(state, now_ms);
     health::ask(state);
     rings::follow(state);
@@ -101,6 +104,8 @@ pub fn next_deadline_ms(state: &State) -> Option<u64> {
         failing::next_deadline_ms,
         health::next_deadline_ms,
         single::next_deadline_ms,
+        remuda_state::traffic::ejection::next_deadline_ms,
+        remuda_scale::cron::next_deadline_ms,
     ];
     deadlines.into_iter().filter_map(|of| of(state)).min()
 }
@@ -142,7 +147,7 @@ fn retire_unfit(state: &mut State, now_ms: u64) {
             node.is_some_and(|node| place::lack_of_kind(&wish(), &place::host(node, HostState::Ready)).is_some())
         };
         let is_over = !service.is_active() || !service.spec.has_containers() || is_outdone(container, service);
-        is_over || (!container.is_done && is_unsuited())
+        is_over || service.scale_factor() == 0 || (!container.is_done && is_unsuited())
     };
     for name in names_where(state, |container| container.is_wanted() && unfit(container)) {
         leave(state, &name, now_ms);
@@ -151,7 +156,9 @@ fn retire_unfit(state: &mut State, now_ms: u64) {
 
 /// A job whose spec changed begins anew: nobody waits for what its old containers serve.
 fn is_outdone(container: &Container, service: &Service) -> bool {
-    service.spec.job && container.node_id != 0 && container.spec_revision != service.spec_revision
+    // A scheduled run finishes with the spec that it started with.
+    let starts_again = service.spec.job && service.spec.schedule.is_none();
+    starts_again && container.node_id != 0 && container.spec_revision != service.spec_revision
 }
 
 /// The n of `<stack>-<service>-<n>`.

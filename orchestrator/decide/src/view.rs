@@ -53,6 +53,7 @@ pub fn shown_state(state: &State, container: &state::Container) -> ContainerStat
 pub fn shown_health(state: &State, container: &state::Container) -> Health {
     match container.health() {
         Health::Healthy if shown_state(state, container) != container.state() => Health::Initializing,
+        Health::Healthy if container.is_ejected() => Health::Unhealthy,
         health => health,
     }
 }
@@ -77,6 +78,9 @@ fn reason(state: &State, container: &state::Container) -> Option<String> {
     }
     if shown_state(state, container) == ContainerState::Failed && container.state() != ContainerState::Failed {
         return Some(why_stranded(state, container));
+    }
+    if let Some(ejection) = container.ejection.as_ref().filter(|ejection| ejection.is_active) {
+        return Some(format!("ejected: {}", ejection.reason));
     }
     if let Some(why) = health::reason(state, container) {
         return Some(why);
@@ -111,11 +115,11 @@ pub fn service(state: &State, service: &state::Service) -> Service {
     let containers: Vec<_> = state.containers_of(service.id).filter(|container| counts(state, container)).collect();
     let wanted = containers.iter().filter(|container| container.is_wanted());
     let count = |test: &dyn Fn(&state::Container) -> bool| wanted.clone().filter(|c| test(c)).count() as u32;
-    let behind = count(&|container| !container.is_current(service));
+    let behind = count(&|container| !container.is_current(service) && service.spec.schedule.is_none());
     let change = change::of(service, &containers);
     let desired = desired(state, service);
     let healthy = count(&|container| {
-        shown_state(state, container) == ContainerState::Running && container.health() == Health::Healthy
+        shown_state(state, container) == ContainerState::Running && shown_health(state, container) == Health::Healthy
     });
     let completed = count(&|container| container.is_done);
     let has_failed = |c: &state::Container| {
@@ -154,10 +158,12 @@ pub fn service(state: &State, service: &state::Service) -> Service {
                 .clone()
                 .find_map(|c| reason(state, c).filter(|_| shown_health(state, c) != Health::Healthy))
                 .or_else(|| pulling(state, service))
-                .or_else(|| contended(state, service)),
+                .or_else(|| contended(state, service))
+                .or_else(|| remuda_scale::view::reason(service)),
         },
         change,
         labels: service.spec.service_labels.clone(),
+        scaling: remuda_scale::view::summary(service),
     }
 }
 
@@ -337,6 +343,6 @@ fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
             .into_iter()
             .flatten()
             .collect(),
-        path: remuda_state::encryption::host_path(state, node),
+        path: remuda_state::encryption::host_path(state, node).or_else(|| remuda_state::native::host_path(state, node)),
     }
 }

@@ -24,6 +24,9 @@ const BURST: Duration = Duration::from_secs(10);
 /// A request that would have to wait longer is rejected.
 const DELAY_MAX: Duration = Duration::from_secs(10);
 
+/// Builds a response from the state.
+pub type Build = Box<dyn FnOnce(&State) -> http::Response<Vec<u8>> + Send>;
+
 /// The limits that all containers of a server share.
 pub struct Relay {
     budgets: Mutex<Budgets>,
@@ -54,11 +57,16 @@ impl Relay {
         else {
             return ApiResponse::error(400, "the request has an invalid method or path");
         };
-        let client = (node_id, request.container);
+        let build: Build = Box::new(move |state| crate::read_only(state, &method, &uri));
+        self.limited(state, (node_id, request.container), build).await
+    }
+
+    /// Runs `build` within the budget of `client`, which is a node id and a container name.
+    pub async fn limited(&self, state: &(dyn Fn() -> Arc<State> + Sync), client: Client, build: Build) -> ApiResponse {
         let Some(delay) = self.budgets().admit(&client, Instant::now()) else {
             return ApiResponse::error(
                 429,
-                "this container sends too many requests to its Docker socket: poll less often",
+                "this container sends too many requests to its Docker socket or the metadata API: poll less often",
             );
         };
         if !delay.is_zero() {
@@ -69,7 +77,7 @@ impl Relay {
         let state = state();
         let built = tokio::task::spawn_blocking(move || {
             let (_worker, started) = (worker, Instant::now());
-            (crate::read_only(&state, &method, &uri), started.elapsed())
+            (build(&state), started.elapsed())
         });
         let Ok((response, elapsed)) = built.await else { return ApiResponse::error(500, "internal error") };
         self.budgets().charge(&client, (elapsed * COST_FACTOR).saturating_sub(COST_MIN), Instant::now());

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use remuda_api::blob::BlobKind;
 use remuda_api::image::Reference;
-use remuda_api::spec::{NetworkMode, NetworkSpec, ServiceMode, ServiceSpec, VolumeSpec};
+use remuda_api::spec::{NetworkMode, NetworkSpec, RestartPolicy, ServiceMode, ServiceSpec, VolumeSpec};
 use remuda_compose::{Dialect, SourceFile, Sources};
 use remuda_decide::blobs;
 use remuda_decide::state::{Service, State};
@@ -113,6 +113,13 @@ fn merged(service: &Service, before: &ServiceSpec, after: &ServiceSpec) -> Resul
     if spec.networks.len() == 1 && spec.networks.get(DEFAULT_NETWORK) == Some(&Default::default()) {
         spec.networks.clear();
     }
+    // A schedule makes a service a job. `docker stack deploy` does not send it, and describes an ordinary service.
+    if spec.schedule.is_some() && !spec.job {
+        spec.job = true;
+        if spec.restart == RestartPolicy::Always {
+            spec.restart = stored.restart;
+        }
+    }
     // A port that becomes published is no longer a private one.
     let is_public = |port: &remuda_api::spec::PortSpec| port.published.is_some() || port.auto_publish;
     let opened = after.ports.iter().filter(|port| !before.ports.contains(port));
@@ -142,6 +149,12 @@ impl<'a> Document<'a> {
         })?;
         self.reader.warnings.extend(loaded.notices.iter().map(|notice| line(&notice.field, &notice.message)));
         let mut spec = loaded.spec.services.remove(name).ok_or_else(|| Error::invalid("the service spec is empty"))?;
+        // The file has no replica count, so this one is from swarm-cronjob's labels. Such a service is sent with 0.
+        if let ServiceMode::Replicated { replicas: Some(per_run) } = spec.mode
+            && self.service["deploy"]["mode"] == "replicated"
+        {
+            self.replicas = Some(per_run);
+        }
         for (kind, files) in [(BlobKind::Secret, &mut spec.secrets), (BlobKind::Config, &mut spec.configs)] {
             for file in files {
                 let blob = blobs::newest(state, kind, &file.source);
@@ -176,7 +189,8 @@ impl<'a> Document<'a> {
 
     fn finish(self, mut spec: ServiceSpec, resolves_image: bool) -> Translated {
         if let ServiceMode::Replicated { replicas } = &mut spec.mode {
-            *replicas = self.replicas;
+            // `spec` has a count only if swarm-cronjob's labels set a new one.
+            *replicas = replicas.or(self.replicas);
         }
         // Old clients send 0 with every `stack deploy`, which is no reason to restart.
         if self.force_update != 0 {

@@ -68,6 +68,9 @@ fn follow(view: &View, entry: &Entry, request: &Explanation, steps: &mut Vec<Str
     for target in route.targets.iter().filter(|target| !target.backends.is_empty()) {
         steps.push(format!("forwards to {} port {}: {}", target.service, target.port, target.backends.join(", ")));
     }
+    for (target, _) in route.targets.iter().zip(&entry.targets.services).filter(|(_, target)| view.wakes(target)) {
+        steps.push(format!("{} is sleeping: a request starts it and waits for it", target.service));
+    }
     if route.state == "no-backends" {
         steps.push("no healthy container is behind the route, so the response is 503".into());
     }

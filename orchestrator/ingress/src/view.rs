@@ -89,6 +89,7 @@ impl<'a> View<'a> {
             Some(_) => "disabled",
             None if !self.is_running => "inactive",
             None if only_redirects || targets.iter().any(|target| !target.backends.is_empty()) => "active",
+            None if entry.targets.services.iter().any(|target| self.wakes(target)) => "active",
             None => "no-backends",
         };
         RouteStatus {
@@ -112,6 +113,11 @@ impl<'a> View<'a> {
                 .map(|host| (host.clone(), self.condition(&host).into()))
                 .collect(),
         }
+    }
+
+    /// Whether the target is asleep, so that a request starts it.
+    pub(crate) fn wakes(&self, target: &Target) -> bool {
+        self.state.services.get(&target.service_id).is_some_and(|service| service.is_asleep())
     }
 
     fn target(&self, target: &Target) -> RouteTarget {

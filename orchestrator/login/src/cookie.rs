@@ -9,6 +9,8 @@ pub const SESSION: &str = "__Host-remuda_session";
 /// Holds a browser login while the user is on the provider's site.
 pub const FLOW: &str = "__Host-remuda_login";
 pub const CSRF_HEADER: &str = "remuda-csrf-token";
+/// A login in progress keeps the path in a cookie.
+const RETURN_PATH_MAX_BYTES: usize = 1024;
 
 pub fn read<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let lines = headers.get_all(header::COOKIE).iter();
@@ -33,6 +35,12 @@ pub fn own_origin(headers: &HeaderMap) -> Option<String> {
     let host: http::uri::Authority = headers.get(header::HOST)?.to_str().ok()?.parse().ok()?;
     let host = host.as_str().to_ascii_lowercase();
     (!host.contains('@')).then(|| format!("https://{}", host.strip_suffix(":443").unwrap_or(&host)))
+}
+
+/// Browsers read `//host` and `/\host` as other sites.
+pub(crate) fn is_local_path(path: &str) -> bool {
+    let is_plain = path.len() <= RETURN_PATH_MAX_BYTES && path.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
+    is_plain && path.starts_with('/') && !path.starts_with("//")
 }
 
 /// Rejects a request that another site may have caused. `SameSite` is not enough, because it ignores ports.

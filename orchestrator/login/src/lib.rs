@@ -2,6 +2,7 @@
 //!
 //! - [`users`], [`members`], [`sessions`]: changes and views of the stored records; [`cookie`]: sessions in browsers
 //! - [`password`]: local accounts; [`provider`]: OpenID Connect, LDAP and GitHub
+//! - [`link`]: one-time login links for the web UI
 //! - [`identity`]: the short-lived keys of services
 //! - [`limits`]: failures per source address, requests per identity, and idle connections
 //!
@@ -11,6 +12,7 @@ pub mod cookie;
 mod error;
 pub mod identity;
 pub mod limits;
+pub mod link;
 mod lookup;
 pub mod members;
 pub mod password;

@@ -13,7 +13,7 @@ use remuda_state::state::{Provider, Session, State, User};
 use crate::error::shown;
 use crate::lookup::find_provider;
 use crate::users::{self, GROUPS_MAX};
-use crate::{Error, cookie};
+use crate::{Error, cookie, link};
 
 /// A further login ends the user's oldest session.
 pub const SESSIONS_PER_USER_MAX: usize = 50;
@@ -72,6 +72,17 @@ pub fn authenticate(
     method: &Method,
     now_ms: u64,
 ) -> Result<Option<Identity>, String> {
+    authenticate_in(state, &Vec::new, headers, method, now_ms)
+}
+
+/// As [`authenticate`], but it also accepts a session that was created from a key of one of the `environments`.
+pub fn authenticate_in(
+    state: &State,
+    environments: &dyn Fn() -> Vec<Arc<State>>,
+    headers: &HeaderMap,
+    method: &Method,
+    now_ms: u64,
+) -> Result<Option<Identity>, String> {
     let token = match cookie_token(headers) {
         Some(token) => cookie::check(headers, method, token).map(|()| Some(token))?,
         None => bearer(headers).filter(|token| token.starts_with(SESSION_PREFIX)),
@@ -79,6 +90,15 @@ pub fn authenticate(
     let Some(digest) = token.map(token::digest_of) else { return Ok(None) };
     let ended = || "the session has expired or was revoked: log in again with `remuda login`".to_owned();
     let session = state.logins.sessions.get(&digest).filter(|session| session.expires_ms > now_ms).ok_or_else(ended)?;
+    match &session.parent {
+        _ if session.is_link() => return Err(ended()),
+        Some(parent) if parent.user.is_none() => {
+            let key = link::key(&environments(), parent, now_ms).ok_or_else(ended)?;
+            return Ok(Some(Identity { digest, ..key }));
+        }
+        Some(parent) if !link::has_session(state, parent, now_ms) => return Err(ended()),
+        _ => {}
+    }
     let user = state.logins.users.get(&session.user).filter(|user| !user.is_disabled).ok_or_else(ended)?;
     Ok(Some(Identity { digest, expires_ms: Some(session.expires_ms), ..identity(state, &session.user, user) }))
 }
@@ -114,7 +134,7 @@ pub fn begin(
     if user.is_disabled {
         return Err(Error::forbidden(format!("user `{name}` is disabled: ask an administrator")));
     }
-    // Anybody can have an account at a public provider, and must not leave records here.
+    // Accounts at a public provider are free to create, so one without a role must not leave a record.
     let identity = identity(state, &name, &user);
     if known.is_none() && environments.iter().all(|environment| identity.grant_in(environment).is_none()) {
         return Err(Error::forbidden(format!(
@@ -127,7 +147,7 @@ pub fn begin(
     make_room(state, &name, now_ms)?;
     let token = format!("{SESSION_PREFIX}{}", token::new_secret().0);
     let expires_ms = now_ms + verified.lifetime_s() * 1000;
-    let session = Session { user: name.clone(), source, created_ms: now_ms, expires_ms };
+    let session = Session { user: name.clone(), source, created_ms: now_ms, expires_ms, parent: None };
     Arc::make_mut(&mut state.logins).sessions.insert(token::digest_of(&token), Arc::new(session));
     Ok(LoggedIn { user: name, token: Some(token), expires: rfc3339(expires_ms) })
 }
@@ -170,13 +190,14 @@ fn make_room(state: &mut State, user: &str, now_ms: u64) -> Result<(), Error> {
 /// The sessions that `viewer` may see and revoke, with their digests: an administrator all, and a user their own.
 fn visible<'a>(state: &'a State, viewer: &'a Identity) -> impl Iterator<Item = (&'a String, &'a Arc<Session>)> {
     let is_own = |session: &Session| viewer.actor.kind == ActorKind::User && viewer.actor.name == session.user;
-    state.logins.sessions.iter().filter(move |(_, session)| viewer.is_admin || is_own(session))
+    let sessions = state.logins.sessions.iter().filter(|(_, session)| !session.is_link());
+    sessions.filter(move |(digest, session)| viewer.is_admin || is_own(session) || **digest == viewer.digest)
 }
 
 pub fn list(state: &State, viewer: &Identity, now_ms: u64) -> Vec<login::Session> {
     let view = |(digest, session): (&String, &Arc<Session>)| login::Session {
         id: digest.chars().take(ID_CHARS).collect(),
-        user: session.user.clone(),
+        user: holder(session),
         source: session.source.clone(),
         created: rfc3339(session.created_ms),
         expires: rfc3339(session.expires_ms),
@@ -187,10 +208,16 @@ pub fn list(state: &State, viewer: &Identity, now_ms: u64) -> Vec<login::Session
     all
 }
 
+/// The name of the user, or `key:NAME`.
+fn holder(session: &Session) -> String {
+    let key = session.parent.as_ref().filter(|parent| parent.user.is_none());
+    key.map_or(&session.user, |parent| &parent.actor).clone()
+}
+
 /// Returns the name of the session's user.
 pub fn revoke(state: &mut State, viewer: &Identity, id: &str) -> Result<String, Error> {
     let found = visible(state, viewer).find(|(digest, _)| digest.get(..ID_CHARS) == Some(id));
-    let found = found.map(|(digest, session)| (digest.clone(), session.user.clone()));
+    let found = found.map(|(digest, session)| (digest.clone(), holder(session)));
     let (digest, user) = found.ok_or_else(|| Error::not_found("session", id))?;
     Arc::make_mut(&mut state.logins).sessions.remove(&digest);
     Ok(user)
@@ -198,7 +225,7 @@ pub fn revoke(state: &mut State, viewer: &Identity, id: &str) -> Result<String, 
 
 /// Ends the session of `identity`.
 pub fn log_out(state: &mut State, identity: &Identity) -> Result<(), Error> {
-    if identity.actor.kind != ActorKind::User {
+    if identity.actor.kind != ActorKind::User && !state.logins.sessions.contains_key(&identity.digest) {
         return Err(Error::conflict("an API key cannot log out: revoke it with `remuda key rm`"));
     }
     Arc::make_mut(&mut state.logins).sessions.remove(&identity.digest);

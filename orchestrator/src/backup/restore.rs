@@ -115,6 +115,8 @@ impl Verified {
             let label = |name| format!("{name} (environment {})", state.fleet.environment);
             restored.missing_images.extend(missing.into_iter().map(label));
             state.forget_servers();
+            // A session may have been revoked after the backup was made.
+            std::sync::Arc::make_mut(&mut state.logins).sessions.clear();
             state.revision = state.revision.saturating_add(REVISION_STEP);
             mark(&mut state, self.manifest().created_ms, now_ms());
             if state.fleet.is_default() {

@@ -62,6 +62,7 @@ pub(crate) async fn run(environments: Arc<Environments>, schedule: Schedule) {
     let newest_ms = data_dir::snapshots(&environments.common().data_dir).last().and_then(|path| modified_ms(path));
     status.snapshot_ms.store(newest_ms.unwrap_or(0), Ordering::Relaxed);
     if schedule.interval.is_zero() {
+        status.are_snapshots_off.store(true, Ordering::Relaxed);
         return;
     }
     let (mut delay, mut is_failing) = (schedule.first_delay(newest_ms.unwrap_or(0), now_ms()), false);
@@ -70,7 +71,9 @@ pub(crate) async fn run(environments: Arc<Environments>, schedule: Schedule) {
         let (mut states, rotated_ms) =
             (environments.default.watch(), environments.default.state().authority.rotated_ms);
         let _ = tokio::time::timeout(delay, states.wait_for(|state| state.authority.rotated_ms != rotated_ms)).await;
-        match take(&environments, schedule.keep).await {
+        let taken = take(&environments, schedule.keep).await;
+        status.is_snapshot_failing.store(taken.is_err(), Ordering::Relaxed);
+        match taken {
             Ok(()) => {
                 status.snapshot_ms.store(now_ms(), Ordering::Relaxed);
                 (delay, is_failing) = (schedule.interval, false);

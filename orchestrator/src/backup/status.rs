@@ -1,7 +1,7 @@
 //! What a running server tracks about its backups.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use tokio::sync::Semaphore;
 
@@ -14,11 +14,20 @@ pub struct Status {
     /// Unix time of the newest snapshot, or 0.
     pub snapshot_ms: AtomicU64,
     pub snapshot_failures: AtomicU64,
+    /// Whether the last attempt failed.
+    pub is_snapshot_failing: AtomicBool,
+    pub are_snapshots_off: AtomicBool,
 }
 
 impl Default for Status {
     fn default() -> Self {
         let downloads = Arc::new(Semaphore::new(DOWNLOADS_MAX));
-        Status { downloads, snapshot_ms: AtomicU64::new(0), snapshot_failures: AtomicU64::new(0) }
+        Status {
+            downloads,
+            snapshot_ms: AtomicU64::new(0),
+            snapshot_failures: AtomicU64::new(0),
+            is_snapshot_failing: AtomicBool::new(false),
+            are_snapshots_off: AtomicBool::new(false),
+        }
     }
 }

@@ -126,6 +126,7 @@ impl Common {
         let (vault, images) = (vault(&store)?, images(folder)?);
         let fleet = Fleet::view(Arc::new(store), self.ca.clone(), vault, self.address.clone()).await?;
         fleet.images.get_or_init(|| images);
+        fleet.catalogs.get_or_init(|| remuda_catalog::library::Library::open(folder));
         crate::servers::images::adopt(&fleet);
         Ok(Some(fleet))
     }

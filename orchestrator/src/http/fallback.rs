@@ -1,15 +1,28 @@
-//! Responses to requests that match no route.
+//! Responses to requests that match no route: the web UI, or an error.
 
-use axum::extract::Request;
+use std::sync::{Arc, LazyLock};
+
+use axum::body::Body;
+use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 
 use super::openapi;
+use super::request::auth::Credentials;
 use super::request::problem::Refusal;
+use crate::environments::Environments;
 
-pub async fn unknown_path(request: Request) -> Refusal {
-    let path = request.uri().path();
-    Refusal::new(StatusCode::NOT_FOUND, format!("there is no route {path}; /openapi.json lists all routes"))
+static UI: LazyLock<remuda_ui::Files> = LazyLock::new(remuda_ui::Files::from_environment);
+
+pub async fn unknown_path(State(environments): State<Arc<Environments>>, request: Request) -> Response {
+    let (parts, _) = request.into_parts();
+    let detail = format!("there is no route {}; /openapi.json lists all routes", parts.uri.path());
+    let has_cookie = remuda_login::sessions::cookie_token(&parts.headers).is_some();
+    let is_signed_in = has_cookie && Credentials::of(&parts).identify(&environments).is_ok();
+    match tokio::task::spawn_blocking(move || remuda_ui::respond(&UI, &parts, is_signed_in)).await {
+        Ok(Some(response)) => response.map(Body::from),
+        _ => Refusal::new(StatusCode::NOT_FOUND, detail).into_response(),
+    }
 }
 
 pub async fn wrong_method(request: Request) -> Response {

@@ -2,6 +2,7 @@
 
 mod entry;
 pub(super) mod limits;
+mod link;
 mod members;
 mod outcome;
 mod providers;
@@ -21,6 +22,8 @@ use super::route::{Route, delete, get, patch, post, put};
     entry::poll_device,
     entry::begin_in_browser,
     entry::finish_in_browser,
+    link::create,
+    link::redeem,
     sessions::whoami,
     sessions::log_out,
     sessions::list,
@@ -49,6 +52,8 @@ pub(super) fn routes() -> Vec<Route> {
         post("/v1/login/device/token", "user.login", Public, entry::poll_device),
         get("/v1/login/browser/{provider}", "user.login", Public, entry::begin_in_browser),
         get("/v1/login/callback/{provider}", "user.login", Public, entry::finish_in_browser).audited(),
+        get("/v1/login/link", "user.login", Public, link::redeem).audited(),
+        post("/v1/ui/links", "session.link", Identity, link::create),
         get("/v1/whoami", "identity.read", Identity, sessions::whoami),
         post("/v1/logout", "user.logout", Identity, sessions::log_out),
         get("/v1/sessions", "session.list", Identity, sessions::list),

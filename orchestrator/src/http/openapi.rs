@@ -35,6 +35,15 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         stacks::spec,
         stacks::apply,
         stacks::remove,
+        super::workloads::catalog::list,
+        super::workloads::catalog::add,
+        super::workloads::catalog::remove,
+        super::workloads::catalog::refresh,
+        super::workloads::catalog::entries,
+        super::workloads::catalog::entry,
+        super::workloads::catalog::installed,
+        super::workloads::catalog::install,
+        super::workloads::catalog::upgrade,
         services::list,
         services::show,
         services::spec,
@@ -52,6 +61,8 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         placement::container,
         placement::service,
         rebalance::rebalance,
+        super::workloads::scaling::show,
+        super::workloads::scaling::run,
         logs::container,
         exec::open,
         forward::open,
@@ -131,11 +142,23 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         volumes::remove,
         events::list,
         events::watch,
+        super::inspect::status::show,
+        super::inspect::status::host_impact,
+        super::workloads::compose::stack,
+        super::workloads::compose::revision,
+        super::workloads::compose::plan,
         see::trace,
         see::flows,
         see::drops,
         see::traffic,
+        super::inspect::backends::list,
         see::names,
+        super::inspect::stats::show,
+        super::inspect::stats::history,
+        super::inspect::stats::service_map,
+        super::inspect::prometheus::targets,
+        super::inspect::prometheus::environment,
+        super::inspect::prometheus::host,
     )
 )]
 struct Api;
@@ -144,7 +167,17 @@ const METHODS: [&str; 5] = ["get", "put", "post", "patch", "delete"];
 /// What types look like in one small fleet.
 const EXAMPLES: &str = include_str!("examples.json");
 
-static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
+/// A copy of the generated document, which a test keeps current.
+const RECORDED: &str = include_str!("openapi.json");
+
+static DOCUMENT: LazyLock<Value> = LazyLock::new(load);
+
+/// The code that generates the document takes 2 MB, so optimised builds contain only its result.
+fn load() -> Value {
+    if cfg!(debug_assertions) { generate() } else { serde_json::from_str(RECORDED).unwrap_or_default() }
+}
+
+fn generate() -> Value {
     let mut document =
         serde_json::to_value(Api::openapi().merge_from(super::login::Doc::openapi())).unwrap_or_default();
     let examples: Map<String, Value> = serde_json::from_str(EXAMPLES).unwrap_or_default();
@@ -160,7 +193,7 @@ static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
         }
     }
     document
-});
+}
 
 /// The OpenAPI document of this server.
 pub fn document() -> &'static Value {

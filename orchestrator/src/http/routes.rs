@@ -13,7 +13,7 @@ use super::data::{blob_update, configs, images, networks, policy, registries, se
 use super::inspect::{doctor, events, exec, forward, logs, see};
 use super::request::guard::Scope;
 use super::route::{Route, any, delete, get, patch, post, put};
-use super::workloads::{containers, placement, rebalance, rollout, services, stacks};
+use super::workloads::{catalog, containers, placement, rebalance, rollout, services, stacks};
 use super::{docker, ingress, login, openapi};
 
 pub(super) fn all() -> impl Iterator<Item = Route> {
@@ -71,6 +71,17 @@ fn workloads() -> Vec<Route> {
         put("/v1/stacks/{stack}", "stack.apply", Deploy, stacks::apply),
         delete("/v1/stacks/{stack}", "stack.remove", Deploy, stacks::remove),
         get("/v1/stacks/{stack}/spec", "stack.read", Read, stacks::spec),
+        get("/v1/stacks/{stack}/compose", "stack.read", Read, super::workloads::compose::stack),
+        post("/v1/stacks/{stack}/plan", "stack.plan", Deploy, super::workloads::compose::plan),
+        post("/v1/stacks/{stack}/install", "stack.install", Deploy, catalog::install),
+        post("/v1/stacks/{stack}/upgrade", "stack.upgrade", Deploy, catalog::upgrade),
+        get("/v1/catalogs", "catalog.list", Read, catalog::list).scope(Scope::Open),
+        put("/v1/catalogs/{name}", "catalog.add", Manage, catalog::add),
+        delete("/v1/catalogs/{name}", "catalog.remove", Manage, catalog::remove),
+        post("/v1/catalogs/{name}/refresh", "catalog.refresh", Manage, catalog::refresh),
+        get("/v1/catalog-entries", "catalog.read", Read, catalog::entries).scope(Scope::Open),
+        get("/v1/catalog-entries/{catalog}/{entry}", "catalog.read", Read, catalog::entry).scope(Scope::Open),
+        get("/v1/catalog-stacks", "stack.list", Read, catalog::installed).scope(Scope::Open),
         get("/v1/stacks/{stack}/logs", "stack.logs", Read, logs::stack),
         get("/v1/services", "service.list", Read, services::list).scope(Scope::Open),
         get("/v1/services/{stack}/{service}", "service.read", Read, services::show),
@@ -83,7 +94,15 @@ fn workloads() -> Vec<Route> {
         post("/v1/services/{stack}/{service}/stop", "service.stop", Deploy, services::stop),
         post("/v1/services/{stack}/{service}/restart", "service.restart", Deploy, services::restart),
         get("/v1/services/{stack}/{service}/revisions", "service.read", Read, rollout::revisions),
+        get(
+            "/v1/services/{stack}/{service}/revisions/{revision}/compose",
+            "service.read",
+            Read,
+            super::workloads::compose::revision,
+        ),
         post("/v1/services/{stack}/{service}/rollout", "service.rollout", Deploy, rollout::order),
+        get("/v1/services/{stack}/{service}/scaling", "service.read", Read, super::workloads::scaling::show),
+        post("/v1/services/{stack}/{service}/run", "service.run", Deploy, super::workloads::scaling::run),
         post("/v1/scale", "service.scale", Deploy, services::scale).scope(Scope::Open),
         post("/v1/rebalance", "container.rebalance", Manage, rebalance::rebalance),
         get("/v1/containers", "container.list", Read, containers::list).scope(Scope::Open),
@@ -156,6 +175,8 @@ fn infrastructure() -> Vec<Route> {
 
 fn observation() -> Vec<Route> {
     vec![
+        get("/v1/status", "status.read", Read, super::inspect::status::show).scope(Scope::Open),
+        get("/v1/hosts/{name}/why", "host.read", Read, super::inspect::status::host_impact),
         get("/v1/events", "event.list", Read, events::list).scope(Scope::Open),
         get("/v1/watch", "event.watch", Read, events::watch).scope(Scope::Open),
         get("/v1/doctor", "host.check", Read, doctor::check),
@@ -164,6 +185,13 @@ fn observation() -> Vec<Route> {
         get("/v1/flows", "traffic.read", Read, see::flows),
         get("/v1/drops", "traffic.read", Read, see::drops),
         get("/v1/traffic", "traffic.read", Read, see::traffic).scope(Scope::StackInQuery),
+        get("/v1/backends", "traffic.read", Read, super::inspect::backends::list).scope(Scope::StackInQuery),
+        get("/v1/map", "traffic.read", Read, super::inspect::stats::service_map),
+        get("/v1/stats", "stats.read", Read, super::inspect::stats::show).scope(Scope::Open),
+        get("/v1/stats/history", "stats.read", Read, super::inspect::stats::history).scope(Scope::Open),
+        get("/v1/metrics", "metrics.read", Read, super::inspect::prometheus::environment),
+        get("/v1/hosts/{name}/metrics", "metrics.read", Read, super::inspect::prometheus::host),
+        get("/v1/prometheus/targets", "metrics.read", Read, super::inspect::prometheus::targets),
         get("/v1/names", "traffic.read", Read, see::names),
     ]
 }

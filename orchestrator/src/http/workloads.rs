@@ -1,8 +1,11 @@
 //! Routes for stacks, services and containers.
 
+pub(super) mod catalog;
+pub(super) mod compose;
 pub(super) mod containers;
 pub(super) mod placement;
 pub(super) mod rebalance;
 pub(super) mod rollout;
+pub(super) mod scaling;
 pub(super) mod services;
 pub(super) mod stacks;

@@ -227,9 +227,10 @@ fn is_grpc(request: &Request) -> bool {
     request.uri().path().strip_prefix('/').is_some_and(|path| path.starts_with(SERVICE))
 }
 
-/// An upgrade is a GET too, but it runs a command or opens a connection. A login callback begins a session.
+/// An upgrade is a GET too, but it runs a command or opens a connection. A login callback or link begins a session.
 fn is_read(request: &Request) -> bool {
     !request.uri().path().starts_with("/v1/login/callback/")
+        && request.uri().path() != "/v1/login/link"
         && [Method::GET, Method::HEAD].contains(request.method())
         && !request.headers().contains_key(header::UPGRADE)
 }

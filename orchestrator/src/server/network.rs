@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{anyhow, ensure};
 use ipnetwork::Ipv4Network;
 use remuda_api::encryption::Encryption;
+use remuda_api::tunnel::native::Routing;
 use remuda_decide::pools::{self, Pools};
 use remuda_decide::state::{FleetRecord, State};
 
@@ -63,6 +64,14 @@ pub(super) async fn settle(environments: &Environments, options: &NetworkOptions
         options.pools.check_unchanged(&stored).map_err(|why| anyhow!(why))?;
     }
     if let Some(wanted) = options.encryption {
+        for state in environments.all().iter().map(|fleet| fleet.state()).filter(|_| wanted != Encryption::Off) {
+            ensure!(
+                state.fleet.settings.routing != Routing::Native,
+                "environment {} uses native routing, which sends clear text: start the server without --encryption and run \
+                 `remuda env set routing=vxlan` first",
+                state.fleet.environment
+            );
+        }
         for fleet in environments.all().iter().filter(|fleet| fleet.state().fleet.settings.encryption != wanted) {
             update(fleet, move |record| record.settings.encryption = wanted).await?;
             let waiting_for = remuda_decide::encryption::status(&fleet.state()).waiting_for;

@@ -18,6 +18,11 @@ pub(crate) async fn list(environments: &Environments, state: &State) -> Vec<Serv
     describe(environments, state, &environments.common().members.probe(addresses).await)
 }
 
+/// As [`list`], from the last probes, so it does not wait for a server that is down.
+pub(crate) fn recent(environments: &Environments, state: &State) -> Vec<Server> {
+    describe(environments, state, &environments.common().members.last_probes())
+}
+
 pub(super) fn describe(environments: &Environments, state: &State, probes: &BTreeMap<String, Probe>) -> Vec<Server> {
     let (records, common) = (records(environments), environments.common());
     if records.is_empty() {
@@ -77,7 +82,7 @@ pub(super) fn is_reachable(members: &Members, record: &ServerRecord) -> bool {
 /// Sets the manager status of a host, from the last probes.
 pub(crate) fn with_status(environments: &Environments, state: &State, mut host: Host) -> Host {
     if host.is_manager {
-        let servers = describe(environments, state, &environments.common().members.last_probes());
+        let servers = recent(environments, state);
         let status = |server: &Server| match server.state {
             ServerState::Unreachable if !server.is_leader => "unreachable",
             _ if server.is_leader => "leader",

@@ -4,8 +4,10 @@
 //! does no I/O and reads no clock.
 
 pub mod encryption;
+pub mod native;
 pub mod network;
 pub mod restore;
 pub mod state;
 pub mod text;
+pub mod traffic;
 pub mod workload;

@@ -2,4 +2,5 @@
 
 pub mod alloc;
 pub mod balancer;
+pub mod floating;
 pub mod pools;

@@ -6,6 +6,7 @@
 mod access;
 mod answered;
 mod blob;
+mod catalog;
 mod container;
 mod encryption;
 mod environment;
@@ -22,6 +23,7 @@ mod restore;
 mod ring;
 mod rollout;
 mod rotation;
+mod scaling;
 mod server;
 mod service;
 mod tunnel;
@@ -41,9 +43,10 @@ use remuda_api::resource::{Availability, Event, HostState};
 use remuda_api::spec::{NetworkSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
-pub use access::{Access, Author, ENVIRONMENT_QUOTA, Grant, Hook, LimitedKey, Member};
+pub use access::{Access, ApiKey, Author, ENVIRONMENT_QUOTA, Grant, Hook, LimitedKey, Member, Token};
 pub use answered::Answered;
 pub use blob::Blob;
+pub use catalog::{CatalogOrigin, CatalogSource};
 pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
 pub use encryption::EncryptionRecord;
 pub use environment::Environment;
@@ -53,15 +56,16 @@ pub use health::{Checkers, Recreation};
 pub use history::{History, Past};
 pub use ingress::{AcmeOrder, Certificate, Ingress};
 pub use live::{Copies, Live, Vote};
-pub use login::{Logins, Provider, Session, User};
+pub use login::{Logins, Parent, Provider, Session, User};
 pub use names::replica_name;
 pub use network::Network;
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
 pub use restore::{AwaitCause, Awaited, Restore, Roster};
 pub use ring::Ring;
-pub use rollout::{About, Phase, Pull, REVISIONS_MAX, Revision, Rollout};
+pub use rollout::{About, Ejection, Phase, Pull, REVISIONS_MAX, Revision, Rollout, TrafficCheck};
 pub use rotation::{Authority, GossipRotation};
+pub use scaling::{ActiveRun, CONCURRENT_RUNS_MAX, CronRecord, ScalingRecord, Sleep};
 pub use server::ServerRecord;
 pub use service::{Rest, Service};
 pub use tunnel::TUNNEL_PORT;
@@ -80,6 +84,8 @@ pub struct State {
     pub services: BTreeMap<u32, Arc<Service>>,
     /// By address.
     pub registries: BTreeMap<String, Arc<Registry>>,
+    /// By name.
+    pub catalogs: BTreeMap<String, Arc<CatalogSource>>,
     /// By full name.
     pub volumes: BTreeMap<String, Arc<Volume>>,
     /// Networks that belong to no stack, by name.
@@ -139,6 +145,9 @@ pub struct FleetRecord {
     /// Published ports answer at these too, on every host.
     #[serde(default)]
     pub external_ips: BTreeSet<IpAddr>,
+    /// Those of `external_ips` that one host announces.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub floating_ips: BTreeSet<IpAddr>,
     #[serde(default)]
     pub settings: EnvironmentSettings,
     /// An endpoint's or VIP's IPv6 address is this prefix (/96) and its IPv4 address; None = no IPv6.
@@ -169,6 +178,9 @@ pub struct FleetRecord {
     /// The [`ServerRecord::secret_digest`] of the last servers that were removed, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_servers: Vec<String>,
+    /// When a backup was last downloaded, in Unix milliseconds. Only the default environment has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_ms: Option<u64>,
 }
 
 impl FleetRecord {
@@ -206,6 +218,7 @@ impl Default for FleetRecord {
             gossip_key: String::new(),
             gossip_rotation: GossipRotation::default(),
             external_ips: BTreeSet::new(),
+            floating_ips: BTreeSet::new(),
             settings: EnvironmentSettings::default(),
             prefix6: None,
             tunnel_port: None,
@@ -216,6 +229,7 @@ impl Default for FleetRecord {
             policy: None,
             servers: Vec::new(),
             removed_servers: Vec::new(),
+            last_backup_ms: None,
             cursors: Cursors::default(),
         }
     }
@@ -289,28 +303,11 @@ pub struct Stack {
     /// Whether its named networks isolate. False for a stack that was last deployed before networks did.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_isolated: bool,
+    /// The catalog versions that it was installed from, oldest first. Earlier ones identify a rollback.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<CatalogOrigin>,
     /// The revision that last changed it.
     pub generation: u64,
-}
-
-/// A join token; its secret is known to nobody but who holds it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Token {
-    pub uses_left: u32,
-    pub expires_ms: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ApiKey {
-    pub name: String,
-    pub created_ms: u64,
-    /// It may declare what gives power over a host. Keys of a version without this right had all there was.
-    #[serde(default = "yes")]
-    pub host_access: bool,
-}
-
-fn yes() -> bool {
-    true
 }
 
 impl State {

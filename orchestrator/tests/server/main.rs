@@ -2,6 +2,7 @@
 
 mod access_control;
 mod api;
+mod catalog_tests;
 mod common;
 mod compat;
 mod docker_socket;
@@ -23,10 +24,12 @@ mod openapi;
 mod recovery;
 mod reference;
 mod requests;
+mod resource_stats;
 mod rights;
 mod secrets;
 mod session;
 mod start;
+mod status_ui;
 mod store;
 mod tls;
 mod unreachable;

@@ -44,3 +44,23 @@ fn the_api_page_lists_every_route() {
         &format!("| Route | Purpose | Permission | Stack keys |\n|---|---|---|---|\n{rows}"),
     );
 }
+
+/// JSON with one member per line down to `depth`, which keeps both the file and its diffs small.
+fn lines(value: &serde_json::Value, depth: usize) -> String {
+    let Some(members) = value.as_object().filter(|_| depth > 0) else { return value.to_string() };
+    let member = |(key, value): (&String, _)| format!("{}:{}", serde_json::json!(key), lines(value, depth - 1));
+    format!("{{\n{}\n}}", members.iter().map(member).collect::<Vec<_>>().join(",\n"))
+}
+
+#[test]
+fn optimised_builds_serve_the_generated_openapi_document() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/openapi.json");
+    let generated = remuda_orchestrator::http::document();
+    let expected = lines(generated, 3) + "\n";
+    let found = std::fs::read_to_string(&path).expect("the file");
+    if std::env::var("REMUDA_BLESS").is_ok_and(|value| value == "1") && found != expected {
+        return std::fs::write(path, expected).expect("written");
+    }
+    let recorded: serde_json::Value = serde_json::from_str(&found).expect("JSON");
+    assert!(recorded == *generated, "openapi.json is out of date: run this test again with REMUDA_BLESS=1");
+}

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
+use remuda_api::assignment::floating;
 use remuda_api::link::{HostFacts, VolumeInventory};
 
 /// More of anything than a machine has.
@@ -39,6 +40,8 @@ pub fn clean(facts: &HostFacts, pools: &[Ipv4Network]) -> HostFacts {
         memory_bytes: facts.memory_bytes.min(MEMORY_MAX_BYTES),
         labels: list(&facts.labels),
         routes: list(&facts.routes),
+        subnets: list(&facts.subnets),
+        announcements: facts.announcements.iter().take(floating::ADDRESSES_MAX).map(announcement).collect(),
         product_version: shorten(&facts.product_version),
         runtimes: list(&facts.runtimes),
         arch: shorten(&facts.arch),
@@ -47,6 +50,11 @@ pub fn clean(facts: &HostFacts, pools: &[Ipv4Network]) -> HostFacts {
         volumes: facts.volumes.clone().map(VolumeInventory::normalized),
         ..facts.clone()
     }
+}
+
+fn announcement(view: &floating::Announcement) -> floating::Announcement {
+    let [address, interface, problem] = [&view.address, &view.interface, &view.problem].map(|text| shorten(text));
+    floating::Announcement { address, holder: view.holder, interface, problem }
 }
 
 /// One whose packets come in by an uplink; a v4-mapped one is none.

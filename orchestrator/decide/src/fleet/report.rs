@@ -249,6 +249,7 @@ fn update_host(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
     let live = state.live.entry(node_id).or_default();
     live.generation = report.generation;
     live.prefetched.clone_from(&report.images);
+    live.native = report.native;
     let new: Vec<String> = problems.iter().filter(|problem| !live.problems.contains(problem)).cloned().collect();
     live.problems = problems;
     for problem in new {

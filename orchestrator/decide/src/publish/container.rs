@@ -44,6 +44,7 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
         stop: container.stage == Stage::Stopping || container.is_done,
         keep: container.is_kept || container.is_done,
         beside: container.beside.clone(),
+        has_sidekicks: container.runtime == RuntimeKind::Docker && !service.spec.sidekicks.is_empty(),
         drain_ms: if container.drains { service.spec.drain_timeout_ms } else { 0 },
         dns_ttl_s: service.spec.dns.ttl_s.unwrap_or_default(),
         links: service.spec.links.iter().map(|link| super::link(service, link)).collect(),

@@ -30,7 +30,7 @@ pub(super) fn fleet(state: &State) -> Fleet {
 }
 
 pub(super) fn nodes(state: &State) -> Vec<Node> {
-    let mut nodes: BTreeMap<u32, Node> = state.nodes.iter().map(|(id, node)| (*id, self::node(node))).collect();
+    let mut nodes: BTreeMap<u32, Node> = state.nodes.iter().map(|(id, node)| (*id, self::node(state, node))).collect();
     // An address that came along from another host is a block of its own: the longest prefix wins.
     for container in state.containers.values() {
         let (Some(ip), Some(held)) = (container.ip, state.nodes.get(&container.node_id)) else { continue };
@@ -41,7 +41,7 @@ pub(super) fn nodes(state: &State) -> Vec<Node> {
     nodes.into_values().collect()
 }
 
-fn node(node: &state::Node) -> Node {
+fn node(state: &State, node: &state::Node) -> Node {
     Node {
         id: node.id,
         name: node.name.clone(),
@@ -53,5 +53,6 @@ fn node(node: &state::Node) -> Node {
         private_ip: node.facts.private_ip.clone(),
         private_network: node.facts.private_network,
         public_keys: node.public_keys.clone(),
+        routes_natively: remuda_state::native::is_enabled(state, node),
     }
 }

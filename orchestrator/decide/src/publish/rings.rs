@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::assignment::{self, RingMember};
+use remuda_api::traffic::WEIGHT_DEFAULT;
 use remuda_ring::{Member, Ring};
+use remuda_state::traffic::canary;
 
 use crate::publish::{self, Standing};
 use crate::state::{self, State};
@@ -58,7 +60,7 @@ fn published(state: &State) -> BTreeMap<u32, Vec<u32>> {
 }
 
 /// Endpoint ids and weights of the services behind published ports, by service: those that serve with the service's
-/// weight, those that drain with none.
+/// weight times their own, those that drain with none.
 fn members(state: &State, published: &BTreeMap<u32, Vec<u32>>) -> BTreeMap<u32, Vec<(u32, u32)>> {
     let behind: BTreeSet<u32> = published.values().flatten().copied().collect();
     let mut members: BTreeMap<u32, Vec<(u32, u32)>> = BTreeMap::new();
@@ -69,7 +71,9 @@ fn members(state: &State, published: &BTreeMap<u32, Vec<u32>>) -> BTreeMap<u32, 
     let is_placed = |c: &state::Container| c.node_id != 0 && c.endpoint_id != 0 && behind.contains(&c.service_id);
     for container in state.containers.values().filter(|container| is_placed(container)) {
         let weight = match publish::standing(state, container, &reachable) {
-            Standing { serving: true, .. } => weight(state, container.service_id),
+            Standing { serving: true, .. } => {
+                weight(state, container.service_id) * canary::weight(state, container).unwrap_or(WEIGHT_DEFAULT)
+            }
             Standing { draining: true, .. } => 0,
             Standing { .. } => continue,
         };
@@ -86,6 +90,10 @@ fn behind(members: &BTreeMap<u32, Vec<(u32, u32)>>, services: &[u32]) -> Vec<(u3
     let mut behind: Vec<(u32, u32)> = services.iter().filter_map(|id| members.get(id)).flatten().copied().collect();
     behind.sort_unstable();
     behind.dedup();
+    // Outside canary steps, a ring has the services' own weights.
+    if behind.iter().all(|(_, weight)| weight.is_multiple_of(WEIGHT_DEFAULT)) {
+        behind.iter_mut().for_each(|(_, weight)| *weight /= WEIGHT_DEFAULT);
+    }
     behind
 }
 

@@ -16,14 +16,15 @@ use crate::workload::runtime;
 pub(super) fn create_missing(state: &mut State, now_ms: u64) {
     let counts = wanted_counts(state);
     for service in state.services.values().cloned().collect::<Vec<_>>() {
-        if !service.is_active() || !service.spec.has_containers() || service.sidekick_of != 0 {
+        let runs = service.is_active() && service.scale_factor() > 0;
+        if !runs || !service.spec.has_containers() || service.sidekick_of != 0 {
             continue;
         }
         if service.is_global() {
             create_global(state, &service, now_ms);
             continue;
         }
-        let missing = service.scale.saturating_sub(counts.get(&service.id).copied().unwrap_or(0)) as usize;
+        let missing = service.wanted().saturating_sub(counts.get(&service.id).copied().unwrap_or(0)) as usize;
         if missing == 0 {
             continue;
         }

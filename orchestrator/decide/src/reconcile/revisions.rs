@@ -14,6 +14,7 @@ pub use crate::workload::rollout::open_upgrade;
 use super::replace::Room;
 use crate::stack::declare;
 use crate::state::{About, Container, Phase, REVISIONS_MAX, Revision, Rollout, Service, State, replica_name};
+use crate::traffic::canary;
 use crate::workload::rollout;
 use crate::{reconcile, view};
 
@@ -48,6 +49,9 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
         if service.rollout.generation == state.revision {
             let from = held.map_or(0, |held| held.settled_revision());
             service.rollout = Rollout { from, ..begun(state, &service) };
+        }
+        if let Some(held) = held {
+            canary::carry_over(state, held, &mut service, now_ms);
         }
         trim(state, &mut service);
         let number = held.map_or(0, |held| held.about.number.max(1)) + 1;
@@ -143,6 +147,9 @@ pub fn restart(state: &mut State, service: &Service) -> Result<String, String> {
     }
     if !service.is_active() {
         return Err(format!("`{path}` is stopped: start it with `remuda start {path}`"));
+    }
+    if service.spec.schedule.is_some() {
+        return Err(format!("`{path}` runs on a schedule: to run it now, use `remuda cron run {path}`"));
     }
     if let Some(words) = open_upgrade(service) {
         return Err(format!("`{path}` {words}"));

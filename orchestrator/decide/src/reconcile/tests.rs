@@ -12,6 +12,7 @@ mod avoided;
 mod beside;
 mod data;
 mod docker_socket;
+mod eject_tests;
 mod failing;
 mod heir;
 mod held;

@@ -12,6 +12,7 @@ use remuda_api::event::EventKind;
 use remuda_api::resource::{Availability, FieldError};
 use remuda_api::spec::{NetworkMode, RestartPolicy};
 use remuda_api::update::{FailureAction, UpdateSpec};
+use remuda_state::traffic::canary;
 
 use super::members::{counted, is_behind, is_counted, members};
 use super::replace::{self, Method, Replacement};
@@ -31,10 +32,7 @@ pub(super) fn next_deadline_ms(state: &State) -> Option<u64> {
     let under_way = state.services.values().filter(|service| is_timed(&service.rollout));
     let due = under_way.filter_map(|service| {
         let pace = rollout::pace(&service.spec, service.rollout.phase);
-        match rollout::next(&service.rollout, &pace, &counted(state, service), 0) {
-            Step::Wait(due_ms) => due_ms,
-            _ => None,
-        }
+        canary::deadline_ms(state, service, &rollout::next(&service.rollout, &pace, &counted(state, service), 0))
     });
     due.min()
 }
@@ -71,13 +69,16 @@ pub(super) fn follow_specs(state: &mut State, now_ms: u64) {
 fn advance(state: &mut State, service: &Service, now_ms: u64) {
     let mut rollout = Rollout { awaited_hosts: BTreeSet::new(), ..service.rollout.clone() };
     if rollout.phase == Phase::Settled {
-        rollout = Rollout { generation: service.generation, ..revisions::begun(state, service) };
+        // These containers missed an update that has finished, so the revision is not a new release.
+        let from = service.spec_revision;
+        rollout = Rollout { generation: service.generation, from, ..revisions::begun(state, service) };
     }
     let pace = rollout::pace(&service.spec, rollout.phase);
     // One that failed may be on its way out already.
     rollout = rollout::noted(&rollout, &pace, &members(state, service, |_| true), now_ms);
-    let step = rollout::next(&rollout, &pace, &counted(state, service), now_ms);
-    match step {
+    let counted = counted(state, service);
+    let step = rollout::next(&rollout, &pace, &counted, now_ms);
+    match canary::gate(state, service, &mut rollout, &counted, step, now_ms) {
         Step::Wait(_) => set(state, service.id, rollout),
         Step::Replace(names) => {
             set(state, service.id, rollout);
@@ -125,7 +126,8 @@ fn finish(state: &mut State, service: &Service, rollout: Rollout, now_ms: u64) {
     let is_news = rollout.phase == Phase::RollingBack && service.about.author.is_empty();
     let reason = if is_news { rollout.reason.clone() } else { String::new() };
     let (settled, failed) = (BTreeSet::new(), BTreeSet::new());
-    set(state, service.id, Rollout { phase, reason, settled, failed, pull: None, ..rollout });
+    let traffic = crate::state::TrafficCheck::default();
+    set(state, service.id, Rollout { phase, reason, settled, failed, pull: None, traffic, ..rollout });
     state.record(now_ms, kind, service.path(), words);
 }
 
@@ -262,6 +264,7 @@ pub fn resume(state: &mut State, service_id: u32) -> bool {
     rollout.phase = if rollout.goes_back { Phase::RollingBack } else { Phase::Updating };
     rollout.reason.clear();
     rollout.forgive();
+    rollout.traffic.resume();
     true
 }
 

@@ -45,6 +45,7 @@ fn one(state: &State, container: &Container, change: impl FnOnce(&Service) -> Ve
         change: service.filter(|_| reason.is_some()).map(|service| change(service)).unwrap_or_default(),
         reason,
         failure: failed.map(|status| status.reason.clone()),
+        traffic: None,
     }
 }
 

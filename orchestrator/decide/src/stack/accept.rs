@@ -57,7 +57,12 @@ pub fn stack(state: &State, name: &str, spec: &StackSpec, prune: bool) -> Vec<Fi
     networks(spec, &mut faults);
     volumes::check(spec, &mut faults);
     for (service_name, service) in &spec.services {
-        service::check(service_name, service, spec, &mut faults);
+        service::check(
+            service_name,
+            &traffic::without_kept_scale(state, name, service_name, service),
+            spec,
+            &mut faults,
+        );
         program::check(state, service_name, service, &mut faults);
         blobs::check(state, service_name, service, &mut faults);
         identity::check(state, service_name, service, &mut faults);
@@ -162,7 +167,11 @@ pub fn scale(state: &State, wanted: &BTreeMap<String, u32>) -> Vec<FieldError> {
                 faults.add(field, "is global and cannot be scaled: it runs once on every eligible host")
             }
             Some(_) if *replicas > REPLICAS_MAX => faults.add(field, too_many(*replicas)),
-            Some(_) => {}
+            Some(service) => {
+                if let Some(message) = remuda_scale::accept::scale(service, *replicas) {
+                    faults.add(field, message);
+                }
+            }
         }
     }
     faults.list

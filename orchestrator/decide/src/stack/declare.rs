@@ -71,19 +71,20 @@ pub fn remove_stack(state: &mut State, name: &str) -> Option<Declared> {
 pub fn rest(state: &mut State, id: u32, rest: Option<Rest>) -> Option<String> {
     let revision = state.revision;
     // What was never started and is stopped now, stays so when a file says that it starts.
-    let is_same = |service: &Service| service.rest == rest;
+    let is_same = |service: &Service| service.rest == rest && !service.is_asleep();
     let service = Arc::make_mut(state.services.get_mut(&id).filter(|service| !is_same(service))?);
     (service.rest, service.generation) = (rest, revision);
     let word = if rest.is_some() { "stopped" } else { "started" };
     Some(format!("{}: {word}", service.name))
 }
 
-/// A new scale of a replicated service. None = it has that scale already.
+/// A new scale of a replicated service. None = it has that scale already and is awake.
 pub fn scale(state: &mut State, id: u32, replicas: u32) -> Option<String> {
     let revision = state.revision;
-    let held = state.services.get_mut(&id).filter(|service| service.scale != replicas)?;
+    let held = state.services.get_mut(&id).filter(|service| service.scale != replicas || service.is_asleep())?;
     let service = Arc::make_mut(held);
-    let line = format!("{}: scale {} -> {replicas}", service.name, service.scale);
+    let from = if service.scale == replicas { 0 } else { service.scale };
+    let line = format!("{}: scale {from} -> {replicas}", service.name);
     (service.scale, service.generation) = (replicas, revision);
     Some(line)
 }
@@ -130,6 +131,9 @@ fn service(
         }
         ServiceMode::Global => 0,
     };
+    // The file's replica count is only the initial one of a service that scales automatically.
+    let current = if held.removing || held.is_global() { scale } else { held.scale };
+    let scale = spec.autoscale.as_ref().map_or(scale, |autoscale| autoscale.limit(current));
     let rest = match held.rest {
         _ if held.removing => rest_of(spec),
         // Who writes that it starts wants it started; what somebody stopped by hand stays so.
@@ -219,6 +223,7 @@ fn create(state: &mut State, stack: &str, name: &str, spec: &ServiceSpec) -> Res
         ServiceMode::Replicated { replicas } => replicas.unwrap_or(1),
         ServiceMode::Global => 0,
     };
+    let scale = spec.autoscale.as_ref().map_or(scale, |autoscale| autoscale.limit(scale));
     let mut service = Service {
         id,
         stack: stack.to_owned(),

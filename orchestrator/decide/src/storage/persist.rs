@@ -66,6 +66,7 @@ pub fn writes(old: &State, new: &State) -> Result<Vec<Write>, RecordError> {
     table("stack", String::clone, &old.stacks, &new.stacks, &mut writes)?;
     table("service", number, &old.services, &new.services, &mut writes)?;
     table("registry", String::clone, &old.registries, &new.registries, &mut writes)?;
+    table("catalog", String::clone, &old.catalogs, &new.catalogs, &mut writes)?;
     table("volume", String::clone, &old.volumes, &new.volumes, &mut writes)?;
     table("network", String::clone, &old.networks, &new.networks, &mut writes)?;
     table("blob", String::clone, &old.blobs, &new.blobs, &mut writes)?;
@@ -106,6 +107,7 @@ pub fn read(loaded: Loaded) -> Result<State, RecordError> {
             "stack" => drop(state.stacks.insert(id.into(), get(key, value)?)),
             "service" => drop(state.services.insert(parse(key, id)?, get(key, value)?)),
             "registry" => drop(state.registries.insert(id.into(), get(key, value)?)),
+            "catalog" => drop(state.catalogs.insert(id.into(), get(key, value)?)),
             "volume" => drop(state.volumes.insert(id.into(), get(key, value)?)),
             "network" => drop(state.networks.insert(id.into(), get(key, value)?)),
             "blob" => drop(state.blobs.insert(id.into(), get(key, value)?)),

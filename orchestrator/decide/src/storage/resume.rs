@@ -34,6 +34,10 @@ pub fn resume(state: &mut State, now_ms: u64) {
     for service in state.services.values_mut().filter(|service| service.recreation.at_ms > now_ms) {
         Arc::make_mut(service).recreation.at_ms = now_ms;
     }
+    // The traffic counts of a canary step are kept in memory only, so the step must be observed again.
+    for service in state.services.values_mut().filter(|service| service.rollout.traffic.step_since_ms != 0) {
+        Arc::make_mut(service).rollout.traffic.step_since_ms = now_ms.max(1);
+    }
     if state.restore.is_waiting && state.restore.last_arrival_ms != 0 {
         Arc::make_mut(&mut state.restore).last_arrival_ms = now_ms;
     }

@@ -37,6 +37,7 @@ pub(super) fn service(state: &State, service: &state::Service) -> Service {
             _ => reason(service, desired, is_published, health),
         },
         change: None,
+        scaling: None,
         labels: service.spec.service_labels.clone(),
     }
 }

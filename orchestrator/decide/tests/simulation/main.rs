@@ -1,5 +1,6 @@
 //! Fleets played from seeds against what decides: [`detector`] which hosts live, [`fleet`] everything else.
 
+mod autoscaling_tests;
 mod detector;
 mod fleet;
 mod random;

@@ -51,6 +51,7 @@ services:
       restart_policy: {condition: on-failure, delay: 1500ms}
     x-remuda: {drain_timeout_ms: 1234, health_check: {port: 80}}
   plain: {image: "redis:7"}
+  nightly: {image: "redis:7", x-remuda: {schedule: "0 4 * * *"}}
 networks: {back: {internal: true}, public: {external: true}}
 volumes: {data: {driver_opts: {type: tmpfs, device: tmpfs, o: hunter2}}}
 secrets: {db: {external: true, name: shop_db}}
@@ -195,4 +196,44 @@ fn the_read_only_view_has_no_passwords_and_rejects_changes() {
     }
     assert_eq!(send(Method::GET, "/containers/json").0, 501);
     assert_eq!(send(Method::GET, "/services?filters=%7B%22colour%22:%5B%5D%7D").0, 400);
+}
+
+#[test]
+fn a_service_of_swarm_cronjob_runs_the_replicas_of_its_label() {
+    let mut state = (*deployed().0).clone();
+    let labels = json!({
+        "com.docker.stack.namespace": "shop",
+        "swarm.cronjob.enable": "true",
+        "swarm.cronjob.schedule": "0 4 * * *",
+        "swarm.cronjob.replicas": "2",
+    });
+    let task = json!({"ContainerSpec": {"Image": "nginx"}, "RestartPolicy": {"Condition": "none"}});
+    let file = json!({"Labels": labels, "TaskTemplate": task, "Mode": {"Replicated": {"Replicas": 0}}});
+    let replicas = |count: u32| ServiceMode::Replicated { replicas: Some(count) };
+    let created = new_service(&state, "shop", "cron", file.clone()).expect("valid").spec;
+    assert_eq!(created.mode, replicas(2));
+
+    let services = BTreeMap::from([("cron".to_owned(), created)]);
+    let stack = remuda_api::spec::StackSpec { name: "shop".into(), services, ..Default::default() };
+    declare::stack(&mut state, &stack, false).expect("room");
+    let admin = Admin(Arc::new(state));
+    let view = View { state: &admin.0, caller: Some(&admin) };
+    let service = view.service("shop_cron").expect("a service");
+    let mode_after = |docker: Value| updated_service(view, service, docker).expect("valid").spec.mode;
+    assert_eq!(mode_after(file), replicas(2));
+    let mut shown = view::spec::service_spec(view, service, &service.spec);
+    shown["Mode"]["ReplicatedJob"]["TotalCompletions"] = 0.into();
+    assert_eq!(mode_after(shown.clone()), replicas(0));
+    shown["Labels"]["swarm.cronjob.replicas"] = "3".into();
+    assert_eq!(mode_after(shown), replicas(3));
+}
+
+#[test]
+fn a_scheduled_job_stays_a_job_if_its_file_is_deployed_with_docker() {
+    let (stored, sent) = update("shop_nightly", |docker| {
+        docker["Mode"] = json!({"Replicated": {"Replicas": 1}});
+        docker["TaskTemplate"].as_object_mut().expect("a task").retain(|key, _| key != "RestartPolicy");
+    });
+    assert!(stored.job && stored.schedule.is_some());
+    assert_eq!(sent.expect("valid").spec, stored);
 }

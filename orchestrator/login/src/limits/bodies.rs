@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
-use http::Version;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 
@@ -16,12 +15,12 @@ use super::slots::Slot;
 /// A client stops its upload well within this time after it has received an error.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Makes sure that an HTTP/2 client receives a response that is sent before its upload is complete.
+/// Makes sure that a client receives a response that is sent before its upload is complete.
 ///
-/// Dropping the body would reset the stream, and some clients, curl among them, then discard the response.
+/// Dropping the body would reset the HTTP/2 stream or the HTTP/1 connection, and some clients, curl among them, then
+/// discard the response.
 pub fn drained(request: Request) -> Request {
-    let is_upload = request.version() == Version::HTTP_2 && !request.body().is_end_stream();
-    if !is_upload || grpc_method(request.uri().path()).is_some() {
+    if request.body().is_end_stream() || grpc_method(request.uri().path()).is_some() {
         return request;
     }
     request.map(|body| Body::new(Wrapped { body, needs_draining: true, _slot: None }))
@@ -66,7 +65,7 @@ impl Drop for Wrapped {
             let mut body = std::mem::take(&mut self.body);
             runtime.spawn(async move {
                 let discard = async { while let Some(Ok(_)) = body.frame().await {} };
-                // After the timeout, the stream is reset after all.
+                // After the timeout, the stream or connection is reset after all.
                 let _ = tokio::time::timeout(DRAIN_TIMEOUT, discard).await;
             });
         }

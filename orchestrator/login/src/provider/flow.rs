@@ -18,6 +18,7 @@ use super::Connector;
 use super::client::text;
 use super::oauth::{Server, failure};
 use crate::Error;
+use crate::cookie::is_local_path;
 use crate::error::shown;
 use crate::sessions::Verified;
 
@@ -26,8 +27,6 @@ pub const BROWSER_LOGIN_S: u64 = 600;
 const DEVICE_LOGIN_MAX_S: u64 = 1800;
 /// RFC 8628, section 3.2.
 const POLL_INTERVAL_DEFAULT_S: u64 = 5;
-/// The ticket must fit into a cookie.
-const RETURN_PATH_MAX_BYTES: usize = 1024;
 const DEVICE_GRANT: &str = "urn:ietf:params:oauth:grant-type:device_code";
 
 /// It is part of the encryption's associated data, so a ticket works only in its own flow.
@@ -201,12 +200,6 @@ impl Connector<'_> {
 fn https_url(text: &str) -> Result<Url, Error> {
     let url = Url::parse(text).ok().filter(|url| url.scheme() == "https");
     url.ok_or_else(|| Error::provider(format!("its login page `{}` is not an HTTPS URL", shown(text))))
-}
-
-/// Browsers read `//host` and `/\host` as other sites.
-fn is_local_path(path: &str) -> bool {
-    let is_plain = path.len() <= RETURN_PATH_MAX_BYTES && path.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
-    is_plain && path.starts_with('/') && !path.starts_with("//")
 }
 
 #[cfg(test)]

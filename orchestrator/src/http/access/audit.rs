@@ -9,7 +9,7 @@ use remuda_access::audit::{Filter, check_retention};
 use remuda_access::trail;
 use remuda_api::access::{AuditEntry, AuditResult, AuditRetention};
 use remuda_api::resource::Problem;
-use remuda_api::{moment, units};
+use remuda_api::units;
 
 use crate::clock::now_ms;
 use crate::environments::Environments;
@@ -17,7 +17,7 @@ use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::{Body, Refusal};
-use crate::http::request::query::{Query, wrong};
+use crate::http::request::query::Query;
 
 /// List audit entries, oldest first
 ///
@@ -28,7 +28,8 @@ use crate::http::request::query::{Query, wrong};
         ("action" = Option<String>, Query, description = "An action such as `stack.apply`, or its first part."),
         ("result" = Option<Vec<AuditResult>>, Query, description = "Repeat to match any of several values."),
         ("since" = Option<String>, Query, description = "An RFC 3339 time."),
-        ("until" = Option<String>, Query, description = "An RFC 3339 time."), Paged),
+        ("until" = Option<String>, Query, description = "An RFC 3339 time."),
+        ("last" = Option<usize>, Query, description = "Return only this many of the newest entries that match."), Paged),
     responses((status = 200, body = [AuditEntry]), (status = 422, body = Problem)))]
 pub async fn list(
     State(environments): State<Arc<Environments>>,
@@ -36,14 +37,14 @@ pub async fn list(
     Extension(caller): Extension<Caller>,
     query: Query,
 ) -> Result<Response, Refusal> {
-    let query = query.only(&["actor", "object", "action", "result", "since", "until", "limit", "after"])?;
+    let query = query.only(&["actor", "object", "action", "result", "since", "until", "last", "limit", "after"])?;
     let filter = Filter {
         actor: query.text("actor"),
         object: query.text("object"),
         action: query.text("action"),
         results: query.words("result")?,
-        since: time(&query, "since")?,
-        until: time(&query, "until")?,
+        since: query.time("since")?,
+        until: query.time("until")?,
     };
     let (mut entries, record) = (environments.audit.entries().await?, fleet.state().fleet.clone());
     if !(caller.is_admin && record.is_default()) {
@@ -57,12 +58,10 @@ pub async fn list(
         entries.retain(|entry| entry.environment == record.environment);
     }
     entries.retain(|entry| filter.matches(entry));
+    if query.text("last").is_some() {
+        entries.drain(..entries.len().saturating_sub(query.number("last")?));
+    }
     page(&query, entries, |entry| Place::number(entry.id), |entry| entry)
-}
-
-fn time(query: &Query, key: &str) -> Result<Option<String>, Refusal> {
-    let parse = |text| moment::unix_ns(text).ok_or_else(|| wrong(key, "is not a time such as 2026-01-31T12:00:00Z"));
-    Ok(query.text(key).map(parse).transpose()?.map(|ns| moment::rfc3339(ns / 1_000_000)))
 }
 
 /// Show the retention of the audit log

@@ -10,6 +10,8 @@ use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{Address, AddressAdd, FieldError, Problem};
 use remuda_decide::accept::address;
+use remuda_decide::floating;
+use remuda_decide::state::State;
 
 use crate::fleet::Fleet;
 use crate::http::request::once::{Answer, Once};
@@ -24,12 +26,13 @@ use crate::http::request::query::Query;
     responses((status = 200, body = [Address])))]
 pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
     let (state, query) = (fleet.state(), query.only(&["limit", "after"])?);
-    page(&query, &state.fleet.external_ips, |ip| Place::address(**ip), shown)
+    page(&query, &state.fleet.external_ips, |ip| Place::address(**ip), |ip| shown(&state, *ip))
 }
 
 /// Add external addresses
 ///
-/// Every host serves published ports on them. If one address is rejected, none is added.
+/// Every host serves published ports on them. With `announce`, one host also answers ARP or neighbour discovery for each.
+/// If one address is rejected, none is added.
 #[utoipa::path(post, path = "/v1/addresses", tag = "addresses", operation_id = "add_addresses",
     request_body = AddressAdd,
     responses((status = 200, body = [Address]), (status = 422, body = Problem)))]
@@ -42,18 +45,17 @@ pub async fn add(
         &fleet,
         |_, added| added,
         move |state, now_ms| {
-            let added = address::add(state, &wish.addresses).map_err(Refusal::invalid)?;
+            let accept = if wish.announce { address::announce } else { address::add };
+            let added = accept(state, &wish.addresses).map_err(Refusal::invalid)?;
+            let suffix = if wish.announce { ", and one host announces it" } else { "" };
             for ip in &added {
-                state.record(
-                    now_ms,
-                    EventKind::AddressAdded,
-                    ip.to_string(),
-                    "every host now serves published ports on this address",
-                );
+                let message = format!("every host now serves published ports on this address{suffix}");
+                state.record(now_ms, EventKind::AddressAdded, ip.to_string(), message);
             }
-            let answer: Vec<Address> = added.iter().map(shown).collect();
-            Arc::make_mut(&mut state.fleet).external_ips.extend(added);
-            Ok(answer)
+            let record = Arc::make_mut(&mut state.fleet);
+            record.external_ips.extend(&added);
+            record.floating_ips.extend(added.iter().filter(|_| wish.announce));
+            Ok(added.into_iter().map(|ip| shown(state, ip)).collect::<Vec<_>>())
         },
     );
     change.await
@@ -70,6 +72,7 @@ pub async fn remove(Extension(fleet): Extension<Arc<Fleet>>, Path(typed): Path<S
         if !Arc::make_mut(&mut state.fleet).external_ips.remove(&ip) {
             return Err(Refusal::not_found("external address", &ip.to_string()));
         }
+        Arc::make_mut(&mut state.fleet).floating_ips.remove(&ip);
         state.record(
             now_ms,
             EventKind::AddressRemoved,
@@ -82,6 +85,6 @@ pub async fn remove(Extension(fleet): Extension<Arc<Fleet>>, Path(typed): Path<S
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn shown(ip: &IpAddr) -> Address {
-    Address { address: ip.to_string() }
+fn shown(state: &State, ip: IpAddr) -> Address {
+    Address { address: ip.to_string(), announce: floating::status(state, ip) }
 }

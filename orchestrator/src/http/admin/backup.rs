@@ -85,6 +85,7 @@ async fn send(
         }
     };
     let recorded = environments.default.change(move |state, now_ms| {
+        Arc::make_mut(&mut state.fleet).last_backup_ms = Some(now_ms);
         state.record(now_ms, EventKind::BackupCreated, "server", message);
         Ok::<(), Infallible>(())
     });

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::encryption::{Encryption, EncryptionStatus};
+use remuda_api::environment::EnvironmentSettings;
 use remuda_api::resource::{FieldError, Problem};
+use remuda_api::tunnel::native::{ENCRYPTION_CONFLICT, Routing};
 use remuda_decide::encryption;
 use remuda_decide::state::State;
 
@@ -32,6 +34,15 @@ pub async fn rotate(Extension(fleet): Extension<Arc<Fleet>>) -> Result<Json<Encr
     });
     started.await?;
     Ok(Json(encryption::status(&fleet.state())))
+}
+
+/// Rejects settings that combine encryption with native routing.
+pub(super) fn check_routing(settings: &EnvironmentSettings, is_routing_changed: bool) -> Result<(), Refusal> {
+    if settings.encryption == Encryption::Off || settings.routing != Routing::Native {
+        return Ok(());
+    }
+    let field = if is_routing_changed { "routing" } else { "encryption" };
+    Err(Refusal::invalid(vec![FieldError { field: field.into(), message: ENCRYPTION_CONFLICT.into() }]))
 }
 
 /// Rejects a request to switch encryption on that could not complete.

@@ -47,13 +47,16 @@ pub async fn change(
         super::encryption::check_switch(state, wish.encryption)?;
         let next = EnvironmentSettings {
             encryption: wish.encryption.unwrap_or(held.encryption),
+            routing: wish.routing.unwrap_or(held.routing),
             docker_socket: wish.docker_socket.unwrap_or(held.docker_socket),
+            metadata: wish.metadata.unwrap_or(held.metadata),
             dsr: wish.dsr.unwrap_or(held.dsr),
             placement: wish.placement.unwrap_or(held.placement),
             host_access: wish.host_access.unwrap_or(held.host_access),
             isolation: wish.isolation.unwrap_or(held.isolation),
             policy_mode: wish.policy_mode.unwrap_or(held.policy_mode),
         };
+        super::encryption::check_routing(&next, wish.routing.is_some())?;
         if next != held {
             Arc::make_mut(&mut state.fleet).settings = next;
             let environment = state.fleet.environment.clone();

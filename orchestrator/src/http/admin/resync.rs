@@ -19,7 +19,7 @@ use crate::http::request::problem::{Body, Refusal};
 /// How long a change waits for a restored server to resume: longer than the usual wait, shorter than clients' timeouts.
 const CHANGE_WAIT: Duration = Duration::from_secs(15);
 /// Resources that hosts have no copies of, so that a merge cannot overwrite changes to them.
-const NOT_MERGED: [&str; 15] = [
+const NOT_MERGED: [&str; 16] = [
     "resync",
     "tokens",
     "keys",
@@ -33,6 +33,7 @@ const NOT_MERGED: [&str; 15] = [
     "users",
     "providers",
     "sessions",
+    "ui",
     "logout",
     "password",
 ];

@@ -170,10 +170,10 @@ pub async fn remove(
 
 /// Nobody mounts it and every host that has data of it is there; or its host left the fleet and took the data along.
 fn may_go(state: &state::State, volume: &state::Volume) -> Result<(), Refusal> {
-    let users = volumes::used_by(state, &volume.name);
+    let users = volumes::user_names(state, &volume.name);
     let is_given_up = volume.node_id != 0 && !state.nodes.contains_key(&volume.node_id);
     if !users.is_empty() && !is_given_up {
-        let shown: Vec<_> = users.iter().take(SHOWN_MAX).map(|container| state.public_name(container)).collect();
+        let shown = &users[..users.len().min(SHOWN_MAX)];
         let more = users.len().saturating_sub(SHOWN_MAX);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let why = format!(

@@ -16,7 +16,7 @@ use remuda_api::resource::{HostState, Problem};
 use remuda_api::see::{
     Answers, AskedName, Begin, Dial, Drop, Flow, FlowFilter, Hop, LiveResult, Question, Trace, TraceVerdict, Traffic,
 };
-use remuda_decide::state;
+use remuda_decide::{floating, state};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -85,7 +85,14 @@ pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
         (true, Begin::Container { container, packet }) => Some((container.clone(), packet.clone())),
         (true, _) => return Err(wrong("live", "requires `from`: the server cannot send as an external client")),
     };
+    let announced = match &begin {
+        Begin::Outside { packet, .. } => packet.to.parse().ok().and_then(|ip| floating::status(&fleet.state(), ip)),
+        _ => None,
+    };
     let mut trace = follow_packet(&fleet, node_id, begin).await?;
+    if let Some(status) = announced {
+        trace = floating::explain(trace, &status);
+    }
     if let Some((container, packet)) = source {
         let send = Question::Send { container, packet, traced: trace.first_frame() };
         trace.live = ask::<LiveResult>(&fleet, node_id, &send).await?.pop();

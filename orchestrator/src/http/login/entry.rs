@@ -140,7 +140,7 @@ pub async fn finish_in_browser(
     ))
 }
 
-fn redirect(target: &str, cookies: Vec<String>) -> Response {
+pub(super) fn redirect(target: &str, cookies: Vec<String>) -> Response {
     let cookies = AppendHeaders(cookies.into_iter().map(|cookie| (SET_COOKIE, cookie)));
     ([(CACHE_CONTROL, "no-store")], cookies, Redirect::to(target)).into_response()
 }

@@ -5,13 +5,14 @@
 use std::sync::Arc;
 
 use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode, header};
+use http::{HeaderMap, Method, StatusCode};
 pub use remuda_access::Caller;
 use remuda_access::{Denied, Identity, Rights, trail};
 use remuda_api::environment::HEADER;
 use remuda_api::moment::rfc3339_seconds;
 
 use super::problem::Refusal;
+use super::query;
 use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::pki::token;
@@ -32,6 +33,8 @@ pub fn unauthorized(why: &str) -> Refusal {
 pub struct Credentials {
     method: Method,
     headers: HeaderMap,
+    /// A browser cannot add headers to a WebSocket or an `EventSource`, so it names the environment in the query.
+    queried_environment: Option<String>,
     /// Set by code in this process that has authenticated its client in another way.
     trusted: Option<Identity>,
 }
@@ -39,7 +42,8 @@ pub struct Credentials {
 impl Credentials {
     pub fn of(parts: &Parts) -> Credentials {
         let trusted = parts.extensions.get::<Identity>().cloned();
-        Credentials { method: parts.method.clone(), headers: parts.headers.clone(), trusted }
+        let queried_environment = query::environment(&parts.uri);
+        Credentials { method: parts.method.clone(), headers: parts.headers.clone(), queried_environment, trusted }
     }
 
     /// The error is the reason for a 401.
@@ -48,11 +52,12 @@ impl Credentials {
             return Ok(identity.clone());
         }
         let (default, now_ms) = (environments.default.state(), environments.default.now_ms());
-        if let Some(user) = remuda_login::authenticate(&default, &self.headers, &self.method, now_ms)? {
-            return Ok(user);
+        let states = || environments.states();
+        let session = remuda_login::sessions::authenticate_in(&default, &states, &self.headers, &self.method, now_ms);
+        if let Some(identity) = session? {
+            return Ok(identity);
         }
-        let given = self.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let key = given.and_then(bearer).ok_or(
+        let key = remuda_login::sessions::bearer(&self.headers).ok_or(
             "the request needs an `Authorization: Bearer KEY` header; the first key is in admin.key in the server's \
              data directory",
         )?;
@@ -68,13 +73,9 @@ impl Credentials {
 
     /// The environment that the request names, if any.
     pub fn environment(&self) -> Option<String> {
-        self.headers.get(HEADER).map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned())
+        let header = self.headers.get(HEADER).map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
+        header.or_else(|| self.queried_environment.clone())
     }
-}
-
-fn bearer(header: &str) -> Option<&str> {
-    let (scheme, key) = header.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
 }
 
 /// The environment of a request, and the caller's rights in it.

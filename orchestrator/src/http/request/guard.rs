@@ -73,7 +73,8 @@ async fn serve(environments: Arc<Environments>, rule: Rule, request: Request, ne
             Err(refusal) => refusal.into_response(),
         }
     };
-    let response = trail.scope(answer).await;
+    let mut response = trail.scope(answer).await;
+    remuda_ui::headers::protect_api(response.headers_mut());
     if let Some(entry) = entry(rule, &trail, source, response.status()) {
         environments.audit.record(entry, environments.default.state().access.audit_retention).await;
     }
@@ -88,6 +89,10 @@ async fn admit(environments: &Arc<Environments>, rule: Rule, parts: &mut Parts) 
     let credentials = Credentials::of(parts);
     let identity = credentials.identify(environments).map_err(|why| auth::unauthorized(&why))?;
     trail::set_actor(&identity.actor);
+    // A proxy in front of the server may add a key to the requests of any page.
+    if remuda_ui::headers::is_foreign_upgrade(&parts.headers) {
+        return Err(remuda_access::Denied("a WebSocket is not accepted from another origin".into()).into());
+    }
     let named = credentials.environment();
     let (fleet, caller) = match auth::enter(environments, &identity, named.as_deref()) {
         Ok(entered) => entered,

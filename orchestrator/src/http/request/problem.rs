@@ -23,6 +23,12 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 /// A body larger than this is not even thrown away: the connection ends.
 const BODY_DISCARDED_MAX_BYTES: usize = 64 << 20;
 
+/// Runs a long computation without holding up other requests.
+pub async fn computed<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refusal> {
+    let failed = |error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, format!("internal error: {error}"));
+    tokio::task::spawn_blocking(work).await.map_err(failed)
+}
+
 /// A request that is not done, and why.
 #[derive(Clone, Debug)]
 pub struct Refusal {
@@ -48,6 +54,10 @@ impl Refusal {
             many => format!("{} errors", many.len()),
         };
         Refusal { errors, ..Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, detail) }
+    }
+    /// The errors of a body that failed validation. Any other refusal is returned as it is.
+    pub fn into_field_errors(self) -> Result<Vec<FieldError>, Refusal> {
+        if self.errors.is_empty() { Err(self) } else { Ok(self.errors) }
     }
     pub fn not_found(what: &str, name: &str) -> Refusal {
         Refusal::new(StatusCode::NOT_FOUND, format!("there is no {what} `{name}`"))

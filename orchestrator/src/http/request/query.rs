@@ -2,6 +2,8 @@
 
 use http::StatusCode;
 use http::request::Parts;
+use remuda_api::environment::HEADER;
+use remuda_api::moment;
 use remuda_api::resource::FieldError;
 use serde::de::DeserializeOwned;
 
@@ -36,7 +38,8 @@ impl Query {
 
     /// Refuses keys other than these, all at once.
     pub fn only(self, known: &[&str]) -> Result<Query, Refusal> {
-        let strange = self.pairs.iter().map(|(key, _)| key).filter(|key| !known.contains(&key.as_str()));
+        let strange =
+            self.pairs.iter().map(|(key, _)| key).filter(|key| *key != HEADER && !known.contains(&key.as_str()));
         let errors: Vec<FieldError> = strange
             .map(|key| FieldError {
                 field: key.clone(),
@@ -58,6 +61,13 @@ impl Query {
     pub fn number<N: std::str::FromStr + Default>(&self, key: &str) -> Result<N, Refusal> {
         self.text(key)
             .map_or(Ok(N::default()), |text| text.parse().map_err(|_| wrong(key, "is not a number or is out of range")))
+    }
+
+    /// An RFC 3339 time, in the form in which times are stored, so that they can be compared as text.
+    pub fn time(&self, key: &str) -> Result<Option<String>, Refusal> {
+        let parse =
+            |text| moment::unix_ns(text).ok_or_else(|| wrong(key, "is not a time such as 2026-01-31T12:00:00Z"));
+        Ok(self.text(key).map(parse).transpose()?.map(|ns| moment::rfc3339(ns / 1_000_000)))
     }
 
     /// `true` or `false`; false when absent.
@@ -88,6 +98,11 @@ impl Query {
     pub fn required<'a>(&'a self, key: &'a str) -> Result<&'a str, Refusal> {
         self.text(key).filter(|text| !text.is_empty()).ok_or_else(|| wrong(key, "is missing"))
     }
+}
+
+/// The value of `remuda-environment`, which every route accepts.
+pub fn environment(uri: &http::Uri) -> Option<String> {
+    Query::parse(uri.query()?).ok()?.text(HEADER).map(str::to_owned)
 }
 
 pub fn wrong(key: &str, why: &str) -> Refusal {

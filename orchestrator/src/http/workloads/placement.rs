@@ -6,7 +6,8 @@ use axum::extract::Path;
 use axum::{Extension, Json};
 use remuda_api::placement::Why;
 use remuda_api::resource::Problem;
-use remuda_decide::why;
+use remuda_decide::state::State;
+use remuda_decide::{traffic, why};
 
 use super::{containers, services};
 use crate::fleet::Fleet;
@@ -23,7 +24,14 @@ pub async fn container(
     Path(name): Path<String>,
 ) -> Result<Json<Why>, Refusal> {
     let state = fleet.state();
-    Ok(Json(why::container(&state, &*containers::find(&state, &name)?)))
+    Ok(Json(with_traffic(&fleet, &state, why::container(&state, &*containers::find(&state, &name)?))))
+}
+
+fn with_traffic(fleet: &Fleet, state: &State, why: Why) -> Why {
+    let container = containers::find(state, &why.container).ok();
+    let traffic =
+        container.and_then(|one| traffic::view::of(state, &fleet.connections.traffic(), &one, fleet.now_ms()));
+    Why { traffic, ..why }
 }
 
 /// Explain the placement of a service's containers
@@ -37,5 +45,6 @@ pub async fn service(
     Path(path): Path<(String, String)>,
 ) -> Result<Json<Vec<Why>>, Refusal> {
     let state = fleet.state();
-    Ok(Json(why::service(&state, &*services::find(&state, &path)?)))
+    let all = why::service(&state, &*services::find(&state, &path)?);
+    Ok(Json(all.into_iter().map(|why| with_traffic(&fleet, &state, why)).collect()))
 }

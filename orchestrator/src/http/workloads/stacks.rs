@@ -17,6 +17,7 @@ use remuda_decide::{accept, declare, difference, revisions, state, view};
 use crate::fleet::Fleet;
 use crate::http::ingress;
 use crate::http::request::auth::Caller;
+use crate::http::request::once::{Answer, Once};
 use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Body;
 use crate::http::request::problem::Refusal;
@@ -78,14 +79,37 @@ pub async fn apply(
     Path(name): Path<String>,
     known: Known,
     query: Query,
-    Body(mut wish): Body<StackApply>,
-) -> Result<Json<StackApplied>, Refusal> {
+    Body(wish): Body<StackApply>,
+) -> Result<Answer<StackApplied>, Refusal> {
+    let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
+    deploy(fleet, caller, name, wish, Deployment { known, only, ..Deployment::default() }).await
+}
+
+/// What a route adds to a [`StackApply`].
+#[derive(Default)]
+pub(super) struct Deployment {
+    pub known: Known,
+    /// The services whose image tags are resolved. None means all.
+    pub only: Option<Vec<String>>,
+    pub once: Once,
+    pub warnings: Vec<String>,
+    /// The catalog version that the spec was made from.
+    pub origin: Option<state::CatalogOrigin>,
+}
+
+/// Creates or updates a stack, or reports what that would change.
+pub(super) async fn deploy(
+    fleet: Arc<Fleet>,
+    caller: Caller,
+    name: String,
+    mut wish: StackApply,
+    Deployment { known, only, once, warnings, origin }: Deployment,
+) -> Result<Answer<StackApplied>, Refusal> {
     ingress::require_user_stack(&name)?;
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
-    let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
     let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
-    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone() };
+    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings };
     if wish.dry_run {
         remuda_access::trail::skip();
         let held = fleet.state();
@@ -103,10 +127,15 @@ pub async fn apply(
         let services = difference::stack(&held, &draft, &name, &wish.spec);
         let index = Some(view::stack_index(&held, &name));
         let blocked_connections = fleet.connections.blocked(&held, &draft);
-        return Ok(Json(StackApplied { services, index, blocked_connections, ..applied(held.revision, declared) }));
+        return Ok(Answer::First(StackApplied {
+            services,
+            index,
+            blocked_connections,
+            ..applied(held.revision, declared)
+        }));
     }
     let owner = fleet.clone();
-    let outcome = fleet.change(move |state, now_ms| {
+    let edit = move |state: &mut state::State, now_ms| {
         known.check(&Tag::stack(state, &name))?;
         let confirmed = prepare(state, &name, &wish, now_ms)?;
         let before = state.clone();
@@ -117,6 +146,9 @@ pub async fn apply(
         revisions::remember(&before, state, &name, &caller.key, &cause, now_ms);
         revisions::keep_old(&before, state, &name, wish.upgrade);
         crate::identities::update(&owner, state, now_ms);
+        if let Some(origin) = origin {
+            remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
+        }
         let services = difference::stack(&before, state, &name, &wish.spec);
         if !declared.changes.is_empty() {
             for (service, power) in accept::powers(state, &wish.spec) {
@@ -125,11 +157,11 @@ pub async fn apply(
             }
             state.record(now_ms, EventKind::StackApplied, &name, declared.changes.join("; "));
         }
-        let blocked = owner.connections.blocked(&before, state);
-        Ok::<_, Refusal>((declared, services, Some(view::stack_index(state, &name)), blocked))
-    });
-    let ((declared, services, index, blocked_connections), generation) = outcome.await?;
-    Ok(Json(StackApplied { services, index, blocked_connections, ..applied(generation, declared) }))
+        let blocked_connections = owner.connections.blocked(&before, state);
+        let index = Some(view::stack_index(state, &name));
+        Ok(StackApplied { services, index, blocked_connections, ..applied(0, declared) })
+    };
+    once.change(&fleet, |generation, applied| StackApplied { generation, ..applied }, edit).await
 }
 
 /// Remove a stack
@@ -172,6 +204,7 @@ struct Inputs {
     offered: Offered,
     pinning: Pinning,
     api_address: String,
+    warnings: Vec<String>,
 }
 
 /// Looks up the stack's images among the pushed ones, and then in their registries.
@@ -213,6 +246,7 @@ fn declare_stack(
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
     }
     remuda_decide::policy::deployed(state, &wish.spec, &mut declared);
+    warnings.extend(inputs.warnings.iter().cloned());
     warnings.extend(sockets);
     warnings.extend(ports.warnings);
     warnings.append(&mut declared.warnings);

@@ -251,3 +251,24 @@ fn extra_containers_can_be_kept_or_removed() {
     world.try_change(|state, now_ms| review::keep(state, None, now_ms)).unwrap();
     assert_eq!(restore::view(&world.state).containers, []);
 }
+
+#[test]
+fn a_catalog_upgrade_after_the_backup_keeps_its_version_and_answers() {
+    let install = |world: &mut World, version: &str| {
+        world.deploy(web("shop", version, 3, 8080));
+        world.change(|state, _| {
+            let stack = std::sync::Arc::make_mut(state.stacks.get_mut("shop").unwrap());
+            stack.origins.push(remuda_decide::state::CatalogOrigin { version: version.into(), ..Default::default() });
+            stack.generation = state.revision;
+        });
+        world.settle();
+    };
+    let mut world = World::new(3);
+    install(&mut world, "v1");
+    let backup = world.backup();
+    install(&mut world, "v2");
+    let origins = world.state.stacks["shop"].origins.clone();
+    world.restore(&backup);
+    world.reconnect(&[1, 2, 3]);
+    assert_eq!((origins.len(), &world.state.stacks["shop"].origins), (2, &origins));
+}

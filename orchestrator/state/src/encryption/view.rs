@@ -93,6 +93,7 @@ pub fn host_path(state: &State, node: &Node) -> Option<HostPath> {
         implementation: report.map(|report| report.implementation.clone()).filter(|name| !name.is_empty()),
         last_handshake: report.map(|report| report.last_handshake_ms).filter(|ms| *ms != 0).map(rfc3339),
         is_behind_nat: is_behind_nat(state, node.id),
+        peers: None,
     })
 }
 

@@ -111,7 +111,9 @@ fn all_rules(service: &Service) -> impl Iterator<Item = Cow<'_, BalancerRule>> {
 
 /// True while somebody serves behind it; of an external service always, for nothing of it is in the fleet.
 pub fn is_healthy(state: &State, service: &Service) -> bool {
+    let is_asleep = |id: &u32| state.services.get(id).is_some_and(|target| target.is_asleep());
     service.spec.balancer.is_none()
+        || targets(state, service).iter().any(is_asleep)
         || targets(state, service).into_iter().flat_map(|id| state.containers_of(id)).any(|c| serves(state, c))
 }
 

@@ -143,6 +143,9 @@ impl Merge<'_> {
             self.state.networks = networks;
         } else {
             fleet.external_ips.extend(&copy.external_ips);
+            let room = remuda_api::assignment::floating::ADDRESSES_MAX.saturating_sub(fleet.floating_ips.len());
+            let missing: Vec<_> = copy.floating_ips.difference(&fleet.floating_ips).take(room).copied().collect();
+            fleet.floating_ips.extend(missing);
             for (name, network) in networks {
                 self.state.networks.entry(name).or_insert(network);
             }
@@ -157,6 +160,9 @@ impl Merge<'_> {
             let (winner, loser) =
                 if current.generation >= self.restore.generation { (&*current, copy) } else { (copy, &*current) };
             let mut merged = Stack { generation: winner.generation, ..Stack::clone(loser) };
+            if !winner.origins.is_empty() {
+                merged.origins.clone_from(&winner.origins);
+            }
             merged.is_isolated |= winner.is_isolated;
             merged.networks.extend(winner.networks.clone());
             merged.volumes.extend(winner.volumes.clone());

@@ -118,3 +118,23 @@ impl State {
         }
     }
 }
+
+/// A join token; its secret is known to nobody but who holds it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Token {
+    pub uses_left: u32,
+    pub expires_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ApiKey {
+    pub name: String,
+    pub created_ms: u64,
+    /// It may declare what gives power over a host. Keys of a version without this right had all there was.
+    #[serde(default = "yes")]
+    pub host_access: bool,
+}
+
+fn yes() -> bool {
+    true
+}

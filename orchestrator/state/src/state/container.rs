@@ -73,6 +73,8 @@ pub struct Container {
     pub verdict: Verdict,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<Failing>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ejection: Option<super::Ejection>,
 }
 
 /// What a replacement inherits from the container that it replaces.
@@ -201,6 +203,10 @@ impl Container {
     /// Running and not on its way out: it belongs into names, lists and rings.
     pub fn is_serving(&self) -> bool {
         self.is_wanted() && self.state() == ContainerState::Running && self.health() == Health::Healthy
+    }
+
+    pub fn is_ejected(&self) -> bool {
+        self.ejection.as_ref().is_some_and(|ejection| ejection.is_active)
     }
 
     /// Runs what its service now says.

@@ -43,6 +43,8 @@ pub struct Live {
     pub prefetched: Vec<ImageStatus>,
     /// The state of its WireGuard devices, from its last report.
     pub encryption: Option<Arc<remuda_api::encryption::HostReport>>,
+    /// How many peers it reaches natively, from its last report.
+    pub native: Option<remuda_api::tunnel::native::PeerCounts>,
 }
 
 /// What is known of containers that must not run twice, on a host that is lost.

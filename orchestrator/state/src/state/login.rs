@@ -25,7 +25,7 @@ pub struct User {
     /// An Argon2 hash in PHC string format. External users have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_hash: Option<Content>,
-    /// The provider's permanent ID of the account, so that nobody inherits its rights by taking over its name.
+    /// The provider's permanent ID of the account, so that a new account with the same name does not get its rights.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub subject: String,
     pub is_admin: bool,
@@ -43,6 +43,31 @@ pub struct Session {
     pub source: String,
     pub created_ms: u64,
     pub expires_ms: u64,
+    /// Set for a login link and for its session. Unless a user holds the session, `user` is empty, so a release that
+    /// ignores this field rejects it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Parent>,
+}
+
+impl Session {
+    /// Whether it is an unused login link, which cannot authenticate a request.
+    pub fn is_link(&self) -> bool {
+        self.parent.as_ref().is_some_and(|parent| parent.return_to.is_some())
+    }
+}
+
+/// The key or session that created a login link.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Parent {
+    pub digest: String,
+    /// `kind:name`.
+    pub actor: String,
+    /// None for a key.
+    pub user: Option<String>,
+    pub expires_ms: Option<u64>,
+    /// The path that the link opens. None once it has been used.
+    pub return_to: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

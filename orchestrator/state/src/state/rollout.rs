@@ -1,9 +1,13 @@
 //! A change of a service's containers while it goes on, and the specs a service had.
 
+mod traffic;
+
 use std::collections::BTreeSet;
 
 use remuda_api::spec::ServiceSpec;
 use serde::{Deserialize, Serialize};
+
+pub use traffic::{Ejection, TrafficCheck};
 
 /// Revisions kept besides the present one, oldest forgotten first.
 pub const REVISIONS_MAX: usize = 9;
@@ -41,6 +45,8 @@ pub struct Rollout {
     /// Hosts whose pull the next batch is waiting for.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited_hosts: BTreeSet<u32>,
+    #[serde(skip_serializing_if = "TrafficCheck::is_unused")]
+    pub traffic: TrafficCheck,
 }
 
 /// A request to some hosts to pull a service's image.

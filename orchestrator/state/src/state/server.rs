@@ -54,8 +54,6 @@ impl State {
     /// Prepares a backup for its restore onto one server. Earlier servers that reach that one will stop.
     pub fn forget_servers(&mut self) {
         self.image_catalog = None;
-        // A session may have been revoked after the backup was made.
-        Arc::make_mut(&mut self.logins).sessions.clear();
         if !self.fleet.servers.is_empty() {
             let fleet = Arc::make_mut(&mut self.fleet);
             fleet.removed_servers.extend(fleet.servers.drain(..).map(|server| server.secret_digest));

@@ -50,6 +50,8 @@ pub struct Service {
     /// Its spec was last changed with a key that has host access, so its containers may have `NET_RAW` by default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allows_net_raw: bool,
+    #[serde(skip_serializing_if = "super::ScalingRecord::is_empty")]
+    pub scaling: super::ScalingRecord,
 }
 
 fn is_zero(id: &u32) -> bool {
@@ -73,7 +75,7 @@ impl Service {
     }
     /// How many containers a replicated service is to have now.
     pub fn wanted(&self) -> u32 {
-        if self.is_active() { self.scale } else { 0 }
+        if self.is_active() { self.scale.saturating_mul(self.scale_factor()) } else { 0 }
     }
     pub fn is_global(&self) -> bool {
         self.spec.mode == ServiceMode::Global

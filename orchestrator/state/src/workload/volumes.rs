@@ -271,6 +271,25 @@ pub fn used_by<'a>(state: &'a State, volume: &str) -> Vec<&'a Container> {
     users
 }
 
+/// Whether a service has no containers now but starts them by itself: it sleeps, or is a job between two runs.
+pub fn is_dormant(state: &State, service: &Service) -> bool {
+    let primary = sidekicks::primary(state, service);
+    service.is_active() && primary.is_active() && primary.scale_factor() == 0
+}
+
+/// The containers that mount a volume, and as `stack/service` the dormant services that will mount it again.
+pub fn user_names(state: &State, volume: &str) -> Vec<String> {
+    let containers = used_by(state, volume);
+    let will_mount = |service: &&Arc<Service>| {
+        let mut seats = 0..=sidekicks::primary(state, service).scale_max();
+        containers.iter().all(|container| container.service_id != service.id)
+            && seats.any(|seat| mounted(state, service, seat).iter().any(|(name, _)| name == volume))
+    };
+    let dormant = state.services.values().filter(|service| is_dormant(state, service)).filter(will_mount);
+    let names = containers.iter().map(|container| state.public_name(container).into_owned());
+    names.chain(dormant.map(|service| service.path())).collect()
+}
+
 /// As people see it.
 pub fn view(state: &State, volume: &Volume) -> resource::Volume {
     resource::Volume {
@@ -278,10 +297,7 @@ pub fn view(state: &State, volume: &Volume) -> resource::Volume {
         stack: Some(volume.stack.clone()).filter(|stack| !stack.is_empty()),
         driver: volume.driver.clone(),
         host: (volume.node_id != 0).then(|| volume.host.clone()),
-        used_by: used_by(state, &volume.name)
-            .into_iter()
-            .map(|container| state.public_name(container).into_owned())
-            .collect(),
+        used_by: user_names(state, &volume.name),
     }
 }
 

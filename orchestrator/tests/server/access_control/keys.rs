@@ -90,6 +90,21 @@ async fn a_key_for_one_stack_neither_sees_nor_uses_what_belongs_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_key_for_one_stack_sees_the_events_of_its_own_jobs() {
+    let fleet = Fleet::start().await;
+    let ci = key(&fleet.api, json!({"name": "ci", "stacks": ["shop"]})).await;
+    let record = |state: &mut remuda_decide::state::State, now_ms| {
+        for job in ["shop/backup", "bank/backup"] {
+            state.record(now_ms, remuda_api::event::EventKind::JobFailed, job, "run 1 failed");
+        }
+        Ok::<_, ()>(())
+    };
+    assert!(fleet.server().environments.default.change(record).await.is_ok());
+    let events: Vec<Event> = ci.get("/v1/events?kind=job-failed").await;
+    assert_eq!(events.iter().map(|event| event.object.as_str()).collect::<Vec<_>>(), ["shop/backup"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_key_cannot_create_or_remove_a_stronger_one() {
     let fleet = Fleet::start().await;
     let owner = key(&fleet.api, json!({"name": "owner", "role": "owner"})).await;

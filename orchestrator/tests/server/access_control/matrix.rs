@@ -52,7 +52,7 @@ fn fill(path: &str, is_real: bool) -> String {
         (part, false) if part.starts_with('{') => "missing",
         (part, _) => part,
     };
-    let query = if path == "/v1/traffic" && !is_real { "?stack=own" } else { "" };
+    let query = if matches!(path, "/v1/traffic" | "/v1/backends") && !is_real { "?stack=own" } else { "" };
     path.split('/').map(name).collect::<Vec<_>>().join("/") + query
 }
 
@@ -184,8 +184,9 @@ async fn without_credentials_only_public_routes_respond() {
 fn a_read_only_role_can_neither_change_an_environment_nor_enter_a_container() {
     for (route, (needed, _)) in documented() {
         let is_change = !route.starts_with("GET ") || route.ends_with("/exec") || route.ends_with("/forward");
-        let is_about_login =
-            ["/login", "/logout", "/password", "/sessions", " /hooks/"].iter().any(|part| route.contains(part));
+        let is_about_login = ["/login", "/logout", "/password", "/sessions", "/ui/links", " /hooks/"]
+            .iter()
+            .any(|part| route.contains(part));
         assert!(!is_change || is_about_login || needed >= level("restricted"), "{route}");
     }
 }

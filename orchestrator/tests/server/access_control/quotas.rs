@@ -63,3 +63,13 @@ async fn use_above_a_quota_can_shrink_but_cannot_grow_by_any_route() {
     ok(api, "PUT", "/v1/quotas/shop", json!({})).await;
     assert_eq!(trigger(api, &more, json!({})).await.0, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_sidekick_counts_once_for_each_replica_of_its_primary() {
+    let fleet = Fleet::start().await;
+    ok(&fleet.api, "PUT", "/v1/quotas/shop", json!({"containers": 9})).await;
+    let mut web = app(5);
+    web["sidekicks"] = json!(["logs"]);
+    let errors = messages(fleet.api.put_stack("shop", json!({"web": web, "logs": {"command": ["tail"]}})).await);
+    assert_eq!(errors, ["stack shop would exceed its quota for containers: 10 requested in total, 0 in use, limit 9"]);
+}

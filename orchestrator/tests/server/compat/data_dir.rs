@@ -73,6 +73,8 @@ impl DataDir {
         match kind {
             "fleet" => record["gossip_key"] = json!(hex::encode(rand::random::<[u8; 32]>())),
             "answered" => record["at_ms"] = json!(now_ms),
+            // The update of this container's service ends when it has been healthy for a day.
+            "container" if id == "updates-updating-2" => record["verdict"]["since_ms"] = json!(now_ms),
             "node" => {
                 let (identity, digest) = self.ca.host(u32::from_str_radix(id, 16).expect("a node ID"));
                 record["keys"] = json!([digest]);

@@ -118,3 +118,23 @@ async fn a_stack_that_the_store_lacks_is_deployed_where_its_data_is() {
     fleet.api.until_running(3).await;
     assert!(fleet.api.containers().await.iter().all(|container| container.host.as_deref() == Some("h2")));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_volume_of_a_scheduled_job_is_in_use_between_its_runs() {
+    let fleet = Fleet::start().await;
+    let _host = join(&fleet, reporting("h1", 1, Some(&[]))).await;
+    fleet.api.until_ready(1).await;
+    let mut services = db();
+    (services["db"]["job"], services["db"]["schedule"]) = (json!(true), json!({"cron": "0 0 29 2 *"}));
+    services["db"]["restart"] = json!("never");
+    let (status, body) = up_with_volume(&fleet, services).await;
+    assert_eq!(status, 200, "{body}");
+    let users = async || fleet.api.get::<VolumeDetails>("/v1/volumes/shop_data").await.used_by;
+    fleet.api.until("the volume", async |api| api.send("GET", "/v1/volumes/shop_data", None).await.0 == 200).await;
+    assert_eq!(users().await, ["shop/db"]);
+    let (status, problem) = fleet.api.send("DELETE", "/v1/volumes/shop_data", None).await;
+    assert!(status == 409 && problem.to_string().contains("shop/db"), "{problem}");
+
+    assert_eq!(fleet.api.send("POST", "/v1/services/shop/db/stop", Some(json!({}))).await.0, 200);
+    assert_eq!(users().await, [""; 0]);
+}

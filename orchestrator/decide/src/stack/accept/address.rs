@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::IpNetwork;
+use remuda_api::assignment::floating::{ADDRESSES_MAX as FLOATING_MAX, FEATURE};
 use remuda_api::resource::FieldError;
 
 use super::{Faults, shown};
+use crate::network::floating::subnet_of;
 use crate::publish::DNS_IP;
 use crate::state::State;
 
@@ -15,6 +17,41 @@ const ADDRESSES_MAX: usize = 1_000;
 
 /// The addresses, or what is wrong with each.
 pub fn add(state: &State, wanted: &[String]) -> Result<BTreeSet<IpAddr>, Vec<FieldError>> {
+    check(state, wanted, free)
+}
+
+/// The same for floating addresses. These may be external addresses already.
+pub fn announce(state: &State, wanted: &[String]) -> Result<BTreeSet<IpAddr>, Vec<FieldError>> {
+    let mut faults = Faults::default();
+    if state.fleet.floating_ips.len() + wanted.len() > FLOATING_MAX {
+        faults.add("addresses", format!("the limit is {FLOATING_MAX} announced addresses: remove some first"));
+    }
+    if !state.nodes.is_empty() && !state.nodes.keys().any(|id| state.has_feature(*id, FEATURE)) {
+        faults.add("announce", "no host can announce an address: upgrade the agents first");
+    }
+    if faults.list.is_empty() { check(state, wanted, free_to_announce) } else { Err(faults.list) }
+}
+
+fn free_to_announce(state: &State, ip: IpAddr) -> Result<(), String> {
+    if state.fleet.floating_ips.contains(&ip) {
+        return Err(format!("{ip} is already announced; `remuda address ls` shows by which host"));
+    }
+    // RFC 3021: a /31 has neither a network nor a broadcast address.
+    let is_reserved = |subnet: &IpNetwork| {
+        ip.is_ipv4() && subnet.prefix() < 31 && [subnet.network(), subnet.broadcast()].contains(&ip)
+    };
+    match state.nodes.values().find_map(|node| subnet_of(node, ip).filter(is_reserved)) {
+        Some(subnet) => Err(format!("{ip} is the network or broadcast address of {subnet}: use a host address")),
+        None if state.fleet.external_ips.contains(&ip) => Ok(()),
+        None => free(state, ip),
+    }
+}
+
+fn check(
+    state: &State,
+    wanted: &[String],
+    free: fn(&State, IpAddr) -> Result<(), String>,
+) -> Result<BTreeSet<IpAddr>, Vec<FieldError>> {
     let mut faults = Faults::default();
     let mut accepted = BTreeSet::new();
     if wanted.is_empty() {
@@ -158,6 +195,18 @@ mod tests {
             let said = judged(&[taken]).expect_err(taken);
             assert!(said[0].contains(why), "{taken}: {said:?}");
         }
+    }
+
+    #[test]
+    fn a_floating_address_needs_an_upgraded_host_and_may_be_external_already() {
+        let mut state = fleet();
+        let error = |state: &State, ip: &str| announce(state, &[ip.to_owned()]).err().map(|all| all[0].message.clone());
+        assert!(error(&state, "192.0.2.9").unwrap().contains("upgrade"));
+        let facts = &mut Arc::make_mut(state.nodes.get_mut(&1).unwrap()).facts;
+        (facts.features, facts.subnets) = (vec![FEATURE.into()], vec!["192.0.2.0/24".into()]);
+        assert_eq!((error(&state, "192.0.2.9"), error(&state, "203.0.113.9")), (None, None));
+        assert!(error(&state, "192.0.2.255").unwrap().contains("broadcast"));
+        assert!(error(&state, "192.0.2.1").unwrap().contains("host h1"));
     }
 
     #[test]

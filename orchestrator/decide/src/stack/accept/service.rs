@@ -32,6 +32,9 @@ pub(super) fn check(name: &str, service: &ServiceSpec, stack: &StackSpec, faults
     dns::check(service, &at, faults);
     placement::check(service, &at, faults);
     partition::check(service, &at, faults);
+    for (field, message) in remuda_scale::accept::check(name, service, stack) {
+        faults.add(at(&field), message);
+    }
     let is_global = service.mode == ServiceMode::Global && !service.job;
     if service.may_overlap && !(is_global && service.network_mode == NetworkMode::Managed) {
         faults.add(at("may_overlap"), "applies only to a global service that is not a job and has its own address");

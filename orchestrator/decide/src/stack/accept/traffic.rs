@@ -1,14 +1,17 @@
 //! How connections to a service are spread, answered and allowed.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use ipnetwork::IpNetwork;
-use remuda_api::spec::ServiceSpec;
-use remuda_api::traffic::{AFFINITY_MAX_S, Balance, SOURCE_RANGES_MAX, TrafficSpec};
+use remuda_api::spec::{EndpointMode, NetworkMode, ServiceMode, ServiceSpec};
+use remuda_api::traffic::{AFFINITY_MAX_S, Balance, CANARY_STEPS_MAX, SOURCE_RANGES_MAX, TrafficSpec};
 use remuda_api::units;
+use remuda_api::update::DELAY_MAX_MS;
 
 use super::service::At;
 use super::{Faults, shown};
+use crate::state::State;
 
 pub(super) fn check(service: &ServiceSpec, at: &At, faults: &mut Faults) {
     let traffic = &service.traffic;
@@ -26,6 +29,55 @@ pub(super) fn check(service: &ServiceSpec, at: &At, faults: &mut Faults) {
         }
     }
     ranges(&traffic.source_ranges, at, faults);
+    let has_backends = service.has_containers() && !service.job && service.network_mode == NetworkMode::Managed;
+    for (field, is_set) in [("traffic.eject", traffic.eject), ("traffic.canary", !traffic.canary.is_empty())] {
+        if is_set && !has_backends && service.external.is_none() {
+            faults.add(at(field), "requires long-running containers that have addresses of their own");
+        }
+    }
+    if let Some(problem) = canary_problem(service) {
+        faults.add(at("traffic.canary"), problem);
+    }
+}
+
+/// Drops the replica count of a service with canary steps that has already been scaled to one replica.
+///
+/// Rollbacks and exports state the current scale of every service, and must not fail because of it.
+pub(super) fn without_kept_scale<'a>(
+    state: &State,
+    stack: &str,
+    name: &str,
+    service: &'a ServiceSpec,
+) -> Cow<'a, ServiceSpec> {
+    let steps = &service.traffic.canary;
+    let is_kept = !steps.is_empty()
+        && service.mode == (ServiceMode::Replicated { replicas: Some(1) })
+        && state.service(stack, name).is_some_and(|held| held.scale == 1 && held.spec.traffic.canary == *steps);
+    if !is_kept {
+        return Cow::Borrowed(service);
+    }
+    Cow::Owned(ServiceSpec { mode: ServiceMode::Replicated { replicas: None }, ..service.clone() })
+}
+
+fn canary_problem(service: &ServiceSpec) -> Option<String> {
+    let (steps, balance) = (&service.traffic.canary, service.traffic.balance);
+    Some(match steps.len() {
+        0 => return None,
+        count if count > CANARY_STEPS_MAX => format!("has {count} steps: the limit is {CANARY_STEPS_MAX}"),
+        _ if steps.iter().any(|step| !(1..=99).contains(&step.weight)) => "each weight must be from 1 to 99".into(),
+        _ if steps.iter().any(|step| step.pause_ms > DELAY_MAX_MS) => "a pause can last one day at most".into(),
+        _ if !steps.is_sorted_by(|a, b| a.weight < b.weight) => "each weight must be above the one before".into(),
+        _ if service.mode == (ServiceMode::Replicated { replicas: Some(1) }) => {
+            "requires at least 2 replicas, so that an old container serves beside a new one".into()
+        }
+        _ if service.endpoint_mode == EndpointMode::List => {
+            "cannot be used with `endpoint_mode: dnsrr`, because a list of addresses has no weights".into()
+        }
+        _ if matches!(balance, Balance::Least | Balance::Local | Balance::PreferLocal) => {
+            format!("cannot be used with `balance: {}`, which does not follow weights", balance.name())
+        }
+        _ => return None,
+    })
 }
 
 fn ranges(ranges: &[String], at: &At, faults: &mut Faults) {

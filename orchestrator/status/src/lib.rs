@@ -1,0 +1,11 @@
+//! Read-only reports about an environment. They are pure functions of its state.
+//!
+//! - [`overview`]: its health, and its problems with their next steps
+//! - [`impact`]: what the failure of a host would do
+//! - [`events`]: which events concern a stack, a service or a host
+//! - [`compose`]: stacks as Compose text, for the editor of the web UI
+
+pub mod compose;
+pub mod events;
+pub mod impact;
+pub mod overview;

@@ -1,0 +1,71 @@
+//! The answer to `GET /v1/status`.
+
+mod addresses;
+mod findings;
+mod hosts;
+mod security;
+mod servers;
+mod services;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use remuda_api::ingress::Certificate;
+use remuda_api::resource::status::FleetStatus;
+use remuda_api::servers::Server;
+use remuda_decide::state::State;
+use remuda_decide::view;
+
+use findings::Findings;
+pub use servers::Backups;
+
+/// These limits keep the response small, whatever the size of the fleet.
+pub const PROBLEMS_MAX: usize = 50;
+pub const LISTED_MAX: usize = 48;
+
+/// What is known outside the environment's state.
+#[derive(Default)]
+pub struct Facts {
+    pub servers: Vec<Server>,
+    pub certificates: Vec<Certificate>,
+    pub ca_expires_ms: u64,
+    pub backups: Backups,
+}
+
+/// What the caller may see.
+pub enum Scope {
+    Environment(Facts),
+    /// These stacks, and the list of hosts.
+    Stacks(BTreeSet<String>),
+}
+
+pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
+    let (mut findings, all_hosts) = (Findings::default(), view::hosts(state));
+    let mut status = FleetStatus {
+        environment: state.fleet.environment.clone(),
+        generation: state.revision,
+        hosts: hosts::count(&all_hosts),
+        ..FleetStatus::default()
+    };
+    match scope {
+        Scope::Stacks(stacks) => services::check(state, Some(stacks), &mut status, &mut findings),
+        Scope::Environment(facts) => {
+            servers::check(state, &facts.servers, &mut findings);
+            hosts::check(&all_hosts, status.hosts, &mut findings);
+            hosts::check_tunnels(state, &all_hosts, &mut findings);
+            security::check_encryption(state, &mut findings);
+            addresses::check(state, &mut findings);
+            services::check(state, None, &mut status, &mut findings);
+            security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
+            servers::check_backups(&facts.backups, now_ms, &mut findings);
+        }
+    }
+    status.host_list = hosts::list(&all_hosts, &findings);
+    let Findings { checks, mut problems } = findings;
+    // The sort is stable, so a failed host stays ahead of the services that it took down.
+    problems.sort_by_key(|problem| Reverse(problem.severity));
+    status.severity = problems.first().map(|problem| problem.severity).unwrap_or_default();
+    status.problems_total = problems.len() as u32;
+    problems.truncate(PROBLEMS_MAX);
+    FleetStatus { checks, problems, ..status }
+}

@@ -1,0 +1,102 @@
+//! The problems of hosts, and of the tunnels between them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use remuda_api::resource::status::Severity::{Critical, Warning};
+use remuda_api::resource::status::{HostCounts, HostSummary, Severity};
+use remuda_api::resource::{Availability, Host, HostState};
+use remuda_api::tunnel::Cause;
+use remuda_api::units::counted;
+use remuda_decide::state::State;
+
+use super::LISTED_MAX;
+use super::findings::{Findings, tally};
+
+pub(super) fn count(hosts: &[Host]) -> HostCounts {
+    let count = |test: fn(&Host) -> bool| hosts.iter().filter(|host| test(host)).count() as u32;
+    let (total, ready) = (hosts.len() as u32, count(|host| host.state == HostState::Ready));
+    let dead = count(|host| host.state == HostState::Dead);
+    let drained = count(|host| host.availability == Availability::Drain);
+    HostCounts { total, ready, unready: total - ready - dead, dead, drained }
+}
+
+/// A drained host is expected to go down for maintenance.
+fn severity(host: &Host) -> Severity {
+    match host.state {
+        HostState::Ready => Severity::Ok,
+        HostState::Dead if host.availability != Availability::Drain => Critical,
+        _ => Warning,
+    }
+}
+
+pub(super) fn check(hosts: &[Host], counts: HostCounts, findings: &mut Findings) {
+    if hosts.is_empty() {
+        let fix = "run `remuda token create`, and paste its output on a host".into();
+        findings.add(Warning, "", "the environment has no hosts", fix);
+    }
+    for host in hosts {
+        let name = &host.name;
+        let log = format!("read the agent's log on {name} with `journalctl -u remuda-agent`");
+        let (word, fix) = match host.state {
+            HostState::Ready => {
+                for problem in &host.problems {
+                    findings.add(Warning, name, problem, format!("run `remuda doctor` on {name}, and {log}"));
+                }
+                continue;
+            }
+            HostState::Joining => ("joining", format!("if it does not become ready, {log}")),
+            HostState::Suspect => ("suspect", format!("check its network; `remuda why {name}` shows what is at risk")),
+            HostState::ControlLost => ("control-lost", format!("check that it can reach the server, and {log}")),
+            HostState::Dead => ("dead", format!("bring it back, or remove it with `remuda host rm --dead {name}`")),
+        };
+        let reason = host.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        findings.add(severity(host), name, &format!("the host is {word}{reason}"), fix);
+    }
+    let others = [(counts.dead, "dead"), (counts.unready, "not ready"), (counts.drained, "drained")];
+    findings.conclude("hosts", tally(counts.ready, counts.total, "ready", &others));
+}
+
+pub(super) fn check_tunnels(state: &State, hosts: &[Host], findings: &mut Findings) {
+    let mut failing = 0;
+    // The state of a dead host explains its tunnels.
+    for host in hosts.iter().filter(|host| host.state != HostState::Dead) {
+        let Some(live) = state.live.get(&host.node_id) else { continue };
+        let Some(condition) = live.tunnel_fault.as_ref().or(live.tunnel_warning.as_ref()) else { continue };
+        let cause = Cause::ALL.into_iter().find(|cause| cause.condition_kind() == condition.kind);
+        let fix = cause.unwrap_or(Cause::Unreachable).fix(state.underlay_port());
+        let severity = if live.tunnel_fault.is_some() || live.is_tunnel_held { Critical } else { Warning };
+        findings.add(severity, &host.name, &condition.message, format!("{fix}; then run `remuda doctor --fleet`"));
+        failing += 1;
+    }
+    let summary = match (failing, state.fleet.path_mtu) {
+        _ if hosts.len() < 2 => "not needed with fewer than two hosts".to_owned(),
+        (0, None) => "no failed paths".to_owned(),
+        (0, Some(mtu)) => format!("no failed paths; the path MTU is {mtu} bytes"),
+        _ => format!("failed paths on {}", counted(failing, "host")),
+    };
+    findings.conclude("tunnels", summary);
+}
+
+/// `hosts` are sorted by name.
+pub(super) fn list(hosts: &[Host], findings: &Findings) -> Vec<HostSummary> {
+    let mut worst: BTreeMap<&str, Severity> = BTreeMap::new();
+    for problem in findings.problems.iter().filter(|problem| ["hosts", "tunnels"].contains(&problem.area.as_str())) {
+        let known = worst.entry(&problem.object).or_default();
+        *known = problem.severity.max(*known);
+    }
+    let summary = |host: &Host| HostSummary {
+        name: host.name.clone(),
+        severity: worst.get(host.name.as_str()).copied().unwrap_or_default().max(severity(host)),
+        state: host.state,
+        availability: host.availability,
+        containers: host.containers,
+        cpu: host.cpu,
+        memory: host.memory,
+        is_manager: host.is_manager,
+    };
+    let mut all: Vec<HostSummary> = hosts.iter().map(summary).collect();
+    all.sort_by_key(|host| Reverse(host.severity));
+    all.truncate(LISTED_MAX);
+    all
+}

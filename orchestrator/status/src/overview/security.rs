@@ -1,0 +1,65 @@
+//! The problems of encryption and of certificates.
+
+use remuda_api::encryption::Phase;
+use remuda_api::ingress::Certificate;
+use remuda_api::moment::rfc3339_seconds;
+use remuda_api::resource::status::Severity::{Critical, Warning};
+use remuda_decide::encryption;
+use remuda_decide::state::State;
+
+use super::findings::{Findings, tally};
+
+/// A rotation needs every host, so it is due well before the CA expires.
+const CA_WARNING_MS: u64 = 90 * 24 * 3600 * 1000;
+
+pub(super) fn check_encryption(state: &State, findings: &mut Findings) {
+    let status = encryption::status(state);
+    let details = || "`remuda encryption status` has the details".to_owned();
+    // Until the switch, traffic does not depend on the encrypted paths.
+    let severity = if status.phase == Phase::Preparing { Warning } else { Critical };
+    for error in &status.errors {
+        let (host, why) = error.split_once(": ").unwrap_or(("", error));
+        findings.add(severity, host, &format!("the host cannot encrypt: {why}"), details());
+    }
+    for pair in &status.unconnected {
+        let message = format!("there is no encrypted path between {}", pair.hosts.join(" and "));
+        findings.add(severity, "", &message, pair.reason.clone());
+    }
+    if matches!(status.phase, Phase::Preparing | Phase::Switching) {
+        let cause = status.waiting_for.first().map(|cause| format!(": {cause}")).unwrap_or_default();
+        findings.add(Warning, "", &format!("encryption is requested, but clear text still passes{cause}"), details());
+    }
+    let summary = match status.phase {
+        Phase::Off => "off".to_owned(),
+        phase => format!("{} (WireGuard)", phase.name()),
+    };
+    findings.conclude("encryption", summary);
+}
+
+pub(super) fn check_certificates(all: &[Certificate], ca_expires_ms: u64, now_ms: u64, findings: &mut Findings) {
+    let ca_expires = rfc3339_seconds(ca_expires_ms);
+    if ca_expires_ms < now_ms + CA_WARNING_MS {
+        let severity = if ca_expires_ms <= now_ms { Critical } else { Warning };
+        findings.add(severity, "", &format!("the fleet's CA expires at {ca_expires}"), "run `remuda ca rotate`".into());
+    }
+    for certificate in all {
+        let (name, expires) = (&certificate.name, certificate.expires.as_deref().unwrap_or_default());
+        let (severity, what) = match certificate.state.as_str() {
+            "expired" => (Critical, format!("the certificate expired at {expires}")),
+            "expiring" => (Warning, format!("the certificate expires at {expires}")),
+            "failed" => (Warning, "the certificate is not available".to_owned()),
+            _ => continue,
+        };
+        let fix = match certificate.source.as_str() {
+            "acme" => format!("check that {name} resolves to the ingress and that port 80 is open"),
+            _ => format!("replace it with `remuda cert add {name}`"),
+        };
+        let error = certificate.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+        findings.add(severity, name, &(what + &error), fix);
+    }
+    let valid = all.iter().filter(|certificate| certificate.state == "valid").count() as u32;
+    let ingress =
+        if all.is_empty() { "none in the ingress".into() } else { tally(valid, all.len() as u32, "valid", &[]) };
+    let date = ca_expires.split('T').next().unwrap_or_default();
+    findings.conclude("certificates", format!("{ingress}; the CA expires on {date}"));
+}

@@ -1,0 +1,72 @@
+//! The problems of the servers, and of their backups.
+
+use remuda_api::resource::status::Severity::{Critical, Warning};
+use remuda_api::servers::{Server, ServerState, ServerStore};
+use remuda_api::units::counted;
+use remuda_decide::state::State;
+
+use super::findings::{Findings, tally};
+
+/// Without scheduled snapshots, an older backup is a problem.
+const BACKUP_AGE_MAX_MS: u64 = 7 * 24 * 3600 * 1000;
+
+/// Times are Unix milliseconds.
+#[derive(Default)]
+pub struct Backups {
+    pub downloaded_ms: Option<u64>,
+    pub snapshot_ms: Option<u64>,
+    pub is_snapshot_failing: bool,
+    pub are_snapshots_off: bool,
+}
+
+pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) {
+    let leader = servers.iter().find(|server| server.is_leader && server.state != ServerState::Unreachable);
+    if leader.is_none() {
+        let fix = "start a majority of the servers; if they are lost for good, see `remuda recover --help`".into();
+        findings.add(Critical, "", "the servers have no leader, so nothing can be changed or rescheduled", fix);
+    }
+    if state.restore.is_waiting || state.nodes.values().any(|node| node.ahead_generation != 0) {
+        let message = "the server was restored, and some hosts receive no changes until the resync is complete";
+        findings.add(Critical, "", message, "`remuda resync status` shows what it waits for".into());
+    }
+    for server in servers.iter().filter(|server| server.state != ServerState::Healthy) {
+        let (name, reason) = (&server.name, server.reason.as_deref().unwrap_or_default());
+        let fix = match server.state {
+            ServerState::Unreachable => format!("start it again, or remove it with `remuda servers rm {name}`"),
+            _ => format!("if this persists, read the log on {name} with `journalctl -u remuda-server`"),
+        };
+        findings.add(Warning, name, &format!("the server is {}: {reason}", server.state.name()), fix);
+    }
+    let healthy = servers.iter().filter(|server| server.state == ServerState::Healthy).count();
+    let mut summary = tally(healthy as u32, servers.len() as u32, "healthy", &[]);
+    let is_replicated = |server: &&Server| server.store != ServerStore::Redb;
+    summary.extend(leader.filter(is_replicated).map(|leader| format!("; the leader is {}", leader.name)));
+    findings.conclude("servers", summary);
+}
+
+pub(super) fn check_backups(backups: &Backups, now_ms: u64, findings: &mut Findings) {
+    let is_recent = |time_ms: u64| now_ms.saturating_sub(time_ms) <= BACKUP_AGE_MAX_MS;
+    if backups.is_snapshot_failing {
+        let fix = "check the server's disk space; `remuda events --kind snapshot-failed` shows the error".into();
+        findings.add(Warning, "", "the last scheduled snapshot failed", fix);
+    } else if backups.are_snapshots_off && !backups.downloaded_ms.is_some_and(is_recent) {
+        let fix = "run `remuda backup`, or start the server with a --snapshot-interval".into();
+        findings.add(Warning, "", "snapshots are off, and no backup was taken in the last 7 days", fix);
+    }
+    let backup = backups.downloaded_ms.map(|ms| format!("last backup {} ago", age(now_ms.saturating_sub(ms))));
+    let snapshot = match backups.snapshot_ms {
+        _ if backups.are_snapshots_off => "snapshots are off".to_owned(),
+        Some(ms) => format!("last snapshot {} ago", age(now_ms.saturating_sub(ms))),
+        None => "no snapshot yet".to_owned(),
+    };
+    findings.conclude("backup", format!("{}; {snapshot}", backup.unwrap_or_else(|| "no backup downloaded".into())));
+}
+
+fn age(ms: u64) -> String {
+    match ms / 1000 {
+        s @ ..120 => counted(s, "second"),
+        s @ ..7_200 => counted(s / 60, "minute"),
+        s @ ..172_800 => counted(s / 3600, "hour"),
+        s => counted(s / 86_400, "day"),
+    }
+}

@@ -1,0 +1,5 @@
+//! The fleet's status, and the server side of the web UI.
+
+mod browser;
+mod compose;
+mod reports;
