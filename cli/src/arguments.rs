@@ -3,6 +3,7 @@
 pub mod groups;
 #[cfg_attr(not(feature = "host"), path = "arguments/client_only.rs")]
 mod local;
+pub mod overview;
 #[cfg(all(test, feature = "host"))]
 mod reference;
 #[cfg(all(test, feature = "host"))]
@@ -148,6 +149,9 @@ Named volumes are kept. Anonymous volumes are deleted with their containers.")]
   remuda scale shop/web=6 shop/api=3     if one change is rejected, none is applied
   remuda scale shop/web=0 -d             do not wait")]
     Scale(scale::Args),
+    /// Manage scheduled jobs
+    #[command(subcommand, after_help = crate::command::deploy::cron::EXAMPLES)]
+    Cron(crate::command::deploy::cron::Command),
     /// Rebalance containers across hosts
     #[command(after_help = rebalance::EXAMPLES)]
     Rebalance(rebalance::Args),
@@ -208,6 +212,9 @@ same file does not start a service that was stopped with this command.")]
   remuda registry logout registry.example:5000"
     )]
     Registry(registry::Command),
+    /// Install and upgrade ready-made stacks from catalogs
+    #[command(subcommand, arg_required_else_help = true, after_help = crate::command::catalog::EXAMPLES)]
+    Catalog(crate::command::catalog::Command),
     /// Send images to the hosts without a registry
     #[command(
         subcommand,
@@ -298,12 +305,17 @@ The exit code is that of the command.")]
   remuda inspect shop/web | jq .vip
   remuda inspect h1")]
     Inspect(inspect::Args),
-    /// Explain why a container is pending, or why it runs on its host
+    #[command(flatten)]
+    Overview(overview::Command),
+    /// Explain where a container is placed, or what would go down with a host
     #[command(after_help = why::EXAMPLES)]
     Why(why::Args),
     /// Show the fleet's events
     #[command(after_help = events::help())]
     Events(events::Args),
+    /// Show the CPU, memory and network usage of containers, services or hosts
+    #[command(after_help = crate::command::observe::stats::EXAMPLES)]
+    Stats(crate::command::observe::stats::Args),
     /// Wait until a stack or service is healthy, running or removed
     #[command(after_help = "Examples:
   remuda wait shop                             wait until all services are healthy
@@ -352,24 +364,10 @@ The exit code is that of the command.")]
   remuda version -o json | jq .server.product")]
     Version(version::Args),
     /// Manage stacks, like `docker stack`
-    #[command(
-        subcommand,
-        arg_required_else_help = true,
-        after_help = "Examples:
-  remuda stack deploy -c docker-compose.yml shop
-  remuda stack ps shop
-  remuda stack rm shop"
-    )]
+    #[command(subcommand, arg_required_else_help = true, after_help = stack::EXAMPLES)]
     Stack(stack::Command),
     /// Manage services, like `docker service`
-    #[command(
-        subcommand,
-        arg_required_else_help = true,
-        after_help = "Examples:
-  remuda service ls
-  remuda service scale shop_web=6
-  remuda service logs -f shop_web"
-    )]
+    #[command(subcommand, arg_required_else_help = true, after_help = service::EXAMPLES)]
     Service(service::Command),
     /// Manage hosts, like `docker node`
     #[command(

@@ -25,6 +25,25 @@ is_member() {
     [ -e "$(agent_dir)/agent.node" ]
 }
 
+server_dir() {
+    dirname "$(agent_dir)"
+}
+
+has_other_servers() {
+    [ -e "$(server_dir)/cluster/member.json" ] && grep -qs : "$(server_dir)/cluster/peers.json"
+}
+
+# A server counts towards the quorum of the others until it is removed. This one has stopped, so they are asked.
+remove_server() (
+    data=$(server_dir)
+    address=$(sed -n 's/^  "address": "\(.*\)",$/\1/p' "$data/cluster/member.json")
+    others=$(sed -n 's|^ *"\(.*\)",*$|https://\1|p' "$data/cluster/peers.json" | paste -s -d ,)
+    if ! timeout 60 "$CLEANUP" servers rm "$address" --api "$others" --ca "$data/ca.pem" --key-file "$data/admin.key"; then
+        echo "warning: the other servers still count this one towards their quorum" >&2
+        echo "help: on one of them, run \`remuda servers rm $address\`, or \`remuda recover quorum\` if changes fail" >&2
+    fi
+)
+
 # Stops the agent that a server started, which outlives its unit. Containers and traffic continue.
 stop_agent_of_server() {
     lock=$(agent_dir)/agent.pid

@@ -3,13 +3,13 @@
 #
 #   docker build -t localhost/remuda:0.1.0 -f deploy/docker/Dockerfile target/dist/remuda-VERSION-ARCH
 #
-# deploy/README.md says how to run it and what it needs of its host.
+# docs/guides/run-in-a-container.md says how to run it and what it needs of its host.
 FROM debian:bookworm-slim
 
 # nft writes the one table for traffic to the outside, iptables one rule into Docker's own chain where that is.
 # A base that has them needs no network.
 RUN command -v nft && command -v iptables || { apt-get update \
-    && apt-get install -y --no-install-recommends nftables iptables \
+    && apt-get install -y --no-install-recommends nftables iptables git ca-certificates tzdata \
     && rm -rf /var/lib/apt/lists/*; }
 
 COPY remuda /usr/local/bin/remuda

@@ -2,6 +2,7 @@
 
 pub mod follow;
 pub mod output;
+pub mod report;
 
 use remuda_client::client;
 pub use remuda_client::common;

@@ -4,18 +4,18 @@ use clap::Command;
 
 /// Headings and their commands, everyday ones first.
 pub const GROUPS: [(&str, &[&str]); 12] = [
-    ("Common commands", &["up", "ps", "logs", "exec", "scale", "rollout", "down"]),
+    ("Common commands", &["up", "status", "ps", "logs", "exec", "scale", "rollout", "down", "ui"]),
     ("Set up a host", &["init", "join", "leave", "doctor", "server", "agent", "cni"]),
     (
         "Manage stacks and services",
-        &["stacks", "services", "run", "start", "stop", "restart", "rm", "wait", "export", "hook"],
+        &["stacks", "services", "catalog", "run", "start", "stop", "restart", "rm", "wait", "export", "cron", "hook"],
     ),
     ("Manage configuration and data", &["config", "secret", "volume", "network", "policy", "image", "registry"]),
     ("Route HTTP", &["ingress", "routes", "cert"]),
     ("Manage the fleet", &["hosts", "host", "servers", "rebalance", "token", "ca", "env", "encryption", "address"]),
     ("Control access", &["login", "logout", "whoami", "user", "member", "provider", "key", "quota", "audit"]),
     ("Back up and recover", &["backup", "restore", "reconnect", "resync", "recover"]),
-    ("Troubleshoot containers", &["why", "inspect", "events", "port-forward"]),
+    ("Troubleshoot containers", &["why", "inspect", "events", "stats", "port-forward", "support-bundle"]),
     ("Troubleshoot the network", &["dns", "trace", "flows", "drops", "top"]),
     ("Docker Swarm equivalents", &["stack", "service", "node", "swarm", "docker-api"]),
     ("Client", &["context", "version", "completion", "man"]),

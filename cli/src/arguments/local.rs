@@ -1,10 +1,10 @@
 //! The commands that run or set up Remuda on the local host.
 
 use crate::client::connection::ConnectionArgs;
-use crate::command::local::forwarded::Forwarded;
-use crate::command::local::{agent, cni, doctor, hold, leave, server};
-use crate::command::setup::{init, join, reconnect, recover, restore};
+use crate::command::local::{agent, cni, doctor, hold, server};
+use crate::command::setup::{init, join, leave, reconnect, recover, restore};
 use crate::common::failure::{Context, Outcome};
+use crate::common::forwarded::Forwarded;
 
 #[derive(clap::Subcommand)]
 pub enum HostCommand {

@@ -2,6 +2,7 @@
 
 pub mod account;
 pub mod backup;
+pub mod catalog;
 pub mod compat;
 pub mod deploy;
 pub mod fleet;

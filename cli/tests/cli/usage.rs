@@ -47,6 +47,10 @@ const COMMANDS: &[&[&str]] = &[
     &["restart"],
     &["export"],
     &["port-forward"],
+    &["status"],
+    &["ui"],
+    &["support-bundle"],
+    &["rollout", "diff"],
     &["docker-api"],
     &["service", "update"],
     &["ps"],
@@ -111,6 +115,15 @@ const COMMANDS: &[&[&str]] = &[
     &["config", "ls"],
     &["config", "inspect"],
     &["config", "rm"],
+    &["catalog"],
+    &["catalog", "add"],
+    &["catalog", "ls"],
+    &["catalog", "search"],
+    &["catalog", "show"],
+    &["catalog", "install"],
+    &["catalog", "upgrade"],
+    &["catalog", "refresh"],
+    &["catalog", "rm"],
     &["registry"],
     &["registry", "login"],
     &["registry", "ls"],
@@ -138,7 +151,12 @@ const COMMANDS: &[&[&str]] = &[
     &["inspect"],
     &["why"],
     &["rebalance"],
+    &["cron"],
+    &["cron", "ls"],
+    &["cron", "history"],
+    &["cron", "run"],
     &["events"],
+    &["stats"],
     &["wait"],
     &["dns"],
     &["config"],
@@ -168,11 +186,11 @@ fn the_list_of_commands_is_complete_and_hides_what_only_the_agent_starts() {
         .take_while(|line| *line != "Options:")
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next().filter(|word| !word.is_empty()))
         .collect();
-    let expected = "up ps logs exec scale rollout down init join leave doctor server agent cni \
-                    stacks services run start stop restart rm wait export hook config secret volume network policy image \
+    let expected = "up status ps logs exec scale rollout down ui init join leave doctor server agent cni \
+                    stacks services catalog run start stop restart rm wait export cron hook config secret volume network policy image \
                     registry ingress routes cert hosts host servers rebalance token ca env encryption address \
                     login logout whoami user member provider key quota audit backup restore reconnect resync recover \
-                    why inspect events port-forward \
+                    why inspect events stats port-forward support-bundle \
                     dns trace flows drops top stack service node swarm docker-api context version completion man";
     assert_eq!(listed.join(" "), expected);
 }

@@ -257,6 +257,7 @@ mod tests {
             reason: None,
             change: None,
             labels: Default::default(),
+            scaling: None,
         }
     }
 

@@ -16,6 +16,18 @@ use crate::common::failure::Failure;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Client {
+    /// Like [`Client::send`], for a request for which the server runs git. The server limits that to two minutes.
+    pub async fn send_slow<T: serde::de::DeserializeOwned>(
+        &self,
+        method: reqwest::Method,
+        path: &[&str],
+        body: &impl serde::Serialize,
+    ) -> Result<T, Refusal> {
+        const LIMIT: std::time::Duration = std::time::Duration::from_secs(320);
+        let request = self.http.request(method, self.url(path)?).json(body).timeout(LIMIT);
+        self.read(self.answer(request).await?).await
+    }
+
     /// Sends `chunks`, which have `size_bytes` in total, with PUT.
     pub async fn upload(
         &self,

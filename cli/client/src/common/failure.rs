@@ -43,6 +43,10 @@ impl Failure {
         Self { is_shown: true, ..Self::new("") }
     }
 
+    pub fn is_usage(&self) -> bool {
+        self.code == EXIT_USAGE
+    }
+
     /// More lines below the message.
     pub fn details(mut self, lines: impl IntoIterator<Item = String>) -> Self {
         self.details.extend(lines);

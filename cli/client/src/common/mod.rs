@@ -3,5 +3,6 @@
 pub mod compose_keys;
 pub mod escape;
 pub mod failure;
+pub mod forwarded;
 pub mod quantity;
 pub mod terminal;

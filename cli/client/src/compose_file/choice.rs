@@ -13,7 +13,11 @@ const DEFAULT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose
 const OVERRIDE_FILES: [&str; 4] =
     ["compose.override.yaml", "compose.override.yml", "docker-compose.override.yaml", "docker-compose.override.yml"];
 /// Names looked for beside the first file, as Rancher's command line does.
-const RANCHER_FILES: [&str; 2] = ["rancher-compose.yml", "rancher-compose.yaml"];
+const RANCHER_FILES: [&str; 4] =
+    ["rancher-compose.yml", "rancher-compose.yaml", "rancher-compose.yml.tpl", "rancher-compose.yaml.tpl"];
+/// Go templates, which are used if the directory has none of [`DEFAULT_FILES`].
+const TEMPLATE_FILES: [&str; 4] =
+    ["compose.yaml.tpl", "compose.yml.tpl", "docker-compose.yaml.tpl", "docker-compose.yml.tpl"];
 /// Files instead of `-f`, and what stands between them (`:` unless set).
 const FILES_VARIABLE: &str = "COMPOSE_FILE";
 const SEPARATOR_VARIABLE: &str = "COMPOSE_PATH_SEPARATOR";
@@ -65,7 +69,7 @@ fn by_variable(env: &BTreeMap<String, String>) -> Vec<PathBuf> {
 
 fn within(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
     let first = |names: &[&str]| names.iter().map(|name| folder.join(name)).find(|path| path.exists());
-    let Some(file) = first(&DEFAULT_FILES) else {
+    let Some(file) = first(&DEFAULT_FILES).or_else(|| first(&TEMPLATE_FILES)) else {
         let place = if folder.as_os_str().is_empty() {
             "in the current directory".into()
         } else {

@@ -15,7 +15,6 @@ use crate::common::failure::{Context, Failure};
 mod catalog;
 mod choice;
 mod project;
-mod rejection;
 mod source_line;
 mod tree;
 mod variables;
@@ -85,6 +84,11 @@ pub fn name(args: &FileArgs) -> Result<String, Failure> {
     }
 }
 
+/// The `KEY=VALUE` lines of the files. Later files take precedence, and the environment is not read.
+pub fn read_answers(paths: &[PathBuf]) -> Result<BTreeMap<String, String>, Failure> {
+    variables::with_files(&read_all(paths, "check --answers FILE")?, BTreeMap::new())
+}
+
 /// What a stack is read from.
 pub struct Given {
     /// Compose files; after them the Rancher file, if there is one.
@@ -116,7 +120,7 @@ impl Given {
         if is_found {
             errln!("reading {}", all.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", "));
         }
-        let files = read_all(&all, "check -f FILE")?;
+        let mut files = read_all(&all, "check -f FILE")?;
         let project = Project::new(&first, &args.allowed_folders)?;
         let mut env = if skips_dot_env { env } else { project.with_dot_env(env)? };
         let has_dot_env = |project: &Project| Path::new(&project.directory).join(".env").is_file();
@@ -133,6 +137,9 @@ impl Given {
         if !args.profiles.is_empty() {
             env.insert(variables::PROFILES.into(), args.profiles.join(","));
         }
+        let (compose, rancher) = files.split_at_mut(compose_count);
+        let rendered = remuda_compose::catalog::render(compose, rancher.first_mut(), &env, &stack, "");
+        rendered.map_err(|problems| refuse(&problems, &files))?;
         Ok(Self { files, compose_count, project, env, stack, dialect: args.dialect })
     }
 
@@ -149,7 +156,7 @@ impl Given {
 
     /// Prints the server's validation errors for `spec` like errors in the files: with file, line and Compose key.
     pub fn report_rejection(self, spec: &StackSpec, errors: &[FieldError]) -> Failure {
-        let problems = self.with_sources(|sources| rejection::problems(sources, spec, errors));
+        let problems = self.with_sources(|sources| remuda_compose::rejection::problems(sources, spec, errors));
         self.refuse(&problems)
     }
 

@@ -105,6 +105,9 @@ fn changed_lines(last: &mut BTreeMap<String, String>, service: &ServiceProgress)
 
 /// A reason without what differs from one time to the next: numbers, and when it goes on.
 fn gist(reason: &str) -> String {
+    if reason.starts_with("canary step ") {
+        return reason.to_owned();
+    }
     let stable = reason.split(" (next start after ").next().unwrap_or_default();
     stable.trim_end_matches(" …").chars().filter(|c| !c.is_ascii_digit()).collect()
 }

@@ -188,6 +188,8 @@ fn measure_service(stack: &str, name: &str, want: Want, generation: u64, seen: &
             // The old containers still run, so only the service has the reason, such as an image that is being pulled.
             progress.reasons.extend(service.reason.as_deref().map(|reason| (first_line(reason), service.desired)));
         }
+        let waiting_for = service.change.as_ref().and_then(|change| change.waiting_for.clone());
+        progress.reasons.extend(waiting_for.map(|what| (what, service.desired)));
         progress.given_up = service.change.as_ref().and_then(|change| given_up(change, generation));
     }
     if want == Want::Gone && service.is_some() && progress.others.is_empty() {

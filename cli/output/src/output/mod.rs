@@ -2,6 +2,7 @@
 
 mod access;
 pub mod age;
+pub mod catalog;
 pub mod compose_diff;
 pub mod confirm;
 pub mod docker;
@@ -14,6 +15,7 @@ pub mod pcap;
 pub mod plan;
 pub mod policy;
 pub mod rows;
+pub mod scaling;
 pub mod servers;
 pub mod status;
 pub mod swarm_rows;

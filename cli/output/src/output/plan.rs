@@ -83,6 +83,14 @@ pub fn text(applied: &StackApplied, specs: &Specs) -> String {
     text + &super::policy::blocked(&applied.blocked_connections)
 }
 
+/// A plan for a spec that only the server has: the changes, then the changed fields under the API's names.
+pub fn text_without_specs(applied: &StackApplied) -> String {
+    let changed = applied.services.iter().filter(|change| !change.fields.is_empty());
+    let fields =
+        changed.map(|change| format!("{}:\n{}", change.service, change.fields.iter().map(field).collect::<String>()));
+    applied_text(applied) + fields.collect::<String>().as_str()
+}
+
 /// `web: changed, containers replaced`, and a line per field; None where nothing happens.
 fn service(change: &ServiceChange, specs: &Specs) -> Option<String> {
     let what = match (change.action, change.replaces_containers) {

@@ -140,7 +140,10 @@ impl Row for Host {
             self.version.clone(),
             self.path.as_ref().map_or_else(
                 || "vxlan".to_owned(),
-                |path| plain(&path.kind) + if path.is_behind_nat { " (NAT)" } else { "" },
+                |path| match path.peers.filter(|peers| peers.native != 0 && peers.tunnel != 0) {
+                    Some(peers) => format!("native ({}), vxlan ({})", peers.native, peers.tunnel),
+                    None => plain(&path.kind) + if path.is_behind_nat { " (NAT)" } else { "" },
+                },
             ),
             self.path
                 .as_ref()
@@ -211,10 +214,14 @@ impl Row for Registry {
 }
 
 impl Row for Address {
-    const COLUMNS: &'static [&'static str] = &["ADDRESS"];
+    const COLUMNS: &'static [&'static str] = &["ADDRESS", "ANNOUNCED BY", "INTERFACE", "STANDBY", "MESSAGE"];
     const WIDE: &'static [&'static str] = &[];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
-        vec![self.address.clone()]
+        let holder = self.announce.as_ref().map(|status| status.host.clone().unwrap_or_else(|| "none".into()));
+        let status = self.announce.clone().unwrap_or_default();
+        let cells = [holder, status.interface, Some(status.standby.join(",")), status.message];
+        let cells = cells.map(|cell| cell.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into()));
+        [self.address.clone()].into_iter().chain(cells).collect()
     }
 }
 

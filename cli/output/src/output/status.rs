@@ -60,7 +60,11 @@ pub fn container_health(container: &Container) -> String {
 /// The state of a service, with `active` refined to `complete`, `degraded` or `unavailable` where that applies.
 pub fn service_state(service: &Service) -> String {
     match service.state {
-        ServiceState::Active => Condition::of(service).name().into(),
+        ServiceState::Active => match service.scaling.as_deref().filter(|_| service.desired == 0) {
+            Some(scaling) if scaling.is_asleep => "sleeping".into(),
+            Some(scaling) if scaling.next_run.is_some() => "scheduled".into(),
+            _ => Condition::of(service).name().into(),
+        },
         state => word(&state),
     }
 }

@@ -1,8 +1,6 @@
 //! JSON values printed as YAML for people to read.
 
-use serde::{Serialize, Serializer};
 use serde_json::Value;
-use serde_saphyr::DoubleQuoted;
 
 use crate::common::escape;
 use crate::common::failure::{Context, Failure};
@@ -14,8 +12,7 @@ pub fn print(value: &Value) -> Result<String, Failure> {
     if has_unsafe_key(value) {
         return json(value).map(|text| escape::text(&text));
     }
-    let options = serde_saphyr::ser_options! { compact_list_indent: false, prefer_block_scalars: false };
-    let text = serde_saphyr::to_string_with_options(&Quoted(value), options).cannot("print YAML")?;
+    let text = remuda_compose::to_yaml(value).cannot("print YAML")?;
     Ok(escape::text(&text))
 }
 
@@ -27,26 +24,6 @@ fn has_unsafe_key(value: &Value) -> bool {
         Value::Array(items) => items.iter().any(has_unsafe_key),
         _ => false,
     }
-}
-
-/// Quotes every string value that is not a simple word or path, as is usual for ports and durations in Compose files.
-/// The serializer itself quotes words such as `no` and `null`.
-struct Quoted<'a>(&'a Value);
-
-impl Serialize for Quoted<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.0 {
-            Value::String(text) if !is_word(text) => DoubleQuoted(text).serialize(serializer),
-            Value::Array(items) => serializer.collect_seq(items.iter().map(Quoted)),
-            Value::Object(fields) => serializer.collect_map(fields.iter().map(|(key, value)| (key, Quoted(value)))),
-            other => other.serialize(serializer),
-        }
-    }
-}
-
-fn is_word(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/' || c == '_')
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))
 }
 
 #[cfg(test)]

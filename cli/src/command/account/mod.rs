@@ -3,7 +3,7 @@
 mod login;
 mod member;
 mod provider;
-mod secret;
+pub mod secret;
 mod user;
 
 use crate::client::Client;

@@ -20,6 +20,11 @@ use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
 use crate::output::listing::outln;
 
+pub const EXAMPLES: &str = "Examples:
+  remuda service ls
+  remuda service scale shop_web=6
+  remuda service logs -f shop_web";
+
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// List services (same as `remuda services`)

@@ -19,6 +19,11 @@ use crate::follow::Follow;
 use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
 
+pub const EXAMPLES: &str = "Examples:
+  remuda stack deploy -c docker-compose.yml shop
+  remuda stack ps shop
+  remuda stack rm shop";
+
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// Deploy or update a stack from a Compose file (same as `remuda up`)

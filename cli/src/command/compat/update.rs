@@ -1,6 +1,6 @@
 //! `remuda service update`: one service changed by what is typed, not by its file.
 
-use remuda_api::apply::StackApply;
+use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::resource::{Service, Stack};
 use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
 use reqwest::Method;
@@ -80,10 +80,13 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         other => other.into_stack_failure(),
     })?;
     applied.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
-    if applied.changes.is_empty() && args.force {
+    let is_replaced = applied.services.iter().any(|one| one.service == service && one.replaces_containers);
+    if args.force && !is_replaced {
         let empty = serde_json::Map::new();
         let path = ["services", &stack, &service, "restart"];
-        applied = client.send(Method::POST, &path, &empty).await.map_err(Refusal::into_failure)?;
+        let restarted: StackApplied = client.send(Method::POST, &path, &empty).await.map_err(Refusal::into_failure)?;
+        applied.generation = restarted.generation;
+        applied.changes.extend(restarted.changes);
     }
     match applied.changes.as_slice() {
         [] => out("no changes\n")?,
@@ -103,7 +106,13 @@ fn change(service: &mut ServiceSpec, args: &Args) -> Result<(), Failure> {
             return Err(Failure::usage("cannot scale a global service: it runs once on every eligible host")
                 .advice("omit --replicas"));
         }
-        service.mode = ServiceMode::Replicated { replicas: Some(replicas) };
+        let mode = ServiceMode::Replicated { replicas: Some(replicas) };
+        // A deployment keeps the current count of such a service.
+        if service.autoscale.is_some() && service.mode != mode {
+            return Err(Failure::usage("cannot use --replicas for a service that scales automatically")
+                .advice("omit --replicas, and set the count with `remuda scale`"));
+        }
+        service.mode = mode;
     }
     let pairs = [
         (&mut service.environment, &args.env_add, &args.env_rm, "variable"),

@@ -1,6 +1,7 @@
 //! Commands that create, change and remove stacks and services.
 
 mod attach;
+pub mod cron;
 pub mod down;
 pub mod export;
 mod impact;

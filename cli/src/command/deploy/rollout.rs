@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use remuda_api::apply::StackApplied;
 use remuda_api::resource::Service;
-use remuda_api::update::{Change, ChangeState, Revision, RolloutOrder};
+use remuda_api::update::{Change, ChangeState, RolloutOrder};
+use remuda_output::report::revision::History;
 use reqwest::Method;
 
 use crate::client::name;
@@ -36,11 +37,34 @@ The exit code is 1 if the update is paused, is rolled back automatically, or tak
     /// List the revisions of a service
     #[command(after_help = "Examples:
   remuda rollout history shop/web
+  remuda rollout history shop/web --revision 2      show that revision as a Compose file
   remuda rollout history shop/web -o json | jq '.[1].spec.image'")]
     History {
         /// Service name or unique prefix
         #[arg(value_name = "STACK/SERVICE")]
         service: String,
+        /// Show the settings of this revision
+        #[arg(long, value_name = "N")]
+        revision: Option<u32>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Show what changed between two revisions of a service
+    #[command(after_help = "Examples:
+  remuda rollout diff shop/web         compare the current revision with the previous one
+  remuda rollout diff shop/web 2       compare revision 2 with the current one
+  remuda rollout diff shop/web 2 4")]
+    Diff {
+        /// Service name or unique prefix
+        #[arg(value_name = "STACK/SERVICE")]
+        service: String,
+        /// The old revision [default: the one before the new revision]
+        from: Option<u32>,
+        /// The new revision [default: the current one]
+        to: Option<u32>,
+        /// Also show values that look like passwords or tokens
+        #[arg(long)]
+        show_secrets: bool,
         #[command(flatten)]
         output: OutputArgs,
     },
@@ -91,7 +115,18 @@ pub struct Follow {
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Status { follow, output } => status(&follow, output.output, client).await,
-        Command::History { service, output } => history(&service, output, client).await,
+        Command::History { service, revision, output } => {
+            let history = history(&service, client).await?;
+            match revision {
+                Some(number) => history.show(number, output.output)?,
+                None => print(&history.revisions, output.output)?,
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Diff { service, from, to, show_secrets, output } => {
+            history(&service, client).await?.diff(from, to, show_secrets, output.output)?;
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Undo { follow, to, detach } => undo(&follow, to, detach, client).await,
         Command::Pause { service } => turn(&service, &RolloutOrder::Pause, client).await,
         Command::Resume { service } => turn(&service, &RolloutOrder::Resume, client).await,
@@ -135,16 +170,15 @@ async fn pursue(counting: Counting, service: &str, when: &str, goal: Goal, clien
 
 /// `updating, 2 of 6 containers updated`.
 fn said(change: &Change) -> String {
-    let reason = change.reason.as_deref().map(|reason| format!(": {}", plain(reason))).unwrap_or_default();
+    let reason = change.reason.as_ref().or(change.waiting_for.as_ref());
+    let reason = reason.map(|reason| format!(": {}", plain(reason))).unwrap_or_default();
     format!("{}, {} of {} containers updated{reason}", word(&change.state), change.updated, change.desired)
 }
 
-async fn history(service: &str, output: OutputArgs, client: &Client) -> Outcome {
-    let (stack, name) = resolved(service, client).await?;
-    let path = ["services", &stack, &name, "revisions"];
-    let revisions: Vec<Revision> = client.look_up(&path).await.map_err(Refusal::into_failure)?;
-    print(&revisions, output.output)?;
-    Ok(ExitCode::SUCCESS)
+async fn history(typed: &str, client: &Client) -> Result<History, Failure> {
+    let (stack, service) = resolved(typed, client).await?;
+    let revisions = client.get(&["services", &stack, &service, "revisions"]).await?;
+    Ok(History { stack, service, revisions })
 }
 
 async fn undo(follow: &Follow, to: Option<u32>, detach: bool, client: &Client) -> Outcome {

@@ -81,7 +81,8 @@ enum Format {
     Jsonl,
 }
 
-fn time(text: &str) -> Result<String, String> {
+/// A time, a date or a duration before now, in RFC 3339 format.
+pub fn time(text: &str) -> Result<String, String> {
     if let Some(ns) = moment::unix_ns(text).or_else(|| moment::unix_ns(&format!("{text}T00:00:00Z"))) {
         return Ok(moment::rfc3339(ns / 1_000_000));
     }

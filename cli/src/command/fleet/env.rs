@@ -76,9 +76,12 @@ Settings:
   policy_mode=enforce|audit      if audit, networks and policies count what they would deny and drop nothing
   encryption=wireguard|off       encrypt traffic between hosts; open connections continue, and the command waits until
                                  every host has switched
+  routing=native|vxlan           if native, hosts on one subnet exchange container traffic without encapsulation, and
+                                 fall back to the tunnel where the network drops it; not with encryption
   docker_socket=engine|read-only
                                  what a mount of /var/run/docker.sock gives to services deployed from now on: the
                                  host's engine, or this environment's Swarm API, read-only (for Traefik or Prometheus)
+  metadata=true|false            whether containers can read Rancher's metadata API at http://rancher-metadata
   host_access=true|false         if false, reject settings that give access to a host (privileged mode, docker.sock,
                                  devices) for every API key; running services are not affected")]
     Set {
@@ -114,6 +117,9 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             let change = change(&settings)?;
             let answer = client.send(Method::PATCH, &["environment"], &change).await;
             show(&answer.map_err(Refusal::into_failure)?, Format::Line)?;
+            if change.routing == Some(remuda_api::tunnel::native::Routing::Native) {
+                errln!("Hosts now probe each other. See the result with `remuda hosts -o wide` or `remuda doctor`.");
+            }
             if let Some(setting) = change.encryption {
                 super::encryption::wait(client, setting).await?;
             }
@@ -133,7 +139,9 @@ fn show(settings: &EnvironmentSettings, format: Format) -> Result<(), Failure> {
         ("isolation", settings.isolation.name().into()),
         ("policy_mode", settings.policy_mode.name().into()),
         ("encryption", settings.encryption.name().into()),
+        ("routing", settings.routing.name().into()),
         ("docker_socket", settings.docker_socket.name().into()),
+        ("metadata", settings.metadata.to_string()),
     ];
     match format {
         Format::Json => out(&json(settings)?),
@@ -148,8 +156,12 @@ fn change(settings: &[String]) -> Result<EnvironmentChange, Failure> {
         let is_said_again = match setting.split_once('=') {
             Some(("dsr", value @ ("true" | "false"))) => change.dsr.replace(value == "true").is_some(),
             Some(("host_access", value @ ("true" | "false"))) => change.host_access.replace(value == "true").is_some(),
+            Some(("metadata", value @ ("true" | "false"))) => change.metadata.replace(value == "true").is_some(),
             Some(("encryption", value)) => {
                 change.encryption.replace(value.parse().map_err(|why: String| Failure::usage(why))?).is_some()
+            }
+            Some(("routing", value)) => {
+                change.routing.replace(value.parse().map_err(|why: String| Failure::usage(why))?).is_some()
             }
             Some(("placement", "spread")) => change.placement.replace(Placement::Spread).is_some(),
             Some(("placement", "binpack")) => change.placement.replace(Placement::Binpack).is_some(),
@@ -171,7 +183,7 @@ fn change(settings: &[String]) -> Result<EnvironmentChange, Failure> {
             Some(("placement", value)) => {
                 return Err(Failure::usage(format!("placement must be spread or binpack, not `{value}`")));
             }
-            Some((key @ ("dsr" | "host_access"), value)) => {
+            Some((key @ ("dsr" | "host_access" | "metadata"), value)) => {
                 return Err(Failure::usage(format!("{key} must be true or false, not `{value}`")));
             }
             _ => {

@@ -91,7 +91,8 @@ pub struct HostArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=FLOW_RATE_MAX))]
     pub port_rate: Option<u32>,
     /// Rate limit for new connections from one container to VIPs, per second and CPU core. It applies only to traffic
-    /// that is translated per packet (raw sockets, virtual machines in containers); 0 disables it [default: 2000]
+    /// that is translated per packet (connected UDP sockets, raw sockets, virtual machines in containers); 0 disables it
+    /// [default: 2000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=FLOW_RATE_MAX))]
     pub container_rate: Option<u32>,
     /// Address on which the agent serves /metrics, /healthz and /readyz, without authentication [default:

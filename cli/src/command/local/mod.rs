@@ -3,9 +3,7 @@
 pub mod agent;
 pub mod cni;
 pub mod doctor;
-pub mod forwarded;
 pub mod hold;
-pub mod leave;
 pub mod logging;
 pub mod membership;
 pub mod proxy;

@@ -16,13 +16,13 @@ use remuda_orchestrator::{Ipv6Prefix, Ready, ServerOptions};
 use tokio::sync::oneshot;
 
 use super::agent::HostArgs;
-use super::forwarded::{Forwarded, flag};
 use super::membership::{self, ClusterArgs};
 use crate::client::Client;
 use crate::client::connection::{ConnectionArgs, DEFAULT_DATA_DIR};
 use crate::command::local::logging;
 use crate::command::local::supervisor::{JOINED_FILE, Supervisor};
 use crate::common::failure::{Context, Failure, Outcome};
+use crate::common::forwarded::{Forwarded, flag};
 use crate::common::quantity;
 
 pub const EXAMPLES: &str = "Examples:

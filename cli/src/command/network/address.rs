@@ -1,30 +1,40 @@
 //! `remuda address …`: external addresses, at which published ports answer on every host.
 
+use std::net::IpAddr;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use remuda_api::resource::{Address, AddressAdd};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
-use crate::common::failure::Outcome;
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::common::failure::{Failure, Outcome};
+use crate::output::listing::{OutputArgs, outln, plain, print};
+
+/// An election takes little more than a second.
+const ELECTION_LIMIT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// Add external addresses on which every host serves the published ports
     #[command(after_help = "Examples:
+  remuda address add 192.0.2.200 --announce        a free address in the hosts' subnet
   remuda address add 203.0.113.10
   remuda address add 203.0.113.10 203.0.113.11     if one address is rejected, neither is added
   remuda address add 2001:db8::10                  requires a fleet with an IPv6 prefix
 
-The addresses are not assigned to any interface. Configure your router to send their traffic to one or more hosts
-(ECMP, VRRP or a static route). See docs/guides/publish-ports.md.")]
+Without --announce, configure your router to send the traffic to one or more hosts (BGP, ECMP or a static route).
+See docs/guides/floating-addresses.md.")]
     Add {
         /// IPv4 or IPv6 addresses that do not belong to a host or to an address pool of the fleet
         #[arg(required = true, value_name = "ADDRESS")]
         addresses: Vec<String>,
+        /// Make one host answer ARP or neighbour discovery, and another take over if it fails
+        #[arg(long)]
+        announce: bool,
     },
-    /// List external addresses
+    /// List external addresses and the hosts that announce them
     #[command(
         visible_alias = "list",
         after_help = "Examples:
@@ -47,19 +57,49 @@ The addresses are not assigned to any interface. Configure your router to send t
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Add { addresses } => add(addresses, client).await,
+        Command::Add { addresses, announce } => add(AddressAdd { addresses, announce }, client).await,
         Command::Ls(output) => list(output, client).await,
         Command::Rm { addresses } => remove(&addresses, client).await,
     }
 }
 
-async fn add(addresses: Vec<String>, client: &Client) -> Outcome {
-    let body = AddressAdd { addresses };
+async fn add(body: AddressAdd, client: &Client) -> Outcome {
     let added: Vec<Address> = client.send(Method::POST, &["addresses"], &body).await.map_err(Refusal::into_failure)?;
-    for held in added {
+    for held in &added {
         outln!("{}: added; every host now serves the published ports on this address", held.address)?;
     }
+    if body.announce { wait_for_holders(added, client).await } else { Ok(ExitCode::SUCCESS) }
+}
+
+async fn wait_for_holders(mut waiting: Vec<Address>, client: &Client) -> Outcome {
+    let deadline = Instant::now() + ELECTION_LIMIT;
+    while !waiting.is_empty() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let mut current: Vec<Address> = client.get(&["addresses"]).await?;
+        current.retain(|one| waiting.iter().any(|other| other.address == one.address));
+        waiting.clear();
+        for one in current {
+            let (address, status) = (&one.address, one.announce.clone().unwrap_or_default());
+            let note = status.message.map(|message| format!(" ({})", plain(&message))).unwrap_or_default();
+            match status.host {
+                Some(host) => outln!("{address}: announced by {host}{note}")?,
+                None if Instant::now() < deadline => waiting.push(one),
+                None => {
+                    let advice =
+                        format!("the hosts keep trying: see `remuda address ls`, or run `remuda address rm {address}`");
+                    return Err(Failure::new(format!("no host announces {address}{note}")).advice(advice));
+                }
+            }
+        }
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The host that announces `address`, if that is a floating address.
+pub(super) async fn holder_of(address: &str, client: &Client) -> Result<Option<String>, Failure> {
+    let Ok(ip) = address.parse::<IpAddr>() else { return Ok(None) };
+    let all: Vec<Address> = client.get(&["addresses"]).await?;
+    Ok(all.into_iter().find(|one| one.address.parse() == Ok(ip)).and_then(|one| one.announce?.host))
 }
 
 async fn list(output: OutputArgs, client: &Client) -> Outcome {

@@ -13,6 +13,7 @@ use crate::client::connection::ConnectionArgs;
 use crate::client::packets::{LocalArgs, Source};
 use crate::common::failure::{Failure, Outcome};
 use crate::output::listing::{Format, OutputArgs, json, out, out_raw, print};
+use crate::output::tables::backends;
 
 pub const EXAMPLES: &str = "Examples:
   remuda top                                refresh every second until you press Ctrl-C
@@ -23,7 +24,10 @@ pub const EXAMPLES: &str = "Examples:
 
 FLOWS/S counts new connections. PACKETS/S and BYTES/S count traffic towards backends: for a published port, on the
 host that received it, and for a VIP, only if it is translated per packet. Connections that are translated at the
-socket appear only in FLOWS/S. The row without a service shows the host's totals and drops.";
+socket appear only in FLOWS/S. The row without a service shows the host's totals and drops.
+
+A second table lists the containers that are failing, are in a canary step, or whose service has `x-remuda.eject`:
+their connect latency, their failed connections, and since when they fail. It comes from the server, so --local omits it.";
 
 /// Between two readings.
 const EVERY: Duration = Duration::from_secs(1);
@@ -53,7 +57,12 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
         let drops: Vec<Drop> = source.rows(&Question::Drops { follow: false }, "drops", &query).await?;
         tokio::time::sleep_until(due).await;
         let now = read(&source, &query).await?;
-        show(&rates(&before, &now, &drops), args.output.output, args.once, is_live)?;
+        let mut rates = rates(&before, &now, &drops);
+        if let Source::Server(client) = &source {
+            // Older servers do not have this route.
+            backends::attach(&mut rates, client.get(&["backends"]).await.unwrap_or_default());
+        }
+        show(&rates, args.output.output, args.once, is_live)?;
         if args.once {
             return Ok(ExitCode::SUCCESS);
         }
@@ -73,7 +82,12 @@ fn show(rates: &[Rate], format: Format, once: bool, is_live: bool) -> Result<(),
     match format {
         Format::Json if !once => out(&line(&rates)?),
         Format::Json => out(&json(&rates)?),
-        _ => print(rates, format),
+        _ => {
+            print(rates, format)?;
+            let mut backends: Vec<_> = rates.iter().flat_map(|rate| rate.backends.clone()).collect();
+            backends.sort_by(|a, b| a.container.cmp(&b.container));
+            if backends.is_empty() { Ok(()) } else { out("\n").and_then(|()| print(&backends, format)) }
+        }
     }
 }
 

@@ -61,7 +61,7 @@ pub struct Args {
         hide_default_value = true
     )]
     to: String,
-    /// Host that receives the packet, with `--from outside`
+    /// Host that receives the packet, with `--from outside` [default for a floating address: its holder]
     #[arg(long, value_name = "HOST")]
     at: Option<String>,
     /// Use IPv6 for name lookups and for the external client's address
@@ -137,7 +137,8 @@ async fn by_server(args: &Args, client: &Client) -> Result<Trace, Failure> {
     let (address, container, at);
     match client_of(&args.from, is_ipv6(args, to))? {
         Some(outside) => {
-            let typed = args.at.as_deref().ok_or_else(|| {
+            let holder = if args.at.is_none() { super::address::holder_of(to, client).await? } else { None };
+            let typed = args.at.as_deref().or(holder.as_deref()).ok_or_else(|| {
                 Failure::usage("--from outside requires --at")
                     .advice("specify the host that receives the packet with --at HOST")
             })?;

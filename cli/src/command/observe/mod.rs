@@ -7,4 +7,8 @@ pub mod logs;
 pub mod port_forward;
 pub mod ps;
 pub mod services;
+pub mod stats;
+pub mod status;
+pub mod support_bundle;
+pub mod ui;
 pub mod why;

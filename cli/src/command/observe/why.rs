@@ -1,19 +1,22 @@
-//! `remuda why NAME`: what decided on a container's host, or what would give it one.
+//! `remuda why NAME`: why a container is on its host or is pending, or what the failure of a host would do.
 
 use std::process::ExitCode;
 
-use remuda_api::placement::{Decision, Refused, Why};
+use remuda_api::placement::Why;
+use remuda_api::scaling::ScalingDetails;
+use remuda_output::report::placement::explain;
 
 use crate::client::Client;
-use crate::client::name::{Known, Target};
+use crate::client::name::{Known, Target, host_of};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{Format, OutputArgs, out, outln, print};
-use crate::output::tables::why::{failure, in_words};
+use crate::output::listing::{Format, OutputArgs, out, print};
+use crate::output::tables::backends;
 
 pub const EXAMPLES: &str = "Examples:
   remuda why shop-web-2            show why a container is on its host, or why it is pending
-  remuda why shop/web              show one line for each container of a service
+  remuda why shop/web              show one line for each container of a service, and its scaling decisions
+  remuda why h2                    show what would go down if this host failed
   remuda why shop/web -o json | jq -r '.[] | .change[]'
 
 The scheduler first filters hosts by state, availability, runtime, constraints, required labels, affinities, ports,
@@ -29,7 +32,7 @@ The output describes the fleet at the time of the decision.";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// A container or a service (STACK/SERVICE)
+    /// A container, a service (STACK/SERVICE) or a host
     name: String,
     #[command(flatten)]
     output: OutputArgs,
@@ -37,6 +40,10 @@ pub struct Args {
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let known = Known::ask(client).await?;
+    if let Some(host) = host_named(&known, &args.name, client).await? {
+        remuda_output::report::impact::show(&client.get(&["hosts", &host, "why"]).await?, args.output.output)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     match known.target(&args.name)? {
         Target::Container(name) => {
             let why: Why = client.get(&["containers", &name, "why"]).await?;
@@ -47,8 +54,21 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         }
         Target::Service { stack, service } => {
             let all: Vec<Why> = client.get(&["services", &stack, &service, "why"]).await?;
-            print(&all, args.output.output)?;
-            if all.is_empty() {
+            // An older server does not have this route.
+            let scaling =
+                client.look_up::<ScalingDetails>(&["services", &stack, &service, "scaling"]).await.unwrap_or_default();
+            let is_explained = args.output.output != Format::Json && scaling != ScalingDetails::default();
+            if !(all.is_empty() && is_explained) {
+                print(&all, args.output.output)?;
+            }
+            let traffic: Vec<_> = all.iter().filter_map(|why| why.traffic.clone()).collect();
+            if args.output.output != Format::Json && traffic.iter().any(backends::is_notable) {
+                out("\n")?;
+                print(&traffic, args.output.output)?;
+            }
+            if is_explained {
+                crate::output::scaling::explain(&scaling)?;
+            } else if all.is_empty() {
                 errln!("{stack}/{service} has no containers to schedule");
             }
         }
@@ -56,88 +76,11 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Everything of one container: a line, what was left out, and what the best hosts were compared by.
-fn explain(why: &Why, format: Format) -> Result<(), Failure> {
-    let host = why.host.as_ref().map(|host| format!(" is on {host}")).unwrap_or_default();
-    match &why.reason {
-        Some(reason) => {
-            outln!("{} is pending: {reason}", why.container)?;
-            why.change.iter().try_for_each(|change| outln!("  to schedule it: {change}"))?;
-        }
-        None => outln!("{}{host}: {}", why.container, in_words(why))?,
+/// Whole names take precedence over prefixes, and then containers and services over hosts.
+async fn host_named(known: &Known, typed: &str, client: &Client) -> Result<Option<String>, Failure> {
+    if known.has(typed) {
+        return Ok(None);
     }
-    failure(why).iter().try_for_each(|failure| outln!("  it has failed there: {failure}"))?;
-    let Some(decision) = &why.decision else { return Ok(()) };
-    let decided = why.decided.as_deref().unwrap_or("-");
-    out(&format!("\nscheduled at {decided}, {}\n", asked(decision)))?;
-    print(&decision.scores, format)
-}
-
-/// `3 hosts evaluated: 2 lack label zone=b (h1, h3)`.
-fn asked(decision: &Decision) -> String {
-    let refused: Vec<String> = decision.refused.iter().map(left_out).collect();
-    let colon = if refused.is_empty() { "" } else { ": " };
-    let hosts = if decision.hosts == 1 { "host" } else { "hosts" };
-    format!("{} {hosts} evaluated{colon}{}", decision.hosts, refused.join(", "))
-}
-
-/// `2 lack label zone=b (h1, h3)`.
-fn left_out(part: &Refused) -> String {
-    let more = if part.names.len() < part.hosts as usize { ", …" } else { "" };
-    format!("{} {} ({}{more})", part.hosts, part.reason, part.names.join(", "))
-}
-
-#[cfg(test)]
-mod tests {
-    use remuda_api::placement::Score;
-
-    use super::*;
-
-    fn score(host: &str, of_service: u32, reserved_permille: u32) -> Score {
-        Score {
-            host: host.into(),
-            given_up: vec![],
-            spread: vec![],
-            of_service,
-            reserved_permille,
-            containers: 3,
-            has_image: false,
-            is_rebalanced: false,
-        }
-    }
-
-    fn placed(scores: Vec<Score>) -> Why {
-        Why {
-            container: "shop-web-1".into(),
-            host: Some("h1".into()),
-            decided: None,
-            decision: Some(Decision { hosts: 3, refused: vec![], scores }),
-            reason: None,
-            change: vec![],
-            failure: None,
-        }
-    }
-
-    #[test]
-    fn the_first_difference_to_the_next_best_host_is_what_decided() {
-        let of = |scores| in_words(&placed(scores));
-        assert_eq!(of(vec![score("h1", 0, 500), score("h2", 1, 0)]), "fewest replicas of the service (0; h2: 1)");
-        assert_eq!(of(vec![score("h1", 1, 125), score("h2", 1, 500)]), "least resources reserved (12.5 %; h2: 50.0 %)");
-        assert_eq!(of(vec![score("h1", 1, 0), score("h2", 1, 0)]), "tied with h2, but first by name");
-        assert_eq!(of(vec![score("h1", 1, 0)]), "the only eligible host");
-        let broken = Score { given_up: vec!["beside db".into()], ..score("h2", 0, 0) };
-        assert_eq!(of(vec![score("h1", 9, 9), broken]), "satisfies a rule that h2 does not: beside db");
-    }
-
-    #[test]
-    fn who_waits_is_told_what_would_help() {
-        let why = Why {
-            host: None,
-            reason: Some("0/1 hosts: 1 lack label a=b".into()),
-            change: vec!["label h1".into(), "free 1 GB".into()],
-            ..placed(vec![])
-        };
-        let expected = "pending: 0/1 hosts: 1 lack label a=b; to schedule it, label h1, and free 1 GB";
-        assert_eq!(in_words(&why), expected);
-    }
+    let host = host_of(&client.get::<Vec<remuda_api::resource::Host>>(&["hosts"]).await?, typed).ok();
+    Ok(host.filter(|host| host.eq_ignore_ascii_case(typed) || known.target(typed).is_err()))
 }

@@ -15,10 +15,10 @@ use super::decide::{self, Installation};
 use super::record::{JOIN_FILE, Record};
 use super::{env_file, systemd};
 use crate::client::connection::{CA_FILE, DEFAULT_DATA_DIR, INIT_FILE};
-use crate::command::local::forwarded::flag;
 use crate::command::local::supervisor::JOINED_FILE;
 use crate::command::local::{agent, server};
 use crate::common::failure::{Context, Failure};
+use crate::common::forwarded::flag;
 use crate::common::{escape, quantity};
 
 #[derive(Clone, Debug, clap::Args)]

@@ -24,9 +24,9 @@ use crate::client::Client;
 use crate::client::connection::context::Store;
 use crate::client::connection::{CA_FILE, ConnectionArgs, DEFAULT_DATA_DIR, INIT_FILE, KEY_FILE};
 use crate::command::fleet::{servers, token};
-use crate::command::local::forwarded::{Forwarded, flag};
 use crate::command::local::{membership, server, supervisor};
 use crate::common::failure::{Context, Failure, Outcome};
+use crate::common::forwarded::{Forwarded, flag};
 use crate::output::listing::{out, outln};
 
 pub const EXAMPLES: &str = "Examples:

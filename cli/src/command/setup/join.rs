@@ -18,9 +18,9 @@ use super::host::{self, SetupArgs};
 use super::record::{JOIN_FILE, Record};
 use super::systemd::AGENT;
 use super::{env_file, readiness};
-use crate::command::local::forwarded::{Forwarded, flag};
 use crate::command::local::{agent, membership, supervisor};
 use crate::common::failure::{Context, Failure, Outcome};
+use crate::common::forwarded::{Forwarded, flag};
 
 pub const EXAMPLES: &str = "Examples:
   echo TOKEN | sudo remuda join 192.0.2.1:8443 --token-file -

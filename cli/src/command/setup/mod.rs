@@ -1,5 +1,5 @@
 //! `remuda init` and `remuda join`, which set up the server or the agent as a systemd service, and the
-//! commands that recover such a host: [`restore`], [`reconnect`] and [`recover`].
+//! commands that recover or remove such a host: [`restore`], [`reconnect`], [`recover`] and [`leave`].
 //!
 //! `init` and `join` validate everything before they keep a change. They then store an incomplete [`record`], configure
 //! and start the unit, and mark the record complete. An incomplete record allows the same command to run again.
@@ -9,7 +9,9 @@ mod decide;
 mod env_file;
 mod host;
 pub mod init;
+mod installed;
 pub mod join;
+pub mod leave;
 pub mod promote;
 mod readiness;
 pub mod reconnect;

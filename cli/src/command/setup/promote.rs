@@ -17,9 +17,9 @@ use super::record::Record;
 use super::systemd::{AGENT, SERVER};
 use super::{env_file, host, init};
 use crate::client::connection::{DEFAULT_DATA_DIR, INIT_FILE};
-use crate::command::local::forwarded::flag;
 use crate::command::local::{membership, server};
 use crate::common::failure::{Context, Failure, Outcome};
+use crate::common::forwarded::flag;
 
 const API_PORT: u16 = 8443;
 const LOG_FILE: &str = "server.log";

@@ -113,3 +113,20 @@ fn names_are_known_by_their_beginnings_and_one_container_is_replaced_alone() {
     let tasks = fleet.done(&["stack", "ps", "shop"]).out;
     assert!(tasks.contains("DESIRED STATE") && tasks.contains("shop_web.1"), "{tasks}");
 }
+
+#[test]
+fn a_forced_update_replaces_containers_also_with_a_change_in_place() {
+    let fleet = Fleet::new();
+    fleet.done(&["up", "-f", &fleet.folder.file("a.yaml", "services: {web: {command: [web]}}"), "-s", "shop", "-d"]);
+    let update = fleet.done(&["service", "update", "-d", "--force", "--service-label-add", "a=b", "shop/web"]);
+    assert_eq!(update.out, "web: changed in place\nweb: containers replaced\n");
+}
+
+#[test]
+fn an_update_rejects_replicas_for_a_service_that_scales_automatically() {
+    let fleet = Fleet::new();
+    let text = "services: {web: {command: [web], x-remuda: {autoscale: {min: 2, max: 6, cpu: 70}}}}";
+    fleet.done(&["up", "-f", &fleet.folder.file("a.yaml", text), "-s", "shop", "-d"]);
+    let said = fleet.remuda(&["service", "update", "-d", "--replicas", "5", "shop/web"]);
+    assert!(said.code == 2 && said.err.contains("scales automatically"), "{said:?}");
+}

@@ -21,6 +21,7 @@ fn service(name: &str, desired: u32) -> Service {
         reason: None,
         change: None,
         labels: Default::default(),
+        scaling: None,
     }
 }
 

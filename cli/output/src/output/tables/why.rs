@@ -9,6 +9,7 @@ impl Row for Why {
     const WIDE: &'static [&'static str] = &["DECIDED"];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         let why = failure(self).map_or_else(|| in_words(self), |failure| format!("failed: {failure}"));
+        let why = self.traffic.as_ref().and_then(super::backends::ejection).unwrap_or(why);
         vec![self.container.clone(), or_dash(&self.host), why, or_dash(&self.decided)]
     }
 }

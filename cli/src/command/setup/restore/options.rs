@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
 
 use remuda_backup::Manifest;
 
-use crate::command::local::forwarded::{Forwarded, flag};
 use crate::command::local::server;
 use crate::common::failure::{Context, Failure};
+use crate::common::forwarded::{Forwarded, flag};
 
 pub(super) type Flags = Forwarded<server::Args>;
 

@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::options::{Flags, quoted};
 use crate::command::backup::summary::{Format, Summary};
-use crate::command::local::forwarded::flag;
 use crate::command::setup::host;
 use crate::common::failure::Failure;
+use crate::common::forwarded::flag;
 use crate::output::confirm::listed;
 use crate::output::listing::{json, out, outln};
 

@@ -1,12 +1,14 @@
 //! `remuda leave`: this host ends its part, and nothing of it stays behind.
 
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use remuda_agent::{AgentOptions, AssignmentSource, admin, leftovers};
+use remuda_agent::{AgentOptions, AssignmentSource, admin, facts, leftovers};
 
-use super::agent::{DEFAULT_DATA_DIR, HostArgs};
+use super::installed;
+use crate::command::local::agent::{DEFAULT_DATA_DIR, HostArgs};
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 
@@ -83,8 +85,7 @@ async fn ask(socket: &Path) -> Result<(), Failure> {
 
 /// Runs an agent in this process, by what the last one remembered, only to leave.
 async fn leave_alone(data_dir: &Path, socket: &Path) -> Result<(), Failure> {
-    let source = AssignmentSource::Server { address: NOWHERE.into(), token_file: None };
-    let options = HostArgs::default().options(data_dir.to_owned(), source)?;
+    let options = cleanup_options(data_dir)?;
     if !data_dir.join(IDENTITY_FILE).exists() {
         return leave_without_identity(&options).await;
     }
@@ -110,6 +111,29 @@ async fn leave_alone(data_dir: &Path, socket: &Path) -> Result<(), Failure> {
         Ok(Ok(Err(error))) => Err(Failure::multiline(&format!("cannot leave the fleet: {error:#}"))),
         Ok(Err(_)) | Err(_) => Err(Failure::new("the temporary agent did not exit cleanly after the cleanup")),
     }
+}
+
+/// Takes over only those flags of the installed service that say where things are. Others could fail the start.
+fn cleanup_options(data_dir: &Path) -> Result<AgentOptions, Failure> {
+    let HostArgs { docker, cni, cni_bin_dir, cni_conf_dir, advertise, private_ip, uplinks, .. } =
+        installed::host_args(data_dir).unwrap_or_default();
+    let host = HostArgs { docker, cni, cni_bin_dir, cni_conf_dir, ..HostArgs::default() };
+    let source = || AssignmentSource::Server { address: NOWHERE.into(), token_file: None };
+    let mut options =
+        HostArgs { advertise, private_ip, uplinks, ..host.clone() }.options(data_dir.to_owned(), source())?;
+    if facts::network(&options).is_err() {
+        // The address or an interface no longer exists.
+        options = host.options(data_dir.to_owned(), source())?;
+    }
+    // An engine that is only stopped still has the containers, so that case stays an error.
+    options.docker.take_if(|socket| UnixStream::connect(socket).is_err() && !is_docker_installed());
+    Ok(options)
+}
+
+fn is_docker_installed() -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let usual = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/snap/docker/current/bin"].map(PathBuf::from);
+    std::env::split_paths(&path).chain(usual).any(|dir| dir.join("dockerd").exists())
 }
 
 /// Finds this host's containers and dataplane in the kernel and in Docker.

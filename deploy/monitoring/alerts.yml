@@ -1,0 +1,105 @@
+# Example alerts for the targets of /v1/prometheus/targets. Adjust the thresholds to your fleet.
+groups:
+  - name: remuda-fleet
+    rules:
+      - alert: RemudaServerDown
+        expr: up{component="server"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The Remuda API does not respond"
+          description: "Containers keep running, but nothing is rescheduled. Run `remuda servers`."
+      - alert: RemudaHostNotReady
+        expr: remuda_host_ready == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Host {{ $labels.host }} is not ready"
+          description: "Run `remuda why {{ $labels.host }}` to see what depends on it."
+      - alert: RemudaReschedulingSuspended
+        expr: remuda_hosts_held > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Too many hosts failed at once, so their containers are not rescheduled"
+          description: "Run `remuda status`."
+      - alert: RemudaTunnelFault
+        expr: remuda_hosts_tunnel_faults > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The tunnel between hosts does not work ({{ $labels.cause }})"
+          description: "Run `remuda doctor --fleet`."
+      - alert: RemudaAgentProblem
+        expr: remuda_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent on {{ $labels.host }} reports a problem"
+          description: "Run `remuda hosts -o wide`."
+      - alert: RemudaSnapshotFailing
+        expr: increase(remuda_snapshot_failures_total[6h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A scheduled snapshot could not be written"
+          description: "Check the server's log and disk."
+      - alert: RemudaCertificateExpiring
+        expr: remuda_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Certificate {{ $labels.certificate }} expires within 14 days"
+          description: "Run `remuda cert ls`."
+  - name: remuda-services
+    rules:
+      - alert: RemudaServiceDown
+        expr: remuda_service_replicas_healthy == 0 and remuda_service_replicas_desired > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.stack }}/{{ $labels.service }} has no healthy replica"
+          description: "Run `remuda why {{ $labels.stack }}/{{ $labels.service }}`."
+      - alert: RemudaServiceDegraded
+        expr: remuda_service_replicas_healthy > 0 and remuda_service_replicas_healthy < remuda_service_replicas_desired
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.stack }}/{{ $labels.service }} has fewer healthy replicas than it should"
+          description: "Run `remuda why {{ $labels.stack }}/{{ $labels.service }}`."
+      - alert: RemudaConnectionsFailing
+        expr: >-
+          sum by (environment, stack, service) (rate(remuda_service_failures_total[5m]))
+          / sum by (environment, stack, service) (rate(remuda_service_flows_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5% of the connections to {{ $labels.stack }}/{{ $labels.service }} fail"
+          description: "Open the service map, or run `remuda policy connections`."
+  - name: remuda-resources
+    rules:
+      - alert: RemudaOomKill
+        expr: increase(remuda_service_oom_kills_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A process of {{ $labels.stack }}/{{ $labels.service }} was killed for lack of memory"
+          description: "Run `remuda stats --sort oom`, and raise the memory limit if it is too low."
+      - alert: RemudaContainerNearMemoryLimit
+        expr: remuda_container_memory_bytes / remuda_container_memory_limit_bytes > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.container }} uses more than 90% of its memory limit"
+          description: "Raise the limit or add replicas."
+      - alert: RemudaHostLowOnMemory
+        expr: remuda_host_memory_bytes / remuda_host_memory_capacity_bytes > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Host {{ $labels.host }} uses more than 90% of its memory"
+          description: "Run `remuda stats --host {{ $labels.host }} --sort memory`."
+      - alert: RemudaHostCpuSaturated
+        expr: rate(remuda_host_cpu_seconds_total[5m]) / remuda_host_cpu_cores > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Host {{ $labels.host }} uses more than 90% of its CPU"
+          description: "Run `remuda stats --host {{ $labels.host }} --sort cpu`."
