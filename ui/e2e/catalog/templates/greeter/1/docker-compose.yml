@@ -1,0 +1,9 @@
+version: "2"
+services:
+  web:
+    command: ["sh", "-c", "echo release 2; printenv GREETING; exec sleep 1000"]
+    stop_grace_period: 1s
+    environment:
+      GREETING: ${GREETING}
+    labels:
+      note: <img src=x onerror="window.injected=1">

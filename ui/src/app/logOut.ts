@@ -1,0 +1,18 @@
+import { api, type ApiError } from "../api/client";
+import { toast } from "../components/Toasts";
+import { createStore } from "../util/store";
+
+/** While it is set, no page is rendered, so that no request races with the end of the session. */
+export const isLoggingOut = createStore(false);
+
+export function logOut() {
+  isLoggingOut.set(true);
+  api.post("/v1/logout").then(
+    () => location.assign("/"),
+    (error: ApiError) => {
+      if (error.status === 401) return location.assign("/");
+      isLoggingOut.set(false);
+      toast(`You are still logged in: ${error.message}`, "bad");
+    },
+  );
+}

@@ -1,0 +1,50 @@
+import { lazy } from "react";
+import { createBrowserRouter, Navigate } from "react-router-dom";
+import { basePath } from "../api/environment";
+import { AdminPage } from "../pages/admin/AdminPage";
+import { CatalogPage } from "../pages/catalog/CatalogPage";
+import { InstallPage, UpgradePage } from "../pages/catalog/EntryPage";
+import { HostPage } from "../pages/hosts/HostPage";
+import { HostsPage } from "../pages/hosts/HostsPage";
+import { EventsPage } from "../pages/overview/EventsPage";
+import { OverviewPage } from "../pages/overview/OverviewPage";
+import { ServicePage } from "../pages/services/ServicePage";
+import { DeployPage } from "../pages/stacks/DeployPage";
+import { StackPage } from "../pages/stacks/StackPage";
+import { StacksPage } from "../pages/stacks/StacksPage";
+import { App } from "./App";
+import { CrashPage, NotFoundPage } from "./ErrorPages";
+
+const MapPage = lazy(() => import("../pages/map/MapPage"));
+
+const pages = [
+  { index: true, element: <OverviewPage /> },
+  { path: "login", element: <Navigate to="/" replace /> },
+  { path: "stacks", element: <StacksPage /> },
+  { path: "stacks/:stack/:tab?", element: <StackPage /> },
+  { path: "stacks/:stack/services/:service/:tab?", element: <ServicePage /> },
+  { path: "deploy", element: <DeployPage /> },
+  { path: "hosts", element: <HostsPage /> },
+  { path: "hosts/:host/:tab?", element: <HostPage /> },
+  { path: "map", element: <MapPage /> },
+  { path: "catalog/:tab?", element: <CatalogPage /> },
+  { path: "catalog/entries/:catalog/:entry", element: <InstallPage /> },
+  { path: "catalog/installed/:stack", element: <UpgradePage /> },
+  { path: "events", element: <EventsPage /> },
+  { path: "admin/:tab?", element: <AdminPage /> },
+  { path: "*", element: <NotFoundPage /> },
+];
+
+export const router = createBrowserRouter(
+  [{ element: <App />, errorElement: <CrashPage />, children: [{ errorElement: <CrashPage />, children: pages }] }],
+  {
+    basename: basePath,
+    future: {
+      v7_fetcherPersist: true,
+      v7_normalizeFormMethod: true,
+      v7_partialHydration: true,
+      v7_relativeSplatPath: true,
+      v7_skipActionErrorRevalidation: true,
+    },
+  },
+);

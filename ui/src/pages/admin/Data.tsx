@@ -1,0 +1,210 @@
+// Registries, secrets, certificates and volumes.
+
+import { api } from "../../api/client";
+import { useCan } from "../../api/session";
+import type { Fields } from "../../components/Action";
+import { StateBadge } from "../../components/Badge";
+import { Input, TextArea } from "../../components/Field";
+import { textColumn } from "../../components/Table";
+import { Time } from "../../components/Values";
+import { base64, bytes, parsePairs } from "../../util/format";
+import { path } from "../../util/url";
+import { HostLink } from "../../widgets/Containers";
+import { AddButton, nameColumn, RemoveButton, ResourceList } from "../../widgets/ResourceList";
+
+const USERS_SHOWN = 3;
+
+function usedBy({ used_by: names }: { used_by: string[] }): string {
+  const rest = names.length - USERS_SHOWN;
+  return names.slice(0, USERS_SHOWN).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
+}
+
+export function Registries() {
+  const canManage = useCan()("manage");
+  const add = (fields: Fields) =>
+    api.put(path`/v1/registries/${fields("address")}`, { username: fields("username"), password: fields("password") });
+  return (
+    <ResourceList<{ address: string; username: string }>
+      title="Registries"
+      url="/v1/registries"
+      rowKey={(registry) => registry.address}
+      about="Hosts use these credentials to pull private images."
+      columns={[
+        nameColumn("Address", (registry) => registry.address),
+        textColumn("User name", (registry) => registry.username),
+      ]}
+      rowActions={({ address }) =>
+        canManage && (
+          <RemoveButton name={address} url={path`/v1/registries/${address}`}>
+            Hosts can no longer pull private images from this registry.
+          </RemoveButton>
+        )
+      }
+      add={
+        canManage && (
+          <AddButton title="Add registry" run={add}>
+            <Input label="Address" name="address" required placeholder="registry.example.com" />
+            <Input label="User name" name="username" required />
+            <Input label="Password or token" name="password" type="password" autoComplete="new-password" required />
+          </AddButton>
+        )
+      }
+    />
+  );
+}
+
+interface Secret {
+  name: string;
+  version: string;
+  stack: string | null;
+  bytes: number;
+  created: string;
+  used_by: string[];
+}
+
+export function Secrets() {
+  const canDeploy = useCan()("deploy");
+  return (
+    <ResourceList<Secret>
+      title="Secrets"
+      url="/v1/secrets"
+      rowKey={({ name, version }) => `${name} ${version}`}
+      about="Secrets are stored encrypted, and containers read them as files in /run/secrets."
+      columns={[
+        nameColumn("Name", (secret) => secret.name),
+        textColumn("Stack", (secret) => secret.stack, { secondary: true }),
+        textColumn("Used by", usedBy),
+        textColumn("Size", (secret) => secret.bytes, { secondary: true, cell: (secret) => bytes(secret.bytes) }),
+        { title: "Created", secondary: true, cell: (secret) => <Time time={secret.created} /> },
+      ]}
+      rowActions={({ name }) =>
+        canDeploy && (
+          <RemoveButton name={name} url={path`/v1/secrets/${name}`}>
+            Its value cannot be recovered. A secret that is in use cannot be removed.
+          </RemoveButton>
+        )
+      }
+      add={
+        canDeploy && (
+          <AddButton
+            title="Create secret"
+            run={(fields) => api.post("/v1/secrets", { name: fields("name"), content: base64(fields("content")) })}
+          >
+            <Input label="Name" name="name" required />
+            <TextArea label="Value" name="content" required autoComplete="off" hint="It is not shown again." />
+          </AddButton>
+        )
+      }
+    />
+  );
+}
+
+interface Certificate {
+  name: string;
+  source: string;
+  hosts: string[];
+  state: string;
+  expires?: string | null;
+  error?: string | null;
+}
+
+export function Certificates() {
+  const canManage = useCan()("manage");
+  const add = (fields: Fields) =>
+    api.put(path`/v1/certificates/${fields("name")}`, { chain_pem: fields("chain"), key_pem: base64(fields("key")) });
+  return (
+    <ResourceList<Certificate>
+      title="Certificates"
+      url="/v1/certificates"
+      rowKey={(certificate) => certificate.name}
+      about="The ingress serves HTTPS with certificates that you upload or that it orders through ACME."
+      columns={[
+        nameColumn("Name", (certificate) => certificate.name),
+        textColumn("State", (certificate) => certificate.state, {
+          cell: ({ state, error }) => (
+            <>
+              <StateBadge state={state} />
+              {error && <small>{error}</small>}
+            </>
+          ),
+        }),
+        textColumn("Host names", (certificate) => certificate.hosts.join(", "), { secondary: true }),
+        textColumn("Source", (certificate) => certificate.source, { secondary: true }),
+        textColumn("Expires", (certificate) => certificate.expires, {
+          cell: (certificate) => <Time time={certificate.expires} />,
+        }),
+      ]}
+      rowActions={({ name }) =>
+        canManage && (
+          <RemoveButton name={name} url={path`/v1/certificates/${name}`}>
+            The ingress stops serving this certificate.
+          </RemoveButton>
+        )
+      }
+      add={
+        canManage && (
+          <AddButton title="Upload certificate" run={add}>
+            <Input label="Name" name="name" required hint="A certificate with the same name is replaced." />
+            <TextArea label="Certificate" name="chain" required hint="In PEM format, followed by its intermediates." />
+            <TextArea
+              label="Private key"
+              name="key"
+              required
+              autoComplete="off"
+              hint="In PEM format, without a passphrase."
+            />
+          </AddButton>
+        )
+      }
+    />
+  );
+}
+
+interface Volume {
+  name: string;
+  stack: string | null;
+  driver: string;
+  host: string | null;
+  used_by: string[];
+}
+
+export function Volumes() {
+  const canDeploy = useCan()("deploy");
+  const add = (fields: Fields) =>
+    api.post("/v1/volumes", {
+      name: fields("name"),
+      driver: fields("driver") || null,
+      driver_options: parsePairs(fields("options")),
+    });
+  return (
+    <ResourceList<Volume>
+      title="Volumes"
+      url="/v1/volumes"
+      rowKey={(volume) => volume.name}
+      about="A volume keeps data when its containers are replaced."
+      columns={[
+        nameColumn("Name", (volume) => volume.name),
+        textColumn("Stack", (volume) => volume.stack, { secondary: true }),
+        textColumn("Driver", (volume) => volume.driver, { secondary: true }),
+        textColumn("Host", (volume) => volume.host, { cell: (volume) => <HostLink name={volume.host} /> }),
+        textColumn("Used by", usedBy, { secondary: true }),
+      ]}
+      rowActions={({ name }) =>
+        canDeploy && (
+          <RemoveButton name={name} url={path`/v1/volumes/${name}`}>
+            The volume and <strong>all of its data</strong> are deleted. This cannot be undone.
+          </RemoveButton>
+        )
+      }
+      add={
+        canDeploy && (
+          <AddButton title="Create volume" run={add}>
+            <Input label="Name" name="name" required />
+            <Input label="Driver" name="driver" placeholder="local" />
+            <TextArea label="Driver options" name="options" rows={2} hint="Optional. One NAME=VALUE per line." />
+          </AddButton>
+        )
+      }
+    />
+  );
+}

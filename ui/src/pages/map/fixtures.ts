@@ -1,0 +1,28 @@
+// Builders of map responses, for tests.
+
+import type { Counts, Load, MapEdge, MapNode } from "./types";
+
+const counts = (some: Partial<Counts>): Counts => ({ allowed: 0, failed: 0, denied: 0, audited: 0, ...some });
+
+export function edge(
+  from: string,
+  to: string,
+  rate: Partial<Counts> = {},
+  total: Partial<Counts> = {},
+  idle = 0,
+): MapEdge {
+  return { from, to, per_second: counts(rate), total: counts(total), idle_seconds: idle, ports: [] };
+}
+
+/** A node with one revision per load. The last one is current. */
+export function node(id: string, ...loads: Partial<Load>[]): MapNode {
+  const revisions = loads.map((load, index) => ({
+    number: index + 1,
+    is_current: index === loads.length - 1,
+    image: null,
+    containers: 1,
+    serving: 1,
+    load: { connections_per_second: 0, failures_per_second: 0, requests_per_second: 0, bytes_per_second: 0, ...load },
+  }));
+  return { id, service: null, revisions, replicas: [] };
+}

@@ -1,0 +1,70 @@
+// Validates a Compose file on the server while it is edited.
+
+import { useEffect, useState } from "react";
+import { send } from "../../api/client";
+import type { Json, StackApplied } from "../../api/types";
+import { parsePairs } from "../../util/format";
+import { path } from "../../util/url";
+import type { Finding } from "../../widgets/Editor";
+
+const TYPING_PAUSE_MS = 600;
+
+type Diagnostic = Omit<Finding, "severity">;
+
+export interface Planned {
+  errors: Diagnostic[];
+  warnings: Diagnostic[];
+  spec: Json;
+  plan: StackApplied | null;
+  before: string;
+  after: string;
+}
+
+export interface Draft {
+  stack: string;
+  text: string;
+  /** One `NAME=VALUE` per line. */
+  variables: string;
+  prune: boolean;
+  upgrade: boolean;
+}
+
+export async function requestPlan({ stack, variables, ...rest }: Draft, signal?: AbortSignal): Promise<Planned> {
+  return send("POST", path`/v1/stacks/${stack}/plan`, { body: { ...rest, variables: parsePairs(variables) }, signal });
+}
+
+export function findingsOf({ errors, warnings }: Planned): Finding[] {
+  return [
+    ...errors.map((error) => ({ ...error, severity: "error" as const })),
+    ...warnings.map((warning) => ({ ...warning, severity: "warning" as const })),
+  ];
+}
+
+interface Validation {
+  findings: Finding[];
+  error: Error | null;
+  /** The draft that the findings belong to. */
+  draft?: Draft;
+}
+
+const NOTHING: Validation = { findings: [], error: null };
+
+/** `draft` must keep its identity until its content changes. */
+export function useValidation(draft: Draft, isEnabled: boolean): Validation {
+  const [validation, setValidation] = useState(NOTHING);
+  useEffect(() => {
+    if (!isEnabled) return;
+    const stop = new AbortController();
+    const validate = () =>
+      requestPlan(draft, stop.signal).then(
+        (planned) => setValidation({ findings: findingsOf(planned), error: null, draft }),
+        (error: Error) => stop.signal.aborted || setValidation({ findings: [], error, draft }),
+      );
+    const timer = setTimeout(() => void validate(), TYPING_PAUSE_MS);
+    return () => {
+      clearTimeout(timer);
+      stop.abort();
+    };
+  }, [draft, isEnabled]);
+  return isEnabled ? validation : NOTHING;
+}
