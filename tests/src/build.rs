@@ -70,12 +70,16 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 }
 
 fn with_other_maps(program: &[u8]) -> Result<Vec<u8>> {
-    let object = remuda_ebpf_object::OBJECT;
+    let object = remuda_ebpf_object::COMPRESSED;
     let at = program.windows(object.len()).position(|part| part == object);
     let at = at.context("the program was built with another kernel object: build it again")?;
-    let mut other = program.to_vec();
-    let changed = resize_maps(&mut other[at..at + object.len()]);
+    let mut resized = remuda_ebpf_object::decompress();
+    let changed = resize_maps(&mut resized);
     ensure!(changed > 4, "{changed} sizes were found in the kernel object");
+    let compressed = miniz_oxide::deflate::compress_to_vec_zlib(&resized, 6);
+    ensure!(compressed.len() <= object.len(), "the changed kernel object does not fit into the program");
+    let mut other = program.to_vec();
+    other[at..at + compressed.len()].copy_from_slice(&compressed);
     Ok(other)
 }
 

@@ -31,6 +31,7 @@ pub fn spec(name: &str, command: &[&str]) -> UnitSpec {
         stop_signal: String::new(),
         stop_grace_ms: 10_000,
         has_health_command: false,
+        needs_holder: false,
         files: Vec::new(),
     }
 }

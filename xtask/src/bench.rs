@@ -33,13 +33,16 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 17] = [
+const ALL: [(&str, Bench); 20] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
+    ("wire", overlay::wire::run),
+    ("mss", overlay::mss::run),
     ("encryption", overlay::encryption::run),
     ("policy", policy::run),
     ("vip", vip::run),
     ("conn", conn::run),
+    ("published", conn::published::run),
     ("http", http::run),
     ("dns", dns::run),
     ("freshness", freshness::run),
@@ -59,8 +62,12 @@ const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// Benchmarks to run: lb, overlay, encryption, policy, vip, conn, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, kubernetes (default: all)
+    /// Benchmarks to run: lb, overlay, wire, mss, encryption, policy, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, kubernetes (default: all)
     names: Vec<String>,
+    /// Use the existing binaries of this profile. The dev profile is enough for benchmarks that measure only the kernel
+    /// programs, with an external load generator: lb, overlay, wire, mss and published
+    #[arg(long)]
+    no_build: bool,
 }
 
 pub fn run(args: &Args) -> Result<()> {
@@ -68,10 +75,14 @@ pub fn run(args: &Args) -> Result<()> {
         bail!("unknown benchmark `{unknown}`; choose from {}", ALL.map(|(name, _)| name).join(", "));
     }
     let is_wanted = |name: &str| args.names.is_empty() || args.names.iter().any(|wanted| wanted == name);
-    cargo::optimise();
+    if !args.no_build {
+        cargo::optimise();
+    }
     if ALL.iter().any(|(name, _)| is_wanted(name) && !NO_FLEET.contains(name)) {
         setup::bench()?;
-        cargo::build_remuda()?;
+        if !args.no_build {
+            cargo::build_remuda()?;
+        }
     }
     for (name, bench) in ALL.iter().filter(|(name, _)| is_wanted(name)) {
         println!("bench {name}");

@@ -56,6 +56,8 @@ pub fn optimise() {
 pub fn build_remuda() -> Result<()> {
     crate::toolchain::find()?;
     let mut command = cargo(&["build", "--package", "remuda-cli"]);
+    // Setting it repeats a build of the web UI that failed before npm was installed.
+    command.env("REMUDA_UI_REQUIRED", std::env::var_os("REMUDA_UI_REQUIRED").unwrap_or("0".into()));
     // Benchmarks measure exactly the binary that `cargo build --release` writes.
     command.args(if cfg!(debug_assertions) { &["--package", "remuda-shop"][..] } else { &["--release"] });
     run(&mut command, "remuda did not compile; see the errors above")

@@ -38,7 +38,11 @@ enum Command {
     /// Make the lab; returns when every host is ready
     Up(Up),
     /// End it and remove everything of it, also what an interrupted one left
-    Down,
+    Down {
+        /// Another lab, such as that of an interrupted benchmark; target/lab lists them
+        #[arg(default_value = NAME)]
+        name: String,
+    },
     /// What runs
     Status {
         /// Print lab.json
@@ -140,10 +144,10 @@ pub const NAME: &str = "default";
 pub fn run(args: Args) -> Result<()> {
     if let Some(cluster) = kubernetes::open() {
         match &args.command {
-            Command::Down => cluster.down()?,
+            Command::Down { name } if name == NAME => cluster.down()?,
             Command::Status { json } => return kubernetes::status(&cluster, *json),
             Command::Exec { host, command } => return kubernetes::exec(&cluster, host, command),
-            Command::Reload { .. } => {}
+            Command::Down { .. } | Command::Reload { .. } => {}
             _ => bail!("a Kubernetes lab is up; it supports `status`, `exec`, `reload` and `down`"),
         }
     }
@@ -156,7 +160,7 @@ pub fn run(args: Args) -> Result<()> {
         }
         Command::Reload { binary } => kubernetes::reload(binary),
         Command::Up(args) => up(&args),
-        Command::Down => down(),
+        Command::Down { name } => down(&name),
         Command::Status { json } => status(json),
         Command::Stop { who } => Lab::open(NAME)?.stop(&who),
         Command::Start { who } => Lab::open(NAME)?.start(&who),
@@ -254,9 +258,9 @@ pub fn how_to_play(state: &State) {
     println!("  cargo xtask lab down                end it");
 }
 
-fn down() -> Result<()> {
-    Lab::down(NAME)?;
-    let left = residue(NAME);
+fn down(name: &str) -> Result<()> {
+    Lab::down(name)?;
+    let left = residue(name);
     if !left.is_empty() {
         bail!("still there:\n  {}", left.join("\n  "));
     }

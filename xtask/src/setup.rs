@@ -46,10 +46,28 @@ pub fn unit() -> Result<()> {
         Package::new("etcd-server", "etcd", "tests with several servers"),
         Package::new("pebble", "pebble", "certificate tests: an ACME server"),
         Package::new("docker.io", "dockerd", "Docker API tests: the docker CLI"),
+        Package::new("git", "git", "catalog tests"),
+        Package::new("tzdata", "/usr/share/zoneinfo/Europe/Berlin", "schedule tests"),
+        Package::new("prometheus", "promtool", "checking the example alerts"),
         Package::new("slapd", "slapd", "login tests: an LDAP server"),
         Package::new("npm", "npm", "login tests: an OpenID Connect provider"),
     ])?;
     oidc_provider()
+}
+
+/// Installs npm, and the locked packages of the web UI, which its checks and the browser tests need.
+pub fn web_ui_tools() -> Result<()> {
+    apt::install(&[Package::new("npm", "npm", "building the web UI")])?;
+    let installed = cargo::at("ui/node_modules/.installed-lock.json");
+    let lock = fs::read(cargo::at("ui/package-lock.json"))?;
+    if fs::read(&installed).is_ok_and(|installed| installed == lock) {
+        return Ok(());
+    }
+    println!("installing ui/node_modules: needed for the web UI's checks and browser tests");
+    let mut npm = Command::new("npm");
+    npm.args(["ci", "--ignore-scripts", "--include=dev", "--prefer-offline"]).current_dir(cargo::at("ui"));
+    cargo::run(&mut npm, "npm could not install the web UI's packages")?;
+    Ok(fs::write(installed, lock)?)
 }
 
 /// Installs the locked version of npm's `oidc-provider` outside the checkout, where the login tests look for it.
@@ -132,6 +150,7 @@ fn demo_packages() -> Vec<Package> {
         Package::new("nginx-light", "nginx", "the example stack's web service"),
         Package::new("redis-server", "redis-server", "the example stack's store"),
         Package::new("curl", "curl", "fetching a page from the outside"),
+        Package::new("npm", "npm", "building the web UI"),
     ]
 }
 
@@ -166,6 +185,8 @@ fn test_packages() -> Vec<Package> {
         Package::new("wireguard-tools", "wg", "encryption tests"),
         Package::new("openssl", "openssl", "certificate tests: a strict client"),
         Package::new("prometheus", "prometheus", "Docker API tests: service discovery"),
+        Package::new("bird2", "bird", "floating address tests: announcing over BGP"),
+        Package::new("chromium", "chromium", "web UI tests: the browser"),
         Package::new("systemd", "systemd-analyze", "checking the unit files"),
         Package::new("faketime", "faketime", "fault tests: another time of day for one process"),
     ]
@@ -195,6 +216,9 @@ fn bench_packages() -> Vec<Package> {
         Package::new("nginx-light", "nginx", "bench http: the backend and a peer"),
         Package::new("haproxy", "haproxy", "bench http: a peer"),
         Package::new("wrk", "wrk", "bench http: the load generator"),
+        Package::new("redis-server", "redis-server", "bench mss: a workload"),
+        Package::new("postgresql", "pgbench", "bench mss: a workload"),
+        Package::new("iputils-ping", "ping", "bench wire: waiting for the native path"),
         Package::new("dnsperf", "dnsperf", "bench dns: many queries at a time"),
         Package::new("unbound", "unbound", "bench dns: a peer"),
         Package::new("dnsmasq-base", "dnsmasq", "bench dns: a peer"),

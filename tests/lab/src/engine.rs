@@ -44,6 +44,7 @@ pub struct Engine {
     /// Its data, logs and process ids.
     files: PathBuf,
     socket: PathBuf,
+    has_live_restore: bool,
 }
 
 impl Engine {
@@ -53,7 +54,12 @@ impl Engine {
 
     fn at(lab: &str, netns: &str, host_dir: &Path) -> Engine {
         let (files, socket) = (host_dir.join(FILES), host_dir.join(SOCKET));
-        Engine { lab: lab.to_owned(), netns: netns.to_owned(), files, socket }
+        Engine { lab: lab.to_owned(), netns: netns.to_owned(), files, socket, has_live_restore: true }
+    }
+
+    /// The same engine, which starts without live-restore from now on. Swarm mode requires that.
+    pub fn without_live_restore(self) -> Engine {
+        Engine { has_live_restore: false, ..self }
     }
 
     /// Where its API listens.
@@ -174,11 +180,10 @@ impl Engine {
         let below = |name: &str| self.files.join(name).display().to_string();
         let host = self.files.parent().and_then(Path::file_name).unwrap_or_default().display();
         let mut flags: Vec<String> =
-            ["--bridge=none", "--iptables=false", "--ip-masq=false", "--live-restore", "--exec-opt"]
-                .map(str::to_owned)
-                .to_vec();
+            ["--bridge=none", "--iptables=false", "--ip-masq=false", "--exec-opt"].map(str::to_owned).to_vec();
         flags.push("native.cgroupdriver=cgroupfs".into());
         flags.push(format!("--label=host={host}"));
+        flags.extend(self.has_live_restore.then(|| "--live-restore".into()));
         for (flag, value) in [
             ("--config-file", below("daemon.json")),
             ("--data-root", below("data")),

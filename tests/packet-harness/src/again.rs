@@ -64,6 +64,7 @@ fn unload_sockets(ebpf: &mut Ebpf) {
         let unloaded = match program {
             Program::CgroupSockAddr(program) => program.unload(),
             Program::CgroupSock(program) => program.unload(),
+            Program::SockOps(program) => program.unload(),
             Program::BtfTracePoint(program) => program.unload(),
             _ => Ok(()),
         };

@@ -309,6 +309,9 @@ impl Datapath {
         }
         let p: &mut CgroupSock = self.ebpf.program_mut(program::SOCK_RELEASE).unwrap().try_into().unwrap();
         p.load().unwrap_or_else(|e| panic!("the verifier refused {}: {e:?}", program::SOCK_RELEASE));
+        let name = program::SOCK_HANDSHAKE;
+        let p: &mut aya::programs::SockOps = self.ebpf.program_mut(name).unwrap().try_into().unwrap();
+        p.load().unwrap_or_else(|e| panic!("the verifier refused {name}: {e:?}"));
         let btf = Btf::from_sys_fs().expect("the kernel describes its types");
         let p: &mut BtfTracePoint = self.ebpf.program_mut(program::SOCK_RESET).unwrap().try_into().unwrap();
         p.load(program::TCP_RECEIVE_RESET, &btf)
@@ -319,6 +322,7 @@ impl Datapath {
     pub fn verified_instructions(&self) -> Vec<(String, u32)> {
         let count = |p: &aya::programs::Program| match p {
             aya::programs::Program::SchedClassifier(p) => p.info().ok()?.verified_instruction_count(),
+            aya::programs::Program::SockOps(p) => p.info().ok()?.verified_instruction_count(),
             aya::programs::Program::Xdp(p) => p.info().ok()?.verified_instruction_count(),
             aya::programs::Program::CgroupSock(p) => p.info().ok()?.verified_instruction_count(),
             aya::programs::Program::BtfTracePoint(p) => p.info().ok()?.verified_instruction_count(),

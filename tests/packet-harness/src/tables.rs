@@ -27,6 +27,7 @@ impl Datapath {
         fill(&mut self.ebpf, map::LOCAL4, &m.local)?;
         fill(&mut self.ebpf, map::HOSTS6, &m.hosts6)?;
         fill(&mut self.ebpf, map::NODES, &m.nodes)?;
+        fill(&mut self.ebpf, map::NATIVE_PEERS, &m.native_peers)?;
         fill(&mut self.ebpf, map::NODE_ADDRESSES, &m.node_addresses)?;
         fill(&mut self.ebpf, map::LOCAL_IDS, &m.local_ids)?;
         fill(&mut self.ebpf, map::OWN4, &m.own_addresses.iter().map(|ip| (*ip, 1u32)).collect())?;

@@ -327,7 +327,7 @@ fn host(i: &Interfaces) -> Host {
         pools: [
             Pool { net_be: ip_be([10, 42, 0, 0]), mask_be: ip_be([255, 255, 0, 0]) },
             Pool { net_be: ip_be([10, 43, 0, 0]), mask_be: ip_be([255, 255, 0, 0]) },
-            Pool::default(),
+            Pool { net_be: DNS_IP_BE, mask_be: u32::MAX },
             Pool::default(),
         ],
     }

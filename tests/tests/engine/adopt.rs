@@ -75,7 +75,7 @@ async fn without_live_restore_what_an_engine_took_along_is_seen_and_can_be_start
     let mut engine = Engine::start(Options::default())?;
     let host = Host::of(&engine)?;
     let runtimes = host.runtimes().await?;
-    let spec = || script("web-1", "echo x >>/starts; wc -l </starts; exec sleep 1000");
+    let spec = || crate::host::with_holder(script("web-1", "echo x >>/starts; wc -l </starts; exec sleep 1000"));
     run(&runtimes, spec()).await?;
     engine.terminate()?;
     let is_down = |unit: Option<&Unit>| unit.is_some_and(|u| matches!(u.state, UnitState::Exited { .. }));

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use remuda_agent::observed::{Unit, UnitState};
 
-use crate::host::{Host, create, pid_of, remove, run, shared, spec, start, stop, until};
+use crate::host::{Host, create, pid_of, remove, run, shared, spec, start, stop, until, with_holder};
 
 fn is_down(unit: Option<&Unit>) -> bool {
     unit.is_some_and(|unit| matches!(unit.state, UnitState::Exited { .. }))
@@ -14,11 +14,11 @@ async fn a_unit_whose_holder_was_removed_starts_again_also_while_its_registry_is
     let engine = shared().await?;
     let host = Host::of(&engine)?;
     let runtimes = host.runtimes().await?;
-    run(&runtimes, spec("web-1", &["sleep", "1000"])).await?;
+    run(&runtimes, with_holder(spec("web-1", &["sleep", "1000"]))).await?;
     engine.docker(&["rm", "--force", "web-1.hold"])?;
     engine.docker(&["kill", "web-1"])?;
     until(&runtimes, "web-1", |unit| is_down(unit) && unit.is_some_and(|u| !u.can_start)).await?;
-    let mut always = spec("web-1", &["sleep", "1000"]);
+    let mut always = with_holder(spec("web-1", &["sleep", "1000"]));
     always.engine.pull = "always".into();
     let made = create(&runtimes, always.clone()).await?;
     assert!(made.can_start, "{made:?}");
@@ -43,8 +43,7 @@ async fn a_container_that_was_renamed_is_its_new_owners_and_the_unit_is_made_ane
     let runtimes = host.runtimes().await?;
     run(&runtimes, spec("web-1", &["sleep", "1000"])).await?;
     engine.docker(&["rename", "web-1", "mine"])?;
-    let is_gone = |unit: Option<&Unit>| unit.is_some_and(|unit| matches!(unit.state, UnitState::Failed { .. }));
-    until(&runtimes, "web-1", is_gone).await?;
+    until(&runtimes, "web-1", |unit| unit.is_none()).await?;
     engine.docker(&["kill", "mine"])?;
     create(&runtimes, spec("web-1", &["sleep", "1000"])).await?;
     pid_of(&start(&runtimes, "web-1").await?)?;

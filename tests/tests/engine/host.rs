@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use remuda_agent::action::{Action, UnitSpec};
-use remuda_agent::observed::{Unit, UnitState};
+use remuda_agent::observed::{Gate, Unit, UnitState};
 use remuda_agent::problems::Problems;
 use remuda_agent::runtime::{DockerOptions, Runtimes, Stream, docker};
 use remuda_tests::engine::{Engine, Options, unmount_below};
@@ -141,6 +141,11 @@ pub fn spec(name: &str, command: &[&str]) -> UnitSpec {
     }
 }
 
+/// The same with a holder, as a primary of sidekicks has, and as every container of release 0.1.0 has.
+pub fn with_holder(spec: UnitSpec) -> UnitSpec {
+    UnitSpec { needs_holder: true, ..spec }
+}
+
 /// A shell's script as the command.
 pub fn script(name: &str, script: &str) -> UnitSpec {
     spec(name, &["sh", "-c", script])
@@ -166,7 +171,15 @@ pub async fn run(runtimes: &Runtimes, spec: UnitSpec) -> Result<Unit> {
     start(runtimes, &name).await
 }
 
+/// As the plan does: the first start of a unit with a stopped gate only creates its namespace.
 pub async fn start(runtimes: &Runtimes, name: &str) -> Result<Unit> {
+    if runtimes.observe().await.get(name).is_some_and(|unit| unit.gate == Gate::Stopped) {
+        runtimes.apply(&Action::StartUnit(name.into())).await?;
+        let unit = settled(runtimes, name).await?;
+        if unit.state != UnitState::Created {
+            return Ok(unit);
+        }
+    }
     runtimes.apply(&Action::StartUnit(name.into())).await?;
     settled(runtimes, name).await
 }

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod exec;
+mod gate;
 mod hands;
 mod host;
 mod logs;

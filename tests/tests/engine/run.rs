@@ -149,12 +149,15 @@ async fn a_command_that_is_not_there_is_said_so_and_nothing_is_left_running() ->
     let engine = shared().await?;
     let host = Host::of(&engine)?;
     let runtimes = host.runtimes().await?;
-    create(&runtimes, spec("a-1", &["/usr/bin/foo"])).await?;
+    run(&runtimes, spec("gated-1", &["/usr/bin/foo"])).await?;
+    let (code, reason, _) = exit_of(&runtimes, "gated-1").await?;
+    assert!(code == 127 && reason.contains("/usr/bin/foo") && reason.contains("no such file"), "{code}: {reason}");
+    create(&runtimes, crate::host::with_holder(spec("a-1", &["/usr/bin/foo"]))).await?;
     start(&runtimes, "a-1").await?;
     let reason = failure_of(&runtimes, "a-1").await?;
     assert!(reason.contains("/usr/bin/foo") && reason.contains("no such file"), "{reason}");
     let unknown = UnitSpec { user: "nobody-of-that-name".into(), ..spec("b-1", &["true"]) };
-    run(&runtimes, unknown).await?;
+    assert!(create(&runtimes, unknown).await?.can_start, "the restart policy applies to it");
     let reason = failure_of(&runtimes, "b-1").await?;
     assert!(reason.contains("nobody-of-that-name"), "{reason}");
     remove(&runtimes, "a-1").await?;
@@ -188,7 +191,7 @@ async fn the_network_namespace_is_the_holders_and_outlives_the_program() -> Resu
     let engine = shared().await?;
     let host = Host::of(&engine)?;
     let runtimes = host.runtimes().await?;
-    let made = create(&runtimes, spec("net-1", &["sleep", "1000"])).await?;
+    let made = create(&runtimes, crate::host::with_holder(spec("net-1", &["sleep", "1000"]))).await?;
     assert_eq!((made.state, made.can_start), (UnitState::Created, true));
     let namespace = || Ok::<_, anyhow::Error>(std::fs::read_link(runtimes.namespace("net-1").context("none")?)?);
     let before = namespace()?;

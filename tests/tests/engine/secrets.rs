@@ -38,10 +38,7 @@ async fn a_secret_is_found_again_after_every_restart_and_goes_with_its_container
     line(&runtimes, "db-1", "read-only").await?;
     let said: Vec<String> = crate::host::lines(&runtimes, "db-1", 0).await?.into_iter().map(|line| line.1).collect();
     assert_eq!(said, [WORD, "440 0 7", "it runs", "read-only"]);
-    let known = ["db-1", "db-1.hold"].map(|name| engine.docker(&["inspect", name]));
-    for known in known {
-        assert!(!known?.contains(WORD), "the engine tells it to everybody who asks");
-    }
+    assert!(!engine.docker(&["inspect", "db-1"])?.contains(WORD), "the engine tells it to everybody who asks");
 
     // Nobody tells this agent what it holds.
     let next = host.runtimes().await?;
@@ -73,7 +70,7 @@ async fn a_container_waits_for_a_secret_that_nobody_told_and_says_so() -> Result
     runtimes.learn(&told());
     assert_eq!(said(&runtimes, spec).await?, [WORD]);
     // Removed by hand: what is left in memory is found by the next agent, at the latest.
-    engine.docker(&["rm", "--force", "db-1", "db-1.hold"])?;
+    engine.docker(&["rm", "--force", "db-1"])?;
     let next = host.runtimes().await?;
     let gone = remuda_lab::wait_until("its memory is free", crate::host::LIMIT, || mounted(&host).is_empty());
     gone.context("the files outlive their container")?;

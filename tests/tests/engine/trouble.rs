@@ -79,7 +79,7 @@ async fn an_engine_that_hangs_holds_up_nothing_and_goes_on_when_it_wakes() -> Re
     let all = engine.docker(&["ps", "--all", "--format", "{{.Names}}"])?;
     let mut all: Vec<&str> = all.lines().collect();
     all.sort_unstable();
-    assert_eq!(all, ["web-1", "web-1.hold", "web-2", "web-2.hold", "web-3", "web-3.hold"]);
+    assert_eq!(all, ["web-1", "web-2", "web-3"]);
     for name in ["web-1", "web-2", "web-3"] {
         remove(&runtimes, name).await?;
     }

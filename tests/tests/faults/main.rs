@@ -10,6 +10,7 @@ mod crash;
 mod cut;
 mod disruption;
 mod drain;
+mod floating;
 mod footprint;
 mod fresh;
 mod gossip;

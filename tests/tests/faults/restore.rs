@@ -104,14 +104,15 @@ fn every_volume_is_still_attached_after_a_restore() {
     let backup = back_up(&fleet);
     fleet.deploy("shop", &file(2)).unwrap();
     fleet.deploy("crm", &file(1)).unwrap();
+    // Docker lists the mounts of a container in a different order each time.
+    let words = |line: &str| line.split([' ', ',']).map(str::to_owned).collect::<std::collections::BTreeSet<_>>();
     let on_engines = |fleet: &Fleet| {
         let list = |host| {
             let engine = fleet.lab.engine(host).unwrap();
-            let mut lines: Vec<String> =
-                [&["ps", "-a", "--format", "{{.ID}} {{.Mounts}}"][..], &["volume", "ls", "-q"]]
-                    .iter()
-                    .flat_map(|args| engine.docker(args).unwrap().lines().map(str::to_owned).collect::<Vec<_>>())
-                    .collect();
+            let mut lines: Vec<_> = [&["ps", "-a", "--format", "{{.ID}} {{.Mounts}}"][..], &["volume", "ls", "-q"]]
+                .iter()
+                .flat_map(|args| engine.docker(args).unwrap().lines().map(words).collect::<Vec<_>>())
+                .collect();
             lines.sort();
             lines
         };

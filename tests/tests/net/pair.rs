@@ -263,6 +263,7 @@ impl Pair {
                 None => Vec::new(),
             },
             external6: Vec::new(),
+            floating6: Vec::new(),
             is_serverless: false,
             protection: Default::default(),
         }

@@ -109,6 +109,37 @@ async fn a_unit_sees_its_own_name_resolver_processes_and_environment() -> Result
     Ok(())
 }
 
+/// It runs on one thread, which gets a mount namespace with an `/etc` of its own.
+#[tokio::test]
+async fn a_container_keeps_its_resolver_when_the_host_replaces_its_file() -> Result<()> {
+    use nix::mount::{MsFlags, mount};
+    let users = ["/etc/passwd", "/etc/group"].map(|path| (path, std::fs::read(path).unwrap()));
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)?;
+    mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)?;
+    mount(Some("etc"), "/etc", Some("tmpfs"), MsFlags::empty(), Some("mode=755"))?;
+    users.iter().try_for_each(|(path, content)| std::fs::write(path, content))?;
+    let write_resolver = |path: &str| std::fs::write(path, "nameserver 127.0.0.53\n");
+    write_resolver("/etc/resolv.conf")?;
+
+    let host = Host::new("resolver")?;
+    let runtimes = host.runtimes().await?;
+    let script = "until [ -e /etc/$0 ] && grep -qs 169.254.169.250 /etc/resolv.conf; do sleep 0.05; done";
+    for name in ["renamed", "recreated"] {
+        run(&runtimes, spec(name, &["sh", "-c", script, name])).await?;
+        if name == "renamed" {
+            write_resolver("/etc/resolv.new")?;
+            std::fs::rename("/etc/resolv.new", "/etc/resolv.conf")?;
+        } else {
+            std::fs::remove_file("/etc/resolv.conf")?;
+            write_resolver("/etc/resolv.conf")?;
+        }
+        std::fs::write(format!("/etc/{name}"), "")?;
+        assert_eq!(exit_of(&runtimes, name).await?.0, 0, "{name}");
+    }
+    assert_eq!(std::fs::read_to_string("/etc/resolv.conf")?, "nameserver 127.0.0.53\n");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_start_says_why() -> Result<()> {
     let host = Host::new("why")?;

@@ -39,4 +39,7 @@ fn the_image_runs_the_server_and_an_agent() {
         assert!(site.get(&format!("http://{}:8080/", host.ip)).unwrap().contains("Welcome to nginx"));
     }
     h2.sh("docker exec remuda remuda doctor").unwrap();
+    h2.sh("docker exec remuda ip6tables -S").unwrap();
+    let roots = h1.sh("docker exec remuda openssl storeutl -noout -text /etc/ssl/certs/ca-certificates.crt").unwrap();
+    assert!(roots.contains("ISRG Root X1"), "the image lacks the root certificate of Let's Encrypt");
 }

@@ -87,3 +87,23 @@ fn an_upgrade_breaks_no_connection_and_a_purge_leaves_no_kernel_state() {
         );
     }
 }
+
+#[test]
+#[ignore = "needs --full"]
+fn a_purge_uses_the_installed_flags_and_works_after_docker_was_uninstalled() {
+    let site = Site::boot(1).unwrap();
+    let host = &site.hosts[0];
+    site.load_images().unwrap();
+    // Without a default route, an agent starts only with --advertise.
+    let init = format!("apt install -y {DEB}; ip route flush default; remuda init --cni --advertise {}", host.ip);
+    host.sh(&init).unwrap();
+    host.pipe("remuda up -f - -s app --timeout 2m", STACK.as_bytes()).unwrap();
+    let files = "find /etc /opt /usr /var/lib -xdev -name '*remuda*' -not -path '/var/lib/systemd/*'";
+    assert!(host.sh(files).unwrap().contains("/opt/cni/bin/remuda"));
+
+    host.sh("apt remove -y remuda; systemctl stop docker.socket docker; apt remove -y docker.io").unwrap();
+    host.sh("apt purge -y remuda").unwrap();
+    let state = KERNEL_STATE.replace("docker ps --all --quiet", "grep /run/remuda /proc/mounts || true");
+    assert_eq!(host.sh(&state).unwrap(), "");
+    assert_eq!(host.sh(files).unwrap(), "");
+}

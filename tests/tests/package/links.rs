@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 fn pages(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let visit = |path: PathBuf| match path.file_name().unwrap().to_str().unwrap() {
-        name if name.starts_with('.') || name == "target" => Vec::new(),
+        name if name.starts_with('.') || name == "target" || name == "node_modules" => Vec::new(),
         name if name.ends_with(".md") => vec![path],
         _ if path.is_dir() => pages(&path),
         _ => Vec::new(),
@@ -44,7 +44,7 @@ fn every_link_in_the_docs_leads_somewhere() {
     for page in pages(&crate::repository("")) {
         for event in Parser::new_ext(&fs::read_to_string(&page).unwrap(), Options::ENABLE_TABLES) {
             if let Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) = event
-                && !dest_url.contains("://")
+                && !dest_url.split('/').next().is_some_and(|first| first.contains(':'))
             {
                 count += 1;
                 broken.extend(is_broken(&page, &dest_url).then(|| format!("{}: {dest_url}", page.display())));

@@ -1,11 +1,14 @@
 //! SCENARIOS.md, black box: a lab with a server, the command line, real sockets. Run with `cargo xtask test scenarios`.
 
+mod autoscaling_tests;
 mod balancer;
+mod catalog_tests;
 mod clients;
 mod cni_plugin;
 mod commands;
 mod docker;
 mod docker_socket;
+mod eject_tests;
 mod ends;
 mod environments;
 mod examples;
@@ -21,8 +24,10 @@ mod netpolicy;
 mod place;
 mod players;
 mod publish;
+mod resource_stats;
 mod rings;
 mod scale;
 mod see;
 mod server_failover;
 mod swarm_api;
+mod web_ui;

@@ -2,6 +2,8 @@
 //! beside iptables and nftables DNAT as kube-proxy writes it (with kernel VXLAN between the hosts), round by round; and
 //! what the first packet costs of a connection that no host remembers: the container's sockets are asked for it.
 
+pub mod published;
+
 use anyhow::{Context, Result, ensure};
 use aya::maps::{HashMap, Map, MapData};
 use remuda_abi::flow::{Conntrack, FlowKey, Original};

@@ -1,4 +1,6 @@
-//! Stacks of containers from images, beside `docker run` of as many on the same engines.
+//! Stacks of containers from images, beside Swarm and `docker run`.
+
+mod swarm;
 
 use super::report::Report;
 use crate::{cargo, setup};
@@ -12,19 +14,21 @@ use std::time::{Duration, Instant};
 /// Name of the bench's own lab, beside a default one that may run.
 const LAB: &str = "bench-docker";
 const HOSTS: usize = 3;
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 7;
 const FEW: usize = 6;
 const MANY: usize = 30;
 /// After this it is stuck.
 const LIMIT: Duration = Duration::from_secs(120);
-const PEERS_IMAGE: &str = "some/web";
-const WEB: &str = "services:\n  web:\n    image: some/web\n    ports: ['8081:80']\n    deploy: {replicas: 6}\n";
+const PEERS_IMAGE: &str = "localhost/web";
+const WEB: &str = "services:\n  web:\n    image: localhost/web\n    ports: ['8081:80']\n    deploy: {replicas: 6}\n";
 
 const HMS_UP: &str = "remuda up -d of the HMS stack: time until the command returns";
 const HMS_HEALTHY: &str = "remuda up -d of the HMS stack: time until web and lb are healthy";
 const HMS_ANSWERS: &str = "remuda up -d of the HMS stack: time until every host returns HTTP 200";
 const UP: &str = "remuda up of 6 containers";
 const SCALE: &str = "remuda scale from 6 to 30 containers";
+const SWARM_UP: &str = "docker service create of 6 containers";
+const SWARM_SCALE: &str = "docker service scale from 6 to 30 containers";
 const PEER_UP: &str = "docker run -d of 6 containers, no network";
 const PEER_SCALE: &str = "docker run -d of 24 more containers, no network";
 
@@ -37,13 +41,19 @@ pub fn run() -> Result<()> {
     let lab = Lab::up(&Options::new(LAB, HOSTS).with_docker())?;
     lab.load_image("rawmind/hms", 8080)?;
     lab.load_image(PEERS_IMAGE, 80)?;
+    let swarm = swarm::Swarm::up(HOSTS, PEERS_IMAGE)?;
     let mut report = Report::new("docker");
     for round in 0..ROUNDS {
         println!("round {} of {ROUNDS}", round + 1);
         hms(&lab, &mut report)?;
         grow(&lab, &mut report)?;
+        let (up, scale) = swarm.grow(PEERS_IMAGE, FEW, MANY)?;
+        report.sample(SWARM_UP, "s", up.as_secs_f64());
+        report.sample(SWARM_SCALE, "s", scale.as_secs_f64());
         peers(&lab, &mut report)?;
     }
+    report.ratio("time for 6 containers: remuda / Swarm", UP, SWARM_UP);
+    report.ratio("time for 24 more containers: remuda / Swarm", SCALE, SWARM_SCALE);
     report.ratio("time for 6 containers: remuda / docker run", UP, PEER_UP);
     report.ratio("time for 24 more containers: remuda / docker run", SCALE, PEER_SCALE);
     report.print();

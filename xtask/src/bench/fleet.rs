@@ -123,7 +123,7 @@ pub fn lab(hosts: usize) -> Result<Lab> {
     Lab::up(&Options::new(LAB, hosts).from_files().with_xdp(Xdp::Off))
 }
 
-fn host(host: &remuda_lab::Host) -> Host {
+pub fn host(host: &remuda_lab::Host) -> Host {
     Host {
         name: host.name.clone(),
         netns: format!("/run/netns/{}", host.netns),
@@ -187,7 +187,7 @@ pub fn with_client(mut told: Assignment, nth: usize) -> Assignment {
     told
 }
 
-fn endpoint(nth: usize) -> Endpoint {
+pub fn endpoint(nth: usize) -> Endpoint {
     Endpoint {
         id: 1000 + nth as u32,
         name: name(nth),
@@ -199,7 +199,7 @@ fn endpoint(nth: usize) -> Endpoint {
     }
 }
 
-fn container(nth: usize) -> Container {
+pub fn container(nth: usize) -> Container {
     Container {
         name: name(nth),
         stack: "bench".into(),

@@ -38,12 +38,14 @@ const BARE: &str = "measured, reference";
 const NET: &str = "measured, remuda";
 const SCALED: &str = "scaled, remuda";
 const DEFAULT: &str = "default";
+const IPV6: &str = "IPv6, UDP";
 const ALL: &str = "all features";
 
 /// One thing measured: with these switched on, beside what always is.
-const ROWS: [(&str, &[Feature]); 11] = [
+const ROWS: [(&str, &[Feature]); 12] = [
     (DEFAULT, &[]),
     ("UDP", &[Feature::Udp]),
+    (IPV6, &[Feature::Ipv6, Feature::Udp]),
     ("previous owners", &[Feature::PreviousOwners]),
     ("DSR", &[Feature::Dsr]),
     ("external address", &[Feature::ExternalAddress]),
@@ -81,6 +83,15 @@ pub fn run() -> Result<()> {
                 note(&mut report, name, flows, &bench.measure(flows, features)?);
             }
         }
+    }
+    for flows in FLOWS {
+        let (of, ours) = (counted(flows, "flow"), series(NET, DEFAULT, flows));
+        report.ratio(&format!("remuda / minimal balancer, {of}"), &ours, &series(BARE, "minimal balancer", flows));
+        report.ratio(
+            &format!("IPv6 / IPv4, scaled, {of}"),
+            &series(SCALED, IPV6, flows),
+            &series(SCALED, "UDP", flows),
+        );
     }
     tc::prepare(&mut bench)?;
     (0..ROUNDS).try_for_each(|_| tc::round(&mut bench, &mut report))?;

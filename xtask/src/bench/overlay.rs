@@ -2,7 +2,10 @@
 //! the kernel's VXLAN, under the three conditions (offloads on, TSO off, XDP attached), all interleaved in one run.
 
 pub mod encryption;
+pub mod mss;
+mod pairs;
 mod turns;
+pub mod wire;
 
 use anyhow::{Context, Result};
 use remuda_lab::netns;
@@ -27,8 +30,8 @@ const ON_FIRST_CORE: [&str; 3] = ["taskset", "-c", "0"];
 const ON_SECOND_CORE: [&str; 3] = ["taskset", "-c", "1"];
 
 /// With what iperf3 is told. By itself it writes 128 KiB at a time. Two large packets leave 752 bytes of that at an MSS of 1,448, and
-/// 2,456 at a tunnel's 1,398, which Nagle's algorithm cuts in two: a host with that MSS loses as much. Our containers ask for 1,384
-/// at most (the agent's `mss.rs`), so other sizes of writes show what that does to them.
+/// 2,456 at a tunnel's 1,398, which Nagle's algorithm cuts in two: a host with that MSS loses as much. Other sizes of writes show
+/// how much the result depends on that.
 const PLAIN: [(&str, &[&str]); 4] = [
     ("default", &[]),
     ("MSS 1410", &["-M", "1410"]),

@@ -95,13 +95,27 @@ impl BareHost {
 
     /// In one network with `other`. Both are paths of namespaces.
     pub fn beside(other: &str, switch: &str) -> Result<Self> {
-        let built = Self(format!("rmbench{}-bare", std::process::id()));
-        netns::add(&built.0)?;
-        words(switch, &format!("ip link add bare type veth peer name eth0 netns {}", built.0))?;
-        words(switch, "ip link set bare master br0 up")?;
-        words(&built.netns(), &format!("ip addr add {}/24 dev eth0", Self::ADDRESS))?;
-        words(&built.netns(), "ip link set eth0 up")?;
+        let built = Self::new("bare", Self::ADDRESS, switch)?;
         words(other, "ip addr add 10.99.4.1/24 dev eth0")?;
+        Ok(built)
+    }
+
+    /// A host with one masquerade rule, as Docker writes it for its bridge. The rule turns connection tracking on.
+    pub fn masquerading(name: &str, address: &str, switch: &str) -> Result<Self> {
+        let built = Self::new(name, address, switch)?;
+        let chain =
+            "chain postrouting { type nat hook postrouting priority srcnat; ip saddr 172.17.0.0/16 masquerade; }";
+        netns::output(&built.netns(), &["nft", &format!("table ip nat {{ {chain}; }}")])?;
+        Ok(built)
+    }
+
+    fn new(name: &str, address: &str, switch: &str) -> Result<Self> {
+        let built = Self(format!("rmbench{}-{name}", std::process::id()));
+        netns::add(&built.0)?;
+        words(switch, &format!("ip link add {name} type veth peer name eth0 netns {}", built.0))?;
+        words(switch, &format!("ip link set {name} master br0 up"))?;
+        words(&built.netns(), &format!("ip addr add {address}/24 dev eth0"))?;
+        words(&built.netns(), "ip link set eth0 up")?;
         Ok(built)
     }
 

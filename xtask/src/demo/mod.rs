@@ -50,11 +50,15 @@ pub fn run(args: &Args) -> Result<()> {
     );
     let fleet = Fleet { lab };
     let failed = run_steps(&fleet);
+    let link = fleet.remuda(&["ui", "--print-url"])?;
+    report::proved("web UI", link.split("v1/").next().unwrap_or_default());
     if args.once {
         drop(fleet);
         clean_up()?;
     } else {
         let lab = fleet.lab.keep();
+        println!("\nOpen the web UI with this link. It works once; `target/debug/remuda ui` makes another.");
+        println!("  {}", link.trim());
         println!("\nThe lab runs on. To play with it:");
         how_to_play(&lab.state);
         println!("  target/debug/remuda scale shop/web=30   more replicas, once target/lab/env is sourced");

@@ -42,6 +42,10 @@ impl Arch {
     pub fn release_binary(self) -> Result<PathBuf> {
         toolchain::find()?;
         let mut build = cargo::cargo(&["build", "--release", "--locked", "--package", "remuda-cli"]);
+        if std::env::var_os("REMUDA_UI_DIST").is_none() {
+            apt::install(&[Package::new("npm", "npm", "building the web UI")])?;
+        }
+        build.env("REMUDA_UI_REQUIRED", "1");
         let mut dir = cargo::at("target");
         if self != Arch::NATIVE {
             self.cross_compile(&mut build)?;

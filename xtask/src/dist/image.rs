@@ -6,14 +6,17 @@ use crate::setup;
 use anyhow::{Context, Result};
 use remuda_lab::debian::{self, Tree};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
 /// The host `localhost` keeps an engine from looking for this name in a public registry.
 const REPOSITORY: &str = "localhost/remuda";
-/// The libraries of the binary, the two programs that the agent runs, and a shell for debugging.
-const PACKAGES: [&str; 6] = ["libc6", "libgcc-s1", "netbase", "nftables", "iptables", "busybox"];
+/// The libraries of the binary, the programs that the agent runs, time zones for schedules, root certificates for ACME
+/// and login providers, and a shell for debugging.
+const PACKAGES: [&str; 8] =
+    ["libc6", "libgcc-s1", "netbase", "nftables", "iptables", "tzdata", "ca-certificates", "busybox"];
 
 /// Writes an archive for `docker load` to `output`.
 pub fn write(binary: &Path, arch: Arch, version: &str, output: &Path) -> Result<()> {
@@ -21,9 +24,11 @@ pub fn write(binary: &Path, arch: Arch, version: &str, output: &Path) -> Result<
     let root = output.with_file_name("image-stage");
     empty_dir(&root)?;
     Tree { variant: "extract", architecture: arch.debian(), packages: &PACKAGES }.make(&root)?;
-    // The packages' own scripts, which would create these links, did not run.
+    // The packages' own scripts, which would create these links and the bundle, did not run.
     symlink("iptables-nft", root.join("usr/sbin/iptables"))?;
+    symlink("ip6tables-nft", root.join("usr/sbin/ip6tables"))?;
     symlink("busybox", root.join("bin/sh"))?;
+    bundle_root_certificates(&root).context("bundling the root certificates")?;
     for dir in ["usr/local/bin", "run", "tmp", "var/lib/remuda"] {
         fs::create_dir_all(root.join(dir))?;
     }
@@ -45,4 +50,12 @@ pub fn write(binary: &Path, arch: Arch, version: &str, output: &Path) -> Result<
     )?;
     fs::write(output, archive).with_context(|| format!("writing {}", output.display()))?;
     fs::remove_dir_all(&root).with_context(|| format!("removing {}", root.display()))
+}
+
+fn bundle_root_certificates(root: &Path) -> Result<()> {
+    let entries = fs::read_dir(root.join("usr/share/ca-certificates/mozilla"))?;
+    let paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<BTreeSet<_>>>()?;
+    let certificates = paths.iter().map(fs::read_to_string).collect::<Result<Vec<_>, _>>()?;
+    fs::create_dir_all(root.join("etc/ssl/certs"))?;
+    Ok(fs::write(root.join("etc/ssl/certs/ca-certificates.crt"), certificates.join("\n"))?)
 }

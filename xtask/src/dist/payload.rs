@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Copied from the checkout as they are.
-const COPIED: [&str; 8] = [
+const COPIED: [&str; 9] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
@@ -16,6 +16,7 @@ const COPIED: [&str; 8] = [
     "LICENSE-MIT",
     "docs",
     "deploy/systemd",
+    "deploy/monitoring",
 ];
 
 /// Replaces `dir`. `native` is a `remuda` that runs on this machine.

@@ -13,6 +13,7 @@ pub fn cargo(args: &[&str]) -> Command {
     let mut command = cargo::cargo(args);
     // A lint that is an error by default would otherwise fail the build of an exempt file.
     command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "--warn=clippy::correctness");
+    command.env("REMUDA_UI_REQUIRED", "1");
     command
 }
 

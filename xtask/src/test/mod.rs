@@ -1,7 +1,8 @@
 //! `cargo xtask test`: builds everything once, runs the tests concurrently, and prints the totals.
 //!
-//! [`artifacts`] builds the test programs, [`plan`] turns them into [`job`]s, [`pool`] runs those, and [`report`] adds
-//! up the results. Tests that need root run in a [`sandbox`] each, so that they cannot see one another.
+//! [`prepare`] installs what is missing while [`artifacts`] builds the test programs. [`plan`] turns those into
+//! [`job`]s, [`pool`] runs them, and [`report`] adds up the results. Tests that need root run in a [`sandbox`] each, so
+//! that they cannot see one another.
 
 mod artifacts;
 mod checks;
@@ -10,12 +11,12 @@ mod job;
 mod lint;
 mod plan;
 mod pool;
+mod prepare;
 mod released;
 mod report;
 pub mod sandbox;
 mod skips;
 
-use crate::{setup, toolchain};
 use anyhow::Result;
 use clap::ValueEnum;
 use group::Group;
@@ -61,14 +62,7 @@ fn run_all(args: &Args, report: &mut Report) -> Result<()> {
         groups.extend(Group::value_variants().iter().filter(|group| args.full || **group != Group::Vm));
     }
     let selection = Selection { groups, filter: args.filter.clone(), is_full: args.full };
-    if selection.groups.iter().any(|group| *group != Group::Unit) {
-        setup::tests()?;
-        sandbox::remove_stale();
-    }
-    setup::unit()?;
-    setup::lint()?;
-    toolchain::find()?;
-    let jobs = plan::jobs(&selection, &artifacts::build()?)?;
+    let jobs = plan::jobs(&selection, &prepare::build_and_install(&selection)?)?;
     report.start(jobs.len());
     pool::run(jobs, args.jobs.get(), |finished| report.record(&finished));
     Ok(())

@@ -37,6 +37,8 @@ const QUIET: [(Group, &str); 7] = [
     (Group::Faults, "upgrade::"),
     (Group::Scenarios, "scale::"),
 ];
+/// Long unit test programs that only compute. In the compute lane they use the core that the quiet tests leave idle.
+const COMPUTING: [&str; 4] = ["remuda_decide", "compose", "chance", "kubernetes_source"];
 
 /// What the command line asked for.
 pub struct Selection {
@@ -122,19 +124,10 @@ fn environment(selection: &Selection, group: Group) -> Result<Env> {
     if selection.is_full && group == Group::Faults && is_missing(RELEASED_ENV) {
         env.push((RELEASED_ENV, released::build()?));
     }
-    if selection.is_full && group == Group::Scenarios {
-        setup::application_tests()?;
-    }
-    if group == Group::Kubernetes {
-        crate::lab::kubernetes::install_programs()?;
-    }
-    if group == Group::Package {
-        setup::package_tests()?;
-        if is_missing(DEB_ENV) {
-            env.push((DEB_ENV, dist::test_package()?));
-            if selection.is_full {
-                env.push((IMAGE_ENV, dist::test_image()?));
-            }
+    if group == Group::Package && is_missing(DEB_ENV) {
+        env.push((DEB_ENV, dist::test_package()?));
+        if selection.is_full {
+            env.push((IMAGE_ENV, dist::test_image()?));
         }
     }
     Ok(env)
@@ -176,7 +169,10 @@ fn unit(selection: &Selection, artifacts: &Artifacts, env: &Env) -> Vec<Job> {
         command.env("CARGO_MANIFEST_DIR", &program.package_dir);
         let package = program.package_dir.strip_prefix(cargo::root()).unwrap_or(&program.package_dir);
         let name = format!("{} {}", package.display(), program.name);
-        Job::new(Group::Unit, Lane::Shared, &name, move |log| execute(&mut command, log))
+        let is_computing = COMPUTING.contains(&program.name.as_str());
+        let lane = if is_computing { Lane::Compute } else { Lane::Shared };
+        command.args(is_computing.then_some("--test-threads=1"));
+        Job::new(Group::Unit, lane, &name, move |log| execute(&mut command, log))
     };
     let mut jobs: Vec<Job> = artifacts.programs.iter().filter(|program| !program.needs_root).map(job).collect();
     if selection.filter.is_empty() {

@@ -33,7 +33,7 @@ fn collect(root: &Path, directory: &Path, sources: &mut Vec<Source>) -> Result<(
     for entry in fs::read_dir(directory).with_context(|| format!("listing {}", directory.display()))? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if path.is_dir() && !name.starts_with('.') && !name.starts_with("target") {
+        if path.is_dir() && !name.starts_with('.') && !name.starts_with("target") && name != "node_modules" {
             collect(root, &path, sources)?;
         } else if name.ends_with(".rs") {
             let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;

@@ -24,7 +24,7 @@ pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf/abi", rule: Rule::Only(&[]) },
     Crate { directory: "lib/ring", rule: Rule::Only(&[]) },
     Crate { directory: "ebpf", rule: Rule::Only(&["remuda-abi", "aya-ebpf", "aya-log-ebpf", "network-types"]) },
-    Crate { directory: "ebpf/object", rule: Rule::Only(&[]) },
+    Crate { directory: "ebpf/object", rule: Rule::Only(&["miniz_oxide"]) },
     Crate { directory: "ebpf/build", rule: Rule::Own(&[], &["aya", "tokio"]) },
     Crate { directory: "lib/backup", rule: Rule::Own(&[], &["tokio", "aya", "redb"]) },
     Crate { directory: "lib/sys", rule: Rule::Own(&[], &["aya", "tonic", "hyper", "rtnetlink"]) },
@@ -107,6 +107,11 @@ pub const CRATES: &[Crate] = &[
                 "remuda-agent-gossip",
                 "remuda-agent-doctor",
                 "remuda-agent-kubernetes",
+                "remuda-agent-balance",
+                "remuda-agent-health",
+                "remuda-agent-metadata",
+                "remuda-agent-stats",
+                "remuda-agent-wake",
                 "remuda-cni",
                 "remuda-proxy",
                 "remuda-routes",
@@ -130,7 +135,15 @@ pub const CRATES: &[Crate] = &[
     Crate {
         directory: "orchestrator/decide",
         rule: Rule::Own(
-            &["remuda-api", "remuda-ring", "remuda-place", "remuda-state", "remuda-detect", "remuda-policy"],
+            &[
+                "remuda-api",
+                "remuda-ring",
+                "remuda-place",
+                "remuda-state",
+                "remuda-detect",
+                "remuda-policy",
+                "remuda-scale",
+            ],
             &["tokio", "tonic", "aya", "redb", "rand", "nix", "libc"],
         ),
     },
@@ -168,6 +181,11 @@ pub const CRATES: &[Crate] = &[
             &[
                 "remuda-access",
                 "remuda-dispatch",
+                "remuda-catalog",
+                "remuda-scale",
+                "remuda-stats",
+                "remuda-status",
+                "remuda-ui",
                 "remuda-docker-api",
                 "remuda-login",
                 "remuda-storage",
@@ -183,6 +201,49 @@ pub const CRATES: &[Crate] = &[
             &["aya"],
         ),
     },
+    Crate {
+        directory: "agent/health",
+        rule: Rule::Own(&["remuda-api", "remuda-sys", "remuda-agent-model", "remuda-agent-runtime"], &["aya", "tonic"]),
+    },
+    Crate {
+        directory: "agent/balance",
+        rule: Rule::Own(
+            &["remuda-abi", "remuda-api", "remuda-sys", "remuda-agent-model", "remuda-agent-dataplane"],
+            &["tonic", "bollard"],
+        ),
+    },
+    Crate {
+        directory: "agent/wake",
+        rule: Rule::Own(
+            &["remuda-abi", "remuda-agent-dataplane", "remuda-agent-model", "remuda-api"],
+            &["tonic", "bollard"],
+        ),
+    },
+    Crate {
+        directory: "agent/stats",
+        rule: Rule::Own(&["remuda-api", "remuda-sys", "remuda-agent-model"], &["aya", "tonic"]),
+    },
+    Crate {
+        directory: "agent/metadata",
+        rule: Rule::Own(&["remuda-abi", "remuda-agent-model", "remuda-api", "remuda-sys"], &["aya"]),
+    },
+    Crate {
+        directory: "orchestrator/scale",
+        rule: Rule::Own(&["remuda-api", "remuda-state"], &["tokio", "aya", "redb", "rand"]),
+    },
+    Crate {
+        directory: "orchestrator/stats",
+        rule: Rule::Own(&["remuda-api", "remuda-policy", "remuda-state", "remuda-sys"], &["tokio", "tonic", "aya"]),
+    },
+    Crate {
+        directory: "orchestrator/status",
+        rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-decide"], &["tokio", "aya"]),
+    },
+    Crate {
+        directory: "orchestrator/catalog",
+        rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-decide", "remuda-storage", "remuda-sys"], &["aya"]),
+    },
+    Crate { directory: "ui", rule: Rule::Own(&[], &["tokio", "aya"]) },
     Crate { directory: "cli/client", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-agent"], &[]) },
     Crate { directory: "cli/output", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-client"], &[]) },
     Crate {
@@ -248,6 +309,7 @@ pub const MODULES: &[Module] = &[
             "orchestrator/decide/src/",
             "orchestrator/detect/src/",
             "orchestrator/place/src/",
+            "orchestrator/scale/src/",
             "orchestrator/state/src/",
         ],
         never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand"],

@@ -2,10 +2,13 @@
 # The first process of the arm64 guest: two hosts in network namespaces, and this namespace as the client.
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin:/applets
 busybox mkdir -p /applets /proc /sys /dev /run/netns /tmp /var/lib
-busybox --install -s /applets
+/bin/busybox --install -s /applets
 ln -s /bin/busybox /sbin/modprobe
 ln -s /bin/busybox /bin/sh
 ln -s /run /var/run
+echo root:x:0:0:root:/:/bin/sh >/etc/passwd
+echo root:x:0: >/etc/group
+touch /etc/resolv.conf /etc/hosts
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
@@ -42,7 +45,6 @@ make_network() {
 
 two_hosts_are_ready() { [ "$(remuda hosts -o json | grep -c '"state": "ready"')" = 2 ]; }
 
-# With IPv6 and XDP on, an agent loads every program.
 start_fleet() {
     on h1 remuda server --name h1 --ipv6-prefix auto --xdp generic --docker none >/tmp/h1.log 2>&1 &
     export REMUDA_API=https://192.0.2.1:8443
@@ -53,14 +55,19 @@ start_fleet() {
     retry two_hosts_are_ready
 }
 
+# Of `sock_handshake`, only the link is pinned.
+is_loaded() { [ "$(find /sys/fs/bpf/remuda -name "$1" | cut -d / -f 6 | sort -u | wc -l)" = 2 ]; }
+
+# An agent loads a program only if a feature needs it: IPv6, XDP, native routing, network policy or ejection.
 check_programs() {
+    remuda env set routing=native isolation=stack
     for program in $(awk '$1 == "6.1" {print $2}' /verified.txt); do
-        [ "$(ls /sys/fs/bpf/remuda/*/progs/"$program" | wc -l)" = 2 ]
+        retry is_loaded "$program"
         echo "loaded on both hosts: $program"
     done
 }
 
-check_traffic() {
+deploy() {
     mkdir -p /www/cgi-bin
     printf '#!/bin/sh\nprintf "Content-Type: text/plain\\n\\nclient %%s\\n" "$REMOTE_ADDR"\n' >/www/cgi-bin/client
     chmod +x /www/cgi-bin/client
@@ -69,12 +76,16 @@ services:
   web:
     command: [/applets/httpd, -f, -p, "80", -h, /www]
     ports: ["8080:80"]
+    x-remuda: {eject: true}
     deploy: {placement: {constraints: ["node.hostname == h2"]}}
   client:
     command: [/applets/sleep, "100000"]
     deploy: {placement: {constraints: ["node.hostname == h1"]}}
 YAML
     remuda up -f /tmp/compose.yaml -s app --timeout 5m
+}
+
+check_traffic() {
     retry wget -qO- http://192.0.2.2:8080/cgi-bin/client
     for host in 192.0.2.1 192.0.2.2; do
         wget -qO- "http://$host:8080/cgi-bin/client" | grep 192.0.2.254
@@ -84,13 +95,23 @@ YAML
     done
 }
 
+check_encryption() {
+    remuda env set routing=vxlan
+    remuda env set encryption=wireguard
+    on h1 /bin/ip -d link show type wireguard | grep wireguard
+    check_traffic
+}
+
 (
     set -e
     uname -mr
     make_network
     start_fleet
+    deploy
+    check_traffic
     check_programs
     check_traffic
+    check_encryption
 )
 status=$?
 [ $status = 0 ] || tail -n 30 /tmp/*.log

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod nat;
+mod native_routing;
 mod one_host;
 mod site;
 mod snat;

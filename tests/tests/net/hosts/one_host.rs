@@ -1,5 +1,7 @@
 //! A host whose firewall, devices and addresses change while Remuda runs.
 
+use std::net::SocketAddr;
+
 use anyhow::Result;
 use remuda_lab::{netns, wait_for};
 use remuda_tests::lookup::RESOLVER;
@@ -33,6 +35,7 @@ fn a_bridged_host_with_a_firewall_follows_changes_and_repairs_its_state() -> Res
 
     repairs(&site, container)?;
     doctor_reports_what_the_agent_cannot_fix(&site, container)?;
+    the_metadata_api_is_admitted_or_reported(&site, container)?;
     follows_a_second_network(&mut site, container)?;
 
     site.sh("h1", "ip addr flush dev vmbr0; ip addr add 10.0.0.12/8 dev vmbr0; ip route add default via 10.0.0.1")?;
@@ -86,6 +89,22 @@ fn doctor_reports_what_the_agent_cannot_fix(site: &Site, container: &Container) 
     }
     assert_eq!(site.firewall_findings()?, bypassed);
     reaches_dns(container)
+}
+
+fn the_metadata_api_is_admitted_or_reported(site: &Site, container: &Container) -> Result<()> {
+    let address = SocketAddr::new(RESOLVER.parse::<SocketAddr>()?.ip(), 80);
+    let connect = || Ok(std::net::TcpStream::connect_timeout(&address, LIMIT / 90).ok());
+    let is_reached =
+        || wait_for("the container reaches the metadata API", LIMIT, || netns::inside(&container.ns, connect)?);
+    is_reached()?;
+
+    let before = site.firewall_findings()?;
+    site.sh("h1", "nft add rule inet wall input tcp dport 8449 drop")?;
+    let found: Vec<_> = site.firewall_findings()?.into_iter().filter(|found| !before.contains(found)).collect();
+    assert!(found.len() == 1 && found[0]["check"] == "firewall-metadata", "{found:?}");
+    site.sh("h1", found[0]["cure"].as_str().unwrap())?;
+    assert_eq!(site.firewall_findings()?, before);
+    is_reached().map(drop)
 }
 
 /// The second round recreates the interface under the same name.

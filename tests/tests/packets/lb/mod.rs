@@ -1,6 +1,7 @@
 //! Load balancing: VIPs, published ports, policies, conntrack, socket hooks and XDP.
 
 mod admission;
+mod autoscaling_tests;
 mod backend;
 mod chance;
 mod chance6;
@@ -15,3 +16,4 @@ mod socket;
 mod traffic;
 mod vip;
 pub mod xdp;
+mod xdp6;

@@ -41,6 +41,21 @@ fn an_allowed_packet_leaves_exactly_as_it_does_without_policy() {
 }
 
 #[test]
+fn rules_hold_in_both_directions_with_native_routing() {
+    use remuda_abi::{addr::ip_be, native::*};
+    let mut d =
+        with_policies(vec![only(ONE, false, vec![allow(&[REMOTE], 80)]), only(TWO, true, vec![allow(&[REMOTE], 80)])]);
+    let (mac, expires_tick) = (remuda_abi::addr::endpoint_mac(ip_be(ON_H2)), i32::MAX as u32);
+    let peer = NativePeer { ifindex: d.at.uplink, mac, own_mac: mac, flags: NATIVE_SENDS_4, expires_tick };
+    d.model.native_peers.insert(ip_be(H2), peer);
+    d.model.host.flags |= HOST_NATIVE;
+    d.write_tables().unwrap();
+    assert_eq!([80, 81].map(|port| fate(&d.arrives(syn(ON_H2, 40_000, C1, port)))), [PASSES, INGRESS]);
+    d.from(d.at.c2, syn(C2, 40_000, ON_H2, 80)).counters([Counter::NativeSent]);
+    assert_eq!(sent(&mut d, syn(C2, 40_000, ON_H2, 81)), EGRESS);
+}
+
+#[test]
 fn a_rule_holds_by_address_and_by_vip_in_both_families() {
     let mut d = with_policies(vec![only(TWO, false, vec![allow(&[ONE, REMOTE], 80)])]);
     let all = [(C1, C2, 80, PASSES), (C1, C2, 81, INGRESS), (C1, VIP_C2, 80, PASSES), (C1, VIP_C2, 81, INGRESS)];

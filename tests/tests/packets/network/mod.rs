@@ -4,6 +4,7 @@ mod api_port;
 pub mod arp;
 mod l3;
 mod link_local;
+mod native_routing;
 mod overlay;
 mod setups;
 mod spoof;

@@ -25,7 +25,7 @@ fn e2_the_hms_stack_runs_as_it_is_written_and_answers_on_every_host() {
         assert!(page.contains(&format!("client  {client}:")), "the client's own address was not seen: {page}");
     }
     figure::seconds("up -d until HTTP 200 on port 8080 of every host", begin.elapsed());
-    assert_eq!(ours_everywhere(&fleet).len(), 2, "web and its holder, and nothing for the balancer");
+    assert_eq!(ours_everywhere(&fleet).len(), 1, "web, and nothing for the balancer");
     fleet.remuda(&["down", "HMS"]).unwrap();
     assert_eq!(ours_everywhere(&fleet), Vec::<String>::new());
     end(fleet);

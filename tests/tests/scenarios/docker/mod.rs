@@ -7,6 +7,7 @@ mod applications;
 mod beside;
 mod catalog;
 mod data;
+mod gate;
 mod hms;
 mod images;
 mod login_tests;

@@ -37,7 +37,6 @@ pub enum Feature {
     Ranges,
     /// ... which is the narrowest of as many as a service may have.
     ManyRanges,
-    /// XDP leaves it to tc.
     Ipv6,
 }
 
@@ -77,7 +76,13 @@ unsafe impl Pod for Value {}
 
 /// The frame as it arrives, of one of so many flows; sixteen flows are one client's.
 pub fn bench(flows: u32, is_syn: bool, features: &[Feature]) -> Value {
-    Value { frame: frame(is_syn, features), flows, pad: 0 }
+    let mut frame = frame(is_syn, features);
+    if features.contains(&Feature::Ipv6) {
+        // The bytes that the wrapper varies are both in the source address, and ten bytes remain for UDP.
+        frame.copy_from_slice(&frame_of(0, is_syn, features)[..FRAME_BYTES]);
+        frame[19] = (FRAME_BYTES - 54) as u8;
+    }
+    Value { frame, flows, pad: 0 }
 }
 
 /// 64 bytes: 14 of Ethernet, 20 of IPv4, 20 of TCP (or 8 of UDP), payload. Nobody looks at the checksums.

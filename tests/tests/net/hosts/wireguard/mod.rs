@@ -2,7 +2,7 @@
 
 mod capture;
 mod device;
-mod traffic;
+pub mod traffic;
 
 use std::path::Path;
 

@@ -1,0 +1,117 @@
+//! `bench wire`: native routing, the tunnel and a host's own traffic, compared with hosts that run nothing.
+
+use anyhow::{Context, Result, ensure};
+use aya::maps::{Map, MapData, PerCpuArray};
+use remuda_abi::counter::Counter;
+use remuda_abi::names::map;
+use remuda_lab::{netns, wait_for};
+
+use super::pairs::Pairs;
+use super::{Path, ROUNDS, path, ping_pongs, streams};
+use crate::bench::fleet::{Host, START_LIMIT};
+use crate::bench::peers::BareHost;
+use crate::bench::report::Report;
+use crate::bench::xdp_pass;
+
+const BARE: &str = "hosts that run nothing";
+const MASQUERADING: &str = "hosts with one masquerade rule";
+const HOSTS: &str = "host to host, agent running";
+const TUNNEL: &str = "remuda, tunnel";
+const NATIVE: &str = "remuda, native";
+/// Each is reported as the first divided by the second.
+const RATIOS: [(&str, &str); 8] = [
+    (NATIVE, HOSTS),
+    (TUNNEL, HOSTS),
+    (NATIVE, BARE),
+    (TUNNEL, BARE),
+    (HOSTS, BARE),
+    (MASQUERADING, BARE),
+    (HOSTS, MASQUERADING),
+    (NATIVE, MASQUERADING),
+];
+
+pub fn run() -> Result<()> {
+    let pairs = Pairs::up(true)?;
+    let (hosts, containers, client) = (&pairs.hosts, &pairs.containers, pairs.lab.netns("client")?);
+    let other = BareHost::beside(&client, &hosts[0].link_netns)?;
+    let from = BareHost::masquerading("nat1", "10.99.5.1", &hosts[0].link_netns)?;
+    let to = BareHost::masquerading("nat2", "10.99.5.2", &hosts[0].link_netns)?;
+    let paths = [
+        path(BARE, &client, &other.netns(), BareHost::ADDRESS)?,
+        path(MASQUERADING, &from.netns(), &to.netns(), "10.99.5.2")?,
+        path(HOSTS, &hosts[0].netns, &hosts[1].netns, &hosts[1].ip)?,
+        path(TUNNEL, &containers[0].netns, &containers[1].netns, &containers[1].ip)?,
+        path(NATIVE, &containers[2].netns, &containers[3].netns, &containers[3].ip)?,
+    ];
+    wait_for("the second pair is routed natively", START_LIMIT, || {
+        let before = fallbacks(&hosts[2..])?;
+        netns::output(&containers[2].netns, &["ping", "-c1", "-W1", &containers[3].ip])?;
+        Ok((fallbacks(&hosts[2..])? == before).then_some(()))
+    })?;
+    let before = fallbacks(&hosts[2..])?;
+    let peers = [client, other.netns(), from.netns(), to.netns()];
+    let machines: Vec<String> = hosts.iter().map(|host| host.netns.clone()).chain(peers).collect();
+    let mut report = Report::new("wire");
+    latencies(&paths, &mut report)?;
+    throughputs("default", &paths, &mut report)?;
+    set_tso(&machines, &hosts[0].link_netns, "off")?;
+    throughputs("MTU-sized frames", &paths, &mut report)?;
+    set_tso(&machines, &hosts[0].link_netns, "on")?;
+    let _attached = machines.iter().map(|machine| attach_xdp(machine)).collect::<Result<Vec<_>>>()?;
+    throughputs("XDP attached", &paths, &mut report)?;
+    report.print();
+    let tunnelled = fallbacks(&hosts[2..])? - before;
+    ensure!(tunnelled == 0, "{tunnelled} packets of the native pair took the tunnel; is the machine overloaded?");
+    report.save()
+}
+
+fn latencies(paths: &[Path], report: &mut Report) -> Result<()> {
+    let (paths, series) = (paths.iter().collect::<Vec<_>>(), |path: &str| format!("latency, {path}"));
+    for round in 0..ROUNDS {
+        eprintln!("latency, round {} of {ROUNDS}", round + 1);
+        for (path, average_us) in paths.iter().zip(ping_pongs(&paths)?) {
+            report.sample(&series(path.name), "us", average_us);
+        }
+    }
+    for (ours, peer) in RATIOS {
+        report.ratio(&format!("round trips: {ours} / {peer}"), &series(peer), &series(ours));
+    }
+    Ok(())
+}
+
+fn throughputs(condition: &str, paths: &[Path], report: &mut Report) -> Result<()> {
+    streams(condition, &[], paths, report)?;
+    let series = |path: &str| format!("throughput ({condition}), {path}");
+    for (ours, peer) in RATIOS {
+        report.ratio(&format!("throughput ({condition}): {ours} / {peer}"), &series(ours), &series(peer));
+    }
+    Ok(())
+}
+
+/// Sets TSO on both ends of every link, and turns GRO on at the machines.
+fn set_tso(machines: &[String], switch: &str, value: &str) -> Result<()> {
+    for machine in machines {
+        netns::output(machine, &["ethtool", "-K", "eth0", "tso", value, "gro", "on"])?;
+    }
+    for line in netns::output(switch, &["ip", "-br", "link", "show", "type", "veth"])?.lines() {
+        netns::output(switch, &["ethtool", "-K", line.split(['@', ' ']).next().unwrap_or(line), "tso", value])?;
+    }
+    Ok(())
+}
+
+fn attach_xdp(machine: &str) -> Result<xdp_pass::Attached> {
+    let attach = || xdp_pass::attach(nix::net::if_::if_nametoindex("eth0")?);
+    netns::inside(machine, attach)?.with_context(|| format!("attaching XDP in {machine}"))
+}
+
+/// The packets that these hosts have sent through the tunnel although they use native routing.
+fn fallbacks(hosts: &[Host]) -> Result<u64> {
+    let of_host = |host: &Host| {
+        let data = MapData::from_pin(host.maps.join(map::COUNTERS)).context("opening map COUNTERS")?;
+        let counters: PerCpuArray<MapData, u64> = Map::PerCpuArray(data).try_into()?;
+        let sum = |counter: Counter| counters.get(&counter.index(), 0).map(|cells| cells.iter().sum::<u64>());
+        ensure!(sum(Counter::NativeSent)? > 0, "{} has sent no native packet", host.name);
+        Ok(sum(Counter::NativeFallback)?)
+    };
+    hosts.iter().map(of_host).sum()
+}

@@ -1,0 +1,44 @@
+//! Builds the tests, and meanwhile installs the programs that they start.
+
+use super::artifacts::{self, Artifacts};
+use super::group::Group;
+use super::plan::Selection;
+use super::sandbox;
+use crate::{setup, toolchain};
+use anyhow::Result;
+
+/// Installing mostly waits for the network and the disk, so it runs beside the build.
+pub fn build_and_install(selection: &Selection) -> Result<Artifacts> {
+    if !nix::unistd::geteuid().is_root() {
+        // Without root this only reports what is missing, which should not wait for the build.
+        install(selection)?;
+    }
+    setup::web_ui_tools()?;
+    setup::lint()?;
+    toolchain::find()?;
+    std::thread::scope(|scope| {
+        let installing = scope.spawn(|| install(selection));
+        let built = artifacts::build();
+        installing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        built
+    })
+}
+
+fn install(selection: &Selection) -> Result<()> {
+    let has = |group: Group| selection.groups.contains(&group);
+    if selection.groups.iter().any(|group| *group != Group::Unit) {
+        setup::tests()?;
+        sandbox::remove_stale();
+    }
+    setup::unit()?;
+    if has(Group::Kubernetes) {
+        crate::lab::kubernetes::install_programs()?;
+    }
+    if has(Group::Package) {
+        setup::package_tests()?;
+    }
+    if has(Group::Scenarios) && selection.is_full {
+        setup::application_tests()?;
+    }
+    Ok(())
+}
