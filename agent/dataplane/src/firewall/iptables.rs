@@ -1,5 +1,7 @@
 //! Our rules in the `filter` table of iptables and ip6tables, which Docker and ufw use.
 
+use std::collections::BTreeSet;
+
 use super::command::run;
 
 /// Outbound connections of containers, and their replies.
@@ -28,11 +30,11 @@ struct Insertion {
     is_move: bool,
 }
 
-/// Adds the rules that are needed and missing. Returns each as `PROGRAM CHAIN RULE`.
+/// Adds the rules that are needed and missing, and deletes our rules in `FORWARD` once Docker's chain replaces them.
+/// `added` records our rules, each as `PROGRAM CHAIN RULE`.
 ///
 /// Failures are only logged: the host may have no iptables, and `remuda doctor` reports blocked traffic.
-pub(super) fn admit(has_ipv6: bool) -> Vec<String> {
-    let mut added = Vec::new();
+pub(super) fn admit(has_ipv6: bool, added: &mut BTreeSet<String>) {
     for (program, input_rules) in
         [("iptables", &INPUT_RULES[..]), ("ip6tables", &[])].iter().take(1 + usize::from(has_ipv6))
     {
@@ -45,16 +47,23 @@ pub(super) fn admit(has_ipv6: bool) -> Vec<String> {
             match iptables(program, &format!("-I {chain} {position} {rule}")) {
                 Ok(_) => {
                     tracing::info!("added the firewall rule `{name}`");
-                    added.push(name);
+                    added.insert(name);
                 }
                 Err(error) => tracing::warn!(%error, "cannot add the firewall rule `{name}`"),
             }
         }
+        // Docker's chain now admits the traffic, so deleting these interrupts nothing.
+        for rule in superseded(&listing) {
+            let name = format!("{program} FORWARD {rule}");
+            if added.contains(&name) && iptables(program, &format!("-D FORWARD {rule}")).is_ok() {
+                tracing::info!("deleted the firewall rule `{name}`, which {DOCKER_CHAIN} replaces");
+                added.remove(&name);
+            }
+        }
     }
-    added
 }
 
-/// Deletes a rule that [`admit`] returned, if it still exists.
+/// Deletes a rule that [`admit`] recorded, if it still exists.
 pub(super) fn delete(name: &str) {
     if let Some((program @ ("iptables" | "ip6tables"), rule)) = name.split_once(' ') {
         let _ = iptables(program, &format!("-D {rule}"));
@@ -92,15 +101,31 @@ fn plan(listing: &str, input_rules: &[&'static str]) -> Vec<Insertion> {
         let missing = FORWARD_RULES.into_iter().filter(|rule| !present.contains(rule));
         insertions.extend(missing.map(|rule| Insertion { chain: DOCKER_CHAIN, position: 1, rule, is_move: false }));
     }
-    if !rules(listing, "FORWARD").iter().any(|rule| rule.strip_prefix("-j ") == Some(DOCKER_CHAIN)) {
+    if !reaches_docker_chain(listing) {
         insertions.extend(before_catch_all(listing, "FORWARD", &FORWARD_RULES));
     }
     insertions
 }
 
+/// The rules in `FORWARD` that were needed only until the jump to Docker's chain appeared, as happens in the middle of
+/// a firewall script. In front of the jump they would bypass the administrator's rules in that chain.
+fn superseded(listing: &str) -> Vec<&'static str> {
+    let present = rules(listing, "FORWARD");
+    FORWARD_RULES.into_iter().filter(|rule| reaches_docker_chain(listing) && present.contains(rule)).collect()
+}
+
+fn reaches_docker_chain(listing: &str) -> bool {
+    let mut reachable = rules(listing, "FORWARD").into_iter().take_while(|rule| !is_catch_all(rule));
+    reachable.any(|rule| rule.strip_prefix("-j ") == Some(DOCKER_CHAIN))
+}
+
+fn is_catch_all(rule: &str) -> bool {
+    CATCH_ALLS.iter().any(|start| rule.starts_with(start))
+}
+
 fn before_catch_all(listing: &str, chain: &'static str, wanted: &[&'static str]) -> Vec<Insertion> {
     let present = rules(listing, chain);
-    let catch_all = present.iter().position(|rule| CATCH_ALLS.iter().any(|start| rule.starts_with(start)));
+    let catch_all = present.iter().position(|rule| is_catch_all(rule));
     let policy = format!("-P {chain} DROP");
     let Some(end) = catch_all.or_else(|| listing.lines().any(|line| line == policy).then_some(present.len())) else {
         return Vec::new();
@@ -142,5 +167,13 @@ mod tests {
         let docker = "-P FORWARD DROP\n-N DOCKER-USER\n-A DOCKER-USER -i remuda0 -j ACCEPT\n";
         assert_eq!(places(&format!("{docker}-A FORWARD -j DOCKER-USER\n")), [(DOCKER_CHAIN, 1, false)]);
         assert_eq!(places(docker), [(DOCKER_CHAIN, 1, false), ("FORWARD", 1, false), ("FORWARD", 1, false)]);
+    }
+
+    #[test]
+    fn rules_in_forward_are_superseded_only_by_a_jump_that_packets_reach() {
+        let ours = format!("-P FORWARD DROP\n-N DOCKER-USER\n-A FORWARD {}\n", FORWARD_RULES[0]);
+        assert!(superseded(&ours).is_empty());
+        assert_eq!(superseded(&format!("{ours}-A FORWARD -j DOCKER-USER\n")), FORWARD_RULES[..1]);
+        assert!(superseded(&format!("{ours}-A FORWARD -j REJECT\n-A FORWARD -j DOCKER-USER\n")).is_empty());
     }
 }

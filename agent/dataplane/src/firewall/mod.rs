@@ -55,8 +55,8 @@ impl Firewall {
         netfilter::generation().is_ok_and(|now| now == seen) && (at.elapsed() < LEGACY_INTERVAL || !has_legacy())
     }
 
-    /// Makes our tables equal to `wanted` and adds missing iptables rules. Returns whether it added a rule that it had
-    /// not added before.
+    /// Makes our tables equal to `wanted` and updates our iptables rules. Returns whether the record of those rules
+    /// changed.
     ///
     /// It always compares the tables, because a rule that refers to a recreated device changes without a new generation.
     pub(crate) fn apply(&mut self, wanted: &Tables) -> Result<bool, KernelError> {
@@ -71,10 +71,10 @@ impl Firewall {
             wanted.write()?;
             self.written = Some((wanted.clone(), wanted.list().attempt(|| "list our nftables tables")?));
         }
-        let before = self.added.len();
-        self.added.extend(iptables::admit(wanted.ipv6.is_some()));
+        let before = self.added.clone();
+        iptables::admit(wanted.ipv6.is_some(), &mut self.added);
         self.checked = Some((generation, Instant::now()));
-        Ok(self.added.len() != before)
+        Ok(self.added != before)
     }
 
     /// Deletes our tables and rules.

@@ -59,7 +59,11 @@ fn repairs(site: &Site, container: &Container) -> Result<()> {
     let state =
         || site.sh("h1", "nft -s list table ip remuda_1; iptables -S | sort; ip -br link show remuda0 | cut -c 30-55");
     let before = state()?;
+    // The agent can repair the rules in the middle of a firewall script. The first step below is that script's end.
+    site.sh("h1", "iptables -D FORWARD -j DOCKER-USER")?;
+    wait_for("forwarding is admitted", LIMIT, || Ok(state()?.contains("-A FORWARD -o remuda0").then_some(())))?;
     for damage in [
+        "iptables -A FORWARD -j DOCKER-USER",
         DEFAULT_DENY,
         "nft flush chain ip remuda_1 postrouting",
         "nft insert rule ip remuda_1 prerouting iifname remuda0 drop",
