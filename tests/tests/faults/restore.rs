@@ -105,7 +105,11 @@ fn every_volume_is_still_attached_after_a_restore() {
     fleet.deploy("shop", &file(2)).unwrap();
     fleet.deploy("crm", &file(1)).unwrap();
     // Docker lists the mounts of a container in a different order each time.
-    let words = |line: &str| line.split([' ', ',']).map(str::to_owned).collect::<std::collections::BTreeSet<_>>();
+    let words = |line: &str| {
+        let mut words: Vec<_> = line.split([' ', ',']).map(str::to_owned).collect();
+        words.sort();
+        words
+    };
     let on_engines = |fleet: &Fleet| {
         let list = |host| {
             let engine = fleet.lab.engine(host).unwrap();
