@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Directories of modules: how the guest reaches our files, and what the product and its tests use.
-const MODULES: [&str; 16] = [
+const MODULES: [&str; 17] = [
+    "arch/arm64/crypto",
     "arch/x86/crypto",
     "drivers/net/wireguard",
     "drivers/virtio",
