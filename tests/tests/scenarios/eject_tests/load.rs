@@ -59,8 +59,13 @@ pub struct Load {
 }
 
 impl Load {
-    /// Each connection has a thread of its own, so a stalled one does not lower the rate.
+    /// A connection fails if its response takes longer than [`TIMEOUT`].
     pub fn start(namespace: &str, address: &str, per_second: u32) -> Load {
+        Load::with_read_timeout(namespace, address, per_second, TIMEOUT)
+    }
+
+    /// Each connection has a thread of its own, so a stalled one does not lower the rate.
+    pub fn with_read_timeout(namespace: &str, address: &str, per_second: u32, read_timeout: Duration) -> Load {
         let (address, results) = (address.parse().unwrap(), Arc::<Mutex<Results>>::default());
         let shared = results.clone();
         let worker = Worker::start(namespace, move |is_over| {
@@ -68,7 +73,7 @@ impl Load {
             thread::scope(|scope| {
                 for count in (1..).take_while(|_| !is_over.load(Relaxed)) {
                     scope.spawn(move || {
-                        let result = request(address).map_err(|error| error.kind());
+                        let result = request(address, read_timeout).map_err(|error| error.kind());
                         results.lock().unwrap().push(result);
                     });
                     let due = begin + Duration::from_secs(count) / per_second;
@@ -93,9 +98,9 @@ impl Load {
     }
 }
 
-fn request(address: SocketAddr) -> io::Result<String> {
+fn request(address: SocketAddr, read_timeout: Duration) -> io::Result<String> {
     let (mut stream, mut response) = (TcpStream::connect_timeout(&address, TIMEOUT)?, String::new());
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(read_timeout))?;
     stream.write_all(b"GET / HTTP/1.1\r\nhost: app.test\r\nconnection: close\r\n\r\n")?;
     stream.read_to_string(&mut response)?;
     Ok(response.lines().last().unwrap_or_default().to_owned())

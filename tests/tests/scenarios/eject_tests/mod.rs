@@ -95,12 +95,14 @@ impl App {
 fn a_refusing_backend_costs_few_connections_leaves_dns_and_returns() {
     let app = App::up("eject", STACK);
     let [_first, second, _third] = REPLICAS.map(|name| app.serve(name));
-    let load = app.inside(200);
+    // Each server has one thread. If it stalls, all of its clients wait, and that is not a failure of the product.
+    let start_load = || Load::with_read_timeout(&app.0.netns("app-client-1").unwrap(), &app.vip(), 200, LIMIT);
+    let load = start_load();
     assert!(answers(&load.next(200), BROKEN) > 0);
     // Closing a listener resets the connections in its accept queue, which is long if its thread was starved.
     let before = load.stop();
     drop(second);
-    let load = app.inside(200);
+    let load = start_load();
     figure::seconds("a refusing backend leaves DNS", app.wait_for_addresses(2));
     app.prints(&["why", BROKEN], &["ejected", "refused connections to port 8000", "failing since", "connect latency"]);
     app.prints(&["ps"], &["unhealthy", "ejected: it refused"]);
