@@ -52,8 +52,13 @@ impl Site {
     fn announce(&self, mut addresses: impl Iterator<Item = IpAddr>) -> (IpAddr, String) {
         let found = addresses.find_map(|ip| {
             let output = self.fleet.remuda(&["address", "add", &ip.to_string(), "--announce"]).unwrap();
-            let holder = self.holders(ip).pop().unwrap();
-            assert!(output.contains(&format!("announced by {holder}")), "{output}");
+            let is_named = |host: &&str| output.contains(&format!("announced by {host}"));
+            let named = self.fleet.lab.host_names().into_iter().find(is_named).expect(&output);
+            // If a claim is late, a second candidate takes the address too, and one of the two then releases it.
+            let holder = self.wait_for_holders(ip, 1).remove(0);
+            if holder != named {
+                self.wait_for_conflict(named);
+            }
             (holder != "h1").then_some((ip, holder))
         });
         found.unwrap()
@@ -103,6 +108,12 @@ impl Site {
         value.unwrap_or_else(|| panic!("no {name} in {page}"))
     }
 
+    /// The agent publishes the counter after it has released the address.
+    fn wait_for_conflict(&self, host: &str) {
+        let is_counted = || Ok((self.metric(host, "remuda_floating_conflicts_total") >= 1).then_some(()));
+        wait_for(&format!("the former holder {host} counts the conflict"), LIMIT, is_counted).unwrap();
+    }
+
     fn end(self) {
         let name = self.fleet.lab.name.clone();
         drop(self);
@@ -132,9 +143,7 @@ fn another_host_takes_over_without_a_server_and_no_connection_breaks() {
 
     partition.heal().unwrap();
     assert_eq!(site.wait_for_holders(ip, 1), [successor]);
-    // The agent publishes the counter after it has released the address.
-    let is_counted = || Ok((site.metric(&holder, "remuda_floating_conflicts_total") >= 1).then_some(()));
-    wait_for("the former holder counts the conflict", LIMIT, is_counted).unwrap();
+    site.wait_for_conflict(&holder);
     download();
     assert_eq!(talkers.heard(), (CONNECTIONS, Vec::new()));
     drop(talkers);
