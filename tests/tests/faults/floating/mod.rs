@@ -139,7 +139,10 @@ fn another_host_takes_over_without_a_server_and_no_connection_breaks() {
     download();
     assert_eq!(talkers.heard(), (CONNECTIONS, Vec::new()));
     let successor = site.wait_for_holders(ip, 2).into_iter().find(|host| *host != holder).unwrap();
-    assert_eq!(site.metric(&successor, &format!("remuda_floating_address_held{{address=\"{ip}\"}}")), 1);
+    // The agent publishes the gauge after it has taken and announced the address.
+    let gauge = format!("remuda_floating_address_held{{address=\"{ip}\"}}");
+    let is_reported = || Ok((site.metric(&successor, &gauge) == 1).then_some(()));
+    wait_for("the successor reports the address", LIMIT, is_reported).unwrap();
 
     partition.heal().unwrap();
     assert_eq!(site.wait_for_holders(ip, 1), [successor]);
