@@ -16,7 +16,7 @@ use serde::{Deserialize, Deserializer};
 
 pub(crate) use labels::{Labels, Selector};
 pub(crate) use node::{Namespace, Node};
-pub(crate) use pod::{Pod, Readiness};
+pub(crate) use pod::{Pod, Readiness, Unsupported};
 pub(crate) use policy::{IpBlock, NetworkPolicy, Peer, Port, PortOrName, Rule};
 pub(crate) use service::{Service, ServicePort, Slice, SliceEndpoint};
 
@@ -197,4 +197,8 @@ struct Annotations {
     table_slots: Option<Box<str>>,
     #[serde(rename = "service.beta.kubernetes.io/load-balancer-source-ranges")]
     source_ranges: String,
+    #[serde(rename = "kubernetes.io/ingress-bandwidth")]
+    ingress_bandwidth: Option<Box<str>>,
+    #[serde(rename = "kubernetes.io/egress-bandwidth")]
+    egress_bandwidth: Option<Box<str>>,
 }

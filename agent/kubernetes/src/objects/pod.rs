@@ -19,6 +19,26 @@ pub(crate) struct Pod {
     /// The container ports that have a name.
     pub(crate) ports: Box<[ContainerPort]>,
     pub(crate) readiness: Readiness,
+    /// One bit for each [`Unsupported`] setting, because every node holds every pod.
+    unsupported: u8,
+}
+
+/// A setting of a pod that has no effect.
+#[derive(Clone, Copy)]
+pub(crate) enum Unsupported {
+    Bandwidth,
+}
+
+impl Unsupported {
+    fn bit_if(self, is_set: bool) -> u8 {
+        u8::from(is_set) << (self as u8)
+    }
+}
+
+impl Pod {
+    pub(crate) fn has(&self, setting: Unsupported) -> bool {
+        self.unsupported & setting.bit_if(true) != 0
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -91,6 +111,9 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
     };
     let sidecars = spec.init_containers.into_iter().filter(|container| container.restart_policy == "Always");
     let ports = spec.containers.into_iter().chain(sidecars).flat_map(|container| container.ports);
+    let annotations = &metadata.annotations;
+    let has_bandwidth = annotations.ingress_bandwidth.is_some() || annotations.egress_bandwidth.is_some();
+    let unsupported = Unsupported::Bandwidth.bit_if(has_bandwidth);
     let key = metadata.key();
     let pod = Pod {
         uid: metadata.uid,
@@ -102,6 +125,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         ip: status.pod_ips.iter().map(|one| &one.ip).chain([&status.pod_ip]).find_map(|ip| ip.parse().ok()),
         ports: ports.filter(|port| !port.name.is_empty()).collect(),
         readiness,
+        unsupported,
     };
     Ok(Object { key, body: Body::Pod(Box::new(pod)) })
 }

@@ -6,11 +6,19 @@ use std::net::Ipv4Addr;
 use remuda_api::assignment::Endpoint;
 
 use super::policy::Policies;
-use crate::objects::{Key, Pod};
+use crate::objects::{Key, Kind, Pod, Unsupported};
 use crate::translate::common::Context;
 use crate::translate::common::claims::{Address, Claim, Claims};
 use crate::translate::common::ids::{POD_SERVICE, Pool, digest};
-use crate::translate::common::output::{Output, Sent};
+use crate::translate::common::output::{Findings, Output, Reason, Sent};
+
+/// The reason and the message of the event for each unsupported setting.
+const WARNINGS: &[(Unsupported, Reason, &str)] = &[(
+    Unsupported::Bandwidth,
+    Reason::UnsupportedSetting,
+    "the annotations kubernetes.io/ingress-bandwidth and kubernetes.io/egress-bandwidth are ignored: \
+     bandwidth limits are not supported",
+)];
 
 #[derive(Default)]
 struct State {
@@ -25,11 +33,13 @@ pub(super) struct Pods {
     states: BTreeMap<Key, State>,
     claims: Claims,
     ids: Pool,
+    /// The digests of the reported warnings. Only local pods with a warning have an entry.
+    reported: BTreeMap<Key, Box<[u64]>>,
 }
 
 impl Pods {
     pub(super) fn new() -> Pods {
-        Pods { states: BTreeMap::new(), claims: Claims::default(), ids: Pool::for_pods() }
+        Pods { states: BTreeMap::new(), claims: Claims::default(), ids: Pool::for_pods(), reported: BTreeMap::new() }
     }
 
     pub(super) fn update(
@@ -48,7 +58,21 @@ impl Pods {
         }
         keys.extend(rivals);
         for key in keys {
+            self.warn(&key, at, output);
             self.update_one(key, at, policies, output);
+        }
+    }
+
+    /// Only the pod's own node reports its settings. They do not concern Remuda if the pod uses the host network.
+    fn warn(&mut self, key: &Key, at: Context, output: &mut Output) {
+        let mut reported = self.reported.remove(key).unwrap_or_default();
+        let pod = at.store.pods.get(key).filter(|pod| pod.needs_address && *pod.node == *at.options.node_name);
+        let Some(pod) = pod else { return };
+        let present = WARNINGS.iter().filter(|(setting, ..)| pod.has(*setting));
+        let findings: Findings = present.map(|&(_, reason, message)| (reason, message.to_owned())).collect();
+        output.warn(Kind::Pod, key, &pod.uid, findings, &mut reported);
+        if !reported.is_empty() {
+            self.reported.insert(key.clone(), reported);
         }
     }
 

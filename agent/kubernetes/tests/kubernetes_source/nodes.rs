@@ -138,3 +138,23 @@ fn a_reused_address_belongs_to_the_newest_pod_that_is_not_terminating() {
     cluster.delete(Kind::Pod, "default/old");
     assert_eq!(owners(&cluster), ["default/new"]);
 }
+
+#[test]
+fn bandwidth_annotations_get_one_warning_from_the_node_of_the_pod() {
+    let (ingress, egress) = ("kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth");
+    for annotations in [json!({ ingress: "1M" }), json!({ egress: "1M" }), json!({ ingress: "1M", egress: "2M" })] {
+        let limited = |name, ip| with(pod(name, ip, json!({})), json!({ "metadata": { "annotations": annotations } }));
+        let here = limited("here", "10.244.1.2");
+        let expected = vec![("default/here".to_owned(), Reason::UnsupportedSetting)];
+        let mut cluster = Cluster::new();
+        cluster.put([here.clone(), limited("there", "10.244.2.2"), pod("plain", "10.244.1.3", json!({}))]);
+        assert_eq!((cluster.warnings[0].kind, cluster.warnings[0].uid.as_str()), (Kind::Pod, "uid-here"));
+        assert_eq!(cluster.take_warnings(), expected);
+        assert_eq!(cluster.pod("default/here").unwrap().ip, "10.244.1.2");
+
+        cluster.put([with(here.clone(), json!({ "metadata": { "labels": { "app": "web" } } }))]);
+        assert!(cluster.take_warnings().is_empty());
+        cluster.put([with(here, json!({ "metadata": { "uid": "uid-successor" } }))]);
+        assert_eq!(cluster.take_warnings(), expected);
+    }
+}
