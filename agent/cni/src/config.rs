@@ -30,6 +30,8 @@ pub(crate) struct Config {
     data_dir: Option<PathBuf>,
     /// `STACK/SERVICE`.
     service: Option<String>,
+    /// Set on Kubernetes, where the agent reports such host ports in an event. Elsewhere, only an error can report them.
+    skip_unsupported_ports: bool,
     ipam: Value,
     runtime_config: RuntimeConfig,
     pub(crate) prev_result: Value,
@@ -106,9 +108,7 @@ impl Config {
             let message = format!("`ipam` is {}, but the Remuda agent allocates the addresses: remove it", self.ipam);
             return Err(Code::UnsupportedField.error(message));
         }
-        let mappings = self.runtime_config.port_mappings.iter().flatten();
-        // A container port without a host port needs nothing.
-        let ports = mappings.filter(|mapping| mapping.host_port != 0).map(Mapping::parse).collect::<Result<_, _>>()?;
+        let ports = self.ports()?;
         Ok(Container {
             network: self.network()?,
             key,
@@ -117,6 +117,18 @@ impl Config {
             service: self.service.as_deref().map(service).transpose()?,
             ports,
         })
+    }
+
+    fn ports(&self) -> Result<Vec<PortMapping>, Error> {
+        let mut ports = Vec::new();
+        // A container port without a host port needs nothing.
+        for mapping in self.runtime_config.port_mappings.iter().flatten().filter(|mapping| mapping.host_port != 0) {
+            match mapping.parse() {
+                Err(error) if self.skip_unsupported_ports && error.code == Code::UnsupportedField as u32 => {}
+                parsed => ports.push(parsed?),
+            }
+        }
+        Ok(ports)
     }
 }
 

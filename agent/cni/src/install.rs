@@ -42,7 +42,10 @@ impl Directories<'_> {
         }
         let path = self.conf.join(if is_primary { PRIMARY_FILE } else { SECONDARY_FILE });
         let current = read_json(&path);
-        let own = json!({ "type": NAME, "dataDir": std::path::absolute(data_dir)?, "capabilities": { "portMappings": true } });
+        let mut own = json!({ "type": NAME, "dataDir": std::path::absolute(data_dir)?, "capabilities": { "portMappings": true } });
+        if is_primary {
+            own["skipUnsupportedPorts"] = true.into();
+        }
         // Service meshes and operators chain their plugins by appending them to this file.
         let chained = current["plugins"].as_array().into_iter().flatten().filter(|entry| entry["type"] != NAME);
         let plugins: Vec<Value> = std::iter::once(own).chain(chained.cloned()).collect();

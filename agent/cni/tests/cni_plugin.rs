@@ -97,6 +97,29 @@ mod cni_plugin {
     }
 
     #[test]
+    fn unsupported_host_ports_are_skipped_only_on_kubernetes() {
+        let add = |is_primary: bool, file: &str| {
+            let root = tempfile::tempdir().unwrap();
+            let (bin, conf, program) =
+                (root.path().join("bin"), root.path().join("net.d"), root.path().join("program"));
+            std::fs::write(&program, "plugin").unwrap();
+            Directories { bin: &bin, conf: &conf }.install(&program, Path::new("/data"), is_primary).unwrap();
+            let installed: Value = serde_json::from_slice(&std::fs::read(conf.join(file)).unwrap()).unwrap();
+            let mut fields = installed["plugins"][0].clone();
+            fields["runtimeConfig"] = json!({ "portMappings": [
+                { "hostPort": 9, "containerPort": 9, "protocol": "sctp" },
+                { "hostPort": 80, "containerPort": 8080, "protocol": "tcp", "hostIP": "2001:db8::1" },
+                { "hostPort": 80, "containerPort": 8080, "protocol": "tcp" },
+            ] });
+            invoke("ADD", &fields, &[])
+        };
+        let (output, requests) = add(true, "05-remuda.conflist");
+        let [Request::Add(container)] = requests.as_slice() else { panic!("{output:?}") };
+        assert_eq!(container.ports, [PortMapping { protocol: 6, host_port: 80, container_port: 8080, host_ip: None }]);
+        assert_eq!(add(false, "95-remuda.conflist").0.unwrap_err()["code"], 2);
+    }
+
+    #[test]
     fn bad_input_gets_the_code_of_the_specification_and_never_reaches_the_agent() {
         let sctp =
             json!({ "runtimeConfig": { "portMappings": [{ "hostPort": 1, "containerPort": 1, "protocol": "sctp" }] } });

@@ -27,6 +27,8 @@ pub(crate) struct Pod {
 #[derive(Clone, Copy)]
 pub(crate) enum Unsupported {
     Bandwidth,
+    HostPortProtocol,
+    HostPortAddress,
 }
 
 impl Unsupported {
@@ -51,8 +53,7 @@ pub(crate) enum Readiness {
     Lost,
 }
 
-#[derive(Debug, Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Debug, PartialEq)]
 pub(crate) struct ContainerPort {
     pub(crate) name: Box<str>,
     pub(crate) protocol: Protocol,
@@ -71,8 +72,36 @@ struct Spec {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Container {
-    ports: Vec<ContainerPort>,
+    ports: Vec<PortSpec>,
     restart_policy: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PortSpec {
+    name: Box<str>,
+    protocol: Protocol,
+    container_port: u16,
+    host_port: u16,
+    #[serde(rename = "hostIP")]
+    host_ip: String,
+}
+
+impl PortSpec {
+    /// The [`Unsupported`] bits for which the CNI plugin skips this host port.
+    fn unsupported(&self) -> u8 {
+        if self.host_port == 0 {
+            return 0;
+        }
+        let is_ipv4 = self.host_ip.is_empty() || self.host_ip.parse::<Ipv4Addr>().is_ok();
+        Unsupported::HostPortProtocol.bit_if(!self.protocol.is_supported())
+            | Unsupported::HostPortAddress.bit_if(!is_ipv4)
+    }
+
+    fn named(self) -> Option<ContainerPort> {
+        let PortSpec { name, protocol, container_port, .. } = self;
+        (!name.is_empty()).then_some(ContainerPort { name, protocol, container_port })
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -110,10 +139,11 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         _ => Readiness::Starting,
     };
     let sidecars = spec.init_containers.into_iter().filter(|container| container.restart_policy == "Always");
-    let ports = spec.containers.into_iter().chain(sidecars).flat_map(|container| container.ports);
+    let ports: Vec<_> = spec.containers.into_iter().chain(sidecars).flat_map(|container| container.ports).collect();
     let annotations = &metadata.annotations;
     let has_bandwidth = annotations.ingress_bandwidth.is_some() || annotations.egress_bandwidth.is_some();
-    let unsupported = Unsupported::Bandwidth.bit_if(has_bandwidth);
+    let unsupported =
+        ports.iter().fold(Unsupported::Bandwidth.bit_if(has_bandwidth), |bits, port| bits | port.unsupported());
     let key = metadata.key();
     let pod = Pod {
         uid: metadata.uid,
@@ -123,7 +153,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         node: spec.node_name,
         needs_address: !spec.host_network && !matches!(status.phase.as_str(), "Succeeded" | "Failed"),
         ip: status.pod_ips.iter().map(|one| &one.ip).chain([&status.pod_ip]).find_map(|ip| ip.parse().ok()),
-        ports: ports.filter(|port| !port.name.is_empty()).collect(),
+        ports: ports.into_iter().filter_map(PortSpec::named).collect(),
         readiness,
         unsupported,
     };

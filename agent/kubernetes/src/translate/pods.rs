@@ -13,12 +13,24 @@ use crate::translate::common::ids::{POD_SERVICE, Pool, digest};
 use crate::translate::common::output::{Findings, Output, Reason, Sent};
 
 /// The reason and the message of the event for each unsupported setting.
-const WARNINGS: &[(Unsupported, Reason, &str)] = &[(
-    Unsupported::Bandwidth,
-    Reason::UnsupportedSetting,
-    "the annotations kubernetes.io/ingress-bandwidth and kubernetes.io/egress-bandwidth are ignored: \
-     bandwidth limits are not supported",
-)];
+const WARNINGS: &[(Unsupported, Reason, &str)] = &[
+    (
+        Unsupported::Bandwidth,
+        Reason::UnsupportedSetting,
+        "the annotations kubernetes.io/ingress-bandwidth and kubernetes.io/egress-bandwidth are ignored: \
+         bandwidth limits are not supported",
+    ),
+    (
+        Unsupported::HostPortProtocol,
+        Reason::UnsupportedProtocol,
+        "SCTP host ports are ignored: only TCP and UDP are supported",
+    ),
+    (
+        Unsupported::HostPortAddress,
+        Reason::UnsupportedAddress,
+        "host ports whose hostIP is not an IPv4 address are ignored: only IPv4 is supported",
+    ),
+];
 
 #[derive(Default)]
 struct State {

@@ -158,3 +158,23 @@ fn bandwidth_annotations_get_one_warning_from_the_node_of_the_pod() {
         assert_eq!(cluster.take_warnings(), expected);
     }
 }
+
+#[test]
+fn an_unsupported_host_port_gets_a_warning_on_its_pod() {
+    for (port, reason) in [
+        (json!({ "hostPort": 9, "protocol": "SCTP" }), Some(Reason::UnsupportedProtocol)),
+        (json!({ "hostPort": 9, "hostIP": "2001:db8::1" }), Some(Reason::UnsupportedAddress)),
+        (json!({ "hostPort": 9, "protocol": "UDP", "hostIP": "192.0.2.1" }), None),
+        (json!({ "protocol": "SCTP" }), None),
+    ] {
+        let ports = json!([{ "containerPort": 80, "hostPort": 80 }, with(json!({ "containerPort": 9 }), port)]);
+        let spec = json!({ "spec": { "containers": [{ "ports": ports }] } });
+        let publishing = |name, ip| with(pod(name, ip, json!({})), spec.clone());
+        let host = with(publishing("host", "192.0.2.1"), json!({ "spec": { "nodeName": "n1", "hostNetwork": true } }));
+        let mut cluster = Cluster::new();
+        cluster.put([publishing("here", "10.244.1.2"), publishing("there", "10.244.2.2"), host]);
+        let expected = Vec::from_iter(reason.map(|reason| ("default/here".to_owned(), reason)));
+        assert_eq!(cluster.take_warnings(), expected, "{ports}");
+        assert!(cluster.pod("default/here").is_some());
+    }
+}
