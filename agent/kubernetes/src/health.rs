@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use remuda_sys::problems::Problems;
@@ -30,10 +31,18 @@ pub(crate) type IsReady = Arc<dyn Fn() -> bool + Send + Sync>;
 /// The service of a port and the number of its local endpoints. `None` for [`NODE_HEALTH_PORT`].
 type Subject = Option<(Key, usize)>;
 
+/// The state of the node, which all ports share.
+#[derive(Clone)]
+struct NodeHealth {
+    is_ready: IsReady,
+    /// False while the node is being deleted.
+    is_eligible: Arc<AtomicBool>,
+}
+
 /// The listeners. Dropping it closes them.
 pub(crate) struct HealthServer {
     address: Ipv4Addr,
-    is_ready: IsReady,
+    node: NodeHealth,
     problems: Problems,
     ports: BTreeMap<u16, (watch::Sender<Subject>, AbortHandle)>,
     tasks: JoinSet<()>,
@@ -41,7 +50,13 @@ pub(crate) struct HealthServer {
 
 impl HealthServer {
     pub(crate) fn new(address: Ipv4Addr, is_ready: IsReady, problems: Problems) -> HealthServer {
-        HealthServer { address, is_ready, problems, ports: BTreeMap::new(), tasks: JoinSet::new() }
+        let node = NodeHealth { is_ready, is_eligible: Arc::new(AtomicBool::new(true)) };
+        HealthServer { address, node, problems, ports: BTreeMap::new(), tasks: JoinSet::new() }
+    }
+
+    /// If the node is not eligible, [`NODE_HEALTH_PORT`] fails, so that load balancers drain the node.
+    pub(crate) fn set_node_eligible(&self, is_eligible: bool) {
+        self.node.is_eligible.store(is_eligible, Ordering::Relaxed);
     }
 
     /// Opens and closes ports so that exactly these checks are answered.
@@ -60,7 +75,7 @@ impl HealthServer {
             }
             let (current, subject) = watch::channel(subject);
             let address = SocketAddrV4::new(self.address, port);
-            let task = self.tasks.spawn(listen(address, subject, self.is_ready.clone(), self.problems.clone()));
+            let task = self.tasks.spawn(listen(address, subject, self.node.clone(), self.problems.clone()));
             self.ports.insert(port, (current, task));
         }
     }
@@ -70,7 +85,7 @@ fn about(port: u16) -> String {
     format!("Kubernetes health check port {port}")
 }
 
-async fn listen(address: SocketAddrV4, subject: watch::Receiver<Subject>, is_ready: IsReady, problems: Problems) {
+async fn listen(address: SocketAddrV4, subject: watch::Receiver<Subject>, node: NodeHealth, problems: Problems) {
     let listener = loop {
         match TcpListener::bind(address).await {
             Ok(listener) => break listener,
@@ -92,28 +107,32 @@ async fn listen(address: SocketAddrV4, subject: watch::Receiver<Subject>, is_rea
         if open.len() >= CONNECTIONS_MAX {
             open.remove(0).abort();
         }
-        let response = response(&subject.borrow(), is_ready());
-        open.push(connections.spawn(timeout(REQUEST_TIMEOUT, answer(stream, response))));
+        let current = subject.borrow().clone();
+        open.push(connections.spawn(timeout(REQUEST_TIMEOUT, answer(stream, current, node.clone()))));
     }
 }
 
-/// Answers one request, whatever its path.
-async fn answer(mut stream: TcpStream, (head, body): (String, String)) -> Option<()> {
+/// Answers one request. Every path except `/livez` is treated as `/healthz`.
+async fn answer(mut stream: TcpStream, subject: Subject, node: NodeHealth) -> Option<()> {
     let (mut buffer, mut len) = (vec![0; REQUEST_MAX_BYTES], 0);
-    let is_head = loop {
+    let (is_head, is_liveness) = loop {
         len += stream.read(&mut buffer[len..]).await.ok().filter(|count| *count > 0)?;
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
         if request.parse(&buffer[..len]).ok()?.is_complete() {
-            break request.method == Some("HEAD");
+            break (request.method == Some("HEAD"), request.path?.split('?').next() == Some("/livez"));
         }
     };
+    // As with kube-proxy, the deletion of the node affects neither `/livez` nor the port of a service.
+    let is_eligible = (subject.is_none() && !is_liveness).then(|| node.is_eligible.load(Ordering::Relaxed));
+    let (head, body) = response(&subject, (node.is_ready)(), is_eligible);
     let response = if is_head { head } else { head + &body };
     stream.write_all(response.as_bytes()).await.ok()
 }
 
-fn response(subject: &Subject, is_ready: bool) -> (String, String) {
-    let (weight, body) = match subject {
+/// `is_eligible` is `None` if it does not apply to the request.
+fn response(subject: &Subject, is_ready: bool, is_eligible: Option<bool>) -> (String, String) {
+    let (weight, mut body) = match subject {
         Some((key, count)) => {
             let (namespace, name) = split(key);
             let service = json!({ "namespace": namespace, "name": name });
@@ -121,7 +140,11 @@ fn response(subject: &Subject, is_ready: bool) -> (String, String) {
         }
         None => (1, json!({ "healthy": is_ready })),
     };
-    let status = if is_ready && weight > 0 { "200 OK" } else { "503 Service Unavailable" };
+    if let Some(is_eligible) = is_eligible {
+        body["nodeEligible"] = is_eligible.into();
+    }
+    let status =
+        if is_ready && weight > 0 && is_eligible != Some(false) { "200 OK" } else { "503 Service Unavailable" };
     let body = format!("{body}\n");
     let head = format!(
         "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nX-Load-Balancing-Endpoint-Weight: {weight}\r\n\
@@ -129,4 +152,37 @@ fn response(subject: &Subject, is_ready: bool) -> (String, String) {
         body.len()
     );
     (head, body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn get(server: &HealthServer, subject: Subject, path: &str) -> String {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        client.write_all(format!("GET {path} HTTP/1.1\r\nHost: node\r\n\r\n").as_bytes()).await.unwrap();
+        answer(listener.accept().await.unwrap().0, subject, server.node.clone()).await.unwrap();
+        let mut text = String::new();
+        client.read_to_string(&mut text).await.unwrap();
+        text
+    }
+
+    #[tokio::test]
+    async fn a_node_that_is_being_deleted_fails_only_its_own_healthz() {
+        for (is_ready, is_eligible, healthz, others) in
+            [(true, true, "200", "200"), (true, false, "503", "200"), (false, true, "503", "503")]
+        {
+            let server = HealthServer::new(Ipv4Addr::LOCALHOST, Arc::new(move || is_ready), Problems::default());
+            server.set_node_eligible(is_eligible);
+            let text = get(&server, None, "/healthz").await;
+            assert!(text.starts_with(&format!("HTTP/1.1 {healthz}")), "{text}");
+            assert!(text.contains(&format!("\"nodeEligible\":{is_eligible}")), "{text}");
+            let service: Subject = Some(("shop/web".into(), 1));
+            for (subject, path) in [(None, "/livez"), (None, "/livez?verbose"), (service, "/healthz")] {
+                let text = get(&server, subject, path).await;
+                assert!(text.starts_with(&format!("HTTP/1.1 {others}")), "{path}: {text}");
+            }
+        }
+    }
 }

@@ -78,6 +78,7 @@ pub async fn run_with(
         if let Some(update) = translation.update {
             permit.send(update);
         }
+        health.set_node_eligible(translator.is_node_eligible());
         if let Some(checks) = translation.health_checks {
             health.set(checks);
         }

@@ -6,10 +6,15 @@ use serde::Deserialize;
 
 use super::{Body, Document, Labels, Object};
 
+/// The cluster autoscaler sets this taint before it drains and deletes a node.
+const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
+
 #[derive(Debug, PartialEq)]
 pub(crate) struct Node {
     pub(crate) uid: Box<str>,
     pub(crate) created_s: i64,
+    /// It has a deletion timestamp, or the cluster autoscaler is removing it.
+    pub(crate) is_deleting: bool,
     pub(crate) zone: String,
     /// Of both families. Empty until the controller manager has allocated them.
     pub(crate) pod_cidrs: Vec<String>,
@@ -31,6 +36,13 @@ struct Spec {
     pod_cidr: Option<String>,
     #[serde(rename = "podCIDRs")]
     pod_cidrs: Vec<String>,
+    taints: Vec<Taint>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Taint {
+    key: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -61,6 +73,8 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
     let node = Node {
         uid: metadata.uid,
         created_s: metadata.creation_timestamp.0,
+        is_deleting: metadata.deletion_timestamp.0 != 0
+            || spec.taints.iter().any(|taint| taint.key == TO_BE_DELETED_TAINT),
         zone: metadata.labels.get("topology.kubernetes.io/zone").unwrap_or_default().into(),
         pod_cidrs: if spec.pod_cidrs.is_empty() { spec.pod_cidr.into_iter().collect() } else { spec.pod_cidrs },
         addresses,

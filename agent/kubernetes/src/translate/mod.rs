@@ -69,6 +69,11 @@ impl Translator {
         self.nodes.problem.as_deref()
     }
 
+    /// Whether load balancers should use this node: its object exists and is not about to be deleted.
+    pub fn is_node_eligible(&self) -> bool {
+        self.store.nodes.get(self.options.node_name.as_str()).is_some_and(|node| !node.is_deleting)
+    }
+
     /// The WireGuard key in the annotation of this node's object.
     pub(crate) fn published_key(&self) -> Option<&str> {
         let node = self.store.nodes.get(self.options.node_name.as_str())?;

@@ -178,3 +178,21 @@ fn an_unsupported_host_port_gets_a_warning_on_its_pod() {
         assert!(cluster.pod("default/here").is_some());
     }
 }
+
+#[test]
+fn a_node_is_not_eligible_for_load_balancers_while_it_is_being_deleted() {
+    let taint = |key: &str| json!({ "spec": { "taints": [{ "key": key, "effect": "NoSchedule" }] } });
+    let mut cluster = Cluster::new();
+    for (number, patch, is_eligible) in [
+        (2, taint("ToBeDeletedByClusterAutoscaler"), true),
+        (1, taint("ToBeDeletedByClusterAutoscaler"), false),
+        (1, taint("DeletionCandidateOfClusterAutoscaler"), true),
+        (1, json!({ "metadata": { "deletionTimestamp": time(6) } }), false),
+        (1, json!({}), true),
+    ] {
+        let delta = cluster.put([with(node(number), patch.clone())]);
+        assert_eq!((delta, cluster.translator.is_node_eligible()), (None, is_eligible), "n{number}: {patch}");
+    }
+    cluster.delete(Kind::Node, "n1");
+    assert!(!cluster.translator.is_node_eligible());
+}
