@@ -214,7 +214,8 @@ impl Common {
         ensure!(is_new || stored.revision > 0, "{} contains no fleet: {}", path.display(), store_advice());
         let key_advice = || {
             format!(
-                "put the original file back, or {}, or give up the stored secrets, configs and registry passwords with {}",
+                "put the original file back, or {}, or give up the stored secrets, configs, registry passwords and \
+                 catalog credentials and answers with {}",
                 data_dir::restore_advice(&self.data_dir),
                 data_dir::command(&self.data_dir, "recover secrets-key")
             )
@@ -264,7 +265,8 @@ async fn begin(
 /// Raises an alarm if the key, which the server has accepted, cannot decrypt all stored data.
 async fn report_unreadable(fleet: &Arc<Fleet>, folder: &Path) -> anyhow::Result<()> {
     let Some(names) = check::unreadable(&fleet.vault, &fleet.state()) else { return Ok(()) };
-    let message = format!("cannot decrypt {names}: containers that use them cannot start until they are created again");
+    let message =
+        format!("cannot decrypt {names}: create them again; containers that need one cannot start until then");
     tracing::error!("{} {message}", folder.join(KEY_FILE).display());
     let fingerprint = fleet.vault.fingerprint();
     let recorded = fleet.change(move |state, now_ms| {

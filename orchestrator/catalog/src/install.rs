@@ -7,6 +7,7 @@ use remuda_api::spec::StackSpec;
 use remuda_compose::catalog::{check_answer, render};
 use remuda_compose::{LocalFile, Problem, SourceFile, Sources};
 use remuda_decide::state::CatalogOrigin;
+use remuda_storage::catalogs::answers_label;
 use remuda_storage::vault::Vault;
 
 use crate::origin::{self, Answers};
@@ -66,7 +67,7 @@ impl<'a> Job<'a> {
             entry: self.entry.summary.name.clone(),
             version: version.label.clone(),
             directory: version.directory.clone(),
-            encrypted_answers: Some(self.vault.seal_bytes(&origin::answers_label(self.stack), &json)),
+            encrypted_answers: Some(self.vault.seal_bytes(&answers_label(self.stack), &json)),
             secret_variables: answers.keys().filter(is_secret).cloned().collect(),
             ..CatalogOrigin::default()
         };

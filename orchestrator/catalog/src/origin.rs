@@ -6,6 +6,7 @@ use std::sync::Arc;
 use remuda_api::catalog::CatalogStack;
 use remuda_api::spec::{ServiceMode, ServiceSpec};
 use remuda_decide::state::{CatalogOrigin, Service, Stack, State};
+use remuda_storage::catalogs::answers_label;
 use remuda_storage::vault::Vault;
 use sha2::{Digest, Sha256};
 
@@ -43,10 +44,6 @@ pub fn current<'a>(state: &State, stack: &'a Stack) -> Option<(&'a CatalogOrigin
     let is_unchanged =
         |origin: &&CatalogOrigin| origin.digests.iter().all(|(name, digest)| digests.get(name) == Some(digest));
     Some(stack.origins.iter().rfind(is_unchanged).map_or((latest, true), |origin| (origin, false)))
-}
-
-pub(crate) fn answers_label(stack: &str) -> String {
-    format!("catalog-answers:{stack}")
 }
 
 /// None if the server's secrets key cannot decrypt them.

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use percent_encoding::percent_decode_str;
 use remuda_api::catalog::{BUILT_IN, CatalogAdd};
 use remuda_decide::state::CatalogSource;
+use remuda_storage::catalogs::credentials_label;
 use remuda_storage::vault::Vault;
 use serde_json::json;
 use url::Url;
@@ -36,15 +37,11 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// The ciphertext is valid only for this URL.
-    fn label(source: &CatalogSource) -> String {
-        format!("catalog:{}", source.url)
-    }
-
     pub(crate) fn open(vault: &Vault, source: &CatalogSource) -> Result<Credentials, String> {
         let Some(encrypted) = &source.encrypted_credentials else { return Ok(Credentials::default()) };
-        let parts =
-            vault.open_bytes(&Self::label(source), encrypted).and_then(|json| serde_json::from_slice(&json).ok());
+        let parts = vault
+            .open_bytes(&credentials_label(&source.url), encrypted)
+            .and_then(|json| serde_json::from_slice(&json).ok());
         let [username, password, ssh_key]: [String; 3] =
             parts.ok_or("the server's secrets key cannot decrypt the credentials: add the catalog again")?;
         Ok(Credentials { username, password, ssh_key })
@@ -83,7 +80,7 @@ pub fn validate(name: &str, request: CatalogAdd, is_admin: bool, vault: &Vault) 
         CatalogSource { name: name.into(), url, branch, ca_certificate, may_be_local: is_admin, ..Default::default() };
     if !password.is_empty() || !ssh_key.is_empty() {
         let plain = json!([username, password, ssh_key]).to_string();
-        source.encrypted_credentials = Some(vault.seal_bytes(&Credentials::label(&source), plain.as_bytes()));
+        source.encrypted_credentials = Some(vault.seal_bytes(&credentials_label(&source.url), plain.as_bytes()));
     }
     Ok(source)
 }

@@ -62,7 +62,7 @@ pub fn admin_key(data_dir: &Path) -> anyhow::Result<KeyValid> {
 #[derive(Debug)]
 pub struct LostKey {
     pub environment: String,
-    /// The secrets, configs and registry passwords that cannot be decrypted without it.
+    /// The secrets, configs, registry passwords and catalog data that cannot be decrypted without it.
     pub unreadable: Option<String>,
 }
 
