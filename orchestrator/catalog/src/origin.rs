@@ -43,7 +43,19 @@ pub fn current<'a>(state: &State, stack: &'a Stack) -> Option<(&'a CatalogOrigin
     let digests: BTreeMap<&String, String> = services.map(|service| (&service.name, digest(service))).collect();
     let is_unchanged =
         |origin: &&CatalogOrigin| origin.digests.iter().all(|(name, digest)| digests.get(name) == Some(digest));
-    Some(stack.origins.iter().rfind(is_unchanged).map_or((latest, true), |origin| (origin, false)))
+    // If the latest version only added services, an earlier one still matches without any rollback.
+    let is_only_extended = |origin: &CatalogOrigin| {
+        let agrees = |(name, digest): (&String, &String)| latest.digests.get(name).is_none_or(|own| own == digest);
+        origin.digests.iter().all(agrees) && has_added_service(state, stack, origin, latest)
+    };
+    let found = stack.origins.iter().rfind(|origin| is_unchanged(origin) && !is_only_extended(origin));
+    Some(found.map_or((latest, true), |origin| (origin, false)))
+}
+
+/// Whether the stack still has a service that `later` declares and `earlier` does not.
+fn has_added_service(state: &State, stack: &Stack, earlier: &CatalogOrigin, later: &CatalogOrigin) -> bool {
+    let mut added = later.digests.keys().filter(|name| !earlier.digests.contains_key(*name));
+    added.any(|name| state.service(&stack.name, name).is_some_and(|service| !service.removing))
 }
 
 /// None if the server's secrets key cannot decrypt them.

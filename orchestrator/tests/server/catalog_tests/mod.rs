@@ -1,5 +1,6 @@
 //! Catalogs through the REST API, with real git repositories.
 
+mod added_service;
 mod metadata;
 mod repository;
 
