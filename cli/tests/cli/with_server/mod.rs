@@ -97,7 +97,10 @@ fn an_empty_fleet_has_empty_listings() {
 #[test]
 fn a_stack_that_nobody_can_run_is_explained_and_listed_with_the_contracts_fields() {
     let fleet = Fleet::new();
-    let said = fleet.remuda(&["up", "-f", &fleet.shop(2), "-s", "shop", "--timeout", "300ms"]);
+    // The timeout includes the first request for the progress, which can take longer on a busy machine.
+    let up = |_| fleet.remuda(&["up", "-f", &fleet.shop(2), "-s", "shop", "--timeout", "300ms"]);
+    let said = (0..100).map(up).find(|said| !said.err.contains("the server did not respond"));
+    let said = said.expect("the server responds within the timeout");
     assert_eq!(said.code, 1);
     assert!(said.err.contains("shop/web: 0 of 2 (2 pending)"), "{}", said.err);
     assert!(
