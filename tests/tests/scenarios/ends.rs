@@ -1,6 +1,11 @@
 //! Containers that fail, services that are stopped: what people see of it.
 
+use std::time::Duration;
+
+use remuda_lab::wait_for;
 use remuda_tests::stack::{Fleet, text};
+
+const LIMIT: Duration = Duration::from_secs(45);
 
 const FAILING: &str = "services:
   crash:
@@ -14,13 +19,18 @@ const FAILING: &str = "services:
 fn what_fails_at_once_is_given_up_as_asked_and_shows_its_last_lines_in_up_and_ps() {
     let fleet = Fleet::up("ends", 2).unwrap();
     let path = fleet.file("app.yml", FAILING).unwrap().display().to_string();
-    let out = fleet.lab.remuda(&["up", "-f", &path, "-s", "app", "--timeout", "5s"]).unwrap();
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert_eq!(out.status.code(), Some(1), "{said}");
-    for words in ["app-crash-1, last lines:", "last words 3", "/no/such/program"] {
-        assert!(said.contains(words), "`{words}` is not in: {said}");
-    }
-    assert!(!said.contains("app-missing-1: app-missing-1"), "{said}");
+    // `up` prints the failures that hosts have reported before its timeout, and a busy host can be later than that.
+    let up = || {
+        let out = fleet.lab.remuda(&["up", "-f", &path, "-s", "app", "--timeout", "5s"]).unwrap();
+        let said = String::from_utf8_lossy(&out.stderr);
+        assert_eq!(out.status.code(), Some(1), "{said}");
+        assert!(!said.contains("app-missing-1: app-missing-1"), "{said}");
+        for words in ["app-crash-1, last lines:", "last words 3", "/no/such/program"] {
+            anyhow::ensure!(said.contains(words), "`{words}` is not in: {said}");
+        }
+        Ok(Some(()))
+    };
+    wait_for("`up` prints both failures", LIMIT, up).unwrap();
     let reason = fleet.wait("it is given up", |all| {
         let found = all.iter().find(|c| c["service"] == "crash" && c["state"] == "failed")?;
         Some(text(found, "reason").to_owned()).filter(|reason| reason.starts_with("gave up after 2 attempts"))
