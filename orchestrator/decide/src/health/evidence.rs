@@ -182,8 +182,5 @@ fn counts_ms(state: &State, check: &HealthCheck, hosts: [u32; 2]) -> u64 {
 
 /// It was there before this server started, and may still come: it is ready or gone within seconds.
 fn is_unheard(state: &State, node_id: u32) -> bool {
-    state
-        .live
-        .get(&node_id)
-        .is_some_and(|live| live.state == HostState::Suspect && live.generation == 0 && live.reachable_since_ms == 0)
+    state.live.get(&node_id).is_some_and(|live| live.is_unheard())
 }

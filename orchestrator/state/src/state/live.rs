@@ -60,6 +60,11 @@ pub enum Copies {
 }
 
 impl Live {
+    /// Whether the host has not reconnected since this server started. It is ready or gone within seconds.
+    pub fn is_unheard(&self) -> bool {
+        self.state == HostState::Suspect && self.generation == 0 && self.reachable_since_ms == 0
+    }
+
     pub fn note_image(&mut self, image: &str) {
         if self.images.contains(image) {
             return;

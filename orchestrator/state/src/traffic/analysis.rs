@@ -10,7 +10,7 @@ use remuda_api::units::duration_ms;
 use remuda_api::update::FailureAction;
 
 use super::{Record, is_release};
-use crate::state::{Container, Phase, Service, State, replica_name};
+use crate::state::{Container, Live, Phase, Service, State, replica_name};
 
 /// A service with fewer connections or requests in 10 seconds is not judged.
 const RECENT_MIN: u64 = 5;
@@ -37,6 +37,8 @@ const SHARE_UNKNOWN: f64 = 0.2;
 #[derive(Default)]
 pub(super) struct Analysis {
     generation: u64,
+    /// Since when this server has had the counts of all hosts, in Unix milliseconds. No container's wait starts earlier.
+    since_ms: u64,
     /// The old containers before the update.
     earlier: BackendCounts,
     old: BackendCounts,
@@ -118,7 +120,11 @@ pub fn judge(state: &State, record: &mut Record, now_ms: u64) -> Vec<Finding> {
     for service in state.services.values().filter(|service| is_judged(service)) {
         let generation = service.rollout.generation;
         let known = before.remove(&service.id).filter(|analysis| analysis.generation == generation);
-        let mut analysis = known.unwrap_or_else(|| Analysis::begin(state, record, service));
+        let mut analysis = known.unwrap_or_else(|| Analysis::begin(state, record, service, now_ms));
+        // The service's clients can be on any host.
+        if state.live.values().any(Live::is_unheard) {
+            analysis.since_ms = now_ms;
+        }
         for container in state.containers_of(service.id) {
             if let Some(backend) = record.backend(container.endpoint_id) {
                 analysis.read(service, container, &backend.totals, now_ms);
@@ -179,8 +185,8 @@ fn score(new: Share, old: Share, earlier: Share) -> f64 {
 }
 
 impl Analysis {
-    fn begin(state: &State, record: &Record, service: &Service) -> Analysis {
-        let mut analysis = Analysis { generation: service.rollout.generation, ..Analysis::default() };
+    fn begin(state: &State, record: &Record, service: &Service, now_ms: u64) -> Analysis {
+        let mut analysis = Analysis { generation: service.rollout.generation, since_ms: now_ms, ..Analysis::default() };
         for container in state.containers_of(service.id).filter(|container| !is_new(container, service)) {
             let seen = record.backend(container.endpoint_id).map(|backend| backend.totals).unwrap_or_default();
             analysis.earlier.add(&seen);
@@ -243,7 +249,7 @@ impl Analysis {
         let none = Trial::default();
         let trial = self.containers.get(&container.endpoint_id).unwrap_or(&none);
         let wait_ms = service.spec.update.monitor_ms.max(WAIT_MIN_MS);
-        let due_ms = container.verdict.since_ms.saturating_add(wait_ms);
+        let due_ms = container.verdict.since_ms.max(self.since_ms).saturating_add(wait_ms);
         let mut old = self.old;
         old.add(&self.earlier);
         // A client that dials a wrong port fails at the old containers too.

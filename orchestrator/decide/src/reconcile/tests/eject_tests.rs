@@ -139,6 +139,29 @@ fn an_update_stops_after_its_first_batch_only_if_the_new_containers_are_worse() 
 }
 
 #[test]
+fn a_batch_is_observed_again_once_all_hosts_have_reconnected_to_a_new_server() {
+    let spec = spec(4, ROLLBACK, TrafficSpec::default());
+    let (mut play, mut record, wait_ms) = (running(&spec), Record::default(), spec.update.monitor_ms.max(2_000));
+    report(&play, &mut record, &|_, _| BackendCounts { connections: 9, accepted: 9, ..Default::default() });
+    play.declare_spec(spec, "2");
+    analysis::mark(&mut play.state, &record, play.now_ms);
+    play.pass(3_000);
+
+    let (started_ms, node_id) = (play.now_ms + 60_000, first_host(&play.state));
+    crate::storage::resume::resume(&mut play.state, started_ms);
+    assert!(analysis::judge(&play.state, &mut Record::default(), started_ms).is_empty());
+
+    let (mut record, mut awaiting) = (Record::default(), play.state.clone());
+    awaiting.live.insert(node_id, Live { state: HostState::Suspect, ..Live::default() });
+    let reconnected_ms = started_ms + wait_ms;
+    assert!(analysis::judge(&awaiting, &mut record, started_ms).is_empty());
+    assert!(analysis::judge(&awaiting, &mut record, reconnected_ms).is_empty());
+    assert!(analysis::judge(&play.state, &mut record, reconnected_ms + wait_ms - 1).is_empty());
+    let findings = analysis::judge(&play.state, &mut record, reconnected_ms + wait_ms);
+    assert!(matches!(findings[..], [(_, _, analysis::Verdict::Pass(_))]), "{findings:?}");
+}
+
+#[test]
 fn a_paused_update_can_be_resumed_and_the_analysis_can_be_switched_off() {
     let bad = |is_new: bool, _| BackendCounts {
         connections: 5,
