@@ -80,6 +80,9 @@ fn obstacle(state: &State, service: &Service, load: Load) -> Option<String> {
     if service.rollout.phase != Phase::Settled {
         return Some("its update has not finished".to_owned());
     }
+    if let Some(sidekick) = sidekicks::of(state, service).find(|one| one.is_active() && one.rollout.is_under_way()) {
+        return Some(format!("the update of its sidekick {} has not finished", sidekick.name));
+    }
     // Sleeping would hide a failure.
     if !state.containers_of(service.id).any(|container| container.is_serving()) {
         return Some("none of its containers is healthy".to_owned());

@@ -11,11 +11,18 @@ use crate::workload::sidekicks;
 /// Those that set the pace, with those that are about to be made: one that went with its host is waited for like any other.
 pub(super) fn counted(state: &State, service: &Service) -> Vec<Member> {
     let mut all = members(state, service, |container| is_counted(state, container));
+    // The sidekick of a service that has just woken has no containers yet. It gets one with each of its primary's.
+    let follows_primary = all.is_empty() && service.is_active();
+    let scaled = if follows_primary { sidekicks::primary(state, service) } else { service };
+    all.extend(std::iter::repeat_n(Member::default(), missing(state, scaled)));
+    all
+}
+
+/// How many containers a replicated service lacks. 0 for a sidekick, which has no scale of its own.
+fn missing(state: &State, service: &Service) -> usize {
     let staying = state.containers_of(service.id).filter(|container| container.is_staying()).count();
     let is_scaled = !service.is_global() && service.sidekick_of == 0 && service.spec.has_containers();
-    let missing = if is_scaled { (service.wanted() as usize).saturating_sub(staying) } else { 0 };
-    all.extend(std::iter::repeat_n(Member::default(), missing));
-    all
+    if is_scaled { (service.wanted() as usize).saturating_sub(staying) } else { 0 }
 }
 
 /// Containers of `service` that it chooses from: kept ones are nobody's.

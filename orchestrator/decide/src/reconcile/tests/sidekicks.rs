@@ -1,8 +1,13 @@
 //! One container of a sidekick beside each of its primary's, whatever happens to that one.
 
 use remuda_api::spec::NetworkMode;
+use remuda_api::update::{FailureAction, UpdateSpec};
+use remuda_scale::Action;
 
+use super::updates::{Play, quick};
 use super::*;
+use crate::reconcile::revisions;
+use crate::state::Phase;
 
 /// `web` with sidekick `log`, which asks for `GIB` more.
 fn pair(replicas: u32, version: &str) -> StackSpec {
@@ -125,4 +130,35 @@ fn who_was_alone_and_becomes_a_sidekick_moves_beside_its_primary_and_back() {
     settle(&mut state);
     let logs: Vec<_> = state.containers.values().filter(|c| c.service == "log").collect();
     assert!(logs.len() == 3 && logs.iter().all(|log| log.beside.is_empty() && log.ip.is_some()), "{logs:#?}");
+}
+
+#[test]
+fn a_broken_sidekick_of_a_sleeping_service_is_rolled_back() {
+    let deploy = |play: &mut Play, version: &str| {
+        let web = ServiceSpec { sidekicks: vec!["log".into()], idle_ms: Some(60_000), ..service(2, 0, None) };
+        let environment = BTreeMap::from([("VERSION".to_owned(), version.to_owned())]);
+        let update = UpdateSpec { failure_action: FailureAction::Rollback, ..quick() };
+        let log = ServiceSpec { environment, update, ..service(1, 0, None) };
+        let services = BTreeMap::from([("web".to_owned(), web), ("log".to_owned(), log)]);
+        let stack = StackSpec { name: "s".into(), services, ..StackSpec::default() };
+        play.state.revision += 1;
+        let before = play.state.clone();
+        declare::stack(&mut play.state, &stack, false).expect("room");
+        revisions::remember(&before, &mut play.state, "s", "admin", "", play.now_ms);
+        play.pass(15_000);
+    };
+    let mut play = Play::new(quick(), 0);
+    deploy(&mut play, "1");
+    let (service_id, revision) = (play.web().id, play.state.revision);
+    for action in [Action::Hold { service_id }, Action::Sleep { service_id, revision }] {
+        remuda_scale::apply(&mut play.state, &action, play.now_ms);
+    }
+    play.pass(3_000);
+    assert!(play.web().is_asleep() && play.state.containers.is_empty(), "{:#?}", play.state.containers);
+
+    deploy(&mut play, "bad");
+    let log = play.state.service("s", "log").expect("declared");
+    assert_eq!((log.spec.environment["VERSION"].as_str(), log.rollout.phase), ("1", Phase::Settled));
+    assert!(log.rollout.reason.contains("exited with code 3"), "{:?}", log.rollout);
+    assert_eq!(serving(&play.state), 4);
 }

@@ -115,10 +115,10 @@ fn a_stopped_service_rejects_connections_and_stays_stopped() {
 }
 
 #[test]
-fn a_change_of_a_sidekick_wakes_its_primary() {
+fn a_change_of_a_sidekick_wakes_its_primary_until_the_update_has_finished() {
     let deploy = |world: &mut World, user: &str| {
         let web = serde_json::json!({"command": ["x"], "idle_ms": 60_000, "sidekicks": ["side"]});
-        let side = serde_json::json!({"command": ["x"], "user": user});
+        let side = serde_json::json!({"command": ["x"], "user": user, "update": {"monitor_ms": 120_000}});
         let stack = serde_json::json!({"name": "s", "services": {"web": web, "side": side}});
         let stack: StackSpec = serde_json::from_value(stack).unwrap();
         world.change(|state, _| drop(declare::stack(state, &stack, false).unwrap()));
@@ -131,6 +131,10 @@ fn a_change_of_a_sidekick_wakes_its_primary() {
     deploy(&mut world, "new");
     world.run(10);
     assert_eq!((world.service().is_asleep(), world.running()), (false, 2));
+    world.run(80);
+    assert!(world.status().contains("the update of its sidekick side"), "{}", world.status());
+    world.run(150);
+    assert_eq!((world.service().is_asleep(), world.running()), (true, 0), "{}", world.status());
 }
 
 #[test]
