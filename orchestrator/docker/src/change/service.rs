@@ -97,13 +97,14 @@ async fn change(backend: &dyn Backend, view: View<'_>, service: &Service, docker
         let why = "is a load balancer or an external service, which Docker cannot describe: change it with `remuda up`";
         return Err(Error::invalid(format!("service {full_name} {why}")));
     }
-    let translated = translate::updated_service(view, service, docker)?;
+    let mut translated = translate::updated_service(view, service, docker)?;
     if let Some(replicas) = scale_only(view.state, service, &translated) {
         // Unlike a deployment, this needs no host access, and cannot touch the image.
         let body = json!({"services": {service.path(): replicas}});
         Call::new(Method::POST, "/v1/scale".to_owned()).body(&body).if_match(tag(service)).send(backend).await?;
         return Ok(translated.warnings);
     }
+    translated.warnings.extend(ignored_replicas(service, &translated.spec));
     let is_forced = force_update(&translated.spec) != force_update(&service.spec);
     let (warnings, is_replaced) = apply(backend, view.state, &service.stack, &service.name, translated).await?;
     if is_forced && !is_replaced {
@@ -122,6 +123,25 @@ fn scale_only(state: &State, service: &Service, translated: &Translated) -> Opti
         && ServiceSpec { mode: service.spec.mode, ..translated.spec.clone() } == service.spec
         && translated.volumes.iter().all(|(key, volume)| volumes.get(key) == Some(volume));
     (is_same && (service.sidekick_of == 0 || replicas != service.scale)).then_some(replicas)
+}
+
+/// A warning if deploying `spec` does not apply its replica count.
+///
+/// Clients send a count with every update: the one in the stack file, or one that they read before the autoscaler's last
+/// step. Applying it could remove replicas that the load needs.
+fn ignored_replicas(service: &Service, spec: &ServiceSpec) -> Option<String> {
+    let ServiceMode::Replicated { replicas: Some(replicas) } = spec.mode else { return None };
+    let (name, scale) = (names::service_name(service), service.scale);
+    let why = match () {
+        () if replicas == scale => return None,
+        () if service.sidekick_of != 0 => "is a sidekick: scale its primary instead".to_owned(),
+        () if spec.autoscale.is_some() => format!(
+            "scales automatically, so an update of other settings keeps its current count of {scale}: to change it, run \
+             `docker service scale {name}={replicas}`"
+        ),
+        () => return None,
+    };
+    Some(format!("the replica count {replicas} is ignored, because {name} {why}"))
 }
 
 /// Deploys one service, unless its stack has changed since `state`. Returns warnings, and whether containers are replaced.
@@ -187,4 +207,63 @@ pub(crate) async fn remove(backend: &dyn Backend, wanted: &str) -> Result<()> {
     let state = backend.state();
     let path = rest_path(View { state: &state, caller: Some(backend) }.service(wanted)?);
     Call::new(Method::DELETE, path).send(backend).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use axum::body::Body;
+    use futures::FutureExt;
+    use futures::future::BoxFuture;
+    use http::{Request, Response};
+
+    use super::*;
+
+    /// A server that accepts every request.
+    struct Accepting(Arc<State>);
+
+    impl Backend for Accepting {
+        fn state(&self) -> Arc<State> {
+            self.0.clone()
+        }
+        fn now_ms(&self) -> u64 {
+            0
+        }
+        fn may_see(&self, _: &str) -> bool {
+            true
+        }
+        fn call(&self, _: Request<Body>) -> BoxFuture<'static, Response<Body>> {
+            futures::future::ready(Response::new(Body::from("{}"))).boxed()
+        }
+    }
+
+    /// The warnings for setting the count and the user of a service. Each service has two replicas before.
+    fn warnings(name: &str, replicas: u32, user: Option<&str>) -> Vec<String> {
+        let auto = json!({"image": "nginx", "autoscale": {"min": 2, "max": 9, "cpu_percent": 70}});
+        let fixed = json!({"image": "nginx", "mode": {"kind": "replicated", "replicas": 2}});
+        let stack = json!({"name": "shop", "services": {"auto": auto, "fixed": fixed}});
+        let stack: StackSpec = serde_json::from_value(stack).expect("a stack");
+        let mut state = State { revision: 1, ..State::default() };
+        Arc::make_mut(&mut state.fleet).vip_pools = vec!["10.43.0.0/16".parse().expect("a pool")];
+        remuda_decide::declare::stack(&mut state, &stack, false).expect("room");
+        let backend = Accepting(Arc::new(state));
+        let view = View { state: &backend.0, caller: Some(&backend) };
+        let service = view.service(name).expect("a service");
+        let mut docker = crate::view::spec::service_spec(view, service, &service.spec);
+        docker["Mode"]["Replicated"]["Replicas"] = replicas.into();
+        if let Some(user) = user {
+            docker["TaskTemplate"]["ContainerSpec"]["User"] = user.into();
+        }
+        change(&backend, view, service, docker).now_or_never().expect("no I/O").expect("accepted")
+    }
+
+    #[test]
+    fn an_update_warns_if_autoscaling_overrides_its_replica_count() {
+        let found = warnings("shop_auto", 5, Some("app"));
+        assert!(matches!(&found[..], [only] if only.contains("`docker service scale shop_auto=5`")), "{found:?}");
+        assert_eq!(warnings("shop_auto", 2, Some("app")), [""; 0]);
+        assert_eq!(warnings("shop_auto", 5, None), [""; 0]);
+        assert_eq!(warnings("shop_fixed", 5, Some("app")), [""; 0]);
+    }
 }
