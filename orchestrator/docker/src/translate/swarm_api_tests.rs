@@ -237,3 +237,20 @@ fn a_scheduled_job_stays_a_job_if_its_file_is_deployed_with_docker() {
     assert!(stored.job && stored.schedule.is_some());
     assert_eq!(sent.expect("valid").spec, stored);
 }
+
+#[test]
+fn the_compose_parser_and_the_server_have_the_same_cpu_limit() {
+    let load = |cpus: &str| {
+        let text = format!("services:\n  web:\n    image: nginx\n    cpus: {cpus}\n");
+        let files = [SourceFile { path: "shop.yml".into(), text }];
+        remuda_compose::load(&Sources::new(&files, &BTreeMap::new(), "shop")).ok().map(|loaded| loaded.spec)
+    };
+    let is_accepted = |spec: &remuda_api::spec::StackSpec| {
+        let errors = remuda_decide::accept::stack(&State::default(), "shop", spec, false);
+        errors.iter().all(|error| error.field != "services.web.resources.limit_cpu_milli")
+    };
+    let mut spec = load("4096").expect("a valid file");
+    assert!(is_accepted(&spec));
+    spec.services.get_mut("web").expect("web").resources.limit_cpu_milli += 1;
+    assert!(!is_accepted(&spec) && load("4096.001").is_none());
+}
