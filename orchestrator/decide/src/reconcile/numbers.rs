@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::names;
-use remuda_api::resource::{Availability, HostState};
+use remuda_api::resource::HostState;
 
 use super::{heir, names_where, wanted_counts};
-use crate::state::{Claim, Container, Service, State, Vacancy, replica_name};
-use crate::workload::place::{self, Candidate};
-use crate::workload::runtime;
+use crate::state::{Container, Service, State, Vacancy, replica_name};
+use crate::workload::place;
 
 /// Creates the containers that services lack. Sidekicks get theirs from [`super::sidekicks`].
 pub(super) fn create_missing(state: &mut State, now_ms: u64) {
@@ -86,15 +85,8 @@ fn holding_hosts<'a>(state: &'a State, service: &Service) -> impl Iterator<Item 
 /// Hosts that a global service belongs on and is not on.
 fn hosts_without(state: &State, service: &Service) -> Vec<u32> {
     let present: BTreeSet<u32> = holding_hosts(state, service).map(|c| c.pinned_node.max(c.node_id)).collect();
-    let claim = Claim::default();
-    let wish = place::wish(state, service, runtime::of(state, service), &claim, 0);
-    let belongs = |host: &Candidate| {
-        host.state == HostState::Ready
-            && host.availability == Availability::Active
-            && place::lack_of_kind(&wish, host).is_none()
-    };
-    let hosts = state.nodes.values().filter(|node| !present.contains(&node.id));
-    hosts.map(|node| place::host(node, state.host_state(node.id))).filter(belongs).map(|h| h.node_id).collect()
+    let ready = state.nodes.values().filter(|node| state.host_state(node.id) == HostState::Ready);
+    place::eligible_hosts(state, service, ready.filter(|node| !present.contains(&node.id)).map(Arc::as_ref))
 }
 
 /// Creates a record for replica `number` and returns its key.

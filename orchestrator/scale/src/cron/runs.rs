@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use remuda_api::event::EventKind;
 use remuda_api::moment::{rfc3339, rfc3339_seconds};
-use remuda_api::resource::{Availability, ContainerState, HostState};
+use remuda_api::resource::{ContainerState, HostState};
 use remuda_api::scaling::{JobRun, Overlap, RunState, Schedule};
 use remuda_api::spec::RestartPolicy;
-use remuda_state::state::{ActiveRun, CONCURRENT_RUNS_MAX, Claim, Container, CronRecord, Service, State};
+use remuda_state::state::{ActiveRun, CONCURRENT_RUNS_MAX, Container, CronRecord, Service, State};
 use remuda_state::workload::leave::leave;
-use remuda_state::workload::{place, runtime};
+use remuda_state::workload::place;
 
 use crate::edit;
 
@@ -72,17 +72,14 @@ impl<'a> Job<'a> {
         if !self.service.is_global() {
             return false;
         }
-        let (state, claim) = (&*self.state, Claim::default());
-        let wish = place::wish(state, self.service, runtime::of(state, self.service), &claim, 0);
-        state.nodes.values().any(|node| {
+        let state = &*self.state;
+        let awaited = state.nodes.values().filter(|node| {
             containers.iter().all(|container| container.pinned_node.max(container.node_id) != node.id)
                 && matches!(state.host_state(node.id), HostState::Ready | HostState::Suspect)
-                && node.availability == Availability::Active
-                && node.ahead_generation == 0
                 && !state.is_lost(node.id)
                 && !state.has_tunnel_fault(node.id)
-                && place::lack_of_kind(&wish, &place::host(node, HostState::Ready)).is_none()
-        })
+        });
+        !place::eligible_hosts(state, self.service, awaited.map(Arc::as_ref)).is_empty()
     }
 
     /// Ends each run that only has containers without a host, on a lost host or between two failures, so that it blocks

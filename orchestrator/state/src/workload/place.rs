@@ -8,6 +8,7 @@ use remuda_api::spec::{RuntimeKind, ServiceSpec};
 
 pub use remuda_place::*;
 
+use super::runtime;
 use crate::state::{Node, Service, State, replica_name};
 
 /// What a container of `service` asks of a host, wherever its data and whatever runs beside it.
@@ -89,6 +90,18 @@ pub fn host(node: &Node, state: HostState) -> Candidate {
         leftovers: node.leftovers.iter().map(|leftover| replica_name(&leftover.name).to_owned()).collect(),
         ..Candidate::of(&node.facts)
     }
+}
+
+/// The IDs of the hosts in `nodes` on which a global service belongs, whatever their state and free resources.
+pub fn eligible_hosts<'a>(state: &State, service: &Service, nodes: impl Iterator<Item = &'a Node>) -> Vec<u32> {
+    let claim = Claim::default();
+    let request = wish(state, service, runtime::of(state, service), &claim, 0);
+    let is_eligible = |candidate: &Candidate| {
+        candidate.state == HostState::Ready
+            && candidate.availability == Availability::Active
+            && lack_of_kind(&request, candidate).is_none()
+    };
+    nodes.map(|node| host(node, HostState::Ready)).filter(is_eligible).map(|candidate| candidate.node_id).collect()
 }
 
 /// Every host without what is placed on it, by id.
