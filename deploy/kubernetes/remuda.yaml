@@ -69,11 +69,19 @@ spec:
         - name: agent
           image: localhost/remuda:0.1.0
           imagePullPolicy: Never
+          # The tunnel needs the node's IPv4 address. The kubelet probes the first address, which can be IPv6.
+          command:
+            - /bin/sh
+            - -c
+            - |
+              first=${NODE_IPS%%,*} ipv4=${NODE_IPS%%,*}
+              case $first in *:*) first="[$first]" ipv4=${NODE_IPS##*,} ;; esac
+              case $ipv4 in *:*) echo "Remuda needs an IPv4 node address, but this node has only $NODE_IPS" >&2; exit 1 ;; esac
+              exec remuda "$@" "--advertise=$ipv4" "--metrics-listen=$first:8444"
+            - sh
           args:
             - agent
             - --kubernetes
-            - --advertise=$(NODE_IP)
-            - --metrics-listen=$(NODE_IP):8444
             - --api-server=https://API_SERVER
             - --cluster-dns=10.96.0.10
             - --cluster-domain=cluster.local
@@ -82,7 +90,7 @@ spec:
             - --service-cidr=10.96.0.0/12
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            - {name: NODE_IPS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}
           ports:
             - {name: metrics, containerPort: 8444}
           startupProbe:

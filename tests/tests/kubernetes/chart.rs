@@ -81,3 +81,18 @@ fn the_plain_manifest_is_the_chart_with_its_default_values() {
         assert!(render(&format!("apiServer=https://a,{mistake}")).unwrap().is_err(), "{mistake} was accepted");
     }
 }
+
+#[test]
+fn the_agent_advertises_the_ipv4_address_and_serves_probes_at_the_first_address() {
+    let manifest = std::fs::read_to_string(MANIFEST).unwrap();
+    let (script, _) = manifest.split_once("- |\n").unwrap().1.split_once("- sh\n").unwrap();
+    // It prints the command line instead of starting the agent.
+    let script = script.replace("exec ", "echo ");
+    let start = |ips: &str| output(Command::new("sh").args(["-c", &script, "sh", "agent"]).env("NODE_IPS", ips), "");
+    for (ips, probed) in
+        [("192.0.2.1", "192.0.2.1"), ("192.0.2.1,2001:db8::1", "192.0.2.1"), ("2001:db8::1,192.0.2.1", "[2001:db8::1]")]
+    {
+        assert_eq!(start(ips).unwrap(), format!("remuda agent --advertise=192.0.2.1 --metrics-listen={probed}:8444\n"));
+    }
+    assert!(start("2001:db8::1").unwrap_err().to_string().contains("has only 2001:db8::1"));
+}

@@ -196,3 +196,15 @@ fn a_node_is_not_eligible_for_load_balancers_while_it_is_being_deleted() {
     cluster.delete(Kind::Node, "n1");
     assert!(!cluster.translator.is_node_eligible());
 }
+
+#[test]
+fn a_dual_stack_node_uses_ipv4_even_if_ipv6_comes_first() {
+    let addresses = ["2001:db8::9", "192.0.2.9"].map(|address| json!({ "type": "InternalIP", "address": address }));
+    let spec = json!({ "podCIDR": "fd00:9::/64", "podCIDRs": ["fd00:9::/64", "10.244.9.0/24"] });
+    let mut cluster = Cluster::with(options("n9"));
+    cluster.put([with(node(9), json!({ "spec": spec, "status": { "addresses": addresses } }))]);
+    let assignment = cluster.assignment();
+    let own = assignment.own_node().unwrap();
+    assert_eq!((own.underlay_ip.as_str(), own.cni_block.as_str()), ("192.0.2.9", "10.244.9.0/24"));
+    assert_eq!(cluster.take_warnings(), [("n9".into(), Reason::UnsupportedAddress)]);
+}

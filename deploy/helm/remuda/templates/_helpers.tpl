@@ -13,7 +13,8 @@ imagePullPolicy: {{ .Values.image.pullPolicy | default (ternary "Never" "IfNotPr
 {{- if not (get $slice "endpoints") -}}
 {{ fail "cannot find the API server's address; pass --set apiServer=https://HOST:PORT" }}
 {{- end -}}
-https://{{ first (first $slice.endpoints).addresses }}:{{ (first $slice.ports).port }}
+{{- $host := first (first $slice.endpoints).addresses -}}
+https://{{ if contains ":" $host }}[{{ $host }}]{{ else }}{{ $host }}{{ end }}:{{ (first $slice.ports).port }}
 {{- end -}}
 {{- end }}
 

@@ -34,11 +34,19 @@ spec:
       containers:
         - name: agent
           {{- include "remuda.image" . | nindent 10 }}
+          # The tunnel needs the node's IPv4 address. The kubelet probes the first address, which can be IPv6.
+          command:
+            - /bin/sh
+            - -c
+            - |
+              first=${NODE_IPS%%,*} ipv4=${NODE_IPS%%,*}
+              case $first in *:*) first="[$first]" ipv4=${NODE_IPS##*,} ;; esac
+              case $ipv4 in *:*) echo "Remuda needs an IPv4 node address, but this node has only $NODE_IPS" >&2; exit 1 ;; esac
+              exec remuda "$@" "--advertise=$ipv4" "--metrics-listen=$first:{{ .Values.metrics.port }}"
+            - sh
           args:
             - agent
             - --kubernetes
-            - --advertise=$(NODE_IP)
-            - --metrics-listen=$(NODE_IP):{{ .Values.metrics.port }}
             - --api-server={{ include "remuda.apiServer" . }}
             - --cluster-dns={{ include "remuda.dnsAddress" . }}
             - --cluster-domain={{ .Values.dns.domain }}
@@ -56,7 +64,7 @@ spec:
             {{- end }}
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            - {name: NODE_IPS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}
           ports:
             - {name: metrics, containerPort: {{ .Values.metrics.port }}}
           startupProbe:
