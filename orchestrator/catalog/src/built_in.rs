@@ -44,7 +44,15 @@ mod catalog_tests {
             let open = questions.into_iter().filter(|question| question.default.is_empty());
             let answers = open.map(|question| (question.variable, "4000".to_owned())).collect();
             let request = CatalogInstall { answers, ..CatalogInstall::default() };
-            let job = Job { snapshot: &snapshot, entry, stack: "s", request: &request, installed: None, vault: &vault };
+            let job = Job {
+                snapshot: &snapshot,
+                entry,
+                stack: "s",
+                request: &request,
+                installed: None,
+                undone: &[],
+                vault: &vault,
+            };
             let prepared = job.prepare().unwrap().unwrap();
             assert!(prepared.warnings.is_empty(), "{:?}", prepared.warnings);
             assert!(prepared.spec.services.values().any(|service| !service.ports.is_empty()), "{}", entry.summary.name);

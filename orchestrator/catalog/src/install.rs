@@ -27,6 +27,8 @@ pub struct Job<'a> {
     pub request: &'a CatalogInstall,
     /// None for an installation.
     pub installed: Option<&'a CatalogOrigin>,
+    /// See [`origin::undone`].
+    pub undone: &'a [CatalogOrigin],
     pub vault: &'a Vault,
 }
 
@@ -56,7 +58,11 @@ impl<'a> Job<'a> {
         let (spec, warnings) = self.load(version, &files, rancher.as_ref(), &answers)?;
         let is_secret = |variable: &&String| {
             is_secret_name(variable)
-                || self.installed.is_some_and(|installed| installed.secret_variables.contains(variable))
+                || self
+                    .installed
+                    .into_iter()
+                    .chain(self.undone)
+                    .any(|stored| stored.secret_variables.contains(variable))
                 || questions
                     .iter()
                     .any(|asked| asked.variable == **variable && matches!(&*asked.kind, "password" | "multiline"))
@@ -109,6 +115,13 @@ impl<'a> Job<'a> {
                         "the stored answers cannot be decrypted: answer every question",
                     ));
                 }
+            }
+        }
+        // A service that a rollback left running keeps the answers that it was created with.
+        let undone = self.undone.iter().filter_map(|undone| origin::answers(self.vault, self.stack, undone));
+        for (variable, answer) in undone.flatten() {
+            if questions.iter().any(|asked| asked.variable == variable) {
+                answers.entry(variable).or_insert(answer);
             }
         }
         let mut errors = Vec::new();

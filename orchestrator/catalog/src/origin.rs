@@ -52,6 +52,13 @@ pub fn current<'a>(state: &State, stack: &'a Stack) -> Option<(&'a CatalogOrigin
     Some(found.map_or((latest, true), |origin| (origin, false)))
 }
 
+/// The versions of the same entry after `current` that were rolled back but have left a service in the stack, newest first.
+pub fn undone(state: &State, stack: &Stack, current: &CatalogOrigin) -> Vec<CatalogOrigin> {
+    let later = stack.origins.iter().rev().take_while(|origin| *origin != current);
+    let of_entry = later.filter(|origin| origin.catalog == current.catalog && origin.entry == current.entry);
+    of_entry.filter(|origin| has_added_service(state, stack, current, origin)).cloned().collect()
+}
+
 /// Whether the stack still has a service that `later` declares and `earlier` does not.
 fn has_added_service(state: &State, stack: &Stack, earlier: &CatalogOrigin, later: &CatalogOrigin) -> bool {
     let mut added = later.digests.keys().filter(|name| !earlier.digests.contains_key(*name));

@@ -227,13 +227,16 @@ pub async fn upgrade(
     if request.entry.is_empty() {
         request.entry = format!("{}/{}", installed.catalog, installed.entry);
     }
-    let installed = Installed { origin: installed.clone(), is_modified, index: view::stack_index(&state, &name) };
+    let undone = origin::undone(&state, stack, installed);
+    let installed =
+        Installed { origin: installed.clone(), undone, is_modified, index: view::stack_index(&state, &name) };
     deploy(fleet, caller, name, once, request, Some(installed)).await
 }
 
 /// A stack as it was when its upgrade was requested.
 struct Installed {
     origin: CatalogOrigin,
+    undone: Vec<CatalogOrigin>,
     is_modified: bool,
     index: u64,
 }
@@ -254,8 +257,9 @@ async fn deploy(
     let (owner, stack) = (fleet.clone(), name.clone());
     let prepared = computed(move || {
         let (snapshot, entry) = library::find(&views, &entry)?;
+        let undone = installed.as_ref().map(|installed| installed.undone.as_slice()).unwrap_or_default();
         let installed = installed.as_ref().map(|installed| &installed.origin);
-        Job { snapshot, entry, stack: &stack, request: &request, installed, vault: &owner.vault }.prepare()
+        Job { snapshot, entry, stack: &stack, request: &request, installed, undone, vault: &owner.vault }.prepare()
     });
     let Some(Prepared { spec, mut warnings, origin }) = prepared.await?? else {
         let unchanged = Declared { warnings: stale, ..Declared::default() };

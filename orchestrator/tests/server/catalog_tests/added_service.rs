@@ -45,3 +45,16 @@ async fn changing_an_added_service_is_not_a_rollback() {
     expect(api, 200, "POST", "/v1/stacks/shop/upgrade", json!({"version": "2.0"})).await;
     assert_eq!(password(api).await, "chosen");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_a_rollback_left_running_keeps_its_answers() {
+    let (fleet, _host, _repository) = upgraded("two").await;
+    let api = &fleet.api;
+    let undo = serde_json::to_value(remuda_api::update::RolloutOrder::Undo { to: None }).unwrap();
+    expect(api, 200, "POST", "/v1/services/shop/web/rollout", undo).await;
+    assert_eq!(installed(api).await["version"], "1.0");
+    expect(api, 200, "POST", "/v1/stacks/shop/upgrade", json!({})).await;
+    let stack = installed(api).await;
+    assert_eq!((&stack["version"], &stack["answers"]), (&json!("2.0"), &json!({"LOGIN": null})));
+    assert_eq!(password(api).await, "chosen");
+}
