@@ -10,6 +10,7 @@ use remuda_storage::catalogs::answers_label;
 use remuda_storage::vault::Vault;
 use sha2::{Digest, Sha256};
 
+use crate::has_credentials;
 use crate::library::View;
 
 /// The installed version and those that a rollback can return to.
@@ -81,7 +82,8 @@ pub fn report(state: &State, stack: &Stack, views: &[View], vault: &Vault) -> Op
         Some(view) => view.problem().or_else(|| entry.is_none().then(|| "the catalog no longer has this entry".into())),
     };
     let shown = |(variable, answer): (String, String)| {
-        let answer = Some(answer).filter(|_| !origin.secret_variables.contains(&variable));
+        let answer =
+            Some(answer).filter(|answer| !origin.secret_variables.contains(&variable) && !has_credentials(answer));
         (variable, answer)
     };
     Some(CatalogStack {

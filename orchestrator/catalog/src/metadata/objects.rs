@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::scope::Scope;
-use crate::is_secret_name;
+use crate::{has_credentials, is_secret_name};
 
 /// Objects in one response, which then takes about 50 MB to build.
 const OBJECTS_MAX: usize = 10_000;
@@ -107,11 +107,9 @@ impl<'a> Builder<'a> {
 
     /// Labels that look like credentials, such as Traefik's `basicauth.users`, stay within their stack.
     fn labels(&self, stack: &str, labels: &[&BTreeMap<String, String>]) -> Map<String, Value> {
-        let shown = labels
-            .iter()
-            .copied()
-            .flatten()
-            .filter(|(name, _)| self.scope.is_own_stack(stack) || !is_secret_name(name));
+        let shown = labels.iter().copied().flatten().filter(|(name, value)| {
+            self.scope.is_own_stack(stack) || !(is_secret_name(name) || has_credentials(value))
+        });
         shown.map(|(name, value)| (name.clone(), value.clone().into())).collect()
     }
 

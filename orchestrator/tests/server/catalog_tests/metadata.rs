@@ -19,7 +19,7 @@ async fn populated() -> (Fleet, Host) {
         json!({
             "command": ["sleep", "86400"], "mode": {"kind": "replicated", "replicas": replicas},
             "environment": {"A": "hunter2"}, "metadata": {"conf": {"a.key": secret}},
-            "labels": {"tier": "web", "basicauth.users": secret},
+            "labels": {"tier": "web", "basicauth.users": secret, "db.url": format!("postgres://ann:{secret}@db/shop")},
         })
     };
     fleet.api.up("shop", json!({"web": service(2, "own-secret")})).await;

@@ -142,3 +142,16 @@ async fn an_entry_reads_only_its_own_files_and_has_only_its_installer_s_rights()
     let names: Vec<Value> = Api::in_environment(fleet.server(), "staging").get("/v1/catalogs").await;
     assert_eq!(names.iter().map(|catalog| &catalog["name"]).collect::<Vec<_>>(), ["remuda"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_that_is_a_url_with_credentials_is_not_returned() {
+    let (fleet, repository) = (Fleet::start().await, Repository::new());
+    let api = &fleet.api;
+    let compose = "services:\n  web:\n    command: [sleep, '86400']\n    environment: {DB: '${DB}', SITE: '${SITE}'}\n";
+    repository.write("templates/app/0/docker-compose.yml", compose);
+    repository.commit();
+    expect(api, 200, "PUT", "/v1/catalogs/team", json!({"url": repository.path()})).await;
+    let answers = json!({"DB": "postgres://ann:hunter2@db/shop", "SITE": "https://shop.example/@ann"});
+    expect(api, 200, "POST", "/v1/stacks/shop/install", json!({"entry": "team/app", "answers": answers})).await;
+    assert_eq!(installed(api).await["answers"], json!({"DB": null, "SITE": "https://shop.example/@ann"}));
+}
