@@ -160,13 +160,15 @@ pub fn needed(containers: &[Container]) -> Vec<assignment::Blob> {
     ids.into_iter().map(|id| assignment::Blob { id: id.clone(), content: Vec::new() }).collect()
 }
 
-/// Services that have each blob now, or whose containers still do, as `stack/service` by id.
+/// Services that have each blob now, or whose containers still do, as `stack/service` by id. The revision before an
+/// unfinished update counts too, because a pause or rollback creates containers from it.
 pub fn users(state: &State) -> BTreeMap<&str, BTreeSet<String>> {
     let mut users: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for service in state.services.values() {
         let old = service.history.iter().filter(|revision| named(&revision.spec).next().is_some());
         let is_alive = |spec_revision: u64| state.containers_of(service.id).any(|c| c.spec_revision == spec_revision);
-        let old = old.filter(|revision| is_alive(revision.spec_revision)).map(|revision| &revision.spec);
+        let is_needed = |spec_revision: u64| spec_revision == service.settled_revision() || is_alive(spec_revision);
+        let old = old.filter(|revision| is_needed(revision.spec_revision)).map(|revision| &revision.spec);
         for file in std::iter::once(&service.spec).chain(old).flat_map(named) {
             users.entry(&file.blob).or_default().insert(service.path());
         }
@@ -198,5 +200,26 @@ pub fn view(blob: &Blob, users: &BTreeMap<&str, BTreeSet<String>>, content: Opti
         created: rfc3339(blob.created_ms),
         used_by: users.get(blob.id().as_str()).into_iter().flatten().cloned().collect(),
         content: content.filter(|_| blob.kind == BlobKind::Config),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::{Phase, Revision};
+
+    #[test]
+    fn the_secret_of_the_previous_revision_is_in_use_until_the_update_has_finished() {
+        let secrets = vec![BlobFile { blob: "old".into(), ..BlobFile::default() }];
+        let spec = ServiceSpec { secrets, ..ServiceSpec::default() };
+        let mut service = Service { id: 1, spec_revision: 2, ..Service::default() };
+        service.history.push(Revision { spec, spec_revision: 1, ..Revision::default() });
+        service.rollout.from = 1;
+        for (phase, is_used) in [(Phase::Updating, true), (Phase::Paused, true), (Phase::Settled, false)] {
+            service.rollout.phase = phase;
+            let mut state = State::default();
+            state.services.insert(1, Arc::new(service.clone()));
+            assert_eq!(users(&state).contains_key("old"), is_used, "{phase:?}");
+        }
     }
 }
