@@ -16,7 +16,11 @@ impl Findings {
     pub fn add(&mut self, severity: Severity, object: &str, message: &str, fix: String) {
         let mut chars = message.lines().next().unwrap_or_default().chars();
         let mut message: String = chars.by_ref().take(MESSAGE_MAX_CHARS).collect();
-        message.extend(chars.next().map(|_| '…'));
+        if chars.next().is_some() {
+            // The support bundle redacts whole values, and would not recognise the start of one.
+            message.truncate(message.rfind(' ').unwrap_or(message.len()));
+            message.push('…');
+        }
         self.problems.push(StatusProblem { severity, area: String::new(), object: object.to_owned(), message, fix });
     }
 
@@ -34,4 +38,16 @@ impl Findings {
 pub(super) fn tally(good: u32, total: u32, word: &str, others: &[(u32, &str)]) -> String {
     let others = others.iter().filter(|(count, _)| *count > 0).map(|(count, word)| format!(", {count} {word}"));
     format!("{good} of {total} {word}{}", others.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_message_is_cut_between_words() {
+        let (mut findings, start) = (Findings::default(), "é".repeat(MESSAGE_MAX_CHARS - 5));
+        findings.add(Severity::Ok, "web", &format!("{start} hunter2hunter2"), String::new());
+        assert_eq!(findings.problems[0].message, format!("{start}…"));
+    }
 }
