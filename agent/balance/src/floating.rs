@@ -59,6 +59,9 @@ pub struct Election {
     addresses: BTreeMap<IpAddr, Address>,
     /// The time of each peer's last heartbeat.
     heard: BTreeMap<u16, Duration>,
+    last_tick: Duration,
+    /// The time of the first tick after the last pause of this process.
+    resumed: Duration,
     /// How often this host has released an address because another one held it too.
     pub conflicts: u64,
 }
@@ -109,11 +112,14 @@ struct Context {
     stagger: Duration,
     /// The agent of [`Address::other`] is silent, and this is whether its kernel answers through the tunnel.
     is_silent_other_reachable: Option<bool>,
+    /// Silence before this time says nothing about other hosts, because this process was paused.
+    resumed: Duration,
 }
 
 impl Election {
     pub fn new(node_id: u16) -> Election {
-        Election { node_id, addresses: BTreeMap::new(), heard: BTreeMap::new(), conflicts: 0 }
+        let (last_tick, resumed) = (Duration::ZERO, Duration::ZERO);
+        Election { node_id, addresses: BTreeMap::new(), heard: BTreeMap::new(), last_tick, resumed, conflicts: 0 }
     }
 
     /// Sets the addresses with their candidates, and those that the kernel has. The caller releases all others.
@@ -187,6 +193,9 @@ impl Election {
         is_usable: &dyn Fn(IpAddr) -> bool,
         is_reachable: &dyn Fn(u16) -> bool,
     ) -> Vec<(IpAddr, Action)> {
+        if now.saturating_sub(std::mem::replace(&mut self.last_tick, now)) >= TIMEOUT {
+            self.resumed = now;
+        }
         self.heard.retain(|_, heard| now.saturating_sub(*heard) < TIMEOUT);
         let mut actions = Vec::new();
         for (ip, address) in &mut self.addresses {
@@ -196,6 +205,7 @@ impl Election {
                 has_peers: address.candidates.iter().any(|id| is_alive(&id)),
                 stagger: STAGGER * preferred.count() as u32,
                 is_silent_other_reachable: address.other.filter(|id| !is_alive(&id)).map(is_reachable),
+                resumed: self.resumed,
             };
             let has_lost = address.has_lost(&context, now);
             self.conflicts += u64::from(has_lost);
@@ -265,7 +275,7 @@ impl Address {
         let last_sign = self.claimed.max(self.answered.unwrap_or_default());
         let is_cut_off = context.has_peers && context.is_silent_other_reachable == Some(false);
         (self.unanswered_probes >= PROBES_MIN && has_waited(last_sign, TIMEOUT))
-            || (is_cut_off && has_waited(self.claimed, TUNNEL_TIMEOUT))
+            || (is_cut_off && has_waited(self.claimed.max(context.resumed), TUNNEL_TIMEOUT))
     }
 
     fn keep(&mut self, context: &Context, now: Duration) -> Option<Action> {

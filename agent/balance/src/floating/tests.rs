@@ -127,6 +127,18 @@ fn a_holder_without_an_agent_is_replaced_when_it_is_cut_off_and_has_no_rival_whe
 }
 
 #[test]
+fn a_standby_that_was_paused_does_not_take_the_holder_for_cut_off() {
+    let mut link = Link::settled(3);
+    let mut paused = link.hosts[1].agent.take().unwrap();
+    link.run(PROMISE * 2);
+    // It reads a heartbeat of the third host before any of the holder, and has no recent answer through the tunnel.
+    paused.receive(2, &[], link.now);
+    assert_eq!(paused.tick(link.now, &|_| true, &|_| false), [(IP, Action::Probe)]);
+    link.hosts[1].agent = Some(paused);
+    assert_eq!((link.run(PROMISE), link.takeovers), (vec![0], 1));
+}
+
+#[test]
 fn a_host_whose_link_is_down_is_passed_over() {
     let mut link = Link::settled(3);
     (link.hosts[0].is_link_down, link.hosts[1].is_link_down) = (true, true);
