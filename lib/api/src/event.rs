@@ -220,7 +220,7 @@ kinds! {
         BackupCreated = "backup-created";
         /// Alarm: a scheduled snapshot could not be written.
         SnapshotFailed = "snapshot-failed";
-        /// Alarm: `secrets.key` cannot decrypt some secrets, configs or registry passwords. The event names them.
+        /// Alarm: `secrets.key` cannot decrypt some secrets, configs, registry passwords or catalog data. The event names them.
         SecretsUnreadable = "secrets-unreadable";
         /// The server's store is older than a host's assignment.
         StoreRolledBack = "store-rolled-back";

@@ -30,7 +30,7 @@ pub enum Command {
 
 Existing keys stay valid until you revoke them with `remuda key rm`.")]
     AdminKey(Directory),
-    /// Continue without a lost secrets.key, giving up the stored secrets, configs and registry passwords
+    /// Continue without a lost secrets.key, giving up the stored secrets, configs, registry passwords and catalog data
     #[command(after_help = "Examples:
   sudo remuda recover secrets-key
 
