@@ -30,7 +30,7 @@ fn the_daemon_set_has_valid_arguments_and_pulls_no_image() {
     assert_eq!(agent["image"], concat!("localhost/remuda:", env!("CARGO_PKG_VERSION")));
     assert_eq!(agent["imagePullPolicy"], "Never");
     let args = agent["args"].as_array().expect("arguments").iter().filter_map(Value::as_str);
-    is_taken_by_remuda(args.map(|word| word.replace("$(NODE_IP)", "192.0.2.2")));
+    is_taken_by_remuda(args.map(str::to_owned));
 }
 
 /// The command line parses: it ends with the help it asks for.
