@@ -24,6 +24,11 @@ function Field({ change }: { change: FieldChange }) {
   );
 }
 
+/** Replaces a plan whose input changed before the plan arrived. */
+export function OutdatedPlan() {
+  return <Notice tone="warn">You made changes while the plan was being prepared. Review them again.</Notice>;
+}
+
 /** What applying a stack would do. */
 export function Plan({ plan }: { plan: StackApplied }) {
   const blocked = (plan.blocked_connections ?? []).map(

@@ -13,7 +13,7 @@ import { Checkbox, Input, Select } from "../../components/Field";
 import { Card, Facts, Page } from "../../components/Page";
 import { Empty, ErrorNotice, Loaded, Notice } from "../../components/States";
 import { path, useParam } from "../../util/url";
-import { Plan } from "../../widgets/Plan";
+import { OutdatedPlan, Plan } from "../../widgets/Plan";
 import { QuestionField } from "./QuestionField";
 
 /** What the user has entered. It outlives the form, which is replaced when another version is chosen. */
@@ -45,7 +45,9 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
   const navigate = useNavigate();
   const canDeploy = useCan()("deploy", "*");
   const review = useTask();
-  const [plan, setPlan] = useState<StackApplied | null>(null);
+  const [reviewed, setReviewed] = useState<{ entered: Entered; plan: StackApplied } | null>(null);
+  // The form stays editable while the server makes the plan.
+  const plan = reviewed?.entered === entered ? reviewed.plan : null;
   const { stack } = entered;
   const valueOf = ({ variable, default: preset }: Question) => {
     const stored = installed?.answers[variable];
@@ -72,7 +74,8 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
         });
   const onSubmit = (event: FormEvent) => {
     event.preventDefault();
-    void review.run(async () => setPlan(await submit(true)));
+    setReviewed(null);
+    void review.run(async () => setReviewed({ entered, plan: await submit(true) }));
   };
   const apply = async () => {
     await submit(false);
@@ -129,6 +132,7 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
           </>
         )}
         <ErrorNotice error={remainder(review.error, questions)} />
+        {reviewed && !plan && <OutdatedPlan />}
         <div className="row">
           {canDeploy ? (
             <Button type="submit" variant="primary" busy={review.isBusy}>
@@ -146,7 +150,7 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
           submit={verb}
           done={`Deploying ${stack}`}
           run={apply}
-          onClose={() => setPlan(null)}
+          onClose={() => setReviewed(null)}
         >
           <Plan plan={plan} />
         </FormDialog>

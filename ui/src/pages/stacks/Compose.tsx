@@ -17,7 +17,7 @@ import { plural } from "../../util/format";
 import { path } from "../../util/url";
 import { Diff } from "../../widgets/Diff";
 import type { EditorHandle, Finding } from "../../widgets/Editor";
-import { Plan } from "../../widgets/Plan";
+import { OutdatedPlan, Plan } from "../../widgets/Plan";
 import { requestPlan, useValidation, type Draft, type Planned } from "./usePlan";
 
 const Editor = lazy(() => import("../../widgets/Editor"));
@@ -42,7 +42,9 @@ export function Compose({ stack, original }: { stack: string; original: Original
   const draft: Draft = useMemo(() => ({ stack, text, ...options }), [stack, text, options]);
   const isComplete = canDeploy && stack !== "" && text.trim() !== "";
   const validation = useValidation(draft, isComplete);
-  const [planned, setPlanned] = useState<Planned | null>(null);
+  const [reviewed, setReviewed] = useState<{ draft: Draft; planned: Planned } | null>(null);
+  // The form stays editable while the server makes the plan.
+  const planned = reviewed?.draft === draft ? reviewed.planned : null;
   const review = useTask();
   const editor = useRef<EditorHandle>(null);
   const isApplied = useRef(false);
@@ -50,9 +52,10 @@ export function Compose({ stack, original }: { stack: string; original: Original
   const errors = validation.findings.filter((finding) => finding.severity === "error").length;
   const isChecked = validation.draft === draft && !validation.error;
   const openReview = async () => {
+    setReviewed(null);
     const result = await requestPlan(draft);
     if (!result.plan) throw new Error(result.errors[0]?.message ?? "The file is not valid.");
-    setPlanned(result);
+    setReviewed({ draft, planned: result });
   };
   const apply = async (cause: string) => {
     const { prune, upgrade } = options;
@@ -87,6 +90,7 @@ export function Compose({ stack, original }: { stack: string; original: Original
   return (
     <>
       <ErrorNotice error={validation.error ?? review.error} />
+      {reviewed && !planned && <OutdatedPlan />}
       <Card title="compose.yaml" actions={actions} flush>
         <Suspense fallback={<Loading />}>
           <Editor
@@ -129,7 +133,7 @@ export function Compose({ stack, original }: { stack: string; original: Original
           submit="Apply"
           done={`Deploying ${stack}`}
           run={(fields) => apply(fields("cause"))}
-          onClose={() => setPlanned(null)}
+          onClose={() => setReviewed(null)}
         >
           {(planned.plan.index ?? 0) !== original.index && (
             <Notice tone="warn">
