@@ -34,6 +34,8 @@ const SESSION_ROUTES = /^\/v1\/(whoami|login|logout|ui\/)/;
 export const csrfToken = createStore("");
 /** Set once the server rejects the session. */
 export const isLoggedOut = createStore(false);
+/** Whether the latest read came from a server that cannot reach a leader, and so from its own copy of the state. */
+export const isLeaderless = createStore(false);
 
 /** Appends a query string. Undefined and empty values are left out. */
 export function withParams(path: string, params: Params = {}): string {
@@ -53,6 +55,7 @@ async function request(method: Method, url: string, { body, signal, headers }: O
   const response = await fetch(url, init).catch((error: unknown) => {
     throw signal?.aborted ? error : new ApiError(0, "The server cannot be reached.");
   });
+  if (response.ok && method === "GET") isLeaderless.set(response.headers.has("Remuda-Stale"));
   if (response.ok) return response;
   // A wrong password is also a 401, and must not end the session.
   if (response.status === 401 && method === "GET") isLoggedOut.set(true);

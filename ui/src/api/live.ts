@@ -2,10 +2,10 @@
 
 import { useEffect } from "react";
 import { createStore, useStore } from "../util/store";
-import { stream } from "./client";
+import { isLeaderless, stream } from "./client";
 import { refresh } from "./query";
 
-export type Connection = "connecting" | "live" | "disconnected";
+export type Connection = "connecting" | "live" | "leaderless" | "disconnected";
 
 const RELOAD_PAUSE_MIN_MS = 400;
 /** The pause after a reload, as a multiple of its duration. It keeps a large, busy fleet from saturating the server. */
@@ -71,5 +71,7 @@ export function useLiveUpdates(): Connection {
       current.abort();
     };
   }, []);
-  return useStore(connection);
+  const state = useStore(connection);
+  const hasNoLeader = useStore(isLeaderless);
+  return state === "live" && hasNoLeader ? "leaderless" : state;
 }

@@ -41,6 +41,7 @@ const SECTIONS = [
 const CONNECTION_LOOKS = {
   connecting: ["neutral", "Connecting"],
   live: ["ok", "Live"],
+  leaderless: ["warn", "No leader"],
   disconnected: ["bad", "Disconnected"],
 };
 
@@ -113,6 +114,13 @@ export function Shell() {
           <div className="outage">
             <Notice tone="bad">
               <strong>Disconnected from the server.</strong> This page shows the last known state. Reconnecting…
+            </Notice>
+          </div>
+        )}
+        {connection === "leaderless" && (
+          <div className="outage">
+            <Notice tone="warn">
+              <strong>The server cannot reach a leader.</strong> This page may be out of date, and changes will fail.
             </Notice>
           </div>
         )}
