@@ -36,6 +36,12 @@ export function useApi<T>(path: string, { params, everyMs, once = false, enabled
   });
 }
 
+/** The data of a read whose errors are not displayed. A failed reload keeps the old data, which must not be used. */
+export function currentData<T>({ data, error }: Read<T>): T | undefined {
+  // If the server is unreachable, the whole page keeps its last state under a warning.
+  return error && error.status !== 0 ? undefined : data;
+}
+
 /** Reloads what the page shows. */
 export function refresh(): Promise<void> {
   return queryClient.invalidateQueries({ queryKey: ["live"] });

@@ -1,6 +1,6 @@
 import { ChartLine } from "lucide-react";
 import { lazy, Suspense } from "react";
-import { useApi, type Read } from "../api/query";
+import { currentData, useApi, type Read } from "../api/query";
 import type { Rates, Stats, StatsRow } from "../api/types";
 import { Badge } from "../components/Badge";
 import { Card } from "../components/Page";
@@ -105,7 +105,7 @@ export function useStats(by: "container" | "service" | "host", scope: Scope = {}
 
 /** An object without a current sample has no row. */
 export function rowsByName(read: Read<Stats>): Map<string, StatsRow> {
-  return new Map(read.data?.rows.map((row) => [row.name, row]));
+  return new Map(currentData(read)?.rows.map((row) => [row.name, row]));
 }
 
 /** Inserts an empty point where samples are missing, so that the line has a gap there. */

@@ -1,7 +1,7 @@
 import { CircleArrowUp, Trash2, Waypoints } from "lucide-react";
 import { Link, Navigate, useNavigate, useParams } from "react-router-dom";
 import { api, withParams } from "../../api/client";
-import { useApi } from "../../api/query";
+import { currentData, useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { CatalogStack, FleetStatus, Service, Stack } from "../../api/types";
 import { DialogButton } from "../../components/Action";
@@ -122,7 +122,7 @@ export function StackPage() {
   const can = useCan();
   const read = useApi<Stack>(path`/v1/stacks/${name}`);
   const origin = useApi<CatalogStack[]>("/v1/catalog-stacks").data?.find((installed) => installed.stack === name);
-  const status = useApi<FleetStatus>("/v1/status").data;
+  const status = currentData(useApi<FleetStatus>("/v1/status"));
   const stack = read.error?.status === 404 ? undefined : read.data && withoutFinished(read.data, status);
   const actions = stack && (
     <>

@@ -1,5 +1,5 @@
 import { Link } from "react-router-dom";
-import { useApi } from "../../api/query";
+import { currentData, useApi } from "../../api/query";
 import type { CatalogStack, FleetStatus, Stack } from "../../api/types";
 import { Badge } from "../../components/Badge";
 import { Filter } from "../../components/Field";
@@ -14,7 +14,7 @@ import { DeployButtons, NoStacks, STACK_COLUMNS } from "./parts";
 export function StacksPage() {
   const [filter, setFilter] = useParam("q");
   const stacks = useApi<Stack[]>("/v1/stacks");
-  const status = useApi<FleetStatus>("/v1/status").data;
+  const status = currentData(useApi<FleetStatus>("/v1/status"));
   const installed = useApi<CatalogStack[]>("/v1/catalog-stacks");
   const origins = new Map(installed.data?.map((origin) => [origin.stack, origin]));
   const source: Column<Stack> = {
