@@ -78,6 +78,9 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
     void review.run(async () => setReviewed({ entered, plan: await submit(true) }));
   };
   const apply = async () => {
+    // The upgrade request cannot name the reviewed index, so a second dry run checks it.
+    if (installed && (await submit(true)).index !== plan?.index)
+      throw new Error(`${stack} has changed since this plan was made. Cancel, and review the upgrade again.`);
     await submit(false);
     navigate(path`/stacks/${stack}`);
   };
