@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { base64, bytes, matches, parsePairs, relativeTime } from "./format";
+import { base64, bytes, changedPairs, matches, parsePairs, relativeTime } from "./format";
 
 test("sizes use binary units", () => {
   expect([0, 1023, 1536, 2 ** 30].map(bytes)).toEqual(["0 B", "1,023 B", "1.5 KiB", "1 GiB"]);
@@ -17,6 +17,10 @@ test("secrets are encoded as UTF-8", () => {
 
 test("a filter needs all of its words", () => {
   expect([matches("shop Web", "web sh"), matches("shop web", "web db"), matches("x", "")]).toEqual([true, false, true]);
+});
+
+test("a patch leaves out the pairs that were not edited", () => {
+  expect(changedPairs({ a: "1", b: "2", c: "3" }, { a: "1", b: "", d: "4" })).toEqual({ b: "", c: null, d: "4" });
 });
 
 test("pairs keep equals signs in values, and reject other lines", () => {

@@ -68,3 +68,10 @@ export function parsePairs(text: string): Record<string, string> {
   });
   return Object.fromEntries(pairs);
 }
+
+/** The patch that turns `before` into `after`. It has only the pairs that differ, and null for a removed one. */
+export function changedPairs(before: Record<string, string>, after: Record<string, string>) {
+  const removed = Object.keys(before).filter((name) => !Object.hasOwn(after, name));
+  const changed = Object.entries(after).filter(([name, value]) => before[name] !== value);
+  return Object.fromEntries<string | null>([...removed.map((name) => [name, null] as const), ...changed]);
+}

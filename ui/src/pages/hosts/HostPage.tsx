@@ -1,16 +1,17 @@
 import { ShieldCheck, Tag, Trash2 } from "lucide-react";
+import { useState } from "react";
 import { Link, Navigate, useNavigate, useParams } from "react-router-dom";
 import { api, withParams } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { Host } from "../../api/types";
-import { DialogButton } from "../../components/Action";
+import { DialogButton, type Fields } from "../../components/Action";
 import { Labels, StateBadge } from "../../components/Badge";
 import { Input, TextArea } from "../../components/Field";
 import { Card, Facts, Page, Tabs } from "../../components/Page";
 import { Empty, Loaded, Notice } from "../../components/States";
 import { Table, textColumn, type Column } from "../../components/Table";
-import { bytes, capitalize, parsePairs, plural } from "../../util/format";
+import { bytes, capitalize, changedPairs, parsePairs, plural } from "../../util/format";
 import { hostState } from "../../util/states";
 import { path, servicePage } from "../../util/url";
 import { Containers } from "../../widgets/Containers";
@@ -100,11 +101,30 @@ function Summary({ host }: { host: Host }) {
   );
 }
 
+/** The form keeps the labels that it was opened with, so that saving does not undo a concurrent change. */
+function LabelsField({ labels }: Pick<Host, "labels">) {
+  const [initial] = useState(labels);
+  return (
+    <>
+      <TextArea
+        label="Labels"
+        name="labels"
+        rows={6}
+        hint="One NAME=VALUE per line."
+        defaultValue={Object.entries(initial)
+          .map((label) => label.join("="))
+          .join("\n")}
+      />
+      <input type="hidden" name="initial" value={JSON.stringify(initial)} />
+    </>
+  );
+}
+
 function Management({ host: { name, labels, state } }: { host: Host }) {
   const navigate = useNavigate();
-  const setLabels = (text: string) => {
-    const removed = Object.fromEntries(Object.keys(labels).map((key) => [key, null]));
-    return api.patch(path`/v1/hosts/${name}`, { labels: { ...removed, ...parsePairs(text) } });
+  const setLabels = (fields: Fields) => {
+    const initial = JSON.parse(fields("initial")) as Host["labels"];
+    return api.patch(path`/v1/hosts/${name}`, { labels: changedPairs(initial, parsePairs(fields("labels"))) });
   };
   const remove = async (typed: string) => {
     if (typed !== name) throw new Error(`Type ${name} to confirm.`);
@@ -119,17 +139,9 @@ function Management({ host: { name, labels, state } }: { host: Host }) {
         title={`Labels of ${name}`}
         submit="Save"
         done="Saved the labels"
-        run={(fields) => setLabels(fields("labels"))}
+        run={setLabels}
       >
-        <TextArea
-          label="Labels"
-          name="labels"
-          rows={6}
-          hint="One NAME=VALUE per line."
-          defaultValue={Object.entries(labels)
-            .map((label) => label.join("="))
-            .join("\n")}
-        />
+        <LabelsField labels={labels} />
       </DialogButton>
       <DialogButton
         icon={Trash2}
