@@ -105,12 +105,28 @@ interface User {
   last_login: string | null;
 }
 
+/** The form keeps the value that it was opened with, so that saving does not undo a concurrent change. */
+function Flag({ label, name, isSet }: { label: string; name: string; isSet: boolean }) {
+  const [wasSet] = useState(isSet);
+  return (
+    <>
+      <Checkbox label={label} name={name} defaultChecked={wasSet} />
+      <input type="hidden" name={`${name}-initial`} value={wasSet ? "on" : ""} />
+    </>
+  );
+}
+
+/** The value of a `Flag`, if the user changed it. */
+function changedFlag(fields: Fields, name: string): boolean | undefined {
+  return fields(name) === fields(`${name}-initial`) ? undefined : fields(name) !== "";
+}
+
 function EditUser({ user }: { user: User }) {
   const save = (fields: Fields) =>
     api.patch(path`/v1/users/${user.name}`, {
       password: fields("password") || undefined,
-      admin: fields("admin") !== "",
-      disabled: fields("disabled") !== "",
+      admin: changedFlag(fields, "admin"),
+      disabled: changedFlag(fields, "disabled"),
     });
   return (
     <DialogButton
@@ -131,8 +147,8 @@ function EditUser({ user }: { user: User }) {
           placeholder="Unchanged"
         />
       )}
-      <Checkbox label="Server administrator" name="admin" defaultChecked={user.admin} />
-      <Checkbox label="Disabled" name="disabled" defaultChecked={user.disabled} />
+      <Flag label="Server administrator" name="admin" isSet={user.admin} />
+      <Flag label="Disabled" name="disabled" isSet={user.disabled} />
     </DialogButton>
   );
 }
