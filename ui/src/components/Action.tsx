@@ -1,6 +1,6 @@
 // Buttons that change the fleet, at once or after a dialog.
 
-import { useState, type FormEvent, type ReactNode } from "react";
+import { useEffect, useRef, useState, type FormEvent, type ReactNode } from "react";
 import { refresh } from "../api/query";
 import { Button, type ButtonLook } from "./Button";
 import { Dialog } from "./Dialog";
@@ -66,8 +66,20 @@ export function FormDialog({
   onClose,
 }: FormProps & { onClose: () => void }) {
   const task = useTask();
+  const isOpen = useRef(true);
+  useEffect(() => {
+    isOpen.current = true;
+    return () => {
+      isOpen.current = false;
+    };
+  }, []);
+  // Closing the dialog does not cancel its request.
+  const reportIfClosed = (error: Error) => {
+    if (!isOpen.current) toast(`${title}: ${error.message}`, "bad");
+    throw error;
+  };
   const onSubmit = async (fields: Fields) => {
-    if (!(await task.run(() => run(fields)))) return;
+    if (!(await task.run(() => run(fields).catch(reportIfClosed)))) return;
     if (done) toast(done);
     onClose();
     void refresh();
