@@ -77,10 +77,10 @@ export function Secrets() {
         textColumn("Size", (secret) => secret.bytes, { secondary: true, cell: (secret) => bytes(secret.bytes) }),
         { title: "Created", secondary: true, cell: (secret) => <Time time={secret.created} /> },
       ]}
-      rowActions={({ name }) =>
+      rowActions={({ name, version }) =>
         canDeploy && (
-          <RemoveButton name={name} url={path`/v1/secrets/${name}`}>
-            Its value cannot be recovered. A secret that is in use cannot be removed.
+          <RemoveButton name={name} url={path`/v1/secrets/${name}@${version}`}>
+            This version is removed, and its value cannot be recovered. A version that is in use cannot be removed.
           </RemoveButton>
         )
       }
