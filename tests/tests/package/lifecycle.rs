@@ -102,7 +102,9 @@ fn a_purge_uses_the_installed_flags_and_works_after_docker_was_uninstalled() {
     assert!(host.sh(files).unwrap().contains("/opt/cni/bin/remuda"));
 
     host.sh("apt remove -y remuda; systemctl stop docker.socket docker; apt remove -y docker.io").unwrap();
-    host.sh("apt purge -y remuda").unwrap();
+    // `apt autoremove` would remove nftables too. The check below needs the program, so it is only hidden.
+    host.sh("mv /usr/sbin/nft /root/nft").unwrap();
+    host.sh("apt purge -y remuda; mv /root/nft /usr/sbin/nft").unwrap();
     let state = KERNEL_STATE.replace("docker ps --all --quiet", "grep /run/remuda /proc/mounts || true");
     assert_eq!(host.sh(&state).unwrap(), "");
     assert_eq!(host.sh(files).unwrap(), "");

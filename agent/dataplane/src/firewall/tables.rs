@@ -4,7 +4,7 @@ use std::io;
 
 use super::command::run;
 use crate::error::{Attempt, KernelError};
-use crate::netlink::netfilter::{has_chain, has_table};
+use crate::netlink::netfilter::{delete_table, has_chain, has_table};
 
 /// The contents of our tables, in the syntax of `nft`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +41,11 @@ pub(crate) fn exist(name: &str, has_ipv6: bool) -> bool {
     has_chain(libc::NFPROTO_IPV4, name, "output") && (!has_ipv6 || has_chain(libc::NFPROTO_IPV6, name, "postrouting"))
 }
 
-/// Deletes the tables, if they exist.
+/// Deletes the tables, if they exist. It does not use `nft`, which apt may have removed before the package is purged.
 pub(crate) fn remove(name: &str) -> Result<(), KernelError> {
-    nft(&deletion(name)).attempt(|| format!("delete nftables table {name}"))
+    let deleted =
+        [libc::NFPROTO_IPV4, libc::NFPROTO_IPV6].into_iter().try_for_each(|family| delete_table(family, name));
+    deleted.attempt(|| format!("delete nftables table {name}"))
 }
 
 /// Declares each table first, because deleting an absent one is an error. A kernel without IPv6 never sees `ip6`.

@@ -1,18 +1,20 @@
-//! Read-only queries to nftables and conntrack over netlink. They take microseconds, whereas `nft` needs milliseconds
-//! to start.
+//! Requests to nftables and conntrack over netlink. They take microseconds, whereas `nft` needs milliseconds to start.
 
 use std::io;
 
-use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST};
 use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
 
 use super::sockets::messages;
 
 /// The high byte of a message type is the subsystem (linux/netfilter/nfnetlink.h).
 const NFT_MSG_GETTABLE: u16 = 10 << 8 | 1;
+const NFT_MSG_DELTABLE: u16 = 10 << 8 | 2;
 const NFT_MSG_GETCHAIN: u16 = 10 << 8 | 4;
 const NFT_MSG_GETGEN: u16 = 10 << 8 | 16;
 const IPCTNL_MSG_CT_GET_STATS_CPU: u16 = 1 << 8 | 4;
+const NFNL_MSG_BATCH_BEGIN: u16 = 16;
+const NFNL_MSG_BATCH_END: u16 = 17;
 const NLMSG_ERROR: u16 = 2;
 const NLMSG_DONE: u16 = 3;
 const NFTA_TABLE_NAME: u16 = 1;
@@ -33,6 +35,18 @@ pub(crate) fn has_chain(family: libc::c_int, table: &str, chain: &str) -> bool {
     request(NFT_MSG_GETCHAIN, 0, family, &[(NFTA_CHAIN_TABLE, table), (NFTA_CHAIN_NAME, chain)]).is_ok()
 }
 
+/// Deletes the table with its contents, if it exists.
+pub(crate) fn delete_table(family: libc::c_int, table: &str) -> io::Result<()> {
+    // nftables accepts changes only in a batch, whose resource is the subsystem.
+    let batch = |kind| message(kind, 0, &[0, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8]);
+    let deletion = message(NFT_MSG_DELTABLE, NLM_F_ACK, &body(family, &[(NFTA_TABLE_NAME, table)]));
+    let socket = send_messages(&[batch(NFNL_MSG_BATCH_BEGIN), deletion, batch(NFNL_MSG_BATCH_END)].concat())?;
+    match receive(&socket, 0) {
+        Err(error) if error.raw_os_error() != Some(libc::ENOENT) => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// A number that changes with every change to any nftables table in this network namespace.
 pub(crate) fn generation() -> io::Result<u32> {
     let replies = request(NFT_MSG_GETGEN, 0, libc::NFPROTO_UNSPEC, &[])?;
@@ -49,6 +63,10 @@ pub fn nat_failures() -> io::Result<u64> {
 
 /// Sends one request with string attributes and returns the bodies of the replies.
 fn request(kind: u16, flags: u16, family: libc::c_int, attributes: &[(u16, &str)]) -> io::Result<Vec<Vec<u8>>> {
+    receive(&send(kind, flags, &body(family, attributes))?, flags)
+}
+
+fn body(family: libc::c_int, attributes: &[(u16, &str)]) -> Vec<u8> {
     let mut body = vec![family as u8, 0, 0, 0];
     for (attribute, text) in attributes {
         body.extend((4 + text.len() as u16 + 1).to_ne_bytes());
@@ -56,7 +74,11 @@ fn request(kind: u16, flags: u16, family: libc::c_int, attributes: &[(u16, &str)
         body.extend(text.as_bytes());
         body.resize((body.len() + 1).next_multiple_of(4), 0);
     }
-    let socket = send(kind, flags, &body)?;
+    body
+}
+
+/// The bodies of the replies to a request with these flags.
+fn receive(socket: &Socket, flags: u16) -> io::Result<Vec<Vec<u8>>> {
     let mut replies = Vec::new();
     loop {
         let (bytes, _) = socket.recv_from_full()?;
@@ -65,7 +87,7 @@ fn request(kind: u16, flags: u16, family: libc::c_int, attributes: &[(u16, &str)
                 NLMSG_DONE => return Ok(replies),
                 NLMSG_ERROR => {
                     let code = body.first_chunk().map_or(libc::EIO, |code| -i32::from_ne_bytes(*code));
-                    return Err(io::Error::from_raw_os_error(code));
+                    return if code == 0 { Ok(replies) } else { Err(io::Error::from_raw_os_error(code)) };
                 }
                 _ => replies.push(body.to_vec()),
             }
@@ -96,12 +118,19 @@ pub(crate) fn attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
 
 /// Sends one request and returns the socket on which the replies arrive.
 pub(crate) fn send(kind: u16, flags: u16, body: &[u8]) -> io::Result<Socket> {
+    send_messages(&message(kind, flags, body))
+}
+
+fn message(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
     let length = (16 + body.len() as u32).to_ne_bytes();
-    let message = [&length[..], &kind.to_ne_bytes(), &(NLM_F_REQUEST | flags).to_ne_bytes(), &[0; 8], body].concat();
+    [&length[..], &kind.to_ne_bytes(), &(NLM_F_REQUEST | flags).to_ne_bytes(), &[0; 8], body].concat()
+}
+
+fn send_messages(bytes: &[u8]) -> io::Result<Socket> {
     let mut socket = Socket::new(NETLINK_NETFILTER)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
-    socket.send(&message, 0)?;
+    socket.send(bytes, 0)?;
     Ok(socket)
 }
 
