@@ -96,9 +96,13 @@ fn an_agent_a_day_ahead_or_behind_is_no_dead_host_and_nothing_moves() {
     let mut crowd = super::crowd("f-clock", 3, 6);
     let before = crowd.pids().unwrap();
     // Behind, it cannot trust the server's certificate yet and says so; ahead, it renews its own.
-    for (offset, states) in [("+1d", vec!["ready"]), ("-1d", vec!["ready", "control-lost"])] {
+    let ahead = ("+1d", "ahead of the server's", vec!["ready"]);
+    for (offset, warning, states) in [ahead, ("-1d", "not valid yet", vec!["ready", "control-lost"])] {
         crowd.fleet.lab.kill(HOST).unwrap();
         let shifted = crowd.fleet.lab.start_shifted(HOST, offset);
+        // On a busy machine, loading the programs alone can take longer than a lease.
+        let has_warned = || Ok(crowd.fleet.lab.log(HOST, 200).contains(warning).then_some(()));
+        wait_for("the agent has contacted the server", LIMIT, has_warned).unwrap();
         // Past suspect and dead, were leases on the wall clock.
         super::pass(Duration::from_secs(7));
         let state = crowd.host_states().unwrap()[HOST].clone();
