@@ -18,8 +18,12 @@ const LONGER: [(&str, &str); 7] = [
     ("REMUDA_FAULTS_TURNOVERS", "50"),
 ];
 
+/// The long tests print figures too, except the upgrades from the last release, which need its binary.
+const LONG_TESTS: [&str; 3] = ["--include-ignored", "--skip", "released::"];
+
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
+    crate::setup::etcd()?;
     let mut report = Report::new("faults");
     let failed = measure(&mut report, &[])?;
     report.print();
@@ -47,7 +51,7 @@ pub fn check(failed: &[String]) -> Result<()> {
 /// Runs those of `cases`, one after the other; every case if there are none. Which failed.
 pub fn measure(report: &mut Report, cases: &[&str]) -> Result<Vec<String>> {
     let args = ["test", "--release", "--workspace", "--test", "faults", "--", "--test-threads=1"];
-    let mut command = cargo::cargo(&[&args[..], cases].concat());
+    let mut command = cargo::cargo(&[&args[..], &LONG_TESTS, cases].concat());
     command.envs(LONGER).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start cargo")?;
     let stderr = child.stderr.take().context("cargo's output is not piped")?;
