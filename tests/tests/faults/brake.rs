@@ -9,6 +9,7 @@ use remuda_tests::stack::text;
 const REPLICAS: usize = 10;
 
 #[test]
+#[ignore = "needs --full"]
 fn two_of_four_hosts_cut_off_at_once_are_replaced() {
     let crowd = super::crowd("f-half", 4, REPLICAS);
     let cut = crowd.fleet.lab.cut_off(&["h3", "h4"]).unwrap();

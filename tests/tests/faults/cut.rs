@@ -130,6 +130,7 @@ fn heal(crowd: &Crowd, cut: remuda_lab::fault::Cut, victim: &str, survivors: &[&
 }
 
 #[test]
+#[ignore = "needs --full"]
 fn a_host_that_is_not_heard_or_hears_nothing_is_lost_and_comes_back() {
     let crowd = super::crowd("f-oneway", 3, 6);
     for direction in [Direction::FromHost, Direction::ToHost] {

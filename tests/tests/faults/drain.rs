@@ -31,6 +31,7 @@ fn judge(what: &str, requests: Vec<Connects>) {
 }
 
 #[test]
+#[ignore = "needs --full"]
 fn e31_a_drained_host_is_empty_and_no_request_fails() {
     let crowd = super::crowd("f-drain", 3, REPLICAS);
     for _ in 0..super::rounds() {

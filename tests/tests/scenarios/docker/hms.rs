@@ -41,6 +41,7 @@ fn webs(fleet: &Fleet) -> Vec<[String; 3]> {
 }
 
 #[test]
+#[ignore = "needs --full"]
 fn e3_e4_e5_an_upgrade_keeps_the_old_container_until_it_is_taken_back_or_confirmed() {
     let Some(fleet) = fleet("e3", &[("rawmind/hms:1", 8080), ("rawmind/hms:2", 8080)]) else { return };
     let given = |name: &str| std::fs::read_to_string(corpus("hms").join(name)).unwrap();
