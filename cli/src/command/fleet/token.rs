@@ -63,6 +63,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
+#[cfg(feature = "host")]
 pub async fn create(uses: u32, ttl: Duration, rotate: bool, client: &Client) -> Result<TokenCreated, Failure> {
     request(&TokenCreate { uses, ttl_s: ttl.as_secs().max(1), rotate, server: false }, client).await
 }
