@@ -8,6 +8,9 @@ use remuda_tests::stack::{Fleet, text};
 
 use super::LIMIT;
 
+/// Only a running agent stops the container, so the lease must outlast a restart, which takes 10 s on a busy machine.
+const LEASE_S: u64 = 20;
+
 #[test]
 fn a_host_that_is_cut_off_stops_its_copy_before_another_one_starts() {
     let mut fleet = Fleet::up("f-single", 3).unwrap();
@@ -19,7 +22,7 @@ fn a_host_that_is_cut_off_stops_its_copy_before_another_one_starts() {
     command: [sh, -c, 'exec >> {}; flock -n 1 && echo alone || echo twice; exec sleep 86400']
     stop_grace_period: 1s
     deploy: {{placement: {{constraints: ['node.hostname != h1']}}}}
-    x-remuda: {{on_partition: stop_after 8s}}
+    x-remuda: {{on_partition: stop_after {LEASE_S}s}}
 ",
         diary.display()
     );
@@ -32,7 +35,7 @@ fn a_host_that_is_cut_off_stops_its_copy_before_another_one_starts() {
     fleet.lab.spawn(&first).unwrap();
     let said = || std::fs::read_to_string(&diary).unwrap();
     wait_for("another copy starts", LIMIT, || Ok((said().lines().count() > 1).then_some(()))).unwrap();
-    figure::seconds("stop_after 8s: host cut off until another copy runs", begin.elapsed());
+    figure::seconds(&format!("stop_after {LEASE_S}s: host cut off until another copy runs"), begin.elapsed());
     fleet.lab.heal(&first).unwrap();
     let are_ready = || Ok(fleet.list(&["hosts"])?.iter().all(|host| host["state"] == "ready").then_some(()));
     wait_for("the host is back", LIMIT, are_ready).unwrap();
