@@ -183,14 +183,24 @@ fn e19_a_container_that_never_becomes_healthy_is_unhealthy_after_its_initializin
     let check = checked("interval: 500, response_timeout: 500, initializing_timeout: 4000, strategy: none");
     let file = format!("services:\n  web:\n    command: ['{BACKEND}', '500']\n{check}\n");
     let path = fleet.file("app.yml", &file).unwrap();
+    // A listing can return seconds after the start. The start is later than the request of any listing that lacks it.
+    let mut before_start = Instant::now();
     fleet.remuda(&["up", "-d", "-f", &path.display().to_string(), "-s", "app"]).unwrap();
-    fleet.wait("it runs", |all| all.iter().any(|c| c["state"] == "running").then_some(())).unwrap();
+    wait_for("it runs", LIMIT, || {
+        let requested = Instant::now();
+        let is_running = fleet.containers()?.iter().any(|c| c["state"] == "running");
+        if !is_running {
+            before_start = requested;
+        }
+        Ok(is_running.then_some(()))
+    })
+    .unwrap();
     let begin = Instant::now();
     let seen = fleet.wait("it has a verdict", |all| all.iter().find(|c| c["health"] != "initializing").cloned());
     figure::seconds("initializing timeout of 4 s: marked unhealthy", begin.elapsed());
     let seen = seen.unwrap();
     assert_eq!(text(&seen, "health"), "unhealthy", "{seen}");
-    assert!(begin.elapsed() > Duration::from_secs(2), "judged before its time was over");
+    assert!(before_start.elapsed() > Duration::from_secs(3), "judged before its time was over");
     let name = fleet.lab.name.clone();
     drop(fleet);
     assert_eq!(remuda_lab::residue(&name), Vec::<String>::new());
