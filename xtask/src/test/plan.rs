@@ -28,11 +28,13 @@ const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
 /// The binary of the last release. If it is not set, `--full` builds it.
 const RELEASED_ENV: &str = "REMUDA_RELEASED_BUILD";
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
-const QUIET: [(Group, &str); 7] = [
+const QUIET: [(Group, &str); 9] = [
+    (Group::Faults, "agent::e12_"),
     (Group::Faults, "disruption::"),
     (Group::Faults, "high_availability::"),
     (Group::Faults, "loss::"),
     (Group::Faults, "released::"),
+    (Group::Faults, "server::e10_"),
     (Group::Faults, "updates::"),
     (Group::Faults, "upgrade::"),
     (Group::Scenarios, "scale::"),
