@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use super::{LIMIT, backends_alive};
 use remuda_lab::fault::Direction;
-use remuda_lab::wait_for;
+use remuda_lab::{netns, wait_for};
 use remuda_tests::crowd::{Crowd, LINES, Member};
 use remuda_tests::figure;
-use remuda_tests::probe::{Connects, Flows, Names};
+use remuda_tests::probe::{Connects, Flows, Names, ask_line};
 
 const REPLICAS: usize = 30;
 /// The server lives on h1.
@@ -105,6 +105,14 @@ fn out_of_dns_and_lists(watch: Watch, begin: Instant, addresses: &[Ipv4Addr]) ->
 fn heal(crowd: &Crowd, cut: remuda_lab::fault::Cut, victim: &str, survivors: &[&str]) {
     let kept = crowd.pids().unwrap();
     assert!(backends_alive() > REPLICAS, "what was cut off should run on");
+    // A replacement is listed as running before its program listens.
+    let client = crowd.client(SURVIVOR).unwrap();
+    for member in crowd.members().unwrap().into_iter().filter(|member| member.host != victim) {
+        wait_for(&format!("{} answers", member.name), LIMIT, || {
+            netns::inside(&client, || ask_line((member.ip, LINES).into()))?.map(Some).map_err(Into::into)
+        })
+        .unwrap();
+    }
     let watch = Watch::start(crowd, survivors);
     let begin = Instant::now();
     cut.heal().unwrap();
