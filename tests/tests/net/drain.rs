@@ -26,6 +26,8 @@ fn fleet(name: &str) -> Result<Fleet> {
         Wanted { name: CLIENT, host: 1, ..Wanted::default() },
     ];
     fleet.assign(&[service(50, "web", VIP)], &wanted)?;
+    // A container becomes a backend only in the round after the one that starts it.
+    fleet.synced(LIMIT)?;
     let at = SocketAddr::from(([0, 0, 0, 0], PORT));
     let listener = netns::inside(&fleet.netns(WEB)?, || TcpListener::bind(at))??;
     std::thread::spawn(move || {
