@@ -157,8 +157,20 @@ fn a_container_whose_command_does_not_pass_takes_no_new_flows_on_its_host_and_an
     drop(mirror);
     // A new start of it has proved nothing yet.
     std::fs::remove_file(&flag)?;
-    tell(&fleet.lab, "h1", |told| told.containers[0].spec_revision += 1)?;
+    // The start period holds that state until the test has seen it.
+    let starting = HealthCommand { start_period_ms: 600_000, start_interval_ms: INTERVAL_MS, ..command.clone() };
+    tell(&fleet.lab, "h1", |told| {
+        told.containers[0].spec_revision += 1;
+        told.containers[0].health_command = Some(starting);
+    })?;
+    wait_for("the new container is running and initializing", LIMIT, || {
+        let status = fleet.lab.ask("h1", "status")?;
+        let web = &status["containers"][0];
+        let is_so = web["state"] == "running" && web["health"] == "initializing";
+        if is_so { Ok(Some(())) } else { bail!("{status}") }
+    })?;
     wait_health(&fleet.lab, "initializing", "")?;
+    tell(&fleet.lab, "h1", |told| told.containers[0].health_command = Some(command))?;
     wait_health(&fleet.lab, "unhealthy", "exited with code 3: not well")
 }
 
