@@ -141,20 +141,19 @@ fn value(text: &str, name: &str) -> Result<u64> {
     Ok(line.with_context(|| format!("no {name} in {text}"))?.trim().parse()?)
 }
 
-/// How many of the next `count` probes of `host` are answered, give or take one under way.
-fn answered_of(lab: &Lab, host: &str, count: u64) -> Result<u64> {
-    let counters = || {
-        Ok::<_, anyhow::Error>(["sent", "answered"].map(|what| format!("remuda_peer_probes_{what}_total")))
-            .and_then(|[sent, answered]| Ok((metric(lab, host, &sent)?, metric(lab, host, &answered)?)))
-    };
+/// Waits until `host` has sent at least `count` more probes. Returns how many it sent and how many were answered, give
+/// or take one under way.
+fn probes_of(lab: &Lab, host: &str, count: u64) -> Result<(u64, u64)> {
     // From one scrape: replies that arrive between two scrapes would be missing from the count.
-    let first = scrape(lab, host)?;
-    let sent = value(&first, "remuda_peer_probes_sent_total")?;
-    let answered = value(&first, "remuda_peer_probes_answered_total")?;
-    remuda_lab::wait_for("probes are sent", LIMIT, || {
-        let (sent_now, answered_now) = counters()?;
-        Ok((sent_now >= sent + count).then_some(answered_now - answered))
-    })
+    let counters = || -> Result<(u64, u64)> {
+        let text = scrape(lab, host)?;
+        Ok((value(&text, "remuda_peer_probes_sent_total")?, value(&text, "remuda_peer_probes_answered_total")?))
+    };
+    let (sent, answered) = counters()?;
+    remuda_lab::wait_for("probes are sent", LIMIT, || Ok((counters()?.0 >= sent + count).then_some(())))?;
+    // One more scrape includes the replies to the last probes.
+    let (sent_now, answered_now) = counters()?;
+    Ok((sent_now - sent, answered_now - answered))
 }
 
 #[test]
@@ -165,10 +164,10 @@ fn the_kernel_of_a_host_answers_for_it_without_its_agent_and_not_without_its_cab
     })
     .unwrap();
     // h1 probes both others: one answer in two would be one of them.
-    assert!(answered_of(&fleet.lab, "h1", 12).unwrap() >= 11);
+    assert!(probes_of(&fleet.lab, "h1", 12).unwrap().1 >= 11);
     fleet.lab.kill("h3").unwrap();
-    assert!(answered_of(&fleet.lab, "h1", 12).unwrap() >= 11, "the kernel of h3 did not answer without its agent");
+    assert!(probes_of(&fleet.lab, "h1", 12).unwrap().1 >= 11, "the kernel of h3 did not answer without its agent");
     fleet.lab.cut("h3").unwrap();
-    let answered = answered_of(&fleet.lab, "h1", 12).unwrap();
-    assert!((5..=7).contains(&answered), "{answered} of 12: h2 answers, h3 cannot");
+    let (sent, answered) = probes_of(&fleet.lab, "h1", 12).unwrap();
+    assert!(answered.abs_diff(sent / 2) <= 1, "{answered} of {sent}: h2 answers, h3 cannot");
 }
