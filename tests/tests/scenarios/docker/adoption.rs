@@ -77,6 +77,14 @@ fn agents_and_engines_come_back_to_the_same_containers_and_nobody_notices() {
     fleet.lab.kill(HOST).unwrap();
     fleet.lab.spawn(HOST).unwrap();
     engine.start().unwrap();
+    // Until the old agent's lease expires, the server lists the host as ready with the old containers.
+    wait_for("the new agent has applied the server's assignment", LIMIT, || {
+        let status = fleet.lab.ask(HOST, "status")?;
+        let is_applied = status["generation"] == status["wanted_generation"] && status["generation"] != 0;
+        anyhow::ensure!(status["synced"] == true && is_applied, "{status}");
+        Ok(Some(()))
+    })
+    .unwrap();
     settle(&fleet, "both were killed, the agent came first", &before);
 
     for tally in [flows.stop(), connects.stop()] {
