@@ -5,8 +5,6 @@ use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp};
 use std::time::Duration;
 
-use crate::applied;
-
 const STACK: &str = "services:
   web:
     command: [sleep, '86400']
@@ -33,7 +31,7 @@ fn service(fleet: &Fleet, name: &str) -> serde_json::Value {
 #[test]
 fn a_balancer_leads_to_its_targets_from_everywhere_without_a_container_of_its_own() {
     let fleet = Fleet::up("balancer", 2).unwrap();
-    applied::deploy(&fleet, "app", STACK).unwrap();
+    fleet.deploy("app", STACK).unwrap();
     let lb = service(&fleet, "lb");
     assert_eq!((text(&lb, "kind"), text(&lb, "health")), ("balancer", "healthy"));
     assert_eq!((&lb["desired"], &lb["running"], &lb["healthy"]), (&1.into(), &1.into(), &1.into()));

@@ -9,8 +9,6 @@ use std::time::Duration;
 use remuda_lab::{netns, wait_for};
 use remuda_tests::stack::{Fleet, text};
 
-use crate::applied;
-
 const BACKEND: &str = env!("CARGO_BIN_EXE_backend");
 /// Behind the outside client, all of which lead to one program there: as A records more than 512 bytes, less than 1,232.
 const MANY: std::ops::Range<u8> = 100..160;
@@ -144,7 +142,7 @@ fn resolvers_that_others_wrote_hear_every_address_of_names_that_have_no_aaaa() {
         netns::ip(&["-n", &outside, "address", "add", &format!("198.51.100.{last}/32"), "dev", "lo"]).unwrap();
     }
     let mut beyond = netns::command(&outside, BACKEND).unwrap().stdout(Stdio::null()).spawn().unwrap();
-    applied::deploy(&fleet, "app", &stack(&files, &installed)).unwrap();
+    fleet.deploy("app", &stack(&files, &installed)).unwrap();
 
     let containers = fleet.containers().unwrap();
     let web = containers.iter().filter(|c| c["service"] == "web").map(|c| text(c, "ip").parse().unwrap()).collect();
@@ -197,7 +195,7 @@ fn a_link_leads_where_it_says_whatever_else_is_called_so() {
         compile_musl(&files);
     }
     fleet.deploy("redis", REDIS).unwrap();
-    applied::deploy(&fleet, "app", LINKED).unwrap();
+    fleet.deploy("app", LINKED).unwrap();
     let containers = fleet.containers().unwrap();
     let named = |name: &str| containers.iter().find(|c| c["name"] == name).unwrap();
     let inside = Inside { pid: named("app-client-1")["pid"].to_string(), files: &files };

@@ -6,8 +6,6 @@ use remuda_lab::netns;
 use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp};
 
-use crate::applied;
-
 const PREFIX: &str = "fd52:454d:5544::/96";
 const STACK: &str = "services:
   web:
@@ -34,7 +32,7 @@ fn wide(ip: &str) -> Ipv6Addr {
 #[test]
 fn names_answer_ipv6_addresses_that_lead_to_containers_and_vips() {
     let fleet = Fleet::with_ipv6("ipv6", 2, PREFIX).unwrap();
-    applied::deploy(&fleet, "six", STACK).unwrap();
+    fleet.deploy("six", STACK).unwrap();
     let containers = fleet.containers().unwrap();
     let webs: Vec<_> = containers.iter().filter(|c| c["service"] == "web").collect();
     let client = fleet.netns("six-client-1").unwrap();

@@ -12,8 +12,6 @@ use remuda_tests::probe::Names;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
-use crate::applied;
-
 const STACK: &str = "services:
   web:
     command: [sleep, '86400']
@@ -44,7 +42,7 @@ fn addresses(fleet: &Fleet, service: &str) -> Vec<String> {
 #[test]
 fn e13_a_service_answers_its_shuffled_addresses_each_first_equally_often() {
     let fleet = Fleet::up("e13", 3).unwrap();
-    applied::deploy(&fleet, "hms", STACK).unwrap();
+    fleet.deploy("hms", STACK).unwrap();
     let client = fleet.netns("hms-client-1").unwrap();
     let wanted = addresses(&fleet, "web");
     let questions = fleet.file("questions", &"web A\nWEB.HMS A\n".repeat(500)).unwrap();
@@ -64,7 +62,7 @@ fn e13_a_service_answers_its_shuffled_addresses_each_first_equally_often() {
 #[test]
 fn every_spelling_of_a_name_answers_and_other_types_are_nodata() {
     let fleet = Fleet::up("names", 2).unwrap();
-    applied::deploy(&fleet, "hms", STACK).unwrap();
+    fleet.deploy("hms", STACK).unwrap();
     let client = fleet.netns("hms-client-1").unwrap();
     let web = addresses(&fleet, "web");
     for name in ["web", "web.hms", "web.hms.default.remuda.internal", "tasks.web", "tasks.web.hms"] {
@@ -107,7 +105,7 @@ const OTHER_NAMES: &str = "services:
 #[test]
 fn e22_links_aliases_sidekicks_and_ports_are_names_too() {
     let fleet = Fleet::up("links", 2).unwrap();
-    applied::deploy(&fleet, "hms", OTHER_NAMES).unwrap();
+    fleet.deploy("hms", OTHER_NAMES).unwrap();
     let (client, api) = (fleet.netns("hms-client-1").unwrap(), fleet.netns("hms-api-1").unwrap());
     let (web, only_api) = (addresses(&fleet, "web"), addresses(&fleet, "api"));
     let mut all = [web.clone(), only_api.clone()].concat();
@@ -133,7 +131,7 @@ fn e22_links_aliases_sidekicks_and_ports_are_names_too() {
     assert_eq!(https.len(), 1, "{https:?}");
 
     assert_eq!(asked(&client, &["sql"]), [""; 0], "nobody is there yet");
-    applied::deploy(&fleet, "other", "services: {db: {command: [sleep, '86400']}}\n").unwrap();
+    fleet.deploy("other", "services: {db: {command: [sleep, '86400']}}\n").unwrap();
     assert_eq!(asked(&client, &["sql"]), addresses(&fleet, "db"));
 }
 
@@ -157,7 +155,7 @@ fn metric(fleet: &Fleet, name: &str) -> f64 {
 #[test]
 fn a_look_up_says_who_answers_why_each_member_is_in_or_out_and_how_fresh_names_are() {
     let fleet = Fleet::up("trace", 1).unwrap();
-    applied::deploy(&fleet, "hms", ONE_AT_A_TIME).unwrap();
+    fleet.deploy("hms", ONE_AT_A_TIME).unwrap();
     let traced = |name: &str| {
         let told = fleet.remuda(&["dns", name, "--from", "hms-api-1", "--trace", "-o", "json"]).unwrap();
         serde_json::from_str::<Value>(&told).unwrap()["trace"].clone()
@@ -217,7 +215,7 @@ fn visits_until_gone(name: &str) -> Result<usize, String> {
 #[test]
 fn the_name_of_a_removed_service_goes_before_its_vip_refuses_anybody() {
     let fleet = Fleet::up("gone", 2).unwrap();
-    applied::deploy(&fleet, "app", BEHIND_VIP).unwrap();
+    fleet.deploy("app", BEHIND_VIP).unwrap();
     let _web = Echo::start(&fleet.netns("app-web-1").unwrap(), "web", ([0, 0, 0, 0], PORT).into()).unwrap();
     let client = fleet.netns("app-client-1").unwrap();
     let visits = std::thread::scope(|scope| {

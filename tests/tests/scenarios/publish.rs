@@ -3,8 +3,6 @@
 use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
-use crate::applied;
-
 const STACK: &str = "services:
   web:
     command: [sleep, '86400']
@@ -18,7 +16,7 @@ const STACK: &str = "services:
 /// A stack whose one replica runs on h2, with a server in it that says whom it saw.
 fn published(name: &str) -> (Fleet, Mirror) {
     let fleet = Fleet::up(name, 3).unwrap();
-    applied::deploy(&fleet, "app", STACK).unwrap();
+    fleet.deploy("app", STACK).unwrap();
     let netns = fleet.netns("app-web-1").unwrap();
     let mirror = Mirror::start(&netns, "web", "0.0.0.0:7000".parse().unwrap()).unwrap();
     (fleet, mirror)

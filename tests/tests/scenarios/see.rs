@@ -9,8 +9,6 @@ use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 use serde_json::Value;
 
-use crate::applied;
-
 const STACK: &str = "services:
   web:
     command: [sleep, '86400']
@@ -27,7 +25,7 @@ fn shop(name: &str) -> (Fleet, Mirror) {
 }
 
 fn shop_in(fleet: Fleet) -> (Fleet, Mirror) {
-    applied::deploy(&fleet, "shop", STACK).unwrap();
+    fleet.deploy("shop", STACK).unwrap();
     let netns = fleet.netns("shop-web-1").unwrap();
     let mirror = Mirror::start(&netns, "web", "[::]:7000".parse().unwrap()).unwrap();
     (fleet, mirror)

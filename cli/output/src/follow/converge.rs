@@ -164,14 +164,25 @@ async fn watch(
     pause: &mut Duration,
 ) -> Result<Result<(), Failure>, Failure> {
     let mut ticks = client.events(&["watch"], &[]).await.map_err(Refusal::into_failure)?;
-    let mut patience = Patience::new(goals.iter().all(|goal| goal.aim.is_only_asking()));
+    let is_only_asking = goals.iter().all(|goal| goal.aim.is_only_asking());
+    let mut patience = Patience::new(is_only_asking);
+    // Containers enter DNS and load balancing in a later generation than the one that declared them.
+    let mut serving_generation = None;
     // The first tick comes at once.
     let mut limit = SILENCE_LIMIT;
     loop {
         next_tick(&mut ticks, limit).await?;
         let seen = look(client).await?;
         *pause = RETRY_FIRST;
-        let progress: Vec<Progress> = goals.iter().map(|goal| goal.aim.measure(&seen)).collect();
+        let mut progress: Vec<Progress> = goals.iter().map(|goal| goal.aim.measure(&seen)).collect();
+        serving_generation = match serving_generation {
+            _ if is_only_asking || !progress.iter().all(Progress::has_containers) => None,
+            None => Some(current_generation(client).await?),
+            known => known,
+        };
+        if let Some(generation) = serving_generation {
+            progress.iter_mut().for_each(|progress| progress.wait_for_hosts(generation, &seen));
+        }
         progress.iter().for_each(|progress| display.show(progress));
         if let Some(service) = progress.iter().flat_map(|progress| &progress.services).find(|s| s.given_up.is_some()) {
             return Ok(Err(given_up(service)));
@@ -229,6 +240,15 @@ async fn next_tick(ticks: &mut EventStream, limit: Duration) -> Result<(), Failu
         Ok(None) => Err(Failure::new("the server closed the watch stream")),
         Err(_) => Ok(()),
     }
+}
+
+/// A new watch stream starts with the server's generation, whereas an open one may lag behind.
+async fn current_generation(client: &Client) -> Result<u64, Failure> {
+    let mut ticks = client.events(&["watch"], &[]).await.map_err(Refusal::into_failure)?;
+    let tick = ticks.next().await.ok_or_else(|| Failure::new("the server closed the watch stream"))??;
+    let generation =
+        serde_json::from_str::<serde_json::Value>(&tick.data).ok().and_then(|tick| tick["generation"].as_u64());
+    generation.ok_or_else(|| Failure::new("the server's watch stream has no generation"))
 }
 
 pub async fn look(client: &Client) -> Result<Seen, Failure> {

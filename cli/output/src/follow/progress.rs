@@ -88,6 +88,13 @@ impl Progress {
         self.services.iter().all(ServiceProgress::is_done)
     }
 
+    /// Makes [`Progress::is_done`] wait until all ready hosts have applied `generation`. A removal waits for no host.
+    pub fn wait_for_hosts(&mut self, generation: u64, seen: &Seen) {
+        if !self.is_final {
+            self.behind = hosts_behind(generation, seen);
+        }
+    }
+
     /// Some container has failed and waits for its next start.
     pub fn has_failed(&self) -> bool {
         self.services.iter().any(|service| service.others.contains_key("failed"))

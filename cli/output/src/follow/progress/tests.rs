@@ -95,6 +95,21 @@ fn a_host_that_has_not_done_every_step_keeps_a_change_open() {
 }
 
 #[test]
+fn a_host_must_also_apply_the_generation_in_which_the_containers_serve() {
+    let mut seen = Seen {
+        services: vec![service("web", 1)],
+        containers: vec![container("web", 1, UP, None)],
+        hosts: vec![host(7)],
+    };
+    let mut progress = measure(&scope(), Want::Healthy, 7, &seen);
+    progress.wait_for_hosts(9, &seen);
+    assert_eq!(progress.missing(), "waiting for h1 to apply the change");
+    seen.hosts[0].generation = 9;
+    progress.wait_for_hosts(9, &seen);
+    assert!(progress.is_done());
+}
+
+#[test]
 fn a_service_whose_containers_are_being_replaced_is_not_done() {
     let mut web = service("web", 1);
     web.state = ServiceState::Updating;
