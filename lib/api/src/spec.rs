@@ -32,6 +32,8 @@ pub use ports::{PortSpec, Protocol, PublishMode};
 
 /// Most replicas one service may ask for.
 pub const REPLICAS_MAX: u32 = 100_000;
+/// The largest CPU limit or reservation of a container, in thousandths of a core.
+pub const CPU_MAX_MILLI: u64 = 4_096_000;
 /// SIGTERM to SIGKILL when nothing else is said, as Compose does.
 pub const STOP_GRACE_DEFAULT_MS: u64 = 10_000;
 /// How long a container that left names, lists and rings may go on with the flows it has, when nothing else is said.

@@ -53,8 +53,8 @@ pub(crate) const RESTART_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Most attempts to start a container again that anyone counts.
 pub(crate) const ATTEMPTS_MAX: u32 = 1_000_000;
 
-/// Most cores one container may ask for, thousandths. The server has the same limit.
-pub(crate) const CPU_MAX_MILLI: u64 = 4_096_000;
+/// Most cores one container may ask for, thousandths.
+pub(crate) const CPU_MAX_MILLI: u64 = remuda_api::spec::CPU_MAX_MILLI;
 
 /// Most memory one container may ask for, bytes: 1 PiB.
 pub(crate) const MEMORY_MAX_BYTES: u64 = 1 << 50;

@@ -2,15 +2,15 @@
 
 use remuda_api::names;
 use remuda_api::spec::{
-    EndpointMode, NetworkMode, REPLICAS_MAX, Resources, RestartPolicy, ServiceMode, ServiceSpec, StackSpec,
+    CPU_MAX_MILLI, EndpointMode, NetworkMode, REPLICAS_MAX, Resources, RestartPolicy, ServiceMode, ServiceSpec,
+    StackSpec,
 };
 use remuda_api::units;
 
 use super::{Faults, dns, engine, health, partition, placement, shown, too_many, traffic};
 use crate::publish::DEFAULT_NETWORK;
 
-/// A reservation above these fits no machine; larger numbers are mistakes of unit. The Compose parser has the same limits.
-const CPU_MAX_MILLI: u64 = 4_096_000;
+/// A reservation above this fits no machine; larger numbers are mistakes of unit.
 const MEMORY_MAX_BYTES: u64 = 1 << 50;
 /// A stop, or a wait before a start, that takes longer than a day is a mistake of unit.
 const DAY_MS: u64 = 86_400_000;
