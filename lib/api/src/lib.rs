@@ -16,6 +16,7 @@ pub mod assignment;
 pub mod blob;
 pub mod catalog;
 mod container_state;
+pub mod credentials;
 pub mod dns;
 pub mod encryption;
 pub mod engine;

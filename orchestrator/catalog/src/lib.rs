@@ -38,8 +38,3 @@ fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     ["pass", "pwd", "secret", "token", "key", "auth", "credential"].iter().any(|word| name.contains(word))
 }
-
-/// Whether a value contains a URL with a user name, password or token.
-fn has_credentials(value: &str) -> bool {
-    value.split("://").skip(1).any(|rest| rest.split(['/', ' ']).next().is_some_and(|host| host.contains('@')))
-}

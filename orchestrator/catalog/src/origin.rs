@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remuda_api::catalog::CatalogStack;
+use remuda_api::credentials::has_credentials;
 use remuda_api::spec::{ServiceMode, ServiceSpec};
 use remuda_decide::state::{CatalogOrigin, Service, Stack, State};
 use remuda_storage::catalogs::answers_label;
 use remuda_storage::vault::Vault;
 use sha2::{Digest, Sha256};
 
-use crate::has_credentials;
 use crate::library::View;
 
 /// The installed version and those that a rollback can return to.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use remuda_api::credentials::has_credentials;
 use serde_json::Value;
 
 use super::vocabulary;
@@ -34,11 +35,6 @@ const VALUE_MIN_BYTES: usize = 6;
 pub(super) fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     SECRET_WORDS.iter().any(|word| name.contains(word))
-}
-
-/// Whether it contains a URL with a user name or password.
-pub(super) fn has_credentials(text: &str) -> bool {
-    text.split("://").skip(1).any(|rest| rest.split(['/', ' ']).next().is_some_and(|host| host.contains('@')))
 }
 
 #[derive(Default)]

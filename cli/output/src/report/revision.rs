@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::apply::FieldChange;
+use remuda_api::credentials::has_credentials;
 use remuda_api::spec::{ServiceMode, StackSpec};
 use remuda_api::update::Revision;
 use serde_json::{Value, json};
 
-use super::redact::{REDACTED, has_credentials, is_secret_name};
+use super::redact::{REDACTED, is_secret_name};
 use crate::common::failure::Failure;
 use crate::output::listing::{Format, json, out, outln};
 use crate::output::yaml;

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use remuda_api::credentials::has_credentials;
 use remuda_api::resource::{ContainerState, Health, HostState};
 use remuda_api::spec::{NetworkMode, PortSpec, ServiceSpec};
 use remuda_decide::state::{Container, Node, Service};
@@ -11,7 +12,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::scope::Scope;
-use crate::{has_credentials, is_secret_name};
+use crate::is_secret_name;
 
 /// Objects in one response, which then takes about 50 MB to build.
 const OBJECTS_MAX: usize = 10_000;
