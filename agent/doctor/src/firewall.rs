@@ -307,8 +307,8 @@ mod tests {
             let findings = of(&Facts { etcd: Some((port, vec![Ipv4Addr::new(192, 0, 2, 2)])), ..facts(CLOSED) });
             findings.into_iter().find(|found| found.check == ETCD).map(|found| (found.verdict, found.cure))
         };
-        let cure = "nft insert rule inet filter input tcp dport 8446 accept";
-        assert_eq!((etcd(8446), etcd(8100)), (Some((Verdict::Fail, Some(cure.into()))), None));
+        let fix = "nft insert rule inet filter input tcp dport 8446 accept";
+        assert_eq!((etcd(8446), etcd(8100)), (Some((Verdict::Fail, Some(fix.into()))), None));
     }
 
     #[test]
