@@ -4,7 +4,6 @@ mod cycles;
 mod graph;
 mod imports;
 mod inline;
-mod layout;
 mod paths;
 mod ratchet;
 mod source;
@@ -15,7 +14,7 @@ use anyhow::{Result, bail};
 use source::Source;
 use std::fmt;
 
-/// Check imports, import cycles, eBPF inlining, and the sizes of crates, directories, files and functions
+/// Check imports, import cycles, eBPF inlining, and the sizes of files and functions
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  cargo xtask tidy\n  cargo xtask tidy --bless   record the current long files and functions in xtask/ratchet.toml"
@@ -61,7 +60,6 @@ pub fn check() -> Result<Vec<Finding>> {
     let mut findings = imports::manifests(cargo::root())?;
     findings.extend(sources.iter().flat_map(imports::uses));
     findings.extend(sources.iter().flat_map(inline::check));
-    findings.extend(layout::check(&sources));
     findings.extend(cycles::check(&sources));
     findings.extend(ratchet::check(&sources)?);
     findings.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
