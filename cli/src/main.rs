@@ -24,6 +24,7 @@ use crate::common::escape;
 use crate::common::failure::{Context, Failure, Outcome};
 
 fn main() -> ExitCode {
+    remuda_api::commit::set(env!("REMUDA_COMMIT"));
     #[cfg(feature = "host")]
     if let Some(code) = command::local::cni::run_as_plugin() {
         return code;

@@ -75,8 +75,8 @@ pub fn run(args: &Args) -> Result<()> {
         bail!("unknown benchmark `{unknown}`; choose from {}", ALL.map(|(name, _)| name).join(", "));
     }
     let is_wanted = |name: &str| args.names.is_empty() || args.names.iter().any(|wanted| wanted == name);
-    if !args.no_build {
-        cargo::optimise();
+    if !args.no_build && cfg!(debug_assertions) {
+        return cargo::continue_with_benchmarks("release");
     }
     if ALL.iter().any(|(name, _)| is_wanted(name) && !NO_FLEET.contains(name)) {
         setup::bench()?;

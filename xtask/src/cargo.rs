@@ -41,15 +41,12 @@ pub fn messages(stdout: &[u8]) -> Vec<serde_json::Value> {
     stdout.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()
 }
 
-/// Continues this command in a release build of xtask, whose labs run the release build of Remuda.
+/// Continues this command in an xtask that has the benchmarks, and whose labs run the `profile` build of Remuda.
 ///
-/// Benchmarks also generate load in this process, so xtask itself has to be optimised.
-pub fn optimise() {
-    if cfg!(debug_assertions) {
-        let mut again = cargo(&["run", "--release", "--package", "xtask", "--"]);
-        eprintln!("error: cannot start cargo: {}", again.args(std::env::args_os().skip(1)).exec());
-        std::process::exit(1);
-    }
+/// Benchmarks also generate load in that process, so xtask itself has to be optimised.
+pub fn continue_with_benchmarks(profile: &str) -> Result<()> {
+    let mut again = cargo(&["run", "--profile", profile, "--package", "xtask", "--features", "bench", "--"]);
+    Err(again.args(std::env::args_os().skip(1)).exec()).context("cannot start cargo")
 }
 
 /// Builds the kernel programs, then `remuda` with them inside and the example services.

@@ -4,6 +4,10 @@
 //! shared by all that need root or Debian packages, [`cargo`] runs builds.
 
 mod apt;
+#[cfg(feature = "bench")]
+mod bench;
+#[cfg(not(feature = "bench"))]
+#[path = "bench_launcher.rs"]
 mod bench;
 mod build_ebpf;
 mod cargo;

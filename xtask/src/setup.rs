@@ -4,7 +4,7 @@ use crate::apt::{self, Package};
 use crate::cargo;
 use anyhow::{Context, Result, bail};
 use nix::mount::{MsFlags, mount};
-use remuda_lab::debian;
+use remuda_lab::{conda, debian};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -51,7 +51,10 @@ pub fn unit() -> Result<()> {
         Package::new("prometheus", "promtool", "checking the example alerts"),
         Package::new("slapd", "slapd", "login tests: an LDAP server"),
         Package::new("npm", "npm", "login tests: an OpenID Connect provider"),
+        Package::new("dnsutils", "dig", "DNS tests"),
+        Package::new("mandoc", "mandoc", "checking the manual pages"),
     ])?;
+    conda::PEERS.install()?;
     oidc_provider()
 }
 
@@ -167,7 +170,6 @@ fn test_packages() -> Vec<Package> {
         Package::new("iputils-ping", "ping", "namespace tests"),
         Package::new("procps", "ps", "namespace tests"),
         Package::new("ethtool", "ethtool", "namespace tests"),
-        Package::new("dnsutils", "dig", "DNS tests"),
         Package::new("hey", "hey", "DNS tests: Go's client"),
         Package::new("ldnsutils", "drill", "DNS tests: a client"),
         Package::new("haproxy", "haproxy", "DNS tests: a client"),

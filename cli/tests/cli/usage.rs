@@ -288,7 +288,7 @@ fn a_manual_page_is_written_for_every_command_and_roff_finds_nothing_wrong() {
     assert!(remuda(&["man"]).out.contains(".SH EXAMPLES"));
     let pages: Vec<_> = std::fs::read_dir(&dir).expect("pages").flatten().map(|page| page.path()).collect();
     let lint = std::process::Command::new("mandoc").args(["-T", "lint", "-W", "warning"]).args(&pages).output();
-    let Ok(lint) = lint else { return println!("skipped the check with mandoc: it is not installed") };
+    let lint = lint.expect("mandoc runs; `cargo xtask test` installs it");
     // Pages are the same whenever they are written, so they carry no date.
     let said = String::from_utf8_lossy(&lint.stdout);
     let wrong: Vec<&str> = said.lines().filter(|line| !line.contains("missing date")).collect();
@@ -320,6 +320,7 @@ fn version_needs_no_server() {
     let said = remuda(&["version", "--ca", "/nonexistent"]);
     assert_eq!(said.code, 0);
     assert!(said.out.starts_with(concat!("remuda ", env!("CARGO_PKG_VERSION"))), "{}", said.out);
+    assert_eq!(said.out.trim().split_once(", commit ").map_or("", |(_, commit)| commit), env!("REMUDA_COMMIT"));
 }
 
 #[test]

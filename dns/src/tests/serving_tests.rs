@@ -30,20 +30,15 @@ pub(crate) fn start(upstreams: Vec<SocketAddr>) -> Server {
     (0..10).find_map(start).expect("loopback is free")
 }
 
-/// `dig`'s exit and output, or `None` where it is not installed.
-async fn dig(server: &Server, arguments: &[&str]) -> Option<String> {
+/// `dig`'s output.
+async fn dig(server: &Server, arguments: &[&str]) -> String {
     let port = server.addresses()[0].port().to_string();
     let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
     let ran = tokio::task::spawn_blocking(move || {
         Command::new("dig").args(["@127.0.0.1", "-p", &port, "+tries=1", "+timeout=60"]).args(arguments).output()
     });
-    match ran.await.expect("not cancelled") {
-        Ok(output) => Some(String::from_utf8_lossy(&output.stdout).into_owned()),
-        Err(cause) => {
-            eprintln!("skipped: dig cannot be run ({cause}); install bind9-dnsutils");
-            None
-        }
-    }
+    let output = ran.await.expect("not cancelled").expect("dig runs; `cargo xtask test` installs it");
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,7 +58,7 @@ async fn dig_understands_every_answer() {
         (&["web.shop", "+opcode=NOTIFY"], &["status: NOTIMP"]),
     ];
     for (arguments, expected) in cases {
-        let Some(output) = dig(&server, arguments).await else { return };
+        let output = dig(&server, arguments).await;
         for part in expected {
             assert!(output.contains(part), "dig {arguments:?} lacks `{part}`:\n{output}");
         }
@@ -76,7 +71,7 @@ async fn dig_understands_every_answer() {
 async fn dig_comes_back_over_tcp_for_an_answer_too_large_for_udp() {
     let server = start(Vec::new());
     server.publish(crowded());
-    let Some(output) = dig(&server, &["web.shop"]).await else { return };
+    let output = dig(&server, &["web.shop"]).await;
     assert!(output.contains("retrying in TCP") && output.contains("ANSWER: 203"), "{output}");
 }
 

@@ -15,6 +15,7 @@ pub mod apply;
 pub mod assignment;
 pub mod blob;
 pub mod catalog;
+pub mod commit;
 mod container_state;
 pub mod credentials;
 pub mod dns;

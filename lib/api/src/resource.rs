@@ -370,6 +370,9 @@ pub struct DnsAnswer {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Version {
     pub product: String,
+    /// The commit that the program was built from. Absent if it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     pub protocol: u32,
     pub wire_format: u32,
     pub map_abi: u32,

@@ -2,7 +2,9 @@
 
 use crate::underlay::{EXTERNAL, host_name};
 use anyhow::{Context, Result};
-use remuda_api::assignment::{Assignment, Environment, Fleet, Node};
+#[cfg(feature = "assignments")]
+use remuda_api::assignment::Assignment;
+use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 
@@ -21,58 +23,55 @@ pub fn address(index: usize, n: usize) -> String {
 /// What host `index` of a fleet with these underlay addresses is told before anything runs on it.
 ///
 /// Node ids are index + 1, host endpoints have the same ids; workloads take ids from 1,000 up.
+#[cfg(feature = "assignments")]
 pub fn bare(index: usize, underlay_ips: &[String], endpoint_mtu: u32) -> Assignment {
-    Assignment {
-        generation: 1,
-        node_id: index as u32 + 1,
-        fleet: Some(Fleet {
-            overlay_pools: vec!["10.42.0.0/16".into()],
-            vip_pools: vec!["10.43.0.0/16".into()],
-            dns_ip: "169.254.169.250".into(),
-            tunnel_port: 4789,
-            endpoint_mtu,
-            wire_version: 1,
-            gossip_key: String::new(),
-            overlay_prefix6: String::new(),
-            ..Default::default()
-        }),
-        environment: Some(Environment {
-            id: 1,
-            name: "default".into(),
-            hash_seed: 0x5eed_0000_0000_0001,
-            endpoint_mode: "list".into(),
-            no_egress: false,
-            has_metadata: false,
-            registries: Vec::new(),
-            external_ips: vec![EXTERNAL.into()],
-            floating: Vec::new(),
-        }),
-        nodes: underlay_ips.iter().enumerate().map(|(index, ip)| node(index, ip)).collect(),
-        ..Assignment::default()
-    }
+    serde_json::from_value(bare_json(index, underlay_ips, endpoint_mtu)).expect("the fields of an assignment")
 }
 
-fn node(index: usize, underlay_ip: &str) -> Node {
-    let id = index as u32 + 1;
-    Node {
-        id,
-        name: host_name(index),
-        underlay_ip: underlay_ip.to_owned(),
-        blocks: vec![block(index)],
-        host_endpoint_id: id,
-        frontend_ips: vec![underlay_ip.to_owned()],
-        ..Default::default()
-    }
+/// The first assignment of a host, as JSON.
+pub(crate) fn bare_json(index: usize, underlay_ips: &[String], endpoint_mtu: u32) -> Value {
+    json!({
+        "generation": 1,
+        "node_id": index + 1,
+        "fleet": {
+            "overlay_pools": ["10.42.0.0/16"],
+            "vip_pools": ["10.43.0.0/16"],
+            "dns_ip": "169.254.169.250",
+            "tunnel_port": 4789,
+            "endpoint_mtu": endpoint_mtu,
+            "wire_version": 1,
+        },
+        "environment": {
+            "id": 1,
+            "name": "default",
+            "hash_seed": 0x5eed_0000_0000_0001_u64,
+            "endpoint_mode": "list",
+            "external_ips": [EXTERNAL],
+        },
+        "nodes": underlay_ips.iter().enumerate().map(|(index, ip)| node(index, ip)).collect::<Value>(),
+    })
+}
+
+fn node(index: usize, underlay_ip: &str) -> Value {
+    json!({
+        "id": index + 1,
+        "name": host_name(index),
+        "underlay_ip": underlay_ip,
+        "blocks": [block(index)],
+        "host_endpoint_id": index + 1,
+        "frontend_ips": [underlay_ip],
+    })
 }
 
 /// The assignment in a file.
+#[cfg(feature = "assignments")]
 pub fn read(path: &Path) -> Result<Assignment> {
     let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
     serde_json::from_str(&text).with_context(|| format!("{} is no assignment", path.display()))
 }
 
 /// Replaces the file in one step, so that an agent never reads half of it. JSON, which is YAML as well.
-pub fn write(path: &Path, assignment: &Assignment) -> Result<()> {
+pub fn write(path: &Path, assignment: &impl serde::Serialize) -> Result<()> {
     let draft = path.with_extension("new");
     fs::write(&draft, serde_json::to_vec_pretty(assignment)?)
         .with_context(|| format!("writing {}", draft.display()))?;

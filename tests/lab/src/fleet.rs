@@ -150,7 +150,7 @@ fn lab_of(netns: &str) -> &str {
 fn start_from_files(state: &mut State) -> Result<Instant> {
     let ips: Vec<String> = state.hosts.iter().map(|host| host.underlay_ip.clone()).collect();
     for (index, host) in state.hosts.iter_mut().enumerate() {
-        assignment::write(&assignment_path(&host.data_dir), &assignment::bare(index, &ips, ENDPOINT_MTU))?;
+        assignment::write(&assignment_path(&host.data_dir), &assignment::bare_json(index, &ips, ENDPOINT_MTU))?;
         host.agent_pid = spawn(host, &host.data_dir, &host.argv, Stdio::null(), &[])?;
     }
     let last_started = Instant::now();

@@ -3,13 +3,14 @@
 use crate::clean::{self, Lock};
 use crate::state::{Host, State};
 use crate::underlay::{Underlay, host_name, is_host_name};
-use crate::{Engine, Options, assignment, fleet, image, netns, process};
+use crate::{Engine, Options, fleet, image, netns, process};
 use anyhow::{Context, Result, bail};
-use remuda_api::assignment::Assignment;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
+#[cfg(feature = "assignments")]
+use {crate::assignment, remuda_api::assignment::Assignment};
 
 /// A running lab. One made by [`Lab::up`] ends when it is dropped, unless [`Lab::keep`] was called.
 pub struct Lab {
@@ -182,11 +183,13 @@ impl Lab {
     }
 
     /// File mode: what the host is told now.
+    #[cfg(feature = "assignments")]
     pub fn assignment(&self, host: &str) -> Result<Assignment> {
         assignment::read(&fleet::assignment_path(&self.host(host)?.data_dir))
     }
 
     /// File mode: tells the host something else. `generation` must grow for the agent to report progress by it.
+    #[cfg(feature = "assignments")]
     pub fn assign(&self, host: &str, assignment: &Assignment) -> Result<()> {
         assignment::write(&fleet::assignment_path(&self.host(host)?.data_dir), assignment)
     }

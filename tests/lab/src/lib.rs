@@ -11,6 +11,7 @@
 pub mod assignment;
 pub mod cgroup;
 mod clean;
+pub mod conda;
 pub mod debian;
 pub mod engine;
 mod external;

@@ -1,5 +1,6 @@
 //! Builds every program of the workspace in one cargo run, and finds the test programs.
 
+use super::group::Group;
 use super::lint;
 use crate::cargo;
 use anyhow::{Context, Result, ensure};
@@ -25,10 +26,17 @@ pub struct Artifacts {
     pub lint_findings: Vec<String>,
 }
 
-/// Builds the product, the examples, the fuzz targets and all tests, and lints them.
-pub fn build() -> Result<Artifacts> {
+/// Builds and lints what the groups need. For `unit`, that is the product, the examples, the fuzz targets and all tests.
+pub fn build(groups: &[Group]) -> Result<Artifacts> {
     cargo::build_whoami()?;
-    let mut command = lint::cargo(&["build", "--workspace", "--lib", "--bins", "--tests", "--examples"]);
+    // Every selection names the whole workspace, so that the dependencies get the same features and are compiled once.
+    let mut command = lint::cargo(&["build", "--workspace", "--profile=test", "--features=xtask/bench"]);
+    if groups.contains(&Group::Unit) {
+        command.args(["--lib", "--bins", "--tests", "--examples"]);
+    } else {
+        command.args(["--bin=remuda", "--bin=shop"]);
+        command.args(groups.iter().flat_map(|group| group.suites()).map(|suite| format!("--test={suite}")));
+    }
     command.args(["--keep-going", "--message-format=json"]).stderr(Stdio::inherit());
     let output = command.output().context("cannot start cargo")?;
     let messages = cargo::messages(&output.stdout);

@@ -25,6 +25,17 @@ pub enum Group {
     Vm,
 }
 
+impl Group {
+    /// The groups whose test programs in `tests/tests` this group runs.
+    pub fn suites(self) -> Vec<Group> {
+        match self {
+            Group::Unit => Vec::new(),
+            Group::Vm => vec![Group::Packets, Group::Net],
+            suite => vec![suite],
+        }
+    }
+}
+
 impl fmt::Display for Group {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.to_possible_value().ok_or(fmt::Error)?.get_name())

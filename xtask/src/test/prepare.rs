@@ -18,7 +18,7 @@ pub fn build_and_install(selection: &Selection) -> Result<Artifacts> {
     toolchain::find()?;
     std::thread::scope(|scope| {
         let installing = scope.spawn(|| install(selection));
-        let built = artifacts::build();
+        let built = artifacts::build(&selection.groups);
         installing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         built
     })

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::client::Client;
 use crate::client::connection::ConnectionArgs;
+use crate::common::escape;
 use crate::common::failure::{Failure, Outcome};
 use crate::output::listing::{json, out};
 
@@ -56,6 +57,7 @@ async fn server(connection: &ConnectionArgs) -> Result<Version, Failure> {
 pub fn own() -> Version {
     Version {
         product: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: remuda_api::commit::get(),
         protocol: PROTOCOL_VERSION,
         wire_format: remuda_abi::tunnel::WIRE_VERSION.into(),
         map_abi: remuda_abi::ABI_VERSION,
@@ -63,6 +65,8 @@ pub fn own() -> Version {
 }
 
 fn line(who: &str, version: &Version) -> String {
-    let Version { product, protocol, wire_format, map_abi } = version;
-    format!("{who} {product} (protocol {protocol}, wire format {wire_format}, map ABI {map_abi})\n")
+    let Version { product, commit, protocol, wire_format, map_abi } = version;
+    let commit = commit.as_ref().map(|commit| format!(", commit {commit}")).unwrap_or_default();
+    let line = format!("{who} {product} (protocol {protocol}, wire format {wire_format}, map ABI {map_abi}){commit}");
+    format!("{}\n", escape::text(&line))
 }

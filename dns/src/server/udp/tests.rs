@@ -82,7 +82,7 @@ fn an_answer_that_cannot_be_sent_is_counted_and_the_others_go() {
 async fn who_asks_over_ipv6_is_answered_there() {
     let listen = vec!["[::1]:0".parse().expect("an address")];
     if let Err(cause) = UdpSocket::bind(&*listen) {
-        return eprintln!("skipped: this machine has no IPv6 ({cause})");
+        return remuda_lab::skip(&format!("this machine has no IPv6 loopback ({cause})"));
     }
     let server = crate::Server::start(listen, crate::fixture::view(), crate::Upstreams::fixed(Vec::new()));
     let server = server.expect("loopback is free");

@@ -26,8 +26,8 @@ const MAP_ABI: u32 = 11;
 #[utoipa::path(get, path = "/v1/version", tag = "system", operation_id = "show_version",
     responses((status = 200, body = Version)))]
 pub async fn version() -> Json<Version> {
-    let product = env!("CARGO_PKG_VERSION").to_owned();
-    Json(Version { product, protocol: PROTOCOL_VERSION, wire_format: WIRE_FORMAT, map_abi: MAP_ABI })
+    let (product, commit) = (env!("CARGO_PKG_VERSION").to_owned(), remuda_api::commit::get());
+    Json(Version { product, commit, protocol: PROTOCOL_VERSION, wire_format: WIRE_FORMAT, map_abi: MAP_ABI })
 }
 
 /// Create a join token

@@ -1,0 +1,55 @@
+//! Programs that Debian does not package: from `PATH`, or else installed from conda-forge if micromamba exists.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+/// Packages that are installed together, outside the checkout.
+pub struct Prefix {
+    pub dir: &'static str,
+    pub packages: &'static [&'static str],
+    pub programs: &'static [&'static str],
+    pub needed_for: &'static str,
+}
+
+/// The tools that Remuda replaces, which tests and benchmarks compare it with.
+pub const PEERS: Prefix = Prefix {
+    dir: "/var/cache/remuda/peers",
+    packages: &["traefik=3.7", "docker-compose=5.5"],
+    programs: &["traefik", "docker-compose"],
+    needed_for: "comparisons with Traefik and Docker Compose",
+};
+
+impl Prefix {
+    /// `PATH`, followed by the directory that [`Prefix::install`] fills.
+    pub fn path(&self) -> OsString {
+        let mut path = std::env::var_os("PATH").unwrap_or_default();
+        path.push(format!(":/usr/sbin:/sbin:{}/bin", self.dir));
+        path
+    }
+
+    /// The file of a program in [`Prefix::path`].
+    pub fn find(&self, program: &str) -> Option<PathBuf> {
+        std::env::split_paths(&self.path()).map(|dir| dir.join(program)).find(|file| file.is_file())
+    }
+
+    pub fn missing(&self) -> Vec<&'static str> {
+        self.programs.iter().copied().filter(|program| self.find(program).is_none()).collect()
+    }
+
+    /// Installs the packages if a program is missing, micromamba exists and this process runs as root.
+    pub fn install(&self) -> Result<()> {
+        let is_needed = nix::unistd::geteuid().is_root() && !self.missing().is_empty();
+        let Some(micromamba) = self.find("micromamba").filter(|_| is_needed) else { return Ok(()) };
+        let Prefix { dir, packages, needed_for, .. } = self;
+        println!("installing {} from conda-forge in {dir}: needed for {needed_for}", packages.join(", "));
+        let verb = if Path::new(dir).join("conda-meta").exists() { "install" } else { "create" };
+        let mut command = Command::new(micromamba);
+        command.args([verb, "--yes", "--quiet", "--prefix", dir, "--override-channels", "--channel", "conda-forge"]);
+        let output = command.args(*packages).output().context("cannot start micromamba")?;
+        ensure!(output.status.success(), "micromamba failed:\n{}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+}
