@@ -214,8 +214,8 @@ impl Common {
         ensure!(is_new || stored.revision > 0, "{} contains no fleet: {}", path.display(), store_advice());
         let key_advice = || {
             format!(
-                "put the original file back, or {}, or give up the stored secrets, configs, registry passwords and \
-                 catalog credentials and answers with {}",
+                "put the original file back, or {}, or give up the stored secrets, configs, certificate keys and \
+                 credentials with {}",
                 data_dir::restore_advice(&self.data_dir),
                 data_dir::command(&self.data_dir, "recover secrets-key")
             )
@@ -224,7 +224,7 @@ impl Common {
         let vault = vault.map_err(|why| if is_new { anyhow!(why) } else { anyhow!("{why}: {}", key_advice()) })?;
         ensure!(
             !check::is_wrong_key(&vault, &stored),
-            "{} is not the key that encrypted the stored secrets: {}",
+            "{} is not the key of this store: {}",
             folder.join(KEY_FILE).display(),
             key_advice()
         );
@@ -244,6 +244,7 @@ async fn begin(
     fleet.catalogs.get_or_init(|| remuda_catalog::library::Library::open(folder));
     report_unreadable(fleet, folder).await?;
     let prefix6 = prefix6::settle(prefix6, fleet.state().fleet.prefix6).map_err(|why| anyhow!(why))?;
+    let fingerprint = fleet.vault.fingerprint();
     let begun = fleet.change(move |state, _| {
         let record = Arc::make_mut(&mut state.fleet);
         if record.overlay_pools.is_empty() {
@@ -256,6 +257,7 @@ async fn begin(
             record.gossip_key = pki::hex(&rand::random::<[u8; 32]>());
         }
         record.prefix6 = prefix6;
+        record.accepted_secrets_key = Some(fingerprint);
         Ok::<(), Infallible>(())
     });
     begun.await?;
@@ -268,10 +270,7 @@ async fn report_unreadable(fleet: &Arc<Fleet>, folder: &Path) -> anyhow::Result<
     let message =
         format!("cannot decrypt {names}: create them again; containers that need one cannot start until then");
     tracing::error!("{} {message}", folder.join(KEY_FILE).display());
-    let fingerprint = fleet.vault.fingerprint();
     let recorded = fleet.change(move |state, now_ms| {
-        // The key stays acceptable after the last item that it can decrypt is removed.
-        Arc::make_mut(&mut state.fleet).accepted_secrets_key = Some(fingerprint);
         state.record(now_ms, EventKind::SecretsUnreadable, KEY_FILE, message);
         Ok::<(), Infallible>(())
     });

@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::environments::Environments;
 use crate::fleet::Fleet;
+use crate::vault::items::acme_account_label;
 
 /// How often to look for new environments and for certificates that are due.
 const TICK: Duration = Duration::from_secs(1);
@@ -167,7 +168,7 @@ async fn order(fleet: &Arc<Fleet>, settings: &AcmeSettings, host: &str) -> Resul
 }
 
 async fn account(fleet: &Arc<Fleet>, settings: &AcmeSettings) -> Result<Account, acme::Error> {
-    let (directory, name) = (settings.directory.clone(), format!("acme-account/{}", settings.directory));
+    let (directory, name) = (settings.directory.clone(), acme_account_label(&settings.directory));
     let stored = fleet.state().ingress.accounts.get(&directory).and_then(|stored| fleet.vault.decrypt(&name, stored));
     if let Some(credentials) = stored {
         return Account::open(settings, &credentials).await;

@@ -331,10 +331,14 @@ fn start_message(ready: &Ready) -> String {
             "To add a host, run this command on it as root (valid for {START_TOKEN_USES} hosts until {until}):\n{command}"
         )
     };
+    let key_note = match ready.key_path.parent().filter(|_| !ready.key_path.exists()) {
+        Some(dir) => format!("is missing: create a new one with {}", data_dir::command(dir, "recover admin-key")),
+        None => "  (REMUDA_KEY_FILE)".to_owned(),
+    };
     format!(
         "remuda server {} is listening on {} (API and agents: https://{})\n\
          CA certificate: {}   (REMUDA_CA)\n\
-         admin key:      {}   (REMUDA_KEY_FILE)\n\
+         admin key:      {} {key_note}\n\
          {join}",
         env!("CARGO_PKG_VERSION"),
         ready.listen,

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use remuda_api::login::{Backend, PasswordLogin};
 use remuda_state::state::{Provider, State};
 use remuda_storage::vault::Vault;
+use remuda_storage::vault::items::provider_label;
 
 pub use self::settings::{list, methods, prepare, store, view};
 use crate::Error;
@@ -44,7 +45,8 @@ impl<'a> Connector<'a> {
 
     pub fn of(name: &str, record: Arc<Provider>, vault: &'a Vault, limits: &'a Limits) -> Result<Self, Error> {
         let decrypt = |encrypted| {
-            let text = vault.open_bytes(&secret_label(name), encrypted).and_then(|bytes| String::from_utf8(bytes).ok());
+            let text =
+                vault.open_bytes(&provider_label(name), encrypted).and_then(|bytes| String::from_utf8(bytes).ok());
             let why =
                 format!("cannot decrypt the secret of login provider `{name}`: an administrator must set it again");
             text.ok_or_else(|| Error::provider(why))
@@ -102,9 +104,4 @@ impl<'a> Connector<'a> {
             Error::provider(format!("login provider `{}` failed: {}", self.name, error.message))
         })
     }
-}
-
-/// Binds an encrypted secret to its provider.
-fn secret_label(name: &str) -> String {
-    format!("provider/{name}")
 }

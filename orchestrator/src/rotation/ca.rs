@@ -17,9 +17,8 @@ use crate::fleet::Fleet;
 use crate::link::{Discovery, is_known};
 use crate::pki::Ca;
 use crate::pki::keys::Keys;
+use crate::vault::items::CA_LABEL;
 
-/// Binds the encrypted keys to their purpose.
-const LABEL: &str = "fleet ca";
 const OLD_AGENT: &str = "its agent is too old to change its CA; upgrade the agent, or remove the host";
 
 pub(super) fn has_work(state: &State, ca: &Ca) -> bool {
@@ -33,7 +32,7 @@ pub(super) fn adopt(fleet: &Fleet) -> anyhow::Result<()> {
     if authority.step <= fleet.ca.keys().step() {
         return Ok(());
     }
-    let text = fleet.vault.open_bytes(LABEL, &authority.encrypted_keys);
+    let text = fleet.vault.open_bytes(CA_LABEL, &authority.encrypted_keys);
     let text = String::from_utf8(text.context("secrets.key does not decrypt the stored CA")?)?;
     Ok(fleet.ca.advance(Keys::parse("", &text)?)?)
 }
@@ -46,7 +45,7 @@ pub(crate) fn store(fleet: &Fleet, state: &mut State, keys: &Keys, hosts: BTreeS
         authority.outdated_hosts = hosts;
     }
     (authority.step, authority.phase) = (keys.step(), keys.phase());
-    authority.encrypted_keys = fleet.vault.seal_bytes(LABEL, keys.file_text().as_bytes());
+    authority.encrypted_keys = fleet.vault.seal_bytes(CA_LABEL, keys.file_text().as_bytes());
     let (kind, message) = match keys.phase() {
         CaPhase::Trust => (EventKind::CaRotating, "created a new CA".to_owned()),
         CaPhase::Switch => (EventKind::CaRotating, "the new CA signs certificates; join tokens were revoked".into()),

@@ -160,7 +160,7 @@ pub struct FleetRecord {
     /// The smallest path MTU between hosts, in bytes, if probes found one below the hosts' own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_mtu: Option<u32>,
-    /// The fingerprint of a secrets key that the operator accepted although it cannot decrypt the stored data.
+    /// The fingerprint of the secrets key that the server last started with, or that the operator accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_secrets_key: Option<String>,
     /// IDs of volumes whose data was given up, oldest first. No container is scheduled on a host for their sake.

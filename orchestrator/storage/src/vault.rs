@@ -4,6 +4,7 @@
 //! are open in two places only: in a request that brings one, and in the message to a host that needs it.
 
 pub mod check;
+pub mod items;
 
 use std::path::Path;
 

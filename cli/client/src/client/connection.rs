@@ -212,7 +212,9 @@ fn read(file: &Path, what: &str, flag: &str, is_chosen: bool) -> Result<Vec<u8>,
         }
         fs::read(file)
     });
+    let is_lost_admin_key = file.ends_with(KEY_FILE) && !file.exists() && file.with_file_name("state.redb").exists();
     found.cannot(format!("read the {what} {}", file.display())).map_err(|failure| match is_chosen {
+        _ if is_lost_admin_key => failure.advice("create a new one with `remuda recover admin-key`, as root"),
         true => failure.advice(format!("check {flag}")),
         false => failure.advice(format!(
             "on the server's host, run the command as root; on another machine, select a fleet with `remuda context`, \
@@ -234,6 +236,15 @@ fn not_a_key(file: &Path) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_that_is_missing_from_a_servers_directory_names_the_recovery() {
+        let dir = tempfile::tempdir().unwrap();
+        let advice = || format!("{:?}", read(&dir.path().join(KEY_FILE), "API key", "--key-file", true).unwrap_err());
+        assert!(advice().contains("check --key-file"));
+        fs::write(dir.path().join("state.redb"), "").unwrap();
+        assert!(advice().contains("remuda recover admin-key"));
+    }
 
     #[test]
     fn an_address_becomes_an_https_origin() {

@@ -6,8 +6,9 @@ use remuda_api::login::{self, Backend, LOCAL, LoginMethod, ProviderSet};
 use remuda_api::names;
 use remuda_state::state::{Provider, State};
 use remuda_storage::vault::Vault;
+use remuda_storage::vault::items::provider_label;
 
-use super::{client, find, ldap, secret_label};
+use super::{client, find, ldap};
 use crate::error::shown;
 use crate::{Error, users};
 
@@ -43,7 +44,7 @@ pub fn prepare(name: &str, request: ProviderSet, vault: &Vault) -> Result<Arc<Pr
     if matches!(settings.backend, Backend::Ldap(_) | Backend::GitHub(_)) {
         settings.admin_groups.iter_mut().for_each(|group| *group = group.to_lowercase());
     }
-    let encrypted_secret = secret.map(|secret| vault.seal_bytes(&secret_label(name), secret.as_bytes()));
+    let encrypted_secret = secret.map(|secret| vault.seal_bytes(&provider_label(name), secret.as_bytes()));
     Ok(Arc::new(Provider { settings, encrypted_secret }))
 }
 

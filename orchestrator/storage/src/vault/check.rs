@@ -3,39 +3,38 @@
 use remuda_decide::persist;
 use remuda_decide::state::State;
 
-use super::Vault;
+use super::{Vault, items};
 use crate::store::{Store, StoreError};
-use crate::{catalogs, passwords};
 
 /// A message names this many unreadable items.
 const NAMES_MAX: usize = 20;
+/// Large tables without encrypted fields.
+const SKIPPED_PREFIXES: [&str; 5] = ["container/", "event/", "history/", "ring/", "service/"];
 
 /// The part of the stored state that the checks need.
 pub async fn load(store: &dyn Store) -> Result<State, StoreError> {
     let mut loaded = store.load().await?;
-    let prefixes = ["fleet", "blob/", "registry/", "catalog/", "stack/"];
-    loaded.records.retain(|(key, _)| prefixes.iter().any(|prefix| key.starts_with(prefix)));
+    loaded.records.retain(|(key, _)| !SKIPPED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
     Ok(persist::read(loaded)?)
 }
 
-/// Whether the store has encrypted data, the key decrypts none of it, and the operator has not accepted that.
+/// Whether the key is not the one that the store last used, and decrypts none of its data.
+///
+/// A store of an earlier release has no fingerprint, so only its data can show that a key is wrong.
 pub fn is_wrong_key(vault: &Vault, state: &State) -> bool {
-    let passwords = state.registries.values().filter(|registry| registry.encrypted_password.is_some()).count();
-    let items = catalogs::items(vault, state);
-    let unreadable_items = items.iter().filter(|(_, is_readable)| !is_readable).count();
-    let unreadable = vault.closed(state).len() + passwords::unreadable(vault, state).len() + unreadable_items;
-    let is_accepted = state.fleet.accepted_secrets_key == Some(vault.fingerprint());
-    unreadable > 0 && unreadable == state.blobs.len() + passwords + items.len() && !is_accepted
+    let items = items::all(vault, state);
+    let is_foreign = match &state.fleet.accepted_secrets_key {
+        Some(fingerprint) => *fingerprint != vault.fingerprint(),
+        None => !items.is_empty(),
+    };
+    is_foreign && !items.iter().any(|item| item.is_readable)
 }
 
-/// The secrets, configs, registry passwords and catalog data that the key cannot decrypt, as a list for a message.
+/// The items that the key cannot decrypt and the operator has to create again, as a list for a message.
 pub fn unreadable(vault: &Vault, state: &State) -> Option<String> {
-    let mut names = vault.closed(state);
+    let unreadable = items::all(vault, state).into_iter().filter(|item| !item.is_readable);
+    let mut names: Vec<String> = unreadable.filter_map(|item| item.name).collect();
     names.dedup();
-    names.extend(passwords::unreadable(vault, state).iter().map(|registry| format!("the password for {registry}")));
-    names.extend(
-        catalogs::items(vault, state).into_iter().filter_map(|(name, is_readable)| (!is_readable).then_some(name)),
-    );
     if names.len() > NAMES_MAX {
         let others = names.split_off(NAMES_MAX);
         names.push(format!("and {} more", others.len()));
@@ -47,10 +46,70 @@ pub fn unreadable(vault: &Vault, state: &State) -> Option<String> {
 mod tests {
     use std::sync::Arc;
 
-    use remuda_decide::state::{CatalogOrigin, CatalogSource, Stack};
+    use remuda_decide::state::{CatalogOrigin, CatalogSource, Provider, Stack};
+    use remuda_ingress::certificates;
 
     use super::*;
+    use crate::catalogs;
     use crate::store::redb::RedbStore;
+
+    async fn stored(state: &State) -> State {
+        let dir = tempfile::tempdir().unwrap();
+        let store = RedbStore::open(&dir.path().join("state.redb")).unwrap();
+        store.commit(0, persist::writes(&State::default(), state).unwrap()).await.unwrap();
+        load(&store).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn each_kind_of_encrypted_data_shows_a_wrong_key_in_a_store_without_a_fingerprint() {
+        type Add = fn(&mut State, &Vault);
+        let cases: [(Add, Option<&str>); 5] = [
+            (
+                |state, vault| {
+                    let certificate = certificates::self_signed(vault).unwrap();
+                    state.certificates.insert(certificates::SELF_SIGNED.into(), Arc::new(certificate));
+                },
+                Some("the key of certificate"),
+            ),
+            (
+                |state, vault| {
+                    let encrypted_secret = Some(vault.seal_bytes("provider/sso", b"x"));
+                    let provider = Arc::new(Provider { encrypted_secret, ..Provider::default() });
+                    Arc::make_mut(&mut state.logins).providers.insert("sso".into(), provider);
+                },
+                Some("the secret of login provider sso"),
+            ),
+            (
+                |state, vault| Arc::make_mut(&mut state.authority).encrypted_keys = vault.seal_bytes("fleet ca", b"x"),
+                Some("the keys of the rotated CA"),
+            ),
+            (
+                |state, vault| {
+                    let account = vault.seal_bytes("acme-account/https://ca.test", b"x");
+                    Arc::make_mut(&mut state.ingress).accounts.insert("https://ca.test".into(), account);
+                },
+                None,
+            ),
+            (
+                |state, vault| {
+                    let file = Arc::new(vault.seal_bytes("file", b"x"));
+                    Arc::make_mut(&mut state.logins).identity_files.insert("file".into(), file);
+                },
+                None,
+            ),
+        ];
+        let (right, wrong) = (Vault::of(&[7; 32]), Vault::of(&[8; 32]));
+        for (add, name) in cases {
+            let mut state = State::default();
+            add(&mut state, &right);
+            let state = stored(&state).await;
+            assert!(is_wrong_key(&wrong, &state) && !is_wrong_key(&right, &state), "{name:?}");
+            assert_eq!(unreadable(&right, &state), None);
+            let listed = unreadable(&wrong, &state);
+            assert_eq!(listed.is_some(), name.is_some(), "{listed:?}");
+            assert!(listed.unwrap_or_default().starts_with(name.unwrap_or_default()), "{name:?}");
+        }
+    }
 
     #[tokio::test]
     async fn a_wrong_key_is_detected_if_only_catalog_data_is_encrypted() {
@@ -64,11 +123,8 @@ mod tests {
         let mut state = State::default();
         state.catalogs.insert("team".into(), Arc::new(source));
         state.stacks.insert("shop".into(), Arc::new(Stack { name: "shop".into(), origins, ..Default::default() }));
-        let dir = tempfile::tempdir().unwrap();
-        let store = RedbStore::open(&dir.path().join("state.redb")).unwrap();
-        store.commit(0, persist::writes(&State::default(), &state).unwrap()).await.unwrap();
 
-        let stored = load(&store).await.unwrap();
+        let stored = stored(&state).await;
         assert_eq!((is_wrong_key(&right, &stored), unreadable(&right, &stored)), (false, None));
         assert!(is_wrong_key(&wrong, &stored));
         assert_eq!(

@@ -68,3 +68,16 @@ async fn a_lost_damaged_or_wrong_secrets_key_stops_the_start_until_the_operator_
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_secrets_key_stops_the_start_even_if_nothing_is_encrypted_yet() {
+    let dir = stopped(Fleet::start().await).await;
+    let replace = |dir: &Path| fs::write(dir.join("secrets.key"), "ab".repeat(32)).unwrap();
+    let (_, error) = start_error(dir.path(), replace).await;
+    assert!(error.contains("secrets.key is not the key of this store"), "{error}");
+
+    replace(dir.path());
+    let lost = recover::secrets_key(dir.path(), |_| Ok(())).await.unwrap();
+    assert_eq!(lost.iter().map(|key| key.unreadable.clone()).collect::<Vec<_>>(), [None]);
+    stop(start(options(dir.path())).await.unwrap()).await;
+}
