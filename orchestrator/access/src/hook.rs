@@ -1,12 +1,12 @@
 //! The decisions of deploy hooks.
 
 use remuda_api::access::{HookAction, HookCreate};
-use remuda_api::image::Reference;
 use remuda_api::resource::FieldError;
 use remuda_api::spec::REPLICAS_MAX;
 use remuda_api::{ingress, names};
 use remuda_state::state::{Service, State};
-use serde_json::Value;
+
+use crate::notification;
 
 /// The beginning of a hook's secret.
 pub const SECRET_PREFIX: &str = "remuda_hook_";
@@ -54,26 +54,7 @@ pub fn scaled(action: HookAction, current: u32) -> Option<u32> {
     }
 }
 
-/// Whether `body` is a registry's notification about something other than a push of the tag of `image`.
-///
-/// Registries report every tag, and some also report pulls, which a redeployment would cause again.
+/// Whether `body` is a notification about something other than a new version of `image`.
 pub fn is_unrelated(body: &[u8], image: Option<&str>) -> bool {
-    let (Ok(body), Some(image)) = (serde_json::from_slice::<Value>(body), image) else { return false };
-    let wanted = Reference::of(image).tag().unwrap_or("latest");
-    let has = |list: &Value, is_it: &dyn Fn(&Value) -> bool| list.as_array().into_iter().flatten().any(is_it);
-    if body["push_data"]["tag"].is_string() {
-        // Docker Hub
-        body["push_data"]["tag"] != wanted
-    } else if body["events"][0]["target"].is_object() {
-        // CNCF Distribution
-        !has(&body["events"], &|event| event["action"] == "push" && event["target"]["tag"] == wanted)
-    } else if body["event_data"]["resources"].is_array() {
-        // Harbor
-        body["type"] != "PUSH_ARTIFACT" || !has(&body["event_data"]["resources"], &|found| found["tag"] == wanted)
-    } else if body["updated_tags"].is_array() {
-        // Quay
-        !has(&body["updated_tags"], &|tag| tag == wanted)
-    } else {
-        false
-    }
+    notification::reason_to_ignore(&|_| None, body, image).is_some()
 }

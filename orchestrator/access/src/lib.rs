@@ -3,13 +3,14 @@
 //! - [`Identity`]: who sends a request; [`Permission`]: what a route requires; [`Caller`]: an identity in one environment
 //! - [`keys`]: creating and revoking API keys; [`scope`]: the boundary of a key that is limited to stacks
 //! - [`audit`]: the bounded log; [`trail`]: what a handler contributes to its request's entry
-//! - [`quota`]: resource limits; [`hook`]: the decisions of deploy hooks
+//! - [`quota`]: resource limits; [`hook`]: the decisions of deploy hooks; [`notification`]: the requests that they ignore
 
 pub mod audit;
 mod caller;
 pub mod hook;
 mod identity;
 pub mod keys;
+pub mod notification;
 mod permission;
 pub mod quota;
 pub mod scope;

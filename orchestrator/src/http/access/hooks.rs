@@ -6,7 +6,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
-use remuda_access::{Actor, ActorKind, Denied, hook, keys, trail};
+use remuda_access::{Actor, ActorKind, Denied, hook, keys, notification, trail};
 use remuda_api::access::{Hook, HookAction, HookCreate, HookCreated};
 use remuda_api::apply::StackApplied;
 use remuda_api::event::EventKind;
@@ -109,7 +109,8 @@ pub async fn remove(
 
 /// Trigger a deploy hook
 ///
-/// The path is the only credential, and a body is optional. A registry's notification about another tag changes nothing.
+/// The path is the only credential, and a body is optional. A ping, or a notification about another image or a failed
+/// pipeline, changes nothing.
 #[utoipa::path(post, path = "/hooks/{secret}", tag = "hooks", operation_id = "trigger_hook",
     params(("secret" = String, Path,)),
     responses((status = 200, body = StackApplied), (status = 401, body = Problem), (status = 409, body = Problem),
@@ -130,11 +131,17 @@ pub async fn trigger(
     if state.restore.is_waiting {
         return Err(Refusal::retryable(restore::waiting_message(&state)));
     }
-    let body = problem::read_in_time(request.into_body()).await?;
+    let (parts, body) = request.into_parts();
+    let body = problem::read_in_time(body).await?;
     let is_redeploy = hook.action == HookAction::Redeploy;
-    if is_redeploy && hook::is_unrelated(&body, service.spec.image.as_deref()) {
+    let ignored = notification::reason_to_ignore(
+        &|name| parts.headers.get(name)?.to_str().ok(),
+        &body,
+        service.spec.image.as_deref(),
+    );
+    if let Some(reason) = ignored {
         trail::skip();
-        let warnings = vec!["the notification is not about a push of this service's tag".to_owned()];
+        let warnings = vec![reason.to_owned()];
         return Ok(Json(applied(state.revision, Declared { warnings, ..Declared::default() })));
     }
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;

@@ -62,6 +62,8 @@ async fn a_hook_scales_within_its_bounds_and_ends_with_its_service() {
     fleet.restart().await;
     let api = &fleet.api;
     assert_eq!(trigger(api, &gone, json!({})).await.0, 401);
+    let ping = api.client.post(format!("{}{up}", api.base)).header("X-GitHub-Event", "ping").send().await.unwrap();
+    assert_eq!(ping.json::<Value>().await.unwrap()["warnings"], json!(["the notification is a ping"]));
     for expected in [3, 4, 4] {
         assert_eq!(trigger(api, &up, json!({})).await.0, 200);
         assert_eq!(spec(api, "web").await["mode"]["replicas"], expected);
