@@ -38,7 +38,7 @@ pub(super) fn all(vault: &Vault, state: &State) -> Vec<Item> {
     named.extend(catalogs::items(vault, state));
     for (name, certificate) in state.certificates.iter().filter(|(_, stored)| !stored.encrypted_key.0.is_empty()) {
         let is_readable = certificates::key_pem(name, certificate, vault).is_some();
-        named.push((format!("the key of certificate {name}"), is_readable));
+        named.push((format!("the key of certificate {}", certificates::shown_name(name)), is_readable));
     }
     for (name, provider) in &state.logins.providers {
         let is_readable = provider.encrypted_secret.as_ref().map(|secret| opens(&provider_label(name), secret));
