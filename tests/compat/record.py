@@ -208,13 +208,17 @@ def schema_lines(path, schema):
         yield from schema_lines(path, part)
 
 
-def record(fleet):
+def prepare_namespace(work):
     for line in "link set lo up", "link add eth0 type veth peer name peer0", f"addr add {ADDRESS}/24 dev eth0", \
             "link set eth0 up", "link set peer0 up", "route add default via 192.0.2.254":
         run("ip", *line.split())
-    os.environ["REMUDA_BPF_ROOT"] = str(fleet.work / "bpf")
-    (fleet.work / "bpf").mkdir()
-    run("mount", "-t", "bpf", "bpf", fleet.work / "bpf")
+    os.environ["REMUDA_BPF_ROOT"] = str(work / "bpf")
+    (work / "bpf").mkdir()
+    run("mount", "-t", "bpf", "bpf", work / "bpf")
+
+
+def record(fleet):
+    prepare_namespace(fleet.work)
     fleet.start_engine()
     server = fleet.start_server()
     fleet.start_agent()
@@ -232,12 +236,10 @@ def record(fleet):
     fleet.record_interface()
 
 
-def main():
-    if len(sys.argv) != 4:
-        sys.exit(__doc__)
+def isolated(job):
+    """Runs this script again in new namespaces, where it calls `job` with a directory for its files."""
     if os.getpid() == 1:
-        binary, dump = (Path(path).resolve() for path in sys.argv[1:3])
-        return record(Fleet(binary, dump, sys.argv[3], Path(os.environ["FIXTURE_WORK"])))
+        return job(Path(os.environ["FIXTURE_WORK"]))
     work = tempfile.mkdtemp(prefix="fixture-")
     command = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv]
     code = subprocess.run(command, env={**os.environ, "FIXTURE_WORK": work}, check=False).returncode
@@ -249,4 +251,6 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    if len(sys.argv) != 4:
+        sys.exit(__doc__)
+    isolated(lambda work: record(Fleet(*(Path(path).resolve() for path in sys.argv[1:3]), sys.argv[3], work)))

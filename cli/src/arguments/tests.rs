@@ -39,6 +39,9 @@ fn the_definition_is_consistent() {
 fn no_released_command_alias_or_flag_is_removed() {
     let mut current = BTreeSet::new();
     spellings(&Cli::command(), "remuda", &mut current);
+    if let Some(path) = std::env::var_os("REMUDA_COMMANDS_FILE") {
+        std::fs::write(path, current.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();
+    }
     let released = include_str!("../../tests/released-commands.txt").lines().filter(|line| !line.starts_with('#'));
     let missing: Vec<&str> = released.filter(|line| !current.contains(*line)).collect();
     assert!(missing.is_empty(), "scripts rely on these; keep them as aliases: {missing:#?}");

@@ -1,7 +1,8 @@
-//! Compatibility with release 0.1.0: its data directory opens unchanged, and its interface only grows.
+//! Compatibility with earlier releases: their data opens unchanged, and their interface only grows.
 
 mod credentials;
 mod data_dir;
+mod e108c77f;
 mod interface;
 mod records;
 mod served;

@@ -1,8 +1,10 @@
-//! The data directories and the interface of release 0.1.0, for compatibility tests.
+//! The stored data and the interface of earlier releases, for compatibility tests.
 //!
-//! `record.py` recorded the files in `0.1.0/` from the released binary. Never edit them: if a test fails, fix the code.
+//! `record.py` recorded the files in `0.1.0/` from release b91906c, and [`e108c77f`] has those of that release. Never
+//! edit them: if a test fails, fix the code.
 
 pub mod agent;
+pub mod e108c77f;
 
 use std::path::Path;
 

@@ -122,6 +122,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn released_containers_of_e108c77f_are_read_whole() {
+        let files = remuda_compat::e108c77f::Files::unpack();
+        files.assert_whole::<Content>("agent/docker.json");
+        assert_eq!(Kept::at(&files.path("agent")).load().records().len(), 1);
+    }
+
+    #[test]
     fn released_containers_are_read_whole() {
         let dir = tempfile::tempdir().expect("a folder");
         remuda_compat::agent::rebuild(dir.path());

@@ -62,9 +62,22 @@ async fn the_released_interface_is_still_there() {
         add_schema(&mut current, name, schema);
     }
     add_metrics(&mut current).await;
-    let released = remuda_compat::text("server/interface.txt");
+    // The metrics of the second recording depend on the features in use, so the next test checks them.
+    let second = remuda_compat::e108c77f::text("interface.txt");
+    let second =
+        second.split_inclusive('\n').filter(|line| !line.starts_with("metric ") && !line.starts_with("label "));
+    let released = remuda_compat::text("server/interface.txt") + &second.collect::<String>();
     let kinds: BTreeSet<&str> = released.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(Vec::from_iter(kinds), ["event", "field", "label", "metric", "parameter", "route", "value"]);
     let missing: Vec<&str> = released.lines().filter(|line| !current.contains(*line)).collect();
     assert!(missing.is_empty(), "removed since the release: {missing:#?}");
+}
+
+/// Tests of the server, the agent and the proxy check that this page lists exactly their metrics.
+#[test]
+fn the_released_metrics_are_still_in_the_generated_reference() {
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md")).unwrap();
+    let released = remuda_compat::e108c77f::text("metrics.txt");
+    let missing: Vec<&str> = released.lines().filter(|name| !page.contains(&format!("| `{name}` |"))).collect();
+    assert!(released.lines().count() > 50 && missing.is_empty(), "removed since the release: {missing:#?}");
 }

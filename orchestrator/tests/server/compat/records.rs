@@ -21,7 +21,7 @@ async fn load(data: &DataDir, folder: &str) -> State {
 }
 
 /// The records that the current code writes for `state`.
-fn written(state: &State) -> BTreeMap<String, Value> {
+pub(super) fn written(state: &State) -> BTreeMap<String, Value> {
     let record = |write| match write {
         Write::Put(key, value) => (key, serde_json::from_slice(&value).expect("JSON")),
         Write::Delete(key) => panic!("{key} is deleted from an empty store"),
