@@ -1,24 +1,25 @@
-//! The key tables against the published Compose schema, wherever that is beside the checkout.
+//! Compares the key tables with the Compose schema that Docker Compose has built in.
 
 use std::collections::BTreeSet;
-use std::io::Write;
-use std::path::PathBuf;
 
+use remuda_lab::conda::PEERS;
 use serde_json::Value as Json;
 
 use super::table::{Inner, Table};
 use super::tables as keys;
 
+/// The tables describe one version of the schema, so a `docker-compose` on `PATH` is not used.
+fn built_in_schema() -> Option<Json> {
+    let program = std::fs::read(format!("{}/bin/docker-compose", PEERS.dir)).ok()?;
+    let text = String::from_utf8_lossy(&program);
+    let title = text.find(r#""title": "Compose Specification""#).expect("the program contains the schema");
+    let start = text[..title].rfind('{').expect("the title is in an object");
+    serde_json::Deserializer::from_str(&text[start..]).into_iter().next().map(|schema| schema.expect("JSON"))
+}
+
 #[test]
 fn every_key_of_the_published_schema_is_in_the_tables_and_no_other() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/corpus/compose-spec/compose-spec.json");
-    let Ok(text) = std::fs::read_to_string(&path) else {
-        // The line that `remuda_lab::skip` writes. The test harness does not capture a direct write.
-        let name = std::thread::current().name().unwrap_or("test").to_owned();
-        let reason = "the corpus with the Compose schema is not beside the checkout";
-        return writeln!(std::io::stderr(), "\nremuda-test-skipped: {name}: {reason}").expect("standard error is open");
-    };
-    let schema: Json = serde_json::from_str(&text).expect("the schema is JSON");
+    let Some(schema) = built_in_schema() else { return remuda_lab::skip("`docker compose` is not installed") };
     let mut differences = Vec::new();
     compare(&schema, &[&schema], &keys::FILE, "", &mut differences);
     assert!(differences.is_empty(), "{differences:#?}");
@@ -83,7 +84,7 @@ fn named(value: &Json) -> Vec<&Json> {
 /// What a schema node can be, references and alternatives resolved.
 fn shapes<'s>(schema: &'s Json, node: &'s Json) -> Vec<&'s Json> {
     if let Some(name) = node["$ref"].as_str().and_then(|name| name.rsplit('/').next()) {
-        return shapes(schema, &schema["definitions"][name]);
+        return shapes(schema, &schema["$defs"][name]);
     }
     let alternatives = ["oneOf", "anyOf", "allOf"].iter().filter_map(|key| node[*key].as_array()).flatten();
     let mut all: Vec<&Json> = alternatives.flat_map(|one| shapes(schema, one)).collect();

@@ -100,7 +100,7 @@ tables! {
         noted("mem_swappiness", SWAPPINESS),
         noted_in("models", Named(&SERVICE_MODEL), NO_MODEL),
         noted_in("post_start", List(&HOOK), NOT_RUN), noted_in("pre_stop", List(&HOOK), NOT_RUN),
-        outside(noted_in("pre_start", List(&HOOK), NOT_RUN)),
+        noted_in("pre_start", List(&PRE_START), NOT_RUN),
         noted_in("provider", Map(&PROVIDER), "the provider is not called, so it creates nothing"),
         noted("pull_refresh_after", "the image is pulled only if the host does not have it, and is never refreshed"),
         noted("use_api_socket", "the Docker socket is not mounted, so the container cannot use the Docker API"),
@@ -252,7 +252,7 @@ tables! {
         now("context"), now("dockerfile"), now("dockerfile_inline"), now("args"), now("target"), now("labels"),
         now("additional_contexts"), now("cache_from"), now("cache_to"), now("entitlements"), now("extra_hosts"),
         now("network"), now("no_cache"), now("platforms"), now("pull"), now("shm_size"), now("ssh"), now("tags"),
-        noted("isolation", WINDOWS), outside(noted("no_cache_filter", NOT_PASSED)), noted("privileged", NOT_PASSED),
+        noted("isolation", WINDOWS), noted("no_cache_filter", NOT_PASSED), noted("privileged", NOT_PASSED),
         noted("provenance", NOT_PASSED), noted("sbom", NOT_PASSED), noted_in("secrets", List(&MOUNTED), NOT_PASSED),
         noted_in("ulimits", Named(&ULIMIT), NOT_PASSED),
     ];
@@ -266,6 +266,10 @@ tables! {
         part("path"), part("target"),
     ];
     HOOK, "a map": [part("command"), part("environment"), part("privileged"), part("user"), part("working_dir")];
+    PRE_START, "a map": [
+        part("command"), part("environment"), part("image"), part("per_replica"), part("privileged"), part("user"),
+        part("working_dir"),
+    ];
     EXTENDS, "the name of a service, or a map with `service:`": [now("file"), now("service")];
     GPU, "a map": [part("capabilities"), part("count"), part("device_ids"), part("driver"), part("options")];
     GENERIC, "a map": [part_in("discrete_resource_spec", Map(&DISCRETE))];

@@ -73,21 +73,7 @@ fn pages(fleet: &Fleet, port: u16) -> Vec<String> {
     hosts.iter().map(|host| page(&host.underlay_ip)).collect()
 }
 
-/// Our copy of `../shared/corpus/NAME`, the files as people have them.
+/// A directory of `tests/corpus`, which has files as users write them.
 fn corpus(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(name)
-}
-
-#[test]
-fn our_copies_of_the_corpus_are_what_was_given() {
-    let given = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus");
-    if !given.exists() {
-        return remuda_lab::skip("no ../shared/corpus beside this tree to compare with");
-    }
-    for file in
-        ["hms/docker-compose.yml", "hms/rancher-compose.yml", "swarm-app/docker-compose.yml", "swarm-app/global.yml"]
-    {
-        let read = |path: PathBuf| std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        assert_eq!(read(corpus(file)), read(given.join(file)), "{file}");
-    }
 }

@@ -7,7 +7,6 @@ mod public_files;
 mod values;
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
@@ -38,11 +37,8 @@ fn compare(dialect: Dialect, seeds: Range<u8>) {
     let directory = tempfile::tempdir().expect("a directory");
     let directory = &directory.path().canonicalize().expect("a directory");
     let Some(tool) = find_tool(dialect, directory) else {
-        // The line that `remuda_lab::skip` writes. The test harness does not capture a direct write.
-        let name = std::thread::current().name().unwrap_or("test").to_owned();
         let tool = if dialect == Dialect::Compose { "docker compose" } else { "docker stack config" };
-        let line = format!("\nremuda-test-skipped: {name}: `{tool}` is not installed");
-        return writeln!(std::io::stderr(), "{line}").expect("standard error is open");
+        return remuda_lab::skip(&format!("`{tool}` is not installed"));
     };
     for seed in seeds {
         let (text, named) = generate::project(seed, dialect);
