@@ -1,5 +1,5 @@
 #!/bin/sh
-# The start of every maintainer script.
+# The start of every script of the .deb and the RPM.
 set -e
 
 UNITS="remuda-server.service remuda-agent.service"
@@ -54,5 +54,28 @@ stop_agent_of_server() {
             kill "$pid" || true
         fi
     fi
+}
+
+# Restarts whatever `remuda init` or `remuda join` enabled, with the program $1. $2 is empty on a first installation.
+restart_services() {
+    has_systemd || return 0
+    systemctl daemon-reload
+    for unit in $UNITS; do
+        if systemctl is-active --quiet "$unit" || systemctl is-enabled --quiet "$unit"; then
+            if ! "$1" restart "$unit"; then
+                echo "$unit did not restart; see: journalctl -u $unit" >&2
+            elif [ "$unit" = remuda-server.service ] && [ -n "$2" ] && systemctl is-active --quiet "$unit"; then
+                # The new server starts a new agent as soon as the old one has exited.
+                stop_agent_of_server
+            fi
+        fi
+    done
+}
+
+# Stops the server and the agent with the program $1. Containers and traffic continue.
+stop_services() {
+    has_systemd || return 0
+    "$1" stop $UNITS
+    stop_agent_of_server
 }
 

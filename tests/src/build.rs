@@ -24,7 +24,8 @@ impl Program {
 
     /// The same, with the program at `other` as the other build.
     pub fn with_other(name: &str, other: Option<PathBuf>) -> Result<Program> {
-        let own = read(&remuda_lab::built("remuda"))?;
+        let packaged = std::env::var_os("REMUDA_TEST_BINARY").map(PathBuf::from);
+        let own = read(&packaged.unwrap_or_else(|| remuda_lab::built("remuda")))?;
         let other = match other {
             Some(path) => read(&path)?,
             None => with_other_maps(&own)?,

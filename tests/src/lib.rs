@@ -11,6 +11,7 @@ pub mod engine;
 pub mod figure;
 pub mod fleet;
 pub mod flood;
+pub mod http_load;
 pub mod image;
 pub mod inner;
 pub mod lasting;

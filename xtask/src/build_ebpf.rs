@@ -22,6 +22,7 @@ const TARGET_DIR: &str = "target/ebpf";
 /// The product's object.
 pub const OBJECT: &str = "target/ebpf/bpfel-unknown-none/release/remuda-ebpf";
 /// The object of the load balancer benchmark.
+#[cfg(feature = "bench")]
 pub const BENCH_OBJECT: &str = "target/ebpf/bpfel-unknown-none/release/remuda-ebpf-bench";
 
 pub fn run(args: &Args) -> Result<()> {
@@ -39,6 +40,7 @@ pub fn build() -> Result<()> {
 }
 
 /// Builds what the bench of the load balancer runs beside the product's programs.
+#[cfg(feature = "bench")]
 pub fn build_bench() -> Result<()> {
     build()?;
     compile(remuda_ebpf_build::BENCH)

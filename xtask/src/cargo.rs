@@ -36,6 +36,15 @@ pub fn git(args: &[&str]) -> Command {
     command
 }
 
+/// The commit that is checked out, as `remuda version` prints it.
+pub fn commit() -> Result<String> {
+    Ok(output(&mut git(&["rev-parse", "--short=8", "HEAD"]))?.trim().to_owned())
+}
+
+pub fn has_uncommitted_changes() -> Result<bool> {
+    Ok(!output(&mut git(&["status", "--porcelain"]))?.is_empty())
+}
+
 /// The JSON messages in the output of a cargo command.
 pub fn messages(stdout: &[u8]) -> Vec<serde_json::Value> {
     stdout.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()

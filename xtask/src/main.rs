@@ -16,6 +16,7 @@ mod dist;
 mod fuzz;
 mod lab;
 mod libtest;
+mod release_check;
 mod setup;
 mod test;
 mod tidy;
@@ -52,7 +53,7 @@ enum Command {
     Demo(demo::Args),
     /// Hosts as network namespaces: up, down, status, stop, start, restart, cut, heal, exec
     Lab(lab::Args),
-    /// Run the tests: unit, packets, net, engine, faults, scenarios, package, vm (none named: all except vm)
+    /// Run the tests: unit, packets, net, engine, faults, scenarios, package, kubernetes, vm
     Test(test::Args),
     /// Measure the release build beside its peers; writes target/bench/NAME.json
     Bench(bench::Args),
@@ -62,8 +63,10 @@ enum Command {
     Vm(vm::Args),
     /// Check who imports whom, sizes of files and functions, eBPF inlining
     Tidy(tidy::Args),
-    /// Build the .deb, the tarball and the image archive in target/dist
+    /// Build the .deb, the RPM, the tarball and the image archive in target/dist
     Dist(dist::Args),
+    /// Check that the checked-out commit can be released
+    ReleaseCheck(release_check::Args),
     /// Install what demo, lab, tests and benches need (they call it themselves)
     #[command(hide = true)]
     Setup,
@@ -87,6 +90,7 @@ fn main() -> ExitCode {
         Command::Vm(args) => vm::run(&args),
         Command::Tidy(args) => tidy::run(&args),
         Command::Dist(args) => dist::run(&args),
+        Command::ReleaseCheck(args) => release_check::run(&args),
         Command::SandboxInit(args) => test::sandbox::init(&args),
         Command::Setup => setup::everything(),
     };

@@ -60,7 +60,6 @@ fn ask_patiently(crowd: &Crowd, host: &str, name: &'static str, is_over: &Arc<At
 }
 
 #[test]
-#[ignore = "needs --full"]
 fn agents_replaced_by_another_build_and_back_break_nothing() {
     let program = Program::installed("upgrade").unwrap();
     let fleet = Fleet::with_program("f-upgrade", 3, program.path()).unwrap();

@@ -34,12 +34,12 @@ fn assert_open(connections: &mut [TcpStream]) {
     }
 }
 
-fn containers(host: &Machine) -> String {
+pub fn containers(host: &Machine) -> String {
     host.sh("docker inspect --format '{{.Name}} {{.State.StartedAt}}' $(docker ps --quiet) | sort").unwrap()
 }
 
 /// The binaries that the server and agent processes run. One that a package has replaced ends in `(deleted)`.
-fn running_binaries(host: &Machine) -> String {
+pub fn running_binaries(host: &Machine) -> String {
     host.sh("for pid in $(pgrep -f '^/usr/bin/remuda (server|agent)'); do readlink /proc/$pid/exe; done").unwrap()
 }
 

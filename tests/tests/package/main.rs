@@ -1,12 +1,13 @@
 //! The .deb and the manual, on Debian hosts that boot systemd and run Docker, away from the checkout.
 //!
-//! Run with `cargo xtask test package`. It packages the test build; `REMUDA_TEST_DEB` names another package.
+//! Run with `cargo xtask test package`. It packages the test build; `REMUDA_TEST_DEB` and `REMUDA_TEST_RPM` name other packages.
 
 mod first_run;
 mod image;
 mod lifecycle;
 mod links;
 mod machine;
+mod main_job;
 mod manual;
 mod membership;
 mod provisioning;

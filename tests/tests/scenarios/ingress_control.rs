@@ -1,15 +1,14 @@
 //! The built-in ingress in a fleet: routes, certificates, and updates under load.
 
-pub(crate) mod load;
 pub(crate) mod pebble;
 
 use std::time::Duration;
 
 use remuda_lab::{image, wait_for, wait_until};
 use remuda_tests::figure;
+use remuda_tests::http_load::Load;
 use remuda_tests::stack::{Fleet, text};
 
-use self::load::Load;
 use self::pebble::Pebble;
 
 const LIMIT: Duration = Duration::from_secs(60);

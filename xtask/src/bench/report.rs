@@ -37,7 +37,7 @@ pub struct Report {
 
 impl Report {
     pub fn new(name: &str) -> Self {
-        Self { name: name.into(), machine: machine(), commit: commit(), ..Self::default() }
+        Self { name: name.into(), machine: machine(), commit: crate::cargo::commit().ok(), ..Self::default() }
     }
 
     /// Adds a sample to the series of this name, beginning it when it is new.
@@ -109,12 +109,6 @@ pub fn ends(samples: &[f64]) -> (f64, f64) {
 /// A count with its noun, such as "1 flow" or "1000 flows".
 pub fn counted(count: u32, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
-fn commit() -> Option<String> {
-    let mut git = std::process::Command::new("git");
-    git.current_dir(crate::cargo::root()).args(["rev-parse", "--short", "HEAD"]);
-    crate::cargo::output(&mut git).ok().map(|id| id.trim().to_owned())
 }
 
 fn machine() -> String {

@@ -46,6 +46,9 @@ impl Arch {
             apt::install(&[Package::new("npm", "npm", "building the web UI")])?;
         }
         build.env("REMUDA_UI_REQUIRED", "1");
+        if cargo::has_uncommitted_changes().unwrap_or(false) {
+            build.env("REMUDA_COMMIT", format!("{}-modified", cargo::commit()?));
+        }
         let mut dir = cargo::at("target");
         if self != Arch::NATIVE {
             self.cross_compile(&mut build)?;

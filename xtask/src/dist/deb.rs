@@ -1,7 +1,7 @@
 //! Makes the .deb from a payload directory with cargo-deb. `deploy/debian` has its description and scripts.
 
 use super::arch::Arch;
-use super::payload::empty_dir;
+use super::payload::{self, Compression, empty_dir};
 use crate::apt::{self, Package};
 use crate::cargo;
 use anyhow::{Context, Result};
@@ -12,11 +12,6 @@ use std::process::Command;
 const CARGO_DEB_VERSION: &str = "3.8.0";
 /// Outside the checkout, so that a fresh clone does not compile it again.
 const TOOLS: &str = "/usr/local/lib/remuda/tools";
-
-pub enum Compression {
-    Small,
-    Fast,
-}
 
 /// Writes the package to `output`.
 pub fn write(payload: &Path, arch: Arch, compression: Compression, output: &Path) -> Result<()> {
@@ -44,13 +39,9 @@ fn write_stage(stage: &Path, payload: &Path) -> Result<()> {
     fs::write(stage.join("lib.rs"), "")?;
     fs::create_dir(stage.join("scripts"))?;
     for script in ["postinst", "prerm", "postrm"] {
-        fs::write(stage.join("scripts").join(script), source("common.sh")? + &source(script)?)?;
+        fs::write(stage.join("scripts").join(script), payload::script_functions()? + &source(script)?)?;
     }
-    for unit in ["remuda-server.service", "remuda-agent.service"] {
-        let text = fs::read_to_string(payload.join("systemd").join(unit))?;
-        fs::write(stage.join(unit), text.replace("/usr/local/bin/remuda", "/usr/bin/remuda"))?;
-    }
-    Ok(())
+    payload::write_units(payload, stage)
 }
 
 /// The highest N of the symbol versions `GLIBC_2.N` in the binary. Unlike dpkg-shlibdeps, this works across architectures.
@@ -59,7 +50,7 @@ fn newest_glibc(binary: &[u8]) -> Option<u32> {
     binary.split(|byte| *byte == 0).filter_map(minor).max()
 }
 
-fn cargo_deb() -> Result<PathBuf> {
+pub fn cargo_deb() -> Result<PathBuf> {
     apt::install(&[Package::new("xz-utils", "xz", "compressing the .deb")])?;
     let tool = Path::new(TOOLS).join("bin/cargo-deb");
     if !cargo::output(Command::new(&tool).arg("--version")).is_ok_and(|version| version.contains(CARGO_DEB_VERSION)) {

@@ -1,19 +1,20 @@
-//! `cargo xtask dist`: the .deb, the tarball and the image archive of one architecture, with checksums.
+//! `cargo xtask dist`: the .deb, the RPM, the tarball and the image archive of one architecture, with checksums.
 
 mod arch;
 mod deb;
 mod image;
 mod payload;
+mod rpm;
 
 use crate::cargo;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 pub use arch::Arch;
-use deb::Compression;
+use payload::Compression;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Build the .deb, the tarball and the image archive in target/dist. Needs root.
+/// Build the .deb, the RPM, the tarball and the image archive in target/dist. Needs root.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask dist\n  cargo xtask dist --arch arm64")]
 pub struct Args {
@@ -25,35 +26,62 @@ pub struct Args {
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const DIST: &str = "target/dist";
 const CHECKSUMS: &str = "SHA256SUMS";
-/// The project's limit for the binary. It is checked last, so that the packages of a larger one can still be used.
-const BINARY_LIMIT_BYTES: u64 = 50_000_000;
+
+/// The paths of the packages of one architecture.
+pub struct Packages {
+    /// The binary that they contain.
+    pub binary: PathBuf,
+    pub deb: PathBuf,
+    pub rpm: PathBuf,
+    pub tarball: PathBuf,
+    pub image: PathBuf,
+}
+
+impl Packages {
+    pub fn of(arch: Arch) -> Packages {
+        let (dist, cpu) = (cargo::at(DIST), arch.cpu());
+        Packages {
+            binary: dist.join(format!("remuda-{VERSION}-{cpu}/remuda")),
+            deb: dist.join(format!("remuda_{VERSION}_{}.deb", arch.debian())),
+            rpm: dist.join(format!("remuda-{VERSION}-1.{cpu}.rpm")),
+            tarball: dist.join(format!("remuda-{VERSION}-{cpu}.tar.gz")),
+            image: dist.join(format!("remuda-{VERSION}-{cpu}-image.tar")),
+        }
+    }
+}
 
 pub fn run(args: &Args) -> Result<()> {
     let arch = args.arch;
+    install_tools()?;
     // Manual pages and completions are printed by the binary, so one that runs here is needed in any case.
     let native = Arch::NATIVE.release_binary()?;
     let binary = if arch == Arch::NATIVE { native.clone() } else { arch.release_binary()? };
 
-    let dist = cargo::at(DIST);
-    let name = format!("remuda-{VERSION}-{}", arch.cpu());
-    let files =
-        [format!("remuda_{VERSION}_{}.deb", arch.debian()), format!("{name}.tar.gz"), format!("{name}-image.tar")];
-    let [deb, tarball, image] = &files;
-    payload::write(&dist.join(&name), &binary, &native)?;
-    deb::write(&dist.join(&name), arch, Compression::Small, &dist.join(deb))?;
+    let (dist, name) = (cargo::at(DIST), format!("remuda-{VERSION}-{}", arch.cpu()));
+    let (payload, Packages { deb, rpm, tarball, image, .. }) = (dist.join(&name), Packages::of(arch));
+    let shown = |file: &Path| file.strip_prefix(cargo::root()).unwrap_or(file).display().to_string();
+    let step = |file: &Path| println!("writing {}", shown(file));
+    payload::write(&payload, &binary, &native)?;
+    step(&deb);
+    deb::write(&payload, arch, Compression::Small, &deb)?;
+    step(&rpm);
+    rpm::write(&payload, arch, Compression::Small, &rpm)?;
+    step(&tarball);
     let mut tar = Command::new("tar");
-    cargo::run(tar.current_dir(&dist).args(["--owner=0", "--group=0", "-czf", tarball, &name]), "tar failed")?;
-    image::write(&binary, arch, VERSION, &dist.join(image))?;
+    cargo::run(tar.current_dir(&dist).args(["--owner=0", "--group=0", "-czf"]).arg(&tarball).arg(&name), "tar failed")?;
+    step(&image);
+    image::write(&binary, arch, VERSION, &image)?;
     write_checksums(&dist)?;
-    for file in files.iter().map(String::as_str).chain([CHECKSUMS]) {
-        println!("{:>6.1} MB  {DIST}/{file}", fs::metadata(dist.join(file))?.len() as f64 / 1e6);
+    for file in [binary, deb, rpm, tarball, image, dist.join(CHECKSUMS)] {
+        println!("{:>6.1} MB  {}", fs::metadata(&file)?.len() as f64 / 1e6, shown(&file));
     }
-    let size = fs::metadata(&binary)?.len();
-    ensure!(
-        size <= BINARY_LIMIT_BYTES,
-        "the packages in {DIST} are complete, but the binary has {size} bytes and the limit is {BINARY_LIMIT_BYTES}"
-    );
     Ok(())
+}
+
+/// Installs the programs that write the packages.
+pub fn install_tools() -> Result<()> {
+    rpm::install_tool()?;
+    deb::cargo_deb().map(drop)
 }
 
 /// Packages the test build exactly as a release is packaged, and returns the path of the .deb.
@@ -64,6 +92,13 @@ pub fn test_package() -> Result<PathBuf> {
     cargo::run(Command::new("strip").arg(payload.join("remuda")), "strip failed")?;
     deb::write(&payload, Arch::NATIVE, Compression::Fast, &deb)?;
     Ok(deb)
+}
+
+/// The same for the RPM. [`test_package`] must have run.
+pub fn test_rpm() -> Result<PathBuf> {
+    let rpm = cargo::at("target/test/remuda.rpm");
+    rpm::write(&cargo::at("target/test/payload"), Arch::NATIVE, Compression::Fast, &rpm)?;
+    Ok(rpm)
 }
 
 /// The same for the image archive. [`test_package`] must have run.
@@ -77,7 +112,7 @@ pub fn test_image() -> Result<PathBuf> {
 fn write_checksums(dist: &Path) -> Result<()> {
     let names = fs::read_dir(dist)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let mut packages: Vec<String> =
-        names.filter(|name| [".deb", ".tar.gz", ".tar"].iter().any(|end| name.ends_with(end))).collect();
+        names.filter(|name| [".deb", ".rpm", ".tar.gz", ".tar"].iter().any(|end| name.ends_with(end))).collect();
     packages.sort();
     let sums = cargo::output(Command::new("sha256sum").current_dir(dist).args(packages))?;
     fs::write(dist.join(CHECKSUMS), sums).with_context(|| format!("writing {CHECKSUMS}"))

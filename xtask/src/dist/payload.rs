@@ -19,6 +19,11 @@ const COPIED: [&str; 9] = [
     "deploy/monitoring",
 ];
 
+pub enum Compression {
+    Small,
+    Fast,
+}
+
 /// Replaces `dir`. `native` is a `remuda` that runs on this machine.
 pub fn write(dir: &Path, binary: &Path, native: &Path) -> Result<()> {
     empty_dir(dir)?;
@@ -31,6 +36,20 @@ pub fn write(dir: &Path, binary: &Path, native: &Path) -> Result<()> {
         fs::write(dir.join("completions").join(file), script)?;
     }
     Ok(())
+}
+
+/// Writes the systemd units into `dir`, for a binary that a package has installed.
+pub fn write_units(payload: &Path, dir: &Path) -> Result<()> {
+    for unit in ["remuda-server.service", "remuda-agent.service"] {
+        let text = fs::read_to_string(payload.join("systemd").join(unit))?;
+        fs::write(dir.join(unit), text.replace("/usr/local/bin/remuda", "/usr/bin/remuda"))?;
+    }
+    Ok(())
+}
+
+/// The start of every script of the .deb and the RPM.
+pub fn script_functions() -> Result<String> {
+    fs::read_to_string(cargo::at("deploy/debian/common.sh")).context("reading deploy/debian/common.sh")
 }
 
 pub fn empty_dir(dir: &Path) -> Result<()> {

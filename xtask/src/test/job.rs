@@ -17,7 +17,7 @@ pub const LOGS: &str = "target/test/logs";
 const TIME_LIMIT: Duration = Duration::from_mins(25);
 
 /// What limits a job, which decides what may run beside it.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// It needs prompt scheduling, so no other fleet runs beside it.
     Quiet,
@@ -32,7 +32,7 @@ type Work = Box<dyn FnOnce(&File) -> Result<()> + Send>;
 pub struct Job {
     pub group: Group,
     pub lane: Lane,
-    name: String,
+    pub name: String,
     /// Writes its output to the file.
     work: Work,
 }
@@ -40,6 +40,7 @@ pub struct Job {
 /// The result of a job.
 pub struct Finished {
     pub group: Group,
+    pub lane: Lane,
     pub name: String,
     pub output: String,
     pub result: Result<()>,
@@ -56,7 +57,7 @@ impl Job {
         let log = File::create(&path).with_context(|| format!("creating {}", path.display()));
         let result = log.and_then(|log| (self.work)(&log));
         let output = String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).into_owned();
-        Finished { group: self.group, name: self.name, output, result, took: started.elapsed() }
+        Finished { group: self.group, lane: self.lane, name: self.name, output, result, took: started.elapsed() }
     }
 
     fn log_path(&self) -> PathBuf {

@@ -28,7 +28,7 @@ fn exempt_files() -> BTreeSet<String> {
         let text = cargo::output(&mut cargo::git(args)).ok()?;
         Some(text.split_terminator('\0').map(str::to_owned).collect::<BTreeSet<_>>())
     };
-    let added = list(&["diff", "-z", "--name-only", "--find-renames", "-l0", "--diff-filter=A", released::COMMIT]);
+    let added = list(&["diff", "-z", "--name-only", "--find-renames", "-l0", "--diff-filter=A", released::FIRST]);
     list(&["ls-files", "-z"]).zip(added).map(|(tracked, added)| &tracked - &added).unwrap_or_default()
 }
 

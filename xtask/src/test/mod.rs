@@ -21,6 +21,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use group::Group;
 use plan::Selection;
+pub use plan::{DEB_ENV, IMAGE_ENV, RPM_ENV};
 use report::Report;
 use std::num::NonZeroUsize;
 
@@ -31,11 +32,11 @@ use std::num::NonZeroUsize;
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
   cargo xtask test                      what CI runs
-  cargo xtask test --full               also other kernels, long simulations and the upgrade from the last release
+  cargo xtask test --full               also other kernels, long simulations and the upgrades from earlier releases
   cargo xtask test unit                 no root needed
   cargo xtask test packets net -- mtu   only tests whose name contains mtu")]
 pub struct Args {
-    /// Which groups; none named: all except vm, which --full adds
+    /// Which groups [default: all; without --full, vm only loads the eBPF programs on the oldest kernel]
     groups: Vec<Group>,
     /// Also run the long variants
     #[arg(long)]
@@ -43,6 +44,9 @@ pub struct Args {
     /// How many tests run at the same time
     #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZeroUsize,
+    /// Leave out the jobs whose name contains this text; repeatable
+    #[arg(long, value_name = "TEXT")]
+    skip: Vec<String>,
     /// Only tests whose name contains one of these
     #[arg(last = true)]
     filter: Vec<String>,
@@ -57,12 +61,11 @@ pub fn run(args: &Args) -> Result<()> {
 }
 
 fn run_all(args: &Args, report: &mut Report) -> Result<()> {
-    let mut groups = args.groups.clone();
-    if groups.is_empty() {
-        groups.extend(Group::value_variants().iter().filter(|group| args.full || **group != Group::Vm));
-    }
-    let selection = Selection { groups, filter: args.filter.clone(), is_full: args.full };
-    let jobs = plan::jobs(&selection, &prepare::build_and_install(&selection)?)?;
+    let groups = if args.groups.is_empty() { Group::value_variants() } else { &args.groups }.to_vec();
+    let has_all_kernels = args.full || args.groups.contains(&Group::Vm);
+    let selection = Selection { groups, filter: args.filter.clone(), is_full: args.full, has_all_kernels };
+    let mut jobs = plan::jobs(&selection, &prepare::build_and_install(&selection)?)?;
+    jobs.retain(|job| !args.skip.iter().any(|text| job.name.contains(text)));
     report.start(jobs.len());
     pool::run(jobs, args.jobs.get(), |finished| report.record(&finished));
     Ok(())

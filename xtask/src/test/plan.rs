@@ -7,6 +7,7 @@ use super::sandbox::Sandbox;
 use super::{checks, released};
 use crate::{cargo, dist, setup, vm};
 use anyhow::{Context, Result, ensure};
+use remuda_lab::conda;
 use remuda_lab::engine::docker26;
 use std::io::Write;
 use std::path::PathBuf;
@@ -22,11 +23,13 @@ const SHORT_FORMS: [(&str, &str); 4] = [
     ("REMUDA_CHECKER_CHANGES", "500"),
 ];
 /// The package that the group `package` installs. If it is not set, one is made from the test build.
-const DEB_ENV: &str = "REMUDA_TEST_DEB";
+pub const DEB_ENV: &str = "REMUDA_TEST_DEB";
+/// The RPM that goes with it.
+pub const RPM_ENV: &str = "REMUDA_TEST_RPM";
 /// The image archive that goes with it, for `--full`.
-const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
-/// The binary of the last release. If it is not set, `--full` builds it.
-const RELEASED_ENV: &str = "REMUDA_RELEASED_BUILD";
+pub const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
+/// The packet test that loads every eBPF program.
+const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
 const QUIET: [(Group, &str); 9] = [
     (Group::Faults, "agent::e12_"),
@@ -47,6 +50,8 @@ pub struct Selection {
     pub groups: Vec<Group>,
     pub filter: Vec<String>,
     pub is_full: bool,
+    /// Otherwise, the group `vm` only loads the programs on the oldest kernel.
+    pub has_all_kernels: bool,
 }
 
 type Env = Vec<(&'static str, PathBuf)>;
@@ -71,6 +76,8 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
             Net | Faults | Scenarios | Package | Kubernetes => {
                 let program = suite(programs, group)?;
                 for name in list(program, selection)? {
+                    let release = if selection.is_full { released::for_test(&name)? } else { None };
+                    let env = env.iter().cloned().chain(release).collect();
                     let args = selection.libtest_flags().chain(["--exact".to_owned(), name.clone()]).collect();
                     jobs.push(sandboxed(group, &name, program, args, &env));
                 }
@@ -115,7 +122,7 @@ impl Selection {
 
 fn environment(selection: &Selection, group: Group) -> Result<Env> {
     let is_missing = |name: &str| std::env::var_os(name).is_none();
-    let mut env = Env::new();
+    let mut env = vec![("PATH", conda::PEERS.path().into())];
     if selection.is_full {
         env.push((FULL_ENV, "1".into()));
     } else {
@@ -123,11 +130,9 @@ fn environment(selection: &Selection, group: Group) -> Result<Env> {
             SHORT_FORMS.into_iter().filter(|(name, _)| is_missing(name)).map(|(name, size)| (name, size.into())),
         );
     }
-    if selection.is_full && group == Group::Faults && is_missing(RELEASED_ENV) {
-        env.push((RELEASED_ENV, released::build()?));
-    }
     if group == Group::Package && is_missing(DEB_ENV) {
         env.push((DEB_ENV, dist::test_package()?));
+        env.push((RPM_ENV, dist::test_rpm()?));
         if selection.is_full {
             env.push((IMAGE_ENV, dist::test_image()?));
         }
@@ -184,17 +189,20 @@ fn unit(selection: &Selection, artifacts: &Artifacts, env: &Env) -> Vec<Job> {
 }
 
 fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
-    setup::vm()?;
     let (packets, net) = (suite(programs, Group::Packets)?, suite(programs, Group::Net)?);
-    let job = |series: &&'static str| {
-        let (series, filter) = (*series, selection.filter.clone());
+    let job = |series: &'static str, filter: Vec<String>| {
         let programs = vm::Programs { packets: packets.path.clone(), net: net.path.clone() };
         Job::new(Group::Vm, Lane::Compute, &format!("kernel {series}"), move |mut log| {
             let tests = vm::Tests::matching(&filter);
             vm::test(&vm::unpacked(series)?, &programs, tests, |line| drop(writeln!(log, "{line}"))).map(drop)
         })
     };
+    let is_unfiltered = selection.filter.is_empty();
+    if !selection.has_all_kernels {
+        return Ok(Vec::from_iter(is_unfiltered.then(|| job(vm::KERNELS[0], vec![VERIFIER_TEST.to_owned()]))));
+    }
     let arm64 =
         Job::new(Group::Vm, Lane::Compute, "arm64", |mut log| vm::test_arm64(|line| drop(writeln!(log, "{line}"))));
-    Ok(vm::KERNELS.iter().map(job).chain((selection.is_full && selection.filter.is_empty()).then_some(arm64)).collect())
+    let kernels = vm::KERNELS.iter().map(|series| job(series, selection.filter.clone()));
+    Ok(kernels.chain((selection.is_full && is_unfiltered).then_some(arm64)).collect())
 }

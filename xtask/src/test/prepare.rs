@@ -4,7 +4,7 @@ use super::artifacts::{self, Artifacts};
 use super::group::Group;
 use super::plan::Selection;
 use super::sandbox;
-use crate::{setup, toolchain};
+use crate::{dist, setup, toolchain, vm};
 use anyhow::Result;
 
 /// Installing mostly waits for the network and the disk, so it runs beside the build.
@@ -34,7 +34,12 @@ fn install(selection: &Selection) -> Result<()> {
     if has(Group::Kubernetes) {
         crate::lab::kubernetes::install_programs()?;
     }
+    if has(Group::Vm) {
+        setup::vm()?;
+        vm::unpacked(vm::KERNELS[0])?;
+    }
     if has(Group::Package) {
+        dist::install_tools()?;
         setup::package_tests()?;
     }
     if has(Group::Scenarios) && selection.is_full {

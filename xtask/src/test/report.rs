@@ -1,13 +1,14 @@
 //! Prints each finished job, then the totals per group and the closing line.
 
 use super::group::Group;
-use super::job::{Finished, LOGS};
+use super::job::{Finished, LOGS, Lane};
 use super::skips;
 use crate::cargo;
 use crate::libtest::{self, Counts};
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 pub struct Report {
@@ -20,6 +21,9 @@ pub struct Report {
     total: Counts,
     /// The counts, and the sum of the jobs' durations.
     groups: BTreeMap<Group, (Counts, Duration)>,
+    build_time: Duration,
+    /// When the first job of each lane started and its last one ended, since `started`.
+    lanes: BTreeMap<Lane, Range<Duration>>,
     notes: Vec<String>,
 }
 
@@ -34,16 +38,15 @@ impl Report {
             finished_count: 0,
             total: Counts::default(),
             groups: BTreeMap::new(),
+            build_time: Duration::ZERO,
+            lanes: BTreeMap::new(),
             notes: Vec::new(),
         })
     }
 
     pub fn start(&mut self, job_count: usize) {
-        self.job_count = job_count;
-        println!(
-            "built in {} s; running {job_count} jobs, with their output in {LOGS}",
-            self.started.elapsed().as_secs()
-        );
+        (self.job_count, self.build_time) = (job_count, self.started.elapsed());
+        println!("built in {} s; running {job_count} jobs, with their output in {LOGS}", self.build_time.as_secs());
     }
 
     pub fn record(&mut self, job: &Finished) {
@@ -62,6 +65,10 @@ impl Report {
         let (sum, took) = self.groups.entry(job.group).or_default();
         *sum += counts;
         *took += job.took;
+        let now = self.started.elapsed();
+        let begin = now.saturating_sub(job.took);
+        let span = self.lanes.entry(job.lane).or_insert(begin..now);
+        *span = span.start.min(begin)..now;
         self.total += counts;
         self.notes.extend(notes);
     }
@@ -77,6 +84,11 @@ impl Report {
         println!("\n{:<10} {:>7} {:>7} {:>8} {:>9}", "group", "passed", "failed", "skipped", "job time");
         for (group, (Counts { passed, failed, skipped }, took)) in &self.groups {
             println!("{group:<10} {passed:>7} {failed:>7} {skipped:>8} {:>7} s", took.as_secs());
+        }
+        println!("\n{:<14} {:>5} s", "build", self.build_time.as_secs());
+        for (lane, Range { start, end }) in &self.lanes {
+            let (name, length) = (format!("{lane:?} lane").to_lowercase(), end.saturating_sub(*start));
+            println!("{name:<14} {:>5} s, from {} s to {} s", length.as_secs(), start.as_secs(), end.as_secs());
         }
         self.notes.iter().for_each(|note| println!("{note}"));
         let Counts { passed, failed, skipped } = self.total;
@@ -122,8 +134,9 @@ mod tests {
     use super::*;
 
     fn counts(output: &str, result: Result<()>) -> (usize, usize, usize) {
-        let (group, took) = (Group::Net, Duration::ZERO);
-        let (counts, _) = judge(&Finished { group, name: "x".into(), output: output.into(), result, took }, "no VLANs");
+        let (group, lane, took) = (Group::Net, Lane::Shared, Duration::ZERO);
+        let (counts, _) =
+            judge(&Finished { group, lane, name: "x".into(), output: output.into(), result, took }, "no VLANs");
         (counts.passed, counts.failed, counts.skipped)
     }
 

@@ -6,11 +6,11 @@ use std::time::Instant;
 use anyhow::ensure;
 use remuda_lab::wait_for;
 use remuda_tests::figure;
+use remuda_tests::http_load::Load;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
 use super::support::{Diagnosed, LIMIT, TRAEFIK_OFFLINE, deploy, expect, installed, program_image, running};
-use crate::ingress_control::load::Load;
 
 const TRAEFIK: &str = "services:
   traefik:

@@ -8,7 +8,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use remuda_lab::netns;
-use remuda_tests::stack::Fleet;
+
+use crate::stack::Fleet;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Leaves the CPU to the fleet.
