@@ -254,7 +254,8 @@ pub(crate) async fn forward(
     }
     let sticky = route.sticky.as_ref().and_then(|cookie| upstream.sticky(cookie, &request.headers));
     let (is_upgrade, rewrite_host) = (upgrade.is_some(), route.rewrite_host);
-    let mut outgoing = Outgoing { parts: request, upload, is_grpc, is_upgrade, rewrite_host, tunnel: None };
+    let owner = record.client.logins.owner(routed.client, &request.headers);
+    let mut outgoing = Outgoing { parts: request, upload, owner, is_grpc, is_upgrade, rewrite_host, tunnel: None };
     let (mut response, backend) = match outgoing.send(upstream, sticky).await {
         Ok(answered) => answered,
         Err(failure) => return failed(record, failure),

@@ -9,6 +9,7 @@ use http::HeaderValue;
 use remuda_routes::EntryPoint;
 
 use crate::activity::Activity;
+use crate::backend::Logins;
 use crate::headers;
 use crate::log::Access;
 use crate::metrics::Reason;
@@ -19,6 +20,7 @@ pub(crate) struct Client {
     admission: Admission,
     pub entry_point: EntryPoint,
     pub activity: Activity,
+    pub logins: Logins,
     /// The peer's address and the public port, formatted once for all requests.
     pub address_value: HeaderValue,
     pub port_value: HeaderValue,
@@ -28,7 +30,7 @@ impl Client {
     pub(crate) fn new(admission: Admission, entry_point: EntryPoint) -> Arc<Client> {
         let activity = Activity { expects_head: true.into(), ..Activity::default() };
         let (address_value, port_value) = (headers::address_value(admission.peer), entry_point.port.into());
-        Arc::new(Client { admission, entry_point, activity, address_value, port_value })
+        Arc::new(Client { admission, entry_point, activity, logins: Logins::new(), address_value, port_value })
     }
 
     pub(crate) fn shared(&self) -> &Shared {

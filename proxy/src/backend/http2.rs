@@ -39,7 +39,8 @@ pub(super) fn take(address: SocketAddr) -> Option<Lease> {
     })
 }
 
-pub(super) async fn connect(backend: &crate::upstream::Backend) -> io::Result<Lease> {
+/// Unless it `is_shared`, the connection closes after one stream.
+pub(super) async fn connect(backend: &crate::upstream::Backend, is_shared: bool) -> io::Result<Lease> {
     let (address, stream) = (backend.address, TokioIo::new(pool::connect(backend).await?));
     let mut builder = Builder::new(TokioExecutor::new());
     // Stalled streams must not use up the window that other clients' streams share with them.
@@ -49,7 +50,9 @@ pub(super) async fn connect(backend: &crate::upstream::Backend) -> io::Result<Le
     let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
     tokio::spawn(connection);
     let lease = Lease { sender, users: Arc::default() };
-    OPEN.with_borrow_mut(|open| open.entry(address).or_default().push((lease.clone(), Instant::now())));
+    if is_shared {
+        OPEN.with_borrow_mut(|open| open.entry(address).or_default().push((lease.clone(), Instant::now())));
+    }
     Ok(lease)
 }
 

@@ -2,6 +2,7 @@
 
 mod http1;
 mod http2;
+mod login;
 mod payload;
 mod pool;
 mod upload;
@@ -18,6 +19,8 @@ use remuda_routes::BackendProtocol;
 use tokio::net::TcpStream;
 
 use self::http1::{Exchange, Fault};
+pub(crate) use self::login::Logins;
+use self::login::Owner;
 pub(crate) use self::payload::{Payload, plain};
 pub(crate) use self::pool::tune;
 pub(crate) use self::upload::Upload;
@@ -29,6 +32,8 @@ const ATTEMPTS_MAX: usize = 3;
 pub(crate) struct Outgoing<'a> {
     pub parts: &'a mut request::Parts,
     pub upload: Option<Box<Upload>>,
+    /// Set if the client has logged in with a scheme that authenticates the connection.
+    pub owner: Option<Owner>,
     pub is_grpc: bool,
     pub is_upgrade: bool,
     pub rewrite_host: bool,
@@ -77,6 +82,8 @@ impl Outgoing<'_> {
     ) -> Result<(Response<Payload>, &'u Backend), Failure> {
         let is_repeatable = self.upload.is_none() && self.parts.method.is_idempotent();
         let uses_http2 = self.is_grpc || (upstream.protocol == BackendProtocol::H2c && !self.is_upgrade);
+        let logged_in = self.owner.and_then(|owner| pool::private_backend(owner, upstream));
+        let sticky = logged_in.or(sticky);
         let mut backend = sticky.or_else(|| upstream.choose(None)).ok_or(Failure::NoBackend)?;
         let mut attempts = 0;
         loop {
@@ -112,6 +119,10 @@ impl Outgoing<'_> {
         }
     }
 
+    fn is_login(&self) -> bool {
+        self.owner.is_some() && login::is_login(&self.parts.headers)
+    }
+
     async fn send_http1(
         &mut self,
         backend: &Backend,
@@ -119,13 +130,17 @@ impl Outgoing<'_> {
         is_repeatable: bool,
     ) -> Result<Response<Payload>, Attempt> {
         let address = backend.address;
-        let connection = match may_reuse.then(|| pool::take(address, is_repeatable)).flatten() {
+        let private = self.owner.and_then(|owner| pool::take_private(owner, address));
+        let mut connection = match private.or_else(|| may_reuse.then(|| pool::take(address, is_repeatable)).flatten()) {
             Some(connection) => connection,
             None => {
                 let stream = Box::pin(pool::connect(backend)).await.map_err(|error| unreachable(backend, error))?;
                 pool::Buffered::new(stream, address)
             }
         };
+        if self.is_login() {
+            connection.owner = self.owner;
+        }
         let mut exchange = Exchange::new(connection, self.parts, self.upload.take());
         let head = exchange.head(&self.parts.method).await.map_err(Attempt::Sent)?;
         let payload = if head.status == StatusCode::SWITCHING_PROTOCOLS {
@@ -146,10 +161,10 @@ impl Outgoing<'_> {
     }
 
     async fn send_http2(&mut self, backend: &Backend, may_reuse: bool) -> Result<Response<Payload>, Attempt> {
-        let address = backend.address;
-        let mut lease = match may_reuse.then(|| http2::take(address)).flatten() {
+        let (address, is_shared) = (backend.address, !self.is_login());
+        let mut lease = match (may_reuse && is_shared).then(|| http2::take(address)).flatten() {
             Some(lease) => lease,
-            None => http2::connect(backend).await.map_err(|error| unreachable(backend, error))?,
+            None => http2::connect(backend, is_shared).await.map_err(|error| unreachable(backend, error))?,
         };
         let request = http2::request(self.parts, address);
         let mut request = request.map_err(|error| Attempt::Sent(Fault::Client(wire::invalid(error))))?;

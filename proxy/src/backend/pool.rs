@@ -14,6 +14,9 @@ use nix::sys::socket::{setsockopt, sockopt};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
+use super::login::Owner;
+use crate::upstream::{Backend, Upstream};
+
 /// Allows one lost SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A service that has to start first gets a new connection this often, because retransmissions back off.
@@ -26,6 +29,8 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const RECENT: Duration = Duration::from_secs(1);
 /// Per backend and worker.
 const IDLE_MAX: usize = 256;
+/// Per client connection. Beyond this, the oldest login ends, and the client logs in again.
+const PRIVATE_MAX: usize = 16;
 /// Ends a request to a host that has disappeared, so that it can be tried elsewhere.
 const UNACKNOWLEDGED_MAX_MS: u32 = 10_000;
 const SMALL_READ_BYTES: usize = 8 << 10;
@@ -34,6 +39,8 @@ const LARGE_READ_BYTES: usize = 64 << 10;
 thread_local! {
     /// The most recently used connection of each backend is last.
     static IDLE: RefCell<BTreeMap<SocketAddr, Vec<Connection>>> = RefCell::default();
+    /// The idle connections that have an owner, by its client connection, which stays on one thread.
+    static PRIVATE: RefCell<BTreeMap<u64, Vec<Connection>>> = RefCell::default();
 }
 
 /// An HTTP/1.1 connection. It is boxed because it moves several times per request.
@@ -46,6 +53,8 @@ pub(super) struct Buffered {
     /// Not yet sent, from `sent` on.
     pub output: Vec<u8>,
     pub sent: usize,
+    /// Once it is set, no other client gets the connection.
+    pub owner: Option<Owner>,
     address: SocketAddr,
     buffer: BytesMut,
     read_bytes: usize,
@@ -61,7 +70,7 @@ pub(crate) fn tune(socket: &impl AsFd, probe_after_seconds: u32) -> io::Result<(
     Ok(setsockopt(socket, sockopt::TcpKeepInterval, &(probe_after_seconds / 2))?)
 }
 
-pub(super) async fn connect(backend: &crate::upstream::Backend) -> io::Result<TcpStream> {
+pub(super) async fn connect(backend: &Backend) -> io::Result<TcpStream> {
     let (limit, mut tries) = if backend.is_sleeping { (WAKE_RETRY, WAKE_TRIES) } else { (CONNECT_TIMEOUT, 1) };
     let stream = loop {
         tries -= 1;
@@ -83,6 +92,28 @@ pub(super) fn take(address: SocketAddr, is_repeatable: bool) -> Option<Connectio
     })
 }
 
+/// The backend of `upstream` that `owner` has logged in to.
+pub(super) fn private_backend(owner: Owner, upstream: &Upstream) -> Option<&Backend> {
+    PRIVATE.with_borrow(|private| {
+        let mut own = private.get(&owner.connection_id)?.iter().filter(|connection| connection.owner == Some(owner));
+        own.find_map(|connection| upstream.backends.iter().find(|backend| backend.address == connection.address))
+    })
+}
+
+/// Its age does not matter, because no other connection has the login.
+pub(super) fn take_private(owner: Owner, address: SocketAddr) -> Option<Connection> {
+    PRIVATE.with_borrow_mut(|private| {
+        let connections = private.get_mut(&owner.connection_id)?;
+        let at = connections.iter().rposition(|one| one.owner == Some(owner) && one.address == address)?;
+        Some(connections.remove(at)).filter(|connection| connection.is_quiet())
+    })
+}
+
+pub(super) fn close_private(connection_id: u64) {
+    // This fails only while the thread ends, which closes them too.
+    let _ = PRIVATE.try_with(|private| private.borrow_mut().remove(&connection_id));
+}
+
 pub(super) fn put(mut connection: Connection) {
     if connection.read_bytes > SMALL_READ_BYTES || connection.output.capacity() > SMALL_READ_BYTES {
         (connection.buffer, connection.output) = Default::default();
@@ -90,6 +121,13 @@ pub(super) fn put(mut connection: Connection) {
     }
     connection.input = Bytes::new();
     connection.last_used = Instant::now();
+    if let Some(owner) = connection.owner {
+        return PRIVATE.with_borrow_mut(|private| {
+            let connections = private.entry(owner.connection_id).or_default();
+            connections.push(connection);
+            connections.drain(..connections.len().saturating_sub(PRIVATE_MAX));
+        });
+    }
     IDLE.with_borrow_mut(|idle| {
         let connections = idle.entry(connection.address).or_default();
         if connections.len() < IDLE_MAX {
@@ -100,9 +138,16 @@ pub(super) fn put(mut connection: Connection) {
 
 /// Closes this thread's idle connections that are old, or whose backend no longer receives new clients.
 pub(super) fn sweep(active: &HashMap<SocketAddr, usize>) {
+    let is_usable = |connection: &Connection| connection.last_used.elapsed() < IDLE_TIMEOUT && connection.is_quiet();
+    PRIVATE.with_borrow_mut(|private| {
+        private.retain(|_, connections| {
+            connections.retain(|connection| active.contains_key(&connection.address) && is_usable(connection));
+            !connections.is_empty()
+        });
+    });
     IDLE.with_borrow_mut(|idle| {
         idle.retain(|address, connections| {
-            connections.retain(|connection| connection.last_used.elapsed() < IDLE_TIMEOUT && connection.is_quiet());
+            connections.retain(is_usable);
             active.contains_key(address) && !connections.is_empty()
         });
     });
@@ -110,9 +155,20 @@ pub(super) fn sweep(active: &HashMap<SocketAddr, usize>) {
 
 impl Buffered {
     pub(super) fn new(stream: TcpStream, address: SocketAddr) -> Connection {
-        let (input, output, buffer) = Default::default();
+        let (input, output, buffer, owner) = Default::default();
         let (read_bytes, last_used) = (SMALL_READ_BYTES, Instant::now());
-        Box::new(Buffered { stream, input, output, sent: 0, address, buffer, read_bytes, last_used, is_patient: true })
+        Box::new(Buffered {
+            stream,
+            input,
+            output,
+            sent: 0,
+            owner,
+            address,
+            buffer,
+            read_bytes,
+            last_used,
+            is_patient: true,
+        })
     }
 
     /// The kernel also applies its limit on unacknowledged data to a backend that is alive and not reading.
