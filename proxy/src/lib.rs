@@ -28,5 +28,8 @@ mod subscriber;
 mod table;
 mod upstream;
 
+/// For the comparison with hyper's client.
+#[doc(hidden)]
+pub use backend::wire;
 pub use options::{DEFAULT_SOCKET, Limits, Options};
 pub use process::{Proxy, run};

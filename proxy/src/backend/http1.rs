@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::Method;
 use hyper::body::{Body, Frame};
 use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
@@ -19,8 +19,6 @@ use super::wire::{self, Framing, Head};
 
 /// The request body is not read further while this much waits for the backend.
 const OUTPUT_MAX_BYTES: usize = 16 << 10;
-/// Informational responses, such as 103, before the final one. They are not forwarded.
-const INTERIM_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(crate) enum Fault {
@@ -63,14 +61,9 @@ impl Exchange {
                 if ready!(self.connection.poll_fill(cx)).map_err(fault)? == 0 {
                     return Poll::Ready(Err(fault(closed_early())));
                 }
-                while let Some(head) = wire::read_head(&mut self.connection.input, method).map_err(Fault::Backend)? {
-                    if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
-                        return Poll::Ready(Ok(head));
-                    }
-                    interim += 1;
-                    if interim > INTERIM_MAX {
-                        return Poll::Ready(Err(Fault::Backend(wire::invalid("too many informational responses"))));
-                    }
+                let head = wire::read_final_head(&mut self.connection.input, method, &mut interim);
+                if let Some(head) = head.map_err(Fault::Backend)? {
+                    return Poll::Ready(Ok(head));
                 }
             }
         })

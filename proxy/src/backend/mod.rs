@@ -6,7 +6,7 @@ mod login;
 mod payload;
 mod pool;
 mod upload;
-mod wire;
+pub mod wire;
 
 use std::collections::HashMap;
 use std::error::Error;

@@ -11,6 +11,10 @@ use hyper::body::Frame;
 use crate::headers;
 
 const HEADERS_MAX: usize = 200;
+/// Informational responses, such as 103, before the final one. They are not forwarded.
+const INTERIM_MAX: usize = 16;
+/// As many as 64 bits hold.
+const CHUNK_DIGITS_MAX: usize = 16;
 /// A response head, a chunk's size line, or trailers.
 const SECTION_MAX_BYTES: usize = 64 << 10;
 
@@ -57,7 +61,7 @@ pub(super) fn write_head(out: &mut Vec<u8>, request: &request::Parts, length: Op
 
 /// The position in a response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Framing {
+pub enum Framing {
     Length(u64),
     ChunkSize,
     Chunk(u64),
@@ -66,15 +70,30 @@ pub(super) enum Framing {
     UntilClose,
 }
 
-pub(super) struct Head {
+pub struct Head {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub framing: Framing,
     pub is_persistent: bool,
 }
 
+/// Takes the head of the final response from `input`, or returns `None` if it is incomplete. `interim` counts the
+/// informational responses that were skipped.
+pub fn read_final_head(input: &mut Bytes, method: &Method, interim: &mut usize) -> io::Result<Option<Head>> {
+    while let Some(head) = read_head(input, method)? {
+        if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(Some(head));
+        }
+        *interim += 1;
+        if *interim > INTERIM_MAX {
+            return Err(invalid("too many informational responses"));
+        }
+    }
+    Ok(None)
+}
+
 /// Takes a response head from `input`, or returns `None` if it is incomplete.
-pub(super) fn read_head(input: &mut Bytes, method: &Method) -> io::Result<Option<Head>> {
+fn read_head(input: &mut Bytes, method: &Method) -> io::Result<Option<Head>> {
     let mut lines = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut []);
     let parsed = httparse::ParserConfig::default().parse_response_with_uninit_headers(&mut response, input, &mut lines);
@@ -115,6 +134,10 @@ pub(super) fn read_head(input: &mut Bytes, method: &Method) -> io::Result<Option
         (Some(_), true) => return Err(invalid("both Content-Length and Transfer-Encoding")),
         _ if !has_body => Framing::Length(0),
         (Some(length), false) => Framing::Length(length),
+        // RFC 9112, section 6.1.
+        (None, true) if response.version == Some(0) => {
+            return Err(invalid("Transfer-Encoding in an HTTP/1.0 response"));
+        }
         (None, true) => Framing::ChunkSize,
         (None, false) => Framing::UntilClose,
     };
@@ -133,11 +156,20 @@ fn incomplete<T>(input: &[u8]) -> io::Result<Option<T>> {
     if input.len() > SECTION_MAX_BYTES { Err(invalid("the response headers are too large")) } else { Ok(None) }
 }
 
+/// httparse accepts a bare LF in chunk extensions and trailers, where other parsers see another end of the body.
+fn require_crlf(lines: &[u8]) -> io::Result<()> {
+    let is_bare = |(at, byte): (usize, &u8)| *byte == b'\n' && !lines[..at].ends_with(b"\r");
+    if lines.iter().enumerate().any(is_bare) {
+        return Err(invalid("a line of a chunked body does not end with CRLF"));
+    }
+    Ok(())
+}
+
 impl Framing {
-    pub(super) const END: Framing = Framing::Length(0);
+    pub const END: Framing = Framing::Length(0);
 
     /// Takes the next frame from `input`. `None` means that the body has ended or that more input is needed.
-    pub(super) fn read(&mut self, input: &mut Bytes) -> io::Result<Option<Frame<Bytes>>> {
+    pub fn read(&mut self, input: &mut Bytes) -> io::Result<Option<Frame<Bytes>>> {
         while !input.is_empty() {
             match *self {
                 Framing::Length(0) => break,
@@ -152,8 +184,15 @@ impl Framing {
                     return Ok(Some(Frame::data(data)));
                 }
                 Framing::ChunkSize => {
+                    // httparse reads a missing size as 0, which would pass a broken body off as complete.
+                    match input.iter().take_while(|byte| byte.is_ascii_hexdigit()).count() {
+                        0 => return Err(invalid("a chunk has no size")),
+                        1..=CHUNK_DIGITS_MAX => {}
+                        _ => return Err(invalid("a chunk size has too many digits")),
+                    }
                     let parsed = httparse::parse_chunk_size(input).map_err(invalid)?;
                     let httparse::Status::Complete((line_bytes, size)) = parsed else { return incomplete(input) };
+                    require_crlf(&input[..line_bytes])?;
                     input.advance(line_bytes);
                     *self = if size == 0 { Framing::Trailers } else { Framing::Chunk(size) };
                 }
@@ -170,6 +209,7 @@ impl Framing {
         let mut lines = [httparse::EMPTY_HEADER; 32];
         let parsed = httparse::parse_headers(input, &mut lines).map_err(invalid)?;
         let httparse::Status::Complete((section_bytes, lines)) = parsed else { return incomplete(input) };
+        require_crlf(&input[..section_bytes])?;
         let mut trailers = HeaderMap::new();
         for line in lines {
             let name = HeaderName::from_bytes(line.name.as_bytes()).map_err(invalid)?;

@@ -1,5 +1,6 @@
 //! A real proxy on loopback, between real clients and backends.
 
+mod differential;
 mod fixture;
 mod proxy_forwarding;
 mod proxy_lifecycle;
