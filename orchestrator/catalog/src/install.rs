@@ -55,7 +55,8 @@ impl<'a> Job<'a> {
         let answers = self.answers(&questions, &is_mentioned)?;
         let previous = self.installed.map_or("", |installed| &installed.version);
         render(&mut files, rancher.as_mut(), &answers, self.stack, previous).map_err(invalid)?;
-        let (spec, warnings) = self.load(version, &files, rancher.as_ref(), &answers)?;
+        let (spec, mut warnings) = self.load(version, &files, rancher.as_ref(), &answers)?;
+        warnings.extend(crate::passwords::exposed(&questions, &answers, &spec));
         let is_secret = |variable: &&String| {
             is_secret_name(variable)
                 || self

@@ -11,6 +11,7 @@ pub mod install;
 pub mod library;
 pub mod metadata;
 pub mod origin;
+mod passwords;
 pub mod snapshot;
 pub mod source;
 mod versions;

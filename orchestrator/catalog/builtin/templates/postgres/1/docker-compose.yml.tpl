@@ -3,8 +3,9 @@ services:
     image: postgres:17
     environment:
       POSTGRES_USER: ${USER_NAME}
-      POSTGRES_PASSWORD: ${PASSWORD}
+      POSTGRES_PASSWORD_FILE: /run/secrets/password
       POSTGRES_DB: ${DATABASE}
+    secrets: [password]
     volumes: ["data:/var/lib/postgresql/data"]
 {{- if .Values.PORT }}
     ports: ["${PORT}:5432"]
@@ -13,3 +14,5 @@ services:
     stop_grace_period: 1m
 volumes:
   data:
+secrets:
+  password: {environment: PASSWORD}
