@@ -87,6 +87,8 @@ pub enum ChangeError<E> {
     Fault(String),
     #[error("the change would exceed a quota")]
     Quota(Vec<FieldError>),
+    #[error(transparent)]
+    Denied(remuda_access::Denied),
 }
 
 impl<E> From<Unchanged<E>> for ChangeError<E> {
@@ -222,10 +224,10 @@ impl Fleet {
 
     async fn change_erased(self: &Arc<Self>, edit: erased::Edit) -> Result<(Erased, u64), ChangeError<Erased>> {
         let (fleet, trail) = (self.clone(), Trail::current());
-        let shared = trail.clone();
+        let (owner, shared) = (self.clone(), trail.clone());
         let edit = move |old: &State, next: &mut State, now_ms| {
-            let author = shared.as_ref().and_then(|trail| trail.edit(|notes| notes.author.clone()));
-            request::edit_as(author, old, next, |next| trail::within(shared, || edit(next, now_ms)))
+            let notes = shared.as_ref().map(|trail| trail.edit(|notes| notes.clone())).unwrap_or_default();
+            request::edit_as(&owner, notes, old, next, |next| trail::within(shared, || edit(next, now_ms)))
         };
         let task = tokio::spawn(async move { fleet.change_now(edit).await });
         let ((value, events), generation) = task.await.map_err(|fault| ChangeError::Fault(fault.to_string()))??;

@@ -3,8 +3,10 @@
 //! - [`Identity`]: who sends a request; [`Permission`]: what a route requires; [`Caller`]: an identity in one environment
 //! - [`keys`]: creating and revoking API keys; [`scope`]: the boundary of a key that is limited to stacks
 //! - [`audit`]: the bounded log; [`trail`]: what a handler contributes to its request's entry
+//! - [`admission`]: the objects that such a key may name in a spec
 //! - [`quota`]: resource limits; [`hook`]: the decisions of deploy hooks; [`notification`]: the requests that they ignore
 
+pub mod admission;
 pub mod audit;
 mod caller;
 pub mod hook;

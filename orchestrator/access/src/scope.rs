@@ -1,12 +1,17 @@
 //! The boundary of a caller that is limited to stacks, for objects whose path does not name their stack.
 
-use remuda_api::blob::BlobKind;
 use remuda_api::image::pushed_name;
+use remuda_api::ingress;
 use remuda_api::resource::Event;
 use remuda_api::spec::StackSpec;
 use remuda_state::state::State;
 
+use crate::admission;
 use crate::caller::{Caller, Denied};
+use crate::permission::Permission;
+
+/// The stacks that Remuda runs itself, each with the permission of the routes that manage it.
+const SYSTEM_STACKS: [(&str, Permission); 1] = [(ingress::STACK, Permission::HostAccess)];
 
 /// A container that does not exist is denied too, so that the response does not reveal which ones do.
 pub fn require_container(caller: &Caller, state: &State, name: &str) -> Result<(), Denied> {
@@ -34,41 +39,17 @@ pub fn may_see_event(caller: &Caller, state: &State, event: &Event) -> bool {
     }
 }
 
-/// Denies a spec that names a volume, secret or config of a stack that the caller cannot see.
+/// Denies a spec that names an object of a stack that the caller cannot see.
 pub fn require_own_data(caller: &Caller, state: &State, spec: &StackSpec) -> Result<(), Denied> {
-    if !caller.is_limited() {
-        return Ok(());
+    caller.grant.stacks.as_ref().map_or(Ok(()), |stacks| admission::check_spec(state, stacks, spec))
+}
+
+/// Denies a change of a stack that Remuda runs itself, unless the caller may manage what the stack provides.
+pub fn require_manager(caller: &Caller, stack: &str, what: &str) -> Result<(), Denied> {
+    match SYSTEM_STACKS.iter().find(|(name, _)| name.eq_ignore_ascii_case(stack)) {
+        Some((name, permission)) => caller.require(*permission, &format!("{what} in the system stack `{name}`")),
+        None => Ok(()),
     }
-    if let Some((name, _)) = spec.services.iter().find(|(_, service)| service.has_read_only_socket()) {
-        return Err(
-            caller.outside(&format!("the read-only Docker socket of service `{name}`, which lists every stack,"))
-        );
-    }
-    let is_foreign = |stack: &str| !stack.is_empty() && !caller.may_see(stack);
-    for (key, volume) in &spec.volumes {
-        let name = volume.full_name(&spec.name, key);
-        let mut foreign = state.volumes.values().filter(|stored| is_foreign(&stored.stack));
-        let is_stored = foreign.any(|stored| {
-            stored.name == name || stored.declaration.as_ref().is_some_and(|declared| declared.name == name)
-        });
-        if is_stored {
-            return Err(caller.outside(&format!("volume `{name}`")));
-        }
-    }
-    for (kind, section) in [(BlobKind::Secret, &spec.secrets), (BlobKind::Config, &spec.configs)] {
-        for (key, blob) in section {
-            let full_name = blob.full_name(&spec.name, key);
-            let name = full_name.split('@').next().unwrap_or_default();
-            if state
-                .blobs
-                .values()
-                .any(|stored| stored.kind == kind && stored.name == name && is_foreign(&stored.stack))
-            {
-                return Err(caller.outside(&format!("{} `{name}`", kind.name())));
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Denies pushing an image that a stack of someone else would run after its next deployment.

@@ -3,10 +3,11 @@
 //! The server's guard opens a trail for each request, and turns it into an audit entry afterwards. Changes of the state
 //! read the actor from it. Outside a request, all functions do nothing.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use remuda_api::resource::Event;
-use remuda_state::state::Author;
+use remuda_state::state::{Author, Grant};
 
 use crate::identity::Actor;
 
@@ -17,6 +18,8 @@ tokio::task_local! {
 #[derive(Clone, Debug, Default)]
 pub struct Notes {
     pub author: Option<Author>,
+    /// The stacks that the author is limited to.
+    pub stacks: Option<BTreeSet<String>>,
     pub environment: String,
     pub object: String,
     pub detail: String,
@@ -79,6 +82,11 @@ pub fn set_actor(actor: &Actor) {
 
 pub fn set_author(actor: &Actor, host_access: bool) {
     edit(|notes| notes.author = Some(Author { actor: actor.to_string(), host_access }));
+}
+
+/// Makes admission check the request's changes against the limit of `grant`.
+pub fn set_stacks(grant: &Grant) {
+    edit(|notes| notes.stacks.clone_from(&grant.stacks));
 }
 
 pub fn set_environment(name: &str) {

@@ -38,6 +38,7 @@ pub use network::{alloc, balancer, floating, pools};
 pub use publish::rings;
 pub use reconcile::revisions;
 pub use remuda_state::encryption;
+pub use remuda_state::ownership;
 pub use remuda_state::traffic;
 pub use remuda_state::{restore, state};
 pub use scheduling::{rebalance, why};

@@ -129,7 +129,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
     let external = service.spec.external.clone().filter(|_| service.rest.is_none()).unwrap_or_default();
     let sidekick = |name: &String| Link { name: name.clone(), stack: service.stack.clone(), service: name.clone() };
     let sidekicks = service.spec.sidekicks.iter().map(sidekick);
-    let selected = external.selector.iter().flat_map(|selector| balancer::links(state, selector));
+    let selected = external.selector.iter().flat_map(|selector| balancer::links_of(state, service, selector));
     Service {
         id: service.id,
         stack: service.stack.clone(),

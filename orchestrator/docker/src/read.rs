@@ -41,10 +41,10 @@ pub(crate) fn read(view: View, managers: &Managers, target: &Target) -> Result<R
         ["tasks", name] => task::task(view, &task::find(view, name)?),
         ["nodes"] => node::list(state, managers, target)?,
         ["nodes", name] => node::node(state, managers, node::find(state, name)?),
-        ["networks"] => network::list(state, target)?,
-        ["networks", name] => network::network(state, &network::find(state, name)?),
-        [kind @ ("secrets" | "configs")] => blob::list(state, blob::kind_of(kind), target)?,
-        [kind @ ("secrets" | "configs"), name] => blob::blob(blob::find(state, blob::kind_of(kind), name)?),
+        ["networks"] => network::list(view, target)?,
+        ["networks", name] => network::show(view, name)?,
+        [kind @ ("secrets" | "configs")] => blob::list(view, blob::kind_of(kind), target)?,
+        [kind @ ("secrets" | "configs"), name] => blob::show(view, blob::kind_of(kind), name)?,
         _ => return Err(target.unsupported(&Method::GET)),
     };
     Ok(reply(StatusCode::OK, &body))

@@ -11,6 +11,7 @@ pub(crate) mod task;
 
 use std::sync::Arc;
 
+use remuda_decide::ownership::{Kind, Owners};
 use remuda_decide::state::{Service, State};
 
 use crate::backend::Backend;
@@ -34,6 +35,12 @@ impl<'a> View<'a> {
     /// As in Swarm, a removed service disappears at once, while its containers are still stopping.
     fn shows(self, service: &Service) -> bool {
         !service.removing && self.caller.is_none_or(|caller| caller.may_see(&service.stack))
+    }
+
+    /// Returns a test of whether the caller sees the secret, config or network of a name.
+    pub fn visible(self, kind: Kind) -> impl Fn(&str) -> bool {
+        let owners = self.caller.map(|caller| (Owners::of(self.state), caller));
+        move |name| owners.as_ref().is_none_or(|(all, caller)| all.is_visible(kind, name, &|one| caller.may_see(one)))
     }
 
     pub fn services(self) -> impl Iterator<Item = &'a Arc<Service>> {

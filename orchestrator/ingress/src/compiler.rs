@@ -71,7 +71,7 @@ impl Cache {
 
 fn have_same_routes(a: &Service, b: &Service) -> bool {
     let facts = |service: &Service| (service.removing, service.rest, service.scale == 0);
-    facts(a) == facts(b) && (&a.stack, &a.name, &a.spec) == (&b.stack, &b.name, &b.spec)
+    facts(a) == facts(b) && (&a.stack, &a.name, &a.spec, &a.confined_to) == (&b.stack, &b.name, &b.spec, &b.confined_to)
 }
 
 impl Compiler {

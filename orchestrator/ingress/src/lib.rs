@@ -16,6 +16,7 @@ pub mod delivery;
 mod entry;
 mod index;
 mod native;
+pub mod owners;
 mod rancher;
 pub mod renewal;
 pub mod service;

@@ -87,7 +87,7 @@ fn targets(state: &State, service: &Service, rule: &ProxyRule, entry: &mut Entry
     }
     let stack = rule.stack.as_deref().unwrap_or(&service.stack);
     let found = match &rule.selector {
-        Some(selector) => balancer::selected(state, selector).collect(),
+        Some(selector) => balancer::selected_by(state, service, selector),
         None => {
             let named = state.service(stack, &rule.service);
             vec![named.ok_or_else(|| format!("there is no service {stack}/{}", rule.service))?]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::ingress::IngressSettings;
+use remuda_decide::ownership::Kind;
 
 use crate::entry::Entry;
 
@@ -24,10 +25,20 @@ pub(crate) struct ServiceRoutes {
     /// Settings that have no effect.
     pub warnings: Vec<String>,
     pub default_certificate: Option<String>,
+    pub borrowed: Vec<Borrowed>,
     /// The rest is derived from the entries by [`ServiceRoutes::summarize`].
     pub ports: BTreeSet<u16>,
     pub targets: BTreeSet<(u32, u16)>,
     pub tls_hosts: BTreeSet<String>,
+}
+
+/// A Traefik definition that a router takes from a service of another stack.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Borrowed {
+    pub kind: Kind,
+    pub name: String,
+    pub stack: String,
+    pub service: String,
 }
 
 impl ServiceRoutes {
@@ -44,7 +55,10 @@ impl ServiceRoutes {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.warnings.is_empty() && self.default_certificate.is_none()
+        self.entries.is_empty()
+            && self.warnings.is_empty()
+            && self.borrowed.is_empty()
+            && self.default_certificate.is_none()
     }
 }
 

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use remuda_api::ingress::IngressSettings;
+use remuda_decide::ownership::{self, may_reach};
 use remuda_decide::state::{Service, State};
 use remuda_routes::traefik::{self, Syntax};
 use remuda_routes::{EntryPoint, Middleware, Rule};
@@ -20,7 +21,7 @@ use self::labels::{Labels, Options};
 use self::middleware::Definition;
 use crate::entry::{self, Entry, Source};
 use crate::index::{Index, Key, Kind, Topic};
-use crate::table::ServiceRoutes;
+use crate::table::{Borrowed, ServiceRoutes};
 
 /// The entry point names that most Traefik installations use.
 const HTTP_NAMES: [&str; 2] = ["web", "http"];
@@ -49,6 +50,7 @@ struct Router<'r, 'a> {
     ignored: Vec<String>,
     /// The names that were looked up.
     needs: &'r mut Vec<Key>,
+    borrowed: &'r mut Vec<Borrowed>,
 }
 
 /// The names that a service defines, for its own stack and for all.
@@ -81,11 +83,11 @@ impl<'a> Definitions<'a> {
         needs: &mut Vec<Key>,
     ) {
         let Some(labels) = self.labels(owner) else { return };
-        let (labels, ServiceRoutes { entries, warnings, .. }) = (&*labels, routes);
+        let (labels, ServiceRoutes { entries, warnings, borrowed, .. }) = (&*labels, routes);
         let mut warn = |text: &str| warnings.push(format!("{}: {text}", owner.path()));
         for (name, options) in &labels.routers {
             let (entry, ignored) = (Entry::new(owner, Source::Traefik, name), Vec::new());
-            let mut router = Router { definitions: self, owner, labels, settings, entry, ignored, needs };
+            let mut router = Router { definitions: self, owner, labels, settings, entry, ignored, needs, borrowed };
             let compiled = router.compile(options.clone());
             // A router on another entry point takes no request that the ingress sees.
             let is_elsewhere = router.entry.route.entry_points.is_empty() && router.entry.route.rule != Rule::Always;
@@ -236,7 +238,28 @@ impl<'a> Router<'_, 'a> {
                 break;
             }
         }
+        found.retain(|(definer, _)| definer.stack == owner.stack || self.borrow(kind, name, definer));
         found
+    }
+
+    /// Records the use of a definition in another stack. Returns false if one of the two services is confined.
+    fn borrow(&mut self, kind: Kind, name: &str, definer: &Service) -> bool {
+        let (state, owner) = (self.definitions.state, self.owner);
+        let kind = match kind {
+            Kind::Service => ownership::Kind::TraefikService,
+            Kind::Middleware => ownership::Kind::Middleware,
+        };
+        if owner.confined_to.is_some() || definer.confined_to.is_some() {
+            // Any service of either stack can have the label that shares it.
+            self.needs.push(Topic::AllServices.key());
+        }
+        let is_allowed =
+            may_reach(state, owner, &definer.stack, kind, name) && may_reach(state, definer, &owner.stack, kind, name);
+        if is_allowed {
+            let (stack, service) = (definer.stack.clone(), definer.name.clone());
+            self.borrowed.push(Borrowed { kind, name: name.to_owned(), stack, service });
+        }
+        is_allowed
     }
 
     fn implicit_name(&self) -> String {

@@ -28,6 +28,7 @@ pub(super) fn restore<T: 'static, E: 'static>(
         Err(ChangeError::Store(error)) => Err(ChangeError::Store(error)),
         Err(ChangeError::Fault(fault)) => Err(ChangeError::Fault(fault)),
         Err(ChangeError::Quota(errors)) => Err(ChangeError::Quota(errors)),
+        Err(ChangeError::Denied(why)) => Err(ChangeError::Denied(why)),
     }
 }
 

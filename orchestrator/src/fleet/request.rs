@@ -1,35 +1,57 @@
-//! What applies to every change that a request makes: its events name the actor, and it must stay within the quotas.
+//! What applies to every change that a request makes: its events name the actor, and it must pass admission.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use remuda_access::quota;
+use remuda_access::trail::Notes;
+use remuda_access::{admission, quota};
 use remuda_api::resource::Event;
-use remuda_decide::state::{Author, State};
+use remuda_decide::state::State;
+use remuda_ingress::owners::Claims;
 
-use super::ChangeError;
+use super::{ChangeError, Fleet};
 
-/// Runs `edit` on `next`, which is a copy of `old`. Also returns the events that it recorded for `author`.
+/// Runs `edit` on `next`, which is a copy of `old`. Also returns the events that it recorded for the request's author.
 pub(super) fn edit_as<T, E>(
-    author: Option<Author>,
+    fleet: &Fleet,
+    notes: Notes,
     old: &State,
     next: &mut State,
     edit: impl FnOnce(&mut State) -> Result<T, E>,
 ) -> Result<(T, Vec<Arc<Event>>), ChangeError<E>> {
-    next.author = author;
+    next.author = notes.author;
     let value = edit(next).map_err(ChangeError::Refused)?;
-    Ok((value, finish(old, next).map_err(ChangeError::Quota)?))
-}
-
-fn finish(old: &State, next: &mut State) -> Result<Vec<Arc<Event>>, Vec<remuda_api::resource::FieldError>> {
     // What the scheduler does next is not the request's doing.
     if next.author.take().is_none() {
-        return Ok(Vec::new());
+        return Ok((value, Vec::new()));
     }
     // A resync only takes over what already runs.
-    let errors = if old.restore.is_waiting { Vec::new() } else { quota::check(old, next) };
-    if !errors.is_empty() {
-        return Err(errors);
+    if !old.restore.is_waiting {
+        fleet.admit(notes.stacks.as_ref(), old, next)?;
+        admission::confine(notes.stacks.as_ref(), old, next);
     }
     let last = old.events.back().map_or(0, |event| event.id);
-    Ok(next.events.range(next.events.partition_point(|event| event.id <= last)..).cloned().collect())
+    Ok((value, next.events.range(next.events.partition_point(|event| event.id <= last)..).cloned().collect()))
+}
+
+impl Fleet {
+    /// Checks the ownership of every referenced object and the quotas. `stacks` is the limit of the change's author.
+    ///
+    /// [`Fleet::change`] calls it for every request. A handler calls it only for a dry run.
+    pub(crate) fn admit<E>(
+        &self,
+        stacks: Option<&BTreeSet<String>>,
+        old: &State,
+        next: &State,
+    ) -> Result<(), ChangeError<E>> {
+        if let Some(stacks) = stacks {
+            let tables = &self.ingress.tables;
+            let claims = LazyCell::new(|| Claims::new(tables.table(old), &old.ingress.settings));
+            let routes = |state: &State, stack: &str| claims.references(&tables.table(state), stack);
+            admission::check(stacks, old, next, &routes).map_err(ChangeError::Denied)?;
+        }
+        let errors = quota::check(old, next);
+        if errors.is_empty() { Ok(()) } else { Err(ChangeError::Quota(errors)) }
+    }
 }

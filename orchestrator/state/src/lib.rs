@@ -6,6 +6,7 @@
 pub mod encryption;
 pub mod native;
 pub mod network;
+pub mod ownership;
 pub mod restore;
 pub mod state;
 pub mod text;

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use remuda_api::ingress::Certificate;
-use remuda_api::resource::status::FleetStatus;
+use remuda_api::resource::status::{FleetStatus, Severity};
 use remuda_api::servers::Server;
 use remuda_decide::state::State;
 use remuda_decide::view;
@@ -39,7 +39,27 @@ pub enum Scope {
     Stacks(BTreeSet<String>),
 }
 
+/// A service's reference to an object that a key which is limited to its stack may not use.
+pub struct Rejected {
+    pub stack: String,
+    pub service: String,
+    pub reason: String,
+    pub fix: String,
+}
+
+impl Rejected {
+    fn report(&self, findings: &mut Findings) {
+        let message = format!("a key that is limited to its stack cannot deploy it again: {}", self.reason);
+        findings.add(Severity::Warning, &format!("{}/{}", self.stack, self.service), &message, self.fix.clone());
+    }
+}
+
 pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
+    status_with(state, scope, &[], now_ms)
+}
+
+/// The status, with `rejected` among the problems of services.
+pub fn status_with(state: &State, scope: &Scope, rejected: &[Rejected], now_ms: u64) -> FleetStatus {
     let (mut findings, all_hosts) = (Findings::default(), view::hosts(state));
     let mut status = FleetStatus {
         environment: state.fleet.environment.clone(),
@@ -48,13 +68,17 @@ pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
         ..FleetStatus::default()
     };
     match scope {
-        Scope::Stacks(stacks) => services::check(state, Some(stacks), &mut status, &mut findings),
+        Scope::Stacks(stacks) => {
+            rejected.iter().filter(|one| stacks.contains(&one.stack)).for_each(|one| one.report(&mut findings));
+            services::check(state, Some(stacks), &mut status, &mut findings);
+        }
         Scope::Environment(facts) => {
             servers::check(state, &facts.servers, &mut findings);
             hosts::check(&all_hosts, status.hosts, &mut findings);
             hosts::check_tunnels(state, &all_hosts, &mut findings);
             security::check_encryption(state, &mut findings);
             addresses::check(state, &mut findings);
+            rejected.iter().for_each(|one| one.report(&mut findings));
             services::check(state, None, &mut status, &mut findings);
             security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
             servers::check_backups(&facts.backups, now_ms, &mut findings);

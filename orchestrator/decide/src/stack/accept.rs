@@ -66,6 +66,9 @@ pub fn stack(state: &State, name: &str, spec: &StackSpec, prune: bool) -> Vec<Fi
         program::check(state, service_name, service, &mut faults);
         blobs::check(state, service_name, service, &mut faults);
         identity::check(state, service_name, service, &mut faults);
+        for message in remuda_state::ownership::label_errors(service) {
+            faults.add(format!("services.{}.labels", shown(service_name)), message);
+        }
     }
     containerless::check(state, spec, prune, &mut faults);
     links::check(state, spec, prune, &mut faults);

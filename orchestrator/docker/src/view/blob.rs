@@ -7,10 +7,11 @@ use remuda_api::moment::rfc3339;
 use remuda_decide::state::{Blob, State};
 use serde_json::{Value, json};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::json::{Object, map};
 use crate::names;
 use crate::request::Target;
+use crate::view::View;
 
 pub(crate) fn kind_of(plural: &str) -> BlobKind {
     if plural == BlobKind::Secret.plural() { BlobKind::Secret } else { BlobKind::Config }
@@ -32,10 +33,17 @@ pub(crate) fn find<'a>(state: &'a State, kind: BlobKind, wanted: &str) -> Result
     Ok(all[names::select(kind.name(), wanted, &known)?])
 }
 
-pub(crate) fn list(state: &State, kind: BlobKind, target: &Target) -> Result<Value> {
+pub(crate) fn show(view: View, kind: BlobKind, wanted: &str) -> Result<Value> {
+    let found = Some(find(view.state, kind, wanted)?).filter(|blob| view.visible(kind.into())(&blob.name));
+    found.map(blob).ok_or_else(|| Error::not_found(kind.name(), wanted))
+}
+
+pub(crate) fn list(view: View, kind: BlobKind, target: &Target) -> Result<Value> {
+    let (state, is_visible) = (view.state, view.visible(kind.into()));
     let filters = target.filters(&["id", "label", "name", "names"])?;
     let matches = |blob: &&Blob| {
-        filters.prefixes("id", &names::id(kind.name(), &blob.name))
+        is_visible(&blob.name)
+            && filters.prefixes("id", &names::id(kind.name(), &blob.name))
             && filters.prefixes("name", &blob.name)
             && filters.equals("names", &blob.name)
             && filters.has_labels("label", &names::with_namespace(&blob.labels, &blob.stack))

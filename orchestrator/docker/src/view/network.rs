@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use remuda_api::moment::rfc3339;
 use remuda_api::network::Network;
 use remuda_decide::declare::networks;
+use remuda_decide::ownership::Kind;
 use remuda_decide::state::State;
 use serde_json::{Value, json};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::json::{Object, map};
 use crate::names::{self, HOST_NETWORK};
 use crate::request::Target;
+use crate::view::View;
 
 /// The overlay networks, and `host`, which clients look up before they attach a service to it.
 fn all(state: &State) -> Vec<Network> {
@@ -39,12 +41,19 @@ fn scope(network: &Network) -> &'static str {
     if network.name == HOST_NETWORK { "local" } else { "swarm" }
 }
 
-pub(crate) fn list(state: &State, target: &Target) -> Result<Value> {
+pub(crate) fn show(view: View, wanted: &str) -> Result<Value> {
+    let found = Some(find(view.state, wanted)?).filter(|found| view.visible(Kind::Network)(&found.name));
+    found.map(|found| network(view.state, &found)).ok_or_else(|| Error::not_found("network", wanted))
+}
+
+pub(crate) fn list(view: View, target: &Target) -> Result<Value> {
+    let (state, is_visible) = (view.state, view.visible(Kind::Network));
     let filters = target.filters(&["dangling", "driver", "id", "label", "name", "scope", "type"])?;
     let matches = |network: &&Network| {
         let (driver, kind) = kind(network);
         let is_dangling = network.used_by.is_empty() && network.name != HOST_NETWORK;
-        filters.any("dangling", &|wanted| matches!(wanted, "true" | "1") == is_dangling)
+        is_visible(&network.name)
+            && filters.any("dangling", &|wanted| matches!(wanted, "true" | "1") == is_dangling)
             && filters.equals("driver", driver)
             && filters.equals("type", kind)
             && filters.equals("scope", scope(network))

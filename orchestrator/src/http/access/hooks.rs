@@ -126,6 +126,7 @@ pub async fn trigger(
     let state = fleet.state();
     let (hook, service) = target(&state, &digest)?;
     trail::set_author(&Actor { kind: ActorKind::Hook, name: hook.name.clone() }, hook.grant.host_access);
+    trail::set_stacks(&hook.grant);
     trail::set_environment(&state.fleet.environment);
     trail::set_object(&service.path());
     if state.restore.is_waiting {

@@ -10,6 +10,7 @@ use remuda_api::event::EventKind;
 use remuda_api::network::{Network, NetworkCreate};
 use remuda_api::resource::Problem;
 use remuda_decide::declare::networks;
+use remuda_decide::ownership::{Kind, Owners};
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -24,9 +25,17 @@ use crate::http::request::query::Query;
 #[utoipa::path(get, path = "/v1/networks", tag = "networks", operation_id = "list_networks",
     params(Paged),
     responses((status = 200, body = [Network])))]
-pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Response, Refusal> {
-    let query = query.only(&["limit", "after"])?;
-    let all = networks::all(&fleet.state());
+pub async fn list(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Refusal> {
+    let (state, query) = (fleet.state(), query.only(&["limit", "after"])?);
+    let (owners, mut all) = (Owners::of(&state), networks::all(&state));
+    all.retain(|name, network| {
+        network.used_by.retain(|path| caller.may_see(path.split('/').next().unwrap_or_default()));
+        owners.is_visible(Kind::Network, name, &|stack| caller.may_see(stack))
+    });
     page(&query, all.into_values(), |network| Place::named(&network.name), |network| network)
 }
 

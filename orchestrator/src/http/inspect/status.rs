@@ -1,16 +1,18 @@
 //! `/v1/status` and `/v1/hosts/{name}/why`: the health of the environment, and what a host's failure would do.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use remuda_access::Caller;
+use remuda_access::{Caller, admission};
 use remuda_api::resource::Problem;
 use remuda_api::resource::status::{FleetStatus, HostImpact};
+use remuda_ingress::owners::Claims;
 use remuda_ingress::view::View;
 use remuda_status::impact;
-use remuda_status::overview::{self, Backups, Facts, Scope};
+use remuda_status::overview::{self, Backups, Facts, Rejected, Scope};
 
 use crate::environments::Environments;
 use crate::fleet::Fleet;
@@ -31,7 +33,24 @@ pub async fn show(
         Some(stacks) => Scope::Stacks(stacks),
         None => Scope::Environment(facts(&environments, &fleet).await),
     };
-    computed(move || overview::status(&fleet.state(), &scope, fleet.now_ms())).await.map(Json)
+    let status = move || {
+        let state = fleet.state();
+        overview::status_with(&state, &scope, &rejected(&fleet, &state), fleet.now_ms())
+    };
+    computed(status).await.map(Json)
+}
+
+/// The stored references that a limited key could not deploy again.
+fn rejected(fleet: &Fleet, state: &remuda_decide::state::State) -> Vec<Rejected> {
+    let table = LazyCell::new(|| fleet.ingress.tables.table(state));
+    let claims = LazyCell::new(|| Claims::new(Arc::clone(&table), &state.ingress.settings));
+    let describe = |one: admission::Rejection| Rejected {
+        reason: one.reason(),
+        fix: one.fix(),
+        stack: one.stack,
+        service: one.reference.service,
+    };
+    admission::stored(state, &|stack| claims.references(&table, stack)).into_iter().map(describe).collect()
 }
 
 async fn facts(environments: &Environments, fleet: &Arc<Fleet>) -> Facts {

@@ -106,6 +106,7 @@ async fn admit(environments: &Arc<Environments>, rule: Rule, parts: &mut Parts) 
         }
     };
     trail::set_author(&caller.actor, caller.host_access);
+    trail::set_stacks(&caller.grant);
     let state = fleet.state();
     if rule.permission.is_per_environment() {
         trail::set_environment(&state.fleet.environment);
@@ -122,6 +123,14 @@ async fn admit(environments: &Arc<Environments>, rule: Rule, parts: &mut Parts) 
         Scope::StackInQuery => {
             caller.require_stack(Query::from_request_parts(parts, &()).await?.text("stack").unwrap_or_default())?;
         }
+    }
+    let stack = match rule.scope {
+        Scope::Stack => Some(first),
+        Scope::Container => state.container_named(first).map(|container| container.stack.as_str()),
+        Scope::Environment | Scope::StackInQuery | Scope::Open => None,
+    };
+    if let Some(stack) = stack.filter(|_| rule.permission > Permission::Read) {
+        scope::require_manager(&caller, stack, &what)?;
     }
     let lease = Lease::new(environments.clone(), fleet.clone(), credentials, caller.clone());
     parts.extensions.insert::<Arc<Fleet>>(fleet);

@@ -107,6 +107,7 @@ impl From<ChangeError<Refusal>> for Refusal {
                 remuda_access::trail::set_detail(errors.first().map_or("", |error| &error.message));
                 Refusal::invalid(errors)
             }
+            ChangeError::Denied(why) => why.into(),
             fault @ ChangeError::Fault(_) => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, fault.to_string()),
         }
     }

@@ -120,10 +120,7 @@ pub(super) async fn deploy(
         let mut declared = declare_stack(&mut draft, &name, &mut wish, &inputs, &caller)?;
         declared.changes.splice(..0, confirmed);
         declared.warnings.extend(ingress::admit(&fleet, &held, &mut draft, &name)?);
-        let excess = remuda_access::quota::check(&held, &draft);
-        if !excess.is_empty() {
-            return Err(Refusal::invalid(excess));
-        }
+        fleet.admit::<Refusal>(caller.grant.stacks.as_ref(), &held, &draft)?;
         let services = difference::stack(&held, &draft, &name, &wish.spec);
         let index = Some(view::stack_index(&held, &name));
         let blocked_connections = fleet.connections.blocked(&held, &draft);

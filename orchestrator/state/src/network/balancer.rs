@@ -15,6 +15,7 @@ use remuda_api::resource::{Health, HostState};
 use remuda_api::selector::Selector;
 use remuda_api::spec::{BalancerRule, BalancerSpec, Protocol, ServiceSpec};
 
+use crate::ownership::{Kind, may_reach};
 use crate::state::{Container, Service, State};
 
 /// Most services that a name leads to by their labels: all of them are in one answer.
@@ -78,7 +79,7 @@ fn sources(state: &State, service: &Service, spec: &BalancerSpec) -> BTreeMap<So
 /// The service that a rule names, or all that it means by their labels.
 fn behind<'a>(state: &'a State, service: &Service, rule: &BalancerRule) -> Vec<&'a Arc<Service>> {
     match &rule.selector {
-        Some(selector) => selected(state, selector).collect(),
+        Some(selector) => selected_by(state, service, selector),
         None => state.service(rule.stack.as_deref().unwrap_or(&service.stack), &rule.service).into_iter().collect(),
     }
 }
@@ -89,9 +90,26 @@ pub fn selected<'a>(state: &'a State, selector: &Selector) -> impl Iterator<Item
     state.services.values().filter(move |service| is_one(&service.spec) && selector.matches(&service.spec.labels))
 }
 
+/// Those of [`selected`] that the load balancer or alias `user` may have as targets.
+pub fn selected_by<'a>(state: &'a State, user: &Service, selector: &Selector) -> Vec<&'a Arc<Service>> {
+    let is_allowed = |target: &&Arc<Service>| {
+        may_reach(state, user, &target.stack, Kind::Service, &target.name)
+            && may_reach(state, target, &user.stack, Kind::Selector, &user.name)
+    };
+    selected(state, selector).filter(is_allowed).collect()
+}
+
+/// The targets of the alias `user` that its selector chooses.
+pub fn links_of(state: &State, user: &Service, selector: &Selector) -> impl Iterator<Item = Link> {
+    selected_by(state, user, selector).into_iter().take(SELECTED_MAX).map(link)
+}
+
+fn link(to: &Arc<Service>) -> Link {
+    Link { stack: to.stack.clone(), service: to.name.clone(), ..Link::default() }
+}
+
 /// What a name leads to that means services by their labels.
 pub fn links(state: &State, selector: &Selector) -> impl Iterator<Item = Link> {
-    let link = |to: &Arc<Service>| Link { stack: to.stack.clone(), service: to.name.clone(), ..Link::default() };
     selected(state, selector).take(SELECTED_MAX).map(link)
 }
 

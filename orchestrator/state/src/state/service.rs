@@ -1,7 +1,7 @@
 //! The record of a service.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use remuda_api::resource::Health;
@@ -50,6 +50,10 @@ pub struct Service {
     /// Its spec was last changed with a key that has host access, so its containers may have `NET_RAW` by default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allows_net_raw: bool,
+    /// The stacks of the limited key that deployed it. Selectors and Traefik names connect it to no other stack, unless
+    /// that stack shares the object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confined_to: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "super::ScalingRecord::is_empty")]
     pub scaling: super::ScalingRecord,
 }

@@ -4,7 +4,10 @@ mod audit;
 mod hooks;
 mod keys;
 mod matrix;
+mod ownership;
 mod quotas;
+mod spec_fields;
+mod system_stacks;
 
 use remuda_api::access::AuditEntry;
 use serde_json::{Value, json};
