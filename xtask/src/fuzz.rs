@@ -7,8 +7,17 @@ use std::path::{Path, PathBuf};
 
 use crate::{build_ebpf, cargo, setup};
 
-const TARGETS: [&str; 8] =
-    ["compose", "rancher", "route_rule", "gossip", "pipeline", "dns_query", "dns_heard", "dns_kernel"];
+const TARGETS: [&str; 9] = [
+    "compose",
+    "rancher",
+    "route_rule",
+    "gossip",
+    "pipeline",
+    "dns_query",
+    "dns_heard",
+    "dns_kernel",
+    "http1_response",
+];
 const TOOLS: &str = "target/tools";
 
 #[derive(clap::Args)]
