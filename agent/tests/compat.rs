@@ -96,7 +96,8 @@ fn the_specs_of_host_processes_are_read() {
 fn the_assignment_and_the_deltas_of_e108c77f_have_no_unknown_field() {
     let files = Files::unpack();
     let stored = files.bytes("agent/assignment");
-    let mut expected = Assignment::decode(stored.as_slice()).expect("an assignment");
+    let stored = stored.strip_prefix(&[0]).expect("the prefix of an encrypted environment");
+    let mut expected = Assignment::decode(stored).expect("an assignment");
     assert_eq!(expected.encoded_len(), stored.len());
     let deltas = deltas(&files.bytes("agent/assignment.deltas"));
     assert!(!deltas.is_empty() && !expected.containers.is_empty());
