@@ -90,7 +90,9 @@ pub(crate) fn check_spec(state: &State, stacks: &BTreeSet<String>, spec: &StackS
 fn is_deployed(before: &State, service: &Arc<Service>) -> bool {
     let differs = |old: &Arc<Service>| {
         let is_forced = service.rollout.is_forced && old.spec_revision != service.spec_revision;
-        !Arc::ptr_eq(old, service) && (old.removing || is_forced || old.spec != service.spec)
+        // A forced deployment also adds a revision, which a restart does not.
+        let is_revised = old.about.number != service.about.number;
+        !Arc::ptr_eq(old, service) && (old.removing || is_forced || is_revised || old.spec != service.spec)
     };
     !service.removing && before.services.get(&service.id).is_none_or(differs)
 }
