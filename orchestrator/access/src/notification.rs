@@ -8,6 +8,9 @@ use serde_json::Value;
 /// Headers that name the kind of event: GitHub's, which Gitea and Forgejo also send, GitLab's and Bitbucket's.
 const EVENT_HEADERS: [&str; 3] = ["x-github-event", "x-gitlab-event", "x-event-key"];
 
+/// The reason to ignore a request that only tests the URL.
+pub const PING: &str = "the notification is a ping";
+
 /// Why a hook for a service that runs `image` ignores this request, if it does. `header` looks up a lower-case name.
 pub fn reason_to_ignore<'a>(
     header: &dyn Fn(&str) -> Option<&'a str>,
@@ -16,7 +19,7 @@ pub fn reason_to_ignore<'a>(
 ) -> Option<&'static str> {
     let (event, body) = (EVENT_HEADERS.into_iter().find_map(header).unwrap_or_default(), parse(body));
     if matches!(event, "ping" | "diagnostics:ping") || body["zen"].is_string() || body["action"] == "ping" {
-        return Some("the notification is a ping");
+        return Some(PING);
     }
     if has_succeeded(event, &body) == Some(false) {
         return Some("the notification is about a pipeline that has not succeeded");

@@ -140,7 +140,8 @@ pub async fn trigger(
         &body,
         service.spec.image.as_deref(),
     );
-    if let Some(reason) = ignored {
+    // A queued job or a push of another image can be a reason to scale.
+    if let Some(reason) = ignored.filter(|reason| is_redeploy || *reason == notification::PING) {
         trail::skip();
         let warnings = vec![reason.to_owned()];
         return Ok(Json(applied(state.revision, Declared { warnings, ..Declared::default() })));

@@ -65,7 +65,7 @@ async fn a_hook_scales_within_its_bounds_and_ends_with_its_service() {
     let ping = api.client.post(format!("{}{up}", api.base)).header("X-GitHub-Event", "ping").send().await.unwrap();
     assert_eq!(ping.json::<Value>().await.unwrap()["warnings"], json!(["the notification is a ping"]));
     for expected in [3, 4, 4] {
-        assert_eq!(trigger(api, &up, json!({})).await.0, 200);
+        assert_eq!(trigger(api, &up, json!({"workflow_job": {"conclusion": null}})).await.0, 200);
         assert_eq!(spec(api, "web").await["mode"]["replicas"], expected);
     }
     assert_eq!(api.send("DELETE", "/v1/stacks/shop", None).await.0, 200);
