@@ -118,7 +118,7 @@ impl<'a> Owners<'a> {
         found
     }
 
-    /// The stack whose `STACK_` starts `name`. It owns the name before the object exists, so nobody can take it first.
+    /// The stack for which `name` has the prefix `STACK_`. The prefix reserves names of objects that do not exist yet.
     pub fn by_prefix(&self, kind: Kind, name: &str) -> Option<&'a str> {
         let name = kind.canonical(name);
         let stacks = self.stacks.iter().copied().filter(|stack| name.as_bytes().get(stack.len()) == Some(&b'_'));
