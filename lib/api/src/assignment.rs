@@ -159,6 +159,10 @@ pub struct Environment {
     #[prost(message, repeated, tag = "135")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floating: Vec<floating::FloatingAddress>,
+    /// Absent if this host has not reported its volumes.
+    #[prost(message, optional, tag = "8")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_volumes: Option<crate::link::KeptVolumes>,
 }
 
 /// Who this environment is to a registry of images.

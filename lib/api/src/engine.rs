@@ -72,7 +72,7 @@ pub struct EngineSpec {
     /// Empty (= `missing`), `missing`, `always` or `never`.
     #[prost(string, tag = "24")]
     pub pull: String,
-    /// Logging driver. The default is json-file with rotation.
+    /// Logging driver. The default is that of the host's engine.
     #[prost(string, tag = "25")]
     pub log_driver: String,
     /// Logging driver options, as `key=value`.
@@ -167,9 +167,25 @@ pub struct Mount {
     #[prost(string, tag = "14")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub volume_id: String,
+    /// SELinux relabelling: `z` for a shared label, `Z` for a private one. Omitted if empty.
+    #[prost(string, tag = "15")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub relabel: String,
+}
+
+impl EngineSpec {
+    /// The mount at a path in the container. Trailing slashes do not count.
+    pub fn mount_at(&self, target: &str) -> Option<&Mount> {
+        self.mounts.iter().find(|mount| mount.target.trim_end_matches('/') == target.trim_end_matches('/'))
+    }
 }
 
 impl Mount {
+    /// Whether it is a volume without a name.
+    pub fn is_anonymous(&self) -> bool {
+        self.kind == "volume" && self.source.is_empty()
+    }
+
     /// Whether `option` may be in [`Mount::tmpfs_options`]. None of these gives access to the host.
     pub fn is_tmpfs_option(option: &str) -> bool {
         match option.split_once('=') {

@@ -37,7 +37,10 @@ pub use crate::image::{Chunk, ContentRequest, ImageManifest};
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
 pub use resync::{RESYNC_HEADER, ResyncReply, ResyncRequest};
-pub use volumes::{HostVolume, LEGACY_VOLUME_ID_PREFIX, UNLABELLED_VOLUME_ID, VolumeInventory};
+pub use volumes::{
+    AnonymousVolume, HostVolume, KeptVolumes, LEGACY_VOLUME_ID_PREFIX, RETIRED_VOLUME_DAYS, UNLABELLED_VOLUME_ID,
+    VolumeInventory,
+};
 
 /// Full gRPC service name; the method paths are `/<SERVICE>/<Method>`.
 pub const SERVICE: &str = "remuda.v1.AgentLink";
@@ -116,6 +119,10 @@ pub struct HostFacts {
     #[prost(message, optional, tag = "22")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<VolumeInventory>,
+    /// The anonymous volumes that it keeps for replicas. Unknown while `volumes` is absent.
+    #[prost(message, repeated, tag = "23")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub anonymous_volumes: Vec<AnonymousVolume>,
     /// The on-link subnets of the interfaces that serve published ports, in CIDR notation.
     #[prost(string, repeated, tag = "135")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

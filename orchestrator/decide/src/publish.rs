@@ -73,7 +73,8 @@ fn environment_of(state: &State, environment: &Environment, node_id: u32) -> Env
         password: held.password.clone(),
     };
     let registries = if has_engine { state.registries.values().map(told).collect() } else { Vec::new() };
-    Environment { registries, ..environment.clone() }
+    let kept_volumes = crate::workload::volumes::anonymous::kept_on(state, node_id);
+    Environment { registries, kept_volumes, ..environment.clone() }
 }
 
 /// The part that is the same on every host.
@@ -117,6 +118,7 @@ fn environment(state: &State) -> Environment {
         registries: Vec::new(),
         external_ips: state.fleet.external_ips.iter().map(ToString::to_string).collect(),
         floating: crate::network::floating::assigned(state),
+        kept_volumes: None,
     }
 }
 

@@ -11,6 +11,7 @@ mod addresses;
 mod cni;
 mod depends;
 mod failing;
+mod handover;
 mod heir;
 mod leave;
 mod members;

@@ -164,6 +164,7 @@ pub fn service(state: &State, service: &state::Service) -> Service {
         change,
         labels: service.spec.service_labels.clone(),
         scaling: remuda_scale::view::summary(service),
+        anonymous_volumes: volumes::anonymous::targets(state, service),
     }
 }
 

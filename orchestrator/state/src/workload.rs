@@ -12,5 +12,8 @@ pub mod sidekicks;
 pub mod single;
 pub mod templates;
 pub mod volume_adoption;
+pub mod volume_anonymous;
+pub mod volume_copies;
 pub mod volume_identity;
+pub mod volume_writers;
 pub mod volumes;

@@ -258,6 +258,7 @@ mod tests {
             change: None,
             labels: Default::default(),
             scaling: None,
+            anonymous_volumes: Vec::new(),
         }
     }
 

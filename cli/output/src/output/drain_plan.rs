@@ -1,5 +1,6 @@
 //! The plan of a drain, as a table for `--plan` and as the summary before a drain starts.
 
+use remuda_api::link::RETIRED_VOLUME_DAYS;
 use remuda_api::resource::{DrainAction, DrainPlan, DrainedContainer};
 
 use crate::common::failure::Failure;
@@ -58,5 +59,10 @@ fn losses(plan: &DrainPlan) -> Vec<String> {
         ("data that the replacement will not have".to_owned(), &data),
     ];
     let present = kinds.into_iter().filter(|(_, names)| !names.is_empty());
-    present.map(|(title, names)| format!("{title}: {}", names.join(", "))).collect()
+    let kept =
+        format!("that data stays on {}; anonymous volumes are deleted after {RETIRED_VOLUME_DAYS} days", plan.host);
+    present
+        .map(|(title, names)| format!("{title}: {}", names.join(", ")))
+        .chain((!data.is_empty()).then_some(kept))
+        .collect()
 }

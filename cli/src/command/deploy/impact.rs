@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use remuda_api::link::RETIRED_VOLUME_DAYS;
 use remuda_api::resource::{Container, ContainerState, Service, Volume};
 use remuda_api::spec::StackSpec;
 
@@ -53,14 +54,18 @@ fn of_service(service: &Service, stack: &StackSpec, placed: &[Container]) -> Imp
     let running = own.iter().filter(|container| container.state == ContainerState::Running).count();
     let spec = stack.services.get(&service.name);
     let mounts = spec.iter().filter(|_| !own.is_empty()).flat_map(|spec| &spec.engine.mounts);
-    let anonymous = mounts.filter(|mount| mount.kind == "volume" && mount.source.is_empty());
-    let anonymous: Vec<String> = anonymous.map(|mount| mount.target.clone()).collect();
+    let declared = mounts.filter(|mount| mount.is_anonymous()).map(|mount| &mount.target);
+    let anonymous: BTreeSet<&String> = declared.chain(&service.anonymous_volumes).collect();
+    let anonymous: Vec<String> = anonymous.into_iter().cloned().collect();
     let mut line = format!("will remove {}/{}", service.stack, service.name);
     if running > 0 {
         line += &format!(", stopping {}", containers(u32::try_from(running).unwrap_or(u32::MAX)));
     }
     if !anonymous.is_empty() {
-        line += &format!(", and delete the data in its anonymous volumes ({})", listed(&anonymous));
+        line += &format!(
+            ", and delete the data in its anonymous volumes ({}) after {RETIRED_VOLUME_DAYS} days",
+            listed(&anonymous)
+        );
     }
     // A load balancer or an alias serves clients without containers of its own.
     let is_serving = running > 0 || spec.is_some_and(|spec| !spec.has_containers());

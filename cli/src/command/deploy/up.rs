@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use remuda_api::apply::{ServiceChange, StackApplied, StackApply};
+use remuda_api::link::AnonymousVolume;
 use remuda_api::resource::{Problem, Service, Stack};
 use remuda_api::spec::StackSpec;
 use remuda_api::update::RolloutOrder;
@@ -15,6 +16,7 @@ use crate::client::fault;
 use crate::client::{Client, Refusal};
 use crate::command::image;
 use crate::command::storage::registry;
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::compose_file::{self, FileArgs, Given};
 use crate::follow::Follow;
@@ -125,8 +127,23 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
         true => (pursue(&client, &[goal]).await, None),
         false => counting.pursue(&client, &[goal]).await,
     };
+    warn_of_image_volumes(&client, &spec, &applied).await;
     told(&applied, counted, &args)?;
     Ok(followed?.code())
+}
+
+/// An image's `VOLUME` is only known once a host has created a container from it.
+async fn warn_of_image_volumes(client: &Client, spec: &StackSpec, applied: &StackApplied) {
+    let services: Vec<Service> =
+        client.look_up_query(&["services"], &[("stack", &spec.name)]).await.unwrap_or_default();
+    for service in services {
+        let Some(declared) = spec.services.get(&service.name) else { continue };
+        let warnings = AnonymousVolume::image_warnings(&service.name, declared, &service.anonymous_volumes);
+        warnings
+            .iter()
+            .filter(|warning| !applied.warnings.contains(warning))
+            .for_each(|line| errln!("warning: {line}"));
+    }
 }
 
 /// Shows what `--prune` removes and asks. Returns the index to check, so that nothing is removed that the user did not

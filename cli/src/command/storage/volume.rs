@@ -172,6 +172,13 @@ fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failu
         return Err(Failure::new(format!("volume {name} is on {hosts}, which is not lost"))
             .advice("--force-move abandons the data, and is only allowed if the host is dead or no longer has it"));
     }
+    let replaced_on = volume.host.as_ref().filter(|_| volume.state == VolumeState::Replaced);
+    if let Some(other) = replaced_on.or(volume.also_found_on.first()).filter(|_| force_move && volume.host.is_some()) {
+        return Err(Failure::new(format!("{other} has another volume named {name}, which may hold older data")).advice(format!(
+            "to use it, run `remuda volume adopt {name} {other}`; to start with an empty volume, first run `docker volume \
+             rm {name}` on {other}"
+        )));
+    }
     if !force_move && !is_abandoned && !volume.used_by.is_empty() {
         return Err(Failure::new(format!("volume {name} is mounted by {}", listed(&volume.used_by)))
             .advice("stop or remove their service first (`remuda stop`, `remuda down`)"));

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 pub const UNLABELLED_VOLUME_ID: &str = "unlabelled";
 /// Starts the ID of a volume that release 0.1.0 created. That ID is derived from its fleet and node labels.
 pub const LEGACY_VOLUME_ID_PREFIX: &str = "node-";
+/// How long a host keeps an anonymous volume after its service was removed or its replica moved to another host.
+pub const RETIRED_VOLUME_DAYS: u64 = 7;
 /// The list is stored in the host's record, which has to stay small.
 const VOLUMES_MAX: usize = 1_000;
 /// The longest name that a file system accepts.
@@ -35,6 +37,60 @@ pub struct HostVolume {
     /// The node ID of the host that created it. 0 if no host of this fleet did.
     #[prost(uint32, tag = "3")]
     pub creator_node_id: u32,
+}
+
+/// A volume that Docker created for a mount without a source, or for an image's `VOLUME`.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AnonymousVolume {
+    /// Docker's name for it.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The replica whose containers mount it, such as `shop-db-1`.
+    #[prost(string, tag = "2")]
+    pub replica: String,
+    /// Its path in those containers.
+    #[prost(string, tag = "3")]
+    pub target: String,
+    /// The replica's newest container does not mount it. A rollback would.
+    #[prost(bool, tag = "4")]
+    pub is_unused: bool,
+}
+
+/// The server's decisions about the volumes that a host reports.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptVolumes {
+    /// The named volumes that the host protects from `docker volume prune`.
+    #[prost(string, repeated, tag = "1")]
+    pub named: Vec<String>,
+    /// The anonymous volumes that no new container may get. The host deletes them after [`RETIRED_VOLUME_DAYS`].
+    #[prost(string, repeated, tag = "2")]
+    pub retired: Vec<String>,
+}
+
+impl AnonymousVolume {
+    /// Sorts a list by replica, drops invalid entries and applies the size limit.
+    pub fn normalized(mut all: Vec<Self>) -> Vec<Self> {
+        let is_text = |text: &str| text.len() <= TEXT_MAX_BYTES && !text.contains(char::is_control);
+        all.retain(|volume| is_text(&volume.name) && is_text(&volume.replica) && is_text(&volume.target));
+        all.sort_by(|a, b| (&a.replica, &a.target).cmp(&(&b.replica, &b.target)));
+        all.truncate(VOLUMES_MAX);
+        all
+    }
+
+    /// One warning for each of a service's anonymous volumes, given by their paths, that only its image declares.
+    pub fn image_warnings(service: &str, spec: &crate::spec::ServiceSpec, targets: &[String]) -> Vec<String> {
+        let uncovered = targets.iter().filter(|target| spec.engine.mount_at(target).is_none());
+        let warning = |target| {
+            format!(
+                "service {service}: no mount covers the image's VOLUME {target}, so its data is in an anonymous volume, \
+                 which does not follow a container to another host. Mount a named volume there, or a tmpfs if the data \
+                 is temporary"
+            )
+        };
+        uncovered.map(warning).collect()
+    }
 }
 
 impl VolumeInventory {

@@ -110,6 +110,12 @@ pub fn containers_could_collide(one: (&str, &str), other: (&str, &str)) -> bool 
     one != other && container_prefix(one.0, one.1).eq_ignore_ascii_case(&container_prefix(other.0, other.1))
 }
 
+/// `shop-web-1` for both `shop-web-1` and `shop-web-1b`.
+pub fn replica_name(name: &str) -> &str {
+    let stem = name.trim_end_matches(|c: char| c.is_ascii_lowercase());
+    if stem.ends_with(|c: char| c.is_ascii_digit()) { stem } else { name }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

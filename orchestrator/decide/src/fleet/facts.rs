@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
 use remuda_api::assignment::floating;
-use remuda_api::link::{HostFacts, VolumeInventory};
+use remuda_api::link::{AnonymousVolume, HostFacts, VolumeInventory};
 
 /// More of anything than a machine has.
 const LIST_MAX: usize = 1_000;
@@ -48,6 +48,7 @@ pub fn clean(facts: &HostFacts, pools: &[Ipv4Network]) -> HostFacts {
         engine_labels: list(&facts.engine_labels),
         listening: list(&facts.listening),
         volumes: facts.volumes.clone().map(VolumeInventory::normalized),
+        anonymous_volumes: AnonymousVolume::normalized(facts.anonymous_volumes.clone()),
         ..facts.clone()
     }
 }

@@ -136,6 +136,7 @@ fn news(state: &State, node_id: u32, facts: &HostFacts) -> Option<HostFacts> {
         underlay_ip: if valid { facts.underlay_ip.clone() } else { node.facts.underlay_ip.clone() },
         // An engine that is away for a moment has not lost them: what runs there by them stays.
         engine_labels: if facts.engine.is_empty() { &node.facts } else { facts }.engine_labels.clone(),
+        anonymous_volumes: if facts.volumes.is_none() { &node.facts } else { facts }.anonymous_volumes.clone(),
         ..facts.clone()
     };
     (node.facts != facts).then_some(facts)

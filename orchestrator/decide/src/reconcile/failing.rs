@@ -81,6 +81,7 @@ fn may_move(state: &State, container: &Container) -> bool {
         && (is_retried || !has_started(container))
         && state.host_state(container.node_id) == HostState::Ready
         && !has_data(service)
+        && !(has_started(container) && volumes::anonymous::home(state, service, container).is_some())
         && !sidekicks::of(state, service).any(|sidekick| has_data(sidekick))
 }
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use remuda_api::names;
 use remuda_api::resource::HostState;
 
-use super::{heir, names_where, wanted_counts};
+use super::{handover, heir, names_where, wanted_counts};
 use crate::state::{Container, Service, State, Vacancy, replica_name};
-use crate::workload::place;
+use crate::workload::{place, volumes};
 
 /// Creates the containers that services lack. Sidekicks get theirs from [`super::sidekicks`].
 pub(super) fn create_missing(state: &mut State, now_ms: u64) {
@@ -30,7 +30,11 @@ pub(super) fn create_missing(state: &mut State, now_ms: u64) {
         let open = vacancies(state, &service);
         let wanted = state.containers_of(service.id).filter(|c| c.is_wanted()).map(|c| c.replica());
         let taken: BTreeSet<u32> = wanted.chain(open.iter().map(|vacancy| vacancy.replica)).collect();
-        let free = (1..).filter(|number| !taken.contains(number)).map(|number| (number, 0));
+        let mut stopped = handover::stopped_numbers(state, &service);
+        // These numbers are identities, and must stay within the scale.
+        stopped.retain(|_| !service.spec.templates && !volumes::has_seats(state, &service));
+        let free = stopped.iter().copied().chain((1..).filter(|number| !stopped.contains(number)));
+        let free = free.filter(|number| !taken.contains(number)).map(|number| (number, 0));
         for (number, seat) in open.iter().map(|vacancy| (vacancy.replica, vacancy.seat)).chain(free).take(missing) {
             let name = create(state, &service, 0, number, now_ms);
             state.edit_container(&name, |container| container.seat = seat);

@@ -12,7 +12,7 @@ use remuda_api::resource::Health;
 use remuda_api::spec::RuntimeKind;
 
 use super::addresses::Used;
-use super::{depends, heir, number, numbers, seats, single};
+use super::{depends, handover, heir, number, numbers, seats, single};
 use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};
 use crate::workload::place::{self, Candidate, Wish};
 use crate::workload::sidekicks::Whole;
@@ -58,8 +58,9 @@ fn place_round(state: &mut State, now_ms: u64) -> bool {
     for container in pending {
         let Some(service) = state.services.get(&container.service_id).cloned() else { continue };
         let service = service.as_made_now();
+        let is_alike = is_like_others(&container) && volumes::anonymous::home(state, &service, &container).is_none();
         let outcome = match refused.get(&service.id) {
-            Some(why) if is_like_others(&container) => Err(why.clone()),
+            Some(why) if is_alike => Err(why.clone()),
             _ => place_one(state, &mut room, &service, &container, now_ms),
         };
         is_any_placed |= outcome.is_ok();
@@ -69,7 +70,7 @@ fn place_round(state: &mut State, now_ms: u64) -> bool {
             }
             // A host that still has a container of this name refuses this one only, and an address is one's own.
             let is_its_own = || room.hosts.iter().any(|host| host.leftovers.contains(replica_name(&container.name)));
-            if is_like_others(&container) && !is_its_own() && numbers::is_free(state, &service, &container).is_ok() {
+            if is_alike && !is_its_own() && numbers::is_free(state, &service, &container).is_ok() {
                 refused.insert(service.id, why);
             }
         }
@@ -117,6 +118,7 @@ fn place_one(
     if let Some((other, what)) = not_for_two(state, service) {
         return Err(format!("waiting for {other} to stop, because both would {what}"));
     }
+    volumes::writers::require_released(state, service, container.seat)?;
     single::has_room(state, service.id, now_ms)?;
     seats::is_free(state, service, container)?;
     numbers::is_free(state, service, container)?;
@@ -130,12 +132,14 @@ fn place_one(
         toward: container.toward,
         ..whole.wish(state, service, runtime, container.pinned_node.max(host_of_primary))
     };
-    let place::Choice { node_id, decision } = place::place(&wish, &room.hosts)?;
+    let place::Choice { node_id, decision } =
+        handover::choose_host(state, (service, container), &wish, &room.hosts, now_ms)?;
     let (endpoint_id, ip) = room.used.address(state, node_id, service.spec.network_mode, kept)?;
     if let Some(host) = room.hosts.iter_mut().find(|host| host.node_id == node_id) {
         host.take(service.id, &claim);
         host.name_ports(&claim, &container.name);
     }
+    handover::record_left_behind(state, service, container, node_id, now_ms);
     if container.node_id != 0 {
         leave_behind(state, container, node_id, now_ms);
     }

@@ -10,7 +10,7 @@ use remuda_api::update::UpdateOrder;
 use crate::state::{Container, Rollout, Service, State};
 use crate::workload::place::{self, Candidate};
 use crate::workload::sidekicks::{self, Whole};
-use crate::workload::{runtime, single};
+use crate::workload::{runtime, single, volumes};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
@@ -44,9 +44,12 @@ pub(super) fn plan(state: &State, service: &Service, names: &[String], order: Up
             && !is_idle
             && !container.is_done
             && room.as_mut().is_some_and(|room| room.allows_start_first(state, service, container));
+        // Only a container that is scheduled can wait for another service to release a volume.
+        let must_wait = || !volumes::writers::former_writers(state, service, container.seat).is_empty();
         let method = match () {
             () if is_kept => Method::Keep,
             () if is_start_first => Method::StartFirst,
+            () if must_wait() => Method::StopFirst,
             () if is_idle || (is_alone && !shares_network) => Method::InPlace,
             () => Method::StopFirst,
         };

@@ -14,6 +14,7 @@ mod data;
 mod docker_socket;
 mod eject_tests;
 mod failing;
+mod handover;
 mod heir;
 mod held;
 mod ingress_control;
@@ -30,6 +31,7 @@ mod seats;
 mod sidekicks;
 mod single;
 mod updates;
+mod writers;
 
 use super::reconcile;
 use crate::fleet::{join, report};

@@ -311,7 +311,8 @@ pub fn go_back(
 /// Kept containers start again where they are, if there is room still; those made since then serve until they do.
 pub(crate) fn revive(state: &mut State, service_id: u32) {
     // Beside those made since, one would be too many: these are changed instead.
-    let is_free = |service: &&Arc<Service>| !single::takes_turns(state, service);
+    let is_free =
+        |service: &&Arc<Service>| !single::takes_turns(state, service) && super::handover::may_overlap(state, service);
     let Some(service) = state.services.get(&service_id).filter(is_free).cloned() else { return };
     let mut hosts = place::hosts(state);
     let kept: Vec<Arc<Container>> = state.containers_of(service_id).filter(|c| c.is_kept).cloned().collect();

@@ -88,7 +88,8 @@ fn is_settled(state: &State, container: &Container) -> bool {
         && state.host_state(container.node_id) == HostState::Ready;
     let is_current = state.services.get(&container.service_id).is_some_and(|service| container.is_current(service));
     let is_free = container.pinned_node == 0 && container.toward == 0;
-    is_open && is_current && is_free && container.is_staying() && container.is_serving()
+    let has_data = volumes::anonymous::of_replica(state, container.node_id, &container.name).next().is_some();
+    is_open && is_current && is_free && !has_data && container.is_staying() && container.is_serving()
 }
 
 /// Its containers belong nowhere in particular, and one can begin before another one ends.

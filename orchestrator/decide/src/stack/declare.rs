@@ -1,5 +1,6 @@
 //! Writes an accepted wish into the state: stacks, services, scale. What follows from it is [`crate::reconcile`]'s.
 
+mod data;
 #[cfg(test)]
 mod host_tests;
 pub mod networks;
@@ -51,6 +52,7 @@ pub fn stack(state: &mut State, spec: &StackSpec, prune: bool) -> Result<Declare
     }
     volumes::declare(state, &spec.name);
     declared.warnings.extend(networks::missing(state, spec));
+    declared.warnings.extend(data::warnings(&before, state, spec));
     declared.warnings.extend(room::warnings(state, &spec.name));
     if !declared.changes.is_empty()
         && let Some(stack) = state.stacks.get_mut(&spec.name)
@@ -172,7 +174,10 @@ fn rest_of(spec: &ServiceSpec) -> Option<Rest> {
 /// What a container runs and under what, without how it is watched: agents take a new health command while it runs.
 pub(crate) fn program(state: &State, service: &Service) -> Container {
     let runtime = runtime::of(state, service).name().into();
-    Container { health_command: None, runtime, ..publish::body(state, service) }
+    let mut body = publish::body(state, service);
+    // A running container has its bind sources, whether or not they had to exist.
+    body.engine.iter_mut().flat_map(|engine| &mut engine.mounts).for_each(|mount| mount.must_exist = false);
+    Container { health_command: None, runtime, ..body }
 }
 
 /// The spec as kept: the declared scale lives beside it, so a file that says the same again changes nothing.

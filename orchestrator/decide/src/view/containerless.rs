@@ -24,6 +24,7 @@ pub(super) fn service(state: &State, service: &state::Service) -> Service {
         running,
         healthy,
         completed: None,
+        anonymous_volumes: Vec::new(),
         state: match (service.removing, service.rest) {
             (true, _) => ServiceState::Removing,
             (false, Some(_)) => ServiceState::Inactive,

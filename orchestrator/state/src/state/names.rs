@@ -11,13 +11,9 @@ use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::{Container, State};
+pub use remuda_api::names::replica_name;
 
-/// `shop-web-1` for both `shop-web-1` and `shop-web-1b`.
-pub fn replica_name(name: &str) -> &str {
-    let stem = name.trim_end_matches(|c: char| c.is_ascii_lowercase());
-    if stem.ends_with(|c: char| c.is_ascii_digit()) { stem } else { name }
-}
+use super::{Container, State};
 
 impl Container {
     /// The replica number, from 1.

@@ -124,6 +124,13 @@ fn outcome(real: &State, copy: &State, container: &Container, hosts: &BTreeMap<u
     };
     let service = real.services.get(&container.service_id);
     let left = service.map(|service| volumes::left_behind(real, service, container.seat, action == DrainAction::Move));
+    let mut left = left.unwrap_or_default();
+    let anonymous = volumes::anonymous::of_replica(real, container.node_id, &container.name);
+    for volume in anonymous.filter(|volume| action == DrainAction::Move && !volume.is_unused) {
+        if !left.contains(&volume.target) {
+            left.push(volume.target.clone());
+        }
+    }
     DrainedContainer {
         name: replica_name(&container.name).to_owned(),
         stack: container.stack.clone(),
@@ -131,6 +138,6 @@ fn outcome(real: &State, copy: &State, container: &Container, hosts: &BTreeMap<u
         action,
         to,
         reason,
-        data_left_behind: left.unwrap_or_default(),
+        data_left_behind: left,
     }
 }

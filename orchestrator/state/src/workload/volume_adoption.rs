@@ -93,7 +93,7 @@ fn require_stopped(state: &State, name: &str, is_chosen: impl Fn(u32) -> bool) -
 ///
 /// # Errors
 ///
-/// If its host is available and may have the data.
+/// If its host is available and may have the data, or if a host has another volume of this name.
 pub fn abandon(state: &mut State, name: &str, now_ms: u64) -> Result<(), Rejected> {
     let volume = state.volumes.get(name).cloned().ok_or(Rejected::UnknownVolume)?;
     if matches!(condition(state, &volume), VolumeState::Present | VolumeState::Unverified) {
@@ -101,6 +101,14 @@ pub fn abandon(state: &mut State, name: &str, now_ms: u64) -> Result<(), Rejecte
             "volume {name} is on {}, which is not lost: moving the service would abandon its data, so this is only \
              allowed when the host is dead or no longer has the volume",
             volume.host
+        )));
+    }
+    let is_old_copy = |node: &&Arc<Node>| volume.node_id != 0 && !volume.copies.contains(&node.id);
+    if let Some(node) = reports(state, name).map(|(node, _)| node).find(is_old_copy) {
+        return Err(Rejected::Conflict(format!(
+            "{0} has another volume named {name}, which may hold older data. To use it, run `remuda volume adopt {name} \
+             {0}`. To start with an empty volume, first run `docker volume rm {name}` on {0}",
+            node.name
         )));
     }
     require_stopped(state, name, |node_id| node_id == volume.node_id)?;

@@ -208,7 +208,7 @@ pub(super) fn mark_abandoned(state: &mut State, name: &str) {
     abandoned.drain(..abandoned.len().saturating_sub(ABANDONED_MAX));
 }
 
-fn is_abandoned(state: &State, found: &HostVolume) -> bool {
+pub(super) fn is_abandoned(state: &State, found: &HostVolume) -> bool {
     state.fleet.abandoned_volumes.contains(&key(&found.name, &found.id))
 }
 

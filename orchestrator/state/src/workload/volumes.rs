@@ -20,12 +20,15 @@ use crate::state::{Container, Service, State, Volume};
 use crate::workload::place::Pin;
 use crate::workload::sidekicks;
 use crate::workload::templates::{self, Scope};
-pub use crate::workload::{volume_adoption as adopt, volume_identity as identity};
+pub use crate::workload::{
+    volume_adoption as adopt, volume_anonymous as anonymous, volume_copies as copies, volume_identity as identity,
+    volume_writers as writers,
+};
 pub use changed::changed_options;
 use options::{LOCAL, Place};
 
 /// Its data is on the host that made it.
-fn is_on_one_host(spec: &VolumeSpec) -> bool {
+pub(super) fn is_on_one_host(spec: &VolumeSpec) -> bool {
     !spec.external && matches!(options::place(spec), Place::Own | Place::Memory | Place::Host)
 }
 
@@ -36,7 +39,7 @@ pub fn keys(spec: &ServiceSpec) -> BTreeSet<&str> {
 }
 
 /// What a service means by `key`: its full name, and what it is. One that was created by itself is as it was created.
-fn meant(state: &State, service: &Service, seat: u32, key: &str) -> (String, VolumeSpec) {
+pub(super) fn meant(state: &State, service: &Service, seat: u32, key: &str) -> (String, VolumeSpec) {
     let of_stack = state.stacks.get(&service.stack).and_then(|stack| stack.volumes.get(key));
     let spec = of_stack.cloned().unwrap_or_default();
     let name = templates::volume_name(service, spec.full_name(&service.stack, key), seat);
@@ -48,7 +51,7 @@ fn meant(state: &State, service: &Service, seat: u32, key: &str) -> (String, Vol
 }
 
 /// Each seat has its own; who runs once per host has that anyway.
-fn is_each(state: &State, service: &Service, key: &str, spec: &VolumeSpec) -> bool {
+pub(super) fn is_each(state: &State, service: &Service, key: &str, spec: &VolumeSpec) -> bool {
     let is_numbered = || templates::scope(service, &spec.full_name(&service.stack, key)) == Scope::Replica;
     (spec.per_container || (service.spec.templates && is_numbered())) && !sidekicks::primary(state, service).is_global()
 }
@@ -63,7 +66,7 @@ pub fn has_seats(state: &State, service: &Service) -> bool {
 }
 
 /// Volumes that a container of a service mounts by name; with `seat` 0 only those that all share.
-fn mounted(state: &State, service: &Service, seat: u32) -> Vec<(String, VolumeSpec)> {
+pub(super) fn mounted(state: &State, service: &Service, seat: u32) -> Vec<(String, VolumeSpec)> {
     mounted_by_key(state, service, seat).into_iter().map(|(_, name, spec)| (name, spec)).collect()
 }
 
@@ -91,11 +94,11 @@ pub fn has_local_data(state: &State, service: &Service, seat: u32) -> bool {
     })
 }
 
-/// The container paths of the data that a replacement does not get: anonymous volumes and, if it `moves` to another
-/// host, writable bind mounts and named volumes that did not tie it to its host.
+/// The container paths of the data that a replacement does not get if it `moves` to another host: anonymous volumes,
+/// writable bind mounts and named volumes that did not tie it to its host.
 pub fn left_behind(state: &State, service: &Service, seat: u32, moves: bool) -> Vec<String> {
     let is_left = |mount: &&Mount| match mount.kind.as_str() {
-        "volume" if mount.source.is_empty() => true,
+        "volume" if mount.source.is_empty() => moves,
         "volume" => {
             let (_, spec) = meant(state, service, seat, &mount.source);
             moves && !mount.read_only && (spec.external || is_on_one_host(&spec))
@@ -203,8 +206,7 @@ pub fn pin(state: &State, service: &Service, seat: u32) -> Result<Option<Pin>, S
     for (name, spec) in mounted(state, service, seat).into_iter().filter(|(_, spec)| is_somewhere(spec)) {
         let home = match state.volumes.get(&name).filter(|volume| volume.node_id != 0) {
             Some(volume) => Some((volume.node_id, volume.host.clone())),
-            None if spec.external || options::place(&spec) != Place::Own => None,
-            None => identity::unrecorded_host(state, &name)?.map(|node| (node.id, node.name.clone())),
+            None => copies::existing_host(state, &name, &spec)?.map(|node| (node.id, node.name.clone())),
         };
         let Some((node_id, host)) = home else { continue };
         match &found {

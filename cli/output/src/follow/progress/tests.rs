@@ -14,6 +14,7 @@ fn service(name: &str, desired: u32) -> Service {
         running: 0,
         healthy: 0,
         completed: None,
+        anonymous_volumes: Vec::new(),
         state: ServiceState::Active,
         image: None,
         generation: 7,

@@ -65,6 +65,12 @@ fn fault(mount: &Mount, spec: &StackSpec) -> Option<(&'static str, String)> {
             Some(("source", format!("there is no volume `{name}` in this stack: add it under `volumes:`")))
         }
         "tmpfs" if !mount.source.is_empty() => Some(("source", "must be empty for a tmpfs".into())),
+        _ if !["", "z", "Z"].contains(&mount.relabel.as_str()) => Some(("relabel", "must be `z` or `Z`".into())),
+        _ if !mount.relabel.is_empty()
+            && (mount.source.is_empty() || mount.source.contains(':') || mount.target.contains(':')) =>
+        {
+            Some(("relabel", "Docker relabels only bind mounts and named volumes whose paths have no `:`".into()))
+        }
         "bind" | "volume" | "tmpfs" => None,
         other => Some(("kind", format!("`{}` is not a mount type: use bind, volume or tmpfs", shown(other)))),
     }
