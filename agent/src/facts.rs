@@ -61,6 +61,7 @@ impl Host {
         facts.engine = if is_known { state.version } else { String::new() };
         facts.engine_labels = state.labels.unwrap_or_default();
         facts.volumes = state.volumes;
+        facts.anonymous_volumes = state.anonymous_volumes;
     }
 }
 

@@ -256,6 +256,8 @@ impl Reconciler {
         if !is_same_rest {
             let registries = held.told.rest().environment.as_ref().map(|environment| &environment.registries);
             self.parts.runtimes.log_in(registries.map_or(&[], Vec::as_slice));
+            let kept = held.told.rest().environment.as_ref().and_then(|environment| environment.kept_volumes.as_ref());
+            self.parts.runtimes.keep_volumes(kept);
             self.parts.runtimes.learn(&held.told.rest().blobs);
             self.parts.runtimes.assign(&held.told.rest().containers);
         }

@@ -213,6 +213,11 @@ impl Runtimes {
         }
     }
 
+    /// Sets which volumes are protected from pruning and which are retired. With None, every volume stays as it is.
+    pub fn keep_volumes(&self, kept: Option<&remuda_api::link::KeptVolumes>) {
+        self.docker.iter().for_each(|docker| docker.keep_volumes(kept));
+    }
+
     /// Removes a volume of the container engine's; one that is not there is removed already.
     pub async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         match &self.docker {

@@ -15,9 +15,6 @@ use super::mounts::{Mounts, mounts};
 use crate::hosts::extra_hosts;
 use crate::interface::AS_IT_IS;
 
-/// How much of a container's log the engine keeps: 3 x 10 MB is what a host with 200 units can spare (6 GB).
-const LOG_DRIVER: &str = "json-file";
-const LOG_OPTIONS: [(&str, &str); 2] = [("max-size", "10m"), ("max-file", "3")];
 /// The scheduler's period, microseconds; quotas are shares of it.
 const CPU_PERIOD_US: i64 = 100_000;
 
@@ -56,7 +53,7 @@ pub(super) fn unit(spec: &UnitSpec, owner: &Owner) -> ContainerCreateBody {
             sysctls: network.sysctls,
             // Whether and when it is started again is for the agent to decide.
             restart_policy: Some(never_again()),
-            log_config: Some(log_config(engine)),
+            log_config: Some(super::logging::config(engine, &HostConfigLogConfig::default())),
             cap_add: list(&engine.cap_add),
             cap_drop: list(&cap_drop(engine)),
             ..with_limits(spec, with_options(engine))
@@ -223,17 +220,6 @@ fn cap_drop(engine: &EngineSpec) -> Vec<String> {
     dropped
 }
 
-fn log_config(engine: &EngineSpec) -> HostConfigLogConfig {
-    let mut options = pairs(&engine.log_options);
-    if matches!(engine.log_driver.as_str(), "" | LOG_DRIVER) {
-        for (key, value) in LOG_OPTIONS {
-            options.entry(key.to_owned()).or_insert_with(|| value.to_owned());
-        }
-    }
-    let driver = word(&engine.log_driver).unwrap_or_else(|| LOG_DRIVER.into());
-    HostConfigLogConfig { typ: Some(driver), config: Some(options) }
-}
-
 fn device(device: &remuda_api::engine::Device) -> DeviceMapping {
     DeviceMapping {
         path_on_host: Some(device.host.clone()),
@@ -268,7 +254,7 @@ fn number(value: u64) -> Option<i64> {
 }
 
 /// `key=value` each.
-fn pairs(all: &[String]) -> HashMap<String, String> {
+pub(super) fn pairs(all: &[String]) -> HashMap<String, String> {
     let pair = |text: &String| {
         let (key, value) = text.split_once('=').unwrap_or((text, ""));
         (key.to_owned(), value.to_owned())

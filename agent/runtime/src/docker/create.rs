@@ -8,9 +8,9 @@ use super::container::{Container, Phase};
 use super::engine::EngineError;
 use super::hold_image::HoldImage;
 use super::labels::Role;
-use super::leftovers;
 use super::shared::Job;
 use super::trouble::Trouble;
+use super::{leftovers, logging};
 
 impl Job {
     /// Until everything is there that a start needs.
@@ -29,6 +29,7 @@ impl Job {
             self.pull_newest().await?;
             self.say("creating the container");
         }
+        self.require_bind_sources().await?;
         self.make_volumes().await?;
         self.place_files().await?;
         if self.spec.network_mode != "managed" {
@@ -108,7 +109,8 @@ impl Job {
             }
             created => created,
         };
-        created.map_err(|error| self.refused(error))?;
+        let id = created.map_err(|error| self.refused(error))?;
+        self.shared.record_new_container(&id).await.map_err(Trouble::of("inspect the container's volumes"))?;
         self.look_at(Role::Unit).await
     }
 
@@ -118,6 +120,9 @@ impl Job {
         if self.spec.engine.clear_command && self.spec.command.is_empty() && body.entrypoint.is_none() {
             body.entrypoint = self.entrypoint_of_image().await?;
         }
+        self.inherit_volumes(&mut body).await?;
+        let daemon = self.shared.daemon_log_config().await?;
+        body.host_config.get_or_insert_default().log_config = Some(logging::config(&self.spec.engine, &daemon));
         self.join_gated_primary(&mut body);
         if has_gate {
             self.add_gate(&mut body).await?;

@@ -32,6 +32,7 @@ impl Job {
     async fn start_once(self, has_run: bool) -> Result<(), Trouble> {
         let name = &self.spec.name;
         self.place_files().await?;
+        self.require_bind_sources().await?;
         match self.record().and_then(|record| record.unit).filter(|unit| unit.has_gate) {
             Some(unit) if unit.lives() => return Ok(()),
             Some(_) => self.place_gate().await?,
@@ -175,9 +176,10 @@ pub(super) fn removal_of(name: &str) -> String {
 }
 
 impl Shared {
-    /// With what runs in it and the volumes that are its own; one that is not there is removed already.
+    /// With what runs in it, but not its volumes; one that is not there is removed already.
     pub(super) async fn remove_container(&self, id: &str) -> Result<(), EngineError> {
-        let options = Some(RemoveContainerOptions { v: true, force: true, link: false });
+        self.preserve_volumes(id).await?;
+        let options = Some(RemoveContainerOptions { v: false, force: true, link: false });
         match self.change(|docker| async move { docker.remove_container(id, options).await }).await {
             Err(error) if !error.is_missing() => Err(error),
             _ => {

@@ -2,13 +2,13 @@
 
 use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
-use remuda_api::link::VolumeInventory;
+use remuda_api::link::{AnonymousVolume, VolumeInventory};
 use tokio::sync::{Notify, watch};
 
 /// The oldest API this agent speaks: Docker 20.10's.
@@ -32,6 +32,7 @@ struct Inner {
     volumes_changed: Notify,
     /// See [`super::gate::suits_engine`]. False until the engine has described itself.
     allows_gate: AtomicBool,
+    greetings: AtomicU64,
 }
 
 /// How the engine is.
@@ -45,6 +46,8 @@ pub struct EngineState {
     pub problem: Option<String>,
     /// Its volumes when they were last listed. None until the first listing.
     pub volumes: Option<VolumeInventory>,
+    /// The anonymous volumes that this host keeps for replicas.
+    pub anonymous_volumes: Vec<AnonymousVolume>,
 }
 
 impl EngineState {
@@ -58,7 +61,7 @@ impl Engine {
     /// Nothing is asked yet. `version` is what it said to an agent before; empty = none heard it.
     pub fn at(socket: &Path, version: &str) -> Engine {
         let problem = Some("Docker has not been contacted yet".into());
-        let state = EngineState { version: version.into(), labels: None, problem, volumes: None };
+        let state = EngineState { version: version.into(), problem, ..EngineState::default() };
         let state = watch::Sender::new(state);
         Engine(Arc::new(Inner {
             socket: socket.into(),
@@ -66,6 +69,7 @@ impl Engine {
             state,
             volumes_changed: Notify::new(),
             allows_gate: AtomicBool::new(false),
+            greetings: AtomicU64::new(0),
         }))
     }
 
@@ -94,7 +98,10 @@ impl Engine {
         match state {
             Ok(state) => {
                 let labels = self.labels().await;
-                self.0.state.send_modify(|held| *held = EngineState { labels, volumes: held.volumes.take(), ..state });
+                self.0.greetings.fetch_add(1, Ordering::Relaxed);
+                self.0
+                    .state
+                    .send_modify(|held| (held.version, held.labels, held.problem) = (state.version, labels, None));
                 self.0.volumes_changed.notify_one();
                 Ok(())
             }
@@ -134,6 +141,17 @@ impl Engine {
 
     pub(super) fn set_volumes(&self, inventory: VolumeInventory) {
         self.0.state.send_if_modified(|state| state.volumes.replace(inventory) != state.volumes);
+    }
+
+    pub(super) fn set_anonymous_volumes(&self, all: Vec<AnonymousVolume>) {
+        self.0
+            .state
+            .send_if_modified(|state| std::mem::replace(&mut state.anonymous_volumes, all) != state.anonymous_volumes);
+    }
+
+    /// A number that changes whenever the engine may have been restarted with another configuration.
+    pub(super) fn connection(&self) -> u64 {
+        self.0.greetings.load(Ordering::Relaxed)
     }
 
     /// It cannot be used until it was greeted again.

@@ -175,7 +175,7 @@ impl Placed {
 }
 
 /// Runs `work` on a thread of its own that sees the files the engine sees.
-async fn where_the_engine_is<T: Send + 'static>(
+pub(super) async fn where_the_engine_is<T: Send + 'static>(
     engine: &Engine,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {

@@ -1,6 +1,7 @@
 //! The image of holders: one static program that pauses, brought along and imported when it is missing.
 
-use bollard::query_parameters::{CreateImageOptions, ListImagesOptions, RemoveImageOptions};
+use bollard::models::ContainerCreateBody;
+use bollard::query_parameters::{CreateContainerOptions, CreateImageOptions, ListImagesOptions, RemoveImageOptions};
 use futures::TryStreamExt;
 use std::sync::LazyLock;
 
@@ -41,6 +42,36 @@ impl HoldImage {
             Ok(told)
         };
         engine.ask(CHANGE_LIMIT, import).await.map(drop)
+    }
+
+    /// Creates a container of this image that is never started, and imports the image if necessary.
+    pub(super) async fn create_idle(
+        engine: &Engine,
+        importing: &tokio::sync::Mutex<()>,
+        name: &str,
+        body: ContainerCreateBody,
+    ) -> Result<(), EngineError> {
+        let body = ContainerCreateBody { image: Some(Self::name().to_owned()), network_disabled: Some(true), ..body };
+        let create = || {
+            let (options, body) =
+                (CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() }, body.clone());
+            engine.ask(CHANGE_LIMIT, |docker| async move { docker.create_container(Some(options), body).await })
+        };
+        let mut created = create().await;
+        if created.as_ref().is_err_and(EngineError::is_missing) {
+            let _alone = importing.lock().await;
+            Self::import(engine).await?;
+            created = create().await;
+        }
+        created.map(drop)
+    }
+
+    /// Removes a container that [`Self::create_idle`] created, if it exists.
+    pub(super) async fn remove_idle(engine: &Engine, name: &str) -> Result<(), EngineError> {
+        match engine.ask(CHANGE_LIMIT, |docker| async move { docker.remove_container(name, None).await }).await {
+            Err(error) if !error.is_missing() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Every version of it; one that a container still needs stays.

@@ -24,9 +24,11 @@ mod images_of_unit;
 mod kept;
 mod labels;
 pub mod leftovers;
+mod logging;
 mod mounts;
 mod record;
 mod removals;
+mod retention;
 mod shared;
 mod state;
 mod streams;
@@ -151,14 +153,20 @@ impl DockerRuntime {
         self.shared.images.clone()
     }
 
+    pub(super) fn keep_volumes(&self, kept: Option<&remuda_api::link::KeptVolumes>) {
+        self.shared.keep_volumes(kept);
+    }
+
     pub(super) async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
-        let removed = volumes::remove(&self.shared.engine, name).await;
+        let removed = self.shared.remove_kept_volume(name).await;
         removed.map_err(|error| RuntimeError::new(name, error.to_string()))
     }
 
     /// Containers are gone by now, by the plan; volumes stay.
     pub(super) async fn leave(&self) -> Result<(), RuntimeError> {
         let state = self.shared.engine.state().borrow().clone();
+        let released = self.shared.release_volumes(state.is_there()).await;
+        released.map_err(|error| RuntimeError::new("volume keepers", error.to_string()))?;
         if state.is_there() {
             self.shared.images.leave().await;
             let removed = HoldImage::remove(&self.shared.engine).await;

@@ -18,7 +18,7 @@ pub(super) struct Mounts {
 }
 
 /// Only `Binds` make a missing folder on the host (`create_mountpoint` is newer than 20.10), and cannot name a path
-/// with a colon. Only `Tmpfs` takes options such as `exec`. Everything else goes by `Mounts`.
+/// with a colon. Only they relabel files for SELinux, too. Only `Tmpfs` takes options such as `exec`. Everything else goes by `Mounts`.
 pub(super) fn mounts(all: &[Mount]) -> Mounts {
     let mut said = Mounts::default();
     for mount in all {
@@ -27,6 +27,7 @@ pub(super) fn mounts(all: &[Mount]) -> Mounts {
             // Bound together with the secrets.
             remuda_api::link::docker_api::MOUNT_KIND => {}
             "bind" if !mount.must_exist && !has_colon => said.binds.push(bind(mount)),
+            "bind" | "volume" if !mount.relabel.is_empty() => said.binds.push(bind(mount)),
             "tmpfs" if !mount.tmpfs_options.is_empty() => {
                 said.tmpfs.insert(mount.target.clone(), tmpfs_options(mount));
             }
@@ -38,11 +39,14 @@ pub(super) fn mounts(all: &[Mount]) -> Mounts {
 
 fn bind(mount: &Mount) -> String {
     let access = if mount.read_only { "ro" } else { "rw" };
-    let propagation = match mount.propagation.as_str() {
-        "" => String::new(),
-        word => format!(",{word}"),
+    let kind_option = match mount.kind.as_str() {
+        "bind" => mount.propagation.as_str(),
+        _ if mount.no_copy => "nocopy",
+        _ => "",
     };
-    format!("{}:{}:{access}{propagation}", mount.source, mount.target)
+    let options: Vec<&str> =
+        [access, kind_option, &mount.relabel].into_iter().filter(|word| !word.is_empty()).collect();
+    format!("{}:{}:{}", mount.source, mount.target, options.join(","))
 }
 
 fn tmpfs_options(mount: &Mount) -> String {
@@ -107,6 +111,15 @@ mod tests {
         let tmpfs_options = vec!["exec".into(), "uid=1000".into()];
         let converted = mounts(&[Mount { tmpfs_bytes: 4096, tmpfs_mode: 0o1750, tmpfs_options, ..mount("tmpfs", "") }]);
         assert_eq!(converted.tmpfs, HashMap::from([("/data".into(), "rw,size=4096,mode=1750,exec,uid=1000".into())]));
+        assert!(converted.mounts.is_empty());
+    }
+
+    #[test]
+    fn relabelled_mounts_keep_their_other_options() {
+        let shared = Mount { relabel: "z".into(), must_exist: true, read_only: true, ..mount("bind", "/srv/a") };
+        let private = Mount { relabel: "Z".into(), no_copy: true, ..mount("volume", "shop_db") };
+        let converted = mounts(&[shared, private]);
+        assert_eq!(converted.binds, ["/srv/a:/data:ro,z", "shop_db:/data:rw,nocopy,Z"]);
         assert!(converted.mounts.is_empty());
     }
 

@@ -12,6 +12,8 @@ use tokio::task::AbortHandle;
 use super::engine::Engine;
 use super::images::Images;
 use super::labels::Owner;
+use super::logging::DaemonLogging;
+use super::retention::Retention;
 use super::state::{Kept, Looks, Placed};
 use super::table::Table;
 use crate::api_socket::Sockets;
@@ -62,6 +64,8 @@ pub(super) struct Shared {
     /// Taken to import the holders' image: once is enough.
     pub(super) importing: tokio::sync::Mutex<()>,
     pub(super) kept: Kept,
+    pub(super) retention: Retention,
+    pub(super) logging: DaemonLogging,
     pub(super) places: Places,
     /// Of the work on each unit, by its name.
     pub(super) tasks: Mutex<HashMap<String, AbortHandle>>,
@@ -86,6 +90,7 @@ impl Shared {
         let DockerOptions { engine, fleet, node_id, host, problems } = options;
         let owner = Owner { fleet, node_id };
         let images = Images::new(engine.clone(), kept.path.with_file_name("images.json"));
+        let retention = Retention::open(kept.path.with_file_name("volumes.json"), &engine);
         let (looks, is_seen, importing, places, tasks, placed) = Default::default();
         Shared {
             engine,
@@ -94,6 +99,8 @@ impl Shared {
             problems,
             table,
             kept,
+            retention,
+            logging: DaemonLogging::default(),
             images,
             contents,
             placed,

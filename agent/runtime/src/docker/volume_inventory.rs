@@ -4,27 +4,31 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bollard::models::Volume;
 use bollard::query_parameters::ListVolumesOptions;
 use remuda_api::link::{HostVolume, VolumeInventory};
 
 use super::engine::{EngineError, LOOK_LIMIT};
 use super::labels;
+use super::retention::is_generated_name;
 use super::shared::Shared;
 
 /// How soon a volume is noticed that was created or removed without the agent.
 const LIST_EVERY: Duration = Duration::from_secs(10);
 /// The pause after a listing, so that a burst of new volumes causes few reports.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Docker names an anonymous volume with this many hexadecimal digits.
-const ANONYMOUS_NAME_BYTES: usize = 64;
 
 /// Keeps the volumes in the engine's state up to date, for as long as the agent runs.
 pub(super) async fn watch(shared: Arc<Shared>) {
     loop {
         let is_there = shared.engine.state().borrow().is_there();
         if is_there {
+            let round = shared.retention.begin_round().await;
             match list(&shared).await {
-                Ok(inventory) => shared.engine.set_volumes(inventory),
+                Ok(listed) => {
+                    shared.engine.set_volumes(inventory(&shared, &listed));
+                    shared.maintain_volumes(round, &listed).await;
+                }
                 Err(error) => tracing::debug!("cannot list Docker's volumes: {error}"),
             }
         }
@@ -36,17 +40,18 @@ pub(super) async fn watch(shared: Arc<Shared>) {
     }
 }
 
-async fn list(shared: &Shared) -> Result<VolumeInventory, EngineError> {
+async fn list(shared: &Shared) -> Result<Vec<Volume>, EngineError> {
     let filters = Some(HashMap::from([("driver".to_owned(), vec!["local".to_owned()])]));
     let list = |docker: bollard::Docker| async move { docker.list_volumes(Some(ListVolumesOptions { filters })).await };
-    let listed = shared.engine.ask(LOOK_LIMIT, list).await?.volumes.unwrap_or_default();
-    let volumes = listed.into_iter().filter_map(|volume| {
+    Ok(shared.engine.ask(LOOK_LIMIT, list).await?.volumes.unwrap_or_default())
+}
+
+fn inventory(shared: &Shared, listed: &[Volume]) -> VolumeInventory {
+    let volumes = listed.iter().filter_map(|volume| {
         let creator_node_id = labels::volume_creator(&volume.labels, &shared.owner);
-        let is_anonymous = volume.name.len() == ANONYMOUS_NAME_BYTES
-            && volume.name.bytes().all(|byte| byte.is_ascii_hexdigit())
-            && creator_node_id == 0;
+        let is_anonymous = is_generated_name(&volume.name) && creator_node_id == 0;
         let id = labels::volume_id(&volume.labels);
-        (!is_anonymous).then_some(HostVolume { name: volume.name, id, creator_node_id })
+        (!is_anonymous).then_some(HostVolume { name: volume.name.clone(), id, creator_node_id })
     });
-    Ok(VolumeInventory { volumes: volumes.collect(), is_partial: false }.normalized())
+    VolumeInventory { volumes: volumes.collect(), is_partial: false }.normalized()
 }

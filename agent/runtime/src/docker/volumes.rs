@@ -28,6 +28,20 @@ impl Job {
         Ok(())
     }
 
+    /// Docker creates the missing source of a bind mount that it relabels, even if that has to exist.
+    pub(super) async fn require_bind_sources(&self) -> Result<(), Trouble> {
+        for mount in self.spec.engine.mounts.iter().filter(|mount| mount.must_exist && !mount.relabel.is_empty()) {
+            let (path, source) = (mount.source.clone(), &mount.source);
+            let exists = super::files::where_the_engine_is(&self.shared.engine, move || std::fs::exists(path)).await;
+            if !exists.map_err(|error| Trouble::new(format!("inspect the bind source {source}: {error}")))? {
+                return Err(Trouble::new(format!(
+                    "bind source path does not exist: {source}; create the path on this host, or mount a different one"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Docker would create a missing volume, and the container would start without its data.
     async fn verify_volume(&self, mount: &Mount) -> Result<(), Trouble> {
         let (name, host) = (mount.source.as_str(), &self.shared.host);

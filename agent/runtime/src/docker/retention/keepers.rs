@@ -1,0 +1,56 @@
+//! Keepers: containers that never run and mount one volume each, because Docker prunes only volumes without a container.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
+use bollard::query_parameters::ListContainersOptions;
+
+use crate::docker::engine::{EngineError, LOOK_LIMIT};
+use crate::docker::hold_image::HoldImage;
+use crate::docker::leftovers;
+use crate::docker::shared::Shared;
+
+/// Its value is the agent's data directory, which outlasts the host's membership of a fleet.
+const LABEL: &str = "io.remuda.keeper";
+/// The volume's name follows.
+const NAME_PREFIX: &str = "remuda-keep-";
+
+impl Shared {
+    fn keeper_owner(&self) -> String {
+        self.kept.path.parent().map(|data_dir| leftovers::label(data_dir).1).unwrap_or_default()
+    }
+
+    /// The volume must exist, or Docker creates it.
+    pub(super) async fn add_keeper(&self, volume: &str) -> Result<(), EngineError> {
+        let mount = Mount {
+            typ: Some(MountType::VOLUME),
+            source: Some(volume.to_owned()),
+            target: Some("/volume".into()),
+            read_only: Some(true),
+            volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
+            ..Mount::default()
+        };
+        let body = ContainerCreateBody {
+            labels: Some(HashMap::from([(LABEL.to_owned(), self.keeper_owner())])),
+            host_config: Some(HostConfig { mounts: Some(vec![mount]), ..HostConfig::default() }),
+            ..ContainerCreateBody::default()
+        };
+        match HoldImage::create_idle(&self.engine, &self.importing, &format!("{NAME_PREFIX}{volume}"), body).await {
+            Err(error) if !error.is_conflict() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn remove_keeper(&self, volume: &str) -> Result<(), EngineError> {
+        HoldImage::remove_idle(&self.engine, &format!("{NAME_PREFIX}{volume}")).await
+    }
+
+    /// The volumes that have a keeper of this agent.
+    pub(super) async fn volumes_with_keeper(&self) -> Result<BTreeSet<String>, EngineError> {
+        let filters = HashMap::from([("label".to_owned(), vec![format!("{LABEL}={}", self.keeper_owner())])]);
+        let options = Some(ListContainersOptions { all: true, filters: Some(filters), ..Default::default() });
+        let listed = self.engine.ask(LOOK_LIMIT, |docker| async move { docker.list_containers(options).await }).await?;
+        let names = listed.into_iter().flat_map(|container| container.names.unwrap_or_default());
+        Ok(names.filter_map(|name| Some(name.trim_start_matches('/').strip_prefix(NAME_PREFIX)?.to_owned())).collect())
+    }
+}
