@@ -107,10 +107,12 @@ pub fn package_tests() -> Result<()> {
     [debian::HOST, debian::APPLICATIONS].iter().try_for_each(|tree| tree.cached().map(drop))
 }
 
-/// The Debian trees that the images of WordPress, MariaDB and etcd are made from.
+/// The Debian trees that the images of WordPress, MariaDB, PostgreSQL and etcd are made from.
 pub fn application_tests() -> Result<()> {
     debian_trees()?;
-    [debian::WORDPRESS, debian::MARIADB, debian::ETCD].iter().try_for_each(|tree| tree.cached().map(drop))
+    [debian::WORDPRESS, debian::MARIADB, debian::POSTGRES, debian::ETCD]
+        .iter()
+        .try_for_each(|tree| tree.cached().map(drop))
 }
 
 /// The program that makes Debian root file systems.

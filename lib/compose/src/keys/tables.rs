@@ -186,9 +186,8 @@ tables! {
         noted_in("image", Map(&IMAGE_MOUNT), NOTHING_MOUNTED),
     ];
     BIND, "a map with keys such as `create_host_path:`": [
-        now("create_host_path"), now("propagation"),
+        now("create_host_path"), now("propagation"), now("selinux"),
         noted("recursive", "mounts below the source path are always included"),
-        noted("selinux", "files are not relabelled, so SELinux may deny access to them"),
     ];
     VOLUME_MOUNT, "a map with keys such as `nocopy:`": [
         now("nocopy"), noted("labels", "the labels are not set on the volume"),

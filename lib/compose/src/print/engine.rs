@@ -83,6 +83,12 @@ fn tmpfs(mount: &Mount) -> String {
 }
 
 fn mount(mount: &Mount) -> Value {
+    // Only the short syntax can relabel a volume.
+    if mount.kind == "volume" && !mount.relabel.is_empty() {
+        let modes = [mount.read_only.then_some("ro"), mount.no_copy.then_some("nocopy"), Some(&mount.relabel)];
+        let modes: Vec<&str> = modes.into_iter().flatten().collect();
+        return format!("{}:{}:{}", mount.source, mount.target, modes.join(",")).into();
+    }
     let mut printed = Object::default();
     printed.put("type", mount.kind.as_str());
     printed.put_some("source", mount.source.as_str());
@@ -93,6 +99,7 @@ fn mount(mount: &Mount) -> Value {
         "bind" => {
             options.put("create_host_path", !mount.must_exist);
             options.put_some("propagation", mount.propagation.as_str());
+            options.put_some("selinux", mount.relabel.as_str());
         }
         "volume" => options.put_some("nocopy", mount.no_copy),
         _ => {

@@ -23,8 +23,6 @@ use parts::{CONSISTENCIES, PROPAGATIONS, VOLUME, add, source_of};
 pub(crate) use parts::{is_volume_name, take_target};
 pub(crate) use tmpfs::read as read_tmpfs;
 
-const NOT_RELABELLED: &str = "files are not relabelled, so SELinux may deny access to them";
-
 /// Reads the list under `volumes`. Of several mounts with one target, the last is used.
 pub(crate) fn read(field: &Field, mounts: &mut Vec<Mount>, context: &mut Context) {
     let mut found = Vec::new();
@@ -81,7 +79,7 @@ fn read_mode(mode: &str, mount: &mut Mount, field: &Field, report: &mut Report) 
         "ro" => mount.read_only = true,
         // A folder of the host is never filled from the image.
         "nocopy" => mount.no_copy = mount.kind == VOLUME,
-        "z" | "Z" => keys::not_yet(field.place(), mode, NOT_RELABELLED, report),
+        "z" | "Z" => mount.relabel = mode.to_owned(),
         _ if PROPAGATIONS.contains(&mode) => mount.propagation = mode.to_owned(),
         _ if CONSISTENCIES.contains(&mode) => {}
         _ => {

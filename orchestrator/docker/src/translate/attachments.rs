@@ -74,8 +74,9 @@ pub(super) fn mount(docker: &mut Value, reader: &mut Reader) -> Result<Value> {
     if let Some(labels) = at(docker, "VolumeOptions.Labels").and_then(Value::as_object_mut) {
         labels.shift_remove(NAMESPACE_LABEL);
     }
-    // A missing directory is always created.
-    flag(docker, "BindOptions.CreateMountpoint");
+    let bind = Object::new()
+        .with("create_host_path", flag(docker, "BindOptions.CreateMountpoint"))
+        .with("propagation", text(docker, "BindOptions.Propagation"));
     take_if(docker, "VolumeOptions.DriverConfig.Name", |driver| driver == "local");
     let tmpfs = Object::new()
         .with("size", positive(docker, "TmpfsOptions.SizeBytes").map(|bytes| bytes.to_string()))
@@ -86,7 +87,7 @@ pub(super) fn mount(docker: &mut Value, reader: &mut Reader) -> Result<Value> {
         .with("target", text(docker, "Target"))
         .with("read_only", flag(docker, "ReadOnly"))
         .with("consistency", text(docker, "Consistency").filter(|consistency| consistency != "default"))
-        .with("bind", Object::new().with("propagation", text(docker, "BindOptions.Propagation")))
+        .with("bind", bind)
         .with("volume", Object::new().with("nocopy", flag(docker, "VolumeOptions.NoCopy")))
         .with("tmpfs", tmpfs)
         .into())

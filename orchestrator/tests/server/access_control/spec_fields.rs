@@ -62,7 +62,7 @@ const PLAIN: [(&str, &str); 16] = [
     ("HealthCheck", "request_line"),
     ("HealthCommand", "argv"),
     ("HttpRoute", "allow basic_auth"),
-    ("Mount", "kind propagation target tmpfs_options"),
+    ("Mount", "kind propagation relabel target tmpfs_options"),
     ("PortSpec", "app_protocol name"),
     ("ProxySpec", "sticky_cookie"),
     ("Schedule", "cron time_zone"),

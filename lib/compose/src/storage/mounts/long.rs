@@ -126,6 +126,7 @@ fn read_bind(field: &Field, mount: &mut Mount, report: &mut Report) {
     for key in keys::acted(field, &keys::BIND, report) {
         match key.key() {
             "create_host_path" => mount.must_exist = !key.boolean(report).unwrap_or(true),
+            "selinux" => mount.relabel = key.choice(&[("z", "z"), ("Z", "Z")], report).unwrap_or_default().to_owned(),
             _ => {
                 let names = PROPAGATIONS.map(|name| (name, name));
                 mount.propagation = key.choice(&names, report).unwrap_or_default().to_owned();

@@ -6,6 +6,7 @@ use crate::document::context::{Context, VolumeUse};
 use crate::document::field::Field;
 use crate::document::path;
 use crate::document::problem::shown;
+use crate::document::sources::Dialect;
 use crate::storage::shipping;
 use crate::variables::templates;
 
@@ -61,7 +62,9 @@ pub(super) fn bind_of(text: &str, field: &Field, context: &mut Context) -> Optio
     } else if !text.starts_with('/') {
         context.references.relative_binds.push((source.clone(), field.place()));
     }
-    Some(Mount { kind: BIND.to_owned(), source, ..Mount::default() })
+    // Compose creates a missing source, and Swarm rejects it.
+    let must_exist = context.dialect == Dialect::Swarm;
+    Some(Mount { kind: BIND.to_owned(), source, must_exist, ..Mount::default() })
 }
 
 pub(super) fn volume_of(name: &str, field: &Field, context: &mut Context) -> Option<Mount> {
