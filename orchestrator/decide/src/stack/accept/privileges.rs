@@ -36,8 +36,21 @@ const NAMESPACED_SYSCTLS: [&str; 5] = ["net.", "kernel.msg", "kernel.sem", "kern
 const ENGINE_SOCKETS: [&str; 4] = ["docker.sock", "containerd.sock", "podman.sock", "crio.sock"];
 /// OCI runtimes every engine has; empty = its default.
 const USUAL_RUNTIMES: [&str; 3] = ["", "runc", "io.containerd.runc.v2"];
-/// Log drivers that keep lines on the host and limit themselves; empty = json-file.
+/// Log drivers that keep lines on the host and limit themselves; empty = the one that the host's operator chose.
 const USUAL_LOG_DRIVERS: [&str; 5] = ["", "json-file", "local", "none", "journald"];
+/// The options of those drivers. None of them chooses a destination.
+const USUAL_LOG_OPTIONS: [&str; 10] = [
+    "max-size",
+    "max-file",
+    "compress",
+    "tag",
+    "labels",
+    "labels-regex",
+    "env",
+    "env-regex",
+    "mode",
+    "max-buffer-size",
+];
 const ROOT: &str = "this gives it root access to its host";
 
 /// One use of power over a host.
@@ -229,8 +242,13 @@ fn of_engine_parts(engine: &EngineSpec, found: &mut Found) {
         );
         found.add("engine.log_driver", words);
     }
-    for (index, _) in engine.log_options.iter().enumerate().filter(|(_, option)| names_socket(option)) {
-        found.add(&format!("engine.log_options[{index}]"), "logs to a host file or socket");
+    for (index, option) in engine.log_options.iter().enumerate() {
+        let (field, key) = (format!("engine.log_options[{index}]"), option.split('=').next().unwrap_or_default());
+        if names_socket(option) {
+            found.add(&field, "logs to a host file or socket");
+        } else if engine.log_driver.is_empty() && !USUAL_LOG_OPTIONS.contains(&key) {
+            found.add(&field, format!("sets option {} of the host's log driver, which can redirect it", shown(key)));
+        }
     }
     if engine.oom_score_adj < 0 {
         found.add(

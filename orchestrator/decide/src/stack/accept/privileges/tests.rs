@@ -40,6 +40,14 @@ fn an_ordinary_container_has_no_power_over_its_host() {
 }
 
 #[test]
+fn redirecting_the_hosts_log_driver_needs_host_access() {
+    let log_options = vec!["max-size=1m".into(), "fluentd-address=example.com:24224".into()];
+    let fields: Vec<_> =
+        found(&image(EngineSpec { log_options, ..EngineSpec::default() })).into_iter().map(|one| one.0).collect();
+    assert_eq!(fields, ["services.web.engine.log_options[1]"]);
+}
+
+#[test]
 fn each_use_of_power_is_found_with_its_field() {
     let engine = EngineSpec {
         mounts: vec![
