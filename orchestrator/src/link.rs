@@ -85,7 +85,7 @@ impl AgentLink for Link {
         let fleet = own.as_ref().unwrap_or(&self.environments.default);
         if !is_renewable || own.is_none() {
             let why = "this certificate belongs to a removed host or is too old to be renewed: join again with a new \
-                       token, which stops this host's containers and deletes their anonymous volumes";
+                       token, which stops this host's containers and abandons their anonymous volumes";
             fleet.audit_refusal(format!("renewal of node {node_id}"), why.into()).await;
             return Err(Status::unauthenticated(why));
         }

@@ -94,8 +94,8 @@ fn certificate(end_s: u64, now_s: u64) -> Finding {
             "certificate",
             "the certificate has expired: the server accepts only renewal requests from this host",
             "restore the connection to the server; the agent renews the certificate up to 90 days after expiry. \
-             After that, run `remuda leave`, which deletes the containers and their anonymous volumes but keeps named \
-             volumes, and join again",
+             After that, run `remuda leave`, which deletes the containers and abandons their anonymous volumes \
+             but keeps named ones, and join again",
         ),
         Some(left) if left < CERTIFICATE_LOW_S => SECTION.warn(
             "certificate",

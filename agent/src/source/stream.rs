@@ -306,7 +306,7 @@ fn refusal(status: &tonic::Status) -> String {
     match status.code() {
         tonic::Code::PermissionDenied => {
             format!(
-                "{}; run `remuda leave` on this host to stop its remaining containers and delete their anonymous \
+                "{}; run `remuda leave` on this host to stop its remaining containers and abandon their anonymous \
                  volumes",
                 words(status)
             )

@@ -36,6 +36,7 @@ pub const APPLICATIONS: Tree = Tree {
 pub const WORDPRESS: Tree =
     essential(&["wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "curl"]);
 pub const MARIADB: Tree = essential(&["mariadb-server"]);
+pub const POSTGRES: Tree = essential(&["postgresql"]);
 pub const ETCD: Tree = essential(&["etcd-server", "etcd-client"]);
 
 /// The code name of Debian 12.

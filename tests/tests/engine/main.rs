@@ -1,6 +1,7 @@
 //! Real containers of a real engine: run with `cargo xtask test engine` (root).
 
 mod adopt;
+mod daemon_settings;
 mod exec;
 mod gate;
 mod hands;
@@ -11,3 +12,4 @@ mod run;
 mod secrets;
 mod trouble;
 mod unwell;
+mod volumes;

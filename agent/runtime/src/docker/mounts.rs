@@ -18,7 +18,8 @@ pub(super) struct Mounts {
 }
 
 /// Only `Binds` make a missing folder on the host (`create_mountpoint` is newer than 20.10), and cannot name a path
-/// with a colon. Only they relabel files for SELinux, too. Only `Tmpfs` takes options such as `exec`. Everything else goes by `Mounts`.
+/// with a colon. They alone relabel files for SELinux. Only `Tmpfs` takes options such as `exec`.
+/// Everything else goes by `Mounts`.
 pub(super) fn mounts(all: &[Mount]) -> Mounts {
     let mut said = Mounts::default();
     for mount in all {

@@ -81,7 +81,7 @@ failed at once (see `remuda hosts -o wide`). If the host comes back, it is no lo
 `remuda leave` on it to stop its containers, and then join it again.
 
 The data of its local volumes does not move. Their containers are pending until a host with that data joins, under
-any name. Anonymous volumes are deleted with their containers.")]
+any name. Anonymous volumes stay too, but are not used again.")]
     Rm {
         /// Full name (prefixes are not accepted)
         name: String,

@@ -46,7 +46,7 @@ pub enum Command {
   remuda resync remove --all
 
 Only extra containers can be removed. To undo an update, use `remuda rollout undo`. A service that the backup did not
-have is removed with its last container. Anonymous volumes are deleted, and named volumes are kept."
+have is removed with its last container. Anonymous volumes are abandoned, and named volumes are kept."
     )]
     Remove {
         #[command(flatten)]
@@ -71,7 +71,7 @@ reconnects later, it stops the containers that were replaced.")]
     #[command(after_help = "Examples:
   remuda resync release h3
 
-The host stops the containers that the server does not know, and deletes their anonymous volumes.")]
+The host stops the containers that the server does not know, and abandons their anonymous volumes.")]
     Release {
         /// Hosts that `remuda resync status` lists
         #[arg(required = true, value_name = "HOST")]
@@ -131,7 +131,7 @@ async fn get(client: &Client) -> Result<Resync, Failure> {
 }
 
 fn impact(lines: impl Iterator<Item = String>) -> Impact {
-    let lines: Vec<String> = lines.map(|line| format!("{line}, deleting anonymous volumes")).collect();
+    let lines: Vec<String> = lines.map(|line| format!("{line}, abandoning anonymous volumes")).collect();
     Impact { is_destructive: !lines.is_empty(), lines }
 }
 

@@ -96,7 +96,7 @@ fn server_exists() -> Failure {
 
 fn is_member(directory: &Path) -> Failure {
     Failure::new("this host is already a member of a fleet").advice(format!(
-        "to remove it from that fleet and delete its containers with their anonymous volumes, run `{}` first",
+        "to remove it from that fleet and delete its containers, abandoning their anonymous volumes, run `{}` first",
         leave(directory)
     ))
 }

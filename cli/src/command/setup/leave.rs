@@ -16,7 +16,7 @@ pub const EXAMPLES: &str = "Examples:
   sudo remuda leave            stop this host's containers and remove its Remuda network configuration
   sudo remuda leave --force    do the same if the agent is not running or its data directory is lost
 
-Containers are deleted with their anonymous volumes. Named volumes stay on the host.
+Containers are deleted. Volumes stay on the host, but anonymous ones are not used again.
 To move the containers to other hosts first, run `remuda host drain NAME`.";
 
 /// An agent started for this alone opens its socket within a second; a loaded machine needs longer.

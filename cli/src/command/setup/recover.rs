@@ -41,7 +41,7 @@ The server must be stopped. Only environments whose key is missing, damaged or w
   sudo remuda recover new-fleet
 
 The server must be stopped. No file is deleted.
-Every host must leave and join again, which deletes its containers and their anonymous volumes.")]
+Every host must leave and join again, which deletes its containers and abandons their anonymous volumes.")]
     NewFleet(Confirmed),
     /// Make this server the only one, after half or more of the servers were lost for good
     #[command(after_help = "Examples:
@@ -149,7 +149,8 @@ fn quorum(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
 fn new_fleet(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
     let lines = vec![
         "The new fleet has no stacks, secrets, API keys or hosts.".to_owned(),
-        "Every host must leave and join again, which deletes its containers and their anonymous volumes.".to_owned(),
+        "Every host must leave and join again, which deletes its containers and abandons their anonymous volumes."
+            .to_owned(),
     ];
     require_consent(confirm, Impact { lines, is_destructive: true }, "Give up the existing fleet?")?;
     let Some(previous) = recover::new_fleet(data_dir).cannot("move the server's files aside")? else {
@@ -158,7 +159,9 @@ fn new_fleet(data_dir: &Path, confirm: Confirm) -> Result<(), Failure> {
     outln!("Moved the server's files to {}. Its next start creates a new fleet.", previous.display())?;
     let agent_dir = data_dir.join(AGENT_DIR);
     if agent_dir.join(JOINED_FILE).exists() {
-        outln!("Before that, leave the old fleet, which deletes this host's containers and their anonymous volumes:")?;
+        outln!(
+            "Before that, leave the old fleet, which deletes this host's containers and abandons their anonymous volumes:"
+        )?;
         outln!("  remuda leave --force --data-dir {}", agent_dir.display())?;
     }
     Ok(())

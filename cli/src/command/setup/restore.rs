@@ -119,7 +119,7 @@ async fn install(args: &Args, source: &Source, verified: &Verified, summary: Sum
     if is_member && !flags.no_agent && is_other_fleet(&agent_dir.join(AGENT_CA_FILE), AGENT_PREVIOUS_FILE) {
         return Err(Failure::new("this host is a member of another fleet; nothing was changed").advice(format!(
             "add --no-agent, or first run `remuda leave --force --data-dir {}`, which deletes this host's \
-             containers and their anonymous volumes",
+             containers and abandons their anonymous volumes",
             agent_dir.display()
         )));
     }

@@ -17,6 +17,20 @@ fn deploy_labels_belong_to_the_service_and_not_to_its_containers() {
 }
 
 #[test]
+fn only_swarm_requires_a_bind_source_and_both_dialects_relabel() {
+    let text = web_file(
+        "volumes: ['/a:/a:ro,z', {type: bind, source: /b, target: /b, bind: {selinux: Z}}, \
+         {type: bind, source: /c, target: /c, bind: {create_host_path: true}}, 'data:/d:nocopy,Z']",
+    ) + "\nvolumes: {data: {}}\n";
+    for (loaded, is_required) in [(spec(&text), false), (as_swarm(&text).spec, true)] {
+        let mounts = &loaded.services["web"].engine.mounts;
+        let found: Vec<_> = mounts.iter().map(|mount| (mount.must_exist, mount.relabel.as_str())).collect();
+        assert_eq!(found, [(is_required, "z"), (is_required, "Z"), (false, ""), (false, "Z")]);
+        assert_prints_what_it_means(&loaded);
+    }
+}
+
+#[test]
 fn a_role_constraint_reaches_the_spec() {
     let service = web("deploy: {placement: {constraints: [node.role != manager, node.Role==Worker]}}");
     let constraints: Vec<_> = service.constraints.iter().map(ToString::to_string).collect();

@@ -6,7 +6,7 @@ use remuda_api::event::EventKind;
 use remuda_api::link::RETIRED_VOLUME_DAYS;
 use remuda_api::resource::HostState;
 
-use crate::state::{Container, Service, State};
+use crate::state::{Container, Service, State, replica_name};
 use crate::workload::leave::leave;
 use crate::workload::place::{self, Candidate, Choice, Wish};
 use crate::workload::volumes::{anonymous, copies, writers};
@@ -45,6 +45,12 @@ pub(super) fn choose_host(
         Some((_, avoided)) => format!("{why}; {avoided}"),
         None => why,
     })?;
+    // A host that was lost may still run a service that has since been renamed. No record says what that one mounts.
+    let mut leftovers =
+        wish.data.iter().filter_map(|pin| state.nodes.get(&pin.node_id)).flat_map(|node| &node.leftovers);
+    if let Some(old) = leftovers.find(|old| !anonymous::has_service(state, replica_name(&old.name))) {
+        return Err(format!("waiting for {} to stop, because it may write to the same volume", old.name));
+    }
     // A move overlaps by default, also on a volume that both hosts reach. Only `start-first` asks for that.
     let is_moving = |old: &Container| writers::is_sole_writer(service) && old.is_wanted() && !old.is_superseded;
     stop_predecessor(state, container, is_moving, "release its volumes", now_ms)?;

@@ -138,7 +138,7 @@ fn settle(state: &mut State, now_ms: u64) {
 pub fn reason(state: &State, node_id: u32) -> Option<String> {
     let release = format!(
         "`remuda resync release {}` sends it the server's assignment, which stops the containers that the server does \
-         not know and deletes their anonymous volumes",
+         not know and abandons their anonymous volumes",
         name(state, node_id)
     );
     Some(match state.restore.awaited.get(&node_id)?.cause {

@@ -97,14 +97,17 @@ pub fn kept_on(state: &State, node_id: u32) -> Option<KeptVolumes> {
     let facts = &state.nodes.get(&node_id)?.facts;
     let named = facts.volumes.as_ref()?.volumes.iter().filter(|found| volume_copies::is_kept(state, node_id, found));
     let is_needed = |replica: &str| has_service(state, replica) && is_current(state, node_id, replica);
-    let retired = facts.anonymous_volumes.iter().filter(|volume| !is_needed(&volume.replica));
+    // After a restore, a host that has not been resynced may still bring the record of a service.
+    let is_complete = !state.restore.is_waiting && state.restore.awaited.is_empty();
+    let retired = facts.anonymous_volumes.iter().filter(|volume| is_complete && !is_needed(&volume.replica));
     Some(KeptVolumes {
         named: named.map(|found| found.name.clone()).collect(),
         retired: retired.map(|volume| volume.name.clone()).collect(),
     })
 }
 
-fn has_service(state: &State, replica: &str) -> bool {
+/// Whether a replica belongs to a service that is not being removed.
+pub fn has_service(state: &State, replica: &str) -> bool {
     let of_container = state.containers_of_replica(replica).next().map(|container| container.service_id);
     match of_container.or_else(|| Some(state.histories.get(replica)?.service_id)) {
         Some(id) => state.services.get(&id).is_some_and(|service| !service.removing),

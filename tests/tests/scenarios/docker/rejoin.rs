@@ -109,6 +109,7 @@ fn a_host_without_the_data_starts_no_container_on_an_empty_volume() {
 
     // The volume disappears from a host that stays in the fleet.
     fleet.remuda(&["stop", "shop/db"]).unwrap();
+    docker(&fleet, &["rm", "remuda-keep-shop_data"]);
     docker(&fleet, &["volume", "rm", "shop_data"]);
     fleet.remuda(&["start", "shop/db", "-d"]).unwrap();
     let is_rejected = |container: &Value| text(container, "reason").contains("volume shop_data is missing on host h2");

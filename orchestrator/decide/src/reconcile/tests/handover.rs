@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use remuda_api::link::{AnonymousVolume, HostVolume, UNLABELLED_VOLUME_ID, VolumeInventory};
+use remuda_api::placement::Constraint;
 use remuda_api::resource::{Availability, HostState};
 use remuda_api::spec::{ServiceSpec, VolumeSpec};
 use remuda_api::update::UpdateOrder;
@@ -93,7 +94,7 @@ fn a_move_is_announced_and_retires_the_volume_that_stays_behind() {
     node(&mut state, home).availability = Availability::Drain;
     assert_eq!(crate::drain::plan(&state, home, 0, reconcile::reconcile).containers[0].data_left_behind, ["/data"]);
     node(&mut state, home).availability = Availability::Active;
-    let constraints = vec!["node.hostname != h1".parse().expect("a constraint")];
+    let constraints = vec![Constraint { key: "node.hostname".into(), equal: false, value: "h1".into() }];
     let warnings = deploy(&mut state, &[("db", ServiceSpec { constraints, ..service(1, 0, None) })], false);
     let expected = "s-db-1 has to change hosts and leaves its anonymous volume at /data: h1 keeps the data for 7 days, in \
                     the Docker volume s-db-1";
@@ -119,6 +120,8 @@ fn a_new_mount_or_a_removal_names_the_volume_and_only_the_removal_retires_it() {
     assert_eq!(retired(&state, home), ["s-db-1"]);
     settle(&mut state);
     assert_eq!(retired(&state, home), ["s-db-1"]);
+    Arc::make_mut(&mut state.restore).is_waiting = true;
+    assert!(retired(&state, home).is_empty(), "a restored store may only lack the service");
 }
 
 #[test]

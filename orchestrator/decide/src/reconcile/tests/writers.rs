@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use remuda_api::engine::{EngineSpec, Mount};
-use remuda_api::link::VolumeInventory;
+use remuda_api::link::{Report, VolumeInventory};
 use remuda_api::resource::Availability;
 use remuda_api::spec::{ServiceSpec, StackSpec, VolumeSpec};
 use remuda_api::update::{UpdateOrder, UpdateSpec};
 
 use super::{add_host, everyone_reports, fleet, service, settle, step};
+use crate::fleet::report;
 use crate::reconcile::{self, revisions};
 use crate::stack::declare;
 use crate::state::State;
@@ -94,6 +95,22 @@ fn a_renamed_service_starts_after_its_old_containers_have_stopped() {
         assert!(why.starts_with("waiting for s-db-1 to stop, because both would write to"), "{why}");
         assert_one_writer_at_a_time(&mut state, &["postgres", "postgres"]);
     }
+}
+
+#[test]
+fn a_service_that_was_renamed_while_its_host_was_lost_waits_for_the_old_container() {
+    let mut state = running(&[("db", writer(1, "data"))]);
+    let home = state.containers["s-db-1"].node_id;
+    let ready = state.live[&home].clone();
+    super::lose(&mut state, home);
+    deploy(&mut state, &[("postgres", writer(1, "data"))], true);
+    step(&mut state);
+    state.live.insert(home, ready);
+    step(&mut state);
+    assert!(state.containers["s-postgres-1"].pending_reason.starts_with("waiting for s-db-1 to stop"));
+    report::apply(&mut state, home, &Report { gone: vec!["s-db-1".into()], ..Report::default() }, 0);
+    step(&mut state);
+    assert_eq!(state.containers["s-postgres-1"].node_id, home);
 }
 
 #[test]
