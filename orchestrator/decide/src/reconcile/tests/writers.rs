@@ -167,9 +167,14 @@ fn the_only_writer_of_a_network_volume_stops_before_it_moves() {
 
 #[test]
 fn a_rollback_does_not_start_the_kept_container_beside_the_new_one() {
-    let mut state = running(&[("db", writer(1, "data"))]);
+    // A rollback validates the spec, and mounts need an engine.
+    let first = ServiceSpec { image: Some("db".into()), ..writer(1, "data") };
+    let mut state = hosts(1);
+    state.nodes.values_mut().for_each(|node| Arc::make_mut(node).facts.runtimes = vec!["docker".into()]);
+    deploy(&mut state, &[("db", first.clone())], false);
+    settle(&mut state);
     let before = state.clone();
-    deploy(&mut state, &[("db", updated(writer(1, "data"), UpdateOrder::StopFirst))], false);
+    deploy(&mut state, &[("db", updated(first, UpdateOrder::StopFirst))], false);
     revisions::keep_old(&before, &mut state, "s", true);
     settle(&mut state);
     assert!(state.containers["s-db-1"].is_shelved() && state.containers["s-db-1b"].is_serving());
