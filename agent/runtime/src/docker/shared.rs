@@ -13,7 +13,7 @@ use super::engine::Engine;
 use super::images::Images;
 use super::labels::Owner;
 use super::logging::DaemonLogging;
-use super::retention::Retention;
+use super::retention::state::Retention;
 use super::state::{Kept, Looks, Placed};
 use super::table::Table;
 use crate::api_socket::Sockets;

@@ -138,7 +138,7 @@ async fn warn_of_image_volumes(client: &Client, spec: &StackSpec, applied: &Stac
         client.look_up_query(&["services"], &[("stack", &spec.name)]).await.unwrap_or_default();
     for service in services {
         let Some(declared) = spec.services.get(&service.name) else { continue };
-        let warnings = AnonymousVolume::image_warnings(&service.name, declared, &service.anonymous_volumes);
+        let warnings = AnonymousVolume::image_warnings(&service.name, &declared.engine, &service.anonymous_volumes);
         warnings
             .iter()
             .filter(|warning| !applied.warnings.contains(warning))

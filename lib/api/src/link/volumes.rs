@@ -80,8 +80,8 @@ impl AnonymousVolume {
     }
 
     /// One warning for each of a service's anonymous volumes, given by their paths, that only its image declares.
-    pub fn image_warnings(service: &str, spec: &crate::spec::ServiceSpec, targets: &[String]) -> Vec<String> {
-        let uncovered = targets.iter().filter(|target| spec.engine.mount_at(target).is_none());
+    pub fn image_warnings(service: &str, engine: &crate::engine::EngineSpec, targets: &[String]) -> Vec<String> {
+        let uncovered = targets.iter().filter(|target| engine.mount_at(target).is_none());
         let warning = |target| {
             format!(
                 "service {service}: no mount covers the image's VOLUME {target}, so its data is in an anonymous volume, \

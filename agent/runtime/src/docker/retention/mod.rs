@@ -7,11 +7,10 @@
 mod inherit;
 mod keepers;
 mod ledger;
+pub(super) mod state;
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
-use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bollard::models::{MountPoint, Volume};
 use bollard::query_parameters::ListContainersOptions;
@@ -22,60 +21,14 @@ use remuda_sys::durable;
 
 pub(super) use self::ledger::is_generated_name;
 use self::ledger::{Ledger, Mounted};
-use super::engine::{Engine, EngineError, LOOK_LIMIT};
+use self::state::{Retention, Round, lock};
+use super::engine::{EngineError, LOOK_LIMIT};
 use super::labels::{self, Role};
 use super::shared::Shared;
 use super::volumes;
 
 /// The subject of problems with this work.
 const PROBLEM: &str = "keep volumes";
-
-pub(super) struct Retention {
-    path: PathBuf,
-    ledger: Mutex<Ledger>,
-    /// The ledger as it is on disk.
-    saved: Mutex<Ledger>,
-    /// The named volumes to protect. None until the server has said.
-    named: Mutex<Option<Vec<String>>>,
-    /// Whether the host has left the fleet. Held from a listing of volumes until their keepers exist, because a keeper
-    /// would create a volume again that was deleted in between.
-    has_left: tokio::sync::Mutex<bool>,
-}
-
-/// One pass over the engine's volumes.
-pub(super) struct Round<'a> {
-    has_left: tokio::sync::MutexGuard<'a, bool>,
-    /// The anonymous volumes that were known before the listing, which must therefore contain them.
-    known: Vec<String>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl Retention {
-    pub(super) fn open(path: PathBuf, engine: &Engine) -> Retention {
-        let read = std::fs::read(&path).and_then(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::other));
-        let ledger: Ledger = read.unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!("{}: {error}; stopped services will not get their anonymous volumes", path.display());
-            }
-            Ledger::default()
-        });
-        engine.set_anonymous_volumes(AnonymousVolume::normalized(ledger.current.clone()));
-        let (saved, ledger) = (Mutex::new(ledger.clone()), Mutex::new(ledger));
-        Retention { path, ledger, saved, named: Mutex::default(), has_left: tokio::sync::Mutex::default() }
-    }
-
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        lock(&self.ledger)
-    }
-
-    pub(super) async fn begin_round(&self) -> Round<'_> {
-        let has_left = self.has_left.lock().await;
-        Round { has_left, known: self.ledger().names().cloned().collect() }
-    }
-}
 
 /// The volumes of the `local` driver among a container's mounts.
 fn mounted(points: Option<Vec<MountPoint>>) -> Vec<Mounted> {

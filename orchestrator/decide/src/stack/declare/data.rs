@@ -62,7 +62,7 @@ fn of_anonymous_volumes(before: &State, state: &State, service: &Service) -> Vec
     // Another image may declare other paths.
     let has_same_image = before.services.get(&service.id).is_some_and(|old| old.spec.image == service.spec.image);
     targets.retain(|_| !service.removing && has_same_image);
-    lost.chain(AnonymousVolume::image_warnings(&service.name, &service.spec, &targets)).collect()
+    lost.chain(AnonymousVolume::image_warnings(&service.name, &service.spec.engine, &targets)).collect()
 }
 
 fn was_declared(before: &State, service: &Service, volume: &AnonymousVolume) -> bool {
