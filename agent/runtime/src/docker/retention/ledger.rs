@@ -13,7 +13,7 @@ const HOUR_MS: u64 = 3_600_000;
 const RETIRED_MS: u64 = RETIRED_VOLUME_DAYS * 24 * HOUR_MS;
 
 /// Whether Docker may have chosen this volume name.
-pub(in crate::docker) fn is_generated_name(name: &str) -> bool {
+pub(crate) fn is_generated_name(name: &str) -> bool {
     name.len() == GENERATED_NAME_BYTES && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 

@@ -9,7 +9,7 @@ use remuda_api::link::AnonymousVolume;
 use super::ledger::Ledger;
 use crate::docker::engine::Engine;
 
-pub(in crate::docker) struct Retention {
+pub(crate) struct Retention {
     pub(super) path: PathBuf,
     pub(super) ledger: Mutex<Ledger>,
     /// The ledger as it is on disk.
@@ -22,7 +22,7 @@ pub(in crate::docker) struct Retention {
 }
 
 /// One pass over the engine's volumes.
-pub(in crate::docker) struct Round<'a> {
+pub(crate) struct Round<'a> {
     pub(super) has_left: tokio::sync::MutexGuard<'a, bool>,
     /// The anonymous volumes that were known before the listing, which must therefore contain them.
     pub(super) known: Vec<String>,
@@ -33,7 +33,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Retention {
-    pub(in crate::docker) fn open(path: PathBuf, engine: &Engine) -> Retention {
+    pub(crate) fn open(path: PathBuf, engine: &Engine) -> Retention {
         let read = std::fs::read(&path).and_then(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::other));
         let ledger: Ledger = read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
@@ -50,7 +50,7 @@ impl Retention {
         lock(&self.ledger)
     }
 
-    pub(in crate::docker) async fn begin_round(&self) -> Round<'_> {
+    pub(crate) async fn begin_round(&self) -> Round<'_> {
         let has_left = self.has_left.lock().await;
         Round { has_left, known: self.ledger().names().cloned().collect() }
     }
