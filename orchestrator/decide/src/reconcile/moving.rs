@@ -16,6 +16,7 @@ use remuda_api::resource::{Availability, HostState};
 
 use super::{heir, names_where, overlap, single};
 use crate::state::{Container, Service, State};
+use crate::traffic::analysis;
 use crate::workload::leave::leave;
 use crate::workload::place;
 
@@ -108,6 +109,11 @@ pub(super) fn advance_moving(state: &mut State, now_ms: u64) {
             continue;
         }
         let is_drained = is_drained(state, &container);
+        let is_unproven = |service: &Arc<Service>| analysis::has_unproven_container(state, service);
+        if container.is_superseded && !is_drained && state.services.get(&container.service_id).is_some_and(is_unproven)
+        {
+            continue;
+        }
         let key = (container.service_id, is_drained);
         let spare = spare.entry(key).or_insert_with(|| in_place(state, container.service_id, is_drained));
         // Whose address another one waits for is missing meanwhile: one after the other.

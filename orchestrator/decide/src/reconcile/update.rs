@@ -74,9 +74,10 @@ fn advance(state: &mut State, service: &Service, now_ms: u64) {
         rollout = Rollout { generation: service.generation, from, ..revisions::begun(state, service) };
     }
     let pace = rollout::pace(&service.spec, rollout.phase);
-    // One that failed may be on its way out already.
-    rollout = rollout::noted(&rollout, &pace, &members(state, service, |_| true), now_ms);
     let counted = counted(state, service);
+    let monitored = canary::monitored(service, &rollout, &pace, &counted);
+    // One that failed may be on its way out already.
+    rollout = rollout::noted(&rollout, &monitored, &members(state, service, |_| true), now_ms);
     let step = rollout::next(&rollout, &pace, &counted, now_ms);
     match canary::gate(state, service, &mut rollout, &counted, step, now_ms) {
         Step::Wait(_) => set(state, service.id, rollout),

@@ -2,24 +2,22 @@
 //!
 //! [`mark`] notes that a service has traffic, [`judge`] finds verdicts in the [`Record`], and [`apply`] stores them.
 
+mod trial;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remuda_api::traffic::BackendCounts;
-use remuda_api::units::duration_ms;
 use remuda_api::update::FailureAction;
 
-use super::{Record, is_release};
-use crate::state::{Container, Live, Phase, Service, State, replica_name};
+use self::trial::{Trial, Wait};
+use super::{Record, is_release, step_end_ms};
+use crate::state::{Container, Live, Phase, Service, State};
 
-/// A service with fewer connections or requests in 10 seconds is not judged.
+/// A service with fewer connections or requests in 10 seconds is not judged, unless it has canary steps.
 const RECENT_MIN: u64 = 5;
-/// A new container passes early after this many connections or requests.
-const SAMPLES_TO_PASS: u64 = 20;
-/// Otherwise it passes after the update's `monitor` time, but not before this.
+/// A new container with few samples passes after the update's `monitor` time, but not before this.
 const WAIT_MIN_MS: u64 = 2_000;
-/// A container that is ejected or avoided gets its next connection within this time.
-const WAIT_EJECTED_MS: u64 = 60_000;
 /// How late the counts of a moment can reach the server.
 const REPORT_DELAY_MS: u64 = 1_500;
 /// A rejection needs this many failures, and a share of failures that is this much higher.
@@ -47,19 +45,6 @@ pub(super) struct Analysis {
     containers: BTreeMap<u32, Trial>,
 }
 
-#[derive(Default)]
-struct Trial {
-    /// Its totals in the record at the last reading.
-    seen: BackendCounts,
-    was_old: bool,
-    samples: u64,
-    /// When it was first found to accept a connection.
-    accepts_since_ms: Option<u64>,
-    /// The connections that failed while its program may still have been starting, and when the last one did.
-    early_failures: u64,
-    early_failure_ms: u64,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The service has traffic.
@@ -74,9 +59,12 @@ pub type Finding = (u32, u64, Verdict);
 
 /// Whether traffic can decide about the service's current update. Rollbacks are never judged.
 fn can_judge(service: &Service) -> bool {
+    service.rollout.phase == Phase::Updating && is_enabled(service)
+}
+
+fn is_enabled(service: &Service) -> bool {
     let (rollout, spec) = (&service.rollout, &service.spec);
-    rollout.phase == Phase::Updating
-        && is_release(service, rollout)
+    is_release(service, rollout)
         && !rollout.traffic.is_overridden
         && !spec.traffic.skip_rollout_analysis
         && spec.update.failure_action != FailureAction::Continue
@@ -94,8 +82,20 @@ fn is_new(container: &Container, service: &Service) -> bool {
 
 /// Whether it is a new container that serves and has not passed yet.
 pub(super) fn is_awaited(service: &Service, container: &Container) -> bool {
+    is_judged(service) && lacks_verdict(service, container)
+}
+
+fn lacks_verdict(service: &Service, container: &Container) -> bool {
     let is_open = container.ip.is_some() && !service.rollout.traffic.passed.contains(&container.endpoint_id);
-    is_judged(service) && is_open && container.is_serving() && is_new(container, service)
+    is_open && container.is_serving() && is_new(container, service)
+}
+
+/// Whether a new container of a running or paused update has not passed, so that no old one may stop for it.
+pub fn has_unproven_container(state: &State, service: &Service) -> bool {
+    matches!(service.rollout.phase, Phase::Updating | Phase::Paused)
+        && service.rollout.traffic.is_measured
+        && is_enabled(service)
+        && state.containers_of(service.id).any(|container| lacks_verdict(service, container))
 }
 
 pub(super) fn awaited<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Arc<Container>> {
@@ -104,7 +104,9 @@ pub(super) fn awaited<'a>(state: &'a State, service: &'a Service) -> impl Iterat
 
 fn unmarked(state: &State, record: &Record, now_ms: u64) -> Vec<Finding> {
     let open = state.services.values().filter(|service| can_judge(service) && !service.rollout.traffic.is_measured);
-    let busy = open.filter(|service| record.recent(service.id, now_ms) >= RECENT_MIN);
+    // The pause of a canary step is long enough to collect evidence from little traffic.
+    let least = |service: &Service| if service.spec.traffic.canary.is_empty() { RECENT_MIN } else { 1 };
+    let busy = open.filter(|service| record.recent(service.id, now_ms) >= least(service));
     busy.map(|service| (service.id, service.rollout.generation, Verdict::Measure)).collect()
 }
 
@@ -191,14 +193,14 @@ impl Analysis {
             let seen = record.backend(container.endpoint_id).map(|backend| backend.totals).unwrap_or_default();
             analysis.earlier.add(&seen);
             let was_old = container.status.is_some();
-            analysis.containers.insert(container.endpoint_id, Trial { seen, was_old, ..Trial::default() });
+            analysis.containers.insert(container.endpoint_id, Trial::new(seen, was_old));
         }
         analysis
     }
 
     fn read(&mut self, service: &Service, container: &Container, totals: &BackendCounts, now_ms: u64) {
         let trial = self.containers.entry(container.endpoint_id).or_default();
-        let mut counts = totals.since(&std::mem::replace(&mut trial.seen, *totals));
+        let counts = totals.since(&std::mem::replace(&mut trial.seen, *totals));
         if !container.is_serving() {
             return;
         }
@@ -210,21 +212,7 @@ impl Analysis {
         if !is_new(container, service) || (trial.was_old && now_ms < container.verdict.since_ms + REPORT_DELAY_MS) {
             return;
         }
-        if counts.accepted > 0 || counts.requests > 0 {
-            trial.accepts_since_ms.get_or_insert(now_ms);
-        }
-        // Without a health check, a container gets connections before its program listens.
-        if trial.accepts_since_ms.is_none_or(|since_ms| now_ms < since_ms + REPORT_DELAY_MS) {
-            let failed = std::mem::take(&mut counts.refused) + std::mem::take(&mut counts.unanswered);
-            counts.connections = counts.connections.saturating_sub(failed);
-            trial.early_failures += failed;
-            if failed > 0 {
-                (trial.early_failure_ms, trial.samples) = (now_ms, 0);
-                return self.new.add(&counts);
-            }
-        }
-        trial.samples += counts.connections.max(counts.requests);
-        self.new.add(&counts);
+        self.new.add(&trial.count(counts, container.is_ejected(), now_ms));
     }
 
     fn verdicts(&self, state: &State, service: &Service, now_ms: u64) -> Vec<Verdict> {
@@ -248,24 +236,13 @@ impl Analysis {
     fn verdict(&self, service: &Service, container: &Container, is_doubtful: bool, now_ms: u64) -> Option<Verdict> {
         let none = Trial::default();
         let trial = self.containers.get(&container.endpoint_id).unwrap_or(&none);
-        let wait_ms = service.spec.update.monitor_ms.max(WAIT_MIN_MS);
-        let due_ms = container.verdict.since_ms.max(self.since_ms).saturating_add(wait_ms);
+        let wait = Wait {
+            since_ms: container.verdict.since_ms.max(self.since_ms),
+            monitor_ms: service.spec.update.monitor_ms.max(WAIT_MIN_MS),
+            step_end_ms: step_end_ms(service).unwrap_or(0),
+        };
         let mut old = self.old;
         old.add(&self.earlier);
-        // A client that dials a wrong port fails at the old containers too.
-        if trial.accepts_since_ms.is_none() && trial.early_failures >= 3 && old.accepted > old.failures() {
-            if trial.early_failure_ms >= due_ms {
-                let (name, count, time) = (replica_name(&container.name), trial.early_failures, duration_ms(wait_ms));
-                return Some(Verdict::Reject(format!(
-                    "{name} accepted none of {count} connections within {time}; if it needs longer to start, add a \
-                     health check or raise `update_config.monitor`"
-                )));
-            }
-            // It may be listening by now. Only another connection can tell.
-            let more_ms = if service.spec.traffic.eject { WAIT_EJECTED_MS } else { wait_ms };
-            return (now_ms >= due_ms.saturating_add(more_ms)).then_some(Verdict::Pass(container.endpoint_id));
-        }
-        let is_proven = trial.samples >= SAMPLES_TO_PASS && !is_doubtful;
-        (is_proven || now_ms >= due_ms).then_some(Verdict::Pass(container.endpoint_id))
+        trial.verdict(container, &old, wait, is_doubtful, now_ms)
     }
 }

@@ -6,16 +6,11 @@ use remuda_api::event::EventKind;
 use remuda_api::moment::rfc3339;
 use remuda_api::traffic::{CanaryStep, WEIGHT_DEFAULT};
 use remuda_api::units::duration_ms;
+use remuda_api::update::{FailureAction, UpdateSpec};
 
-use super::{analysis, is_release};
+use super::{analysis, current, is_release, step_end_ms};
 use crate::state::{Container, Phase, Rollout, Service, State, replica_name};
 use crate::workload::rollout::{Member, Step};
-
-/// The step that `rollout` is at. Rollbacks have none.
-fn current(service: &Service, rollout: &Rollout) -> Option<CanaryStep> {
-    let is_forward = matches!(rollout.phase, Phase::Updating | Phase::Paused) && is_release(service, rollout);
-    service.spec.traffic.canary.get(rollout.traffic.step).copied().filter(|_| is_forward)
-}
 
 /// How many of `all` containers are new at `step`: at least one, and of several never all.
 fn new_containers(step: CanaryStep, all: usize) -> usize {
@@ -85,6 +80,12 @@ pub fn weight(state: &State, container: &Container) -> Option<u32> {
     (serves(container) && same < all).then(|| ((share * all * WEIGHT_DEFAULT / 100 + same / 2) / same).max(1))
 }
 
+/// `pace`, except that new containers are monitored until the last canary step has passed.
+pub fn monitored(service: &Service, rollout: &Rollout, pace: &UpdateSpec, members: &[Member]) -> UpdateSpec {
+    let is_in_steps = current(service, rollout).is_some() && members.iter().any(|member| member.is_behind);
+    UpdateSpec { monitor_ms: if is_in_steps { u64::MAX } else { pace.monitor_ms }, ..*pace }
+}
+
 /// What the update does in place of `step`, which its pace alone would take. It advances the canary steps in `rollout`.
 pub fn gate(
     state: &mut State,
@@ -103,6 +104,10 @@ pub fn gate(
     };
     let new = members.iter().filter(|member| !member.is_behind).count();
     let has_old = members.iter().any(|member| member.is_behind && member.serves_since_ms.is_some());
+    // `max_failure_ratio` can tolerate the failure of all canaries, but then nothing shows that the release works.
+    let have_all_failed = rollout.failures() > 0
+        && service.spec.update.failure_action != FailureAction::Continue
+        && members.iter().all(|member| member.is_behind || member.serves_since_ms.is_none());
     while let Some(canary) = current(service, rollout) {
         let (check, count) = (&mut rollout.traffic, service.spec.traffic.canary.len());
         if members.len() < 2 || !has_old {
@@ -122,7 +127,16 @@ pub fn gate(
             let message = format!("step {number} of {count}: {percent}% of new connections for {time}");
             state.record(now_ms, EventKind::ServiceCanary, service.path(), message);
         }
-        if is_held || now_ms < check.step_since_ms.saturating_add(canary.pause_ms) {
+        let end_ms = check.step_since_ms.saturating_add(canary.pause_ms);
+        if is_held || now_ms < end_ms {
+            return Step::Wait(None);
+        }
+        if have_all_failed {
+            return Step::GiveUp(service.spec.update.failure_action, rollout.reason.clone());
+        }
+        // A container that passed early in the step may have failed since.
+        if analysis::is_judged(service) && check.rechecked_ms.replace(end_ms) != Some(end_ms) {
+            check.passed.clear();
             return Step::Wait(None);
         }
         (check.step, check.step_since_ms) = (check.step + 1, 0);
@@ -131,11 +145,6 @@ pub fn gate(
         }
     }
     if is_held { Step::Wait(None) } else { Step::Replace(names) }
-}
-
-fn step_end_ms(service: &Service) -> Option<u64> {
-    let since_ms = service.rollout.traffic.step_since_ms;
-    current(service, &service.rollout).filter(|_| since_ms != 0).map(|step| since_ms.saturating_add(step.pause_ms))
 }
 
 /// When [`gate`] must be called again, given the step that the pace alone takes at time 0.

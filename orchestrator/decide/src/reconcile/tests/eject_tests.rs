@@ -1,5 +1,7 @@
 //! Ejection, rollout analysis and canary steps, with hosts that report simulated traffic.
 
+mod evidence;
+
 use remuda_api::traffic::{BackendCounts, BackendFault, CanaryStep, TrafficSpec};
 use remuda_api::update::{FailureAction, UpdateSpec};
 

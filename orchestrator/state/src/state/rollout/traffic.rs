@@ -33,6 +33,9 @@ pub struct TrafficCheck {
     pub step: usize,
     /// When the containers of that step were all serving, in Unix milliseconds. 0 before that.
     pub step_since_ms: u64,
+    /// The end of the last step at which `passed` was cleared, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rechecked_ms: Option<u64>,
     /// The steps before that one were skipped, so no weight applies until it begins.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unweighted: bool,
