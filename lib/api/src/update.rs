@@ -116,6 +116,9 @@ pub struct Change {
     /// Whether it is an upgrade, which keeps the old containers until it is confirmed or rolled back.
     #[serde(default)]
     pub keeps_old: bool,
+    /// Whether it is returning to the last working revision, so that there is nothing to roll back. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restoring: bool,
     /// The canary step or the check of traffic that it is waiting for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
@@ -137,7 +140,7 @@ pub enum ChangeState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case", tag = "action", deny_unknown_fields)]
 pub enum RolloutOrder {
-    /// Roll back to revision `to`, or to the previous revision if it is null.
+    /// Roll back to revision `to`, or to the last working revision before the current one if it is null.
     Undo {
         #[serde(default)]
         to: Option<u32>,

@@ -23,6 +23,7 @@ mod pending;
 mod prefetch;
 mod replace;
 pub mod revisions;
+mod rollback;
 mod seats;
 mod sidekicks;
 #[cfg(test)]

@@ -36,6 +36,7 @@ export interface Rollout {
   desired: number;
   reason: string | null;
   waiting_for?: string;
+  is_restoring?: boolean;
 }
 
 export interface Service {

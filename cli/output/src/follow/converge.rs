@@ -184,7 +184,10 @@ async fn watch(
             progress.iter_mut().for_each(|progress| progress.wait_for_hosts(generation, &seen));
         }
         progress.iter().for_each(|progress| display.show(progress));
-        if let Some(service) = progress.iter().flat_map(|progress| &progress.services).find(|s| s.given_up.is_some()) {
+        let services = || progress.iter().flat_map(|progress| &progress.services);
+        // The rollback of a sidekick can end after that of its primary.
+        let is_rolling_back = services().any(|service| service.is_restoring && service.given_up.is_none());
+        if let Some(service) = services().find(|service| service.given_up.is_some() && !is_rolling_back) {
             return Ok(Err(given_up(service)));
         }
         let verdict = patience.judge(&progress, Instant::now());
@@ -210,7 +213,12 @@ async fn watch(
 fn given_up(service: &ServiceProgress) -> Failure {
     let name = &service.name;
     let (state, reason) = service.given_up.clone().unwrap_or_default();
+    let what = if service.is_restoring { "rollback" } else { "update" };
     let advice = match state {
+        ChangeState::Paused if service.is_restoring => format!(
+            "it was returning to its last working revision; find the cause with `remuda logs {name}`, then continue \
+             with `remuda rollout resume {name}`"
+        ),
         ChangeState::Paused => format!(
             "continue with `remuda rollout resume {name}`, roll back with `remuda rollout undo {name}`, or fix the \
              Compose file and run `remuda up` again"
@@ -218,7 +226,7 @@ fn given_up(service: &ServiceProgress) -> Failure {
         _ => format!("the service runs its previous revision; see `remuda rollout history {name}`"),
     };
     let lines = reason.lines().map(str::to_owned);
-    Failure::new(format!("the update of {name} was {}", word(&state).replace('-', " "))).details(lines).advice(advice)
+    Failure::new(format!("the {what} of {name} was {}", word(&state).replace('-', " "))).details(lines).advice(advice)
 }
 
 /// All containers run, and some hosts have not said that they have published it.

@@ -30,14 +30,19 @@ pub(super) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
     let counted = state.containers_of(service.id).filter(|container| !container.is_kept && chosen(container));
     // Sidekicks that change with it are watched with it, or one that fails would get to every replica.
     let changing = sidekicks::of(state, service).filter(|sidekick| sidekick.rollout.is_under_way());
+    let is_new =
+        |c: &Container, of: &Service| c.is_wanted() && !is_behind(c, of) && !of.rollout.settled.contains(&c.name);
     let new: Vec<&Arc<Container>> =
-        changing.flat_map(|of| state.containers_of(of.id).filter(|c| c.is_wanted() && !is_behind(c, of))).collect();
+        changing.flat_map(|of| state.containers_of(of.id).filter(move |c| is_new(c, of))).collect();
     let member = |container: &Arc<Container>| {
         let all =
             || std::iter::once(container).chain(new.iter().copied().filter(|other| other.beside == container.name));
         let failed = |one: &Arc<Container>| {
             failure(one).map(|why| {
-                if one.name == container.name { why } else { format!("sidekick {}: {why}", replica_name(&one.name)) }
+                if one.name == container.name {
+                    return why;
+                }
+                format!("service {}/{}, sidekick {}: {why}", one.stack, one.service, replica_name(&one.name))
             })
         };
         Member {

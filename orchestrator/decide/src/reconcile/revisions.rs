@@ -9,14 +9,15 @@ use remuda_api::spec::{NetworkMode, StackSpec};
 use remuda_api::update::UpdateOrder;
 use sha2::{Digest, Sha256};
 
+pub use super::rollback::{leader, wanted, wish};
 pub use crate::workload::rollout::open_upgrade;
 
 use super::replace::Room;
+use crate::reconcile;
 use crate::stack::declare;
 use crate::state::{About, Container, Phase, REVISIONS_MAX, Revision, Rollout, Service, State, replica_name};
 use crate::traffic::canary;
 use crate::workload::rollout;
-use crate::{reconcile, view};
 
 /// Writes down what a declaration that turned `before` into `state` did to the specs of a stack's services: who they are
 /// by now, and what they were. Containers that were made of the same before need not be replaced.
@@ -32,6 +33,7 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
                 spec: held.spec.clone(),
                 spec_revision: held.spec_revision,
                 body: self::body(before, held),
+                has_failed: held.rollout.phase == Phase::Paused && held.spec_revision != held.settled_revision(),
             };
             service.history.push(was);
             // Of several that are alike, the one that worked.
@@ -246,34 +248,4 @@ fn body(state: &State, service: &Service) -> String {
     hash.update(resources.reserve_cpu_milli.to_be_bytes());
     hash.update(resources.reserve_memory_bytes.to_be_bytes());
     format!("{:x}", hash.finalize())
-}
-
-/// The revision to go back to: the one of this number, or the one before the present.
-pub fn wanted(service: &Service, number: Option<u32>) -> Result<&Revision, String> {
-    let kept = || {
-        let numbers: Vec<String> = service.history.iter().map(|revision| revision.about.number.to_string()).collect();
-        format!("`remuda rollout history {}` lists the stored revisions ({})", service.path(), numbers.join(", "))
-    };
-    let found = match number {
-        Some(number) if number == service.about.number => {
-            return Err(format!("revision {number} is the current revision"));
-        }
-        Some(number) => service.history.iter().find(|revision| revision.about.number == number),
-        // Whose containers are kept: several may have failed since.
-        None if service.rollout.keeps_old => before_change(service).or(service.history.last()),
-        None => service.history.last(),
-    };
-    found.ok_or_else(|| match number {
-        _ if service.history.is_empty() => format!("{} has no earlier revision", service.path()),
-        Some(number) => format!("there is no revision {number}: {}", kept()),
-        None => kept(),
-    })
-}
-
-/// What a stack is now, as a wish, with `service` as it was in `revision`.
-pub fn wish(state: &State, service: &Service, revision: &Revision) -> StackSpec {
-    let mut stack = view::stack_spec(state, &service.stack).unwrap_or_default();
-    // A scale set since then stays.
-    stack.services.insert(service.name.clone(), revision.spec.clone());
-    stack
 }

@@ -16,7 +16,7 @@ use remuda_state::traffic::canary;
 
 use super::members::{counted, is_behind, is_counted, members};
 use super::replace::{self, Method, Replacement};
-use super::{names_where, prefetch, single};
+use super::{names_where, prefetch, rollback, single};
 use crate::reconcile::revisions;
 use crate::stack::accept;
 use crate::stack::declare::{self, Declared};
@@ -57,6 +57,10 @@ pub(super) fn follow_specs(state: &mut State, now_ms: u64) {
     let changing: Vec<Arc<Service>> =
         state.services.values().filter(is_changing).filter(|service| !waits(service)).cloned().collect();
     for service in changing {
+        // Another member of its group may just have rolled it back.
+        if state.services.get(&service.id).is_none_or(|now| now.spec_revision != service.spec_revision) {
+            continue;
+        }
         match service.spec.job {
             // Its containers take no turns: the old ones leave, and the work begins anew.
             true => set(state, service.id, Rollout::default()),
@@ -135,7 +139,9 @@ fn finish(state: &mut State, service: &Service, rollout: Rollout, now_ms: u64) {
 fn give_up(state: &mut State, service: &Service, rollout: Rollout, action: FailureAction, why: &str, now_ms: u64) {
     let is_first = rollout.phase == Phase::Updating;
     let mut reason = why.to_owned();
-    if action == FailureAction::Rollback && is_first {
+    let leader = revisions::leader(state, service).clone();
+    if [action, leader.spec.update.failure_action].contains(&FailureAction::Rollback) && is_first {
+        let service = &leader;
         // Not one that only says how the same program is watched.
         let other = || service.history.iter().rev().find(|revision| revision.spec_revision != service.spec_revision);
         let back = revisions::before_change(service)
@@ -279,13 +285,14 @@ pub fn go_back(
     now_ms: u64,
 ) -> Result<Declared, Vec<FieldError>> {
     let wish = revisions::wish(state, service, revision);
-    let faults = accept::stack(state, &service.stack, &wish, false);
+    // It lacks only the sidekicks that were added since.
+    let faults = accept::stack(state, &service.stack, &wish, true);
     if !faults.is_empty() {
         return Err(faults);
     }
     let before = state.clone();
-    let mut declared = declare::stack(state, &wish, false)?;
-    if revisions::prefer(state, service.id, revision) && declared.changes.is_empty() {
+    let mut declared = declare::stack(state, &wish, true)?;
+    if rollback::prefer_with_sidekicks(&before, state, service, revision) && declared.changes.is_empty() {
         declared.changes.push(format!("{}: containers replaced", service.name));
     }
     if declared.changes.is_empty() && !service.rollout.keeps_old {
@@ -298,13 +305,7 @@ pub fn go_back(
     let cause = format!("rollback to revision {}: {why}", revision.about.number);
     state.record(now_ms, EventKind::ServiceRollingBack, service.path(), cause.clone());
     revisions::remember(&before, state, &service.stack, author, &cause, now_ms);
-    if let Some(held) = state.services.get(&service.id) {
-        // Where containers need not be replaced, nothing has begun yet.
-        let is_begun = held.rollout.generation == state.revision;
-        let rollout = if is_begun { held.rollout.clone() } else { revisions::begun(state, held) };
-        let way = Rollout { phase: Phase::RollingBack, goes_back: true, reason: why.to_owned(), ..rollout };
-        set(state, service.id, way);
-    }
+    rollback::begin_rollback(state, service, author.is_empty(), why);
     revive(state, service.id);
     Ok(declared)
 }

@@ -8,6 +8,7 @@ use http::StatusCode;
 use remuda_api::apply::StackApplied;
 use remuda_api::event::EventKind;
 use remuda_api::resource::Problem;
+use remuda_api::spec::ServiceSpec;
 use remuda_api::update::{Revision, RolloutOrder};
 use remuda_decide::declare::Declared;
 use remuda_decide::state::{self, Service};
@@ -79,10 +80,13 @@ fn undo(
     caller: &Caller,
     now_ms: u64,
 ) -> Result<Declared, Refusal> {
+    let service = &if to.is_none() { revisions::leader(state, service) } else { service }.clone();
     let revision = revisions::wanted(service, to).map_err(conflict)?.clone();
     let mut wish = revisions::wish(state, service, &revision);
     // Others stay what they are.
-    wish.services.retain(|name, _| *name == service.name);
+    let is_restored =
+        |name: &str, spec: &ServiceSpec| state.service(&service.stack, name).is_some_and(|s| view::spec(s) != *spec);
+    wish.services.retain(|name, spec| *name == service.name || is_restored(name, spec));
     let mut faults = accept::host_access(state, &wish, false, caller.host_access);
     faults.extend(remuda_login::identity::exceeding(caller, &wish));
     if !faults.is_empty() {

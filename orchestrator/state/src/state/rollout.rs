@@ -112,6 +112,9 @@ pub struct Revision {
     pub spec_revision: u64,
     /// SHA-256 of what such containers are made of, in hex: with an equal one none has to be replaced.
     pub body: String,
+    /// Its update was paused or rolled back automatically. A rollback goes to it only if the user names it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
 }
 
 /// Who made a revision, when and why.

@@ -123,6 +123,16 @@ fn is_too_much(failed: usize, all: usize, permille: u32) -> bool {
     failed > 0 && failed * 1_000 > all * permille as usize
 }
 
+/// Whether a change of the service is running or paused.
+pub fn is_open(service: &Service) -> bool {
+    service.rollout.is_under_way() || service.rollout.phase == Phase::Paused
+}
+
+/// Whether the service's running or paused change leads to the last revision that worked.
+pub fn is_restoring(service: &Service) -> bool {
+    is_open(service) && service.rollout.from == service.spec_revision
+}
+
 /// What an upgrade waits for, to be read after the name of its service; None = none is open.
 pub fn open_upgrade(service: &Service) -> Option<String> {
     let (stack, path) = (&service.stack, service.path());

@@ -125,6 +125,10 @@ fn problem(state: &State, record: &state::Service, service: &Service, condition:
 fn rollout_problem(service: &Service, path: &str) -> Option<Problem> {
     let change = service.change.as_ref().filter(|_| service.state == ServiceState::Paused)?;
     let reason = change.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+    if change.is_restoring {
+        let fix = format!("find the cause with `remuda logs {path}`, then run `remuda rollout resume {path}`");
+        return Some((Warning, format!("its rollback is paused{reason}"), fix));
+    }
     let fix = format!("continue with `remuda rollout resume {path}`, or run `remuda rollout undo {path}`");
     Some((Warning, format!("its update is paused{reason}"), fix))
 }

@@ -16,7 +16,7 @@ const HEADLINES: Record<Rollout["state"], string> = {
   upgraded: "is upgraded and waits for confirmation",
 };
 
-/** Without `to`, it returns to the previous revision. */
+/** Without `to`, it returns to the last working revision. */
 export function RollBack({ service, to }: { service: Service; to?: number }) {
   return (
     <DialogButton
@@ -29,8 +29,8 @@ export function RollBack({ service, to }: { service: Service; to?: number }) {
       run={() => api.post(`${serviceApi(service)}/rollout`, { action: "undo", to: to ?? null })}
     >
       <p>
-        The service returns to {to === undefined ? "its previous revision" : `revision ${to}`} in a rolling update. Data
-        in volumes is not rolled back.
+        The service returns to {to === undefined ? "its last working revision" : `revision ${to}`} in a rolling update.
+        Data in volumes is not rolled back.
       </p>
     </DialogButton>
   );
@@ -40,7 +40,8 @@ export function RollBack({ service, to }: { service: Service; to?: number }) {
 export function RolloutNotice({ service }: { service: Service }) {
   const can = useCan();
   if (!service.change) return null;
-  const { state, updated, desired, reason, waiting_for } = service.change;
+  const { state, updated, desired, reason, waiting_for, is_restoring } = service.change;
+  const headline = state === "paused" && is_restoring ? "has a paused rollback" : HEADLINES[state];
   const order = (action: string) => () => api.post(`${serviceApi(service)}/rollout`, { action });
   const actions = can("deploy", service.stack) && state !== "rolled-back" && (
     <>
@@ -62,7 +63,7 @@ export function RolloutNotice({ service }: { service: Service }) {
           run={order("resume")}
         />
       )}
-      {state !== "rolling-back" && <RollBack service={service} />}
+      {state !== "rolling-back" && !is_restoring && <RollBack service={service} />}
       {state === "upgraded" && (
         <ActionButton
           small
@@ -78,7 +79,7 @@ export function RolloutNotice({ service }: { service: Service }) {
   return (
     <Notice tone={toneOf(state)} actions={actions}>
       <strong>
-        {service.name} {HEADLINES[state]}.
+        {service.name} {headline}.
       </strong>{" "}
       {state === "upgraded"
         ? "The old containers are kept until you confirm or roll back."

@@ -1,5 +1,7 @@
 //! One container of a sidekick beside each of its primary's, whatever happens to that one.
 
+mod rollback;
+
 use remuda_api::spec::NetworkMode;
 use remuda_api::update::{FailureAction, UpdateSpec};
 use remuda_scale::Action;

@@ -91,7 +91,7 @@ fn with_history(winner: &Service, loser: &Service) -> Service {
         about: loser.about.clone(),
         spec: loser.spec.clone(),
         spec_revision: loser.spec_revision,
-        body: String::new(),
+        ..Revision::default()
     };
     for revision in loser.history.iter().chain([&last]) {
         let is_it =
