@@ -29,6 +29,8 @@ pub struct Options {
     pub live_restore: bool,
     /// Its images, containers and volumes lie on a disk of this size, bytes; 0 = where everything else does.
     pub disk_bytes: u64,
+    /// It is Engine 26 with the containerd image store, whatever engine is installed.
+    pub has_containerd_store: bool,
 }
 
 /// A dockerd.
@@ -87,6 +89,9 @@ impl Engine {
             ("--host", format!("unix://{}", below("s"))),
         ] {
             command.args([flag, value.as_str()]);
+        }
+        if self.options.has_containerd_store {
+            command.env("PATH", remuda_lab::engine::docker26::path()?).env("TEST_INTEGRATION_USE_SNAPSHOTTER", "1");
         }
         if self.options.live_restore {
             command.arg("--live-restore");

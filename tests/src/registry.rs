@@ -159,7 +159,11 @@ impl Shelf {
     fn refusal(&self, headers: &HeaderMap) -> Option<Response> {
         if let Some((status, count)) = locked(&self.outage).as_mut() {
             *count += 1;
-            let code = if *status == StatusCode::TOO_MANY_REQUESTS { "TOOMANYREQUESTS" } else { "UNAVAILABLE" };
+            let code = match *status {
+                StatusCode::TOO_MANY_REQUESTS => "TOOMANYREQUESTS",
+                StatusCode::UNAUTHORIZED => "UNAUTHORIZED",
+                _ => "UNAVAILABLE",
+            };
             return Some(refused(*status, code, status.canonical_reason().unwrap_or_default()));
         }
         let wanted = format!("Basic {}", STANDARD.encode(self.password.as_ref()?));

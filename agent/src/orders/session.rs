@@ -75,6 +75,7 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
         Some(OrderKind::See(order)) => see(agent, &order, out).await,
         Some(OrderKind::Forward(order)) => forward(&agent.parts.runtimes, &order, input, out).await,
         Some(OrderKind::Resolve(order)) => resolve(agent, &order, out).await,
+        Some(OrderKind::CheckLogin(login)) => check_login(agent, &login, out).await,
         Some(OrderKind::Promote(order)) => super::promote::promote(&agent.options.data_dir, &order).await,
         None => Err("this agent does not support the request: it is older than the server".to_owned()),
     }
@@ -100,6 +101,13 @@ async fn resolve(agent: &Agent, order: &ResolveOrder, out: &Out) -> Result<i32, 
         () = out.closed() => return Ok(0),
     };
     out.send(FrameKind::Stdout(serde_json::to_vec(&resolution).map_err(|error| error.to_string())?)).await;
+    Ok(0)
+}
+
+async fn check_login(agent: &Agent, login: &remuda_api::assignment::Registry, out: &Out) -> Result<i32, String> {
+    let images = agent.parts.runtimes.images().ok_or("the agent does not use Docker")?;
+    let check = images.check_login(login).await?;
+    out.send(FrameKind::Stdout(serde_json::to_vec(&check).map_err(|error| error.to_string())?)).await;
     Ok(0)
 }
 

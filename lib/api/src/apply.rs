@@ -21,6 +21,9 @@ pub struct StackApply {
     /// Apply only if the stack's index still has this value. 0 means that the stack must not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check_index: Option<u64>,
+    /// Apply only if a dry run would still return this `plan_digest`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_plan: Option<String>,
     /// Keep the replaced containers, stopped, until the upgrade is confirmed or rolled back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgrade: bool,
@@ -48,6 +51,9 @@ pub struct StackApplied {
     /// Generation of the stack's latest change, including this one. 0 if the stack does not exist.
     #[serde(default)]
     pub index: Option<u64>,
+    /// Identifies the plan of a dry run: the stack's index, the spec and the digests of its images. Omitted otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan_digest: Option<String>,
     /// One line per change: `web: scale 2 -> 6`.
     pub changes: Vec<String>,
     /// Running services that the spec does not list. Only `prune` removes them.

@@ -22,6 +22,7 @@ mod service;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::image::Registry;
 pub use blob::{Blob, File};
 pub use check::Check;
 pub use cluster_names::{ClusterNames, NameTarget, NamedPort};
@@ -163,19 +164,6 @@ pub struct Environment {
     #[prost(message, optional, tag = "8")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_volumes: Option<crate::link::KeptVolumes>,
-}
-
-/// Who this environment is to a registry of images.
-#[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Registry {
-    /// As the first part of an image's name: `registry.example:5000`, `docker.io`.
-    #[prost(string, tag = "1")]
-    pub address: String,
-    #[prost(string, tag = "2")]
-    pub username: String,
-    #[prost(string, tag = "3")]
-    pub password: String,
 }
 
 /// A host of the environment.

@@ -4,6 +4,7 @@ pub(super) mod catalog;
 pub(super) mod compose;
 pub(super) mod containers;
 pub(super) mod placement;
+mod plan;
 pub(super) mod rebalance;
 pub(super) mod rollout;
 pub(super) mod scaling;

@@ -123,7 +123,9 @@ async fn a_registrys_password_goes_to_hosts_with_an_engine_and_is_shown_nowhere(
     fleet.api.until_ready(2).await;
     let login = json!({"username": "ann", "password": "s3cret-word"});
     let (status, body) = fleet.api.send("PUT", "/v1/registries/Registry.Example:5000", Some(login.clone())).await;
-    assert_eq!((status, body), (200, json!({"address": "registry.example:5000", "username": "ann"})));
+    let warning = "the credentials were stored without being checked: no host with Docker is ready";
+    let stored = json!({"address": "registry.example:5000", "username": "ann", "warning": warning});
+    assert_eq!((status, body), (200, stored));
     let knows = |held: &Assignment| held.environment.as_ref().is_some_and(|told| told.registries.len() == 1);
     let held = engine.until("the password", knows).await;
     let told = &held.environment.expect("one").registries[0];

@@ -7,7 +7,7 @@ use remuda_api::access::*;
 use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::blob::{Blob, BlobCreate};
 use remuda_api::environment::*;
-use remuda_api::image::{Image, ImageManifest, ImagePushed};
+use remuda_api::image::{Image, ImageManifest, ImagePushed, RegistryLoggedIn};
 use remuda_api::network::{Network, NetworkCreate};
 use remuda_api::placement::{Rebalance, Rebalanced, Why};
 use remuda_api::resource::*;
@@ -128,6 +128,7 @@ const TYPES: &[(&str, Check)] = &[
     ("CatalogStack", check::<remuda_api::catalog::CatalogStack>),
     ("CatalogVersion", check::<remuda_api::catalog::CatalogVersion>),
     ("Registry", check::<Registry>),
+    ("RegistryLoggedIn", check::<RegistryLoggedIn>),
     ("RegistryLogin", check::<RegistryLogin>),
     ("Resync", check::<Resync>),
     ("ResyncApplied", check::<ResyncApplied>),

@@ -1,5 +1,7 @@
 //! Images from a registry.
 
+mod origin;
+
 use anyhow::{Context, Result};
 use remuda_agent::action::{Action, UnitSpec};
 use remuda_agent::observed::UnitState;

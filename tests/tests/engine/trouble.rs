@@ -178,7 +178,7 @@ async fn what_is_missing_is_named() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_engine_whose_disk_is_full_says_so_and_takes_more_when_there_is_room() -> Result<()> {
-    let engine = Engine::start(Options { live_restore: true, disk_bytes: 48 << 20 })?;
+    let engine = Engine::start(Options { live_restore: true, disk_bytes: 48 << 20, ..Options::default() })?;
     let host = Host::of(&engine)?;
     let runtimes = host.runtimes().await?;
     let fills = "dd if=/dev/zero of=/big bs=64k; echo still here; exec sleep 1000";

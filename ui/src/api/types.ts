@@ -103,6 +103,7 @@ export interface FieldChange {
 
 export interface StackApplied {
   index?: number | null;
+  plan_digest?: string;
   changes: string[];
   surplus: string[];
   warnings: string[];

@@ -24,12 +24,16 @@ pub fn show(applied: &StackApplied, specs: &Specs, is_pruning: bool, format: For
     if applied.changes.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
-    if let Some(index) = applied.index {
-        errln!(
-            "note: to apply this plan only if the stack has not changed since, add --check-index {index} to `remuda up`"
-        );
+    if let Some(options) = check_options(applied) {
+        errln!("note: to apply this plan only if nothing has changed since, add {options} to `remuda up`");
     }
     Ok(ExitCode::from(EXIT_USAGE))
+}
+
+/// The options of `remuda up` that apply this plan or nothing. Older servers return no digest.
+pub fn check_options(plan: &StackApplied) -> Option<String> {
+    let digest = plan.plan_digest.as_ref().map(|digest| format!(" --check-plan {digest}"));
+    Some(format!("--check-index {}{}", plan.index?, digest.unwrap_or_default()))
 }
 
 /// What a user should know besides, whether it is planned or done.
@@ -131,6 +135,7 @@ mod tests {
         let applied = StackApplied {
             generation: 7,
             index: Some(5),
+            plan_digest: None,
             changes: ["api: created", "old: removed", "web: containers replaced", "volume s_data: created"]
                 .map(String::from)
                 .to_vec(),

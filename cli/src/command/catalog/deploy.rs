@@ -61,6 +61,9 @@ struct Common {
     /// Show the changes without applying them; the exit code is 2 if there are any
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
+    /// Apply only if the stack, the entry and its images are still those of the plan with this digest
+    #[arg(long, value_name = "DIGEST")]
+    check_plan: Option<String>,
     /// Output format of the plan or the result
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     output: Format,
@@ -118,7 +121,7 @@ impl Common {
     }
 
     async fn deploy(&self, stack: &str, action: &str, request: CatalogInstall, client: &Client) -> Outcome {
-        let request = CatalogInstall { dry_run: self.plan, ..request };
+        let request = CatalogInstall { dry_run: self.plan, check_plan: self.check_plan.clone(), ..request };
         let applied: StackApplied = client
             .send(Method::POST, &["stacks", stack, action], &request)
             .await
@@ -130,6 +133,11 @@ impl Common {
             _ => out(&plan::applied_text(&applied))?,
         }
         plan::notes(&applied, request.prune);
+        if let Some(digest) = applied.plan_digest.as_ref().filter(|_| !applied.changes.is_empty()) {
+            errln!(
+                "note: to apply this plan only if nothing has changed since, replace --plan with --check-plan {digest}"
+            );
+        }
         if self.plan || applied.changes.is_empty() {
             return Ok(if applied.changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_USAGE) });
         }

@@ -53,6 +53,9 @@ pub struct Args {
     /// Apply only if the stack's index still matches the one printed by --plan; 0 requires that the stack does not exist
     #[arg(long, value_name = "INDEX")]
     pub check_index: Option<u64>,
+    /// Apply only if the stack, the file and the images behind its tags are still those of the plan with this digest
+    #[arg(long, value_name = "DIGEST")]
+    pub check_plan: Option<String>,
     /// Output format of the plan or the result
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     pub output: Format,
@@ -188,6 +191,7 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         prune: args.prune,
         dry_run: args.plan,
         check_index: args.check_index,
+        check_plan: args.check_plan.clone(),
         upgrade: (args.upgrade || args.force_upgrade) && !args.confirm_upgrade,
         confirm: args.confirm_upgrade,
         force: args.force_upgrade || args.force_recreate,
@@ -197,7 +201,7 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
     };
     match client.send(Method::PUT, &["stacks", &stack], &body).await {
         Err(Refusal::Changed(problem)) => {
-            (body.dry_run, body.check_index) = (true, None);
+            (body.dry_run, body.check_index, body.check_plan) = (true, None, None);
             let now = client.send(Method::PUT, &["stacks", &stack], &body).await.map_err(Refusal::into_failure)?;
             Err(changed(&problem, &now, &specs(client, body.spec, &now).await?))
         }
@@ -219,10 +223,8 @@ async fn specs(client: &Client, desired: StackSpec, plan: &StackApplied) -> Resu
 fn changed(problem: &Problem, now: &StackApplied, specs: &Specs) -> Failure {
     let failure =
         Failure::new(fault::sentence(problem)).details([format!("current plan:\n{}", plan::text(now, specs))]);
-    match now.index.filter(|_| !now.changes.is_empty()) {
-        Some(index) => {
-            failure.advice(format!("nothing was changed; to apply the current plan, use --check-index {index}"))
-        }
+    match plan::check_options(now).filter(|_| !now.changes.is_empty()) {
+        Some(options) => failure.advice(format!("nothing was changed; to apply the current plan, use {options}")),
         None => failure,
     }
 }

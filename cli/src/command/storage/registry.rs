@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io::{IsTerminal, Read};
 use std::process::ExitCode;
 
-use remuda_api::image::Reference;
+use remuda_api::image::{Reference, RegistryLoggedIn};
 use remuda_api::resource::{Registry, RegistryLogin};
 use remuda_api::spec::StackSpec;
 use reqwest::Method;
@@ -28,7 +28,7 @@ pub enum Command {
   pass show registry | remuda registry login docker.io -u ann --password-stdin
   remuda registry login registry.example:5000      use the credentials from `docker login` or a credential helper
 
-The server stores the password encrypted.
+The command fails if the registry rejects the credentials. The server stores the password encrypted.
 Hosts use the credentials from their next image pull. The password is never displayed or logged.")]
     Login(LoginArgs),
     /// List registries that have stored credentials
@@ -78,7 +78,10 @@ async fn login(args: LoginArgs, client: &Client) -> Outcome {
         })?,
     };
     let path = ["registries", args.address.as_str()];
-    let held: Registry = client.send(Method::PUT, &path, &body).await.map_err(Refusal::into_failure)?;
+    let held: RegistryLoggedIn = client.send(Method::PUT, &path, &body).await.map_err(Refusal::into_failure)?;
+    if let Some(warning) = &held.warning {
+        eprintln!("warning: {}", escape::line(warning));
+    }
     outln!("{}: logged in as {}", held.address, held.username)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -106,6 +106,9 @@ pub struct CatalogInstall {
     pub answers: BTreeMap<String, String>,
     /// Report the changes without applying them.
     pub dry_run: bool,
+    /// Apply only if a dry run would still return this `plan_digest`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_plan: Option<String>,
     /// Keep the replaced containers, stopped, until the upgrade is confirmed or rolled back.
     pub keep_old: bool,
     /// Remove the stack's services that the version does not have.

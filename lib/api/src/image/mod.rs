@@ -31,6 +31,19 @@ impl ResolveImage {
     }
 }
 
+/// Who this environment is to a registry of images.
+#[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Registry {
+    /// As the first part of an image's name: `registry.example:5000`, `docker.io`.
+    #[prost(string, tag = "1")]
+    pub address: String,
+    #[prost(string, tag = "2")]
+    pub username: String,
+    #[prost(string, tag = "3")]
+    pub password: String,
+}
+
 /// Asks an agent for the digest of a tag. It answers with a [`Resolution`] as JSON in `Stdout`, or with `Error` if it
 /// cannot reach the registry.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -40,6 +53,12 @@ pub struct ResolveOrder {
     /// Ask the registry even if the answer would be [`Resolution::Local`].
     #[prost(bool, tag = "2")]
     pub ignores_local: bool,
+    /// The server understands [`Resolution::Unauthorized`]. Otherwise the agent answers [`Resolution::Rejected`].
+    #[prost(bool, tag = "3")]
+    pub accepts_unauthorized: bool,
+    /// The fleet's credentials for the registry. The agent's assignment may still have older ones.
+    #[prost(message, optional, tag = "4")]
+    pub login: Option<Registry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +69,26 @@ pub enum Resolution {
     Local,
     /// The registry does not have the tag, denies access or limits the request rate.
     Rejected(String),
+    /// The registry rejects the credentials, or needs some.
+    Unauthorized(String),
+}
+
+/// An agent's answer to [`crate::link::OrderKind::CheckLogin`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LoginCheck {
+    Accepted,
+    Rejected(String),
+}
+
+/// Response body of `PUT /v1/registries/{address}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RegistryLoggedIn {
+    pub address: String,
+    pub username: String,
+    /// Why the credentials were stored without being checked. Omitted if the registry accepted them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// What a tag refers to.

@@ -37,6 +37,16 @@ impl<'a> Reference<'a> {
         }
     }
 
+    /// Whether the name is of the kind that local builds get: it has no registry, or starts with `localhost/`.
+    pub fn may_be_local(self) -> bool {
+        matches!(self.registry(), DOCKER_HUB | "localhost")
+    }
+
+    /// Whether both names refer to one repository, whatever their tags and digests.
+    pub fn is_same_repository(self, other: Reference<'_>) -> bool {
+        self.short_repository() == other.short_repository()
+    }
+
     /// The name without tag and digest.
     pub fn repository(self) -> &'a str {
         self.repository

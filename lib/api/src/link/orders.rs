@@ -9,7 +9,7 @@ pub struct Order {
     /// Names the session that answers it.
     #[prost(string, tag = "1")]
     pub id: String,
-    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30")]
+    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30, 31")]
     pub kind: Option<OrderKind>,
 }
 
@@ -34,6 +34,9 @@ pub enum OrderKind {
     Resolve(crate::image::ResolveOrder),
     #[prost(message, tag = "30")]
     Promote(crate::servers::PromoteOrder),
+    /// Answered by a [`crate::image::LoginCheck`] as JSON in `Stdout`, or by `Error` if the registry is unreachable.
+    #[prost(message, tag = "31")]
+    CheckLogin(crate::assignment::Registry),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -1,10 +1,11 @@
 //! Decides which image content each service of a stack gets. This module does no I/O.
 //!
 //! A pushed image takes precedence over a registry. If a tag cannot be resolved, a service keeps the digest that it
-//! has, so a registry outage restarts nothing.
+//! has, so a registry outage restarts nothing. A registry that denies access fails the deployment.
 
 use std::collections::BTreeMap;
 
+use remuda_api::assignment::Registry;
 use remuda_api::image::{FEATURE, Reference, ResolveImage, ResolveOrder, Resolved};
 use remuda_api::resource::FieldError;
 use remuda_api::spec::{RuntimeKind, ServiceSpec, StackSpec};
@@ -22,7 +23,21 @@ pub struct Pinning {
     /// The pushed images among those that the stack names, by the name in the spec.
     pub pushed: BTreeMap<String, Tag>,
     /// The results of [`Pinning::orders`], by the name in the spec.
-    pub resolved: BTreeMap<String, Result<Resolved, String>>,
+    pub resolved: BTreeMap<String, Result<Resolved, Unresolved>>,
+}
+
+/// Why a tag has no digest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unresolved {
+    pub why: String,
+    /// The registry rejects the credentials, or needs some.
+    pub is_unauthorized: bool,
+}
+
+impl<T: Into<String>> From<T> for Unresolved {
+    fn from(why: T) -> Unresolved {
+        Unresolved { why: why.into(), is_unauthorized: false }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,7 +55,7 @@ enum Source<'a> {
 }
 
 impl Pinning {
-    /// The tags that must be resolved, each once.
+    /// The tags that must be resolved, each once. `state` must have its registry passwords revealed.
     pub fn orders(&self, state: &State, stack: &StackSpec) -> Vec<ResolveOrder> {
         let mut orders = BTreeMap::new();
         for (name, spec) in &stack.services {
@@ -48,7 +63,17 @@ impl Pinning {
                 *orders.entry(image.clone()).or_insert(false) |= spec.engine.pull == "always";
             }
         }
-        orders.into_iter().map(|(image, ignores_local)| ResolveOrder { image, ignores_local }).collect()
+        let order = |(image, ignores_local): (String, bool)| {
+            let registry = Reference::of(&image).registry();
+            let held = state.registries.values().find(|held| Reference::is_same_registry(&held.address, registry));
+            let login = held.map(|held| Registry {
+                address: held.address.clone(),
+                username: held.username.clone(),
+                password: held.password.clone(),
+            });
+            ResolveOrder { image, ignores_local, accepts_unauthorized: true, login }
+        };
+        orders.into_iter().map(order).collect()
     }
 
     /// Sets the image fields of every service, whatever the client sent in them. Returns warnings.
@@ -70,8 +95,12 @@ impl Pinning {
                     Some(Ok(found)) if stored.is_pushed || stored.digest.as_ref() != Some(&found.digest) => {
                         Pin { digest: Some(found.digest.clone()), is_pushed: false, platforms: found.platforms.clone() }
                     }
-                    Some(Err(why)) => {
-                        warnings.push(fallback(name, &image, why, &stored));
+                    Some(Err(error)) if error.is_unauthorized && is_from_registry(&image, &stored) => {
+                        faults.push(unauthorized(name, &image, &error.why));
+                        stored
+                    }
+                    Some(Err(error)) => {
+                        warnings.push(fallback(name, &image, &error.why, &stored));
                         stored
                     }
                     _ => stored,
@@ -122,6 +151,18 @@ fn fallback(service: &str, image: &str, why: &str, stored: &Pin) -> String {
     }
 }
 
+/// Docker Hub also answers 401 for a name that it does not know, such as that of an image which was built on some host.
+fn is_from_registry(image: &str, stored: &Pin) -> bool {
+    !Reference::of(image).may_be_local() || (stored.digest.is_some() && !stored.is_pushed)
+}
+
+fn unauthorized(service: &str, image: &str, why: &str) -> FieldError {
+    let message = format!(
+        "the registry denies access to image {image}: {why}; to deploy without asking it, pass `--resolve-image never`"
+    );
+    FieldError { field: format!("services.{service}.image"), message }
+}
+
 /// Otherwise a key without host access could gain it by replacing the image of a privileged service.
 fn untrusted(service: &str, image: &str, tag: &Tag) -> FieldError {
     let message = format!(
@@ -170,6 +211,20 @@ mod tests {
         let (digest, is_changed, warnings) = deploy(state, &registry(Err("timeout")), stack(IMAGE));
         assert_eq!((digest.as_str(), is_changed), ("sha256:2", false));
         assert!(warnings[0].contains("keeps sha256:2: timeout"), "{warnings:?}");
+    }
+
+    #[test]
+    fn a_denied_request_fails_the_deployment_unless_the_image_may_be_a_local_build() {
+        let apply = |state: &State, image: &str| {
+            let denied = Unresolved { why: "unauthorized".into(), is_unauthorized: true };
+            let pinning = Pinning { resolved: [(image.into(), Err(denied))].into(), ..Pinning::default() };
+            pinning.apply(state, &mut stack(image)).map(|warnings| warnings.len()).map_err(|all| all[0].field.clone())
+        };
+        let (state, rejected) = (&mut State::default(), Err("services.web.image".to_owned()));
+        assert_eq!(apply(state, "localhost:5000/app"), rejected);
+        assert_eq!(apply(state, IMAGE), Ok(1));
+        deploy(state, &registry(Ok("sha256:1")), stack(IMAGE));
+        assert_eq!(apply(state, IMAGE), rejected);
     }
 
     #[test]

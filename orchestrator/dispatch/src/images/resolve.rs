@@ -1,20 +1,23 @@
-//! Resolves tags to digests through the hosts' engines, which have the proxies and certificates that pulls use.
+//! Resolves tags and checks credentials through the hosts' engines, which have the proxies and certificates that pulls use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::stream::{self, FuturesUnordered, StreamExt};
-use remuda_api::image::{Resolution, ResolveOrder, Resolved, is_digest};
+use remuda_api::assignment::Registry;
+use remuda_api::image::{LoginCheck, Resolution, ResolveOrder, Resolved, is_digest};
 use remuda_api::link::{FrameKind, OrderKind};
 use remuda_api::resource::HostState;
 use remuda_decide::state::{Node, State};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::pin::supports_images;
+use super::pin::{Unresolved, supports_images};
 use crate::orders::Orders;
 
 /// A deployment waits this long for one tag.
 const TAG_TIMEOUT: Duration = Duration::from_secs(6);
+/// A login waits this long for the registry.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The limit for all tags of a stack. Clients wait 30 s for a response.
 const STACK_TIMEOUT: Duration = Duration::from_secs(20);
 /// If a host has no result after this long, the next one is asked as well.
@@ -29,61 +32,78 @@ pub async fn all(
     orders: &Orders,
     state: &State,
     tags: Vec<ResolveOrder>,
-) -> BTreeMap<String, Result<Resolved, String>> {
-    let capable: Vec<&Node> = state.nodes.values().map(|node| &**node).filter(|node| supports_images(node)).collect();
-    if !capable.iter().any(|node| remuda_decide::runtime::has_engine(node)) {
+) -> BTreeMap<String, Result<Resolved, Unresolved>> {
+    if !state.nodes.values().any(|node| supports_images(node) && remuda_decide::runtime::has_engine(node)) {
         return BTreeMap::new();
     }
-    let is_ready = |node: &&Node| {
-        !node.facts.engine.is_empty() && state.live.get(&node.id).is_some_and(|live| live.state == HostState::Ready)
-    };
-    let hosts: Vec<(u32, String)> =
-        capable.into_iter().filter(is_ready).take(HOSTS_MAX).map(|node| (node.id, node.name.clone())).collect();
-    let (hosts, deadline) = (&hosts, Instant::now() + STACK_TIMEOUT);
+    let (hosts, deadline) = (&hosts(state), Instant::now() + STACK_TIMEOUT);
     let resolve = |tag: ResolveOrder| async move {
-        let result = timeout_at(deadline.min(Instant::now() + TAG_TIMEOUT), on_any(orders, hosts, &tag)).await;
-        (tag.image, result.unwrap_or_else(|_| Err("the registry did not respond in time".into())))
+        let order = OrderKind::Resolve(tag.clone());
+        let answer = on_any(orders, hosts, &order, deadline.min(Instant::now() + TAG_TIMEOUT)).await;
+        (tag.image, resolved(answer))
     };
     stream::iter(tags).map(resolve).buffer_unordered(CONCURRENT_MAX).collect().await
 }
 
-async fn on_any(orders: &Orders, hosts: &[(u32, String)], tag: &ResolveOrder) -> Result<Resolved, String> {
+/// Asks the registry whether it accepts the credentials. Fails if no host gets an answer from it.
+pub async fn check_login(orders: &Orders, state: &State, login: Registry) -> Result<LoginCheck, String> {
+    let order = OrderKind::CheckLogin(login);
+    let (_, json) = on_any(orders, &hosts(state), &order, Instant::now() + LOGIN_TIMEOUT).await?;
+    serde_json::from_slice(&json).map_err(|error| error.to_string())
+}
+
+/// The node IDs and names of the hosts to ask.
+fn hosts(state: &State) -> Vec<(u32, String)> {
+    let is_ready = |node: &&Node| {
+        !node.facts.engine.is_empty() && state.live.get(&node.id).is_some_and(|live| live.state == HostState::Ready)
+    };
+    let capable = state.nodes.values().map(|node| &**node).filter(|node| supports_images(node));
+    capable.filter(is_ready).take(HOSTS_MAX).map(|node| (node.id, node.name.clone())).collect()
+}
+
+/// The name of a host, and its answer as JSON.
+type Answer = Result<(String, Vec<u8>), String>;
+
+fn resolved(answer: Answer) -> Result<Resolved, Unresolved> {
+    let (host, json) = answer?;
+    match serde_json::from_slice(&json).map_err(|error| format!("host {host}: {error}"))? {
+        Resolution::Found(found) if is_digest(&found.digest) => Ok(found),
+        Resolution::Found(_) => Err("the registry did not return a SHA-256 digest".into()),
+        Resolution::Rejected(why) => Err(why.into()),
+        Resolution::Unauthorized(why) => Err(Unresolved { why, is_unauthorized: true }),
+        Resolution::Local => Err(Unresolved::from(format!(
+            "it was built or loaded on host {host}; use `remuda image push` to send one image to all hosts, or \
+             `pull_policy: always` to use the registry's image"
+        ))),
+    }
+}
+
+async fn on_any(orders: &Orders, hosts: &[(u32, String)], order: &OrderKind, deadline: Instant) -> Answer {
     let (mut hosts, mut asked) = (hosts.iter(), FuturesUnordered::new());
     let mut error = "no host with Docker is ready".to_owned();
     loop {
         if let Some(host) = hosts.next() {
-            asked.push(on_host(orders, host, tag));
+            asked.push(on_host(orders, host, order));
         }
         tokio::select! {
             result = asked.next() => match result {
-                Some(Ok(definite)) => return definite,
+                Some(Ok(answer)) => return Ok(answer),
                 Some(Err(why)) => error = why,
                 None => return Err(error),
             },
             () = sleep(NEXT_HOST_DELAY) => {}
+            () = sleep_until(deadline) => return Err("the registry did not respond in time".into()),
         }
     }
 }
 
-/// The outer error means that another host may do better.
-async fn on_host(
-    orders: &Orders,
-    (node_id, name): &(u32, String),
-    tag: &ResolveOrder,
-) -> Result<Result<Resolved, String>, String> {
+/// An error means that another host may do better.
+async fn on_host(orders: &Orders, (node_id, name): &(u32, String), order: &OrderKind) -> Answer {
     let failed = |why: String| format!("host {name}: {why}");
-    let session = orders.open(*node_id, OrderKind::Resolve(tag.clone())).await;
-    let json = match session.map_err(|error| failed(error.to_string()))?.next().await {
-        Some(FrameKind::Stdout(json)) => json,
-        Some(FrameKind::Error(why)) => return Err(failed(why)),
-        _ => return Err(failed("the agent disconnected".into())),
-    };
-    match serde_json::from_slice(&json).map_err(|error| failed(error.to_string()))? {
-        Resolution::Found(found) if is_digest(&found.digest) => Ok(Ok(found)),
-        Resolution::Found(_) => Ok(Err("the registry did not return a SHA-256 digest".into())),
-        Resolution::Rejected(why) => Ok(Err(why)),
-        Resolution::Local => Ok(Err(format!(
-            "it was built or loaded on host {name}; use `remuda image push` to send one image to all hosts"
-        ))),
+    let session = orders.open(*node_id, order.clone()).await;
+    match session.map_err(|error| failed(error.to_string()))?.next().await {
+        Some(FrameKind::Stdout(json)) => Ok((name.clone(), json)),
+        Some(FrameKind::Error(why)) => Err(failed(why)),
+        _ => Err(failed("the agent disconnected".into())),
     }
 }

@@ -6,7 +6,9 @@ use axum::extract::Path;
 use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
+use remuda_api::assignment;
 use remuda_api::event::EventKind;
+use remuda_api::image::{LoginCheck, RegistryLoggedIn};
 use remuda_api::resource::{FieldError, Problem, Registry, RegistryLogin};
 use remuda_decide::accept::registry;
 use remuda_decide::state;
@@ -16,6 +18,7 @@ use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Body;
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
+use crate::images::resolve;
 use crate::passwords;
 
 /// Registries of one fleet: a bound on what every host is told.
@@ -48,24 +51,35 @@ pub async fn show(
 
 /// Store credentials for a registry
 ///
-/// They are sent to hosts with a container engine. The password is stored encrypted and is never returned.
+/// A host first checks them with the registry, and nothing is stored if it rejects them. They are sent to hosts with a
+/// container engine. The password is stored encrypted and is never returned.
 #[utoipa::path(put, path = "/v1/registries/{address}", tag = "registries", operation_id = "log_in",
     params(("address" = String, Path,)),
-    request_body = RegistryLogin, responses((status = 200, body = Registry), (status = 422, body = Problem)))]
+    request_body = RegistryLogin, responses((status = 200, body = RegistryLoggedIn), (status = 422, body = Problem)))]
 pub async fn login(
     Extension(fleet): Extension<Arc<Fleet>>,
     Path(address): Path<String>,
     Body(login): Body<RegistryLogin>,
-) -> Result<Json<Registry>, Refusal> {
+) -> Result<Json<RegistryLoggedIn>, Refusal> {
     let address = known_as(&address)?;
     let faults = registry::login(&login);
     if !faults.is_empty() {
         return Err(Refusal::invalid(faults));
     }
     let RegistryLogin { username, password } = login;
+    let given =
+        assignment::Registry { address: address.clone(), username: username.clone(), password: password.clone() };
+    let warning = match resolve::check_login(&fleet.orders, &fleet.state(), given).await {
+        Ok(LoginCheck::Accepted) => None,
+        Ok(LoginCheck::Rejected(why)) => {
+            let message = format!("{address} rejected the credentials of {username}, so they were not stored: {why}");
+            return Err(Refusal::invalid(vec![FieldError { field: "password".into(), message }]));
+        }
+        Err(why) => Some(format!("the credentials were stored without being checked: {why}")),
+    };
+    let answer = RegistryLoggedIn { address: address.clone(), username: username.clone(), warning };
     let plain = state::Registry { address: address.clone(), username, password, encrypted_password: None };
     let held = passwords::encrypted(&fleet.vault, plain);
-    let answer = shown(&held);
     let outcome = fleet.change(move |state, now_ms| {
         if !state.registries.contains_key(&address) && state.registries.len() >= REGISTRIES_MAX {
             let why = format!("the limit of {REGISTRIES_MAX} registries is reached: log out of one first");

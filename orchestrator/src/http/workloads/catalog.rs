@@ -181,7 +181,7 @@ pub async fn installed(
 #[utoipa::path(post, path = "/v1/stacks/{stack}/install", tag = "catalogs", operation_id = "install_stack",
     params(("stack" = String, Path,)), request_body = CatalogInstall,
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
-        (status = 422, body = Problem), (status = 424, body = Problem)))]
+        (status = 412, body = Problem), (status = 422, body = Problem), (status = 424, body = Problem)))]
 pub async fn install(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
@@ -208,7 +208,7 @@ pub async fn install(
 #[utoipa::path(post, path = "/v1/stacks/{stack}/upgrade", tag = "catalogs", operation_id = "upgrade_stack",
     params(("stack" = String, Path,)), request_body = CatalogInstall,
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
-        (status = 422, body = Problem), (status = 424, body = Problem)))]
+        (status = 412, body = Problem), (status = 422, body = Problem), (status = 424, body = Problem)))]
 pub async fn upgrade(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
@@ -254,7 +254,7 @@ async fn deploy(
     let stale: Vec<String> = views.iter().filter_map(View::problem).collect();
     let (check_index, is_modified) = installed.as_ref().map_or((0, false), |stack| (stack.index, stack.is_modified));
     let (dry_run, upgrade, prune) = (request.dry_run, request.keep_old, request.prune);
-    let (owner, stack) = (fleet.clone(), name.clone());
+    let (owner, stack, check_plan) = (fleet.clone(), name.clone(), request.check_plan.clone());
     let prepared = computed(move || {
         let (snapshot, entry) = library::find(&views, &entry)?;
         let undone = installed.as_ref().map(|installed| installed.undone.as_slice()).unwrap_or_default();
@@ -272,8 +272,8 @@ async fn deploy(
     warnings
         .extend(is_modified.then(|| "the upgrade overwrites changes that were made after the installation".to_owned()));
     let cause = format!("catalog entry {}/{} {}", origin.catalog, origin.entry, origin.version);
-    let apply =
-        StackApply { spec, dry_run, upgrade, prune, cause, check_index: Some(check_index), ..Default::default() };
+    let check_index = Some(check_index);
+    let apply = StackApply { spec, dry_run, upgrade, prune, cause, check_index, check_plan, ..Default::default() };
     stacks::deploy(
         fleet,
         caller,

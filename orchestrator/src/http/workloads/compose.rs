@@ -47,7 +47,7 @@ pub async fn revision(
 /// Check a Compose file and plan its deployment
 ///
 /// The status is 200 also if the file has errors. To deploy it, send `spec` to `PUT /v1/stacks/{stack}`, with the
-/// plan's `index` as `check_index`.
+/// plan's `index` as `check_index` and its `plan_digest` as `check_plan`.
 #[utoipa::path(post, path = "/v1/stacks/{stack}/plan", tag = "stacks", operation_id = "plan_stack",
     params(("stack" = String, Path,)), request_body = ComposeDraft, responses((status = 200, body = ComposePlan)))]
 pub async fn plan(

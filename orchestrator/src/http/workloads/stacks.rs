@@ -109,6 +109,7 @@ pub(super) async fn deploy(
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
     let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
+    let plan_digest = super::plan::check(&fleet, &name, &mut wish, &offered, &pinning)?;
     let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings };
     if wish.dry_run {
         remuda_access::trail::skip();
@@ -127,6 +128,7 @@ pub(super) async fn deploy(
         return Ok(Answer::First(StackApplied {
             services,
             index,
+            plan_digest,
             blocked_connections,
             ..applied(held.revision, declared)
         }));
@@ -208,7 +210,8 @@ struct Inputs {
 pub(crate) async fn pinning(fleet: &Fleet, spec: &StackSpec, mode: ResolveImage, only: Option<Vec<String>>) -> Pinning {
     let images = spec.services.values().filter_map(|service| service.image.as_ref());
     let pushed = images.filter_map(|image| Some((image.clone(), fleet.images.get()?.find(image)?))).collect();
-    let (pinning, state) = (Pinning { mode, only, pushed, ..Pinning::default() }, fleet.state());
+    let pinning = Pinning { mode, only, pushed, ..Pinning::default() };
+    let state = crate::passwords::revealed(&fleet.vault, fleet.state());
     let resolved = resolve::all(&fleet.orders, &state, pinning.orders(&state, spec)).await;
     Pinning { resolved, ..pinning }
 }
@@ -256,6 +259,7 @@ pub(crate) fn applied(generation: u64, declared: declare::Declared) -> StackAppl
     StackApplied {
         generation,
         index: None,
+        plan_digest: None,
         changes: declared.changes,
         surplus: declared.surplus,
         warnings: declared.warnings,

@@ -2,6 +2,7 @@
 
 mod added_service;
 mod metadata;
+mod plan;
 mod repository;
 
 use serde_json::{Value, json};

@@ -57,6 +57,24 @@ fn a_moved_tag_is_an_update_and_a_rollback_undoes_it(fleet: &Fleet, registry: &R
     assert!(up(fleet, &image, &[]).status.success());
     assert_eq!(versions(fleet), ["v2", "v2"]);
 
+    registry.put("app", "latest", layer("reviewed")).unwrap();
+    let plan = stderr(&up(fleet, &image, &["--plan"]));
+    let options: Vec<&str> = plan.split_whitespace().skip_while(|word| *word != "--check-index").take(4).collect();
+    registry.put("app", "latest", layer("unreviewed")).unwrap();
+    let outdated = up(fleet, &image, &options);
+    assert!(!outdated.status.success() && stderr(&outdated).contains("review the plan again"), "{outdated:?}");
+    registry.put("app", "latest", layer("reviewed")).unwrap();
+    assert_eq!(up(fleet, &image, &[&options[..], &["--plan"]].concat()).status.code(), Some(2));
+
+    registry.fail_with(Some(401));
+    let denied = up(fleet, &image, &[]);
+    assert!(!denied.status.success() && stderr(&denied).contains("denies access"), "{denied:?}");
+    let mut login =
+        fleet.lab.command(&["registry", "login", &registry.address(), "-u", "ann", "--password-stdin"]).unwrap();
+    let login = login.stdin(std::fs::File::open(fleet.file("password", "wrong").unwrap()).unwrap()).output().unwrap();
+    assert!(!login.status.success() && stderr(&login).contains("rejected the credentials"), "{login:?}");
+    assert_eq!(fleet.list(&["registry", "ls"]).unwrap().len(), 0);
+
     registry.fail_with(Some(503));
     let during_outage = up(fleet, &image, &[]);
     assert_eq!(during_outage.stdout, b"no changes\n");

@@ -57,12 +57,12 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
   const answers = Object.fromEntries(
     Object.entries(entered.answers).filter(([name]) => questions.some(({ variable }) => variable === name)),
   );
-  const submit = (dry_run: boolean) =>
+  const submit = (mode: { dry_run: true } | { check_plan?: string }) =>
     installed
       ? api.post<StackApplied>(path`/v1/stacks/${stack}/upgrade`, {
           version,
           answers,
-          dry_run,
+          ...mode,
           keep_old: entered.keepsOld,
           prune: entered.prunes,
         })
@@ -70,18 +70,15 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
           entry: `${entry.catalog}/${entry.name}`,
           version,
           answers,
-          dry_run,
+          ...mode,
         });
   const onSubmit = (event: FormEvent) => {
     event.preventDefault();
     setReviewed(null);
-    void review.run(async () => setReviewed({ entered, plan: await submit(true) }));
+    void review.run(async () => setReviewed({ entered, plan: await submit({ dry_run: true }) }));
   };
   const apply = async () => {
-    // The upgrade request cannot name the reviewed index, so a second dry run checks it.
-    if (installed && (await submit(true)).index !== plan?.index)
-      throw new Error(`${stack} has changed since this plan was made. Cancel, and review the upgrade again.`);
-    await submit(false);
+    await submit({ check_plan: plan?.plan_digest });
     navigate(path`/stacks/${stack}`);
   };
   const fieldErrors = review.error instanceof ApiError ? review.error.errors : [];

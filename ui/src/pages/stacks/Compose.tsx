@@ -65,6 +65,7 @@ export function Compose({ stack, original }: { stack: string; original: Original
       upgrade,
       cause,
       check_index: planned?.plan?.index,
+      check_plan: planned?.plan?.plan_digest,
     });
     isApplied.current = true;
     navigate(path`/stacks/${stack}`);

@@ -44,6 +44,12 @@ pub(super) fn cause(error: &EngineError) -> Cause {
     found.map_or(Cause::Other, |(cause, _)| *cause)
 }
 
+/// Whether the registry itself rejects the credentials or needs some. A bare "Forbidden" can come from an HTTP proxy.
+pub(super) fn is_unauthorized(error: &EngineError) -> bool {
+    let is_refusal = matches!(error, EngineError::Refused { .. });
+    is_refusal && cause(error) == Cause::Denied && !error.to_string().ends_with("\": Forbidden")
+}
+
 /// A failure that is not the engine's, so that callers do not wait for the engine to return.
 pub(super) fn failed(message: impl Into<String>) -> EngineError {
     EngineError::Refused { code: 500, words: message.into() }
@@ -52,6 +58,18 @@ pub(super) fn failed(message: impl Into<String>) -> EngineError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_registry_can_reject_credentials() {
+        for (message, expected) in [
+            ("login attempt to http://127.0.0.1:5000/v2/ failed with status: 401 Unauthorized", true),
+            ("Get \"https://registry.example/v2/\": denied: access forbidden", true),
+            ("Get \"https://registry.example/v2/\": Forbidden", false),
+            ("Get \"https://registry.example/v2/\": dial tcp 192.0.2.1:443: connect: permission denied", false),
+        ] {
+            assert_eq!(is_unauthorized(&failed(message)), expected, "{message}");
+        }
+    }
 
     #[test]
     fn outages_are_told_apart_from_rejections() {

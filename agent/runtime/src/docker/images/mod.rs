@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use bollard::query_parameters::TagImageOptions;
 use remuda_api::assignment::Registry;
-use remuda_api::image::{Reference, Resolution, ResolveOrder};
+use remuda_api::image::{LoginCheck, Reference, Resolution, ResolveOrder};
 use tokio::sync::{Semaphore, watch};
 
-use self::failure::{Cause, cause, failed};
+use self::failure::{Cause, cause, failed, is_unauthorized};
 pub use self::load::ImageSource;
 use self::load::Load;
 pub use self::owned::Needed;
@@ -92,17 +92,30 @@ impl Images {
             return Ok(Resolution::Rejected("the name is invalid".into()));
         }
         // A stranger's image of the same name on Docker Hub must not replace one that was built here.
-        if !order.ignores_local && matches!(image.registry(), "docker.io" | "localhost") {
+        if !order.ignores_local && image.may_be_local() {
             let local = local::inspect(engine, &order.image).await.map_err(|error| error.to_string())?;
-            if local.is_some_and(|local| local.repo_digests.unwrap_or_default().is_empty()) {
+            let owned = self.0.owned.lock().await;
+            if local.is_some_and(|local| !local::is_pulled(&local, image, |id| owned.has_image(id))) {
                 return Ok(Resolution::Local);
             }
         }
-        match self.0.registries.resolve(engine, image).await {
+        match self.0.registries.resolve(engine, image, order.login.as_ref()).await {
             Ok(resolved) => Ok(Resolution::Found(resolved)),
+            Err(error) if order.accepts_unauthorized && is_unauthorized(&error) => {
+                Ok(Resolution::Unauthorized(format!("{error}{}", self.advice(image, &error))))
+            }
             Err(error @ EngineError::Refused { .. }) if cause(&error) != Cause::Unavailable => {
                 Ok(Resolution::Rejected(format!("{error}{}", self.advice(image, &error))))
             }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Asks the registry whether it accepts the credentials. Fails if the registry or the engine is unavailable.
+    pub async fn check_login(&self, login: &Registry) -> Result<LoginCheck, String> {
+        match registry::check_login(&self.0.engine, login).await {
+            Ok(()) => Ok(LoginCheck::Accepted),
+            Err(error) if is_unauthorized(&error) => Ok(LoginCheck::Rejected(error.to_string())),
             Err(error) => Err(error.to_string()),
         }
     }

@@ -85,6 +85,11 @@ impl Owned {
         self.ids.get(reference).is_some_and(|listed| listed == id)
     }
 
+    /// Whether this agent added the image with this ID.
+    pub(super) fn has_image(&self, id: &str) -> bool {
+        self.ids.values().any(|listed| listed == id)
+    }
+
     /// Records the image that a claimed reference refers to afterwards.
     pub(super) async fn settle(&mut self, reference: &str, id: Option<String>) {
         let old = match id.clone() {

@@ -1,4 +1,4 @@
-//! Requests to registries through the engine: pulling an image and resolving a tag.
+//! Requests to registries through the engine: pulling an image, resolving a tag and checking credentials.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -21,6 +21,7 @@ use super::failure::{Cause, cause, failed};
 use super::helper;
 use super::progress::{Layers, Progress};
 use crate::docker::engine::{Engine, EngineError, LOOK_LIMIT};
+use crate::docker::streams::wire;
 
 /// An engine that reports no progress for this long has lost the registry.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -44,7 +45,7 @@ impl Registries {
     pub(super) fn login(&self, registry: &str) -> Option<RegistryLogin> {
         let logins = lock(&self.logins);
         let found = logins.iter().find(|login| Reference::is_same_registry(&login.address, registry))?;
-        Some(RegistryLogin { username: found.username.clone(), password: found.password.clone() })
+        Some(login_of(found))
     }
 
     /// Pulls an image, and retries while its registry limits the rate. Each attempt takes one of `slots`.
@@ -74,11 +75,20 @@ impl Registries {
         }
     }
 
-    pub(super) async fn resolve(&self, engine: &Engine, image: Reference<'_>) -> Result<Resolved, EngineError> {
+    /// `login` takes precedence over the known credentials.
+    pub(super) async fn resolve(
+        &self,
+        engine: &Engine,
+        image: Reference<'_>,
+        login: Option<&Registry>,
+    ) -> Result<Resolved, EngineError> {
         if !self.delay(image.registry()).is_zero() {
             return Err(failed(format!("too many requests to {}", image.registry())));
         }
-        let credentials = self.credentials(image.registry()).await;
+        let credentials = match login {
+            Some(login) => Some(docker_credentials(image.registry(), login_of(login))),
+            None => self.credentials(image.registry()).await,
+        };
         let inspect =
             |docker| async move { url_safe(docker).inspect_registry_image(&image.tagged(), credentials).await };
         let found = engine.ask(LOOK_LIMIT, inspect).await.inspect_err(|error| {
@@ -128,16 +138,12 @@ impl Registries {
 
     /// The fleet's credentials, or else those of this host's credential helper.
     async fn credentials(&self, registry: &str) -> Option<DockerCredentials> {
-        let RegistryLogin { username, password } = match self.login(registry) {
+        let login = match self.login(registry) {
             Some(login) => login,
             // The image may be public, so the request is still made.
             None => helper::login(registry).await.inspect_err(|why| tracing::warn!("{registry}: {why}")).ok()??,
         };
-        let base = DockerCredentials { serveraddress: Some(registry.to_owned()), ..DockerCredentials::default() };
-        Some(match username == TOKEN_USER {
-            true => DockerCredentials { identitytoken: Some(password), ..base },
-            false => DockerCredentials { username: Some(username), password: Some(password), ..base },
-        })
+        Some(docker_credentials(registry, login))
     }
 
     fn delay(&self, registry: &str) -> Duration {
@@ -151,6 +157,24 @@ impl Registries {
             lock(&self.backoff).rejected(registry, Instant::now(), RandomState::new().hash_one(registry) as u8);
         }
         is_limited
+    }
+}
+
+/// Logs in as `docker login` does. The engine stores nothing.
+pub(super) async fn check_login(engine: &Engine, login: &Registry) -> Result<(), EngineError> {
+    let credentials = docker_credentials(&login.address, login_of(login));
+    wire::post(engine, "/auth", serde_json::json!(credentials).to_string()).await
+}
+
+fn login_of(registry: &Registry) -> RegistryLogin {
+    RegistryLogin { username: registry.username.clone(), password: registry.password.clone() }
+}
+
+fn docker_credentials(registry: &str, RegistryLogin { username, password }: RegistryLogin) -> DockerCredentials {
+    let base = DockerCredentials { serveraddress: Some(registry.to_owned()), ..DockerCredentials::default() };
+    match username == TOKEN_USER {
+        true => DockerCredentials { identitytoken: Some(password), ..base },
+        false => DockerCredentials { username: Some(username), password: Some(password), ..base },
     }
 }
 

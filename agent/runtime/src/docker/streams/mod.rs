@@ -8,4 +8,4 @@ mod lines;
 pub(super) mod logs;
 mod output;
 mod processes;
-mod wire;
+pub(super) mod wire;

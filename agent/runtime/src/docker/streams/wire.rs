@@ -8,7 +8,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode, header};
+use http::request::Builder;
+use http::{Request, Response, StatusCode, header};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1;
 use hyper::upgrade::Upgraded;
@@ -23,13 +24,23 @@ const WORDS_MAX_BYTES: usize = 16 << 10;
 
 /// Asks `GET path` (with a leading slash, without a version). The answer must begin within the limit of a look.
 pub(super) async fn get(engine: &Engine, path: &str) -> Result<Pieces, EngineError> {
-    within(engine, LOOK_LIMIT, ask(engine, Method::GET, path, None)).await
+    within(engine, LOOK_LIMIT, ask(engine, Request::get(path), String::new())).await
+}
+
+/// Sends `POST path` and returns whether it succeeded. It is for the endpoints that the client library lacks.
+pub(crate) async fn post(engine: &Engine, path: &str, json: String) -> Result<(), EngineError> {
+    within(engine, LOOK_LIMIT, ask(engine, json_post(path), json)).await.map(drop)
+}
+
+fn json_post(path: &str) -> Builder {
+    Request::post(path).header(header::CONTENT_TYPE, "application/json")
 }
 
 /// Asks `POST path` to become a plain connection in both directions.
 pub(super) async fn upgrade(engine: &Engine, path: &str, json: String) -> Result<TokioIo<Upgraded>, EngineError> {
     let upgraded = async {
-        let answer = ask(engine, Method::POST, path, Some(json)).await?;
+        let request = json_post(path).header(header::CONNECTION, "Upgrade").header(header::UPGRADE, "tcp");
+        let answer = ask(engine, request, json).await?;
         let upgraded = hyper::upgrade::on(answer.response).await.map_err(|error| lost(engine, &error))?;
         Ok(TokioIo::new(upgraded))
     };
@@ -64,23 +75,13 @@ impl Drop for Connection {
     }
 }
 
-async fn ask(engine: &Engine, method: Method, path: &str, json: Option<String>) -> Result<Pieces, EngineError> {
+async fn ask(engine: &Engine, request: Builder, body: String) -> Result<Pieces, EngineError> {
     let stream = UnixStream::connect(engine.socket()).await.map_err(|error| lost(engine, &error))?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| lost(engine, &error))?;
     let connection = Connection(tokio::spawn(async move { drop(connection.with_upgrades().await) }));
-    let mut request = Request::builder()
-        .method(method)
-        // Without a version, as the client library asks: the engine speaks its newest.
-        .uri(path)
-        .header(header::HOST, "docker");
-    if json.is_some() {
-        request = request
-            .header(header::CONNECTION, "Upgrade")
-            .header(header::UPGRADE, "tcp")
-            .header(header::CONTENT_TYPE, "application/json");
-    }
-    let request = request.body(json.unwrap_or_default()).map_err(|error| lost(engine, &error))?;
+    // The path has no version, as with the client library: the engine speaks its newest.
+    let request = request.header(header::HOST, "docker").body(body).map_err(|error| lost(engine, &error))?;
     let response = sender.send_request(request).await.map_err(|error| lost(engine, &error))?;
     let pieces = Pieces { response, _connection: connection };
     match pieces.response.status() {
