@@ -15,6 +15,9 @@ use crate::plan::{History, comes_back};
 const UNKNOWN_EXIT: &str =
     "the container was removed outside Remuda, and its restart policy does not allow another run";
 
+/// The reason of an exit whose code is only assumed.
+pub const UNREPORTED_EXIT: &str = "the process has exited, and Docker has not reported its exit code yet";
+
 /// Outcomes by container name. The agent stores them as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcomes(BTreeMap<String, Outcome>);
@@ -52,7 +55,16 @@ impl Outcomes {
     }
 
     /// Puts each outcome into `units` if its container is gone or is being removed by someone else.
+    ///
+    /// A container whose restart depends on its exit code has no outcome until the runtime has reported that code.
     pub fn restore(&self, desired: &BTreeMap<String, DesiredUnit>, units: &mut BTreeMap<String, Unit>) {
+        for (name, unit) in units.iter_mut() {
+            if matches!(&unit.state, UnitState::Exited { reason, .. } if reason == UNREPORTED_EXIT)
+                && desired.get(name).is_some_and(|wanted| !wanted.stop && wanted.restart != Restart::Always)
+            {
+                unit.state = UnitState::Working { what: UNREPORTED_EXIT.into() };
+            }
+        }
         for (name, outcome) in &self.0 {
             let Some(wanted) = desired.get(name).filter(|wanted| !wanted.stop && outcome.is_of(wanted)) else {
                 continue;
@@ -155,6 +167,16 @@ mod tests {
 
     fn exited(code: i32) -> BTreeMap<String, Unit> {
         web_1(UnitState::Exited { code, reason: String::new(), lines: Vec::new() }, 1)
+    }
+
+    #[test]
+    fn a_job_has_no_result_until_its_exit_code_is_reported() {
+        let unreported =
+            || web_1(UnitState::Exited { code: 255, reason: UNREPORTED_EXIT.into(), lines: Vec::new() }, 1);
+        let (mut outcomes, job) = (Outcomes::default(), with_policy("never", None));
+        assert_eq!(round(&mut outcomes, &job, unreported()), (false, "starting".into()));
+        assert_eq!(round(&mut outcomes, &job, exited(0)), (false, "complete".into()));
+        assert_eq!(round(&mut Outcomes::default(), &with_policy("always", None), unreported()).1, "failed");
     }
 
     /// One round of a freshly started agent. Returns whether it creates the container, and the state that it reports.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use remuda_api::link::ContainerStatus;
 
 use crate::desired::Desired;
-use crate::observed::Unit;
+use crate::observed::{Gate, Unit, UnitState};
 
 /// The error of the network setup, by container name.
 #[derive(Debug, Default)]
@@ -50,12 +50,20 @@ impl Disconnected {
     }
 }
 
+/// Whether the container's process has exited, and nothing else keeps its network namespace.
+pub(super) fn has_lost_namespace(unit: &Unit) -> bool {
+    match unit.state {
+        UnitState::Stopping { .. } => true,
+        UnitState::Exited { .. } | UnitState::Failed { .. } => unit.gate == Gate::Stopped || !unit.can_start,
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use remuda_agent_model::desired::fixtures::{two_hosts, web_1};
 
     use super::*;
-    use crate::observed::UnitState;
     use crate::plan::History;
     use crate::status::statuses;
 
@@ -75,6 +83,20 @@ mod tests {
         let (status, is_listed) = running(false);
         assert_eq!((status.state.as_str(), status.health.as_str(), is_listed), ("failed", "unhealthy", false));
         assert_eq!((status.reason.as_str(), status.pid), ("network setup failed: no space left", 9));
+    }
+
+    #[test]
+    fn an_exit_is_no_network_failure_unless_the_namespace_outlives_the_process() {
+        let exited = UnitState::Exited { code: 137, reason: String::new(), lines: Vec::new() };
+        for (state, gate, expected) in [
+            (UnitState::Running { pid: 9 }, Gate::Started, false),
+            (UnitState::Stopping { pid: 9 }, Gate::Started, true),
+            (exited.clone(), Gate::Stopped, true),
+            (exited, Gate::Unused, false),
+        ] {
+            let unit = Unit { gate, can_start: true, ..web_1(state, 1)["shop-web-1"].clone() };
+            assert_eq!(has_lost_namespace(&unit), expected, "{unit:?}");
+        }
     }
 
     #[test]

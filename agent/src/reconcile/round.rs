@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use remuda_sys::clock::now_ms;
 
-use super::disconnected::Disconnected;
+use super::disconnected::{Disconnected, has_lost_namespace};
 use super::{Look, Reconciler};
 use crate::action::Action;
 use crate::desired::Desired;
@@ -85,7 +85,10 @@ impl Reconciler {
         self.ended.restore(whole, &mut units);
         join(&mut units, &self.parts.health.borrow());
         let is_plugged = |name: &str| units.get(name).is_some_and(|unit| self.parts.runtimes.is_plugged(unit));
-        self.disconnected = Disconnected::find(self.failures.of_network(), whole, is_plugged);
+        // A setup also fails if the process exits meanwhile and takes its namespace along. That exit is the result.
+        let mut errors = self.failures.of_network();
+        errors.retain(|name, _| !units.get(name).is_some_and(has_lost_namespace));
+        self.disconnected = Disconnected::find(errors, whole, is_plugged);
         let unlisted = self.disconnected.unlisted(whole, &units);
         self.parts.freshness.looked(&unlisted, since);
         let desired = whole.without(&unlisted, &units);

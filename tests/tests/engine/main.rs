@@ -3,6 +3,7 @@
 mod adopt;
 mod daemon_settings;
 mod exec;
+mod exits;
 mod gate;
 mod hands;
 mod host;

@@ -1,5 +1,8 @@
 //! One container as the engine told it, and a unit's containers as one state. Pure.
 
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
 use bollard::models::{ContainerInspectResponse, ContainerState, ContainerStateStatusEnum};
 use remuda_agent_model::action::UnitSpec;
 use remuda_agent_model::observed::Health;
@@ -36,6 +39,8 @@ pub(super) struct Container {
     /// The gate runs and has not executed the application yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_waiting: bool,
+    #[serde(default, skip_serializing_if = "Exit::is_own")]
+    pub(super) exit: Exit,
     /// Number of the question this answers, by which answers are ordered; 0 = it was told to an agent before.
     #[serde(skip)]
     pub(super) asked: u64,
@@ -51,6 +56,25 @@ pub(super) enum Phase {
     Removing,
     /// Stuck on that way.
     Dead,
+}
+
+/// What the exit code of a container means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Exit {
+    /// It is the program's result.
+    #[default]
+    Own,
+    /// The program exited with 0 because it was told to stop.
+    Interrupted,
+    /// The process is gone, and the engine is not there to report its code.
+    Unreported,
+}
+
+impl Exit {
+    fn is_own(&self) -> bool {
+        *self == Exit::Own
+    }
 }
 
 impl Container {
@@ -82,6 +106,7 @@ impl Container {
             stop_signal: config.stop_signal.unwrap_or_default(),
             health: image_health::health(state.health.as_ref()),
             last_lines: Vec::new(),
+            exit: Exit::Own,
             asked,
         };
         Some((role, spec, container))
@@ -106,12 +131,22 @@ impl Container {
         self.is_running() && began(self.pid) == Some(self.pid_began)
     }
 
+    /// The engine last reported it as running, but its process has exited or is about to.
+    pub(super) fn is_exiting(&self) -> bool {
+        self.is_running() && (has_left_namespaces(self.pid) || !self.lives())
+    }
+
     /// What the engine would say if it could: nothing outlives its first process.
     pub(super) fn seen_without_engine(&self) -> Container {
         match self.is_running() && !self.lives() {
-            true => {
-                Container { phase: Phase::Exited, pid: 0, exit_code: CODE_UNKNOWN, is_waiting: false, ..self.clone() }
-            }
+            true => Container {
+                phase: Phase::Exited,
+                pid: 0,
+                exit_code: CODE_UNKNOWN,
+                exit: Exit::Unreported,
+                is_waiting: false,
+                ..self.clone()
+            },
             false => Container { is_waiting: self.is_waiting && gate::process::is_waiting(self.pid), ..self.clone() },
         }
     }
@@ -134,6 +169,16 @@ fn phase(state: &ContainerState) -> Phase {
 /// Unix milliseconds; 0 = never.
 fn unix_ms(time: Option<String>) -> u64 {
     time.and_then(|time| unix_ns(&time)).unwrap_or(0) / 1_000_000
+}
+
+/// An exiting process gives up its namespaces, and with them its interface, before its parent can reap it.
+fn has_left_namespaces(pid: u32) -> bool {
+    let has_left =
+        |task: &Path| std::fs::read_link(task.join("ns/net")).is_err_and(|e| e.kind() == ErrorKind::NotFound);
+    let process = PathBuf::from(format!("/proc/{pid}"));
+    // The main thread can end before the others.
+    let threads = || std::fs::read_dir(process.join("task")).into_iter().flatten().flatten();
+    has_left(&process) && threads().all(|thread| has_left(&thread.path()))
 }
 
 /// When a process began, ticks since the boot (proc(5): `starttime`, the 22nd field of `stat`).

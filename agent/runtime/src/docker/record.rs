@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use remuda_agent_model::action::UnitSpec;
 use remuda_agent_model::observed::{Gate, Health, Unit, UnitState};
+use remuda_agent_model::outcomes::UNREPORTED_EXIT;
 
-use super::container::{Container, Phase};
+use super::container::{Container, Exit, Phase};
 use super::labels::Role;
 use crate::exit::{self, Cause};
+
+const INTERRUPTED: &str = "interrupted: the container was stopped outside Remuda, or Docker or the host shut down";
 
 /// A unit: what it was made for, its containers, and what is being done with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,6 +163,8 @@ impl Record {
                 UnitState::Working { what: self.work.as_ref().map_or_else(String::new, |work| work.what.clone()) }
             }
             (Some(WorkKind::Stopping), Some(unit)) if unit.is_running() => UnitState::Stopping { pid },
+            // On a busy host, the engine reports the exit seconds later.
+            (_, Some(unit)) if unit.is_exiting() => UnitState::Stopping { pid },
             (_, Some(unit)) if unit.is_waiting && self.failure.is_none() => UnitState::Created,
             (_, Some(_)) if self.is_running() => UnitState::Running { pid },
             (_, Some(unit)) if unit.phase == Phase::Removing => UnitState::Stopping { pid },
@@ -182,14 +187,19 @@ impl Record {
     }
 
     fn exited(&self, unit: &Container) -> UnitState {
+        let (code, lines) = (unit.exit_code, unit.last_lines.clone());
+        match unit.exit {
+            Exit::Own => {}
+            Exit::Interrupted => return UnitState::Failed { reason: INTERRUPTED.into() },
+            Exit::Unreported => return UnitState::Exited { code, reason: UNREPORTED_EXIT.into(), lines },
+        }
         let cause = match self.killed_run_ms {
             _ if unit.is_out_of_memory => Cause::OutOfMemory,
             Some(run_ms) if run_ms == unit.started_ms => Cause::GraceOver,
             _ => Cause::Own,
         };
-        let lines = unit.last_lines.clone();
-        let reason = exit::reason(unit.exit_code, cause, lines.last().map(String::as_str));
-        UnitState::Exited { code: unit.exit_code, reason, lines }
+        let reason = exit::reason(code, cause, lines.last().map(String::as_str));
+        UnitState::Exited { code, reason, lines }
     }
 }
 
@@ -216,6 +226,7 @@ mod tests {
             last_lines: vec!["no database".into()],
             has_gate: false,
             is_waiting: false,
+            exit: Exit::Own,
             asked: 1,
         }
     }
@@ -270,6 +281,20 @@ mod tests {
         assert_eq!((failed.exited_ms, failed.can_start), (77, false));
         let stopping = Record { work: work(WorkKind::Stopping), ..record(None, Some(Phase::Running)) };
         assert_eq!(stopping.observed().state, UnitState::Stopping { pid: std::process::id() });
+    }
+
+    #[test]
+    fn a_process_that_has_exited_is_not_running_although_the_engine_has_not_reported_that() {
+        let mut child = std::process::Command::new("true").spawn().expect("a process");
+        let pid = child.id();
+        let pid_began = super::super::container::began(pid).expect("it is not reaped yet");
+        let unit = Some(Container { pid, pid_began, ..container(Phase::Running) });
+        let state = || Record { unit: unit.clone(), ..record(None, None) }.observed().state;
+        let flags = nix::sys::wait::WaitPidFlag::WEXITED | nix::sys::wait::WaitPidFlag::WNOWAIT;
+        nix::sys::wait::waitid(nix::sys::wait::Id::Pid(nix::unistd::Pid::from_raw(pid.cast_signed())), flags).unwrap();
+        assert_eq!(state(), UnitState::Stopping { pid }, "as a zombie");
+        child.wait().expect("reaped");
+        assert_eq!(state(), UnitState::Stopping { pid });
     }
 
     #[test]

@@ -200,6 +200,7 @@ mod tests {
             last_lines: Vec::new(),
             has_gate: false,
             is_waiting: false,
+            exit: Default::default(),
             asked: table.next_sequence(),
         }
     }

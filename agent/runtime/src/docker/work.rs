@@ -1,5 +1,7 @@
 //! Work on units: one task each, so that nothing waits for an engine that is slow or hangs.
 
+mod interruption;
+
 use std::future::Future;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -86,6 +88,9 @@ impl Shared {
                 };
                 if role == Role::Unit && container.has_failed() {
                     container.last_lines = self.last_lines(&spec.name, &container).await;
+                }
+                if role == Role::Unit {
+                    container.exit = interruption::exit_of(self, &spec.name, &container).await?;
                 }
                 self.table.put(role, spec, container.clone());
                 Ok(Some(container))

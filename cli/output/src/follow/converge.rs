@@ -36,7 +36,7 @@ impl Goal {
     /// Every container of one service is healthy and as `generation` wants it; 0 = any.
     pub fn healthy(stack: &str, service: &str, generation: u64, timeout: Duration, done: String) -> Self {
         let scope = Scope { stack: stack.to_owned(), services: Some(vec![service.to_owned()]) };
-        Self { aim: Aim::Services { scope, want: Want::Healthy, generation }, timeout, done }
+        Self { aim: Aim::Services { scope, want: Want::Deployed, generation }, timeout, done }
     }
 }
 

@@ -19,6 +19,9 @@ pub enum Want {
     Healthy,
     /// The services and their containers have been removed
     Gone,
+    /// As `Healthy`, except for the runs of scheduled jobs, which a change neither starts nor interrupts
+    #[value(skip)]
+    Deployed,
 }
 
 /// Which services of which stack.
@@ -171,6 +174,14 @@ fn names(scope: &Scope, seen: &Seen) -> Vec<String> {
 
 fn measure_service(stack: &str, name: &str, want: Want, generation: u64, seen: &Seen) -> ServiceProgress {
     let service = seen.services.iter().find(|s| s.stack == stack && s.name == name);
+    let is_scheduled = service.and_then(|service| service.scaling.as_ref()).is_some_and(|s| s.schedule.is_some());
+    let want = match want {
+        Want::Deployed if is_scheduled => {
+            return ServiceProgress { name: format!("{stack}/{name}"), ..ServiceProgress::default() };
+        }
+        Want::Deployed => Want::Healthy,
+        want => want,
+    };
     let desired = match want {
         Want::Gone => 0,
         // A service that does not show yet has not begun: it counts as one that is missing.

@@ -142,7 +142,7 @@ impl Common {
             return Ok(if applied.changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_USAGE) });
         }
         let scope = Scope { stack: stack.to_owned(), services: None };
-        let aim = Aim::Services { scope, want: Want::Healthy, generation: applied.generation };
+        let aim = Aim::Services { scope, want: Want::Deployed, generation: applied.generation };
         self.follow.until(&[Goal { aim, timeout: self.follow.timeout, done: format!("{stack} is up") }], client).await
     }
 }

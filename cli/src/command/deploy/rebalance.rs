@@ -69,7 +69,7 @@ fn goals(done: &Rebalanced, timeout: Duration) -> Vec<Goal> {
     let goal = |(stack, services): (&String, BTreeSet<&String>)| Goal {
         aim: Aim::Services {
             scope: Scope { stack: stack.clone(), services: Some(services.into_iter().cloned().collect()) },
-            want: Want::Healthy,
+            want: Want::Deployed,
             generation: done.generation,
         },
         timeout,

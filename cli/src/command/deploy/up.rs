@@ -120,7 +120,7 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
         // Pruned services must be gone too, so the whole stack is followed then.
         aim: Aim::Services {
             scope: Scope { stack: stack.clone(), services: Some(services).filter(|_| !args.prune) },
-            want: Want::Healthy,
+            want: Want::Deployed,
             generation: if applied.changes.is_empty() { 0 } else { applied.generation },
         },
         timeout: args.follow.timeout,

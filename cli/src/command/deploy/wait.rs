@@ -27,7 +27,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     let scope = scope(&args, client).await?;
     let state = match args.want {
         Want::Running => "running",
-        Want::Healthy => "healthy",
+        Want::Healthy | Want::Deployed => "healthy",
         Want::Gone => "gone",
     };
     let name = match &scope.services {

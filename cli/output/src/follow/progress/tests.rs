@@ -235,3 +235,15 @@ fn a_service_that_does_not_show_yet_is_not_done() {
     let scope = Scope { stack: "shop".into(), services: Some(vec!["web".into()]) };
     assert!(!measure(&scope, Want::Healthy, 0, &Seen::default()).is_done());
 }
+
+#[test]
+fn a_deployment_does_not_wait_for_a_scheduled_run_but_for_any_other_job() {
+    let is_done = |schedule: Option<&str>, want| {
+        let scaling = remuda_api::scaling::Scaling { schedule: schedule.map(Into::into), ..Default::default() };
+        let job = Service { completed: Some(0), scaling: Some(Box::new(scaling)), ..service("job", 1) };
+        let seen = Seen { services: vec![job], containers: vec![container("job", 1, UP, None)], hosts: vec![host(7)] };
+        measure(&scope(), want, 7, &seen).is_done()
+    };
+    assert!(is_done(Some("@daily"), Want::Deployed));
+    assert!(!is_done(None, Want::Deployed) && !is_done(Some("@daily"), Want::Healthy));
+}
