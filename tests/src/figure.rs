@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::time::Duration;
 
+use remuda_lab::memory::Memory;
+
 /// Begins a line with a figure; what follows is `NAME <tab> VALUE <tab> UNIT`.
 pub const MARK: &str = "remuda-figure:";
 
@@ -21,4 +23,10 @@ pub fn seconds(name: &str, took: Duration) {
 /// How many.
 pub fn count(name: &str, count: usize) {
     figure(name, count as f64, "");
+}
+
+/// The private memory and the BPF maps of an agent, as two figures.
+pub fn memory(name: &str, memory: &Memory) {
+    figure(&format!("{name}, private memory"), memory.private_bytes as f64 / 1e6, "MB");
+    figure(&format!("{name}, BPF maps"), memory.map_bytes() as f64 / 1e6, "MB");
 }

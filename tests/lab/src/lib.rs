@@ -22,6 +22,7 @@ pub mod image;
 pub mod kubernetes;
 mod lab;
 mod member;
+pub mod memory;
 pub mod netns;
 pub mod offload;
 mod options;

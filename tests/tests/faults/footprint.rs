@@ -4,6 +4,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::LIMIT;
+use remuda_abi::names::PIN_MAPS;
+use remuda_lab::memory::Memory;
 use remuda_lab::{Lab, process, residue, wait_for};
 use remuda_tests::figure;
 use remuda_tests::stack::Fleet;
@@ -36,7 +38,10 @@ fn an_agent_with_50_containers_is_small_and_idle_and_turnover_leaks_nothing() {
     super::pass(super::from_env("REMUDA_FAULTS_IDLE_S", IDLE_S));
     let used = (process::cpu_time(pid) - before).as_secs_f64() / begin.elapsed().as_secs_f64();
     figure::figure("idle agent with 50 containers, share of a core", used * 100.0, "%");
-    figure::figure("agent RSS with 50 containers", process::rss_bytes(pid) as f64 / 1e6, "MB");
+    let memory = Memory::of(pid).unwrap();
+    let pinned = entries(&fleet.lab.host(HOST).unwrap().bpf_dir.join(PIN_MAPS));
+    assert!(pinned > 0 && memory.maps.len() >= pinned, "of {pinned} pinned maps, the figure has {:?}", memory.maps);
+    figure::memory("agent with 50 containers", &memory);
     turn_over(&fleet, pid);
     let name = fleet.lab.name.clone();
     drop(fleet);
@@ -62,12 +67,12 @@ fn turn_over(fleet: &Fleet, pid: u32) {
     (0..WARM_UP).for_each(|_| turn());
     scale(fleet, 1);
     let before = settled(&fleet.lab, pid);
-    let rss = process::rss_bytes(pid);
+    let private_bytes = Memory::of(pid).unwrap().private_bytes;
     (0..rounds).for_each(|_| turn());
     scale(fleet, 1);
-    let grown = process::rss_bytes(pid).saturating_sub(rss) as f64 / 1e6;
+    let grown = Memory::of(pid).unwrap().private_bytes.saturating_sub(private_bytes) as f64 / 1e6;
     let turned = rounds as usize * AT_ONCE;
-    figure::figure(&format!("agent RSS grown over {turned} starts and stops"), grown, "MB");
+    figure::figure(&format!("agent private memory grown over {turned} starts and stops"), grown, "MB");
     wait_for("all of it is gone", LIMIT, || {
         let after = Holdings::of(&fleet.lab, pid);
         if after == before { Ok(Some(())) } else { anyhow::bail!("before {before:?}, now {after:?}") }

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use remuda_lab::kubernetes::Cluster;
+use remuda_lab::memory::Memory;
 use remuda_lab::{built, wait_for};
-use remuda_tests::figure::figure;
+use remuda_tests::figure::{self, figure};
 use serde_json::{Value, json};
 
 use crate::site::{AGENT_PID, ask, deploy, eventually, fixture, on_kube_proxy, on_remuda, outcome, pod_ip, probe};
@@ -115,12 +116,8 @@ fn measure(cluster: &Cluster, proxy: &str, dns: &str) -> Result<()> {
 }
 
 fn memory(cluster: &Cluster) -> Result<()> {
-    for (name, field) in [("agent memory", "VmRSS"), ("agent memory, peak", "VmHWM"), ("agent heap", "RssAnon")] {
-        for node in ["n1", "n2"] {
-            let kibibytes =
-                cluster.shell(node, &format!("awk '/^{field}:/ {{ print $2 }}' /proc/{AGENT_PID}/status"))?;
-            figure(name, kibibytes.trim().parse::<f64>()? * 1024.0 / 1e6, "MB");
-        }
+    for node in ["n1", "n2"] {
+        figure::memory("agent", &Memory::parse(&cluster.shell(node, &Memory::script(AGENT_PID))?)?);
     }
     Ok(())
 }

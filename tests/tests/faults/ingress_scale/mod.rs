@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use remuda_lab::{image, netns, process, wait_for};
+use remuda_lab::memory::Memory;
+use remuda_lab::{image, netns, wait_for};
 use remuda_tests::figure::figure;
 use remuda_tests::stack::Fleet;
 use serde_json::{Value, json};
@@ -135,16 +136,10 @@ fn a_route_is_added_to_10000_and_the_proxy_stays_small() -> Result<()> {
         assert_eq!(status(connection, "live.test")?, 200);
     }
     let proxy = fleet.list(&["ps", "remuda-ingress"])?[0]["pid"].as_u64().context("the proxy has no process")?;
-    let resident = process::rss_bytes(u32::try_from(proxy)?);
-    figure("ingress, 10,000 routes: proxy memory with 1,000 idle connections", resident as f64 / 1e6, "MB");
-    let details = std::fs::read_to_string(format!("/proc/{proxy}/status"))?;
-    let heap_kib =
-        details.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB")?.trim().parse().ok());
-    let heap_kib: u64 = heap_kib.context("no RssAnon")?;
-    figure("ingress, 10,000 routes: the same without code", heap_kib as f64 * 1024e-6, "MB");
-    // The code of an unoptimised build is several times as large.
-    let counted = if cfg!(debug_assertions) { heap_kib * 1024 } else { resident };
-    assert!(counted < MEMORY_MAX_BYTES, "{details}");
+    let private_bytes = Memory::of(u32::try_from(proxy)?)?.private_bytes;
+    let name = "ingress, 10,000 routes: private memory of the proxy with 1,000 idle connections";
+    figure(name, private_bytes as f64 / 1e6, "MB");
+    assert!(private_bytes < MEMORY_MAX_BYTES, "{private_bytes} bytes");
     for (host, code) in expected {
         assert_eq!(status(&mut idle[0], host)?, code, "{host}");
     }

@@ -7,9 +7,9 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use remuda_abi::names::{PIN_MAPS, PIN_ROOT, map};
 use remuda_api::assignment::{Assignment, Delta, Endpoint, Identity, Policy, PolicyRule, Service};
-use remuda_lab::{assignment::bare, process};
+use remuda_lab::{assignment::bare, memory::Memory};
 use remuda_tests::agent_loop::{AgentLoop, UNDERLAY};
-use remuda_tests::figure::figure;
+use remuda_tests::figure::{self, figure};
 use remuda_tests::fleet::Fleet;
 
 use super::{LIMIT, allow};
@@ -119,8 +119,6 @@ fn an_agent_holds_many_policies() -> Result<()> {
         &Assignment { generation: 2, identities: identities(), policies: policies(8000), ..assignment },
     )?;
     fleet.lab.wait_synced("h1", 2, LIMIT)?;
-    let pid = fleet.lab.pid("h1")?;
-    figure(&format!("{WHAT}: agent memory"), process::rss_bytes(pid) as f64 / 1e6, "MB");
-    figure(&format!("{WHAT}: agent peak memory"), process::peak_rss_bytes(pid) as f64 / 1e6, "MB");
+    figure::memory(&format!("{WHAT}: agent"), &Memory::of(fleet.lab.pid("h1")?)?);
     Ok(())
 }
