@@ -100,7 +100,7 @@ pub enum Command {
   remuda down shop --yes           do not ask for confirmation
   remuda down shop --timeout 5m
 
-Named volumes are kept. Anonymous volumes are not used again, and are deleted after 7 days.")]
+Named volumes are kept. Anonymous volumes are not used again, and `docker volume prune` can remove them after 7 days.")]
     Down(down::Args),
     /// Remove services or whole stacks
     #[command(after_help = rm::EXAMPLES)]

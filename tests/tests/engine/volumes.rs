@@ -75,8 +75,11 @@ async fn a_replica_gets_its_anonymous_volumes_again_until_they_are_retired() -> 
     let mut ledger: serde_json::Value = serde_json::from_slice(&std::fs::read(&path)?)?;
     *ledger["retired"].get_mut(retired[0]).context("it is retired")? = 1.into();
     let runtimes = restarted(&host, runtimes, ledger.to_string().as_bytes()).await?;
-    wait_for("the expired volume is deleted", LIMIT, || Ok((!exists(retired[0])).then_some(())))?;
-    assert!(exists(retired[1]));
+    let is_released = || Ok(own()?.contains(retired[1]) && !std::fs::read_to_string(&path)?.contains(retired[0]));
+    wait_for("the expired volume is released", LIMIT, || is_released().map(|is| is.then_some(())))?;
+    assert!(exists(retired[0]), "only its owner deletes a volume");
+    engine.docker(&["volume", "prune", "--force"])?;
+    assert!(!exists(retired[0]) && exists(retired[1]));
     runtimes.leave().await?;
     Ok(())
 }

@@ -60,7 +60,7 @@ fn losses(plan: &DrainPlan) -> Vec<String> {
     ];
     let present = kinds.into_iter().filter(|(_, names)| !names.is_empty());
     let kept =
-        format!("that data stays on {}; anonymous volumes are deleted after {RETIRED_VOLUME_DAYS} days", plan.host);
+        format!("that data stays on {}; anonymous volumes can be pruned after {RETIRED_VOLUME_DAYS} days", plan.host);
     present
         .map(|(title, names)| format!("{title}: {}", names.join(", ")))
         .chain((!data.is_empty()).then_some(kept))

@@ -63,7 +63,7 @@ fn of_service(service: &Service, stack: &StackSpec, placed: &[Container]) -> Imp
     }
     if !anonymous.is_empty() {
         line += &format!(
-            ", and delete the data in its anonymous volumes ({}) after {RETIRED_VOLUME_DAYS} days",
+            ", and abandon the data in its anonymous volumes ({}), which can be pruned after {RETIRED_VOLUME_DAYS} days",
             listed(&anonymous)
         );
     }

@@ -182,5 +182,5 @@ fn a_plan_names_a_gap_in_service_and_the_data_that_stays_behind() {
         (&json!("move"), &json!(["/cache", "/files"])),
         "{plan}"
     );
-    assert_declined(&fleet, &["down", "shop"], "n\n", "delete the data in its anonymous volumes (/cache)");
+    assert_declined(&fleet, &["down", "shop"], "n\n", "abandon the data in its anonymous volumes (/cache)");
 }

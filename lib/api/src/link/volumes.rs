@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 pub const UNLABELLED_VOLUME_ID: &str = "unlabelled";
 /// Starts the ID of a volume that release 0.1.0 created. That ID is derived from its fleet and node labels.
 pub const LEGACY_VOLUME_ID_PREFIX: &str = "node-";
-/// How long a host keeps an anonymous volume after its service was removed or its replica moved to another host.
+/// How long a host protects an anonymous volume from pruning after its service was removed or its replica moved to another
+/// host. Remuda never deletes the volume, as Docker Compose does not.
 pub const RETIRED_VOLUME_DAYS: u64 = 7;
 /// The list is stored in the host's record, which has to stay small.
 const VOLUMES_MAX: usize = 1_000;
@@ -64,7 +65,7 @@ pub struct KeptVolumes {
     /// The named volumes that the host protects from `docker volume prune`.
     #[prost(string, repeated, tag = "1")]
     pub named: Vec<String>,
-    /// The anonymous volumes that no new container may get. The host deletes them after [`RETIRED_VOLUME_DAYS`].
+    /// The anonymous volumes that no new container may get. The host protects them for [`RETIRED_VOLUME_DAYS`].
     #[prost(string, repeated, tag = "2")]
     pub retired: Vec<String>,
 }

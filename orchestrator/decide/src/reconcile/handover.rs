@@ -87,8 +87,8 @@ pub(super) fn record_left_behind(
     let Some(home) = home.and_then(|id| state.nodes.get(&id)) else { return };
     let left = anonymous::of_replica(state, home.id, &container.name).map(|volume| {
         format!(
-            "starts on another host without its anonymous volume at {}; {} keeps the data for {RETIRED_VOLUME_DAYS} \
-             days, in the Docker volume {}",
+            "starts on another host without its anonymous volume at {}; {} keeps the data for at least \
+             {RETIRED_VOLUME_DAYS} days, in the Docker volume {}",
             volume.target, home.name, volume.name
         )
     });

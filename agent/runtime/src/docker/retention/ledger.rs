@@ -1,4 +1,4 @@
-//! The list of this host's anonymous volumes: which replica each belongs to, or when it is deleted. Pure.
+//! The list of this host's anonymous volumes: which replica each belongs to, or when its protection ends. Pure.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub(super) struct Mounted {
 pub(super) struct Ledger {
     /// At most one for each replica and target.
     pub(super) current: Vec<AnonymousVolume>,
-    /// When each retired volume is deleted, in Unix milliseconds.
+    /// When the protection of each retired volume ends, in Unix milliseconds.
     pub(super) retired: BTreeMap<String, u64>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Containers are removed without their volumes. The [`ledger`] says which replica an anonymous volume belongs to, so that
 //! the next container can [`inherit`] it, and [`keepers`] protect volumes from `docker volume prune`. Only the server
-//! retires a volume; without it, nothing is deleted.
+//! retires a volume, which ends that protection after a while. No anonymous volume is ever deleted.
 
 mod inherit;
 mod keepers;
@@ -104,7 +104,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Records the volumes of all containers, deletes expired volumes, and adds and removes keepers.
+    /// Records the volumes of all containers, releases expired volumes, and adds and removes keepers.
     pub(super) async fn maintain_volumes(&self, round: Round<'_>, listed: &[Volume]) {
         if *round.has_left {
             return;
@@ -130,11 +130,7 @@ impl Shared {
         let expired: Vec<String> = self.retention.ledger().expired(now_ms()).cloned().collect();
         for name in expired {
             self.remove_keeper(&name).await?;
-            match volumes::remove(&self.engine, &name).await {
-                // A container that the user created has it, so it is theirs now.
-                Err(error) if error.is_conflict() => tracing::info!("the expired volume {name} is in use and stays"),
-                removed => removed?,
-            }
+            tracing::info!("the retired anonymous volume {name} is no longer protected from `docker volume prune`");
             self.edit_ledger(|ledger| ledger.remove(&name));
         }
         let named = lock(&self.retention.named).clone();

@@ -96,13 +96,13 @@ fn a_move_is_announced_and_retires_the_volume_that_stays_behind() {
     node(&mut state, home).availability = Availability::Active;
     let constraints = vec![Constraint { key: "node.hostname".into(), equal: false, value: "h1".into() }];
     let warnings = deploy(&mut state, &[("db", ServiceSpec { constraints, ..service(1, 0, None) })], false);
-    let expected = "s-db-1 has to change hosts and leaves its anonymous volume at /data: h1 keeps the data for 7 days, in \
+    let expected = "s-db-1 has to change hosts and leaves its anonymous volume at /data: h1 keeps the data for at least 7 days, in \
                     the Docker volume s-db-1";
     assert_eq!(warnings[0], expected);
     assert!(retired(&state, home).is_empty());
     settle(&mut state);
     assert_eq!(retired(&state, home), ["s-db-1"]);
-    assert!(state.events.iter().any(|event| event.message.contains("h1 keeps the data for 7 days")));
+    assert!(state.events.iter().any(|event| event.message.contains("h1 keeps the data for at least 7 days")));
     set_rest(&mut state, Some(Rest::Stopped));
     assert_eq!(retired(&state, home), ["s-db-1"], "the data is outdated, even while no container runs");
 }

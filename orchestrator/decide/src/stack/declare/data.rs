@@ -43,7 +43,7 @@ fn of_anonymous_volumes(before: &State, state: &State, service: &Service) -> Vec
     let hosts = place::hosts(state);
     let is_changed = service.generation == state.revision;
     let lost = used.into_iter().filter(|_| is_changed).filter_map(|(node, volume)| {
-        let kept = format!("{} keeps the data for {RETIRED_VOLUME_DAYS} days,", node.name);
+        let kept = format!("{} keeps the data for at least {RETIRED_VOLUME_DAYS} days,", node.name);
         let (cause, kept) = match service.spec.engine.mount_at(&volume.target) {
             _ if service.removing => ("is removed and leaves", kept),
             _ if must_move(state, service, (node, volume), &hosts) => ("has to change hosts and leaves", kept),

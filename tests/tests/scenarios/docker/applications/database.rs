@@ -137,7 +137,10 @@ fn an_anonymous_volume_outlives_its_containers(site: &Site) -> Result<()> {
     let volume = site.docker("h2", &["volume", "ls", "--quiet"])?;
     let moved = site.file("db", json!({"deploy": on("h1")}))?;
     let (_, plan) = site.remuda(&["up", "--plan", "--resolve-image", "never", "-f", &moved, "-s", "own"])?;
-    assert!(plan.contains(&format!("/data: h2 keeps the data for 7 days, in the Docker volume {volume}")), "{plan}");
+    assert!(
+        plan.contains(&format!("/data: h2 keeps the data for at least 7 days, in the Docker volume {volume}")),
+        "{plan}"
+    );
     site.fleet.remuda(&["down", "own"])?;
     site.up("own", "db", json!({"deploy": on("h2")}))?;
     assert_eq!(site.rows("own-db-1")?, "", "as in Compose, `down` ends the use of an anonymous volume");
