@@ -26,6 +26,7 @@ const CHANGES: usize = 15;
 
 pub fn run() -> Result<()> {
     setup::bench()?;
+    remuda_lab::conda::PEERS.install()?;
     // Any command that runs the proxy, such as the `standalone` example of its crate.
     let program = match std::env::var_os("REMUDA_BENCH_PROXY") {
         Some(program) => PathBuf::from(program),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use remuda_lab::{netns, wait_for};
+use remuda_lab::{conda, netns, wait_for};
 use serde_json::{Value, json};
 
 use crate::bench::listening::wait_listening;
@@ -98,13 +98,14 @@ impl Site {
             self.start("nginx", 8010, PROXY_CORE, "nginx -e stderr -p . -c nginx.conf")?,
             self.start("HAProxy", 8020, PROXY_CORE, "haproxy -db -f haproxy.cfg")?,
         ];
-        if cargo::output(Command::new("traefik").arg("version")).is_err() {
-            println!("traefik is not on PATH, so it is left out");
+        let Some(program) = conda::PEERS.find("traefik") else {
+            println!("traefik is not installed, so it is left out");
             return Ok(peers);
-        }
+        };
         self.write("traefik.yml", include_str!("traefik.yml"))?;
         self.write("traefik-routes.yml", include_str!("traefik-routes.yml"))?;
-        let traefik = self.start("Traefik", 8030, PROXY_CORE, "traefik --configFile=traefik.yml")?;
+        let traefik =
+            self.start("Traefik", 8030, PROXY_CORE, &format!("{} --configFile=traefik.yml", program.display()))?;
         wait_for("Traefik has its routes", Duration::from_secs(20), || {
             Ok(self.status_line(&traefik, HOST)?.contains(" 200 ").then_some(()))
         })?;
