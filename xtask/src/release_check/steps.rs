@@ -3,9 +3,10 @@
 use crate::dist::{Arch, Packages};
 use crate::test::{DEB_ENV, IMAGE_ENV, RPM_ENV};
 use crate::{cargo, toolchain};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
-use remuda_lab::conda::Prefix;
+use remuda_lab::conda::{PEERS, Prefix};
+use remuda_lab::kubernetes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::Path;
@@ -93,10 +94,22 @@ impl Step {
                 run(&mut xtask(&["dist", "--arch", "arm64"]))?;
                 run(&mut xtask(&["vm", "--arm64"]))?;
             }
-            Step::Full => run(&mut xtask(&["test", "--full", "--skip", "arm64", "--skip", "released::"]))?,
+            Step::Full => full()?,
         }
         Ok(Outcome::Passed)
     }
+}
+
+/// A release needs the tests that are otherwise allowed to skip without their programs.
+fn full() -> Result<()> {
+    PEERS.install()?;
+    kubernetes::programs::install()?;
+    let missing = PEERS.missing();
+    ensure!(missing.is_empty(), "put {} on PATH, or install micromamba", missing.join(" and "));
+    if let Some(why) = kubernetes::programs::missing() {
+        bail!(why);
+    }
+    run(&mut xtask(&["test", "--full", "--skip", "arm64", "--skip", "released::"]))
 }
 
 fn xtask(args: &[&str]) -> Command {
@@ -139,6 +152,7 @@ fn install(commit: &str) -> Result<()> {
     let (root, url) = (cargo::at("target/release-check/install"), format!("file://{}", cargo::root().display()));
     let mut install = cargo::cargo(&["install", "--git", &url, "--rev", commit, "remuda-cli", "--locked", "--force"]);
     install.current_dir("/").arg("--root").arg(&root).arg("--target-dir").arg(root.join("target"));
+    install.env("REMUDA_UI_REQUIRED", "1");
     run(&mut install)?;
     has_commit(&root.join("bin/remuda"), commit)
 }
