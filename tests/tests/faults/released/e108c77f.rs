@@ -21,7 +21,7 @@ const AGENTS: [&str; 3] = ["h3", "h2", "h1"];
 fn site() -> String {
     format!(
         "services:
-  web:
+  page:
     command: [{:?}, '8000']
     expose: [8000]
     deploy: {{replicas: 2}}
@@ -41,12 +41,15 @@ fn pids(fleet: &Fleet, of_ingress: bool) -> BTreeMap<String, u32> {
 }
 
 fn assert_protected(crowd: &Crowd, stranger: &str, when: &str) {
-    for member in crowd.members().unwrap().iter().take(3) {
+    let members = crowd.members().unwrap();
+    assert_eq!(members.len(), 6, "{when}");
+    for member in members.iter().take(3) {
         let to = SocketAddr::from((member.ip, LINES));
         let connected = netns::inside(stranger, || TcpStream::connect_timeout(&to, Duration::from_millis(300)));
         assert!(connected.unwrap().is_err(), "another stack reached {} {when}", member.name);
     }
-    assert!(crowd.fleet.remuda(&["encryption", "status"]).unwrap().contains("wireguard"), "{when}");
+    let is_on = || crowd.fleet.remuda(&["encryption", "status"]).is_ok_and(|out| out.starts_with("Encryption is on:"));
+    wait_until(&format!("encryption is on {when}"), LIMIT, is_on).unwrap();
 }
 
 fn upgrade_in_order(name: &str, order: [[&str; 3]; 2]) {
@@ -61,7 +64,8 @@ fn upgrade_in_order(name: &str, order: [[&str; 3]; 2]) {
     let mut crowd = Crowd::on(fleet, 6, BACKEND, "").unwrap();
     let (applications, proxies) = (pids(&crowd.fleet, false), pids(&crowd.fleet, true));
     assert_eq!((applications.len(), proxies.len()), (11, 3));
-    let stranger = crowd.fleet.netns("site-web-1").unwrap();
+    let stranger = crowd.fleet.netns("site-page-1").unwrap();
+    assert_protected(&crowd, &stranger, "before the upgrade");
     let (traffic, load) = (Traffic::start(&crowd), Load::start(&crowd.fleet, "load.test"));
 
     program.go_back().unwrap();
