@@ -109,8 +109,8 @@ pub async fn remove(
 
 /// Trigger a deploy hook
 ///
-/// The path is the only credential, and a body is optional. A ping, or a notification about another image or a failed
-/// pipeline, changes nothing.
+/// The path is the only credential, and a body is optional. A ping changes nothing. A hook that redeploys also ignores
+/// notifications about other images and failed pipelines.
 #[utoipa::path(post, path = "/hooks/{secret}", tag = "hooks", operation_id = "trigger_hook",
     params(("secret" = String, Path,)),
     responses((status = 200, body = StackApplied), (status = 401, body = Problem), (status = 409, body = Problem),
