@@ -3,7 +3,7 @@
 #
 #   docker build -t localhost/remuda:0.2.0 -f deploy/docker/Dockerfile target/dist/remuda-VERSION-ARCH
 #
-# docs/guides/run-in-a-container.md says how to run it and what it needs of its host.
+# docs/guides/operate/run-in-a-container.md says how to run it and what it needs of its host.
 FROM debian:bookworm-slim
 
 # nft writes the one table for traffic to the outside, iptables one rule into Docker's own chain where that is.

@@ -1,4 +1,4 @@
-# Remuda as the pod network, service proxy and DNS server of a Kubernetes cluster; see docs/guides/kubernetes.md.
+# Remuda as the pod network, service proxy and DNS server of a Kubernetes cluster; see docs/guides/kubernetes/kubernetes.md.
 # This is the Helm chart with its default values. Load the image on every node, check the two CIDRs, and then run:
 #
 #   sed 's/API_SERVER/192.0.2.1:6443/' remuda.yaml | kubectl apply -f -

@@ -1,4 +1,4 @@
-# Scrapes a Remuda fleet. Replace the server's address, and see docs/guides/monitoring.md for the two files.
+# Scrapes a Remuda fleet. Replace the server's address, and see docs/guides/operate/monitoring.md for the two files.
 global:
   scrape_interval: 15s
 

@@ -81,7 +81,7 @@ fn running(engine: &Engine) -> Vec<Finding> {
         findings.push(SECTION.warn(
             "swarm",
             "Docker is part of a swarm: its overlay uses UDP 4789 and its routing mesh intercepts published ports",
-            "migrate its stacks (docs/guides/migrate-from-swarm.md), then run `docker swarm leave`",
+            "migrate its stacks (docs/guides/migrate/from-swarm.md), then run `docker swarm leave`",
         ));
     }
     findings

@@ -62,7 +62,7 @@ fn commands_of(page: &str) -> Vec<Vec<String>> {
 
 #[test]
 fn every_command_of_the_page_for_swarm_users_is_one() {
-    let page = include_str!("../../../docs/guides/migrate-from-swarm.md");
+    let page = include_str!("../../../docs/guides/migrate/from-swarm.md");
     let commands = commands_of(page);
     assert!(commands.len() > 50, "{} commands", commands.len());
     for words in commands {

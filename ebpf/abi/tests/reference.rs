@@ -12,7 +12,7 @@ const INTRODUCTION: &str = "\
 The dataplane counts every packet that it drops under one of the reasons on this page. The same names appear in
 `remuda drops`, `remuda trace`, the log of `remuda agent --bpf-log` and the `reason` label of the
 `remuda_drops_total` metric. To find out why a particular packet is dropped, see
-[Trace packets](../guides/trace-packets.md).
+[Trace packets](../guides/operate/trace-packets.md).
 
 An *endpoint* is the network interface of a container, or the host's own overlay interface. The
 [glossary](../concepts/glossary.md) defines the other terms.

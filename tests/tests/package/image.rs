@@ -1,4 +1,4 @@
-//! The image archive, run as docs/guides/run-in-a-container.md describes.
+//! The image archive, run as docs/guides/operate/run-in-a-container.md describes.
 
 use crate::site::Site;
 

@@ -1,4 +1,4 @@
-# The commands of docs/guides/migrate-from-swarm.md, in the order of a first day. provisioning.rs runs this on h1.
+# The commands of docs/guides/migrate/from-swarm.md, in the order of a first day. provisioning.rs runs this on h1.
 cd /root
 cat >docker-compose.yml <<'YAML'
 version: "3.8"

@@ -25,7 +25,7 @@ pub enum Command {
   remuda address add 2001:db8::10                  requires a fleet with an IPv6 prefix
 
 Without --announce, configure your router to send the traffic to one or more hosts (BGP, ECMP or a static route).
-See docs/guides/floating-addresses.md.")]
+See docs/guides/ingress/floating-addresses.md.")]
     Add {
         /// IPv4 or IPv6 addresses that do not belong to a host or to an address pool of the fleet
         #[arg(required = true, value_name = "ADDRESS")]

@@ -4,7 +4,7 @@ use std::process::{Child, Stdio};
 
 use super::*;
 
-const GUIDE: &str = include_str!("../../../../docs/guides/floating-addresses.md");
+const GUIDE: &str = include_str!("../../../../docs/guides/ingress/floating-addresses.md");
 /// The lab has a static route to the guide's address.
 const ADDRESS: &str = "203.0.113.20";
 
