@@ -68,7 +68,7 @@ pub enum Command {
   remuda env set isolation=stack
 
 Settings:
-  dsr=true|false                 direct server return; see docs/guides/ingress/publish-ports.md for network requirements
+  dsr=true|false                 direct server return; requirements: docs/guides/ingress/publish-ports.md
   placement=spread|binpack       schedule new containers on the least loaded or the most loaded eligible host;
                                  replicas of one service are spread across hosts in both modes
   isolation=flat|stack           whether the default networks of all stacks form one network, or are separate as in
