@@ -1,0 +1,74 @@
+//! Runs the commands of the production guide, and then those of the volume guide on the resulting fleet.
+
+use crate::manual::follow_on;
+use crate::site::Site;
+use std::fs;
+
+/// The hosts have no ufw. This function turns the guide's commands into iptables rules with ufw's defaults, so a port
+/// that the guide omits is closed.
+const UFW: &str = r#"ufw() {
+    case "$*" in
+    "allow from "*" to any port "*" proto "*)
+        for port in ${7//,/ }; do
+            iptables -w -A INPUT -s "${3/any/0.0.0.0/0}" -p "$9" --dport "$port" -j ACCEPT
+        done ;;
+    "--force enable")
+        iptables -w -A INPUT -i lo -j ACCEPT
+        iptables -w -A INPUT -p icmp -j ACCEPT
+        iptables -w -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT
+        iptables -w -P INPUT DROP
+        iptables -w -P FORWARD DROP ;;
+    *) echo "unknown command: ufw $*"; return 1 ;;
+    esac
+}"#;
+
+fn guide(path: &str) -> String {
+    fs::read_to_string(crate::repository("docs/guides").join(path)).unwrap()
+}
+
+/// Replaces `apt install`, because the hosts reach no mirror. `wireguard-go` serves kernels without WireGuard.
+fn install_programs(site: &Site) {
+    for path in ["/usr/bin/etcd", "/usr/bin/wireguard-go"] {
+        let program = fs::read(path).expect(path);
+        for host in &site.hosts {
+            host.pipe(&format!("cat >{path}; chmod 755 {path}"), &program).unwrap();
+        }
+    }
+    for host in &site.hosts {
+        host.sh("mkdir -p /dev/net; test -e /dev/net/tun || mknod /dev/net/tun c 10 200").unwrap();
+    }
+}
+
+fn go_to_production(site: &Site) {
+    let transcript = follow_on(site, &guide("operate/production.md"), UFW);
+    let h1 = &site.hosts[0];
+    h1.eventually(r#"[ "$(remuda servers -o json | grep -c '"state": "healthy"')" = 3 ]"#).unwrap();
+    h1.sh(r#"remuda encryption status -o json | grep '"phase": "on"'"#).unwrap();
+    h1.sh("systemctl is-active fleet-backup.timer; grep -aq age-encryption.org /var/backups/fleet.backup").unwrap();
+    assert!(transcript.contains("/v1/hosts/h3/metrics"), "Prometheus has no target for h3: {transcript}");
+}
+
+fn move_a_volume(site: &Site) {
+    let page = guide("data/volumes.md");
+    let (deployment, adoption) = page.split_once("\n## Adopt a volume\n").expect("the section on adoption");
+    let h1 = &site.hosts[0];
+    // The guide moves the data from h1, so it has to start there.
+    h1.sh("remuda host pause h2; remuda host pause h3").unwrap();
+    follow_on(site, deployment, "");
+    h1.sh("remuda host activate h2; remuda host activate h3").unwrap();
+    h1.eventually("remuda exec shop/db -- redis-cli set greeting hello | grep OK").unwrap();
+
+    follow_on(site, adoption, "");
+    h1.eventually("remuda exec shop/db -- redis-cli get greeting | grep hello").unwrap();
+    assert_eq!(site.list("ps shop --host h2").unwrap().len(), 1);
+}
+
+/// One test follows both guides, because starting the fleet takes much of its time.
+#[test]
+fn the_production_guide_secures_a_fleet_and_the_volume_guide_moves_data_on_it() {
+    let site = Site::fleet(3).unwrap();
+    site.wait_ready(3).unwrap();
+    install_programs(&site);
+    go_to_production(&site);
+    move_a_volume(&site);
+}
