@@ -164,7 +164,9 @@ fn up_says_how_many_requests_there_were_and_how_many_failed() {
     let (told, sent) = noticed(&crowd, &written(&crowd, BACKEND, &version(2)));
     assert_eq!((told, sent.1), (sent, 0));
     // A program that does not listen, and no health check that would find out.
-    let (told, sent) = noticed(&crowd, &written(&crowd, "sleep', '86400", ""));
+    // The analysis would not let it pass, and the delay makes the update outlast the requests.
+    let unchecked = "      update_config: {delay: 5s}\n    x-remuda: {rollout_analysis: false}";
+    let (told, sent) = noticed(&crowd, &written(&crowd, "sleep', '86400", unchecked));
     assert_eq!(told, sent);
     assert!(sent.1 > 0, "{sent:?}");
     super::end(crowd);
