@@ -1,5 +1,7 @@
 //! Gets the image of a unit that is being created.
 
+use bollard::models::ImageConfig;
+
 use super::engine::LOOK_LIMIT;
 use super::images::ImageRequest;
 use super::shared::Job;
@@ -23,6 +25,19 @@ impl Job {
         let found = self.shared.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image).await }).await;
         let found = found.map_err(Trouble::of(format!("inspect image {image}")))?;
         Ok(found.config.and_then(|config| config.entrypoint))
+    }
+
+    /// The configuration of the image, which is pulled if the engine lacks it.
+    pub(super) async fn image_config(&self) -> Result<ImageConfig, Trouble> {
+        let image = self.spec.image.as_str();
+        let inspect = || self.shared.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image).await });
+        let mut found = inspect().await;
+        if found.as_ref().is_err_and(|error| error.is_missing()) {
+            self.pull_missing().await?;
+            self.say("creating the container");
+            found = inspect().await;
+        }
+        Ok(found.map_err(Trouble::of(format!("inspect image {image}")))?.config.unwrap_or_default())
     }
 
     async fn ensure_image(&self, pull: &str) -> Result<(), Trouble> {

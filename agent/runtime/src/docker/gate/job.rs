@@ -6,7 +6,6 @@ use bollard::models::ContainerCreateBody;
 
 use super::{files, process, suits_unit, wrap};
 use crate::docker::container::Container;
-use crate::docker::engine::LOOK_LIMIT;
 use crate::docker::files::folder;
 use crate::docker::labels::Role;
 use crate::docker::shared::Job;
@@ -29,15 +28,7 @@ impl Job {
 
     /// Puts the gate before the container's entrypoint. The image is pulled if the engine lacks it.
     pub(in crate::docker) async fn add_gate(&self, body: &mut ContainerCreateBody) -> Result<(), Trouble> {
-        let image = self.spec.image.as_str();
-        let inspect = || self.shared.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image).await });
-        let mut found = inspect().await;
-        if found.as_ref().is_err_and(|error| error.is_missing()) {
-            self.pull_missing().await?;
-            self.say("creating the container");
-            found = inspect().await;
-        }
-        let config = found.map_err(Trouble::of(format!("inspect image {image}")))?.config.unwrap_or_default();
+        let config = self.image_config().await?;
         wrap(body, &self.spec, config, &folder(&self.shared.owner).join(&self.spec.name)).map_err(Trouble::new)
     }
 

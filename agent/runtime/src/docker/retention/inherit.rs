@@ -5,7 +5,6 @@ use std::path::Path;
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 use remuda_api::names::replica_name;
 
-use crate::docker::engine::LOOK_LIMIT;
 use crate::docker::record::Record;
 use crate::docker::shared::Job;
 use crate::docker::trouble::Trouble;
@@ -21,7 +20,7 @@ impl Job {
         if volumes.is_empty() || self.shared.table.all().iter().any(is_writer) {
             return Ok(());
         }
-        let of_image = self.image_volumes().await?;
+        let of_image = self.image_config().await?.volumes.unwrap_or_default();
         let mounts = body.host_config.get_or_insert_default().mounts.get_or_insert_default();
         for volume in volumes {
             let is_target = |path: &str| Path::new(path) == Path::new(&volume.target);
@@ -36,19 +35,5 @@ impl Job {
             }
         }
         Ok(())
-    }
-
-    /// The paths that the image declares with `VOLUME`. The image is pulled if the engine lacks it.
-    async fn image_volumes(&self) -> Result<Vec<String>, Trouble> {
-        let image = self.spec.image.as_str();
-        let inspect = || self.shared.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image).await });
-        let mut found = inspect().await;
-        if found.as_ref().is_err_and(|error| error.is_missing()) {
-            self.pull_missing().await?;
-            self.say("creating the container");
-            found = inspect().await;
-        }
-        let config = found.map_err(Trouble::of(format!("inspect image {image}")))?.config;
-        Ok(config.and_then(|config| config.volumes).unwrap_or_default())
     }
 }
