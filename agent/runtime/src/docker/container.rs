@@ -65,7 +65,7 @@ pub(super) enum Exit {
     /// It is the program's result.
     #[default]
     Own,
-    /// The program exited with 0 because it was told to stop.
+    /// The program exited with 0 because it received its stop signal.
     Interrupted,
     /// The process is gone, and the engine is not there to report its code.
     Unreported,

@@ -45,7 +45,7 @@ pub(super) fn choose_host(
         Some((_, avoided)) => format!("{why}; {avoided}"),
         None => why,
     })?;
-    // A host that was lost may still run a service that has since been renamed. No record says what that one mounts.
+    // A host that was lost may still run a service that has since been renamed. Its mounts are not recorded.
     let mut leftovers =
         wish.data.iter().filter_map(|pin| state.nodes.get(&pin.node_id)).flat_map(|node| &node.leftovers);
     if let Some(old) = leftovers.find(|old| !anonymous::has_service(state, replica_name(&old.name))) {
@@ -57,7 +57,7 @@ pub(super) fn choose_host(
     Ok(choice)
 }
 
-/// Fails while a chosen container of the same replica may run, and tells that one to leave.
+/// Fails while a chosen container of the same replica may run, and starts its removal.
 fn stop_predecessor(
     state: &mut State,
     container: &Container,

@@ -57,17 +57,17 @@ pub fn wanted(service: &Service, number: Option<u32>) -> Result<&Revision, Strin
 /// was added since, and is removed.
 fn affected_sidekicks(state: &State, service: &Service, revision: &Revision) -> Vec<(Arc<Service>, Option<Revision>)> {
     // The revisions of one deployment have the same time.
-    let all = service.history.iter().map(|held| &held.about).chain([&service.about]);
+    let all = service.history.iter().map(|stored| &stored.about).chain([&service.about]);
     let undone: BTreeSet<u64> =
         all.filter(|one| one.number > revision.about.number).map(|one| one.created_ms).collect();
-    let is_undone = |held: &Revision| undone.contains(&held.about.created_ms);
-    let is_usable = |held: &Revision| !held.has_failed || held.about.created_ms == revision.about.created_ms;
+    let is_undone = |stored: &Revision| undone.contains(&stored.about.created_ms);
+    let is_usable = |stored: &Revision| !stored.has_failed || stored.about.created_ms == revision.about.created_ms;
     let affected = |sidekick: &Arc<Service>| {
         let is_joint = undone.contains(&sidekick.about.created_ms);
         if is_joint && !revision.spec.sidekicks.contains(&sidekick.name) && sidekick.history.iter().all(is_undone) {
             return Some((sidekick.clone(), None));
         }
-        let earlier = sidekick.history.iter().rfind(|held| is_joint && !is_undone(held) && is_usable(held));
+        let earlier = sidekick.history.iter().rfind(|stored| is_joint && !is_undone(stored) && is_usable(stored));
         let earlier = earlier.or_else(|| before_change(sidekick).filter(|_| is_open(sidekick)))?;
         Some((sidekick.clone(), Some(earlier.clone())))
     };

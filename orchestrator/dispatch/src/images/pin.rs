@@ -65,11 +65,12 @@ impl Pinning {
         }
         let order = |(image, ignores_local): (String, bool)| {
             let registry = Reference::of(&image).registry();
-            let held = state.registries.values().find(|held| Reference::is_same_registry(&held.address, registry));
-            let login = held.map(|held| Registry {
-                address: held.address.clone(),
-                username: held.username.clone(),
-                password: held.password.clone(),
+            let stored =
+                state.registries.values().find(|stored| Reference::is_same_registry(&stored.address, registry));
+            let login = stored.map(|stored| Registry {
+                address: stored.address.clone(),
+                username: stored.username.clone(),
+                password: stored.password.clone(),
             });
             ResolveOrder { image, ignores_local, accepts_unauthorized: true, login }
         };

@@ -32,7 +32,7 @@ fn candidates<'a>(state: &'a State, name: &str, spec: &VolumeSpec) -> Vec<&'a Ar
     if !(is_unplaced(state, name, spec) || (spec.external && is_untied)) {
         return Vec::new();
     }
-    // Removing the record of an external volume says nothing about its data.
+    // Removing the record of an external volume does not abandon its data.
     holders(state, name).filter(|(_, is_abandoned)| spec.external || !is_abandoned).map(|(node, _)| node).collect()
 }
 
@@ -98,7 +98,7 @@ pub fn abandoned_hosts(state: &State, service: &Service, seat: u32) -> Vec<(u32,
     hosts
 }
 
-/// What a deployment has to say about the data that hosts already have for a container's volumes.
+/// The warnings of a deployment about the data that hosts already have for a container's volumes.
 pub fn warnings(state: &State, service: &Service, seat: u32) -> Vec<String> {
     let of_volume = |(name, spec): (String, VolumeSpec)| match existing_host(state, &name, &spec) {
         Ok(Some(node)) => Some(format!(

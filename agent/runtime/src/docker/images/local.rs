@@ -31,7 +31,7 @@ pub(super) async fn shared_layers(engine: &Engine, diff_ids: &[String]) -> Resul
     Ok(shared)
 }
 
-/// Whether `image` is known to come from the repository of `name`. `is_ours` tells whether the agent added an image ID.
+/// Whether `image` is known to come from the repository of `name`. `is_ours` returns whether the agent added an image ID.
 ///
 /// The classic image store has a digest only for the repositories that an image was pulled from or pushed to. The
 /// containerd store lists the image's ID as a digest for each of its names, and reports the origin only since API 1.53.

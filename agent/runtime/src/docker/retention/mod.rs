@@ -1,6 +1,6 @@
 //! Keeps volumes while no container mounts them.
 //!
-//! Containers are removed without their volumes. The [`ledger`] says which replica an anonymous volume belongs to, so that
+//! Containers are removed without their volumes. The [`ledger`] lists which replica an anonymous volume belongs to, so that
 //! the next container can [`inherit`] it, and [`keepers`] protect volumes from `docker volume prune`. Only the server
 //! retires a volume, which ends that protection after a while. No anonymous volume is ever deleted.
 

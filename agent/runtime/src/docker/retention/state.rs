@@ -14,7 +14,7 @@ pub(crate) struct Retention {
     pub(super) ledger: Mutex<Ledger>,
     /// The ledger as it is on disk.
     pub(super) saved: Mutex<Ledger>,
-    /// The named volumes to protect. None until the server has said.
+    /// The named volumes to protect. None until the server has sent them.
     pub(super) named: Mutex<Option<Vec<String>>>,
     /// Whether the host has left the fleet. Held from a listing of volumes until their keepers exist, because a keeper
     /// would create a volume again that was deleted in between.

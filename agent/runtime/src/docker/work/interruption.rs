@@ -1,6 +1,6 @@
 //! Finds out whether a container that exited with code 0 had finished its work, or was cut short.
 //!
-//! Most programs also exit with 0 when they are told to stop, and an inspection does not show the difference. The engine's
+//! Most programs also exit with 0 on their stop signal, and an inspection does not show the difference. The engine's
 //! recent events do: they contain the signal, or they begin after the exit because the engine was restarted.
 
 use bollard::models::EventMessage;
