@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
-use remuda_api::blob::Content;
 use remuda_decide::state::{Certificate, State};
+pub use remuda_decide::table::Cipher;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::extensions::GeneralName;
 
 /// The start of the keys of ACME certificates. The host name follows.
-pub const ACME_PREFIX: &str = "acme:";
+pub const ACME_PREFIX: &str = Certificate::ACME_PREFIX;
 /// The key of the certificate for clients that no other one matches.
 pub const SELF_SIGNED: &str = "default:self-signed";
 /// Every proxy holds all of them in memory.
@@ -19,12 +19,6 @@ pub const CERTIFICATES_MAX: usize = 10_000;
 const PEM_MAX_BYTES: usize = 64 << 10;
 /// ACME renews a 90-day certificate 30 days before it expires, so a warning means that renewal keeps failing.
 const EXPIRING_MS: u64 = 21 * 24 * 3_600_000;
-
-/// Encrypts private keys for the store. The name is authenticated, so a key cannot be moved to another record.
-pub trait Cipher {
-    fn encrypt(&self, name: &str, bytes: &[u8]) -> Content;
-    fn decrypt(&self, name: &str, encrypted: &Content) -> Option<Vec<u8>>;
-}
 
 /// Checks that the key belongs to the first certificate of the chain, and builds the record to store under `name`.
 pub fn record(name: &str, chain_pem: &str, key_pem: &[u8], cipher: &dyn Cipher) -> Result<Certificate, String> {
@@ -51,7 +45,7 @@ pub fn record(name: &str, chain_pem: &str, key_pem: &[u8], cipher: &dyn Cipher) 
     let record = Certificate {
         hosts: names.into_iter().flatten().filter_map(dns_name).collect(),
         chain_pem: chain_pem.to_owned(),
-        encrypted_key: cipher.encrypt(&context(name), key_pem),
+        encrypted_key: cipher.encrypt(&Certificate::label(name), key_pem),
         not_before_ms: milliseconds(leaf.validity().not_before),
         not_after_ms: milliseconds(leaf.validity().not_after),
         ..Certificate::default()
@@ -71,16 +65,12 @@ pub fn self_signed(cipher: &dyn Cipher) -> Result<Certificate, String> {
 
 /// The private key of a record. None if it was encrypted with another secrets key.
 pub fn key_pem(name: &str, certificate: &Certificate, cipher: &dyn Cipher) -> Option<String> {
-    String::from_utf8(cipher.decrypt(&context(name), &certificate.encrypted_key)?).ok()
-}
-
-fn context(name: &str) -> String {
-    format!("certificate/{name}")
+    String::from_utf8(cipher.decrypt(&Certificate::label(name), &certificate.encrypted_key)?).ok()
 }
 
 /// The name that users see.
 pub fn shown_name(key: &str) -> &str {
-    key.strip_prefix(ACME_PREFIX).unwrap_or(key)
+    Certificate::shown_name(key)
 }
 
 /// `pending`, `failed`, `valid`, `expiring` or `expired`.

@@ -24,7 +24,7 @@ pub(super) async fn run(environments: Arc<Environments>) {
         }
         tokio::time::sleep(BATCH_INTERVAL).await;
         let outcome = if environments.is_leading() {
-            audit.log().expire(now_ms(), environments.default.state().access.audit_retention);
+            audit.log().expire(now_ms(), *environments.default.state().access.audit_retention);
             audit.save().await.map_err(anyhow::Error::from)
         } else {
             send_to_leader(&environments).await
@@ -52,7 +52,7 @@ async fn send_to_leader(environments: &Environments) -> anyhow::Result<()> {
     };
     let sent = send.await;
     if sent.is_err() {
-        let retention = environments.default.state().access.audit_retention;
+        let retention = *environments.default.state().access.audit_retention;
         entries.into_iter().for_each(|entry| audit.log().record(Arc::unwrap_or_clone(entry), now_ms(), retention));
     }
     sent

@@ -3,6 +3,7 @@
 //! [`records`] chooses the records and their holders. After a restore ([`mark`], [`accept`]) the server waits for its
 //! hosts and [`merge()`]s what they return. [`review`] lists what is newer than the backup.
 
+pub mod inventory;
 mod merge;
 mod records;
 pub mod review;
@@ -15,7 +16,7 @@ use remuda_api::event::EventKind;
 use remuda_api::moment::rfc3339;
 
 pub use merge::{Offer, Rejection, merge};
-pub use records::{Head, Key, Record, records};
+pub use records::{Head, Key, Record, Row, records, records_cached};
 pub use wait::{advance, arrive, deadline_ms, finish, is_arrival_news, reason, release, view, waiting_message};
 
 use crate::network::alloc;
@@ -100,6 +101,7 @@ fn begin(state: &mut State, known: Roster, hosts: BTreeSet<u32>, now_ms: u64) {
     let mut restore = if earlier.is_waiting { earlier } else { Restore::default() };
     if !restore.is_waiting {
         restore.known.generation = known.generation;
+        restore.restored = inventory::of(state);
     }
     for id in known.hosts.difference(&hosts) {
         restore.versions.insert(Key::Host(*id).to_string(), state.revision);

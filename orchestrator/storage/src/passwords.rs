@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use remuda_decide::persist;
-use remuda_decide::state::{Registry, State};
+use remuda_state::persist;
+use remuda_state::state::{Registry, State};
 
 use crate::store::redb::RedbStore;
 use crate::store::{Store, StoreError, Write};
@@ -11,7 +11,7 @@ use crate::vault::Vault;
 
 /// `registry` with its password encrypted.
 pub fn encrypted(vault: &Vault, registry: Registry) -> Registry {
-    let encrypted_password = Some(vault.seal_bytes(&label(&registry), registry.password.as_bytes()));
+    let encrypted_password = Some(vault.seal_bytes(&registry.label(), registry.password.as_bytes()));
     Registry { password: String::new(), encrypted_password, ..registry }
 }
 
@@ -50,14 +50,9 @@ pub async fn migrate(vault: &Vault, store: &RedbStore) -> Result<(), StoreError>
 
 fn password(vault: &Vault, registry: &Registry) -> Option<String> {
     match &registry.encrypted_password {
-        Some(encrypted) => String::from_utf8(vault.open_bytes(&label(registry), encrypted)?).ok(),
+        Some(encrypted) => String::from_utf8(vault.open_bytes(&registry.label(), encrypted)?).ok(),
         None => Some(registry.password.clone()),
     }
-}
-
-/// Binds a cipher text to its registry.
-fn label(registry: &Registry) -> String {
-    format!("registry/{}", registry.address)
 }
 
 #[cfg(test)]

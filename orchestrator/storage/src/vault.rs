@@ -12,8 +12,8 @@ use remuda_api::assignment;
 use remuda_api::blob::{BlobKind, Content};
 use remuda_api::resource::FieldError;
 use remuda_api::spec::StackSpec;
-use remuda_decide::blobs::{self, Offered};
-use remuda_decide::state::{Blob, State};
+use remuda_state::state::{Blob, State};
+use remuda_state::workload::blobs::{self, Offered};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::{hkdf, hmac};
 
@@ -156,11 +156,11 @@ impl Vault {
     /// Those of the store that this key does not open, by name.
     pub fn closed(&self, state: &State) -> Vec<String> {
         let is_closed = |blob: &&std::sync::Arc<Blob>| self.open_blob(blob).is_none();
-        state.blobs.values().filter(is_closed).map(|blob| format!("{} {}", blob.kind.name(), blob.name)).collect()
+        state.blobs.values().filter(is_closed).map(|blob| blob.title()).collect()
     }
 }
 
-impl remuda_ingress::certificates::Cipher for Vault {
+impl remuda_state::table::Cipher for Vault {
     fn encrypt(&self, name: &str, bytes: &[u8]) -> Content {
         self.seal_bytes(name, bytes)
     }

@@ -157,10 +157,7 @@ pub const CRATES: &[Crate] = &[
     },
     Crate {
         directory: "orchestrator/storage",
-        rule: Rule::Own(
-            &["remuda-api", "remuda-cluster", "remuda-decide", "remuda-ingress", "remuda-pki", "remuda-sys"],
-            &["aya"],
-        ),
+        rule: Rule::Own(&["remuda-api", "remuda-cluster", "remuda-pki", "remuda-state", "remuda-sys"], &["aya"]),
     },
     Crate {
         directory: "orchestrator/dispatch",

@@ -36,7 +36,9 @@ pub enum Command {
     /// Keep containers that are newer than the backup, and take them off the list
     #[command(after_help = "Examples:
   remuda resync keep --all
-  remuda resync keep shop-web-4 shop-web-5")]
+  remuda resync keep shop-web-4 shop-web-5
+
+With --all, it also accepts the lost changes that `remuda resync status` lists.")]
     Keep(Selection),
     /// Stop containers that the backup did not have, and scale their services down
     #[command(
@@ -148,6 +150,10 @@ fn status(resync: &Resync, format: Format) -> Result<(), Failure> {
             &resync.stopped_services,
         ),
         ("Secrets and configs that no host returned; deploy or create them again:", &resync.missing_secrets),
+        (
+            "Changes that were lost; make them again, or accept them with `remuda resync keep --all`:",
+            &resync.lost_changes,
+        ),
     ];
     for (heading, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
         out(&format!("\n{heading}\n"))?;

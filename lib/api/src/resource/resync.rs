@@ -20,6 +20,9 @@ pub struct Resync {
     pub stopped_services: Vec<String>,
     /// Secrets and configs that services use but that no host has returned, such as `secret/shop_db`.
     pub missing_secrets: Vec<String>,
+    /// Other changes after the backup that were not recovered, one sentence each, until they are repeated or accepted.
+    #[serde(default)]
+    pub lost_changes: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

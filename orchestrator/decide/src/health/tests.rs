@@ -18,11 +18,11 @@ use remuda_api::spec::{DependsOn, RestartPolicy, ServiceMode, ServiceSpec, Stack
 
 use super::{hear, next_deadline_ms};
 use crate::fleet::{join, report};
+use crate::persist;
 use crate::publish::{Shared, assignment};
 use crate::reconcile::{self, reconcile};
 use crate::stack::declare;
 use crate::state::{Container, FleetRecord, Live, Stage, State};
-use crate::storage::persist;
 use crate::{health, view};
 
 const REFUSED: &str = "connect: connection refused";

@@ -28,7 +28,7 @@ pub fn follow(state: &mut State) {
             Some((frontend_id, stepped(state, frontend_id, behind)?))
         })
         .collect();
-    state.rings = next;
+    state.rings = next.into();
 }
 
 /// As hosts are told, by frontend id.

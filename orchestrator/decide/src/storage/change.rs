@@ -2,10 +2,10 @@
 
 use remuda_state::restore;
 
+use crate::persist::{self, RecordError, Write};
 use crate::reconcile;
 use crate::state::State;
-use crate::storage::persist::{RecordError, Write};
-use crate::storage::{persist, resume};
+use crate::storage::resume;
 
 /// Why the state stays as it was.
 #[derive(Debug)]

@@ -32,6 +32,7 @@ pub struct Copies {
     entries: BTreeMap<Key, Entry>,
     rings: BTreeMap<u32, (Arc<Ring>, [u8; 32])>,
     hosts: BTreeMap<u32, HostCopies>,
+    inventory: restore::inventory::Cache,
 }
 
 struct Entry {
@@ -53,7 +54,7 @@ impl Copies {
         // The head proves a host's generation, so it is renewed even if its contents are the same.
         earlier.remove(&Key::Head);
         let mut entries = Vec::with_capacity(earlier.len() + 1);
-        for (record, holders) in std::iter::once(head).chain(restore::records(state)) {
+        for (record, holders) in std::iter::once(head).chain(restore::records_cached(state, &mut self.inventory)) {
             let key = record.key();
             let Some(entry) = Entry::of(record, earlier.remove(&key), state.revision, encrypt) else { continue };
             for holder in holders {

@@ -68,7 +68,7 @@ pub async fn list(
 #[utoipa::path(get, path = "/v1/audit/retention", tag = "audit", operation_id = "show_audit_retention",
     responses((status = 200, body = AuditRetention)))]
 pub async fn retention(State(environments): State<Arc<Environments>>) -> Json<AuditRetention> {
-    Json(environments.default.state().access.audit_retention)
+    Json(*environments.default.state().access.audit_retention)
 }
 
 /// Set the retention of the audit log
@@ -85,7 +85,7 @@ pub async fn set_retention(
         return Err(Refusal::invalid(errors));
     }
     let changed = environments.default.change(move |state, _| {
-        Arc::make_mut(&mut state.access).audit_retention = retention;
+        Arc::make_mut(&mut state.access).audit_retention = Arc::new(retention);
         Ok::<_, Refusal>(())
     });
     changed.await?;

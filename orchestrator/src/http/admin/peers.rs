@@ -70,7 +70,7 @@ async fn audit(State(environments): All, request: axum::extract::Request) -> Res
         return Err(Refusal::retryable("this server is not the leader"));
     }
     let Body(entries) = <Body<Vec<AuditEntry>> as axum::extract::FromRequest<()>>::from_request(request, &()).await?;
-    let retention = environments.default.state().access.audit_retention;
+    let retention = *environments.default.state().access.audit_retention;
     for entry in entries {
         environments.audit.record(entry, retention).await;
     }

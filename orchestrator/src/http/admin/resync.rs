@@ -18,7 +18,7 @@ use crate::http::request::problem::{Body, Refusal};
 
 /// How long a change waits for a restored server to resume: longer than the usual wait, shorter than clients' timeouts.
 const CHANGE_WAIT: Duration = Duration::from_secs(15);
-/// Resources that hosts have no copies of, so that a merge cannot overwrite changes to them.
+/// Resources whose changes a merge does not overwrite.
 const NOT_MERGED: [&str; 16] = [
     "resync",
     "tokens",
@@ -43,8 +43,14 @@ const NOT_MERGED: [&str; 16] = [
 /// Lists the hosts that the server is waiting for and the containers that are newer than the backup.
 #[utoipa::path(get, path = "/v1/resync", tag = "system", operation_id = "show_resync",
     responses((status = 200, body = Resync)))]
-pub async fn show(Extension(fleet): Extension<Arc<Fleet>>) -> Json<Resync> {
-    Json(restore::view(&fleet.state()))
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Extension(caller): Extension<Caller>) -> Json<Resync> {
+    let mut resync = restore::view(&fleet.state());
+    // They name keys and users.
+    if !caller.is_admin && !resync.lost_changes.is_empty() {
+        let count = resync.lost_changes.len();
+        resync.lost_changes = vec![format!("{count} in all, which only a server administrator can list")];
+    }
+    Json(resync)
 }
 
 /// Control the resync after a restore

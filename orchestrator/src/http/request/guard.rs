@@ -76,7 +76,7 @@ async fn serve(environments: Arc<Environments>, rule: Rule, request: Request, ne
     let mut response = trail.scope(answer).await;
     remuda_ui::headers::protect_api(response.headers_mut());
     if let Some(entry) = entry(rule, &trail, source, response.status()) {
-        environments.audit.record(entry, environments.default.state().access.audit_retention).await;
+        environments.audit.record(entry, *environments.default.state().access.audit_retention).await;
     }
     response
 }

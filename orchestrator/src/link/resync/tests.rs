@@ -1,6 +1,7 @@
 //! The merge after a restore, from the copies that hosts receive to the assignments that they get afterwards.
 
 mod guards;
+mod tables;
 mod world;
 
 use std::collections::BTreeSet;

@@ -11,7 +11,9 @@ use std::sync::Arc;
 pub(super) use hosts::{drop_orphans, is_resolved};
 pub(super) use services::resolve_ports;
 
-use super::records::{Key, Record};
+use super::inventory;
+use super::records::{Key, Record, Row};
+use crate::persist;
 use crate::state::{Blob, Cursors, FleetRecord, Network, Restore, Ring, Roster, Stack, State, Volume};
 
 /// What a host returned, after the server has authenticated all of it.
@@ -60,7 +62,7 @@ pub fn merge(state: &mut State, mut offer: Offer, now_ms: u64) -> Result<bool, R
     if generation > merge.restore.newest.generation {
         merge.head(&offer);
     }
-    let mut is_complete = true;
+    let (mut is_complete, mut rows) = (true, Vec::new());
     offer.records.sort_by_cached_key(|(_, record)| record.key());
     for (version, record) in offer.records {
         match record {
@@ -72,8 +74,15 @@ pub fn merge(state: &mut State, mut offer: Offer, now_ms: u64) -> Result<bool, R
             Record::Host { node, containers } => {
                 is_complete &= merge.host(version, &node, containers, generation) || node.id != offer.node_id;
             }
+            Record::Inventory(latest) => {
+                if merge.take(&Key::Inventory, version) {
+                    merge.restore.latest = Some(Arc::unwrap_or_clone(latest));
+                }
+            }
+            Record::Row(row) => rows.extend(merge.take(&Key::Row(row.name.clone()), version).then_some(row)),
         }
     }
+    merge.rows(rows);
     let Merge { state, restore, .. } = merge;
     state.restore = Arc::new(restore);
     for blob in offer.blobs {
@@ -140,7 +149,7 @@ impl Merge<'_> {
             let servers = (fleet.servers.clone(), fleet.removed_servers.clone());
             *fleet = FleetRecord { cursors: fleet.cursors.clone(), accepted_secrets_key, ..copy.clone() };
             (fleet.servers, fleet.removed_servers) = servers;
-            self.state.networks = networks;
+            self.state.networks = networks.into();
         } else {
             fleet.external_ips.extend(&copy.external_ips);
             let room = remuda_api::assignment::floating::ADDRESSES_MAX.saturating_sub(fleet.floating_ips.len());
@@ -176,6 +185,22 @@ impl Merge<'_> {
         if self.take(&Key::Volume(copy.name.clone()), version) && !is_in_use {
             self.state.volumes.insert(copy.name.clone(), copy);
         }
+    }
+
+    /// Stores newer copies, except of records that were changed after the restore.
+    fn rows(&mut self, mut rows: Vec<Arc<Row>>) {
+        if rows.is_empty() {
+            return;
+        }
+        let before = inventory::of(self.state);
+        rows.retain(|row| before.get(&row.name) == self.restore.restored.get(&row.name));
+        for row in &rows {
+            if let Err(error) = persist::load(self.state, [(row.key.as_str(), row.json.as_bytes())]) {
+                tracing::warn!(key = error.key, error.why, "cannot recover a record from its copy");
+            }
+        }
+        let mut after = inventory::of(self.state);
+        self.restore.restored.extend(rows.iter().filter_map(|row| after.remove_entry(&row.name)));
     }
 
     /// Whether a host of the state follows this server's decisions, which copies must not override.

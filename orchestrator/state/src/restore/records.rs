@@ -10,7 +10,10 @@ use remuda_api::blob::Content;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::state::{Blob, Container, Cursors, FleetRecord, Loss, Network, Node, Service, Stack, State, Volume};
+use super::inventory;
+use crate::state::{
+    Blob, Container, Cursors, FleetRecord, Inventory, Loss, Network, Node, Service, Stack, State, Volume,
+};
 
 /// Hosts that store a record besides those that it concerns, so that it is available while two hosts are away.
 const REPLICAS: usize = 3;
@@ -24,6 +27,9 @@ pub enum Key {
     Service(u32),
     Volume(String),
     Host(u32),
+    Inventory,
+    /// By the name in its summary.
+    Row(String),
 }
 
 impl fmt::Display for Key {
@@ -35,6 +41,8 @@ impl fmt::Display for Key {
             Key::Service(id) => write!(f, "service/{id}"),
             Key::Volume(name) => write!(f, "volume/{name}"),
             Key::Host(id) => write!(f, "host/{id}"),
+            Key::Inventory => f.write_str("inventory"),
+            Key::Row(name) => write!(f, "row/{name}"),
         }
     }
 }
@@ -74,6 +82,17 @@ pub enum Record {
         node: Arc<Node>,
         containers: Vec<Arc<Container>>,
     },
+    Inventory(Arc<Inventory>),
+    Row(Arc<Row>),
+}
+
+/// A record of a table that is recovered without rules of its own, as the store has it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Row {
+    /// The name in its summary.
+    pub name: String,
+    pub key: String,
+    pub json: String,
 }
 
 impl Record {
@@ -85,6 +104,8 @@ impl Record {
             Record::Service { service, .. } => Key::Service(service.id),
             Record::Volume(volume) => Key::Volume(volume.name.clone()),
             Record::Host { node, .. } => Key::Host(node.id),
+            Record::Inventory(_) => Key::Inventory,
+            Record::Row(row) => Key::Row(row.name.clone()),
         }
     }
 
@@ -98,6 +119,8 @@ impl Record {
                 Arc::ptr_eq(fleet, f) && networks == n
             }
             (Record::Stack(one), Record::Stack(other)) => Arc::ptr_eq(one, other),
+            (Record::Inventory(one), Record::Inventory(other)) => Arc::ptr_eq(one, other),
+            (Record::Row(one), Record::Row(other)) => Arc::ptr_eq(one, other),
             (Record::Volume(one), Record::Volume(other)) => Arc::ptr_eq(one, other),
             (Record::Service { service, blobs, in_use }, Record::Service { service: s, blobs: b, in_use: u }) => {
                 Arc::ptr_eq(service, s) && all(blobs, b) && in_use == u
@@ -155,6 +178,11 @@ fn omit_defaults(value: &mut Value, default: &Value) {
 ///
 /// A host stores everything that its own containers depend on, so its copies alone are enough to resync it.
 pub fn records(state: &State) -> Vec<(Record, Vec<u32>)> {
+    records_cached(state, &mut inventory::Cache::default())
+}
+
+/// Like [`records`], for a caller that follows the state.
+pub fn records_cached(state: &State, cache: &mut inventory::Cache) -> Vec<(Record, Vec<u32>)> {
     let ring = HolderRing::of(state);
     let mut placed: BTreeMap<u32, Vec<Arc<Container>>> = BTreeMap::new();
     let mut hosts: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
@@ -173,7 +201,7 @@ pub fn records(state: &State) -> Vec<(Record, Vec<u32>)> {
         stacks.entry(&service.stack).or_default().extend(&holders);
         services.push((service_record(state, service, in_use.remove(id).unwrap_or_default()), holders));
     }
-    let fleet = Record::Fleet { fleet: state.fleet.clone(), networks: state.networks.clone() };
+    let fleet = Record::Fleet { fleet: state.fleet.clone(), networks: (*state.networks).clone() };
     let mut all = vec![(fleet, state.nodes.keys().copied().collect())];
     for (name, stack) in &state.stacks {
         all.push((Record::Stack(stack.clone()), stacks.remove(name.as_str()).unwrap_or_default()));
@@ -187,6 +215,7 @@ pub fn records(state: &State) -> Vec<(Record, Vec<u32>)> {
         let record = Record::Host { node: node.clone(), containers: placed.remove(id).unwrap_or_default() };
         all.push((record, ring.holders(&Key::Host(*id), [*id])));
     }
+    all.extend(cache.records(state).iter().map(|record| (record.clone(), ring.holders(&record.key(), []))));
     all
 }
 

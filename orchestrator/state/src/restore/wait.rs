@@ -8,7 +8,7 @@ use remuda_api::resource::{AwaitedHost, Resync, ResyncState};
 
 use super::merge::{drop_orphans, is_resolved, resolve_ports};
 use super::records::Key;
-use super::review;
+use super::{inventory, review};
 use crate::state::{AwaitCause, Loss, State};
 use crate::text::shown;
 
@@ -182,6 +182,7 @@ pub fn view(state: &State) -> Resync {
         containers: review::listed(state),
         stopped_services: review::stopped(state).map(|service| service.path()).collect(),
         missing_secrets: review::missing_secrets(state),
+        lost_changes: inventory::lost(state),
     }
 }
 

@@ -3,26 +3,29 @@
 //! Each kind has a table of its own in the store. A release that predates a table ignores it, so that release rejects a
 //! limited key instead of accepting it without its limits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::access::{AuditRetention, HookAction, MemberKind, QuotaLimits, Role};
 use serde::{Deserialize, Serialize};
 
 use super::State;
+use crate::table::{Map, RestoreRule, Schema, Stored, Summary, tables};
 
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Access {
-    /// By hex SHA-256 of the key.
-    pub keys: BTreeMap<String, Arc<LimitedKey>>,
-    /// By [`Member::id`].
-    pub members: BTreeMap<String, Arc<Member>>,
-    /// By hex SHA-256 of the secret.
-    pub hooks: BTreeMap<String, Arc<Hook>>,
-    /// By stack name, or [`ENVIRONMENT_QUOTA`].
-    pub quotas: BTreeMap<String, Arc<QuotaLimits>>,
-    /// Used only in the default environment.
-    pub audit_retention: AuditRetention,
+tables! {
+    #[derive(Clone, Debug, Default, PartialEq)]
+    pub struct Access {
+        /// By hex SHA-256 of the key.
+        pub keys: Map<String, Arc<LimitedKey>>,
+        /// By [`Member::id`].
+        pub members: Map<String, Arc<Member>>,
+        /// By hex SHA-256 of the secret.
+        pub hooks: Map<String, Arc<Hook>>,
+        /// By stack name, or [`ENVIRONMENT_QUOTA`].
+        pub quotas: Map<String, Arc<QuotaLimits>>,
+        /// Used only in the default environment.
+        pub audit_retention: Arc<AuditRetention>,
+    }
 }
 
 /// The key of the environment's own quota. No stack can have this name.
@@ -137,4 +140,61 @@ pub struct ApiKey {
 
 fn yes() -> bool {
     true
+}
+
+impl Stored for Token {
+    const SCHEMA: Schema<Self> = Schema { prefix: "token", encrypted: None, restore: RestoreRule::Disposable };
+}
+
+impl Stored for ApiKey {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "key",
+        encrypted: None,
+        restore: RestoreRule::Reported(|digest, key| Summary::of(format!("API key {}", key.name), &digest)),
+    };
+}
+
+impl Stored for LimitedKey {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "limited-key",
+        encrypted: None,
+        restore: RestoreRule::Reported(|digest, key| {
+            Summary::of(format!("API key {}", key.name), &digest).filter(|_| key.service.is_none())
+        }),
+    };
+}
+
+impl Stored for Member {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "member",
+        encrypted: None,
+        restore: RestoreRule::Reported(|id, member| Summary::of(format!("member {id}"), &member.role)),
+    };
+}
+
+impl Stored for Hook {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "hook",
+        encrypted: None,
+        restore: RestoreRule::Reported(|digest, hook| Summary::of(format!("hook {}", hook.name), &digest)),
+    };
+}
+
+impl Stored for QuotaLimits {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "quota",
+        encrypted: None,
+        restore: RestoreRule::Reported(|stack, limits| match stack {
+            ENVIRONMENT_QUOTA => Summary::of("the environment's quota".into(), limits),
+            _ => Summary::of(format!("the quota of stack {stack}"), limits),
+        }),
+    };
+}
+
+impl Stored for AuditRetention {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "audit-retention",
+        encrypted: None,
+        restore: RestoreRule::Reported(|_, retention| Summary::of("the audit log's retention".into(), retention)),
+    };
 }

@@ -3,6 +3,8 @@
 use remuda_api::blob::Content;
 use serde::{Deserialize, Serialize};
 
+use crate::table::{Encrypted, RestoreRule, Schema, Stored};
+
 /// A request with an `Idempotency-Key` that was done.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -14,4 +16,12 @@ pub struct Answered {
     pub generation: u64,
     /// JSON that the vault opens; empty = it was too long to keep.
     pub sealed: Content,
+}
+
+impl Stored for Answered {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "answered",
+        encrypted: Some(|id, answered| Encrypted::field(id.to_owned(), Some(&answered.sealed), None)),
+        restore: RestoreRule::Disposable,
+    };
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use remuda_api::blob::{BlobKind, Content};
 use serde::{Deserialize, Serialize};
 
+use crate::table::{Encrypted, RestoreRule, Schema, Stored, Summary};
+
 /// One version of a secret or config. It never changes; other content under its name is another one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -24,8 +26,26 @@ pub struct Blob {
 }
 
 impl Blob {
+    /// For messages, such as `secret shop_db`.
+    pub fn title(&self) -> String {
+        format!("{} {}", self.kind.name(), self.name)
+    }
+
     /// What services and hosts know it by: `secret/shop_db@3f0c…`.
     pub fn id(&self) -> String {
         format!("{}/{}@{}", self.kind.name(), self.name, self.version)
     }
+}
+
+/// A resync recovers those that a container uses together with its service.
+impl Stored for Blob {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "blob",
+        encrypted: Some(|_, blob| {
+            vec![Encrypted { label: blob.id(), content: &blob.sealed, name: Some(blob.title()) }]
+        }),
+        restore: RestoreRule::Reported(|_, blob| {
+            Summary::of(blob.title(), &blob.version).filter(|_| blob.stack.is_empty())
+        }),
+    };
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use remuda_api::blob::Content;
 use serde::{Deserialize, Serialize};
 
+use crate::table::{Encrypted, RestoreRule, Schema, Stored, Summary};
+
 /// Where a catalog is fetched from. Each server keeps its own copy of the files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -35,4 +37,29 @@ pub struct CatalogOrigin {
     pub secret_variables: Vec<String>,
     /// The digest of each service's spec as it was installed, by service name.
     pub digests: BTreeMap<String, String>,
+}
+
+impl CatalogSource {
+    /// Binds a cipher text to the URL of its repository.
+    pub fn credentials_label(url: &str) -> String {
+        format!("catalog:{url}")
+    }
+}
+
+impl CatalogOrigin {
+    /// Binds a cipher text to its stack.
+    pub fn answers_label(stack: &str) -> String {
+        format!("catalog-answers:{stack}")
+    }
+}
+
+impl Stored for CatalogSource {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "catalog",
+        encrypted: Some(|name, source| {
+            let name = Some(format!("the credentials of catalog {name}"));
+            Encrypted::field(CatalogSource::credentials_label(&source.url), source.encrypted_credentials.as_ref(), name)
+        }),
+        restore: RestoreRule::Recovered(|name, source| Summary::of(format!("catalog {name}"), source)),
+    };
 }

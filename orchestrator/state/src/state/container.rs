@@ -10,6 +10,7 @@ use remuda_api::spec::RuntimeKind;
 use serde::{Deserialize, Serialize};
 
 use super::{Claim, Failing, Service};
+use crate::table::{RestoreRule, Schema, Stored};
 
 /// One container, from the wish for it until its host says it is gone.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -229,4 +230,8 @@ fn parse_state(word: &str) -> ContainerState {
         // `pending` too: it has a host, and that is about to make it.
         _ => ContainerState::Starting,
     }
+}
+
+impl Stored for Container {
+    const SCHEMA: Schema<Self> = Schema { prefix: "container", encrypted: None, restore: RestoreRule::Merged };
 }

@@ -4,6 +4,7 @@ use ipnetwork::Ipv4Network;
 use serde::{Deserialize, Serialize};
 
 use super::FleetRecord;
+use crate::table::{RestoreRule, Schema, Stored, Summary};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Environment {
@@ -25,4 +26,12 @@ impl Environment {
             ..FleetRecord::default()
         }
     }
+}
+
+impl Stored for Environment {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "environment",
+        encrypted: None,
+        restore: RestoreRule::Reported(|name, environment| Summary::of(format!("environment {name}"), environment)),
+    };
 }

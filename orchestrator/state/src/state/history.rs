@@ -8,6 +8,7 @@ use remuda_api::resource::{ContainerState, Health};
 use serde::{Deserialize, Serialize};
 
 use super::{Container, Service, State, replica_name};
+use crate::table::{RestoreRule, Schema, Stored};
 
 /// The past containers of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -117,6 +118,10 @@ impl State {
         ended.sort_by_key(|(replica, _)| *replica);
         ended
     }
+}
+
+impl Stored for History {
+    const SCHEMA: Schema<Self> = Schema { prefix: "history", encrypted: None, restore: RestoreRule::Disposable };
 }
 
 #[cfg(test)]

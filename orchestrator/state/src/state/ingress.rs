@@ -6,6 +6,8 @@ use remuda_api::blob::Content;
 use remuda_api::ingress::IngressSettings;
 use serde::{Deserialize, Serialize};
 
+use crate::table::{Encrypted, RestoreRule, Schema, Stored, Summary};
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ingress {
@@ -49,4 +51,59 @@ pub struct AcmeOrder {
     pub error: Option<String>,
     /// The HTTP-01 responses of the order in progress, by token.
     pub challenges: BTreeMap<String, String>,
+}
+
+impl Ingress {
+    /// Binds a cipher text to the directory URL of its ACME account.
+    pub fn account_label(directory: &str) -> String {
+        format!("acme-account/{directory}")
+    }
+}
+
+impl Certificate {
+    /// The start of the IDs of ACME certificates. The host name follows.
+    pub const ACME_PREFIX: &str = "acme:";
+
+    /// Binds a cipher text to its certificate.
+    pub fn label(id: &str) -> String {
+        format!("certificate/{id}")
+    }
+
+    /// The name that users see.
+    pub fn shown_name(id: &str) -> &str {
+        id.strip_prefix(Self::ACME_PREFIX).unwrap_or(id)
+    }
+}
+
+impl Stored for Ingress {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "ingress",
+        encrypted: Some(|_, ingress| {
+            let accounts = ingress.accounts.iter();
+            accounts
+                .map(|(url, content)| Encrypted { label: Ingress::account_label(url), content, name: None })
+                .collect()
+        }),
+        restore: RestoreRule::Recovered(|_, ingress| {
+            Summary::of("the ingress configuration".into(), &(ingress.is_enabled, &ingress.settings))
+        }),
+    };
+}
+
+impl Stored for Certificate {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "certificate",
+        encrypted: Some(|id, certificate| {
+            let name = Some(format!("the key of certificate {}", Certificate::shown_name(id)));
+            Encrypted::field(Certificate::label(id), Some(&certificate.encrypted_key), name)
+        }),
+        restore: RestoreRule::Recovered(|id, certificate| {
+            let name = match certificate.acme {
+                Some(_) => format!("the ACME certificate for {}", Certificate::shown_name(id)),
+                None => format!("certificate {id}"),
+            };
+            // The cipher text is different for each upload and each order.
+            Summary::of(name, &certificate.encrypted_key.0.first_chunk::<16>()?)
+        }),
+    };
 }

@@ -1,22 +1,25 @@
 //! Users, sessions and login providers, which only the default environment has, and the files of service identities.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remuda_api::blob::Content;
 use remuda_api::login::ProviderSettings;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Logins {
-    /// By full name.
-    pub users: BTreeMap<String, Arc<User>>,
-    /// By hex SHA-256 of the token.
-    pub sessions: BTreeMap<String, Arc<Session>>,
-    /// By name. `local` is present only if its settings were changed.
-    pub providers: BTreeMap<String, Arc<Provider>>,
-    /// The encrypted files of service identities, by blob ID.
-    pub identity_files: BTreeMap<String, Arc<Content>>,
+use crate::table::{Encrypted, Map, RestoreRule, Schema, Stored, Summary, tables};
+
+tables! {
+    #[derive(Clone, Debug, Default, PartialEq)]
+    pub struct Logins {
+        /// By full name.
+        pub users: Map<String, Arc<User>>,
+        /// By hex SHA-256 of the token.
+        pub sessions: Map<String, Arc<Session>>,
+        /// By name. `local` is present only if its settings were changed.
+        pub providers: Map<String, Arc<Provider>>,
+        /// The encrypted files of service identities, by blob ID.
+        pub identity_files: Map<String, Arc<Content>>,
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -75,4 +78,45 @@ pub struct Provider {
     pub settings: ProviderSettings,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted_secret: Option<Content>,
+}
+
+impl Provider {
+    /// Binds a cipher text to its provider.
+    pub fn label(name: &str) -> String {
+        format!("provider/{name}")
+    }
+}
+
+impl Stored for User {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "user",
+        encrypted: None,
+        restore: RestoreRule::Reported(|name, user| {
+            Summary::of(format!("user {name}"), &(&user.password_hash, user.is_admin, user.is_disabled))
+        }),
+    };
+}
+
+impl Stored for Session {
+    const SCHEMA: Schema<Self> = Schema { prefix: "session", encrypted: None, restore: RestoreRule::Disposable };
+}
+
+impl Stored for Provider {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "provider",
+        encrypted: Some(|name, provider| {
+            let title = Some(format!("the secret of login provider {name}"));
+            Encrypted::field(Provider::label(name), provider.encrypted_secret.as_ref(), title)
+        }),
+        restore: RestoreRule::Reported(|name, provider| Summary::of(format!("login provider {name}"), provider)),
+    };
+}
+
+/// A file of a service identity.
+impl Stored for Content {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "identity",
+        encrypted: Some(|id, file| Encrypted::field(id.to_owned(), Some(file), None)),
+        restore: RestoreRule::Disposable,
+    };
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::table::{RestoreRule, Schema, Stored};
+
 /// A network that belongs to no stack.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -11,4 +13,8 @@ pub struct Network {
     pub internal: bool,
     pub labels: BTreeMap<String, String>,
     pub created_ms: u64,
+}
+
+impl Stored for Network {
+    const SCHEMA: Schema<Self> = Schema { prefix: "network", encrypted: None, restore: RestoreRule::Merged };
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::table::{RestoreRule, Schema, Stored};
+
 /// The default value describes an environment that was never restored.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -32,7 +34,16 @@ pub struct Restore {
     pub stopped: BTreeSet<u32>,
     /// What the store contained when a host first proved to be ahead of it. Set until the operator accepts the store.
     pub outdated: Option<Roster>,
+    /// What the backup contained, with the records that were recovered since.
+    #[serde(skip_serializing_if = "Inventory::is_empty")]
+    pub restored: Inventory,
+    /// The newest inventory that a host has returned, until the operator accepts the differences.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latest: Option<Inventory>,
 }
+
+/// The digests of the records that a restore recovers or reports, by the names in their summaries.
+pub type Inventory = BTreeMap<String, String>;
 
 /// The hosts and services that exist in one generation.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -73,4 +84,8 @@ impl Restore {
     pub fn version(&self, key: &str) -> u64 {
         self.versions.get(key).map_or(self.known.generation, |version| self.known.generation.max(*version))
     }
+}
+
+impl Stored for Restore {
+    const SCHEMA: Schema<Self> = Schema { prefix: "restore", encrypted: None, restore: RestoreRule::Disposable };
 }

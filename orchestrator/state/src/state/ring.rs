@@ -3,6 +3,8 @@
 use prost::bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::table::{RestoreRule, Schema, Stored};
+
 /// See [`remuda_api::assignment::Ring`], which is this as hosts are told.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -35,4 +37,8 @@ mod text {
         let text = String::deserialize(deserializer)?;
         STANDARD.decode(text).map(Bytes::from).map_err(D::Error::custom)
     }
+}
+
+impl Stored for Ring {
+    const SCHEMA: Schema<Self> = Schema { prefix: "ring", encrypted: None, restore: RestoreRule::Merged };
 }

@@ -6,6 +6,11 @@ use remuda_api::blob::Content;
 use remuda_api::rotation::{CaPhase, GossipPhase};
 use serde::{Deserialize, Serialize};
 
+use crate::table::{Encrypted, RestoreRule, Schema, Stored, Summary};
+
+/// The label of [`Authority::encrypted_keys`].
+pub const CA_LABEL: &str = "fleet ca";
+
 /// The fleet's CA after its first rotation has begun. Only the default environment has this record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -48,4 +53,18 @@ impl super::State {
     pub fn request_gossip_rotation(&mut self) {
         std::sync::Arc::make_mut(&mut self.fleet).gossip_rotation.is_requested = true;
     }
+}
+
+impl Stored for Authority {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "authority",
+        encrypted: Some(|_, authority| {
+            Encrypted::field(
+                CA_LABEL.into(),
+                Some(&authority.encrypted_keys),
+                Some("the keys of the rotated CA".into()),
+            )
+        }),
+        restore: RestoreRule::Reported(|_, authority| Summary::of("the fleet's CA".into(), &authority.step)),
+    };
 }

@@ -9,6 +9,7 @@ use remuda_api::spec::{ServiceMode, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
 use super::{About, Penalty, Phase, Recreation, Revision, Rollout};
+use crate::table::{RestoreRule, Schema, Stored};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -125,4 +126,8 @@ impl Service {
     pub fn path(&self) -> String {
         format!("{}/{}", self.stack, self.name)
     }
+}
+
+impl Stored for Service {
+    const SCHEMA: Schema<Self> = Schema { prefix: "service", encrypted: None, restore: RestoreRule::Merged };
 }

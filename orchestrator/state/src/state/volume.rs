@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use remuda_api::spec::VolumeSpec;
 use serde::{Deserialize, Serialize};
 
+use crate::table::{RestoreRule, Schema, Stored};
+
 /// A named volume that a service mounts or once did; kept when its stack goes, as its data is.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -49,4 +51,8 @@ pub struct Declaration {
     pub name: String,
     /// SHA-256 of the driver and its options, in hex. The options can contain passwords.
     pub digest: String,
+}
+
+impl Stored for Volume {
+    const SCHEMA: Schema<Self> = Schema { prefix: "volume", encrypted: None, restore: RestoreRule::Merged };
 }

@@ -3,6 +3,7 @@
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::servers::{Server, ServerState, ServerStore};
 use remuda_api::units::counted;
+use remuda_decide::restore;
 use remuda_decide::state::State;
 
 use super::findings::{Findings, tally};
@@ -28,6 +29,11 @@ pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) 
     if state.restore.is_waiting || state.nodes.values().any(|node| node.ahead_generation != 0) {
         let message = "the server was restored, and some hosts receive no changes until the resync is complete";
         findings.add(Critical, "", message, "`remuda resync status` shows what it waits for".into());
+    }
+    let lost = restore::inventory::lost(state).len();
+    if lost > 0 {
+        let fix = "`remuda resync status` lists them: make them again, or accept them with `remuda resync keep --all`";
+        findings.add(Warning, "", &format!("changes after the backup that the restore has lost: {lost}"), fix.into());
     }
     for server in servers.iter().filter(|server| server.state != ServerState::Healthy) {
         let (name, reason) = (&server.name, server.reason.as_deref().unwrap_or_default());

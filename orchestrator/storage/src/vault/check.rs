@@ -1,39 +1,49 @@
 //! Checks that a secrets key belongs to the encrypted data in a store.
 
-use remuda_decide::persist;
-use remuda_decide::state::State;
+use remuda_state::persist;
+use remuda_state::state::{FleetRecord, State};
+use remuda_state::table::{Encrypted, Stored};
 
-use super::{Vault, items};
+use super::Vault;
 use crate::store::{Store, StoreError};
 
 /// A message names this many unreadable items.
 const NAMES_MAX: usize = 20;
-/// Large tables without encrypted fields.
-const SKIPPED_PREFIXES: [&str; 5] = ["container/", "event/", "history/", "ring/", "service/"];
 
-/// The part of the stored state that the checks need.
+/// The part of the stored state that the checks need: the fleet's record, and the tables with encrypted fields.
 pub async fn load(store: &dyn Store) -> Result<State, StoreError> {
+    let mut prefixes = vec![FleetRecord::SCHEMA.prefix];
+    let empty = State::default();
+    prefixes.extend(empty.tables().into_iter().filter(|table| table.encrypted().is_some()).map(|table| table.prefix()));
     let mut loaded = store.load().await?;
-    loaded.records.retain(|(key, _)| !SKIPPED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+    loaded.records.retain(|(key, _)| prefixes.contains(&persist::prefix(key)));
     Ok(persist::read(loaded)?)
+}
+
+fn fields(state: &State) -> Vec<Encrypted<'_>> {
+    state.tables().into_iter().filter_map(|table| table.encrypted()).flatten().collect()
+}
+
+fn is_readable(vault: &Vault, field: &Encrypted) -> bool {
+    vault.open_bytes(&field.label, field.content).is_some()
 }
 
 /// Whether the key is not the one that the store last used, and decrypts none of its data.
 ///
 /// A store of an earlier release has no fingerprint, so only its data can show that a key is wrong.
 pub fn is_wrong_key(vault: &Vault, state: &State) -> bool {
-    let items = items::all(vault, state);
+    let fields = fields(state);
     let is_foreign = match &state.fleet.accepted_secrets_key {
         Some(fingerprint) => *fingerprint != vault.fingerprint(),
-        None => !items.is_empty(),
+        None => !fields.is_empty(),
     };
-    is_foreign && !items.iter().any(|item| item.is_readable)
+    is_foreign && !fields.iter().any(|field| is_readable(vault, field))
 }
 
 /// The items that the key cannot decrypt and the operator has to create again, as a list for a message.
 pub fn unreadable(vault: &Vault, state: &State) -> Option<String> {
-    let unreadable = items::all(vault, state).into_iter().filter(|item| !item.is_readable);
-    let mut names: Vec<String> = unreadable.filter_map(|item| item.name).collect();
+    let unreadable = fields(state).into_iter().filter(|field| !is_readable(vault, field));
+    let mut names: Vec<String> = unreadable.filter_map(|field| field.name).collect();
     names.dedup();
     if names.len() > NAMES_MAX {
         let others = names.split_off(NAMES_MAX);
@@ -46,8 +56,8 @@ pub fn unreadable(vault: &Vault, state: &State) -> Option<String> {
 mod tests {
     use std::sync::Arc;
 
-    use remuda_decide::state::{CatalogOrigin, CatalogSource, Provider, Stack};
     use remuda_ingress::certificates;
+    use remuda_state::state::{Answered, CatalogOrigin, CatalogSource, Provider, Stack};
 
     use super::*;
     use crate::catalogs;
@@ -63,7 +73,14 @@ mod tests {
     #[tokio::test]
     async fn each_kind_of_encrypted_data_shows_a_wrong_key_in_a_store_without_a_fingerprint() {
         type Add = fn(&mut State, &Vault);
-        let cases: [(Add, Option<&str>); 5] = [
+        let cases: [(Add, Option<&str>); 6] = [
+            (
+                |state, vault| {
+                    let answered = Answered { sealed: vault.seal_bytes("request", b"{}"), ..Answered::default() };
+                    state.answered.insert("request".into(), Arc::new(answered));
+                },
+                None,
+            ),
             (
                 |state, vault| {
                     let certificate = certificates::self_signed(vault).unwrap();
@@ -129,7 +146,7 @@ mod tests {
         assert!(is_wrong_key(&wrong, &stored));
         assert_eq!(
             unreadable(&wrong, &stored).as_deref(),
-            Some("the credentials of catalog team, the catalog answers of stack shop")
+            Some("the catalog answers of stack shop, the credentials of catalog team")
         );
     }
 }

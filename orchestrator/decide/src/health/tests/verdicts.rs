@@ -176,12 +176,11 @@ fn the_verdict_outlives_the_server_until_everybody_who_may_know_better_has_been_
     let asked = fleet.checkers("s-web-1");
     let records = persist::writes(&State::default(), &fleet.state).expect("records");
     let put = |write| match write {
-        crate::storage::persist::Write::Put(key, value) => Some((key, value)),
-        crate::storage::persist::Write::Delete(_) => None,
+        crate::persist::Write::Put(key, value) => Some((key, value)),
+        crate::persist::Write::Delete(_) => None,
     };
     let records = records.into_iter().filter_map(put).collect();
-    fleet.state =
-        persist::read(crate::storage::persist::Loaded { revision: fleet.state.revision, records }).expect("a state");
+    fleet.state = persist::read(crate::persist::Loaded { revision: fleet.state.revision, records }).expect("a state");
     let suspect = || Live { state: HostState::Suspect, ..Live::default() };
     fleet.state.live = fleet.state.nodes.keys().map(|id| (*id, suspect())).collect();
     health::ask(&mut fleet.state);

@@ -8,11 +8,11 @@ use remuda_api::resource::{Health, HostState};
 use remuda_api::spec::{PortSpec, ServiceSpec};
 
 use super::*;
+use crate::persist;
+use crate::persist::Loaded;
 use crate::publish;
 use crate::publish::Shared;
 use crate::state::{Container, FleetRecord, Live, Node, Service, Stage, Verdict};
-use crate::storage::persist;
-use crate::storage::persist::Loaded;
 
 const FRONTEND: u32 = 40;
 const SERVICE: u32 = 7;
@@ -129,7 +129,7 @@ fn a_server_that_was_restarted_goes_on_from_the_same_ring() {
     next_generation(&mut state, &[(13, Change::Serves)]);
     let restarted = restarted(&state);
     assert_eq!(restarted.rings, state.rings);
-    let empty = State { revision: state.revision, rings: BTreeMap::new(), ..state.clone() };
+    let empty = State { revision: state.revision, rings: Default::default(), ..state.clone() };
     let removed = persist::writes(&state, &empty).expect("records");
     assert_eq!(removed, [persist::Write::Delete(format!("ring/{FRONTEND:08x}"))]);
 }

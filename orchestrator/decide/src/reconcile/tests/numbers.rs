@@ -7,10 +7,10 @@ use remuda_api::update::{UpdateOrder, UpdateSpec};
 use super::super::leave;
 use super::updates::{Play, quick};
 use super::*;
+use crate::persist::{self, Loaded, Write};
 use crate::publish;
 use crate::reconcile::revisions;
 use crate::state::Phase;
-use crate::storage::persist::{self, Loaded, Write};
 
 fn names(state: &State) -> Vec<String> {
     let mut names: Vec<String> = state.containers.values().map(|c| view::container(state, c).name).collect();
@@ -158,7 +158,7 @@ fn replicas_that_an_earlier_release_renumbered_keep_their_name_and_volume() {
     let mut play = Play::new(quick(), 0);
     declare_members(&mut play, 3, "1", &volume);
     let old = std::mem::take(&mut play.state.containers);
-    for (container, number) in old.into_values().zip([4, 1, 2]) {
+    for (container, number) in old.values().cloned().zip([4, 1, 2]) {
         let name = format!("s-web-{number}");
         play.state.containers.insert(name.clone(), Arc::new(Container { name, ..(*container).clone() }));
     }

@@ -37,7 +37,7 @@ fn answer(play: &mut Play, error: &str) {
     for _ in 0..30 {
         let service_id = play.web().id;
         let Prefetch { node_ids, request, .. } = requested(play).unwrap_or_default();
-        for (id, live) in &mut play.state.live {
+        for (id, live) in play.state.live.iter_mut() {
             let status = ImageStatus { service_id, request, error: error.into() };
             live.prefetched = node_ids.contains(id).then_some(status).into_iter().collect();
         }

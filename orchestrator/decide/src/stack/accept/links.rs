@@ -136,7 +136,7 @@ mod tests {
     /// What is wrong with these services of stack `s`, where `other/all` leads to `s/a`.
     fn faults(services: &[(&str, ServiceSpec)]) -> Vec<String> {
         let all = Service { stack: "other".into(), name: "all".into(), spec: alias(&["s/a"]), ..Service::default() };
-        let state = State { services: BTreeMap::from([(9, Arc::new(all))]), ..State::default() };
+        let state = State { services: [(9, Arc::new(all))].into(), ..State::default() };
         let services = services.iter().map(|(name, service)| ((*name).to_owned(), service.clone())).collect();
         let spec = StackSpec { name: "s".into(), services, ..StackSpec::default() };
         let faults = accept::stack(&state, "s", &spec, false).into_iter();

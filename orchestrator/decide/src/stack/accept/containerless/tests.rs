@@ -33,7 +33,7 @@ fn to(leads: ExternalSpec) -> ServiceSpec {
 /// A fleet with service `api` in stack `other`.
 fn fleet() -> State {
     let api = Service { id: 9, stack: "other".into(), name: "api".into(), spec: web(), ..Service::default() };
-    State { services: BTreeMap::from([(9, Arc::new(api))]), ..State::default() }
+    State { services: [(9, Arc::new(api))].into(), ..State::default() }
 }
 
 /// What is wrong with service `lb` of stack `s`, beside `web` and `none` (which nobody can reach).

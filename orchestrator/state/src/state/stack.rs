@@ -1,0 +1,41 @@
+//! The record of a stack.
+
+use std::collections::BTreeMap;
+
+use remuda_api::spec::{NetworkSpec, VolumeSpec};
+use serde::{Deserialize, Serialize};
+
+use super::CatalogOrigin;
+use crate::table::{Encrypted, RestoreRule, Schema, Stored};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Stack {
+    pub name: String,
+    pub networks: BTreeMap<String, NetworkSpec>,
+    pub volumes: BTreeMap<String, VolumeSpec>,
+    /// Whether its named networks isolate. False for a stack that was last deployed before networks did.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_isolated: bool,
+    /// The catalog versions that it was installed from, oldest first. Earlier ones identify a rollback.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<CatalogOrigin>,
+    /// The revision that last changed it.
+    pub generation: u64,
+}
+
+impl Stored for Stack {
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "stack",
+        encrypted: Some(|name, stack| {
+            // The operator cannot replace the answers of earlier versions.
+            let answers = stack.origins.last().and_then(|origin| origin.encrypted_answers.as_ref());
+            Encrypted::field(
+                CatalogOrigin::answers_label(name),
+                answers,
+                Some(format!("the catalog answers of stack {name}")),
+            )
+        }),
+        restore: RestoreRule::Merged,
+    };
+}
