@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use remuda_api::link::Report;
+use remuda_decide::scaling::{Action, Controller, Metrics, Traffic, Usage};
 use remuda_decide::state::{Container, Service, State};
-use remuda_scale::{Action, Controller, Metrics, Traffic, Usage};
 
 use crate::fleet::Fleet;
 
@@ -76,7 +76,7 @@ async fn run(fleet: Weak<Fleet>) {
 
 async fn apply(fleet: Arc<Fleet>, actions: Vec<Action>) {
     let change = fleet.change(move |state, now_ms| {
-        actions.iter().for_each(|action| remuda_scale::apply(state, action, now_ms));
+        actions.iter().for_each(|action| remuda_decide::scaling::apply(state, action, now_ms));
         Ok::<(), Infallible>(())
     });
     if let Err(error) = change.await {

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use remuda_api::access::{HookAction, Role};
 use remuda_api::spec::StackSpec;
-use remuda_state::ownership::{self, Reference, SHARE_LABEL, Target};
-use remuda_state::state::{Service, State};
+use remuda_decide::ownership::{self, Reference, SHARE_LABEL, Target};
+use remuda_decide::state::{Service, State};
 
 use crate::caller::Denied;
 use references::Finder;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use remuda_api::access::Role;
 use remuda_api::environment::DEFAULT;
-use remuda_state::state::{Grant, State};
+use remuda_decide::state::{Grant, State};
 
 use crate::identity::{Actor, ActorKind, Identity, Rights};
 use crate::permission::Permission;

@@ -4,7 +4,7 @@ use remuda_api::access::{HookAction, HookCreate};
 use remuda_api::resource::FieldError;
 use remuda_api::spec::REPLICAS_MAX;
 use remuda_api::{ingress, names};
-use remuda_state::state::{Service, State};
+use remuda_decide::state::{Service, State};
 
 use crate::notification;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use remuda_api::access::{MemberKind, Role};
-use remuda_state::state::{ApiKey, Grant, Member, State};
+use remuda_decide::state::{ApiKey, Grant, Member, State};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ActorKind {

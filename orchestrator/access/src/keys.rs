@@ -8,7 +8,7 @@ use remuda_api::event::EventKind;
 use remuda_api::moment::{rfc3339, rfc3339_seconds};
 use remuda_api::names;
 use remuda_api::resource::{self, FieldError, KeyCreate};
-use remuda_state::state::{ApiKey, Grant, LimitedKey, State};
+use remuda_decide::state::{ApiKey, Grant, LimitedKey, State};
 
 use crate::caller::{Caller, Denied};
 use crate::identity::{ActorKind, unlimited};

@@ -21,4 +21,4 @@ pub mod trail;
 pub use caller::{Caller, Denied};
 pub use identity::{Actor, ActorKind, Identity, Rights};
 pub use permission::Permission;
-pub use remuda_state::state::Grant;
+pub use remuda_decide::state::Grant;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use remuda_api::access::{Quota, QuotaLimits, QuotaUsage};
 use remuda_api::resource::FieldError;
 use remuda_api::{ingress, units};
-use remuda_state::state::{ENVIRONMENT_QUOTA, Service, State};
+use remuda_decide::state::{ENVIRONMENT_QUOTA, Service, State};
 
 /// One kind of resource.
 struct Kind {

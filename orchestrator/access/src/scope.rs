@@ -4,7 +4,7 @@ use remuda_api::image::pushed_name;
 use remuda_api::ingress;
 use remuda_api::resource::Event;
 use remuda_api::spec::StackSpec;
-use remuda_state::state::State;
+use remuda_decide::state::State;
 
 use crate::admission;
 use crate::caller::{Caller, Denied};

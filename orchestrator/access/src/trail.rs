@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use remuda_api::resource::Event;
-use remuda_state::state::{Author, Grant};
+use remuda_decide::state::{Author, Grant};
 
 use crate::identity::Actor;
 

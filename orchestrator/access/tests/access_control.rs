@@ -7,7 +7,7 @@ mod access_control {
     use remuda_access::{Actor, ActorKind, Identity, Rights, hook};
     use remuda_api::access::{AuditEntry, AuditResult, AuditRetention, HookAction, MemberKind, Role};
     use remuda_api::moment::rfc3339;
-    use remuda_state::state::{Member, State};
+    use remuda_decide::state::{Member, State};
 
     const RETENTION: AuditRetention = AuditRetention { max_age_s: 3600, max_entries: 1000 };
 

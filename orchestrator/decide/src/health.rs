@@ -43,8 +43,8 @@ pub use crate::state::Recreation;
 pub use checkers::{Checks, ask};
 pub use votes::{hear, is_news};
 
+use crate::replicas::leave::leave;
 use crate::state::{Container, Service, State, Verdict};
-use crate::workload::leave::leave;
 use evidence::{Finding, Outside};
 
 /// Judges every container that is wanted and placed, and replaces those whose service asks for it.

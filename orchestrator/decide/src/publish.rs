@@ -19,13 +19,13 @@ use remuda_api::image::{self, Prefetch};
 use remuda_api::resource::HostState;
 use remuda_api::spec::{EndpointMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
 use remuda_api::traffic::Balance;
-use remuda_state::traffic::{analysis, canary};
 
+use crate::blobs;
 use crate::health::Checks;
 use crate::network::balancer;
+use crate::placement::runtime;
 use crate::state::{self, State};
-use crate::workload::blobs;
-use crate::workload::runtime;
+use crate::traffic::{analysis, canary};
 
 pub use crate::state::TUNNEL_PORT;
 pub use container::body;
@@ -55,7 +55,7 @@ pub fn assignment(state: &State, shared: &Shared, node_id: u32) -> Assignment {
         endpoints: shared.endpoints.clone(),
         blobs: blobs::needed(&containers)
             .iter()
-            .filter_map(|blob| crate::workload::identity::published(state, blob))
+            .filter_map(|blob| crate::access::identity::published(state, blob))
             .collect(),
         copies: Vec::new(),
         containers,
@@ -73,7 +73,7 @@ fn environment_of(state: &State, environment: &Environment, node_id: u32) -> Env
         password: held.password.clone(),
     };
     let registries = if has_engine { state.registries.values().map(told).collect() } else { Vec::new() };
-    let kept_volumes = crate::workload::volumes::anonymous::kept_on(state, node_id);
+    let kept_volumes = crate::volumes::anonymous::kept_on(state, node_id);
     Environment { registries, kept_volumes, ..environment.clone() }
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         images: images(service),
         prefetch: prefetch(service),
         cluster_names: None,
-        wakes: remuda_scale::idle::holds_connections(state, service),
+        wakes: crate::scaling::idle::holds_connections(state, service),
         counts_connections: service.wakes()
             || service.spec.autoscale.as_ref().is_some_and(|autoscale| autoscale.connections.is_some()),
         dns: ServiceDns::told(&service.spec.dns),
@@ -297,7 +297,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         is_ejected: container.is_ejected(),
         hostname: container::host_name(state, container),
         is_running: container.is_wanted() && container.is_running() && !state.is_down(container.node_id),
-        task_name: crate::workload::templates::task_name(state, container),
+        task_name: crate::replicas::templates::task_name(state, container),
         ..Endpoint::default()
     })
 }

@@ -11,9 +11,9 @@ use remuda_api::resource::{Container, ContainerState, Health, Host, HostState, P
 use remuda_api::spec::{NetworkMode, PublishMode, ServiceMode, ServiceSpec, StackSpec};
 use remuda_api::update::{Change, ChangeState};
 
-use crate::health;
+use crate::placement::place;
 use crate::state::{self, HostPort, Rest, State};
-use crate::workload::{place, volumes};
+use crate::{health, volumes};
 
 pub use change::revisions;
 pub use history::history;
@@ -159,11 +159,11 @@ pub fn service(state: &State, service: &state::Service) -> Service {
                 .find_map(|c| reason(state, c).filter(|_| shown_health(state, c) != Health::Healthy))
                 .or_else(|| pulling(state, service))
                 .or_else(|| contended(state, service))
-                .or_else(|| remuda_scale::view::reason(service)),
+                .or_else(|| crate::scaling::view::reason(service)),
         },
         change,
         labels: service.spec.service_labels.clone(),
-        scaling: remuda_scale::view::summary(service),
+        scaling: crate::scaling::view::summary(service),
         anonymous_volumes: volumes::anonymous::targets(state, service),
     }
 }
@@ -340,10 +340,10 @@ fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
         problems: live.problems.into_iter().chain(penalties).collect(),
         is_manager: node.facts.is_manager,
         manager_status: None,
-        conditions: [remuda_state::encryption::condition(state, node), live.tunnel_fault, live.tunnel_warning]
+        conditions: [crate::encryption::condition(state, node), live.tunnel_fault, live.tunnel_warning]
             .into_iter()
             .flatten()
             .collect(),
-        path: remuda_state::encryption::host_path(state, node).or_else(|| remuda_state::native::host_path(state, node)),
+        path: crate::encryption::host_path(state, node).or_else(|| crate::network::native::host_path(state, node)),
     }
 }

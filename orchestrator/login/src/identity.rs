@@ -6,9 +6,9 @@ use std::sync::Arc;
 use remuda_access::Caller;
 use remuda_api::resource::FieldError;
 use remuda_api::spec::StackSpec;
+use remuda_decide::access::identity::{API_BLOB, CA_BLOB, grant_of, key_blob};
+use remuda_decide::state::{Grant, LimitedKey, State};
 use remuda_pki::token;
-use remuda_state::state::{Grant, LimitedKey, State};
-use remuda_state::workload::identity::{API_BLOB, CA_BLOB, grant_of, key_blob};
 use remuda_storage::vault::Vault;
 
 pub const KEY_LIFETIME_MS: u64 = 3_600_000;

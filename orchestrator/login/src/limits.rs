@@ -21,8 +21,8 @@ use remuda_access::{Identity, Rights};
 use remuda_api::blob::Content;
 use remuda_api::link::SERVICE;
 use remuda_api::resource::Problem;
+use remuda_decide::state::State;
 use remuda_pki::token::digest_of;
-use remuda_state::state::State;
 use remuda_storage::vault::Vault;
 
 pub use self::bodies::drained;

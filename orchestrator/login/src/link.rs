@@ -9,8 +9,8 @@ use remuda_access::{Actor, ActorKind, Identity};
 use remuda_api::login::{SESSION_PREFIX, SESSION_TTL_DEFAULT_S};
 use remuda_api::moment::rfc3339;
 use remuda_api::resource::ui::LoginLink;
+use remuda_decide::state::{Parent, Session, State};
 use remuda_pki::token;
-use remuda_state::state::{Parent, Session, State};
 
 use crate::Error;
 use crate::cookie::is_local_path;
@@ -110,7 +110,7 @@ fn insert(state: &mut State, secret: &str, new: Session, now_ms: u64) -> Result<
 #[cfg(test)]
 mod status_ui {
     use http::{HeaderMap, Method, header};
-    use remuda_state::state::ApiKey;
+    use remuda_decide::state::ApiKey;
 
     use super::*;
     use crate::sessions::authenticate_in;

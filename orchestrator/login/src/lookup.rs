@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use remuda_api::login::LOCAL;
-use remuda_state::state::{Provider, State};
+use remuda_decide::state::{Provider, State};
 
 use crate::Error;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use remuda_api::access::{self, MemberKind, Role};
 use remuda_api::login::{LOCAL, split_name};
 use remuda_api::moment::rfc3339;
-use remuda_state::state::{Member, State};
+use remuda_decide::state::{Member, State};
 
 use crate::error::shown;
 use crate::{Error, users};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use remuda_api::login::{Backend, PasswordLogin};
-use remuda_state::state::{Provider, State};
+use remuda_decide::state::{Provider, State};
 use remuda_storage::vault::Vault;
 use remuda_storage::vault::items::provider_label;
 

@@ -7,8 +7,8 @@ use remuda_access::{Actor, ActorKind, Identity, Rights};
 use remuda_api::blob::Content;
 use remuda_api::login::{self, EnvironmentRole, LOCAL, LoggedIn, SESSION_PREFIX, SESSION_TTL_DEFAULT_S, Whoami};
 use remuda_api::moment::rfc3339;
+use remuda_decide::state::{Provider, Session, State, User};
 use remuda_pki::token;
-use remuda_state::state::{Provider, Session, State, User};
 
 use crate::error::shown;
 use crate::lookup::find_provider;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use remuda_api::blob::Content;
 use remuda_api::login::{self, Backend, LOCAL, UserChange, split_name};
 use remuda_api::moment::rfc3339;
-use remuda_state::state::{State, User};
+use remuda_decide::state::{State, User};
 
 use crate::error::shown;
 use crate::lookup::find_provider;

@@ -1,16 +1,8 @@
-//! The state of one environment as data, and the rules that depend on nothing else. `remuda-decide` builds on it.
+//! The records of one environment, the declarations of their tables, and their form in a store.
 //!
-//! Each module imports only from those before it: [`text`], [`state`], [`network`], [`workload`], [`restore`]. This crate
-//! does no I/O and reads no clock.
+//! The rules that change them are in `remuda-decide`. This crate does no I/O and reads no clock.
 
-pub mod encryption;
-pub mod native;
-pub mod network;
-pub mod ownership;
 pub mod persist;
-pub mod restore;
 pub mod state;
 pub mod table;
 pub mod text;
-pub mod traffic;
-pub mod workload;

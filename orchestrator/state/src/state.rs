@@ -45,7 +45,7 @@ use crate::table::{Map, tables};
 
 pub use access::{Access, ApiKey, Author, ENVIRONMENT_QUOTA, Grant, Hook, LimitedKey, Member, Token};
 pub use answered::Answered;
-pub use blob::Blob;
+pub use blob::{Blob, checks as blob_checks};
 pub use catalog::{CatalogOrigin, CatalogSource};
 pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
 pub use encryption::EncryptionRecord;

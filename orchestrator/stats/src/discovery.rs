@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use remuda_api::spec::NetworkMode;
-use remuda_state::state::{Container, Node, State};
+use remuda_records::state::{Container, Node, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use remuda_api::stats::{SAMPLE_INTERVAL_MS, Usage};
-use remuda_state::state::State;
+use remuda_records::state::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

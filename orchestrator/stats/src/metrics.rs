@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use remuda_api::resource::{HostState, Service};
 use remuda_api::stats::Usage;
-use remuda_state::state::State;
+use remuda_records::state::State;
 use remuda_sys::metrics::{Metric, Scrape};
 
 use crate::Statistics;

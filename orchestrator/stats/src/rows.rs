@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::moment::rfc3339;
 use remuda_api::stats::{Stats, Usage, UsageRow};
-use remuda_state::state::{Container, Node, State};
+use remuda_records::state::{Container, Node, State};
 use serde::Deserialize;
 
 use crate::store::{Machine, Statistics, add, usage};

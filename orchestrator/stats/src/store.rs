@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use remuda_api::stats::{HostSample, SAMPLE_INTERVAL_MS, Sample, Usage};
-use remuda_state::state::{Container, State};
+use remuda_records::state::{Container, State};
 
 use crate::history::{Recorder, Subject, UsageHistory};
 

@@ -1,6 +1,6 @@
 //! The labels of the encrypted data of catalogs.
 
-use remuda_state::state::{CatalogOrigin, CatalogSource};
+use remuda_records::state::{CatalogOrigin, CatalogSource};
 
 pub fn credentials_label(url: &str) -> String {
     CatalogSource::credentials_label(url)

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use remuda_state::persist;
-use remuda_state::state::{Registry, State};
+use remuda_records::persist;
+use remuda_records::state::{Registry, State};
 
 use crate::store::redb::RedbStore;
 use crate::store::{Store, StoreError, Write};

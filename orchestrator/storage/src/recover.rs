@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use remuda_cluster::key::ClusterKey;
-use remuda_state::persist;
-use remuda_state::state::State;
+use remuda_records::persist;
+use remuda_records::state::State;
 
 use crate::clock::now_ms;
 use crate::data_dir::lock::Lock;

@@ -12,8 +12,8 @@ pub mod redb;
 use std::path::PathBuf;
 
 use futures::future::BoxFuture;
-use remuda_state::persist::RecordError;
-pub use remuda_state::persist::{Loaded, Write};
+use remuda_records::persist::RecordError;
+pub use remuda_records::persist::{Loaded, Write};
 use tokio::sync::broadcast;
 
 /// In the folder of each environment.

@@ -12,8 +12,8 @@ use remuda_api::assignment;
 use remuda_api::blob::{BlobKind, Content};
 use remuda_api::resource::FieldError;
 use remuda_api::spec::StackSpec;
-use remuda_state::state::{Blob, State};
-use remuda_state::workload::blobs::{self, Offered};
+use remuda_records::state::blob_checks::{self as blobs, Offered};
+use remuda_records::state::{Blob, State};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::{hkdf, hmac};
 
@@ -160,7 +160,7 @@ impl Vault {
     }
 }
 
-impl remuda_state::table::Cipher for Vault {
+impl remuda_records::table::Cipher for Vault {
     fn encrypt(&self, name: &str, bytes: &[u8]) -> Content {
         self.seal_bytes(name, bytes)
     }

@@ -129,21 +129,15 @@ pub const CRATES: &[Crate] = &[
     },
     Crate {
         directory: "orchestrator/pki",
-        rule: Rule::Own(&["remuda-api", "remuda-state", "remuda-decide", "remuda-sys"], &["aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-records", "remuda-decide", "remuda-sys"], &["aya"]),
     },
-    Crate { directory: "orchestrator/detect", rule: Rule::Only(&["remuda-api", "remuda-state"]) },
+    Crate { directory: "orchestrator/compat/detect", rule: Rule::Only(&["remuda-decide", "remuda-records"]) },
+    Crate { directory: "orchestrator/compat/scale", rule: Rule::Only(&["remuda-decide", "remuda-records"]) },
+    Crate { directory: "orchestrator/compat/state", rule: Rule::Only(&["remuda-decide", "remuda-records"]) },
     Crate {
         directory: "orchestrator/decide",
         rule: Rule::Own(
-            &[
-                "remuda-api",
-                "remuda-ring",
-                "remuda-place",
-                "remuda-state",
-                "remuda-detect",
-                "remuda-policy",
-                "remuda-scale",
-            ],
+            &["remuda-api", "remuda-ring", "remuda-place", "remuda-records", "remuda-policy"],
             &["tokio", "tonic", "aya", "redb", "rand", "nix", "libc"],
         ),
     },
@@ -153,20 +147,20 @@ pub const CRATES: &[Crate] = &[
     },
     Crate {
         directory: "orchestrator/cluster",
-        rule: Rule::Own(&["remuda-api", "remuda-state", "remuda-sys"], &["aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-records", "remuda-sys"], &["aya"]),
     },
     Crate {
         directory: "orchestrator/storage",
-        rule: Rule::Own(&["remuda-api", "remuda-cluster", "remuda-pki", "remuda-state", "remuda-sys"], &["aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-cluster", "remuda-pki", "remuda-records", "remuda-sys"], &["aya"]),
     },
     Crate {
         directory: "orchestrator/dispatch",
         rule: Rule::Own(&["remuda-api", "remuda-decide", "remuda-ingress", "remuda-pki", "remuda-storage"], &["aya"]),
     },
-    Crate { directory: "orchestrator/access", rule: Rule::Own(&["remuda-api", "remuda-state"], &["aya", "rand"]) },
+    Crate { directory: "orchestrator/access", rule: Rule::Own(&["remuda-api", "remuda-decide"], &["aya", "rand"]) },
     Crate {
         directory: "orchestrator/login",
-        rule: Rule::Own(&["remuda-api", "remuda-access", "remuda-pki", "remuda-state", "remuda-storage"], &["aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-access", "remuda-pki", "remuda-decide", "remuda-storage"], &["aya"]),
     },
     Crate {
         directory: "orchestrator/docker",
@@ -179,7 +173,6 @@ pub const CRATES: &[Crate] = &[
                 "remuda-access",
                 "remuda-dispatch",
                 "remuda-catalog",
-                "remuda-scale",
                 "remuda-stats",
                 "remuda-status",
                 "remuda-ui",
@@ -225,12 +218,8 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(&["remuda-abi", "remuda-agent-model", "remuda-api", "remuda-sys"], &["aya"]),
     },
     Crate {
-        directory: "orchestrator/scale",
-        rule: Rule::Own(&["remuda-api", "remuda-state"], &["tokio", "aya", "redb", "rand"]),
-    },
-    Crate {
         directory: "orchestrator/stats",
-        rule: Rule::Own(&["remuda-api", "remuda-policy", "remuda-state", "remuda-sys"], &["tokio", "tonic", "aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-policy", "remuda-records", "remuda-sys"], &["tokio", "tonic", "aya"]),
     },
     Crate {
         directory: "orchestrator/status",
@@ -302,13 +291,7 @@ pub const MODULES: &[Module] = &[
         instead: "an answer is computed from the view alone",
     },
     Module {
-        paths: &[
-            "orchestrator/decide/src/",
-            "orchestrator/detect/src/",
-            "orchestrator/place/src/",
-            "orchestrator/scale/src/",
-            "orchestrator/state/src/",
-        ],
+        paths: &["orchestrator/decide/src/", "orchestrator/place/src/", "orchestrator/state/src/"],
         never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand"],
         instead: "decisions are pure, so the caller reads the store and the clock and passes the values",
     },

@@ -5,10 +5,10 @@
 use remuda_api::blob::{BlobKind, BlobSpec};
 use remuda_api::selector::Selector;
 use remuda_api::spec::{ServiceSpec, StackSpec, VolumeSpec};
-use remuda_state::network::balancer;
-use remuda_state::ownership::{Kind, Owners, Reference, Target, volume_pattern};
-use remuda_state::state::{Service, State};
-use remuda_state::workload::{blobs, volumes};
+use remuda_decide::network::balancer;
+use remuda_decide::ownership::{Kind, Owners, Reference, Target, volume_pattern};
+use remuda_decide::state::{Service, State};
+use remuda_decide::{blobs, volumes};
 
 const SOCKET: Target = Target::Environment("the read-only Docker socket, which lists every stack,");
 const VOLUME_PATTERN: Target =

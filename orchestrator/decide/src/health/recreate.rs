@@ -22,7 +22,7 @@ use remuda_api::spec::RestartPolicy;
 use super::evidence::{Finding, Outside};
 use super::{inside, settled_ms};
 use crate::state::{Container, Penalty, Service, State, Verdict};
-use crate::workload::volumes;
+use crate::volumes;
 
 /// After so many replacements in a row that did not help, the host of the next one is ranked down.
 const PENALTY_AFTER_COUNT: u32 = 3;

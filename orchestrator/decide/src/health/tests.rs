@@ -17,13 +17,12 @@ use remuda_api::resource::{Availability, Health, HostState};
 use remuda_api::spec::{DependsOn, RestartPolicy, ServiceMode, ServiceSpec, StackSpec};
 
 use super::{hear, next_deadline_ms};
-use crate::fleet::{join, report};
-use crate::persist;
+use crate::hosts::{join, report};
 use crate::publish::{Shared, assignment};
 use crate::reconcile::{self, reconcile};
 use crate::stack::declare;
 use crate::state::{Container, FleetRecord, Live, Stage, State};
-use crate::{health, view};
+use crate::{health, persist, view};
 
 const REFUSED: &str = "connect: connection refused";
 const SOME_DAY_MS: u64 = 1_700_000_000_000;

@@ -6,10 +6,9 @@ use remuda_api::link::{ContainerStatus, HostFacts, Report};
 use remuda_api::resource::{HostState, ServiceState};
 use remuda_api::spec::{ExternalSpec, PortSpec, ServiceMode, ServiceSpec, StackSpec};
 
-use crate::fleet::{join, report};
+use crate::hosts::{join, report};
 use crate::stack::{accept, declare};
-use crate::state::State;
-use crate::state::{FleetRecord, Live};
+use crate::state::{FleetRecord, Live, State};
 use crate::{publish, reconcile, view};
 use remuda_api::resource::Health;
 use remuda_api::spec::{BalancerRule, BalancerSpec};

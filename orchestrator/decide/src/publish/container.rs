@@ -7,9 +7,11 @@ use remuda_api::engine::EngineSpec;
 use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, RestartPolicy, RuntimeKind, ServiceSpec};
 
 use super::{attachments, full_network};
+use crate::access::identity;
+use crate::replicas::sidekicks;
+use crate::replicas::templates::Expander;
 use crate::state::{self, Stage, State, replica_name};
-use crate::workload::templates::Expander;
-use crate::workload::{blobs, identity, sidekicks, volumes};
+use crate::{blobs, volumes};
 
 /// One of Docker's default capabilities. Agents drop it unless the assignment adds it.
 const NET_RAW: &str = "NET_RAW";

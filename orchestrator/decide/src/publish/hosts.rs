@@ -53,6 +53,6 @@ fn node(state: &State, node: &state::Node) -> Node {
         private_ip: node.facts.private_ip.clone(),
         private_network: node.facts.private_network,
         public_keys: node.public_keys.clone(),
-        routes_natively: remuda_state::native::is_enabled(state, node),
+        routes_natively: crate::network::native::is_enabled(state, node),
     }
 }

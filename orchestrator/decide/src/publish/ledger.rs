@@ -15,8 +15,9 @@ use remuda_api::link::{Update, UpdateKind};
 use super::encoded::Encoded;
 use super::records::Records;
 use super::{Shared, environment_of, told};
+use crate::access::identity;
+use crate::blobs;
 use crate::state::{self, State};
-use crate::workload::{blobs, identity};
 
 /// Records that are gone and remembered, of one kind: more, and hosts that hold an old generation are told everything.
 const GONE_MAX: usize = 100_000;

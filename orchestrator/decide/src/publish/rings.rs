@@ -11,10 +11,10 @@ use std::sync::Arc;
 use remuda_api::assignment::{self, RingMember};
 use remuda_api::traffic::WEIGHT_DEFAULT;
 use remuda_ring::{Member, Ring};
-use remuda_state::traffic::canary;
 
 use crate::publish::{self, Standing};
 use crate::state::{self, State};
+use crate::traffic::canary;
 
 /// Steps every ring whose members are others than before, makes those that are missing, and forgets those of ports
 /// that are published no more, or that nobody is behind.

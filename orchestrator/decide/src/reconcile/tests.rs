@@ -1,47 +1,22 @@
 //! Properties of the whole: declare, place, report, leave, in any order.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+pub(crate) use std::collections::{BTreeMap, BTreeSet};
+pub(crate) use std::sync::Arc;
 
 use proptest::prelude::*;
-use remuda_api::link::{ContainerStatus, HostFacts, Report};
-use remuda_api::resource::{Availability, ContainerState, HostState};
-use remuda_api::spec::{PortSpec, PublishMode, Resources, ServiceMode, ServiceSpec, StackSpec};
+pub(crate) use remuda_api::link::{ContainerStatus, HostFacts, Report};
+pub(crate) use remuda_api::resource::{Availability, ContainerState, HostState};
+pub(crate) use remuda_api::spec::{PortSpec, PublishMode, Resources, ServiceMode, ServiceSpec, StackSpec};
 
-mod avoided;
-mod beside;
-mod data;
-mod docker_socket;
-mod eject_tests;
-mod failing;
-mod handover;
-mod heir;
-mod held;
-mod ingress_control;
-mod interrupted;
-mod jobs;
-mod misplaced;
-mod numbers;
-mod one_shot;
-mod prefetch;
-mod published;
-mod rebalance;
-mod restart;
-mod seats;
-mod sidekicks;
-mod single;
-mod updates;
-mod writers;
+pub(crate) use super::reconcile;
+pub(crate) use crate::hosts::{join, report};
+pub(crate) use crate::stack::declare;
+pub(crate) use crate::state::{Container, FleetRecord, Live, Node, Stage, State};
+pub(crate) use crate::view;
 
-use super::reconcile;
-use crate::fleet::{join, report};
-use crate::stack::declare;
-use crate::state::{Container, FleetRecord, Live, Node, Stage, State};
-use crate::view;
+pub(crate) const GIB: u64 = 1 << 30;
 
-const GIB: u64 = 1 << 30;
-
-fn fleet() -> State {
+pub(crate) fn fleet() -> State {
     let record = FleetRecord {
         overlay_pools: vec!["10.42.0.0/16".parse().expect("a pool")],
         vip_pools: vec!["10.43.0.0/16".parse().expect("a pool")],
@@ -50,7 +25,7 @@ fn fleet() -> State {
     State { revision: 1, fleet: Arc::new(record), ..State::default() }
 }
 
-fn add_host(state: &mut State, n: u32) {
+pub(crate) fn add_host(state: &mut State, n: u32) {
     let facts = HostFacts {
         name: format!("h{n}"),
         underlay_ip: format!("192.0.2.{n}"),
@@ -63,13 +38,13 @@ fn add_host(state: &mut State, n: u32) {
     state.live.insert(id, Live { state: HostState::Ready, generation: u64::MAX, ..Live::default() });
 }
 
-fn declare_service(state: &mut State, name: &str, spec: ServiceSpec) {
+pub(crate) fn declare_service(state: &mut State, name: &str, spec: ServiceSpec) {
     let stack =
         StackSpec { name: "s".into(), services: BTreeMap::from([(name.to_owned(), spec)]), ..StackSpec::default() };
     declare::stack(state, &stack, false).expect("room");
 }
 
-fn service(replicas: u32, memory_bytes: u64, host_port: Option<u16>) -> ServiceSpec {
+pub(crate) fn service(replicas: u32, memory_bytes: u64, host_port: Option<u16>) -> ServiceSpec {
     let port =
         |published| PortSpec { target: 80, published: Some(published), mode: PublishMode::Host, ..PortSpec::default() };
     ServiceSpec {
@@ -82,7 +57,7 @@ fn service(replicas: u32, memory_bytes: u64, host_port: Option<u16>) -> ServiceS
 }
 
 /// Every host says that it does what it is told.
-fn everyone_reports(state: &mut State) {
+pub(crate) fn everyone_reports(state: &mut State) {
     for node_id in state.nodes.keys().copied().collect::<Vec<_>>() {
         let mine = state.containers.values().filter(|container| container.node_id == node_id);
         let containers = mine.map(|container| ContainerStatus {
@@ -96,7 +71,7 @@ fn everyone_reports(state: &mut State) {
     }
 }
 
-fn settle(state: &mut State) {
+pub(crate) fn settle(state: &mut State) {
     for _ in 0..4 {
         step(state);
         everyone_reports(state);
@@ -104,13 +79,13 @@ fn settle(state: &mut State) {
     step(state);
 }
 
-fn step(state: &mut State) {
+pub(crate) fn step(state: &mut State) {
     state.revision += 1;
     reconcile(state, 0);
 }
 
 /// Nothing is two containers' at once.
-fn check_ids(state: &State) {
+pub(crate) fn check_ids(state: &State) {
     let mut ids: Vec<u32> = state.containers.values().map(|c| c.endpoint_id).filter(|id| *id != 0).collect();
     ids.extend(state.nodes.values().map(|node| node.host_endpoint_id));
     assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len(), "endpoint ids are unique");
@@ -119,7 +94,7 @@ fn check_ids(state: &State) {
 }
 
 /// What must hold whatever happened.
-fn check(state: &State) {
+pub(crate) fn check(state: &State) {
     check_ids(state);
     for node in state.nodes.values() {
         let here: Vec<_> = state.containers.values().filter(|c| c.node_id == node.id).collect();
@@ -159,20 +134,20 @@ fn a_drained_host_is_emptied_and_the_others_take_over() {
 }
 
 /// What the detector says of a host whose containers shall go elsewhere.
-fn lose(state: &mut State, node_id: u32) {
+pub(crate) fn lose(state: &mut State, node_id: u32) {
     let live = Live { state: HostState::Dead, is_lost: true, is_avoided: true, ..Live::default() };
     state.live.insert(node_id, live);
 }
 
-fn serving(state: &State) -> usize {
+pub(crate) fn serving(state: &State) -> usize {
     state.containers.values().filter(|c| c.is_serving() && !state.is_lost(c.node_id)).count()
 }
 
-fn on_host(state: &State, node_id: u32) -> Vec<Arc<Container>> {
+pub(crate) fn on_host(state: &State, node_id: u32) -> Vec<Arc<Container>> {
     state.containers.values().filter(|c| c.node_id == node_id).cloned().collect()
 }
 
-fn first_host(state: &State) -> u32 {
+pub(crate) fn first_host(state: &State) -> u32 {
     *state.nodes.keys().next().expect("a host")
 }
 

@@ -30,11 +30,11 @@ use remuda_api::names;
 use remuda_api::resource::FieldError;
 use remuda_api::spec::{REPLICAS_MAX, ServiceSpec, StackSpec};
 
+use crate::replicas::sidekicks as beside;
+use crate::rollouts::rollout;
 use crate::stack::declare;
 use crate::state::{Phase, Service, State};
 use crate::text::shown;
-use crate::workload::rollout;
-use crate::workload::sidekicks as beside;
 use privileges::Privilege;
 
 /// Most services of one stack: a bound on what one request can make us do.
@@ -66,7 +66,7 @@ pub fn stack(state: &State, name: &str, spec: &StackSpec, prune: bool) -> Vec<Fi
         program::check(state, service_name, service, &mut faults);
         blobs::check(state, service_name, service, &mut faults);
         identity::check(state, service_name, service, &mut faults);
-        for message in remuda_state::ownership::label_errors(service) {
+        for message in crate::access::ownership::label_errors(service) {
             faults.add(format!("services.{}.labels", shown(service_name)), message);
         }
     }
@@ -95,11 +95,7 @@ pub fn unconfirmed(state: &State, spec: &StackSpec) -> Vec<FieldError> {
 pub fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let powers = powers(state, spec).into_iter().map(|(service, use_)| format!("service {service} {}", use_.words));
     let unused = spec.services.iter().filter_map(|(name, service)| program::unused(state, name, service));
-    powers
-        .chain(unused)
-        .chain(remuda_state::encryption::warnings(state, spec))
-        .chain(policy::warnings(state, spec))
-        .collect()
+    powers.chain(unused).chain(crate::encryption::warnings(state, spec)).chain(policy::warnings(state, spec)).collect()
 }
 
 /// Uses of power over hosts that are worth a line, by service.
@@ -171,7 +167,7 @@ pub fn scale(state: &State, wanted: &BTreeMap<String, u32>) -> Vec<FieldError> {
             }
             Some(_) if *replicas > REPLICAS_MAX => faults.add(field, too_many(*replicas)),
             Some(service) => {
-                if let Some(message) = remuda_scale::accept::scale(service, *replicas) {
+                if let Some(message) = crate::scaling::accept::scale(service, *replicas) {
                     faults.add(field, message);
                 }
             }

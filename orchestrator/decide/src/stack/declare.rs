@@ -16,9 +16,10 @@ use remuda_api::resource::FieldError;
 use remuda_api::spec::{AttachmentSpec, PublishMode, RuntimeKind, ServiceMode, ServiceSpec, StackSpec};
 
 use crate::network::alloc;
-use crate::publish;
+use crate::placement::runtime;
+use crate::replicas::sidekicks;
 use crate::state::{Phase, Rest, Rollout, Service, Stack, State};
-use crate::workload::{runtime, sidekicks, volumes};
+use crate::{publish, volumes};
 
 /// What a change did, one line each; services that run although the spec does not name them; and what to know of it.
 #[derive(Debug, Default, PartialEq)]

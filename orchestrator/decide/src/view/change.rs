@@ -28,8 +28,8 @@ pub(super) fn of(service: &Service, containers: &[&Arc<Container>]) -> Option<Ch
         desired: if service.is_global() { wanted.count() as u32 } else { service.wanted() },
         reason: Some(rollout.reason.clone()).filter(|reason| !reason.is_empty()),
         keeps_old: rollout.keeps_old,
-        is_restoring: crate::workload::rollout::is_restoring(service),
-        waiting_for: remuda_state::traffic::canary::waiting_for(service, containers),
+        is_restoring: crate::rollouts::rollout::is_restoring(service),
+        waiting_for: crate::traffic::canary::waiting_for(service, containers),
     })
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use remuda_api::login::{self, Backend, LOCAL, LoginMethod, ProviderSet};
 use remuda_api::names;
-use remuda_state::state::{Provider, State};
+use remuda_decide::state::{Provider, State};
 use remuda_storage::vault::Vault;
 use remuda_storage::vault::items::provider_label;
 

@@ -24,7 +24,7 @@ pub async fn show(
     Path(path): Path<(String, String)>,
 ) -> Result<Json<ScalingDetails>, Refusal> {
     let service = services::find(&fleet.state(), &path)?;
-    Ok(Json(remuda_scale::view::details(&service, &fleet.scaler.controller())))
+    Ok(Json(remuda_decide::scaling::view::details(&service, &fleet.scaler.controller())))
 }
 
 /// Run a scheduled job now
@@ -40,7 +40,8 @@ pub async fn run(
 ) -> Result<Answer<JobRun>, Refusal> {
     let start = move |state: &mut remuda_decide::state::State, now_ms| {
         let service = services::find(state, &path)?;
-        remuda_scale::cron::request(state, &service, now_ms).map_err(|why| Refusal::new(StatusCode::CONFLICT, why))
+        remuda_decide::jobs::cron::request(state, &service, now_ms)
+            .map_err(|why| Refusal::new(StatusCode::CONFLICT, why))
     };
     once.change(&fleet, |_, run| run, start).await
 }

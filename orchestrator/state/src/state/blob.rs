@@ -1,5 +1,7 @@
 //! A secret or a config: what it is called and whose it is; what it holds is sealed.
 
+pub mod checks;
+
 use std::collections::BTreeMap;
 
 use remuda_api::blob::{BlobKind, Content};

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use remuda_api::policy::PortRange;
 use remuda_policy::record::{Counts, RATE_SECONDS};
-use remuda_state::state::{Service, State};
+use remuda_records::state::{Service, State};
 
 use super::{MapCounts, MapEdge, MapPort, Sources, trace};
 

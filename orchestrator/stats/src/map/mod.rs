@@ -12,7 +12,7 @@ use remuda_api::resource::Service;
 use remuda_api::traffic::BackendTraffic;
 use remuda_api::units::counted;
 use remuda_policy::record::{Edge, Observed};
-use remuda_state::state::{self, State};
+use remuda_records::state::{self, State};
 
 use self::edges::{End, Link};
 pub use self::types::*;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use remuda_api::resource::{ContainerState, Health};
 use remuda_api::traffic::BackendTraffic;
-use remuda_state::state::{Container, Service, State};
+use remuda_records::state::{Container, Service, State};
 
 use super::edges::End;
 use super::{MapLoad, MapNode, MapReplica, MapRevision, Sources};

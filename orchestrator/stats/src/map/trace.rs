@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use remuda_api::resource::HostState;
-use remuda_state::state::{Container, Service, State};
+use remuda_records::state::{Container, Service, State};
 
 use super::MapPort;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use remuda_api::link::ContainerStatus;
 use remuda_api::resource::{self, Health, HostState};
 use remuda_api::stats::{ContainerSample, HostSample, Sample};
-use remuda_state::state::{About, Container, Live, Node, Service, State, Verdict};
+use remuda_records::state::{About, Container, Live, Node, Service, State, Verdict};
 
 pub const START_MS: u64 = 1_800_000_000_000;
 

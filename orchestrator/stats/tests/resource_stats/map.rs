@@ -5,7 +5,7 @@ mod resource_stats {
     use remuda_api::spec::PortSpec;
     use remuda_api::traffic::BackendTraffic;
     use remuda_policy::record::Record;
-    use remuda_state::state::{Revision, State};
+    use remuda_records::state::{Revision, State};
     use remuda_stats::Statistics;
     use remuda_stats::map::{self, MapEdge, ServiceMap, Sources};
 

@@ -5,7 +5,7 @@ mod resource_stats {
 
     use prost::Message;
     use remuda_api::stats::Stats;
-    use remuda_state::state::State;
+    use remuda_records::state::State;
     use remuda_stats::Statistics;
     use remuda_stats::history::Subject;
     use remuda_stats::rows::{self, By, Selection, Sort};

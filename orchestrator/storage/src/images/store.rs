@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use remuda_api::image::{Image, ImageBlob, ImageConfig, ImageManifest, Reference};
-use remuda_state::state::State;
+use remuda_records::state::State;
 use tokio::sync::{RwLock, RwLockReadGuard, watch};
 
 use super::blobs::Blobs;

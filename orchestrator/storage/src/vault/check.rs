@@ -1,8 +1,8 @@
 //! Checks that a secrets key belongs to the encrypted data in a store.
 
-use remuda_state::persist;
-use remuda_state::state::{FleetRecord, State};
-use remuda_state::table::{Encrypted, Stored};
+use remuda_records::persist;
+use remuda_records::state::{FleetRecord, State};
+use remuda_records::table::{Encrypted, Stored};
 
 use super::Vault;
 use crate::store::{Store, StoreError};
@@ -57,7 +57,7 @@ mod tests {
     use std::sync::Arc;
 
     use remuda_ingress::certificates;
-    use remuda_state::state::{Answered, CatalogOrigin, CatalogSource, Provider, Stack};
+    use remuda_records::state::{Answered, CatalogOrigin, CatalogSource, Provider, Stack};
 
     use super::*;
     use crate::catalogs;

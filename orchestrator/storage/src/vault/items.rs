@@ -1,7 +1,7 @@
 //! The labels that bind some encrypted fields to their purpose.
 
-pub use remuda_state::state::CA_LABEL;
-use remuda_state::state::{Ingress, Provider};
+pub use remuda_records::state::CA_LABEL;
+use remuda_records::state::{Ingress, Provider};
 
 pub fn provider_label(name: &str) -> String {
     Provider::label(name)

@@ -8,8 +8,8 @@ use remuda_api::resource::HostState;
 use remuda_api::spec::{PortSpec, ServiceMode, ServiceSpec, StackSpec};
 
 use super::*;
-use crate::fleet::join;
-use crate::fleet::report::{self, Standing};
+use crate::hosts::join;
+use crate::hosts::report::{self, Standing};
 use crate::publish::assignment;
 use crate::reconcile::reconcile;
 use crate::stack::declare;

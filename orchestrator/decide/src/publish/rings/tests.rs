@@ -8,10 +8,8 @@ use remuda_api::resource::{Health, HostState};
 use remuda_api::spec::{PortSpec, ServiceSpec};
 
 use super::*;
-use crate::persist;
-use crate::persist::Loaded;
-use crate::publish;
-use crate::publish::Shared;
+use crate::persist::{self, Loaded};
+use crate::publish::{self, Shared};
 use crate::state::{Container, FleetRecord, Live, Node, Service, Stage, Verdict};
 
 const FRONTEND: u32 = 40;

@@ -7,9 +7,9 @@ use remuda_api::names;
 use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, ServiceSpec, StackSpec};
 
 use super::{Faults, shown};
+use crate::placement::place;
 use crate::stack::declare::ports::{address, has_address, outdated_host, reserved};
 use crate::state::{HostPort, Node, Service, State};
-use crate::workload::place;
 
 pub(super) fn check(state: &State, stack: &str, spec: &StackSpec, prune: bool, faults: &mut Faults) {
     let foreign = published_elsewhere(state, stack, spec, prune);

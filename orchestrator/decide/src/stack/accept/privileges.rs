@@ -10,9 +10,10 @@ use remuda_api::engine::{EngineSpec, Mount};
 use remuda_api::spec::{NetworkMode, RuntimeKind, ServiceSpec, StackSpec, VolumeSpec};
 
 use super::shown;
+use crate::placement::runtime;
 use crate::state::{Stack, State};
-use crate::workload::volumes::options::Place;
-use crate::workload::{runtime, volumes};
+use crate::volumes;
+use crate::volumes::options::Place;
 
 /// Capabilities that every container has by default: Docker's list without NET_RAW, which depends on host access.
 const USUAL_CAPABILITIES: [&str; 13] = [

@@ -4,8 +4,8 @@ use remuda_api::engine::EngineSpec;
 use remuda_api::spec::{RuntimeKind, ServiceSpec};
 
 use super::{Faults, shown};
+use crate::placement::runtime;
 use crate::state::State;
-use crate::workload::runtime;
 
 pub(super) fn check(state: &State, name: &str, service: &ServiceSpec, faults: &mut Faults) {
     if !service.has_containers() {

@@ -32,7 +32,7 @@ pub(super) fn check(name: &str, service: &ServiceSpec, stack: &StackSpec, faults
     dns::check(service, &at, faults);
     placement::check(service, &at, faults);
     partition::check(service, &at, faults);
-    for (field, message) in remuda_scale::accept::check(name, service, stack) {
+    for (field, message) in crate::scaling::accept::check(name, service, stack) {
         faults.add(at(&field), message);
     }
     let is_global = service.mode == ServiceMode::Global && !service.job;

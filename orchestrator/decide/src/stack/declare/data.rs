@@ -7,11 +7,13 @@ use remuda_api::resource::HostState;
 use remuda_api::spec::StackSpec;
 use remuda_api::update::UpdateOrder;
 
+use crate::placement::place::{self, Candidate};
+use crate::placement::runtime;
+use crate::placement::whole::Whole;
+use crate::replicas::{sidekicks, single};
+use crate::rollouts::rollout;
 use crate::state::{Node, Phase, Service, State};
-use crate::workload::place::{self, Candidate};
-use crate::workload::sidekicks::{self, Whole};
-use crate::workload::volumes::{self, anonymous, copies, writers};
-use crate::workload::{rollout, runtime, single};
+use crate::volumes::{self, anonymous, copies, writers};
 
 /// `state` is `before` with `spec` declared.
 pub(super) fn warnings(before: &State, state: &State, spec: &StackSpec) -> Vec<String> {

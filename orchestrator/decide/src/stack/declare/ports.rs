@@ -10,9 +10,9 @@ use remuda_api::resource::FieldError;
 use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, ReservedPorts};
 use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
 
+use crate::placement::place;
 use crate::publish::TUNNEL_PORT;
 use crate::state::{HostPort, Node, State};
-use crate::workload::place;
 
 /// The ports that the server chooses from. Swarm uses the same range, so existing firewall rules still apply.
 pub const AUTOMATIC: RangeInclusive<u16> = 30_000..=32_767;
@@ -68,7 +68,7 @@ pub(crate) fn reserved(state: &State, port: &PortSpec) -> Option<String> {
     if let Some(number) = port.published.filter(|number| port.protocol == Protocol::Tcp && is_etcd_port(*number)) {
         return Some(format!("{number}/tcp is reserved for the servers' etcd: publish another port"));
     }
-    if let Some(why) = remuda_state::encryption::reserved_port(state, port) {
+    if let Some(why) = crate::encryption::reserved_port(state, port) {
         return Some(why);
     }
     let has_moved_metrics = |node: &Node| node.facts.features.iter().any(|feature| feature == METRICS_MOVED_FEATURE);

@@ -2,9 +2,10 @@
 
 use remuda_api::update::UpdateOrder;
 
+use crate::placement::place::{self, Candidate, Lack};
+use crate::placement::runtime;
+use crate::rollouts::rollout;
 use crate::state::{Claim, Phase, Service, State};
-use crate::workload::place::{self, Candidate, Lack};
-use crate::workload::{rollout, runtime};
 
 /// One line for each service of `stack` whose update began in this revision and has to stop a container first.
 pub(super) fn warnings(state: &State, stack: &str) -> Vec<String> {

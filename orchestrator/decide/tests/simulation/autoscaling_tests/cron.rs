@@ -112,7 +112,7 @@ fn a_stopped_job_misses_nothing_and_a_manual_run_obeys_the_policy() {
         world.change(|state, now_ms| {
             declare::rest(state, id, rest);
             let service = state.services[&id].clone();
-            results.push(remuda_scale::cron::request(state, &service, now_ms).map(|run| run.number).ok());
+            results.push(remuda_decide::jobs::cron::request(state, &service, now_ms).map(|run| run.number).ok());
         });
         world.run(2);
     }

@@ -19,7 +19,7 @@ fn published(world: &World) -> (bool, usize) {
 
 fn connect(world: &mut World) {
     let id = world.service().id;
-    world.change(|state, now_ms| remuda_scale::idle::wake(state, id, "a connection arrived", now_ms));
+    world.change(|state, now_ms| remuda_decide::scaling::idle::wake(state, id, "a connection arrived", now_ms));
 }
 
 fn asleep() -> World {

@@ -8,9 +8,9 @@ use remuda_api::resource::HostState;
 use remuda_api::scaling::{OpenConnections, OpenCount, WAKE_FEATURE};
 use remuda_api::spec::{ServiceSpec, StackSpec};
 use remuda_decide::persist::{self, Loaded, Write};
+use remuda_decide::scaling::{Controller, Metrics, Traffic, Usage};
 use remuda_decide::state::{Container, Live, Service, Stage, State};
 use remuda_decide::{accept, change, declare, join, report, resume, revisions, view};
-use remuda_scale::{Controller, Metrics, Traffic, Usage};
 
 /// 2026-01-01T00:00:00Z.
 pub const START_MS: u64 = 1_767_225_600_000;
@@ -140,7 +140,7 @@ impl World {
     }
 
     pub fn status(&self) -> String {
-        remuda_scale::view::details(self.service(), &self.controller).status.join("\n")
+        remuda_decide::scaling::view::details(self.service(), &self.controller).status.join("\n")
     }
 
     pub fn run(&mut self, seconds: u64) {
@@ -153,7 +153,9 @@ impl World {
             let actions = controller.tick(&self.state, self, self.now_ms);
             self.controller = controller;
             if !actions.is_empty() {
-                self.change(|state, now_ms| actions.iter().for_each(|one| remuda_scale::apply(state, one, now_ms)));
+                self.change(|state, now_ms| {
+                    actions.iter().for_each(|one| remuda_decide::scaling::apply(state, one, now_ms))
+                });
             }
         }
     }

@@ -1,0 +1,15 @@
+//! Hosts: how they join, what they report, whether they are alive, and how they are emptied.
+
+pub mod detector;
+pub mod drain;
+pub mod environments;
+pub mod facts;
+pub mod join;
+pub mod permits;
+pub mod report;
+
+#[cfg(test)]
+pub(crate) mod tests {
+    pub(crate) mod avoided;
+    pub(crate) mod held;
+}

@@ -1,0 +1,312 @@
+//! What a host says about itself, written into the state. A host speaks for its own containers only.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use remuda_api::event::EventKind;
+use remuda_api::link::{ContainerStatus, HostFacts, Report};
+use remuda_api::resource::{ContainerState, HostState};
+
+use crate::health;
+use crate::hosts::facts;
+use crate::state::{Container, Copies, Live, Loss, Node, Stage, State};
+
+/// Longest text of a host's that is kept: a reason is a sentence.
+const TEXT_MAX_BYTES: usize = 1_024;
+/// Longest name of a state, or date.
+const WORD_MAX_BYTES: usize = 64;
+
+/// Applies one report of host `node_id`.
+pub fn apply(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
+    apply_all(state, [(node_id, report)], now_ms);
+}
+
+/// Applies reports in this order. Whose containers are whose is looked up once for all.
+pub fn apply_all<'a>(state: &mut State, reports: impl IntoIterator<Item = (u32, &'a Report)>, now_ms: u64) {
+    let reports: Vec<_> = reports.into_iter().filter(|(node_id, _)| state.nodes.contains_key(node_id)).collect();
+    let mut placed: BTreeMap<u32, Vec<String>> = reports.iter().map(|(node_id, _)| (*node_id, Vec::new())).collect();
+    for container in state.containers.values() {
+        placed.get_mut(&container.node_id).into_iter().for_each(|names| names.push(container.name.clone()));
+    }
+    for (node_id, report) in reports {
+        apply_one(state, node_id, &placed[&node_id], report, now_ms);
+    }
+}
+
+/// `placed`: names of the host's containers, of which some may be gone since.
+fn apply_one(state: &mut State, node_id: u32, placed: &[String], report: &Report, now_ms: u64) {
+    if let Some(facts) = &report.facts {
+        update_facts(state, node_id, facts, now_ms);
+    }
+    for status in &report.containers {
+        update_container(state, node_id, status, now_ms);
+        note_image(state, node_id, &status.name);
+    }
+    drop_leftovers(state, node_id, report);
+    for name in gone(state, placed, report) {
+        forget_container(state, &name, now_ms);
+    }
+    update_host(state, node_id, report, now_ms);
+    crate::encryption::hear(state, node_id, report.encryption.as_ref());
+    health::hear(state, node_id, report, now_ms);
+}
+
+/// How a host stands: a verdict of the failure detector ([`crate::detector`]), or of the host's own report.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    pub state: HostState,
+    pub loss: Loss,
+    /// Empty = it is ready.
+    pub reason: String,
+}
+
+impl Standing {
+    pub const READY: Standing = Standing { state: HostState::Ready, loss: Loss::None, reason: String::new() };
+
+    /// It is what the records say already.
+    pub fn is_held_by(&self, node: &Node, live: &Live) -> bool {
+        (self.state, self.loss, &self.reason) == (live.state, node.loss, &live.reason)
+    }
+}
+
+/// Writes how a host stands: the one place that does.
+pub fn host_state(state: &mut State, node_id: u32, standing: Standing, now_ms: u64) {
+    let Some(node) = state.nodes.get_mut(&node_id) else { return };
+    let live = state.live.entry(node_id).or_default();
+    if standing.is_held_by(node, live) {
+        return;
+    }
+    let is_avoided = matches!(standing.state, HostState::Suspect | HostState::Dead);
+    // What is avoided is told to every host: a change that is seen there needs a generation of its own.
+    let is_news = (live.state, live.is_avoided) != (standing.state, is_avoided);
+    let is_reachable = |state| matches!(state, HostState::Ready | HostState::ControlLost);
+    if matches!(live.state, HostState::Suspect | HostState::Dead) && is_reachable(standing.state) {
+        // 0 means that it always was.
+        live.reachable_since_ms = now_ms.max(1);
+    }
+    (live.state, live.is_lost, live.reason) = (standing.state, standing.loss == Loss::Lost, standing.reason.clone());
+    live.is_avoided = is_avoided;
+    live.copies = match (standing.loss, standing.state) {
+        (Loss::Lost, HostState::ControlLost) => Copies::Unwatched,
+        (Loss::Lost, _) => live.copies,
+        _ => Copies::Unknown,
+    };
+    if node.loss != standing.loss {
+        Arc::make_mut(node).loss = standing.loss;
+    }
+    if is_news {
+        let (kind, message) = event(standing);
+        let name = node.name.clone();
+        state.record(now_ms, kind, name, message);
+    }
+}
+
+fn event(standing: Standing) -> (EventKind, String) {
+    match standing.state {
+        HostState::Ready => (EventKind::HostReady, "connected and applied its assignment".into()),
+        HostState::Suspect => (EventKind::HostSuspect, standing.reason),
+        HostState::Dead => (EventKind::HostDead, standing.reason),
+        HostState::Joining => (EventKind::HostJoining, "connected".into()),
+        HostState::ControlLost => (EventKind::HostControlLost, standing.reason),
+    }
+}
+
+/// Facts as the agent says them now; labels stay what operators made of them.
+pub fn update_facts(state: &mut State, node_id: u32, facts: &HostFacts, now_ms: u64) {
+    let Some((node, facts)) = state.nodes.get(&node_id).zip(news(state, node_id, facts)) else { return };
+    let moved = node.facts.underlay_ip != facts.underlay_ip;
+    let message = format!("underlay address {} -> {}", node.facts.underlay_ip, facts.underlay_ip);
+    let name = node.name.clone();
+    state.nodes.get_mut(&node_id).into_iter().for_each(|node| Arc::make_mut(node).facts = facts.clone());
+    if moved {
+        state.record(now_ms, EventKind::HostMoved, name, message);
+    }
+}
+
+/// What is kept of a host's facts, if it is other than what is held.
+fn news(state: &State, node_id: u32, facts: &HostFacts) -> Option<HostFacts> {
+    let facts = &facts::clean(facts, &state.fleet.pools());
+    // The address must be one that others can send to, and nobody else's: hosts refuse an assignment with two.
+    let is_taken = state.nodes.values().any(|node| node.id != node_id && node.facts.underlay_ip == facts.underlay_ip);
+    let valid = !is_taken && facts.underlay_ip.parse::<std::net::Ipv4Addr>().is_ok();
+    let node = state.nodes.get(&node_id)?;
+    let facts = HostFacts {
+        name: node.name.clone(),
+        is_manager: state.fleet.is_manager(facts),
+        underlay_ip: if valid { facts.underlay_ip.clone() } else { node.facts.underlay_ip.clone() },
+        // An engine that is away for a moment has not lost them: what runs there by them stays.
+        engine_labels: if facts.engine.is_empty() { &node.facts } else { facts }.engine_labels.clone(),
+        anonymous_volumes: if facts.volumes.is_none() { &node.facts } else { facts }.anonymous_volumes.clone(),
+        ..facts.clone()
+    };
+    (node.facts != facts).then_some(facts)
+}
+
+/// What runs from an image proves that it is there.
+fn note_image(state: &mut State, node_id: u32, container: &str) {
+    let State { containers, services, live, .. } = state;
+    let Some(held) = containers.get(container).filter(|held| held.node_id == node_id && held.is_running()) else {
+        return;
+    };
+    let service = services.get(&held.service_id).filter(|service| held.is_current(service));
+    if let (Some(image), Some(live)) = (service.and_then(|s| s.spec.image.as_ref()), live.get_mut(&node_id)) {
+        live.note_image(image);
+    }
+}
+
+fn update_container(state: &mut State, node_id: u32, status: &ContainerStatus, now_ms: u64) {
+    let Some(held) = state.containers.get(&status.name).filter(|container| container.node_id == node_id) else {
+        return;
+    };
+    let status = clipped(status);
+    if held.status.as_ref() == Some(&status) {
+        return;
+    }
+    let happened = happened(held, &status);
+    let name = held.name.clone();
+    let is_done = held.is_done || finishes_job(state, held, &status);
+    state.edit_container(&name, |container| (container.status, container.is_done) = (Some(status), is_done));
+    if let Some((kind, message)) = happened {
+        state.record(now_ms, kind, name, message);
+    }
+}
+
+/// The work of a job's container is done: it ended well, and was made of what its service says now.
+fn finishes_job(state: &State, held: &Container, status: &ContainerStatus) -> bool {
+    let is_of_job = state.services.get(&held.service_id).is_some_and(|service| service.spec.job);
+    let next = Container { status: Some(status.clone()), ..held.clone() };
+    is_of_job && next.state() == ContainerState::Complete && status.spec_revision == held.spec_revision
+}
+
+/// What is kept of a status: words of a host's are bounded before they are stored.
+fn clipped(status: &ContainerStatus) -> ContainerStatus {
+    ContainerStatus {
+        state: clip(&status.state, WORD_MAX_BYTES),
+        health: clip(&status.health, WORD_MAX_BYTES),
+        started: clip(&status.started, WORD_MAX_BYTES),
+        reason: shorten(&status.reason),
+        ..status.clone()
+    }
+}
+
+/// The event a new status means, if any.
+fn happened(held: &Container, status: &ContainerStatus) -> Option<(EventKind, String)> {
+    let next = Container { status: Some(status.clone()), ..held.clone() };
+    let restarts = |status: &Option<ContainerStatus>| status.as_ref().map_or(0, |status| status.restarts);
+    if restarts(&next.status) > restarts(&held.status) {
+        let reason = if status.reason.is_empty() { "the process exited" } else { &status.reason };
+        return Some((EventKind::ContainerRestarted, format!("restart {}: {reason}", status.restarts)));
+    }
+    if next.state() == held.state() {
+        return None;
+    }
+    match next.state() {
+        ContainerState::Running => Some((EventKind::ContainerStarted, format!("running as process {}", status.pid))),
+        ContainerState::Failed => Some((EventKind::ContainerFailed, status.reason.clone())),
+        ContainerState::Complete => Some((EventKind::ContainerComplete, format!("exit code {}", status.exit_code))),
+        _ => None,
+    }
+}
+
+/// Containers of this host that it no longer has.
+fn gone(state: &State, placed: &[String], report: &Report) -> Vec<String> {
+    let said: BTreeSet<&str> = report.gone.iter().map(String::as_str).collect();
+    let present: BTreeSet<&str> = report.containers.iter().map(|status| status.name.as_str()).collect();
+    let is_gone = |name: &str| said.contains(name) || (report.complete && !present.contains(name));
+    let mine = placed.iter().filter_map(|name| state.containers.get(name));
+    let is_out = |container: &Container| {
+        // A stopped one that was told to stop: what is left of it there goes with its record.
+        let is_stopped = container.status.as_ref().is_some_and(|status| status.state == "stopped");
+        is_gone(&container.name) || (container.stage == Stage::Stopping && is_stopped && !container.is_kept)
+    };
+    mine.filter(|container| is_out(container)).map(|container| container.name.clone()).collect()
+}
+
+/// What was placed elsewhere while this host was lost, and is no longer there.
+fn drop_leftovers(state: &mut State, node_id: u32, report: &Report) {
+    let present = |name: &str| report.containers.iter().any(|status| status.name == name);
+    let is_gone = |name: &String| report.gone.contains(name) || (report.complete && !present(name));
+    let Some(node) = state.nodes.get_mut(&node_id) else { return };
+    if node.leftovers.iter().any(|leftover| is_gone(&leftover.name)) {
+        Arc::make_mut(node).leftovers.retain(|leftover| !is_gone(&leftover.name));
+    }
+}
+
+/// One on its way out is done; a wanted one starts again, by its host, from nothing.
+fn forget_container(state: &mut State, name: &str, now_ms: u64) {
+    let Some(held) = state.containers.get(name) else { return };
+    if held.stage != Stage::Wanted {
+        state.containers.remove(name);
+        state.record(now_ms, EventKind::ContainerStopped, name, "stopped and removed");
+    } else if held.status.is_some() && !held.is_done {
+        state.edit_container(name, |container| container.status = None);
+        state.record(now_ms, EventKind::ContainerLost, name, "missing on its host, which is starting it again");
+    }
+}
+
+fn update_host(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
+    let problems: Vec<String> = report.problems.iter().take(16).map(|problem| shorten(problem)).collect();
+    let name = state.nodes.get(&node_id).map(|node| node.name.clone()).unwrap_or_default();
+    let live = state.live.entry(node_id).or_default();
+    live.generation = report.generation;
+    live.prefetched.clone_from(&report.images);
+    live.native = report.native;
+    let new: Vec<String> = problems.iter().filter(|problem| !live.problems.contains(problem)).cloned().collect();
+    live.problems = problems;
+    for problem in new {
+        state.record(now_ms, EventKind::HostProblem, name.clone(), problem);
+    }
+    if report.has_applied() {
+        host_state(state, node_id, Standing::READY, now_ms);
+    }
+}
+
+/// A host that connected: known to be there, not yet to have applied anything. `held_generation`: what it goes by;
+/// one that this store never reached means that the store is a copy from before, and the host is told nothing more.
+pub fn connected(state: &mut State, node_id: u32, facts: Option<&HostFacts>, held_generation: u64, now_ms: u64) {
+    if let Some(facts) = facts {
+        update_facts(state, node_id, facts, now_ms);
+    }
+    state.live.entry(node_id).or_default();
+    // Inside a change `revision` is the one to come.
+    if held_generation >= state.revision {
+        rolled_back(state, node_id, held_generation, now_ms);
+    }
+}
+
+/// Notes that a host has a generation that did not come from this store.
+pub fn rolled_back(state: &mut State, node_id: u32, held_generation: u64, now_ms: u64) {
+    if let Some(node) = state.nodes.get_mut(&node_id).filter(|node| node.ahead_generation == 0) {
+        Arc::make_mut(node).ahead_generation = held_generation;
+        let (name, why) = (node.name.clone(), RolledBack(held_generation).to_string());
+        state.record(now_ms, EventKind::StoreRolledBack, name, why);
+    }
+}
+
+/// Whether [`connected`] would change anything: a fleet that comes back after a restart of the server has nothing new to say.
+pub fn is_connection_news(state: &State, node_id: u32, facts: Option<&HostFacts>, held_generation: u64) -> bool {
+    let is_told = facts.is_none_or(|facts| news(state, node_id, facts).is_none());
+    let is_ahead = held_generation > state.revision;
+    is_ahead || !is_told || !state.live.contains_key(&node_id)
+}
+
+/// A host goes by a generation that this server's store never reached. Remembered, as the store soon counts further.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the server's store was restored from an older copy and lacks this host's assignment (generation {0}), so the \
+     host keeps its current state. Put the newest store back, or run `remuda resync accept` to bring this one up to \
+     date from the hosts without restarting containers"
+)]
+pub struct RolledBack(pub u64);
+
+fn shorten(text: &str) -> String {
+    clip(text, TEXT_MAX_BYTES)
+}
+
+fn clip(text: &str, max_bytes: usize) -> String {
+    let mut end = text.len().min(max_bytes);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    text[..end].to_owned()
+}

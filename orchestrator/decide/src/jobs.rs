@@ -1,0 +1,10 @@
+//! Containers that finish: scheduled jobs, and services that run once.
+
+pub mod cron;
+pub(crate) mod one_shot;
+
+#[cfg(test)]
+pub(crate) mod tests {
+    pub(crate) mod jobs;
+    pub(crate) mod one_shot;
+}

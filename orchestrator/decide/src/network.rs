@@ -1,0 +1,16 @@
+//! Addresses and ports: allocation from pools, and the backends of load balancers.
+
+pub(crate) mod addresses;
+pub mod alloc;
+pub mod balancer;
+pub(crate) mod cni;
+pub mod floating;
+pub(crate) mod heir;
+pub mod native;
+pub mod pools;
+
+#[cfg(test)]
+pub(crate) mod tests {
+    pub(crate) mod heir;
+    pub(crate) mod published;
+}

@@ -1,0 +1,145 @@
+//! Moves a container that keeps failing to another host, and ranks its host down for the service.
+//!
+//! A container moves only to a host where the service has not failed, so a broken program comes to rest after one try
+//! per host. Nothing moves during an update, whose `failure_action` decides instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use remuda_api::event::EventKind;
+use remuda_api::resource::HostState;
+use remuda_api::spec::RestartPolicy;
+
+use crate::placement::place;
+use crate::placement::whole::Whole;
+use crate::replicas::leave::leave;
+use crate::replicas::sidekicks;
+use crate::state::{Container, Failing, Penalty, Phase, Service, State};
+use crate::volumes;
+
+/// A container that still fails this long after its first failure is moved. An agent tries about ten starts in this time.
+const MOVE_AFTER_MS: u64 = 30_000;
+/// A container that serves for this long has recovered. Agents reset their back-off after the same time.
+const RECOVERED_AFTER_MS: u64 = 10_000;
+
+pub(crate) fn follow(state: &mut State, now_ms: u64) {
+    let next = state.containers.values().map(|container| (container, failing(container, now_ms)));
+    let changed = next.filter(|(container, failing)| container.failing != *failing);
+    for (name, failing) in changed.map(|(container, failing)| (container.name.clone(), failing)).collect::<Vec<_>>() {
+        state.edit_container(&name, |container| container.failing = failing);
+    }
+    review_penalties(state, now_ms);
+    let is_overdue = |c: &&Arc<Container>| c.failing.is_some_and(|failing| failing.is_overdue) && has_failed(c);
+    let overdue = state.containers.values().filter(is_overdue).filter(|container| may_move(state, container));
+    let overdue: Vec<Arc<Container>> = overdue.cloned().collect();
+    if !overdue.is_empty() {
+        overdue.iter().for_each(|container| penalize(state, container, now_ms));
+        relocate(state, &overdue, now_ms);
+    }
+}
+
+/// The next time at which a container is overdue or has recovered, or a penalty expires (unix ms).
+pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
+    let containers = state.containers.values().filter_map(|container| match container.failing? {
+        _ if container.is_serving() => Some(container.verdict.since_ms + RECOVERED_AFTER_MS),
+        Failing { since_ms, is_overdue: false } if has_failed(container) => Some(since_ms + MOVE_AFTER_MS),
+        _ => None,
+    });
+    let penalties = state.services.values().flat_map(|service| service.penalties.values());
+    containers.chain(penalties.map(|penalty| penalty.until_ms)).min()
+}
+
+fn has_failed(container: &Container) -> bool {
+    let status = container.status.as_ref();
+    status
+        .is_some_and(|status| status.state == "failed" && [0, container.spec_revision].contains(&status.spec_revision))
+}
+
+fn has_started(container: &Container) -> bool {
+    container.status.as_ref().is_some_and(|status| !status.started.is_empty())
+}
+
+fn failing(container: &Container, now_ms: u64) -> Option<Failing> {
+    if !container.is_wanted() || container.is_done {
+        return None;
+    }
+    if has_failed(container) {
+        let since_ms = container.failing.map_or(now_ms, |failing| failing.since_ms.min(now_ms));
+        return Some(Failing { since_ms, is_overdue: since_ms + MOVE_AFTER_MS <= now_ms });
+    }
+    container.failing.filter(|_| !container.is_serving() || now_ms < container.verdict.since_ms + RECOVERED_AFTER_MS)
+}
+
+fn may_move(state: &State, container: &Container) -> bool {
+    let Some(service) = state.services.get(&container.service_id) else { return false };
+    let is_at_rest = matches!(service.rollout.phase, Phase::Settled | Phase::Upgraded);
+    let is_free = container.is_staying() && container.pinned_node == 0 && container.beside.is_empty();
+    // A move is another start, which the restart policy may rule out.
+    let is_retried = service.spec.restart != RestartPolicy::Never && service.spec.restart_limits.max_attempts.is_none();
+    let has_data = |one: &Service| volumes::has_local_data(state, one, container.seat);
+    is_at_rest
+        && is_free
+        && (is_retried || !has_started(container))
+        && state.host_state(container.node_id) == HostState::Ready
+        && !has_data(service)
+        && !(has_started(container) && volumes::anonymous::home(state, service, container).is_some())
+        && !sidekicks::of(state, service).any(|sidekick| has_data(sidekick))
+}
+
+fn penalize(state: &mut State, container: &Container, now_ms: u64) {
+    let is_new = |service: &&mut Arc<Service>| !service.penalties.contains_key(&container.node_id);
+    let Some(service) = state.services.get_mut(&container.service_id).filter(is_new) else { return };
+    let penalty = Penalty::new(container.spec_revision, has_started(container), now_ms);
+    Arc::make_mut(service).penalties.insert(container.node_id, penalty);
+}
+
+fn review_penalties(state: &mut State, now_ms: u64) {
+    let penalized: Vec<Arc<Service>> = state.services.values().filter(|s| !s.penalties.is_empty()).cloned().collect();
+    for service in penalized {
+        let review = |(id, penalty): (&u32, &Penalty)| Some((*id, reviewed(state, &service, *id, *penalty, now_ms)?));
+        let penalties: BTreeMap<u32, Penalty> = service.penalties.iter().filter_map(review).collect();
+        if penalties != service.penalties {
+            state.services.insert(service.id, Arc::new(Service { penalties, ..(*service).clone() }));
+        }
+    }
+}
+
+/// Returns `None` if the penalty has expired, a container has since come up on the host, or the spec that may have been
+/// at fault was replaced.
+fn reviewed(state: &State, service: &Service, node_id: u32, penalty: Penalty, now_ms: u64) -> Option<Penalty> {
+    let well = || state.containers_of(service.id).filter(|c| c.is_serving() && c.failing.is_none());
+    let has_recovered = well().any(|c| {
+        c.node_id == node_id
+            && c.verdict.since_ms > penalty.since_ms
+            && c.verdict.since_ms + RECOVERED_AFTER_MS <= now_ms
+    });
+    let is_confirmed =
+        penalty.is_confirmed || well().any(|c| c.node_id != node_id && c.spec_revision == penalty.spec_revision);
+    let applies = is_confirmed || penalty.spec_revision == service.spec_revision;
+    let is_valid = applies && !has_recovered && now_ms < penalty.until_ms && state.nodes.contains_key(&node_id);
+    is_valid.then_some(Penalty { is_confirmed, ..penalty })
+}
+
+/// Replaces each container for which a host is available where its service is not failing.
+fn relocate(state: &mut State, overdue: &[Arc<Container>], now_ms: u64) {
+    let mut hosts = place::hosts(state);
+    let failing = state.containers.values().filter(|container| container.failing.is_some());
+    let failing: BTreeSet<(u32, u32)> = failing.map(|container| (container.service_id, container.node_id)).collect();
+    for container in overdue {
+        let Some(service) = state.services.get(&container.service_id).cloned() else { continue };
+        let Ok(whole) = Whole::of(state, &service, container.seat) else { continue };
+        let Ok(choice) = place::place(&whole.wish(state, &service, container.runtime, 0), &hosts) else { continue };
+        if service.penalties.contains_key(&choice.node_id) || failing.contains(&(service.id, choice.node_id)) {
+            continue;
+        }
+        hosts
+            .iter_mut()
+            .filter(|host| host.node_id == choice.node_id)
+            .for_each(|host| host.take(service.id, &whole.claim));
+        let host = state.nodes.get(&container.node_id).map(|node| node.name.as_str()).unwrap_or_default();
+        let reason = container.status.as_ref().and_then(|status| status.reason.lines().next()).unwrap_or_default();
+        let message = format!("rescheduling because it keeps failing on {host}: {reason}");
+        leave(state, &container.name, now_ms);
+        state.record(now_ms, EventKind::ContainerMoved, container.name.clone(), message);
+    }
+}

@@ -1,0 +1,125 @@
+//! Containers that keep failing, and hosts that are dead or cut off.
+
+use remuda_api::engine::{EngineSpec, Mount};
+use remuda_api::health::HealthCommand;
+use remuda_api::resource::{Condition, Health, ServiceState};
+
+use crate::placement::rebalance;
+use crate::publish;
+use crate::reconcile::next_deadline_ms;
+use crate::reconcile::tests::*;
+use crate::rollouts::tests::updates::{Play, quick};
+
+/// Runs the fleet for `seconds`, during which no container can start on the `broken` hosts.
+fn run(state: &mut State, broken: &[u32], seconds: std::ops::Range<u64>) {
+    for now_ms in seconds.map(|second| second * 1_000) {
+        state.revision += 1;
+        reconcile(state, now_ms);
+        everyone_reports(state);
+        for container in state.containers.values_mut().filter(|c| c.is_wanted() && broken.contains(&c.node_id)) {
+            let status = Arc::make_mut(container).status.as_mut().expect("reported");
+            (status.state, status.reason) = ("failed".into(), "cannot pull".into());
+        }
+    }
+}
+
+fn three_hosts(spec: ServiceSpec) -> State {
+    let mut state = fleet();
+    (1..4).for_each(|n| add_host(&mut state, n));
+    declare_service(&mut state, "web", spec);
+    state
+}
+
+fn moves(state: &State) -> usize {
+    state.events.iter().filter(|event| event.kind == "container-moved").count()
+}
+
+#[test]
+fn containers_leave_a_host_where_they_keep_failing_and_updates_avoid_it() {
+    let mut state = three_hosts(service(6, 0, None));
+    run(&mut state, &[2], 1..20);
+    assert_eq!((on_host(&state, 2).len(), next_deadline_ms(&state)), (2, Some(32_000)));
+    run(&mut state, &[2], 20..40);
+    assert_eq!((on_host(&state, 2).len(), serving(&state), moves(&state)), (0, 6, 2));
+    assert_eq!(state.containers.values().map(|c| c.replica()).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(view::host(&state, &state.nodes[&2]).problems, ["containers of s/web keep failing on this host"]);
+    assert_eq!(rebalance::plan(&state), []);
+
+    state.revision += 1;
+    declare_service(&mut state, "web", ServiceSpec { user: Some("app".into()), ..service(6, 0, None) });
+    run(&mut state, &[2], 400..440);
+    let web = view::service(&state, state.service("s", "web").expect("declared"));
+    assert_eq!((web.state, web.healthy), (ServiceState::Active, 6));
+    run(&mut state, &[], 4_000..4_002);
+    assert_eq!(rebalance::plan(&state).len(), 2, "the penalty has expired");
+}
+
+#[test]
+fn a_container_that_fails_everywhere_tries_each_host_once() {
+    let mut state = three_hosts(service(1, 0, None));
+    run(&mut state, &[1, 2, 3], 1..300);
+    assert_eq!(moves(&state), 2);
+    state.revision += 1;
+    declare_service(&mut state, "web", ServiceSpec { user: Some("app".into()), ..service(3, 0, None) });
+    run(&mut state, &[], 300..310);
+    assert_eq!([1, 2, 3].map(|id| on_host(&state, id).len()), [1, 1, 1], "the spec was at fault, not the hosts");
+}
+
+#[test]
+fn replacements_that_stay_unhealthy_on_one_host_go_to_another() {
+    let healthcheck = Some(HealthCommand::new(vec!["check".into()]));
+    let mut state = three_hosts(ServiceSpec { healthcheck, ..service(3, 0, None) });
+    for second in 1..40 {
+        run(&mut state, &[], second..second + 1);
+        for container in state.containers.values_mut().map(Arc::make_mut) {
+            let health = if container.node_id == 2 { "unhealthy" } else { "healthy" };
+            container.status.as_mut().expect("reported").health = health.into();
+        }
+    }
+    assert_eq!((on_host(&state, 2).len(), serving(&state)), (0, 3));
+}
+
+#[test]
+fn a_failing_container_with_local_data_never_moves() {
+    for (kind, source) in [("volume", "data"), ("volume", ""), ("bind", "/srv")] {
+        let mount = Mount { kind: kind.into(), source: source.into(), target: "/d".into(), ..Mount::default() };
+        let engine = EngineSpec { mounts: vec![mount], ..EngineSpec::default() };
+        let mut state = three_hosts(ServiceSpec { engine, ..service(1, 0, None) });
+        run(&mut state, &[1], 1..100);
+        assert_eq!((state.containers["s-web-1"].node_id, moves(&state), next_deadline_ms(&state)), (1, 0, None));
+    }
+}
+
+#[test]
+fn a_global_service_counts_only_hosts_that_are_up() {
+    let spec = || ServiceSpec { mode: ServiceMode::Global, update: quick(), ..service(0, 0, None) };
+    let mut play = Play::new(quick(), 0);
+    play.declare_spec(spec(), "1");
+    play.pass(2_000);
+    play.state.live.get_mut(&3).expect("known").state = HostState::Dead;
+    play.declare_spec(spec(), "2");
+    play.pass(5_000);
+    let web = view::service(&play.state, &play.web());
+    assert_eq!((web.desired, web.healthy, web.reason), (2, 2, None));
+    assert_eq!((web.state, web.health), (ServiceState::Active, Health::Healthy));
+    play.state.live.get_mut(&3).expect("known").state = HostState::Ready;
+    play.pass(5_000);
+    assert_eq!(play.versions(), ["2"; 3]);
+}
+
+#[test]
+fn a_host_with_a_tunnel_fault_gets_no_new_containers_or_connections() {
+    let mut state = three_hosts(service(3, 0, None));
+    declare_service(&mut state, "single", service(1, 0, None));
+    settle(&mut state);
+    let faulty = state.containers["s-single-1"].node_id;
+    state.live.get_mut(&faulty).expect("known").tunnel_fault = Some(Condition::default());
+    declare_service(&mut state, "more", service(4, 0, None));
+    declare_service(&mut state, "each", ServiceSpec { mode: ServiceMode::Global, ..service(0, 0, None) });
+    settle(&mut state);
+    let endpoints = publish::assignment(&state, &publish::Shared::of(&state), faulty).endpoints;
+    let here = endpoints.iter().filter(|endpoint| endpoint.node_id == faulty);
+    let here: BTreeSet<_> = here.map(|e| (state.services[&e.service_id].name.as_str(), e.serving)).collect();
+    assert_eq!(here, [("single", true), ("web", false)].into());
+    assert!(state.containers.values().all(|container| container.node_id != 0));
+}

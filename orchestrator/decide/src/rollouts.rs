@@ -1,0 +1,17 @@
+//! Rolling updates, rollbacks and the revisions of a service.
+
+pub(crate) mod members;
+pub(crate) mod prefetch;
+pub(crate) mod replace;
+pub mod revisions;
+pub(crate) mod rollback;
+pub mod rollout;
+pub(crate) mod update;
+
+#[cfg(test)]
+pub(crate) mod tests {
+    pub(crate) mod ingress_control;
+    pub(crate) mod interrupted;
+    pub(crate) mod prefetch;
+    pub(crate) mod updates;
+}

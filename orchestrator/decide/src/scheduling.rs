@@ -1,4 +1,0 @@
-//! Scheduling operations that users request: rebalancing and explaining placement.
-
-pub mod rebalance;
-pub mod why;

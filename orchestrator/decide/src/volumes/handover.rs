@@ -1,0 +1,117 @@
+//! Chooses the host of a new container with regard to its replica's data, and passes that data on one writer at a time.
+
+use std::borrow::Cow;
+
+use remuda_api::event::EventKind;
+use remuda_api::link::RETIRED_VOLUME_DAYS;
+use remuda_api::resource::HostState;
+
+use crate::placement::place::{self, Candidate, Choice, Wish};
+use crate::replicas::leave::leave;
+use crate::state::{Container, Service, State, replica_name};
+use crate::volumes::{anonymous, copies, writers};
+
+/// Prefers the host with the replica's anonymous volumes, and avoids hosts with abandoned data. Stops a predecessor that
+/// would otherwise write beside the new container.
+///
+/// # Errors
+///
+/// The text is the reason why the container is pending.
+pub(crate) fn choose_host(
+    state: &mut State,
+    (service, container): (&Service, &Container),
+    wish: &Wish,
+    hosts: &[Candidate],
+    now_ms: u64,
+) -> Result<Choice, String> {
+    let abandoned = copies::abandoned_hosts(state, service, container.seat);
+    let mut hosts = Cow::Borrowed(hosts);
+    if !abandoned.is_empty() {
+        hosts.to_mut().retain(|host| abandoned.iter().all(|(id, _)| *id != host.node_id));
+    }
+    let home = anonymous::home(state, service, container).and_then(|id| hosts.iter().find(|host| host.node_id == id));
+    if let Some(home) = home.and_then(|home| anonymous::as_candidate(state, wish, home)) {
+        if home.state != HostState::Ready {
+            return Err(format!("its anonymous volumes are on {}, which is not ready", home.name));
+        }
+        let is_in_the_way = |old: &Container| old.node_id == home.node_id && !service.spec.may_overlap;
+        stop_predecessor(state, container, is_in_the_way, "hand over its anonymous volumes", now_ms)?;
+        if let Ok(choice) = place::place(wish, &[home]) {
+            return Ok(choice);
+        }
+    }
+    let choice = place::place(wish, &hosts).map_err(|why| match abandoned.first() {
+        Some((_, avoided)) if hosts.is_empty() || wish.data.is_some() => avoided.clone(),
+        Some((_, avoided)) => format!("{why}; {avoided}"),
+        None => why,
+    })?;
+    // A host that was lost may still run a service that has since been renamed. Its mounts are not recorded.
+    let mut leftovers =
+        wish.data.iter().filter_map(|pin| state.nodes.get(&pin.node_id)).flat_map(|node| &node.leftovers);
+    if let Some(old) = leftovers.find(|old| !anonymous::has_service(state, replica_name(&old.name))) {
+        return Err(format!("waiting for {} to stop, because it may write to the same volume", old.name));
+    }
+    // A move overlaps by default, also on a volume that both hosts reach. Only `start-first` asks for that.
+    let is_moving = |old: &Container| writers::is_sole_writer(service) && old.is_wanted() && !old.is_superseded;
+    stop_predecessor(state, container, is_moving, "release its volumes", now_ms)?;
+    Ok(choice)
+}
+
+/// Fails while a chosen container of the same replica may run, and starts its removal.
+fn stop_predecessor(
+    state: &mut State,
+    container: &Container,
+    is_chosen: impl Fn(&Container) -> bool,
+    purpose: &str,
+    now_ms: u64,
+) -> Result<(), String> {
+    let is_other = |old: &Container| old.name != container.name && writers::may_run(state, old) && is_chosen(old);
+    let Some(old) = state.containers_of_replica(&container.name).find(|old| is_other(old)).cloned() else {
+        return Ok(());
+    };
+    if old.is_wanted() {
+        leave(state, &old.name, now_ms);
+    }
+    Err(format!("waiting for {} to stop and {purpose}", state.public_name(&old)))
+}
+
+/// Records an event for each anonymous volume that a container will not have on the host `node_id`.
+pub(crate) fn record_left_behind(
+    state: &mut State,
+    service: &Service,
+    container: &Container,
+    node_id: u32,
+    now_ms: u64,
+) {
+    let home = anonymous::home(state, service, container).filter(|home| *home != node_id);
+    let Some(home) = home.and_then(|id| state.nodes.get(&id)) else { return };
+    let left = anonymous::of_replica(state, home.id, &container.name).map(|volume| {
+        format!(
+            "starts on another host without its anonymous volume at {}; {} keeps the data for at least \
+             {RETIRED_VOLUME_DAYS} days, in the Docker volume {}",
+            volume.target, home.name, volume.name
+        )
+    });
+    for message in left.collect::<Vec<_>>() {
+        state.record(now_ms, EventKind::ContainerMoved, container.name.clone(), message);
+    }
+}
+
+/// Whether the containers that an upgrade kept can run beside their replacements during a rollback.
+pub(crate) fn may_overlap(state: &State, service: &Service) -> bool {
+    let is_single = !service.is_global() && service.scale <= 1 && !writers::local_data(state, service).is_empty();
+    !is_single && !writers::is_sole_writer(service) && anonymous::of_service(state, service).is_empty()
+}
+
+/// The numbers of the replicas that had anonymous volumes when a service was stopped. Scaling can leave gaps in them.
+pub(crate) fn stopped_numbers(state: &State, service: &Service) -> Vec<u32> {
+    if state.containers_of(service.id).any(|container| container.is_wanted()) {
+        return Vec::new();
+    }
+    let prefix = service.container_prefix();
+    let with_end = anonymous::of_service(state, service).into_iter().filter_map(|(_, volume)| {
+        let ended_ms = state.histories.get(&volume.replica)?.containers.last()?.ended_ms;
+        Some((std::cmp::Reverse(ended_ms), anonymous::number(&volume.replica, &prefix)?))
+    });
+    with_end.collect::<std::collections::BTreeSet<_>>().into_iter().map(|(_, number)| number).collect()
+}

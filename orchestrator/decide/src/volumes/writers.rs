@@ -1,0 +1,98 @@
+//! Which services write to which data, and whom a new container has to wait for.
+//!
+//! Services whose current specs mount the same data share it on purpose. A container that still has data which its
+//! service has given up, as after a rename, is a former writer.
+
+use std::collections::BTreeSet;
+
+use remuda_api::engine::Mount;
+
+use crate::state::{Container, Service, State};
+use crate::volumes;
+
+fn is_written(mount: &Mount) -> bool {
+    let is_data = mount.kind == "volume" || (mount.kind == "bind" && !mount.source.ends_with(".sock"));
+    is_data && !mount.read_only && !mount.source.is_empty()
+}
+
+/// The full names of the volumes, and the host paths, that a container writes to.
+fn written(state: &State, service: &Service, seat: u32) -> BTreeSet<String> {
+    volumes::told(state, service, seat).into_iter().filter(is_written).map(|mount| mount.source).collect()
+}
+
+/// The host paths and the volumes on one host that all containers of a service write to.
+pub fn local_data(state: &State, service: &Service) -> BTreeSet<String> {
+    let shared = |mount: &Mount| {
+        if mount.kind == "bind" {
+            return Some(mount.source.clone());
+        }
+        let (name, spec) = volumes::meant(state, service, 0, &mount.source);
+        let is_local = spec.external || volumes::is_on_one_host(&spec);
+        (is_local && !volumes::is_each(state, service, &mount.source, &spec)).then_some(name)
+    };
+    service.spec.engine.mounts.iter().filter(|mount| is_written(mount)).filter_map(shared).collect()
+}
+
+/// Whether a service has one replica, which writes to a named volume.
+pub fn is_sole_writer(service: &Service) -> bool {
+    let writes = service.spec.engine.mounts.iter().any(|mount| mount.kind == "volume" && is_written(mount));
+    writes && !service.is_global() && service.scale <= 1
+}
+
+/// Whether a container runs or may still start.
+pub fn may_run(state: &State, container: &Container) -> bool {
+    container.node_id != 0 && !container.is_done && !container.is_shelved() && !state.is_lost(container.node_id)
+}
+
+/// The spec revision that a container runs, which lags behind its record during an update in place.
+fn running_revision(container: &Container) -> u64 {
+    let reported = container.status.as_ref().map(|status| status.spec_revision);
+    reported.filter(|revision| *revision != 0).unwrap_or(container.spec_revision)
+}
+
+/// The data that a container may still write to and that its service has given up.
+fn given_up(state: &State, container: &Container) -> BTreeSet<String> {
+    let revision = running_revision(container);
+    let is_outdated = |service: &&std::sync::Arc<Service>| !service.is_active() || service.spec_revision != revision;
+    let service = state.services.get(&container.service_id).filter(is_outdated);
+    let Some(service) = service.filter(|_| may_run(state, container)) else { return BTreeSet::new() };
+    let still = if service.is_active() { written(state, service, container.seat) } else { BTreeSet::new() };
+    &written(state, &service.as_of(revision), container.seat) - &still
+}
+
+/// The containers of other services that have given up data which `service` is about to take over, with that data.
+pub fn former_writers<'a>(state: &'a State, service: &Service, seat: u32) -> Vec<(&'a Container, String)> {
+    let mut data = written(state, service, seat);
+    for own in state.containers_of(service.id).filter(|own| may_run(state, own)) {
+        if data.is_empty() {
+            break;
+        }
+        data = &data - &written(state, &service.as_of(running_revision(own)), own.seat);
+    }
+    if data.is_empty() {
+        return Vec::new();
+    }
+    let others = state.containers.values().filter(|other| other.service_id != service.id);
+    others.filter_map(|other| Some((&**other, given_up(state, other).intersection(&data).next()?.clone()))).collect()
+}
+
+/// Rejects a new container, with the reason, while a former writer of its data may run.
+///
+/// # Errors
+///
+/// The text is the reason why the container is pending.
+pub fn require_released(state: &State, service: &Service, seat: u32) -> Result<(), String> {
+    // Two services that exchange their volumes would wait for each other's updates. So would two stacks without end,
+    // if one's update is paused.
+    let is_giving_up = || state.containers_of(service.id).any(|own| !given_up(state, own).is_empty());
+    let will_stop = |other: &Container| {
+        let is_replaced = !other.is_wanted() || running_revision(other) != other.spec_revision;
+        is_replaced || (other.stack == service.stack && !is_giving_up())
+    };
+    match former_writers(state, service, seat).into_iter().find(|(other, _)| will_stop(other)) {
+        Some((other, data)) => {
+            Err(format!("waiting for {} to stop, because both would write to {data}", state.public_name(other)))
+        }
+        None => Ok(()),
+    }
+}
