@@ -3,11 +3,11 @@
 //! Changes run one after the other. What a change answers is on disk; who watches sees states in order, the latest
 //! one always, and nobody who is slow holds up anybody.
 
+mod control;
 mod erased;
 mod request;
 #[cfg(test)]
 mod tests;
-mod traffic;
 mod view;
 
 use std::collections::{BTreeSet, HashSet};
@@ -18,11 +18,12 @@ use remuda_access::trail::{self, Trail};
 use remuda_api::event::EventKind;
 use remuda_api::link::Report;
 use remuda_api::resource::FieldError;
-use remuda_decide::change::{self, Changed, Unchanged};
-use remuda_decide::permits::Permits;
+use remuda_control::{Inputs, Memory, Outcome, Runner};
+use remuda_decide::change::{Changed, Unchanged};
 use remuda_decide::state::{Roster, State};
 use remuda_decide::{persist, report, restore, resume};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::JoinSet;
 
 use self::erased::Erased;
 use crate::clock::{self, Clock};
@@ -52,11 +53,17 @@ pub struct Fleet {
     /// Held by the one change in progress.
     turn: tokio::sync::Mutex<()>,
     pub(crate) publisher: Publisher,
-    pub(crate) ingress: crate::ingress::Derived,
+    pub(crate) ingress_encoder: remuda_ingress::delivery::Encoder,
     reports: mpsc::Sender<(u32, Report)>,
     refusals: Mutex<(u64, u32)>,
     clock: Clock,
-    permits: Permits,
+    /// Belongs to `current`.
+    runner: Mutex<Arc<Runner>>,
+    pub(crate) memory: Memory,
+    /// Starts a change for a controller that has an input, without waiting for the next tick.
+    pub(crate) wake: Arc<Notify>,
+    /// The effects in progress. None after this server has stopped leading.
+    effects: Mutex<Option<JoinSet<()>>>,
     /// What the store contained when this server started.
     pub(crate) opened: Roster,
     /// The hosts of `opened` that have received no assignment since.
@@ -69,7 +76,6 @@ pub struct Fleet {
     pub liveness: Liveness,
     pub streams: Streams,
     pub orders: Orders,
-    pub(crate) scaler: crate::scaling::Scaler,
     pub(crate) connections: crate::connections::ConnectionRecord,
     pub(crate) stats: remuda_stats::Statistics,
     /// Set when the environment is opened.
@@ -133,12 +139,15 @@ impl Fleet {
             opened,
             store: Mutex::new(store),
             publisher: Publisher::new(),
-            ingress: Default::default(),
+            ingress_encoder: Default::default(),
+            runner: Mutex::new(Arc::new(Runner::new(&state))),
             current: watch::Sender::new(Arc::new(state)),
             turn: tokio::sync::Mutex::new(()),
             reports,
             refusals: Mutex::new((0, 0)),
-            permits: Permits::since(clock.now_ms()),
+            memory: Memory::new(clock.now_ms()),
+            wake: Arc::default(),
+            effects: Mutex::new(Some(JoinSet::new())),
             clock,
             ca,
             vault,
@@ -146,7 +155,6 @@ impl Fleet {
             liveness,
             streams: Streams::default(),
             orders: Orders::default(),
-            scaler: Default::default(),
             connections: Default::default(),
             stats: Default::default(),
             images: OnceLock::new(),
@@ -180,7 +188,7 @@ impl Fleet {
 
     /// Those of `containers` that a host may run for their time from now on ([`remuda_decide::permits`]).
     pub fn permit(&self, node_id: u32, containers: &[String]) -> Vec<String> {
-        self.permits.give(node_id, containers, || self.state(), self.now_ms())
+        self.memory.permits.give(node_id, containers, || self.state(), self.now_ms())
     }
 
     pub(crate) fn unserved(&self) -> BTreeSet<u32> {
@@ -229,7 +237,7 @@ impl Fleet {
             let notes = shared.as_ref().map(|trail| trail.edit(|notes| notes.clone())).unwrap_or_default();
             request::edit_as(&owner, notes, old, next, |next| trail::within(shared, || edit(next, now_ms)))
         };
-        let task = tokio::spawn(async move { fleet.change_now(edit).await });
+        let task = tokio::spawn(async move { fleet.change_now(true, edit).await });
         let ((value, events), generation) = task.await.map_err(|fault| ChangeError::Fault(fault.to_string()))??;
         if let Some(trail) = trail {
             trail.describe(events.iter().map(Arc::as_ref));
@@ -262,60 +270,56 @@ impl Fleet {
     /// Lets the change in progress finish and closes the store; later changes are refused.
     pub async fn close(&self) {
         let _turn = self.turn.lock().await;
+        self.resign();
         self.store().close().await;
     }
 
+    /// `is_answered` is false if no client waits for the result.
     async fn change_now<T: Send + 'static, E: Send + 'static>(
         self: &Arc<Self>,
+        is_answered: bool,
         edit: impl FnOnce(&State, &mut State, u64) -> Result<T, ChangeError<E>> + Send + 'static,
     ) -> Result<(T, u64), ChangeError<E>> {
         let _turn = self.turn.lock().await;
         let (old, fleet) = (self.state(), self.clone());
         // It goes through the whole state: reports and pings that waited for it would make hosts look dead.
         let decided = tokio::task::spawn_blocking(move || {
-            let old = fleet.state();
-            let changed = change::change(&old, fleet.now_ms(), |state, now_ms| {
-                fleet.permits.look_up(state);
-                let value = edit(&old, state, now_ms)?;
-                remuda_decide::traffic::analysis::mark(state, &fleet.connections.traffic(), now_ms);
-                Ok(value)
-            });
-            changed.map_err(|why| match why {
+            let (old, inputs) =
+                (fleet.state(), Inputs { memory: &fleet.memory, server: &*fleet, now_ms: fleet.now_ms() });
+            fleet.runner().change(&old, inputs, |state, now_ms| edit(&old, state, now_ms)).map_err(|why| match why {
                 Unchanged::Refused(error) => error,
                 Unchanged::Unwritable(error) => ChangeError::Store(error.into()),
             })
         });
-        let Changed { value, next, writes } =
+        let Outcome { changed: Changed { value, next, writes }, effects, runner } =
             decided.await.map_err(|fault| ChangeError::Fault(fault.to_string()))??;
-        if writes.is_empty() {
+        let has_changed = !writes.is_empty() || (next.live.version() != old.live.version() && next.live != old.live);
+        if !writes.is_empty() {
+            let committed = self.store().commit_as(old.revision, next.revision, writes).await;
+            if let Err(StoreError::Conflict { .. }) = committed {
+                self.reload(&old).await?;
+            }
+            committed?;
+        } else if is_answered || has_changed {
             // A deposed leader would report success for a request that only its own, outdated state satisfies.
             self.store().confirm().await?;
-            if next.live != old.live {
-                self.current.send_replace(Arc::new(next));
-            }
-            return Ok((value, old.revision));
         }
-        match self.store().commit_as(old.revision, next.revision, writes).await {
-            Ok(revision) => {
-                if old.restore.is_waiting && !next.restore.is_waiting {
-                    self.liveness.restart(&next);
-                }
-                self.current.send_replace(Arc::new(next));
-                Ok((value, revision))
-            }
-            Err(error @ StoreError::Conflict { .. }) => {
-                self.reload(&old).await?;
-                Err(error.into())
-            }
-            Err(error) => Err(error.into()),
+        if old.restore.is_waiting && !next.restore.is_waiting {
+            self.liveness.restart(&next);
         }
+        let generation = next.revision;
+        self.install(next, runner, has_changed);
+        self.execute(effects);
+        Ok((value, generation))
     }
 
     /// The store has moved on without us: what it holds is the truth.
     async fn reload(&self, old: &State) -> Result<(), StoreError> {
         let mut state = persist::read(self.store().load().await?)?;
         resume::resume(&mut state, self.now_ms());
-        self.current.send_replace(Arc::new(resume::with_live(state, |node_id| old.live.get(&node_id).cloned())));
+        let state = resume::with_live(state, |node_id| old.live.get(&node_id).cloned());
+        let runner = Runner::new(&state);
+        self.install(state, runner, true);
         Ok(())
     }
 
@@ -374,10 +378,7 @@ async fn write_reports(fleet: std::sync::Weak<Fleet>, mut queue: Reports) {
             report::apply_all(state, reports.iter().map(|(node_id, said)| (*node_id, said)), now_ms);
             Ok::<(), ()>(())
         });
-        let outcome = outcome.await;
-        // Hosts report every new generation, so this follows each deployment.
-        crate::scaling::start_if_needed(&fleet, &fleet.state());
-        if let Err(error) = outcome {
+        if let Err(error) = outcome.await {
             // Their streams end, and each agent says everything again when it has reconnected.
             tracing::error!(%error, "cannot store host reports");
             hosts.iter().for_each(|node_id| fleet.streams.restart(*node_id));

@@ -19,7 +19,6 @@ mod connections;
 pub mod environments;
 pub mod fleet;
 pub mod http;
-mod identities;
 pub mod images;
 mod ingress;
 pub mod link;
@@ -29,7 +28,6 @@ pub use remuda_pki as pki;
 pub mod prefix6;
 pub mod replicated;
 pub mod rotation;
-mod scaling;
 pub mod server;
 pub mod servers;
 

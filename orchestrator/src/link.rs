@@ -120,8 +120,9 @@ impl AgentLink for Link {
             fleet.liveness.reported(node_id, &report);
             let state = fleet.state();
             fleet.connections.report(&state, node_id, &report.connections, fleet.now_ms());
-            fleet.note_traffic(&state, node_id, &report.backends);
-            crate::scaling::report(&fleet, &state, node_id, &report);
+            if fleet.memory.report(&state, node_id, &report, fleet.now_ms()) {
+                fleet.wake.notify_one();
+            }
             fleet.stats.report(&state, node_id, report.stats.take().as_ref(), fleet.now_ms());
             if state.restore.suspends(node_id) {
                 // It describes containers that the state may not have yet.

@@ -10,8 +10,8 @@ use remuda_api::resource::HostState;
 use remuda_decide::detector::tunnel::{Failure, Pair, TunnelJudge};
 use remuda_decide::detector::{self, Alarm, Detector};
 use remuda_decide::report::{self, Standing};
+use remuda_decide::restore;
 use remuda_decide::state::State;
-use remuda_decide::{reconcile, restore};
 use remuda_sys::watchdog::Watchdog;
 use tokio::task::JoinHandle;
 
@@ -149,8 +149,10 @@ fn awaiting(state: &State, control_lost_timeout_ms: u64, now_ms: u64) -> Detecto
 
 /// A disk that is slow for this long is a disk that hangs.
 const WRITE_MAX: Duration = Duration::from_secs(60);
+/// The pause after a change has failed, for example on a full disk.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Judges hosts and lets deadlines of the state pass, until the fleet is gone.
+/// Judges hosts and starts a change whenever a controller is due, until the fleet is gone.
 pub async fn watch(fleet: Weak<Fleet>) {
     let mut clock = tokio::time::interval(Duration::from_millis(detector::TICK_MS));
     clock.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -158,10 +160,12 @@ pub async fn watch(fleet: Weak<Fleet>) {
     // A slow disk must not look like a pause of ours: the clock goes on while a change is written.
     let mut writing: Option<JoinHandle<Vec<Alarm>>> = None;
     let (mut watchdog, mut idle) = (Watchdog::of_environment(), Instant::now());
-    // A deadline changes with the state only: a large fleet is not searched for it ten times a second.
-    let mut due: (Weak<State>, Option<u64>) = (Weak::new(), None);
+    let Some(wake) = fleet.upgrade().map(|fleet| fleet.wake.clone()) else { return };
     loop {
-        clock.tick().await;
+        tokio::select! {
+            _ = clock.tick() => {}
+            () = wake.notified() => {}
+        }
         let Some(fleet) = fleet.upgrade() else { return };
         let state = fleet.state();
         if let Some(written) = writing.take_if(|task| task.is_finished()) {
@@ -179,11 +183,7 @@ pub async fn watch(fleet: Weak<Fleet>) {
         let raised = fleet.liveness.tick(&state);
         raised.iter().for_each(|alarm| log(&state, alarm));
         alarms.extend(raised);
-        if !std::ptr::eq(due.0.as_ptr(), Arc::as_ptr(&state)) {
-            due = (Arc::downgrade(&state), reconcile::next_deadline_ms(&state));
-        }
-        let is_due = due.1.is_some_and(|deadline_ms| deadline_ms <= fleet.now_ms());
-        let is_idle = alarms.is_empty() && !is_due && fleet.liveness.news(&state).is_empty();
+        let is_idle = alarms.is_empty() && !fleet.is_due() && fleet.liveness.news(&state).is_empty();
         let is_idle = is_idle && !fleet.liveness.tunnels().has_news(&state);
         if is_idle || writing.is_some() {
             continue;
@@ -195,7 +195,7 @@ pub async fn watch(fleet: Weak<Fleet>) {
 /// Answers the alarms that are not written: they are raised once only, and must be tried again.
 async fn write(fleet: Arc<Fleet>, alarms: Vec<Alarm>) -> Vec<Alarm> {
     let (judge, raised) = (fleet.clone(), alarms.clone());
-    let outcome = fleet.change(move |state, now_ms| {
+    let outcome = fleet.tick(move |state, now_ms| {
         // What the detector says now, not what it said when this change began to wait for its turn.
         for (node_id, standing) in judge.liveness.news(state) {
             report::host_state(state, node_id, standing, now_ms);
@@ -205,12 +205,12 @@ async fn write(fleet: Arc<Fleet>, alarms: Vec<Alarm>) -> Vec<Alarm> {
             let (kind, object, message) = said(state, alarm);
             state.record(now_ms, kind, object, message);
         }
-        Ok::<(), ()>(())
     });
     match outcome.await {
         Ok(_) => Vec::new(),
         Err(error) => {
-            tracing::error!(%error, "cannot store a host's state");
+            tracing::error!(%error, "cannot store the state of hosts or the decisions of controllers");
+            tokio::time::sleep(RETRY_DELAY).await;
             alarms
         }
     }

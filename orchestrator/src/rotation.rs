@@ -1,10 +1,9 @@
-//! Rotates the fleet's CA and the environments' gossip keys, one stored phase at a time.
+//! Rotates the fleet's CA, one stored phase at a time.
 //!
 //! Each phase is committed before it is applied and waits until everyone has applied it. A new leader, or a server that
 //! was killed, therefore continues where the last one stopped.
 
 pub(crate) mod ca;
-pub(crate) mod gossip;
 mod servers;
 
 use std::sync::Arc;
@@ -20,26 +19,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Advances rotations until the future is dropped. Only the leader runs it.
 pub async fn lead(environments: Arc<Environments>, discovery: Arc<Discovery>) {
-    let authority = async {
-        let mut states = environments.default.watch();
-        loop {
-            let is_due = |state: &Arc<remuda_decide::state::State>| ca::has_work(state, &environments.common().ca);
-            if states.wait_for(is_due).await.is_err() {
-                return;
-            }
-            pause_after(ca::advance(&environments, &discovery).await, "the CA").await;
-        }
-    };
-    let gossip = async {
-        loop {
-            let mut outcome = Ok(());
-            for fleet in environments.all() {
-                outcome = outcome.and(gossip::advance(&fleet).await);
-            }
-            pause_after(outcome, "the gossip key").await;
-        }
-    };
-    tokio::join!(authority, gossip);
+    let mut states = environments.default.watch();
+    let is_due = |state: &Arc<remuda_decide::state::State>| ca::has_work(state, &environments.common().ca);
+    while states.wait_for(is_due).await.is_ok() {
+        pause_after(ca::advance(&environments, &discovery).await).await;
+    }
 }
 
 /// Applies the stored CA and list of servers until the future is dropped. Every server runs it.
@@ -53,16 +37,16 @@ pub async fn follow(environments: Arc<Environments>, discovery: Arc<Discovery>) 
         let adopted = ca::adopt(fleet);
         discovery.announce_ca();
         if adopted.is_err() {
-            pause_after(adopted, "the CA").await;
+            pause_after(adopted).await;
         } else if states.changed().await.is_err() {
             return;
         }
     }
 }
 
-async fn pause_after(outcome: anyhow::Result<()>, what: &str) {
+async fn pause_after(outcome: anyhow::Result<()>) {
     if let Err(error) = &outcome {
-        tracing::error!("cannot rotate {what}; retrying: {error:#}");
+        tracing::error!("cannot rotate the CA; retrying: {error:#}");
     }
     tokio::time::sleep(if outcome.is_ok() { TICK } else { RETRY_DELAY }).await;
 }

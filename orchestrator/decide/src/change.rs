@@ -26,6 +26,16 @@ pub fn change<T, E>(
     now_ms: u64,
     edit: impl FnOnce(&mut State, u64) -> Result<T, E>,
 ) -> Result<Changed<T>, Unchanged<E>> {
+    change_with(old, now_ms, edit, |state| reconcile::reconcile(state, now_ms))
+}
+
+/// Like [`change`], with `control` in place of the rules. It is not called while a restored server waits for its hosts.
+pub fn change_with<T, E>(
+    old: &State,
+    now_ms: u64,
+    edit: impl FnOnce(&mut State, u64) -> Result<T, E>,
+    control: impl FnOnce(&mut State),
+) -> Result<Changed<T>, Unchanged<E>> {
     let mut next = State { revision: old.revision + 1, ..old.clone() };
     let value = edit(&mut next, now_ms).map_err(Unchanged::Refused)?;
     let was_waiting = old.restore.is_waiting || next.restore.is_waiting;
@@ -36,8 +46,8 @@ pub fn change<T, E>(
         resume::resume(&mut next, now_ms);
     }
     if !next.restore.is_waiting {
-        reconcile::reconcile(&mut next, now_ms);
-        next.remove_orphaned_hooks();
+        control(&mut next);
+        next.vacancies.clear();
     }
     let writes = persist::writes(old, &next).map_err(Unchanged::Unwritable)?;
     if writes.is_empty() {

@@ -152,9 +152,9 @@ pub fn is_news(state: &State, node_id: u32, received: Option<&HostReport>) -> bo
 pub fn hear(state: &mut State, node_id: u32, received: Option<&HostReport>) {
     let received = received.map(bounded);
     if let Some(keys) = received.as_ref().map(|report| accepted_keys(state, node_id, &report.keys))
-        && let Some(node) = state.nodes.get_mut(&node_id).filter(|node| node.public_keys != keys)
+        && state.nodes.get(&node_id).is_some_and(|node| node.public_keys != keys)
     {
-        Arc::make_mut(node).public_keys = keys;
+        state.nodes.entry(node_id).and_modify(|node| Arc::make_mut(node).public_keys = keys);
     }
     state.live.entry(node_id).or_default().encryption = received.map(Arc::new);
 }

@@ -4,6 +4,7 @@ pub mod detector;
 pub mod drain;
 pub mod environments;
 pub mod facts;
+pub mod gossip;
 pub mod join;
 pub mod permits;
 pub mod report;

@@ -4,26 +4,24 @@
 //! (a label, room, a host, a dependency), the change that removes it places what waited ([`pending`]); what ran on a
 //! host that is lost is placed the same way. A host that is drained is left one container after the other, each once
 //! another one serves in its place ([`moving`]); a new spec replaces containers batch by batch ([`update`]). Leaving goes in
-//! order ([`mod@leave`]): out of names, lists and rings (draining), told to stop once every host has that, forgotten when its
+//! order ([`leave`]): out of names, lists and rings (draining), told to stop once every host has that, forgotten when its
 //! host says so.
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::jobs::one_shot;
+use crate::jobs::{cron, one_shot};
 use crate::network::{balancer, cni};
-use crate::placement::pending::place_pending;
+use crate::placement::pending;
 use crate::publish::rings;
-use crate::replicas::leave::{self, advance_leaving};
-use crate::replicas::lifecycle::{forget_lost, retire_unfit, sweep, untie};
-use crate::replicas::moving::{self, advance_moving, start_moving};
-use crate::replicas::numbers::{create_missing, reclaim_names};
-use crate::replicas::surplus::retire_surplus;
-use crate::replicas::{depends, failing, sidekicks};
-use crate::rollouts::update::{self, follow_specs};
+use crate::replicas::{depends, failing, leave, lifecycle, moving, numbers, sidekicks, surplus};
+use crate::rollouts::update;
+use crate::scaling::idle;
 use crate::state::State;
+use crate::table::Version;
+use crate::traffic::ejection;
 use crate::volumes::{self, seats};
-use crate::{blobs, health};
+use crate::{blobs, encryption, health, restore};
 
 pub use crate::replicas::leave::CONFIRM_TIMEOUT_MS;
 pub use crate::replicas::select::number;
@@ -31,57 +29,100 @@ pub use crate::replicas::single;
 pub use crate::rollouts::revisions;
 pub use crate::rollouts::update::{confirm, go_back, pause, resume};
 
-/// Brings the records in line with what is declared and with what hosts said.
+/// A controller that needs nothing but the state and the time.
+pub struct Rule {
+    pub name: &'static str,
+    pub reads: Reads,
+    pub run: fn(&mut State, u64),
+    /// When it has to run although nothing that it reads has changed (unix ms).
+    pub deadline_ms: fn(&State) -> Option<u64>,
+}
+
+/// The versions of all that a controller reads or writes, except events. It is skipped while they stay the same.
+///
+/// The second argument is the version of [`State::live`] apart from the generations, which hosts report all the time.
+pub type Reads = fn(&State, Version) -> Vec<Version>;
+
+const fn rule(name: &'static str, reads: Reads, run: fn(&mut State, u64)) -> Rule {
+    Rule { name, reads, run, deadline_ms: |_| None }
+}
+
+impl Rule {
+    const fn timed(self, deadline_ms: fn(&State) -> Option<u64>) -> Rule {
+        Rule { deadline_ms, ..self }
+    }
+}
+
+/// In the order in which they run.
+pub static RULES: &[Rule] = &[
+    rule("encryption", workloads, encryption::advance),
+    rule("cni-blocks", workloads, |state, _| cni::assign_blocks(state)),
+    rule("one-shot", workloads, |state, _| one_shot::finish(state)),
+    rule("wake-on-change", services, idle::follow),
+    rule("removed-hosts", workloads, lifecycle::forget_lost),
+    rule("volume-identity", workloads, volumes::identity::follow),
+    rule("leases", workloads, single::note_ends).timed(single::next_deadline_ms),
+    rule("untie", workloads, |state, _| lifecycle::untie(state)),
+    rule("health", workloads, health::judge).timed(health::next_deadline_ms),
+    rule("leaving", generations, leave::advance_leaving).timed(leave::next_deadline_ms),
+    rule("ordinals", workloads, |state, _| seats::assign(state)),
+    rule("rollouts", workloads, update::follow_specs).timed(update::next_deadline_ms),
+    rule("unfit", workloads, lifecycle::retire_unfit),
+    rule("failing", workloads, failing::follow).timed(failing::next_deadline_ms),
+    rule("schedules", workloads, cron::follow).timed(cron::next_deadline_ms),
+    rule("start-moves", workloads, moving::start_moving).timed(moving::next_deadline_ms),
+    rule("surplus", workloads, surplus::retire_surplus),
+    rule("missing", workloads, numbers::create_missing),
+    rule("sidekicks", workloads, sidekicks::containers::follow),
+    rule("new-ordinals", workloads, |state, _| seats::assign(state)),
+    rule("names", workloads, |state, _| numbers::reclaim_names(state)),
+    rule("service-dependencies", generations, |state, _| depends::release_services(state)),
+    rule("placement", generations, pending::place_pending),
+    rule("container-dependencies", workloads, |state, _| depends::release_containers(state)),
+    rule("finish-moves", workloads, moving::advance_moving).timed(moving::next_deadline_ms),
+    rule("removed-services", workloads, |state, _| lifecycle::sweep(state)),
+    rule("blobs", |state, _| vec![state.services.version(), state.blobs.version()], |state, _| blobs::sweep(state)),
+    rule("volumes", workloads, |state, _| volumes::follow_hosts(state)),
+    rule("readmission", workloads, ejection::follow).timed(ejection::next_deadline_ms),
+    rule("balancers", generations, balancer::announce),
+    rule("checkers", workloads, |state, _| health::ask(state)),
+    rule("rings", workloads, |state, _| rings::follow(state)),
+    rule("hooks", access, |state, _| state.remove_orphaned_hooks()),
+];
+
+pub fn services(state: &State, _: Version) -> Vec<Version> {
+    vec![state.services.version()]
+}
+
+fn access(state: &State, _: Version) -> Vec<Version> {
+    vec![state.services.version(), state.access.hooks.version()]
+}
+
+/// Everything about hosts, services and containers.
+fn workloads(state: &State, hosts: Version) -> Vec<Version> {
+    let mut versions = vec![Version::of(&state.fleet), state.nodes.version(), hosts];
+    versions.extend([state.stacks.version(), state.services.version(), state.containers.version()]);
+    versions.extend([state.histories.version(), state.volumes.version(), state.networks.version()]);
+    versions.extend([state.rings.version(), Version::of(&state.restore), Version::of(&state.checkers)]);
+    versions
+}
+
+/// The same, and the generation that each host has applied.
+fn generations(state: &State, _: Version) -> Vec<Version> {
+    workloads(state, state.live.version())
+}
+
+/// Runs every rule once. The server uses the runner of `remuda-control` instead, which skips rules and has further
+/// controllers; this is for plans of what a change would do.
 pub fn reconcile(state: &mut State, now_ms: u64) {
-    crate::encryption::advance(state, now_ms);
-    cni::assign_blocks(state);
-    one_shot::finish(state);
-    crate::scaling::idle::follow(state, now_ms);
-    forget_lost(state, now_ms);
-    volumes::identity::follow(state, now_ms);
-    single::note_ends(state, now_ms);
-    untie(state);
-    health::judge(state, now_ms);
-    advance_leaving(state, now_ms);
-    seats::assign(state);
-    follow_specs(state, now_ms);
-    retire_unfit(state, now_ms);
-    failing::follow(state, now_ms);
-    crate::jobs::cron::follow(state, now_ms);
-    start_moving(state, now_ms);
-    retire_surplus(state, now_ms);
-    create_missing(state, now_ms);
-    sidekicks::containers::follow(state, now_ms);
-    seats::assign(state);
-    reclaim_names(state);
-    depends::release_services(state);
-    place_pending(state, now_ms);
-    depends::release_containers(state);
-    advance_moving(state, now_ms);
-    sweep(state);
-    blobs::sweep(state);
-    volumes::follow_hosts(state);
-    crate::traffic::ejection::follow(state, now_ms);
-    balancer::announce(state, now_ms);
-    health::ask(state);
-    rings::follow(state);
+    RULES.iter().for_each(|rule| (rule.run)(state, now_ms));
     state.vacancies.clear();
 }
 
 /// Something will change at this time although nobody says anything (unix ms).
 pub fn next_deadline_ms(state: &State) -> Option<u64> {
     if state.restore.is_waiting {
-        return crate::restore::deadline_ms(state);
+        return restore::deadline_ms(state);
     }
-    let deadlines = [
-        leave::next_deadline_ms,
-        moving::next_deadline_ms,
-        update::next_deadline_ms,
-        failing::next_deadline_ms,
-        health::next_deadline_ms,
-        single::next_deadline_ms,
-        crate::traffic::ejection::next_deadline_ms,
-        crate::jobs::cron::next_deadline_ms,
-    ];
-    deadlines.into_iter().filter_map(|of| of(state)).min()
+    RULES.iter().filter_map(|rule| (rule.deadline_ms)(state)).min()
 }

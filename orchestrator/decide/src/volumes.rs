@@ -253,12 +253,11 @@ pub fn follow_hosts(state: &mut State) {
     }
     let used: BTreeSet<String> =
         services.values().flat_map(|s| keys(&s.spec).into_iter().map(|key| name(s, key)).collect::<Vec<_>>()).collect();
-    for held in volumes.values_mut() {
-        if held.copies.iter().any(|id| !nodes.contains_key(id)) {
-            Arc::make_mut(held).copies.retain(|id| nodes.contains_key(id));
-        }
-        if held.clones.iter().any(|id| !nodes.contains_key(id)) {
-            Arc::make_mut(held).clones.retain(|id| nodes.contains_key(id));
+    let has_left = |held: &Arc<Volume>| held.copies.iter().chain(&held.clones).any(|id| !nodes.contains_key(id));
+    if volumes.values().any(has_left) {
+        for held in volumes.values_mut().filter(|held| has_left(held)).map(Arc::make_mut) {
+            held.copies.retain(|id| nodes.contains_key(id));
+            held.clones.retain(|id| nodes.contains_key(id));
         }
     }
     volumes.retain(|name, held| {

@@ -46,7 +46,7 @@ impl Fleet {
         next: &State,
     ) -> Result<(), ChangeError<E>> {
         if let Some(stacks) = stacks {
-            let tables = &self.ingress.tables;
+            let tables = &self.memory.routes;
             let claims = LazyCell::new(|| Claims::new(tables.table(old), &old.ingress.settings));
             let routes = |state: &State, stack: &str| claims.references(&tables.table(state), stack);
             admission::check(stacks, old, next, &routes).map_err(ChangeError::Denied)?;

@@ -167,7 +167,7 @@ pub(super) fn require_user_stack(stack: &str) -> Result<(), Refusal> {
 /// Checks the routes of a stack that was just declared in `state`. Returns warnings.
 pub(super) fn admit(fleet: &Fleet, before: &State, state: &mut State, stack: &str) -> Result<Vec<String>, Refusal> {
     let context = Context { api_address: &fleet.address, now_ms: fleet.now_ms() };
-    admit::stack(&fleet.ingress.tables, before, state, stack, context).map_err(Refusal::invalid)
+    admit::stack(&fleet.memory.routes, before, state, stack, context).map_err(Refusal::invalid)
 }
 
 fn invalid(field: &str, message: String) -> Refusal {

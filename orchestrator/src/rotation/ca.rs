@@ -8,9 +8,10 @@ use anyhow::{Context, anyhow};
 use remuda_api::event::EventKind;
 use remuda_api::resource::HostState;
 use remuda_api::rotation::{CaPhase, CaStatus, FEATURE, Waiting};
+use remuda_decide::hosts::gossip;
 use remuda_decide::state::{Node, State};
 
-use super::{gossip, servers};
+use super::servers;
 use crate::clock::rfc3339;
 use crate::environments::Environments;
 use crate::fleet::Fleet;

@@ -103,6 +103,7 @@ impl Roles {
             () = work => {}
             () = tenure => {}
         }
+        environments.all().iter().for_each(|fleet| fleet.resign());
         self.discovery.set_role(Role::Follower { leader: None });
         self.serve(&environments, false);
         if let Some(election) = self.common.replication.election() {

@@ -11,8 +11,6 @@ use crate::link::Discovery;
 pub(super) async fn on_leader(environments: &Arc<Environments>, discovery: &Arc<Discovery>) {
     tokio::join!(
         crate::servers::lead(environments.clone()),
-        crate::ingress::run(environments.clone()),
-        crate::identities::run(environments.clone()),
         crate::rotation::lead(environments.clone(), discovery.clone()),
     );
 }

@@ -146,6 +146,10 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(&["remuda-api", "remuda-decide", "remuda-routes"], &["aya"]),
     },
     Crate {
+        directory: "orchestrator/control",
+        rule: Rule::Only(&["remuda-api", "remuda-decide", "remuda-ingress", "tracing"]),
+    },
+    Crate {
         directory: "orchestrator/cluster",
         rule: Rule::Own(&["remuda-api", "remuda-records", "remuda-sys"], &["aya"]),
     },
@@ -171,6 +175,7 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(
             &[
                 "remuda-access",
+                "remuda-control",
                 "remuda-dispatch",
                 "remuda-catalog",
                 "remuda-stats",
@@ -291,7 +296,12 @@ pub const MODULES: &[Module] = &[
         instead: "an answer is computed from the view alone",
     },
     Module {
-        paths: &["orchestrator/decide/src/", "orchestrator/place/src/", "orchestrator/state/src/"],
+        paths: &[
+            "orchestrator/control/src/",
+            "orchestrator/decide/src/",
+            "orchestrator/place/src/",
+            "orchestrator/state/src/",
+        ],
         never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand"],
         instead: "decisions are pure, so the caller reads the store and the clock and passes the values",
     },

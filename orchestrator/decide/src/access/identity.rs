@@ -1,5 +1,7 @@
 //! The files and variables through which a service's containers receive their identity.
 
+pub mod keys;
+
 use remuda_api::assignment::{Blob, File};
 use remuda_api::blob::MODE_DEFAULT;
 use remuda_api::login::identity::{API_PATH, BLOB_PREFIX, CA_PATH, KEY_PATH};

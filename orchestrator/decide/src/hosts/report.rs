@@ -71,9 +71,9 @@ impl Standing {
 
 /// Writes how a host stands: the one place that does.
 pub fn host_state(state: &mut State, node_id: u32, standing: Standing, now_ms: u64) {
-    let Some(node) = state.nodes.get_mut(&node_id) else { return };
+    let Some(node) = state.nodes.get(&node_id).cloned() else { return };
     let live = state.live.entry(node_id).or_default();
-    if standing.is_held_by(node, live) {
+    if standing.is_held_by(&node, live) {
         return;
     }
     let is_avoided = matches!(standing.state, HostState::Suspect | HostState::Dead);
@@ -92,7 +92,7 @@ pub fn host_state(state: &mut State, node_id: u32, standing: Standing, now_ms: u
         _ => Copies::Unknown,
     };
     if node.loss != standing.loss {
-        Arc::make_mut(node).loss = standing.loss;
+        state.nodes.insert(node_id, Arc::new(Node { loss: standing.loss, ..Node::clone(&node) }));
     }
     if is_news {
         let (kind, message) = event(standing);
@@ -226,9 +226,8 @@ fn gone(state: &State, placed: &[String], report: &Report) -> Vec<String> {
 fn drop_leftovers(state: &mut State, node_id: u32, report: &Report) {
     let present = |name: &str| report.containers.iter().any(|status| status.name == name);
     let is_gone = |name: &String| report.gone.contains(name) || (report.complete && !present(name));
-    let Some(node) = state.nodes.get_mut(&node_id) else { return };
-    if node.leftovers.iter().any(|leftover| is_gone(&leftover.name)) {
-        Arc::make_mut(node).leftovers.retain(|leftover| !is_gone(&leftover.name));
+    if state.nodes.get(&node_id).is_some_and(|node| node.leftovers.iter().any(|leftover| is_gone(&leftover.name))) {
+        state.nodes.entry(node_id).and_modify(|node| Arc::make_mut(node).leftovers.retain(|left| !is_gone(&left.name)));
     }
 }
 

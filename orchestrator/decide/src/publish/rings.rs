@@ -28,7 +28,9 @@ pub fn follow(state: &mut State) {
             Some((frontend_id, stepped(state, frontend_id, behind)?))
         })
         .collect();
-    state.rings = next.into();
+    if !next.values().map(Arc::as_ptr).eq(state.rings.values().map(Arc::as_ptr)) {
+        state.rings = next.into();
+    }
 }
 
 /// As hosts are told, by frontend id.

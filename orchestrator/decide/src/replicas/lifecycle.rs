@@ -22,6 +22,9 @@ pub(crate) fn forget_lost(state: &mut State, now_ms: u64) {
     heir::outlive_hosts(state);
     let State { nodes, containers, .. } = state;
     let exists = |id: u32| id == 0 || nodes.contains_key(&id);
+    if containers.values().all(|container| exists(container.node_id) && exists(container.pinned_node)) {
+        return;
+    }
     for container in containers.values_mut().filter(|container| container.is_done && !exists(container.node_id)) {
         // The work is done, wherever that was.
         Arc::make_mut(container).node_id = 0;

@@ -39,8 +39,8 @@ pub(crate) fn request(state: &mut State, service: &Service, batch: &[Replacement
         pull.node_ids.extend(&needed);
         let missing = unanswered(state, &one, pull.request, &needed);
         let pull = missing.is_ok().then_some(pull);
-        if let Some(held) = state.services.get_mut(&one.id).filter(|held| held.rollout.pull != pull) {
-            Arc::make_mut(held).rollout.pull = pull;
+        if state.services.get(&one.id).is_some_and(|held| held.rollout.pull != pull) {
+            state.services.entry(one.id).and_modify(|held| Arc::make_mut(held).rollout.pull = pull);
         }
         awaited.extend(missing?);
     }

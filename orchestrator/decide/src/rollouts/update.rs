@@ -98,8 +98,8 @@ fn advance(state: &mut State, service: &Service, now_ms: u64) {
 }
 
 fn set(state: &mut State, service_id: u32, rollout: Rollout) {
-    if let Some(held) = state.services.get_mut(&service_id).filter(|held| held.rollout != rollout) {
-        Arc::make_mut(held).rollout = rollout;
+    if state.services.get(&service_id).is_some_and(|held| held.rollout != rollout) {
+        state.services.entry(service_id).and_modify(|held| Arc::make_mut(held).rollout = rollout);
     }
 }
 

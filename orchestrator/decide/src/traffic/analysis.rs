@@ -62,6 +62,11 @@ fn can_judge(service: &Service) -> bool {
     service.rollout.phase == Phase::Updating && is_enabled(service)
 }
 
+/// Whether [`judge`] has anything to do.
+pub fn is_needed(state: &State) -> bool {
+    state.services.values().any(|service| can_judge(service))
+}
+
 fn is_enabled(service: &Service) -> bool {
     let (rollout, spec) = (&service.rollout, &service.spec);
     is_release(service, rollout)

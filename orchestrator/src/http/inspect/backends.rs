@@ -23,5 +23,5 @@ pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Resu
     if let Some(unknown) = stack.filter(|stack| !state.stacks.contains_key(*stack)) {
         return Err(Refusal::not_found("stack", unknown));
     }
-    Ok(Json(view::list(&state, &fleet.connections.traffic(), stack, fleet.now_ms())))
+    Ok(Json(view::list(&state, &fleet.memory.traffic(), stack, fleet.now_ms())))
 }

@@ -130,7 +130,7 @@ pub async fn service_map(Extension(fleet): Extension<Arc<Fleet>>, query: Query) 
             let record = fleet.connections.lock();
             (record.edges(&is_wanted), record.rates(&is_wanted, now_ms), record.has_overflowed())
         };
-        let backends = traffic::view::list(&state, &fleet.connections.traffic(), None, now_ms);
+        let backends = traffic::view::list(&state, &fleet.memory.traffic(), None, now_ms);
         let (state, statistics, backends, view) = (&*state, &fleet.stats, &backends[..], remuda_decide::view::service);
         Ok(Json(map::build(
             &Sources { state, statistics, totals, rates, has_overflowed, backends, view, now_ms },

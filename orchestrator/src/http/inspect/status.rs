@@ -42,7 +42,7 @@ pub async fn show(
 
 /// The stored references that a limited key could not deploy again.
 fn rejected(fleet: &Fleet, state: &remuda_decide::state::State) -> Vec<Rejected> {
-    let table = LazyCell::new(|| fleet.ingress.tables.table(state));
+    let table = LazyCell::new(|| fleet.memory.routes.table(state));
     let claims = LazyCell::new(|| Claims::new(Arc::clone(&table), &state.ingress.settings));
     let describe = |one: admission::Rejection| Rejected {
         reason: one.reason(),

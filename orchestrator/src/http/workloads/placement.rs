@@ -29,8 +29,7 @@ pub async fn container(
 
 fn with_traffic(fleet: &Fleet, state: &State, why: Why) -> Why {
     let container = containers::find(state, &why.container).ok();
-    let traffic =
-        container.and_then(|one| traffic::view::of(state, &fleet.connections.traffic(), &one, fleet.now_ms()));
+    let traffic = container.and_then(|one| traffic::view::of(state, &fleet.memory.traffic(), &one, fleet.now_ms()));
     Why { traffic, ..why }
 }
 

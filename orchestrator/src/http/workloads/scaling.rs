@@ -24,7 +24,7 @@ pub async fn show(
     Path(path): Path<(String, String)>,
 ) -> Result<Json<ScalingDetails>, Refusal> {
     let service = services::find(&fleet.state(), &path)?;
-    Ok(Json(remuda_decide::scaling::view::details(&service, &fleet.scaler.controller())))
+    Ok(Json(remuda_decide::scaling::view::details(&service, &fleet.memory.scaler())))
 }
 
 /// Run a scheduled job now

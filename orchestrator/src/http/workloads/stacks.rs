@@ -144,7 +144,6 @@ pub(super) async fn deploy(
         let cause = if wish.cause.is_empty() { declared.changes.join("; ") } else { wish.cause.clone() };
         revisions::remember(&before, state, &name, &caller.key, &cause, now_ms);
         revisions::keep_old(&before, state, &name, wish.upgrade);
-        crate::identities::update(&owner, state, now_ms);
         if let Some(origin) = origin {
             remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
         }

@@ -75,7 +75,7 @@ fn the_same_content_keeps_its_version() {
 async fn stored_maglev_tables_are_kept() {
     let mut state = load(&DataDir::rebuild(), "").await;
     assert!(!state.rings.is_empty());
-    for (id, ring) in std::mem::take(&mut state.rings) {
+    for (id, ring) in std::mem::take(&mut *state.rings) {
         let table = remuda_ring::Ring::of_checkpoint(&ring.checkpoint).unwrap_or_else(|| panic!("ring {id}"));
         assert_eq!(table.checkpoint(), ring.checkpoint, "ring {id}");
     }

@@ -42,13 +42,14 @@ fn relate(state: &mut State) {
         return;
     }
     let counts = wanted_counts(state);
-    for service in state.services.values_mut() {
+    let related = state.services.values().filter_map(|service| {
         let primary = primaries.get(&service.id).copied().unwrap_or(0);
         let scale = if primary == 0 { service.scale } else { counts.get(&primary).copied().unwrap_or(0) };
-        if (service.sidekick_of, service.scale) != (primary, scale) {
-            let service = Arc::make_mut(service);
-            (service.sidekick_of, service.scale) = (primary, scale);
-        }
+        let is_changed = (service.sidekick_of, service.scale) != (primary, scale);
+        is_changed.then(|| Service { sidekick_of: primary, scale, ..Service::clone(service) })
+    });
+    for service in related.collect::<Vec<_>>() {
+        state.services.insert(service.id, Arc::new(service));
     }
 }
 

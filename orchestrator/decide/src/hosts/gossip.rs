@@ -1,39 +1,32 @@
 //! The phases of a gossip key rotation. No host sends with a key before all hosts accept it.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
+use remuda_api::moment::rfc3339;
 use remuda_api::resource::HostState;
 use remuda_api::rotation::{GossipPhase, GossipStatus, Waiting};
-use remuda_decide::state::{GossipRotation, Node, State};
 
-use crate::clock::rfc3339;
-use crate::fleet::Fleet;
-use crate::pki::hex;
+use crate::state::{GossipRotation, Node, State};
 
 /// A host on which some step keeps failing reports no newer generation. If it is ready, it has the keys after this time.
 const DELIVERY_MS: u64 = 15_000;
 
 /// Enters the next phase if the current one is complete.
-pub(super) async fn advance(fleet: &Arc<Fleet>) -> anyhow::Result<()> {
-    if !is_due(&fleet.state(), fleet.now_ms()) {
-        return Ok(());
+pub fn advance(state: &mut State, new_key: impl FnOnce() -> String, now_ms: u64) {
+    if is_due(state, now_ms) {
+        enter_next(state, new_key(), now_ms);
     }
-    let changed = fleet.change(|state, now_ms| {
-        if is_due(state, now_ms) {
-            enter_next(state, hex(&rand::random::<[u8; 32]>()), now_ms);
-        }
-        Ok::<(), Infallible>(())
-    });
-    changed.await?;
-    Ok(())
+}
+
+/// Whether a rotation is requested or in progress.
+pub fn is_active(state: &State) -> bool {
+    let rotation = &state.fleet.gossip_rotation;
+    rotation.is_requested || rotation.phase != GossipPhase::Idle
 }
 
 fn is_due(state: &State, now_ms: u64) -> bool {
-    let rotation = &state.fleet.gossip_rotation;
-    let is_active = rotation.is_requested || rotation.phase != GossipPhase::Idle;
-    is_active && !state.restore.is_waiting && behind(state, now_ms).next().is_none()
+    is_active(state) && behind(state, now_ms).next().is_none()
 }
 
 fn enter_next(state: &mut State, new_key: String, now_ms: u64) {
@@ -69,7 +62,7 @@ fn behind(state: &State, now_ms: u64) -> impl Iterator<Item = &Arc<Node>> {
     })
 }
 
-pub(super) fn status(state: &State, now_ms: u64) -> GossipStatus {
+pub fn status(state: &State, now_ms: u64) -> GossipStatus {
     let rotation = &state.fleet.gossip_rotation;
     let waiting = behind(state, now_ms).map(|node| {
         let is_lost = state.host_state(node.id) == HostState::ControlLost;
@@ -86,9 +79,8 @@ pub(super) fn status(state: &State, now_ms: u64) -> GossipStatus {
 
 #[cfg(test)]
 mod key_rotation {
-    use remuda_decide::state::Live;
-
     use super::*;
+    use crate::state::Live;
 
     #[test]
     fn the_gossip_key_waits_for_a_disconnected_host_but_not_for_a_dead_one() {

@@ -1,0 +1,78 @@
+//! Keeps the proxy's service current, and decides about certificates.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use remuda_decide::state::State;
+use remuda_decide::table::Version;
+use remuda_ingress::service::{self, Context};
+use remuda_ingress::{renewal, view};
+
+use crate::controller::{Controller, Effect, Inputs, Step};
+
+/// How often to look at the hosts and at the age of certificates.
+const INTERVAL_MS: u64 = 1_000;
+/// After a change that was rejected, such as a port that is in use.
+const RETRY_MS: u64 = 10_000;
+
+/// Also reports and removes old certificates.
+pub(crate) struct Proxy;
+
+impl Controller for Proxy {
+    fn name(&self) -> &'static str {
+        "ingress"
+    }
+
+    fn reads(&self, state: &State, _: Version) -> Vec<Version> {
+        vec![Version::of(&state.ingress), state.services.version(), state.certificates.version()]
+    }
+
+    fn run(&self, state: &mut State, step: &mut Step) {
+        let Inputs { memory, server, now_ms } = step.inputs;
+        if !state.ingress.is_enabled {
+            return;
+        }
+        let routes = memory.routes.table(state);
+        if step.is_due {
+            renewal::maintain(state, &routes, now_ms);
+        }
+        if now_ms >= memory.proxy_retry_ms.load(Relaxed)
+            && let Err(errors) = service::follow(state, &routes, Context { api_address: server.address(), now_ms })
+        {
+            let causes: Vec<String> = errors.into_iter().map(|error| error.message).collect();
+            tracing::warn!("cannot update the ingress; retrying: {}", causes.join("; "));
+            memory.proxy_retry_ms.store(now_ms + RETRY_MS, Relaxed);
+        }
+    }
+
+    fn deadline_ms(&self, state: &State, due_ms: u64) -> Option<u64> {
+        state.ingress.is_enabled.then_some(due_ms + INTERVAL_MS)
+    }
+}
+
+/// Orders one certificate at a time.
+pub(crate) struct Acme;
+
+impl Controller for Acme {
+    fn name(&self) -> &'static str {
+        "acme"
+    }
+
+    fn reads(&self, state: &State, _: Version) -> Vec<Version> {
+        vec![Version::of(&state.ingress)]
+    }
+
+    fn run(&self, state: &mut State, step: &mut Step) {
+        let Inputs { memory, server, now_ms } = step.inputs;
+        if !server.is_ordering()
+            && let Some(settings) = state.ingress.settings.acme.clone().filter(|_| view::is_running(state))
+            && let Some(host) = renewal::next_order(state, &memory.routes.table(state), now_ms)
+        {
+            renewal::begin(state, &host, now_ms);
+            step.effects.push(Effect::OrderCertificate { host, settings });
+        }
+    }
+
+    fn deadline_ms(&self, state: &State, due_ms: u64) -> Option<u64> {
+        (state.ingress.is_enabled && state.ingress.settings.acme.is_some()).then_some(due_ms + INTERVAL_MS)
+    }
+}
