@@ -5,7 +5,8 @@
 //! 1. `document`: inputs, the YAML tree with positions, limits and diagnostics.
 //! 2. `keys`: every Compose and Rancher key, and whether it is supported.
 //! 3. `variables`, `yaml`, `project`: from the text of several files to one tree.
-//! 4. `storage`, `container`, `health`, `scheduling`, `network`, `rancher`: readers for groups of keys.
+//! 4. `storage`, `container`, `health`, `scheduling`, `network`: readers for groups of keys. `plain`: the keys that set one
+//!    field each. `rancher`: Rancher's keys.
 //! 5. `catalog`: Go templates, and Rancher's rules for catalog entries. `stack`: whole services, and the checks between them.
 //! 6. `print`: from a stack back to a Compose file. `locate`: from a key path to a file and line.
 //!
@@ -19,6 +20,7 @@ mod health;
 mod keys;
 mod locate;
 mod network;
+mod plain;
 mod print;
 mod project;
 mod rancher;

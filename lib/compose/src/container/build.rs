@@ -131,7 +131,7 @@ fn read_option(entry: &Field, build: &mut Build, context: &mut Context) {
             }
         }
         "extra_hosts" => {
-            super::engine::read_extra_hosts(entry, &mut context.report).iter().for_each(|line| add("--add-host", line));
+            super::engine::host_name::read(entry, &mut context.report).iter().for_each(|line| add("--add-host", line));
         }
         "platforms" => {
             let platforms = words(entry, context).join(",");

@@ -1,6 +1,7 @@
-//! `command` and `entrypoint`: a list of arguments, or one line split as Docker does.
+//! `command` and `entrypoint`: a list of arguments, or one line split as Docker does. Also their `working_dir`.
 
 use crate::document::field::Field;
+use crate::document::path;
 use crate::document::report::Report;
 use crate::document::sources::Dialect;
 use crate::document::value::Value;
@@ -104,6 +105,15 @@ fn split(line: &str, dialect: Dialect) -> Result<Split, &'static str> {
     }
     split.words.extend(word);
     Ok(split)
+}
+
+pub(crate) fn read_directory(entry: &Field, report: &mut Report) -> Option<String> {
+    let expected = "an absolute path such as `/srv`";
+    let text = entry.line(expected, report)?;
+    if !text.starts_with('/') || text.len() > path::PATH_MAX_BYTES {
+        entry.expected_to_deploy(expected, report);
+    }
+    Some(text.to_owned())
 }
 
 #[cfg(test)]

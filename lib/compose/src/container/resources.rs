@@ -12,7 +12,7 @@ const CPU_PERIOD_US: u64 = 100_000;
 /// Periods and quotas the kernel takes, microseconds.
 const CPU_PERIODS_US: std::ops::RangeInclusive<u64> = 1_000..=1_000_000;
 /// Weights the kernel takes.
-const CPU_SHARES: std::ops::RangeInclusive<u64> = 0..=262_144;
+pub(crate) const CPU_SHARES: std::ops::RangeInclusive<u64> = 0..=262_144;
 
 /// Reads these keys among `entries`, once `deploy` has been read: what both say must be the same.
 pub(crate) fn read(entries: &[Field], service: &mut ServiceSpec, report: &mut Report) {
@@ -44,12 +44,10 @@ pub(crate) fn read(entries: &[Field], service: &mut ServiceSpec, report: &mut Re
     if let Some(entry) = find("memswap_limit").filter(|entry| !quantity::is_zero_size(entry)) {
         read_swap(entry, service, report);
     }
-    if let Some(entry) = find("cpu_shares") {
-        service.engine.cpu_shares = entry.integer(CPU_SHARES, report).unwrap_or(0);
-    }
-    if let Some(entry) = find("cpuset") {
-        service.engine.cpuset = read_cpuset(entry, report);
-    }
+}
+
+pub(crate) fn read_shm(field: &Field, report: &mut Report) -> Option<u64> {
+    if quantity::is_zero_size(field) { None } else { quantity::size_bytes(field, MEMORY_MAX_BYTES, report) }
 }
 
 /// Compose's words for "no limit": 0 and -1.
@@ -112,7 +110,7 @@ fn read_swap(field: &Field, service: &mut ServiceSpec, report: &mut Report) {
 }
 
 /// `0-3,5`.
-fn read_cpuset(field: &Field, report: &mut Report) -> String {
+pub(crate) fn read_cpuset(field: &Field, report: &mut Report) -> String {
     let expected = "CPU numbers such as `0-3` or `0,2`";
     let Some(text) = field.line(expected, report) else {
         return String::new();

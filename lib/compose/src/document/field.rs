@@ -169,6 +169,11 @@ impl<'a> Field<'a> {
         number
     }
 
+    /// [`Field::number`] for a 32-bit field.
+    pub(crate) fn bounded(&self, what: &str, range: RangeInclusive<u32>, report: &mut Report) -> Option<u32> {
+        self.number(what, u64::from(*range.start())..=u64::from(*range.end()), report)?.try_into().ok()
+    }
+
     /// A whole number within `range`, quoted or not, that may be negative.
     pub(crate) fn signed(&self, range: RangeInclusive<i64>, report: &mut Report) -> Option<i64> {
         let expected = match *range.end() {

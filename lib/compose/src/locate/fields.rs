@@ -1,7 +1,9 @@
 //! Translation of the API's field paths (`engine.mounts[0]`) to the keys of a Compose file (`volumes[0]`).
 
-/// Fields of a service spec whose Compose key differs. The first key is the one that `remuda config` prints; the others
-/// are alternative spellings. The first matching row applies, so specific paths come before their parents.
+use crate::plain;
+
+/// Fields without a row in [`plain`] whose Compose key differs. The first key is the one that `remuda config` prints; the
+/// others are alternative spellings. The first matching row applies, so specific paths come before their parents.
 const SERVICE_KEYS: &[(&str, &[&str])] = &[
     ("scale", &["deploy.replicas", "scale"]),
     ("mode.replicas", &["deploy.replicas", "scale"]),
@@ -24,12 +26,10 @@ const SERVICE_KEYS: &[(&str, &[&str])] = &[
     ("restart_limits", &["deploy.restart_policy"]),
     ("update", &["deploy.update_config"]),
     ("rollback", &["deploy.rollback_config"]),
-    ("stop_grace_ms", &["stop_grace_period"]),
     ("healthcheck.argv", &["healthcheck.test"]),
     ("health_check.strategy.quorum", &["x-remuda.health_check.recreate_on_quorum_strategy_config.quorum"]),
     ("health_check", &["x-remuda.health_check"]),
     ("runtime", &["x-remuda.runtime"]),
-    ("drain_timeout_ms", &["x-remuda.drain_timeout_ms"]),
     ("traffic", &["x-remuda"]),
     ("dns", &["x-remuda.dns"]),
     ("policy", &["x-remuda.policy"]),
@@ -37,9 +37,6 @@ const SERVICE_KEYS: &[(&str, &[&str])] = &[
     ("idle_ms", &["x-remuda.idle"]),
     ("autoscale", &["x-remuda.autoscale", "x-remuda.scale_policy"]),
     ("schedule", &["x-remuda.schedule"]),
-    ("weight", &["x-remuda.weight"]),
-    ("start_on_create", &["x-remuda.start_on_create"]),
-    ("retain_ip", &["x-remuda.retain_ip"]),
     ("metadata", &["x-remuda.metadata"]),
     ("upgrade_strategy.interval_ms", &["x-remuda.upgrade_strategy.interval_millis"]),
     ("upgrade_strategy", &["x-remuda.upgrade_strategy"]),
@@ -54,17 +51,10 @@ const SERVICE_KEYS: &[(&str, &[&str])] = &[
     ("external", &["x-remuda"]),
     ("links", &["links", "external_links"]),
     ("engine.mounts", &["volumes", "tmpfs", "volumes_from"]),
-    ("engine.shm_bytes", &["shm_size"]),
-    ("engine.pid_mode", &["pid"]),
-    ("engine.ipc_mode", &["ipc"]),
-    ("engine.uts_mode", &["uts"]),
-    ("engine.pull", &["pull_policy"]),
     ("engine.log_driver", &["logging.driver", "log_driver"]),
     ("engine.log_options", &["logging.options", "log_opt"]),
     ("engine.memory_reservation_bytes", &["mem_reservation"]),
     ("engine.memory_swap_bytes", &["memswap_limit"]),
-    ("engine.oci_runtime", &["runtime"]),
-    ("engine.storage_options", &["storage_opt"]),
     ("engine.no_healthcheck", &["healthcheck"]),
     ("engine.clear_entrypoint", &["entrypoint"]),
     ("engine.clear_command", &["command"]),
@@ -76,7 +66,7 @@ const SECTIONS_WITH_UNITS: [&str; 7] =
 
 /// The Compose keys for a field of a service spec, preferred spelling first. The result is never empty.
 pub fn of_service_field(field: &str) -> Vec<String> {
-    let renamed = |(from, keys): &(&str, &[&str])| {
+    let renamed = |(from, keys): (&str, &[&str])| {
         let rest = field.strip_prefix(from).filter(|rest| rest.is_empty() || rest.starts_with(['.', '[']))?;
         let rest = match SECTIONS_WITH_UNITS.iter().any(|section| field.starts_with(section)) {
             true => without_unit(rest),
@@ -84,7 +74,9 @@ pub fn of_service_field(field: &str) -> Vec<String> {
         };
         Some(keys.iter().map(|key| format!("{key}{rest}")).collect::<Vec<_>>())
     };
-    let mut keys = SERVICE_KEYS.iter().find_map(renamed).unwrap_or_else(|| match field.strip_prefix("engine.") {
+    let mut rows =
+        plain::rows().map(|row| (row.field, std::slice::from_ref(&row.path))).chain(SERVICE_KEYS.iter().copied());
+    let mut keys = rows.find_map(renamed).unwrap_or_else(|| match field.strip_prefix("engine.") {
         Some(key) => vec![key.to_owned()],
         None if field.starts_with("healthcheck.") => vec![without_unit(field)],
         None => vec![field.to_owned()],

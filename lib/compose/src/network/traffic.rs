@@ -3,40 +3,27 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use remuda_api::spec::ServiceSpec;
-use remuda_api::traffic::{
-    AFFINITY_MAX_S, Balance, CANARY_PAUSE_DEFAULT_MS, CanaryStep, SOURCE_RANGES_MAX, TrafficSpec,
-};
+use remuda_api::traffic::{AFFINITY_MAX_S, Balance, CANARY_PAUSE_DEFAULT_MS, CanaryStep, SOURCE_RANGES_MAX};
 use remuda_api::update::DELAY_MAX_MS;
+use serde_json::{Value, json};
 
 use crate::document::field::Field;
 use crate::document::quantity;
 use crate::document::report::Report;
 use crate::keys;
 
-/// Reads one of these keys; false = it is another.
-pub(crate) fn read(entry: &Field, traffic: &mut TrafficSpec, report: &mut Report) -> bool {
-    match entry.key() {
-        "balance" => {
-            let choices = Balance::ALL.map(|balance| (balance.name(), balance));
-            traffic.balance = entry.choice(&choices, report).unwrap_or_default();
-        }
-        "affinity_timeout" => {
-            let ms = quantity::duration_ms(entry, 0..=u64::from(AFFINITY_MAX_S) * 1_000, report);
-            traffic.affinity_timeout_s = ms.and_then(|ms| u32::try_from(ms.div_ceil(1_000)).ok());
-        }
-        "dsr" => traffic.dsr = entry.boolean(report),
-        "host_firewall" => traffic.host_firewall = entry.boolean(report).unwrap_or(false),
-        "link_local" => traffic.link_local = entry.boolean(report).unwrap_or(false),
-        "source_ranges" => traffic.source_ranges = read_ranges(entry, report),
-        "eject" => traffic.eject = entry.boolean(report).unwrap_or(false),
-        "rollout_analysis" => traffic.skip_rollout_analysis = entry.boolean(report) == Some(false),
-        "canary" => {
-            let items = entry.items("a list of steps such as `{weight: 10, pause: 1m}`", report);
-            traffic.canary = items.iter().filter_map(|item| read_step(item, report)).collect();
-        }
-        _ => return false,
-    }
-    true
+/// In seconds, rounded up.
+pub(crate) fn read_affinity(entry: &Field, report: &mut Report) -> Option<u32> {
+    quantity::duration_ms(entry, 0..=u64::from(AFFINITY_MAX_S) * 1_000, report)?.div_ceil(1_000).try_into().ok()
+}
+
+pub(crate) fn read_canary(entry: &Field, report: &mut Report) -> Vec<CanaryStep> {
+    let items = entry.items("a list of steps such as `{weight: 10, pause: 1m}`", report);
+    items.iter().filter_map(|item| read_step(item, report)).collect()
+}
+
+pub(crate) fn print_canary(steps: Vec<CanaryStep>) -> Value {
+    steps.iter().map(|step| json!({"weight": step.weight, "pause": quantity::duration(step.pause_ms)})).collect()
 }
 
 fn read_step(item: &Field, report: &mut Report) -> Option<CanaryStep> {
@@ -55,7 +42,7 @@ fn read_step(item: &Field, report: &mut Report) -> Option<CanaryStep> {
 }
 
 /// Sorted, each once.
-fn read_ranges(entry: &Field, report: &mut Report) -> Vec<String> {
+pub(crate) fn read_ranges(entry: &Field, report: &mut Report) -> Vec<String> {
     let expected = "an address range such as `192.0.2.0/24`, or a list of them";
     let items = entry.one_or_more(expected, report);
     if items.len() > SOURCE_RANGES_MAX {

@@ -1,75 +1,27 @@
 //! What only a container engine can give, key by key: [`print()`].
 
 use remuda_api::engine::{EngineSpec, Mount};
-use serde_json::{Map, Value, json};
+use remuda_api::spec::ServiceSpec;
+use serde_json::Value;
 
 use super::words::{Object, size};
+use crate::plain::{ENGINE, PRIORITY, SHARED_MEMORY};
 
-pub(super) fn print(engine: &EngineSpec, printed: &mut Object) {
+pub(super) fn print(service: &ServiceSpec, printed: &mut Object) {
+    let engine = &service.engine;
     // Only the `tmpfs` key can have mount options. The loader puts such mounts last.
     let (plain, with_options): (Vec<_>, Vec<_>) = engine.mounts.iter().partition(|one| one.tmpfs_options.is_empty());
     printed.put_some("volumes", plain.into_iter().map(mount).collect::<Vec<_>>());
     printed.put_some("tmpfs", with_options.into_iter().map(tmpfs).collect::<Vec<_>>());
-    for (key, is_set) in [
-        ("read_only", engine.read_only),
-        ("tty", engine.tty),
-        ("stdin_open", engine.stdin_open),
-        ("init", engine.init),
-        ("privileged", engine.privileged),
-        ("oom_kill_disable", engine.oom_kill_disable),
-    ] {
-        printed.put_some(key, is_set);
-    }
-    for (key, list) in [
-        ("cap_add", &engine.cap_add),
-        ("cap_drop", &engine.cap_drop),
-        ("device_cgroup_rules", &engine.device_cgroup_rules),
-        ("sysctls", &engine.sysctls),
-        ("extra_hosts", &engine.extra_hosts),
-        ("dns", &engine.dns),
-        ("dns_search", &engine.dns_search),
-        ("dns_opt", &engine.dns_opt),
-        ("group_add", &engine.group_add),
-        ("storage_opt", &engine.storage_options),
-    ] {
-        printed.put_some(key, list.clone());
-    }
-    for (key, word) in [
-        ("pid", &engine.pid_mode),
-        ("ipc", &engine.ipc_mode),
-        ("userns_mode", &engine.userns_mode),
-        ("uts", &engine.uts_mode),
-        ("pull_policy", &engine.pull),
-        ("platform", &engine.platform),
-        ("cpuset", &engine.cpuset),
-        ("domainname", &engine.domainname),
-        ("cgroup_parent", &engine.cgroup_parent),
-        ("runtime", &engine.oci_runtime),
-    ] {
-        printed.put_some(key, word.as_str());
-    }
-    printed.put_some("security_opt", engine.security_opt.iter().map(|option| security(option)).collect::<Vec<_>>());
-    let devices = engine
-        .devices
-        .iter()
-        .map(|device| json!({"source": device.host, "target": device.container, "permissions": device.permissions}));
-    printed.put_some("devices", devices.collect::<Vec<_>>());
-    let ulimits =
-        engine.ulimits.iter().map(|limit| (limit.name.clone(), json!({"soft": limit.soft, "hard": limit.hard})));
-    printed.put_some("ulimits", ulimits.collect::<Map<_, _>>());
+    printed.put_rows(ENGINE, service);
     printed.put_some("logging", logging(engine));
-    print_amounts(engine, printed);
-}
-
-fn print_amounts(engine: &EngineSpec, printed: &mut Object) {
-    printed.put_some("shm_size", size(engine.shm_bytes));
+    printed.put_rows(SHARED_MEMORY, service);
     printed.put_some("mem_reservation", size(engine.memory_reservation_bytes));
     match u64::try_from(engine.memory_swap_bytes) {
         Ok(bytes) => printed.put_some("memswap_limit", size(bytes)),
         Err(_) => printed.put("memswap_limit", -1),
     }
-    printed.put_some("cpu_shares", engine.cpu_shares);
-    printed.put_some("oom_score_adj", engine.oom_score_adj);
+    printed.put_rows(PRIORITY, service);
 }
 
 fn tmpfs(mount: &Mount) -> String {
@@ -109,12 +61,6 @@ fn mount(mount: &Mount) -> Value {
     }
     printed.put_some(&mount.kind, options);
     printed.into()
-}
-
-/// A seccomp profile, read from a file, is written on one line in its place.
-fn security(option: &str) -> String {
-    let profile = option.strip_prefix("seccomp=").and_then(|text| serde_json::from_str::<Value>(text).ok());
-    profile.map_or_else(|| option.to_owned(), |profile| format!("seccomp={profile}"))
 }
 
 fn logging(engine: &EngineSpec) -> Value {

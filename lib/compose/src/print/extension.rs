@@ -1,13 +1,12 @@
 //! `x-remuda`: what Compose has no key for.
 
-use remuda_api::dns::{AddressOrder, DnsSpec, WhenEmpty};
 use remuda_api::health::{HealthCheck, Strategy};
 use remuda_api::spec::{BalancerRule, Protocol, RuntimeKind, ServiceSpec};
-use remuda_api::traffic::{Balance, TrafficSpec};
 use remuda_api::update::UpgradeStrategy;
 use serde_json::{Value, json};
 
-use super::words::{Object, duration};
+use super::words::Object;
+use crate::plain::{DNS, REPLICA, TRAFFIC};
 use crate::scheduling::partition;
 
 pub(super) fn print(service: &ServiceSpec) -> Value {
@@ -24,16 +23,15 @@ pub(super) fn print(service: &ServiceSpec) -> Value {
         printed.put("health_check", health(check));
     }
     if has_containers {
-        printed.put("drain_timeout_ms", service.drain_timeout_ms);
-        printed.put("start_on_create", service.start_on_create);
-        printed.put("retain_ip", service.retain_ip);
-        printed.put("weight", service.weight);
+        printed.put_rows(REPLICA, service);
     }
     if let Some(socket) = service.docker_socket {
         printed.put("docker_socket", socket.name());
     }
-    traffic(&service.traffic, &mut printed);
-    printed.put_some("dns", dns(&service.dns));
+    printed.put_rows(TRAFFIC, service);
+    let mut dns = Object::default();
+    dns.put_rows(DNS, service);
+    printed.put_some("dns", dns);
     printed.put_some("policy", json!(service.policy));
     printed.put_some("identity", json!(service.identity));
     printed.put_some("sidekicks", service.sidekicks.clone());
@@ -53,48 +51,6 @@ pub(super) fn print(service: &ServiceSpec) -> Value {
     }
     let metadata = service.metadata.iter().map(|(key, value)| (key.clone(), value.clone()));
     printed.put_some("metadata", metadata.collect::<serde_json::Map<_, _>>());
-    printed.into()
-}
-
-fn traffic(traffic: &TrafficSpec, printed: &mut Object) {
-    if traffic.balance != Balance::Default {
-        printed.put("balance", traffic.balance.name());
-    }
-    if let Some(seconds) = traffic.affinity_timeout_s {
-        printed.put("affinity_timeout", duration(u64::from(seconds) * 1_000));
-    }
-    if let Some(dsr) = traffic.dsr {
-        printed.put("dsr", dsr);
-    }
-    printed.put_some("source_ranges", traffic.source_ranges.clone());
-    printed.put_some("host_firewall", traffic.host_firewall);
-    printed.put_some("link_local", traffic.link_local);
-    printed.put_some("eject", traffic.eject);
-    let steps = traffic.canary.iter().map(|step| json!({"weight": step.weight, "pause": duration(step.pause_ms)}));
-    printed.put_some("canary", steps.collect::<Vec<_>>());
-    if traffic.skip_rollout_analysis {
-        printed.put("rollout_analysis", false);
-    }
-}
-
-fn dns(dns: &DnsSpec) -> Value {
-    let mut printed = Object::default();
-    if dns.order != AddressOrder::default() {
-        printed.put("order", dns.order.name());
-    }
-    if let Some(limit) = dns.limit {
-        printed.put("limit", limit);
-    }
-    if let Some(ttl_s) = dns.ttl_s {
-        printed.put("ttl", ttl_s);
-    }
-    if dns.when_empty == WhenEmpty::LastResort {
-        printed.put("when_empty", "last_resort");
-    }
-    printed.put_some("include_unhealthy", dns.include_unhealthy);
-    if dns.rescue {
-        printed.put("rescue", true);
-    }
     printed.into()
 }
 

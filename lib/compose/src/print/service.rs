@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::words::{Object, duration, pairs};
 use super::{deploy, engine, extension};
+use crate::plain::{PROGRAM, STOP};
 
 /// The service's keys, those most looked for first. `primary`: whose sidekick it is.
 pub(super) fn print<'a>(service: &ServiceSpec, primary: impl Fn() -> &'a str) -> Value {
@@ -19,7 +20,7 @@ pub(super) fn print<'a>(service: &ServiceSpec, primary: impl Fn() -> &'a str) ->
         printed.put("image", image.as_str());
     }
     if has_containers {
-        print_program(service, &mut printed);
+        printed.put_rows(PROGRAM, service);
     }
     printed.put_some("labels", pairs(&service.labels));
     let (ports, exposed) =
@@ -38,14 +39,13 @@ pub(super) fn print<'a>(service: &ServiceSpec, primary: impl Fn() -> &'a str) ->
         let waits = service.depends_on.iter().map(|(name, how)| (name.clone(), json!({"condition": condition(*how)})));
         printed.put_some("depends_on", waits.collect::<Map<_, _>>());
         printed.put("deploy", deploy::print(service));
-        printed.put("stop_grace_period", duration(service.stop_grace_ms));
-        printed.put_some("stop_signal", service.stop_signal.clone());
+        printed.put_rows(STOP, service);
         match &service.healthcheck {
             Some(command) => printed.put("healthcheck", health(command)),
             None if service.engine.no_healthcheck => printed.put("healthcheck", json!({"disable": true})),
             None => {}
         }
-        engine::print(&service.engine, &mut printed);
+        engine::print(service, &mut printed);
         printed.put_some("secrets", service.secrets.iter().map(file).collect::<Vec<_>>());
         printed.put_some("configs", service.configs.iter().map(file).collect::<Vec<_>>());
     } else {
@@ -53,18 +53,6 @@ pub(super) fn print<'a>(service: &ServiceSpec, primary: impl Fn() -> &'a str) ->
     }
     printed.put_some("x-remuda", extension::print(service));
     printed.into()
-}
-
-fn print_program(service: &ServiceSpec, printed: &mut Object) {
-    for (key, words) in [("entrypoint", &service.entrypoint), ("command", &service.command)] {
-        if let Some(words) = words {
-            printed.put(key, words.clone());
-        }
-    }
-    printed.put_some("environment", pairs(&service.environment));
-    printed.put_some("user", service.user.clone());
-    printed.put_some("working_dir", service.working_dir.clone());
-    printed.put_some("hostname", service.hostname.clone());
 }
 
 /// The index from which `ports` can be written as `expose`, which the loader appends to `ports` without duplicates.

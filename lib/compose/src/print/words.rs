@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use remuda_api::spec::ServiceSpec;
 use serde_json::{Map, Value};
+
+pub(super) use crate::document::quantity::{duration, size};
+use crate::plain::Row;
 
 /// A map in the order it was filled.
 #[derive(Default)]
@@ -28,6 +32,12 @@ impl Object {
             self.put(key, value);
         }
     }
+
+    /// Puts each row that is to be printed, unless its value is an empty string.
+    pub(super) fn put_rows(&mut self, rows: &[Row], service: &ServiceSpec) {
+        let rows = rows.iter().filter(|row| (row.is_printed)(service));
+        self.0.extend(rows.map(|row| (row.key.to_owned(), (row.print)(service))).filter(|(_, value)| value != ""));
+    }
 }
 
 impl From<Object> for Value {
@@ -46,14 +56,6 @@ pub(super) fn escaped(value: Value) -> Value {
     }
 }
 
-/// `1500ms`, `10s`.
-pub(super) fn duration(ms: u64) -> String {
-    match ms % 1_000 {
-        0 => format!("{}s", ms / 1_000),
-        _ => format!("{ms}ms"),
-    }
-}
-
 /// Thousandths of a core as cores; 0 = nothing.
 pub(super) fn cores(milli: u64) -> String {
     match milli {
@@ -62,16 +64,6 @@ pub(super) fn cores(milli: u64) -> String {
             let cores = format!("{}.{:03}", milli / 1_000, milli % 1_000);
             cores.trim_end_matches('0').trim_end_matches('.').to_owned()
         }
-    }
-}
-
-/// Bytes in the largest unit that says them exactly; 0 = nothing.
-pub(super) fn size(bytes: u64) -> String {
-    const UNITS: [(u64, &str); 4] = [(1 << 40, "T"), (1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")];
-    match UNITS.iter().find(|(unit, _)| bytes >= *unit && bytes.is_multiple_of(*unit)) {
-        _ if bytes == 0 => String::new(),
-        Some((unit, name)) => format!("{}{name}", bytes / unit),
-        None => bytes.to_string(),
     }
 }
 

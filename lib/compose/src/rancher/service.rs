@@ -1,12 +1,11 @@
 //! A service's own keys in Rancher's words, from `rancher-compose.yml` or `x-remuda`: [`read`], [`read_key`].
 
-use remuda_api::health::limits;
-use remuda_api::spec::{REPLICAS_MAX, ServiceMode, ServiceSpec, WEIGHT_MAX};
+use remuda_api::spec::{REPLICAS_MAX, ServiceMode, ServiceSpec};
 use remuda_api::update::UpgradeStrategy;
 
 use super::image::{self, Kind};
 use super::{balancer, external, metadata, refusal};
-use crate::container::engine::read_hostname;
+use crate::container::engine::host_name::read_hostname;
 use crate::document::context::Context;
 use crate::document::field::Field;
 use crate::document::limits::CPU_MAX_MILLI;
@@ -14,6 +13,7 @@ use crate::document::problem::shown;
 use crate::document::report::Report;
 use crate::health::health_check;
 use crate::keys::rancher as keys;
+use crate::plain;
 
 /// Longest pause between two batches of an upgrade, milliseconds: a day.
 const UPGRADE_INTERVAL_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -37,8 +37,6 @@ pub(crate) fn read_key(entry: &Field, service: &mut ServiceSpec, context: &mut C
     match entry.key() {
         "scale" => read_scale(entry, service, report),
         "scale_policy" => crate::scheduling::scaling::read_scale_policy(entry, service, report),
-        "start_on_create" => service.start_on_create = entry.boolean(report).unwrap_or(true),
-        "retain_ip" => service.retain_ip = entry.boolean(report).unwrap_or(false),
         "health_check" => service.health_check = health_check::read(entry, report),
         "lb_config" => balancer::read(entry, service, context),
         "certs" | "default_cert" => balancer::read_certificates(entry, service, report),
@@ -48,21 +46,12 @@ pub(crate) fn read_key(entry: &Field, service: &mut ServiceSpec, context: &mut C
         "hostname" => service.hostname = read_hostname(entry, report),
         "metadata" => service.metadata = metadata::read(entry, report),
         "upgrade_strategy" => service.upgrade_strategy = Some(read_upgrade(entry, report)),
-        "drain_timeout_ms" => {
-            let timeout = entry.number("a whole number of milliseconds", 0..=limits::DRAIN_MAX_MS, report);
-            service.drain_timeout_ms = timeout.unwrap_or(service.drain_timeout_ms);
-        }
-        "weight" => {
-            let weight = entry.number("a weight", 1..=u64::from(WEIGHT_MAX), report);
-            service.weight = weight.and_then(|weight| weight.try_into().ok()).unwrap_or(service.weight);
-        }
         "milli_cpu_reservation" => {
             let milli = entry.number("a whole number of millicores", 0..=CPU_MAX_MILLI, report);
             service.resources.reserve_cpu_milli = milli.unwrap_or(0);
         }
-        _ => {
-            refusal::tell(entry, report);
-        }
+        _ if plain::read("x-remuda.", entry, service, context) => {}
+        _ => _ = refusal::tell(entry, &mut context.report),
     }
 }
 
@@ -87,8 +76,7 @@ fn read_upgrade(field: &Field, report: &mut Report) -> UpgradeStrategy {
     for entry in crate::keys::acted(field, &keys::UPGRADE_STRATEGY, report) {
         match entry.key() {
             "batch_size" => {
-                let count = entry.number("a number of containers per batch", 1..=u64::from(REPLICAS_MAX), report);
-                strategy.batch_size = count.and_then(|count| u32::try_from(count).ok());
+                strategy.batch_size = entry.bounded("a number of containers per batch", 1..=REPLICAS_MAX, report)
             }
             "interval_millis" => {
                 let what = "a whole number of milliseconds";

@@ -11,7 +11,7 @@ use crate::health::health_check;
 use crate::network::{dns, traffic};
 use crate::scheduling::{partition, sidekicks};
 use crate::storage::shipping;
-use crate::{keys, rancher};
+use crate::{keys, plain, rancher};
 
 const RUNTIMES: &[(&str, RuntimeKind)] = &[("process", RuntimeKind::Process), ("docker", RuntimeKind::Docker)];
 const SOCKETS: &[(&str, DockerSocket)] = &[("read-only", DockerSocket::ReadOnly), ("engine", DockerSocket::Engine)];
@@ -22,7 +22,11 @@ pub(crate) fn read(field: &Field, name: &str, service: &mut ServiceSpec, context
         match entry.key() {
             "runtime" => service.runtime = entry.choice(RUNTIMES, &mut context.report),
             "docker_socket" => service.docker_socket = entry.choice(SOCKETS, &mut context.report),
-            "dns" => service.dns = dns::read(&entry, &mut context.report),
+            "dns" => {
+                for entry in keys::acted(&entry, &keys::SERVICE_DNS, &mut context.report) {
+                    plain::read("x-remuda.dns.", &entry, service, context);
+                }
+            }
             "policy" => service.policy = crate::network::policy::read(&entry, context),
             "http" => service.http = crate::network::http::read(&entry, &mut context.report),
             "identity" => service.identity = Some(super::identity::read(&entry, &mut context.report)),
@@ -36,7 +40,6 @@ pub(crate) fn read(field: &Field, name: &str, service: &mut ServiceSpec, context
                 context.references.templates.extend(choice.map(|choice| (name.to_owned(), choice)));
             }
             "on_partition" => service.on_partition = partition::read(&entry, &mut context.report),
-            _ if traffic::read(&entry, &mut service.traffic, &mut context.report) => {}
             _ => rancher::service::read_key(&entry, service, context),
         }
     }

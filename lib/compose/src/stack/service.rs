@@ -6,23 +6,22 @@ use remuda_api::engine::EngineSpec;
 use remuda_api::spec::{NetworkMode, RestartPolicy, RuntimeKind, ServiceSpec};
 
 use crate::container::build::{self, Build};
-use crate::container::{command, engine, resources, signal};
+use crate::container::{engine, resources};
 use crate::document::context::Context;
 use crate::document::field::Field;
-use crate::document::limits::{ATTEMPTS_MAX, GRACE_MAX_MS};
+use crate::document::limits::ATTEMPTS_MAX;
 use crate::document::problem::shown;
 use crate::document::report::Report;
 use crate::document::sources::Dialect;
 use crate::document::value::Value;
-use crate::document::{path, quantity};
 use crate::health::health_command;
-use crate::keys;
 use crate::network::{links, networks, ports};
 use crate::project::format::Format;
 use crate::scheduling::{depends_on, deploy, sidekicks};
 use crate::stack::extension;
 use crate::storage::{blobs, volumes, volumes_from};
 use crate::variables::{env_file, environment};
+use crate::{keys, plain};
 
 /// Longest image reference, bytes (a registry's name, path, tag and digest fit).
 const IMAGE_MAX_BYTES: usize = 512;
@@ -105,9 +104,6 @@ fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut 
     let report = &mut context.report;
     match entry.key() {
         "image" => service.image = read_image(entry, report),
-        "command" => service.command = command::read(entry, context.dialect, report),
-        "entrypoint" => service.entrypoint = command::read(entry, context.dialect, report),
-        "environment" => service.environment = environment::read_environment(entry, context),
         "labels" => service.labels = environment::read_labels(entry, context),
         "ports" => service.ports = ports::read(entry, name, context),
         "networks" => networks::read_attachments(entry, service, context),
@@ -118,14 +114,6 @@ fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut 
         "deploy" => deploy::read(entry, service, context),
         "scale" => deploy::read_scale(entry, service, report),
         "restart" => read_restart(entry, service, context.dialect, report),
-        "stop_grace_period" => {
-            let grace = quantity::duration_ms(entry, 0..=GRACE_MAX_MS, report);
-            service.stop_grace_ms = grace.unwrap_or(service.stop_grace_ms);
-        }
-        "stop_signal" => service.stop_signal = signal::read(entry, report),
-        "user" => service.user = entry.line("a user name or ID such as `1000:1000`", report).map(str::to_owned),
-        "working_dir" => service.working_dir = read_directory(entry, report),
-        "hostname" => service.hostname = engine::read_hostname(entry, report),
         "healthcheck" => {
             service.healthcheck = health_command::read(entry, &mut service.engine, context.dialect, report)
         }
@@ -139,6 +127,7 @@ fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut 
             .problem_at_key("`extends` is not supported in rancher-compose.yml: move it to the Compose file", report),
         // With all ports at hand.
         "expose" => {}
+        _ if plain::read("", entry, service, context) => {}
         _ => engine::read(entry, &mut service.engine, context),
     }
 }
@@ -191,11 +180,15 @@ fn runs_as_process(field: &Field, entries: &[Field], service: &ServiceSpec) -> b
 /// Refuses keys that need an engine; what merely says what an engine would leave out means nothing.
 fn leave_no_engine(entries: &[Field], service: &mut ServiceSpec, context: &mut Context) {
     for entry in entries {
-        let mut alone = EngineSpec::default();
+        let mut alone = ServiceSpec::default();
         let mounted = std::mem::take(&mut context.mounted);
-        engine::read(entry, &mut alone, context);
+        match plain::rows().find(|row| row.path == entry.key() && row.field.starts_with("engine.")) {
+            // Like the memory limits, `cpuset` and `cpu_shares` are accepted without an engine.
+            Some(row) if !row.key.starts_with("cpu") => (row.read)(entry, &mut alone, context),
+            _ => engine::read(entry, &mut alone.engine, context),
+        }
         context.mounted = mounted;
-        if alone != EngineSpec::default() {
+        if alone.engine != EngineSpec::default() {
             engine::report_lack(entry, &mut context.report);
         }
     }
@@ -268,15 +261,6 @@ fn read_restart(entry: &Field, service: &mut ServiceSpec, dialect: Dialect, repo
         }
         None => entry.expected_to_deploy(expected, report),
     }
-}
-
-fn read_directory(entry: &Field, report: &mut Report) -> Option<String> {
-    let expected = "an absolute path such as `/srv`";
-    let text = entry.line(expected, report)?;
-    if !text.starts_with('/') || text.len() > path::PATH_MAX_BYTES {
-        entry.expected_to_deploy(expected, report);
-    }
-    Some(text.to_owned())
 }
 
 /// What must hold between the keys of one service.

@@ -52,7 +52,7 @@ const NAMES: [&str; 42] = [
 ];
 
 /// The capabilities, upper case, without `CAP_`, each once.
-pub(super) fn read(field: &Field, report: &mut Report) -> Vec<String> {
+pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for item in field.given_items("a list of capabilities such as `- NET_ADMIN`", report) {
         let Some(text) = item.line("a capability such as `NET_ADMIN`", report) else {

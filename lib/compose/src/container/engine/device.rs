@@ -1,6 +1,7 @@
 //! `devices` and `device_cgroup_rules`: which of the host's devices a container may use.
 
 use remuda_api::engine::Device;
+use serde_json::json;
 
 use crate::document::field::Field;
 use crate::document::path;
@@ -14,7 +15,7 @@ const RULE: &str =
     "a rule such as `c 188:* rmw` (device type a, b or c, then major:minor, then permissions from `rwm`)";
 
 /// The devices, in the short form `host[:container][:permissions]` or the long one.
-pub(super) fn read(field: &Field, report: &mut Report) -> Vec<Device> {
+pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<Device> {
     let mut devices = Vec::new();
     for item in field.given_items("a list of devices such as `- /dev/ttyUSB0`", report) {
         devices.extend(match item.node.value {
@@ -77,7 +78,7 @@ fn is_permissions(text: &str) -> bool {
 }
 
 /// Rules as the kernel's device cgroup takes them.
-pub(super) fn read_rules(field: &Field, report: &mut Report) -> Vec<String> {
+pub(crate) fn read_rules(field: &Field, report: &mut Report) -> Vec<String> {
     let mut rules = Vec::new();
     for item in field.given_items("a list of rules such as `- c 188:* rmw`", report) {
         match item.line(RULE, report) {
@@ -97,6 +98,11 @@ fn is_rule(text: &str) -> bool {
     let is_number = |text: &str| text == "*" || (!text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()));
     let numbers = numbers.split_once(':').is_some_and(|(major, minor)| is_number(major) && is_number(minor));
     matches!(kind, "a" | "b" | "c") && numbers && is_permissions(permissions)
+}
+
+pub(crate) fn print(devices: Vec<Device>) -> serde_json::Value {
+    let print = |one: Device| json!({"source": one.host, "target": one.container, "permissions": one.permissions});
+    devices.into_iter().map(print).collect()
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ fn name_error(name: &str) -> Option<names::NameError> {
 }
 
 /// The name under `domainname`.
-pub(super) fn read_domain(field: &Field, report: &mut Report) -> Option<String> {
+pub(crate) fn read_domain(field: &Field, report: &mut Report) -> Option<String> {
     let name = field.line("a domain such as `example.com`", report)?;
     if let Some(error) = name_error(name) {
         field.deploy_problem(format!("domain {} {error}", shown(name)), report);

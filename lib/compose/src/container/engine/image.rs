@@ -7,7 +7,7 @@ use crate::keys;
 const POLICIES: &str = "`always`, `missing` or `never`";
 
 /// `always`, `missing`, `never`, or nothing where the default stands for what is asked.
-pub(super) fn read_pull_policy(field: &Field, report: &mut Report) -> String {
+pub(crate) fn read_pull_policy(field: &Field, report: &mut Report) -> String {
     let Some(policy) = field.line(POLICIES, report) else {
         return String::new();
     };
@@ -38,7 +38,7 @@ pub(super) fn read_pull_policy(field: &Field, report: &mut Report) -> String {
 }
 
 /// `os[/arch[/variant]]`.
-pub(super) fn read_platform(field: &Field, report: &mut Report) -> String {
+pub(crate) fn read_platform(field: &Field, report: &mut Report) -> String {
     let expected = "a platform such as `linux/amd64`";
     let Some(platform) = field.line(expected, report) else {
         return String::new();

@@ -9,7 +9,7 @@ use crate::document::report::Report;
 const NOT_OURS: &str = "these DNS servers replace Remuda's, so the container cannot resolve service names";
 
 /// Addresses of resolvers, one or a list.
-pub(super) fn read_servers(field: &Field, report: &mut Report) -> Vec<String> {
+pub(crate) fn read_servers(field: &Field, report: &mut Report) -> Vec<String> {
     let expected = "the IP address of a DNS server such as `9.9.9.9`, or a list of them";
     let mut servers = Vec::new();
     for item in field.one_or_more(expected, report).iter().filter(|item| !item.node.is_blank()) {
@@ -26,7 +26,7 @@ pub(super) fn read_servers(field: &Field, report: &mut Report) -> Vec<String> {
 }
 
 /// Domains to search, or options such as `ndots:2`.
-pub(super) fn read_words(field: &Field, report: &mut Report) -> Vec<String> {
+pub(crate) fn read_words(field: &Field, report: &mut Report) -> Vec<String> {
     let items = field.one_or_more("a value without spaces, or a list of them", report);
     items
         .iter()

@@ -11,7 +11,7 @@ const NAMES: [&str; 4] = ["no-new-privileges", "seccomp", "apparmor", "label"];
 const EXPECTED: &str = "an option such as `no-new-privileges:true` or `seccomp:unconfined`";
 
 /// `name:value` each; a seccomp profile in a file becomes `seccomp=` with the file's text, as the engine takes it.
-pub(super) fn read(field: &Field, context: &mut Context) -> Vec<String> {
+pub(crate) fn read(field: &Field, context: &mut Context) -> Vec<String> {
     let mut options = Vec::new();
     for item in field.given_items("a list of options such as `- no-new-privileges:true`", &mut context.report) {
         options.extend(read_one(&item, context));
@@ -90,4 +90,10 @@ fn read_profile(file: &str, field: &Field, context: &mut Context) -> Option<Stri
             None
         }
     }
+}
+
+/// A seccomp profile, read from a file, is written on one line in its place.
+pub(crate) fn print(options: Vec<String>) -> Vec<String> {
+    let profile = |option: &str| serde_json::from_str::<serde_json::Value>(option.strip_prefix("seccomp=")?).ok();
+    options.into_iter().map(|option| profile(&option).map_or(option, |profile| format!("seccomp={profile}"))).collect()
 }

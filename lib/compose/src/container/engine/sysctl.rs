@@ -20,7 +20,7 @@ const OF_IPC: [&str; 8] = [
 ];
 
 /// `key=value` each. A setting that the whole host shares is refused: no engine sets it for one container.
-pub(super) fn read(field: &Field, context: &mut Context) -> Vec<String> {
+pub(crate) fn read(field: &Field, context: &mut Context) -> Vec<String> {
     let settings = environment::read_labels(field, context);
     for entry in field.members() {
         check(entry.key(), &entry, &mut context.report);

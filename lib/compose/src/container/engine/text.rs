@@ -8,11 +8,11 @@ use crate::keys;
 const WORD_MAX_BYTES: usize = 255;
 
 /// `key=value` for each.
-pub(super) fn joined(pairs: std::collections::BTreeMap<String, String>) -> Vec<String> {
+pub(crate) fn joined(pairs: std::collections::BTreeMap<String, String>) -> Vec<String> {
     pairs.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
-pub(super) fn read_word(field: &Field, expected: &str, report: &mut Report) -> String {
+pub(crate) fn read_word(field: &Field, expected: &str, report: &mut Report) -> String {
     let Some(word) = field.line(expected, report) else {
         return String::new();
     };

@@ -1,6 +1,7 @@
 //! `ulimits`: how much a process may use, one number or soft and hard.
 
 use remuda_api::engine::Ulimit;
+use serde_json::json;
 
 use super::text::advice;
 use crate::document::field::Field;
@@ -29,7 +30,7 @@ const NAMES: [&str; 15] = [
 ];
 
 /// The limits; -1 = none.
-pub(super) fn read(field: &Field, report: &mut Report) -> Vec<Ulimit> {
+pub(crate) fn read(field: &Field, report: &mut Report) -> Vec<Ulimit> {
     let mut limits = Vec::new();
     for entry in field.entries("a map from limits such as `nofile:` to numbers", report) {
         if !NAMES.contains(&entry.key()) {
@@ -61,4 +62,8 @@ fn read_limit(field: &Field, report: &mut Report) -> Option<(i64, i64)> {
         return None;
     }
     Some((soft, hard))
+}
+
+pub(crate) fn print(limits: Vec<Ulimit>) -> serde_json::Value {
+    limits.into_iter().map(|limit| (limit.name, json!({"soft": limit.soft, "hard": limit.hard}))).collect()
 }
