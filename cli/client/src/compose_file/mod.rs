@@ -12,11 +12,16 @@ use remuda_compose::{Build, Dialect, FILE_MAX_BYTES, FILES_MAX_BYTES, Loaded, Pr
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure};
 
+#[path = "../../../../lib/compose/src/disk/catalog.rs"]
 mod catalog;
+#[path = "../../../../lib/compose/src/disk/choice.rs"]
 mod choice;
+#[path = "../../../../lib/compose/src/disk/project.rs"]
 mod project;
 mod source_line;
+#[path = "../../../../lib/compose/src/disk/tree.rs"]
 mod tree;
+#[path = "../../../../lib/compose/src/disk/variables.rs"]
 mod variables;
 
 use choice::{Chosen, choose, is_stdin};
