@@ -1,4 +1,4 @@
-//! The CLI's client of the REST API ([`client`]), its loader of Compose files ([`compose_file`]), and the error and
+//! The CLI's client of the REST API ([`client`]), its flags for Compose files ([`compose_file`]), and the error and
 //! terminal helpers that both share with the commands ([`common`]).
 
 pub mod client;

@@ -9,12 +9,14 @@
 //!    field each. `rancher`: Rancher's keys.
 //! 5. `catalog`: Go templates, and Rancher's rules for catalog entries. `stack`: whole services, and the checks between them.
 //! 6. `print`: from a stack back to a Compose file. `locate`: from a key path to a file and line.
+//! 7. [`disk`]: finds the files of a stack on this machine, and loads them.
 //!
-//! This crate is pure: it never opens a file (its caller does, see [`Sources::read`]), a socket or the process environment, and reads no clock. It bounds time and
-//! memory for any input (see `limits`) and reports every problem at once.
+//! Only `disk` opens files and reads the process environment; the rest is pure (see [`Sources::read`]). The crate opens no socket and
+//! reads no clock. It bounds time and memory for any input (see `limits`) and reports every problem at once.
 
 pub mod catalog;
 mod container;
+pub mod disk;
 mod document;
 mod health;
 mod keys;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use super::{FileArgs, catalog};
-use crate::common::failure::Failure;
+use super::{Error, Options, catalog};
 
 /// Names looked for in this order where no `-f` is given, as Compose does.
 const DEFAULT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
@@ -36,8 +35,8 @@ pub struct Chosen {
 }
 
 /// The Compose files, and the Rancher file if there is one; `env` is the environment with the `.env` file of this folder.
-pub fn choose(args: &FileArgs, env: &BTreeMap<String, String>) -> Result<Chosen, Failure> {
-    let mut compose = args.files.clone();
+pub fn choose(args: &Options, env: &BTreeMap<String, String>) -> Result<Chosen, Error> {
+    let mut compose = args.files.to_vec();
     // Rancher's own command line took it as a further `-f`.
     let as_file = compose.iter().skip(1).position(|path| is_rancher(path)).map(|at| compose.remove(at + 1));
     if compose.is_empty() {
@@ -49,7 +48,7 @@ pub fn choose(args: &FileArgs, env: &BTreeMap<String, String>) -> Result<Chosen,
         let found = within(&catalog::newest(&compose[0]).unwrap_or_else(|| compose[0].clone()))?;
         compose.splice(..1, found);
     }
-    let rancher = match args.rancher_file.clone().or(as_file) {
+    let rancher = match args.rancher_file.map(PathBuf::from).or(as_file) {
         Some(path) => Some(path).filter(|path| path.as_os_str() != NONE),
         None => beside(&compose[0]),
     };
@@ -67,7 +66,7 @@ fn by_variable(env: &BTreeMap<String, String>) -> Vec<PathBuf> {
     files.split(separator.unwrap_or(":")).filter(|path| !path.is_empty()).map(PathBuf::from).collect()
 }
 
-fn within(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+fn within(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     let first = |names: &[&str]| names.iter().map(|name| folder.join(name)).find(|path| path.exists());
     let Some(file) = first(&DEFAULT_FILES).or_else(|| first(&TEMPLATE_FILES)) else {
         let place = if folder.as_os_str().is_empty() {
@@ -75,8 +74,8 @@ fn within(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
         } else {
             format!("in {}", folder.display())
         };
-        return Err(Failure::usage(format!("no Compose file found {place} (looked for {})", DEFAULT_FILES.join(", ")))
-            .advice("specify one with -f FILE"));
+        let message = format!("no Compose file found {place} (looked for {})", DEFAULT_FILES.join(", "));
+        return Err(Error::Usage(message, "specify one with -f FILE"));
     };
     Ok(std::iter::once(file).chain(first(&OVERRIDE_FILES)).collect())
 }
@@ -98,11 +97,8 @@ mod tests {
     use super::*;
 
     fn chosen(files: &[&str], env: &[(&str, &str)]) -> Vec<PathBuf> {
-        let args = FileArgs {
-            files: files.iter().map(PathBuf::from).collect(),
-            rancher_file: Some(NONE.into()),
-            ..FileArgs::default()
-        };
+        let files: Vec<PathBuf> = files.iter().map(PathBuf::from).collect();
+        let args = Options { files: &files, rancher_file: Some(Path::new(NONE)), ..Options::default() };
         let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         choose(&args, &env).map(|chosen| chosen.compose).expect("files")
     }
@@ -120,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_rancher_file_among_further_files_is_no_compose_file() {
-        let args = FileArgs { files: vec!["a.yml".into(), "x/rancher-compose.yml".into()], ..FileArgs::default() };
+        let args = Options { files: &["a.yml".into(), "x/rancher-compose.yml".into()], ..Options::default() };
         let chosen = choose(&args, &BTreeMap::new()).expect("files");
         assert_eq!((chosen.compose.len(), chosen.rancher), (1, Some("x/rancher-compose.yml".into())));
     }

@@ -9,10 +9,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-use remuda_compose::{FILE_MAX_BYTES, SourceFile};
-
-use super::{is_stdin, variables};
-use crate::common::failure::{Context, Failure};
+use super::{Error, cannot, is_stdin, variables};
+use crate::{FILE_MAX_BYTES, SourceFile};
 
 pub struct Project {
     /// Where relative paths begin; absolute.
@@ -22,18 +20,20 @@ pub struct Project {
     /// All of them, without links.
     real: Vec<PathBuf>,
     /// What was read, so that its lines can be shown.
-    read: RefCell<Vec<SourceFile>>,
+    pub read: RefCell<Vec<SourceFile>>,
 }
 
 impl Project {
     /// The project of Compose file `first`, which may use files of `allowed` too.
-    pub fn new(first: &Path, allowed: &[PathBuf]) -> Result<Self, Failure> {
-        let here = std::path::absolute(".").cannot("determine the current directory")?;
+    pub fn new(first: &Path, allowed: &[PathBuf]) -> Result<Self, Error> {
+        let here = std::path::absolute(".").map_err(|error| cannot("determine the current directory", error, None))?;
         let text = |folder: &Path| here.join(folder).components().as_path().to_string_lossy().into_owned();
         let directory = text(first.parent().filter(|_| !is_stdin(first)).unwrap_or(Path::new("")));
         let folders: Vec<String> = allowed.iter().map(|folder| text(folder)).collect();
         let real = std::iter::once(&directory).chain(&folders);
-        let real = real.map(|folder| std::fs::canonicalize(folder).cannot(format!("open directory {folder}")));
+        let real = real.map(|folder| {
+            std::fs::canonicalize(folder).map_err(|error| cannot(format!("open directory {folder}"), error, None))
+        });
         Ok(Self { real: real.collect::<Result<_, _>>()?, directory, folders, read: RefCell::default() })
     }
 
@@ -62,16 +62,16 @@ impl Project {
     }
 
     /// Refuses a file outside of the project.
-    pub fn must_hold(&self, path: &Path) -> Result<(), Failure> {
-        let real = std::fs::canonicalize(path).cannot(format!("read {}", path.display()))?;
+    pub fn must_hold(&self, path: &Path) -> Result<(), Error> {
+        let real =
+            std::fs::canonicalize(path).map_err(|error| cannot(format!("read {}", path.display()), error, None))?;
         if self.real.iter().any(|folder| real.starts_with(folder)) {
             return Ok(());
         }
-        Err(Failure::new(format!(
-            "COMPOSE_FILE in .env refers to {}, which is outside the current directory",
-            real.display()
-        ))
-        .advice("specify the file with -f FILE, or allow its directory with --allow-folder"))
+        let message =
+            format!("COMPOSE_FILE in .env refers to {}, which is outside the current directory", real.display());
+        let advice = Some("specify the file with -f FILE, or allow its directory with --allow-folder");
+        Err(Error::Failed { message, details: Vec::new(), advice })
     }
 
     /// One byte more than is allowed is enough to know that it is too much.
@@ -92,15 +92,10 @@ impl Project {
         Ok(bytes)
     }
 
-    /// Every file that was read, to show lines of.
-    pub fn into_read(self) -> Vec<SourceFile> {
-        self.read.into_inner()
-    }
-
     /// `env`, and what the `.env` file of the folder adds to it.
-    pub fn with_dot_env(&self, env: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Failure> {
+    pub fn with_dot_env(&self, env: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Error> {
         let path = format!("{}/.env", self.directory);
-        let Some(text) = self.read(&path).transpose().cannot(format!("read {path}"))? else {
+        let Some(text) = self.read(&path).transpose().map_err(|why| cannot(format!("read {path}"), why, None))? else {
             return Ok(env);
         };
         variables::with_files(&[SourceFile { path, text }], env)

@@ -3,9 +3,9 @@
 use std::os::unix::fs::MetadataExt;
 
 use remuda_api::blob::Content;
-use remuda_compose::{LocalFile, SHIPPED_FILES_MAX, SHIPPED_MOUNT_MAX_BYTES};
 
 use super::project::Project;
+use crate::{LocalFile, SHIPPED_FILES_MAX, SHIPPED_MOUNT_MAX_BYTES};
 
 /// Most directory entries that are visited for one mount. It ends the walk of a large tree with few files.
 const ENTRIES_MAX: usize = 1_024;

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use remuda_compose::dotenv::{self, Style};
-use remuda_compose::{FILE_MAX_BYTES, SourceFile, name_in};
-
-use super::{catalog, stack_name};
-use crate::common::failure::Failure;
+use super::{Error, catalog, stack_name};
+use crate::dotenv::{self, Style};
+use crate::{FILE_MAX_BYTES, SourceFile, name_in};
 
 /// The stack's name, for who writes it down and for files that mention it.
 pub const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
@@ -15,15 +13,14 @@ pub const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 pub const PROFILES: &str = "COMPOSE_PROFILES";
 
 /// `env`, and what dotenv files add to it: of several the last counts.
-pub fn with_files(files: &[SourceFile], env: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Failure> {
+pub fn with_files(files: &[SourceFile], env: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Error> {
     let mut all: BTreeMap<String, String> = BTreeMap::new();
     for SourceFile { path, text } in files {
         let parsed = dotenv::parse_after(all.clone(), text, Style::Compose, &|name| env.get(name), FILE_MAX_BYTES);
         if !parsed.faults.is_empty() {
             let lines = parsed.faults.iter().map(|fault| format!("{path}:{}: {}", fault.line, fault.message));
-            return Err(Failure::new(format!("cannot parse {path}"))
-                .details(lines)
-                .advice("write one KEY=VALUE per line; # starts a comment"));
+            let advice = Some("write one KEY=VALUE per line; # starts a comment");
+            return Err(Error::Failed { message: format!("cannot parse {path}"), details: lines.collect(), advice });
         }
         all.extend(parsed.pairs.into_iter().filter_map(|(name, value)| Some((name, value?))));
     }
@@ -32,9 +29,9 @@ pub fn with_files(files: &[SourceFile], env: BTreeMap<String, String>) -> Result
 }
 
 /// What a stack is called that nobody named on the command line: by a variable, by its files, by its folder.
-pub fn stack(files: &[SourceFile], directory: &str, env: &BTreeMap<String, String>) -> Result<String, Failure> {
+pub fn stack(files: &[SourceFile], directory: &str, env: &BTreeMap<String, String>) -> Result<String, Error> {
     let refused = |from: &str, why: String| {
-        Failure::usage(format!("cannot use {from} as the stack name: {why}")).advice("specify a name with -s STACK")
+        Error::Usage(format!("cannot use {from} as the stack name: {why}"), "specify a name with -s STACK")
     };
     if let Some(name) = env.get(PROJECT_NAME).filter(|name| !name.is_empty()) {
         return stack_name(name).map_err(|why| refused(&format!("{PROJECT_NAME}={name}"), why));
@@ -70,7 +67,8 @@ mod tests {
         assert_eq!(stack(&[file("")], "/a/_My Shop.v2", &BTreeMap::new()).unwrap(), "myshopv2");
         assert!(stack(&[file("")], "/", &BTreeMap::new()).is_err());
         let bad = BTreeMap::from([(PROJECT_NAME.to_owned(), "a.b".to_owned())]);
-        assert!(stack(&named, "/a", &bad).unwrap_err().to_string().contains("COMPOSE_PROJECT_NAME=a.b"));
+        let rejected = stack(&named, "/a", &bad);
+        assert!(matches!(rejected, Err(Error::Usage(message, _)) if message.contains("COMPOSE_PROJECT_NAME=a.b")));
     }
 
     #[test]
