@@ -5,7 +5,7 @@ import typescript from "typescript-eslint";
 const MARKUP = "Text from the fleet must never become markup. Render it as a React child.";
 
 export default typescript.config(
-  { ignores: ["dist"] },
+  { ignores: ["dist", "generated"] },
   js.configs.recommended,
   {
     files: ["src/**/*.{ts,tsx}"],

@@ -7,8 +7,19 @@ use std::{fs, io};
 use crate::{File, digest, entries, read_tree};
 
 /// The entries of the project that the bundle does not depend on.
-const SKIPPED: [&str; 10] =
-    ["Cargo.toml", "README.md", "build", "dist", "e2e", "node_modules", "rust", "target", "test-results", "tests"];
+const SKIPPED: [&str; 11] = [
+    "Cargo.toml",
+    "README.md",
+    "build",
+    "dist",
+    "e2e",
+    "generated",
+    "node_modules",
+    "rust",
+    "target",
+    "test-results",
+    "tests",
+];
 const INSTALL: [&str; 7] =
     ["ci", "--ignore-scripts", "--include=dev", "--no-audit", "--no-fund", "--prefer-offline", "--fetch-retries=1"];
 

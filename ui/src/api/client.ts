@@ -2,11 +2,7 @@
 
 import { createStore } from "../util/store";
 import { environment } from "./environment";
-
-export interface FieldError {
-  field: string;
-  message: string;
-}
+import type { FieldError, Problem } from "./types";
 
 /** An error response. The status is 0 if the server could not be reached. */
 export class ApiError extends Error {
@@ -59,7 +55,7 @@ async function request(method: Method, url: string, { body, signal, headers }: O
   if (response.ok) return response;
   // A wrong password is also a 401, and must not end the session.
   if (response.status === 401 && method === "GET") isLoggedOut.set(true);
-  const problem = (await response.json().catch(() => ({}))) as { detail?: string; errors?: FieldError[] };
+  const problem = (await response.json().catch(() => ({}))) as Partial<Problem>;
   throw new ApiError(response.status, problem.detail || `The server returned ${response.status}.`, problem.errors);
 }
 

@@ -1,16 +1,12 @@
 import { useEffect, useState } from "react";
 import { api, send, withParams } from "../api/client";
 import { useApi } from "../api/query";
+import type { LoginLink, LoginMethod } from "../api/types";
 import { fieldsOf, useTask, type Fields } from "../components/Action";
 import { Button } from "../components/Button";
 import { Input, Select } from "../components/Field";
 import { ErrorNotice, Notice } from "../components/States";
 import { path } from "../util/url";
-
-interface LoginMethod {
-  provider: string;
-  takes_password: boolean;
-}
 
 const here = () => location.pathname + location.search;
 
@@ -25,7 +21,7 @@ async function withKey(fields: Fields) {
   const key = fields("key").trim();
   if (!/^[!-~]+$/.test(key)) throw new Error("This is not an API key. Keys start with remuda_key_.");
   const request = { body: { return_to: here() }, headers: { Authorization: `Bearer ${key}` } };
-  location.replace((await send<{ path: string }>("POST", "/v1/ui/links", request)).path);
+  location.replace((await send<LoginLink>("POST", "/v1/ui/links", request)).path);
 }
 
 export function LoginPage({ hasExpired }: { hasExpired: boolean }) {

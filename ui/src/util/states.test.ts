@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Service, Severity } from "../api/types";
+import type { Service, StatusSeverity } from "../api/types";
 import { containerState, hostState, serviceState, stackState, withoutFinished } from "./states";
 
 const state = (fields: Partial<Service>) =>
@@ -23,7 +23,8 @@ test("a failure outranks availability and an earlier health result", () => {
 
 test("finished jobs do not degrade a stack, but a problem does", () => {
   const stack = { name: "shop", services: 2, desired: 2, running: 1, healthy: 1, state: "active" } as const;
-  const given = (severity: Severity) => stackState(withoutFinished(stack, { stack_list: [{ ...stack, severity }] }));
+  const given = (severity: StatusSeverity) =>
+    stackState(withoutFinished(stack, { stack_list: [{ ...stack, severity }] }));
   expect([given("ok"), given("warning"), stackState(withoutFinished(stack))]).toEqual([
     "healthy",
     "degraded",

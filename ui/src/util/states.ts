@@ -15,7 +15,7 @@ export function serviceState(service: Service): string {
   if (state !== "active") return state;
   if (scaling?.is_asleep) return "sleeping";
   if (desired === 0 && scaling?.schedule) return "scheduled";
-  if (completed !== undefined)
+  if (completed != null)
     return completed >= desired
       ? "complete"
       : health === "unhealthy"

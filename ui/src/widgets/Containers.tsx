@@ -16,7 +16,7 @@ import { containerState } from "../util/states";
 import { path, servicePage } from "../util/url";
 import { cores, rowsByName, useStats } from "./Statistics";
 
-export function HostLink({ name }: { name: string | null }) {
+export function HostLink({ name }: { name?: string | null }) {
   const can = useCan();
   return name && can("read") ? <Link to={path`/hosts/${name}`}>{name}</Link> : (name ?? "–");
 }

@@ -1,4 +1,4 @@
-import type { FieldChange, Json, Port, StackApplied } from "../api/types";
+import type { FieldChange, Port, StackApplied } from "../api/types";
 import { Badge, toneOf } from "../components/Badge";
 import { Notice } from "../components/States";
 
@@ -8,7 +8,7 @@ export function portText({ published, target, protocol }: Port): string {
   return `${published ? `${published}→` : ""}${target}${protocol === "tcp" ? "" : `/${protocol}`}`;
 }
 
-function valueText(value: Json): string {
+function valueText(value: unknown): string {
   return typeof value === "string" ? value : JSON.stringify(value);
 }
 
@@ -31,21 +31,22 @@ export function OutdatedPlan() {
 
 /** What applying a stack would do. */
 export function Plan({ plan }: { plan: StackApplied }) {
+  const { services = [], warnings = [] } = plan;
   const blocked = (plan.blocked_connections ?? []).map(
     ({ client, server, port }) =>
       `This blocks a connection that is in use: ${client ?? "outside"} to ${server ?? "outside"}, port ${port}.`,
   );
-  const changesServices = plan.services.some(({ action }) => action !== "unchanged" && action !== "kept");
+  const changesServices = services.some(({ action }) => action !== "unchanged" && action !== "kept");
   return (
     <>
-      {[...plan.warnings, ...blocked].map((warning, index) => (
+      {[...warnings, ...blocked].map((warning, index) => (
         <Notice key={index} tone="warn">
           {warning}
         </Notice>
       ))}
       {!changesServices && <Notice>{plan.changes.join("\n") || "The stack is up to date. No service changes."}</Notice>}
       <ul className="list card" aria-label="Plan">
-        {plan.services.map(({ service, action, fields, replaces_containers, opened_ports = [] }) => (
+        {services.map(({ service, action, fields, replaces_containers, opened_ports = [] }) => (
           <li key={service}>
             <Badge tone={toneOf(action)}>{VERBS[action]}</Badge>
             <div className="grow">

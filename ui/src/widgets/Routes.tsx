@@ -1,7 +1,7 @@
 import { Link } from "react-router-dom";
 import { useApi } from "../api/query";
 import { useCan } from "../api/session";
-import type { Route } from "../api/types";
+import type { IngressStatus, RouteStatus } from "../api/types";
 import { StateBadge } from "../components/Badge";
 import { Card } from "../components/Page";
 import { Loaded } from "../components/States";
@@ -9,7 +9,7 @@ import { Table, textColumn, type Column } from "../components/Table";
 import { plural } from "../util/format";
 import { servicePage } from "../util/url";
 
-const COLUMNS: Column<Route>[] = [
+const COLUMNS: Column<RouteStatus>[] = [
   {
     title: "Rule",
     value: (route) => route.rule,
@@ -37,7 +37,7 @@ const COLUMNS: Column<Route>[] = [
 
 /** The HTTP routes of a stack, or of one of its services. It renders nothing if there are none. */
 export function Routes({ stack, service }: { stack: string; service?: string }) {
-  const ingress = useApi<{ enabled: boolean; routes: Route[] }>("/v1/ingress", { enabled: useCan()("read") });
+  const ingress = useApi<IngressStatus>("/v1/ingress", { enabled: useCan()("read") });
   const isWanted = (name: string) => (service ? name === `${stack}/${service}` : name.startsWith(`${stack}/`));
   const routes =
     ingress.data?.routes.filter((route) => [route, ...route.targets].some((part) => isWanted(part.service))) ?? [];

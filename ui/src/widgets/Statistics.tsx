@@ -1,7 +1,7 @@
 import { ChartLine } from "lucide-react";
 import { lazy, Suspense } from "react";
 import { currentData, useApi, type Read } from "../api/query";
-import type { Rates, Stats, StatsRow } from "../api/types";
+import type { Stats, UsageHistory, UsagePoint, UsageRow } from "../api/types";
 import { Badge } from "../components/Badge";
 import { Card } from "../components/Page";
 import { Empty, Loaded, Loading, Notice } from "../components/States";
@@ -16,15 +16,10 @@ const SAMPLE_INTERVAL_MS = 5000;
 
 type Scope = { stack?: string; service?: string; host?: string };
 
-interface History {
-  interval_seconds: number;
-  points: (Rates & { time_ms: number })[];
-}
-
 export const cores = (value: number) => percent(value * 100);
 const rate = (value: number) => `${bytes(value)}/s`;
 
-const CHARTS: [ChartKind, (keyof Rates)[]][] = [
+const CHARTS: [ChartKind, (keyof UsagePoint)[]][] = [
   [
     { title: "CPU", series: [{ label: "Of one core", color: "--series-1" }], format: cores, topMin: 0.05 },
     ["cpu_cores"],
@@ -54,7 +49,7 @@ const CHARTS: [ChartKind, (keyof Rates)[]][] = [
   ],
 ];
 
-const COLUMNS: Column<StatsRow>[] = [
+const COLUMNS: Column<UsageRow>[] = [
   { title: "Name", value: (row) => row.name, cell: (row) => <span className="name">{row.name}</span> },
   {
     title: "CPU",
@@ -90,11 +85,11 @@ const COLUMNS: Column<StatsRow>[] = [
   },
 ];
 
-function used(format: (value: number) => string, value: number, limit: number | null) {
+function used(format: (value: number) => string, value: number, limit?: number | null) {
   return (
     <>
       {format(value)}
-      {limit !== null && <span className="muted"> of {format(limit)}</span>}
+      {limit != null && <span className="muted"> of {format(limit)}</span>}
     </>
   );
 }
@@ -104,19 +99,19 @@ export function useStats(by: "container" | "service" | "host", scope: Scope = {}
 }
 
 /** An object without a current sample has no row. */
-export function rowsByName(read: Read<Stats>): Map<string, StatsRow> {
+export function rowsByName(read: Read<Stats>): Map<string, UsageRow> {
   return new Map(currentData(read)?.rows.map((row) => [row.name, row]));
 }
 
 /** Inserts an empty point where samples are missing, so that the line has a gap there. */
-function withGaps({ points, interval_seconds }: History): (Partial<Rates> & { time_ms: number })[] {
+function withGaps({ points, interval_seconds }: UsageHistory): (Partial<UsagePoint> & { time_ms: number })[] {
   return points.flatMap((point, index) => {
     const hasGap = point.time_ms - (points[index - 1] ?? point).time_ms > 2500 * interval_seconds;
     return hasGap ? [{ time_ms: point.time_ms - 1000 * interval_seconds }, point] : [point];
   });
 }
 
-function Charts({ history }: { history: History }) {
+function Charts({ history }: { history: UsageHistory }) {
   if (history.points.length === 0) {
     return (
       <Card>
@@ -145,7 +140,7 @@ function Charts({ history }: { history: History }) {
 
 /** Charts of the last ten minutes, and the current values of each container. */
 export function Statistics(scope: Scope) {
-  const history = useApi<History>("/v1/stats/history", { params: scope, everyMs: SAMPLE_INTERVAL_MS });
+  const history = useApi<UsageHistory>("/v1/stats/history", { params: scope, everyMs: SAMPLE_INTERVAL_MS });
   const current = useStats("container", scope);
   return (
     <>

@@ -4,7 +4,7 @@ import { Pencil } from "lucide-react";
 import { useState } from "react";
 import { api } from "../../api/client";
 import { ROLES, useCan } from "../../api/session";
-import type { Role } from "../../api/types";
+import type { ApiKey, Member, Role, User } from "../../api/types";
 import { DialogButton, type Fields } from "../../components/Action";
 import { Button } from "../../components/Button";
 import { Dialog } from "../../components/Dialog";
@@ -40,13 +40,6 @@ function RoleSelect({ initial = "read-only" }: { initial?: Role }) {
 }
 
 const words = (text: string) => text.split(/[\s,]+/).filter(Boolean);
-
-interface Member {
-  kind: string;
-  name: string;
-  role: Role;
-  created: string;
-}
 
 export function Members() {
   const isOwner = useCan()("own");
@@ -94,15 +87,6 @@ export function Members() {
       }
     />
   );
-}
-
-interface User {
-  name: string;
-  provider: string;
-  admin: boolean;
-  disabled: boolean;
-  groups: string[];
-  last_login: string | null;
 }
 
 /** The form keeps the value that it was opened with, so that saving does not undo a concurrent change. */
@@ -191,15 +175,6 @@ export function Users() {
       }
     />
   );
-}
-
-interface ApiKey {
-  name: string;
-  role?: Role;
-  admin?: boolean;
-  stacks?: string[];
-  created: string;
-  expires?: string;
 }
 
 export function Keys() {

@@ -1,5 +1,6 @@
 import { ScrollText } from "lucide-react";
 import { useApi } from "../../api/query";
+import type { AuditEntry } from "../../api/types";
 import { StateBadge } from "../../components/Badge";
 import { Filter, Picker } from "../../components/Field";
 import { Card } from "../../components/Page";
@@ -13,19 +14,7 @@ const ENTRIES_MAX = 1000;
 /** Denied requests add entries without changing the fleet. */
 const POLL_INTERVAL_MS = 5000;
 
-interface Entry {
-  id: number;
-  time: string;
-  actor: string;
-  source: string;
-  action: string;
-  object: string;
-  result: string;
-  detail?: string;
-  count: number;
-}
-
-const COLUMNS: Column<Entry>[] = [
+const COLUMNS: Column<AuditEntry>[] = [
   { title: "Time", cell: (entry) => <Time time={entry.time} /> },
   textColumn("Actor", (entry) => `${entry.actor} ${entry.source}`, {
     cell: ({ actor, source }) => (
@@ -57,7 +46,10 @@ const COLUMNS: Column<Entry>[] = [
 export function Audit() {
   const [filter, setFilter] = useParam("q");
   const [result, setResult] = useParam("result");
-  const entries = useApi<Entry[]>("/v1/audit", { params: { result, last: ENTRIES_MAX }, everyMs: POLL_INTERVAL_MS });
+  const entries = useApi<AuditEntry[]>("/v1/audit", {
+    params: { result, last: ENTRIES_MAX },
+    everyMs: POLL_INTERVAL_MS,
+  });
   const actions = (
     <>
       <Filter label="Filter entries" value={filter} onChange={setFilter} />

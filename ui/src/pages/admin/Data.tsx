@@ -2,6 +2,7 @@
 
 import { api } from "../../api/client";
 import { useCan } from "../../api/session";
+import type { Certificate, Registry, Secret, Volume } from "../../api/types";
 import type { Fields } from "../../components/Action";
 import { StateBadge } from "../../components/Badge";
 import { Input, TextArea } from "../../components/Field";
@@ -24,7 +25,7 @@ export function Registries() {
   const add = (fields: Fields) =>
     api.put(path`/v1/registries/${fields("address")}`, { username: fields("username"), password: fields("password") });
   return (
-    <ResourceList<{ address: string; username: string }>
+    <ResourceList<Registry>
       title="Registries"
       url="/v1/registries"
       rowKey={(registry) => registry.address}
@@ -51,15 +52,6 @@ export function Registries() {
       }
     />
   );
-}
-
-interface Secret {
-  name: string;
-  version: string;
-  stack: string | null;
-  bytes: number;
-  created: string;
-  used_by: string[];
 }
 
 export function Secrets() {
@@ -97,15 +89,6 @@ export function Secrets() {
       }
     />
   );
-}
-
-interface Certificate {
-  name: string;
-  source: string;
-  hosts: string[];
-  state: string;
-  expires?: string | null;
-  error?: string | null;
 }
 
 export function Certificates() {
@@ -158,14 +141,6 @@ export function Certificates() {
       }
     />
   );
-}
-
-interface Volume {
-  name: string;
-  stack: string | null;
-  driver: string;
-  host: string | null;
-  used_by: string[];
 }
 
 export function Volumes() {

@@ -2,20 +2,13 @@ import { api } from "../../api/client";
 import { DEFAULT_ENVIRONMENT, environment, environmentUrl } from "../../api/environment";
 import { queryClient } from "../../api/query";
 import { useCan } from "../../api/session";
+import type { Environment } from "../../api/types";
 import type { Fields } from "../../components/Action";
 import { Badge } from "../../components/Badge";
 import { Input } from "../../components/Field";
 import { textColumn } from "../../components/Table";
 import { path } from "../../util/url";
 import { AddButton, RemoveButton, ResourceList } from "../../widgets/ResourceList";
-
-interface Environment {
-  name: string;
-  overlay_pools: string[];
-  hosts: number;
-  stacks: number;
-  containers: number;
-}
 
 async function create(fields: Fields) {
   await api.post("/v1/environments", {

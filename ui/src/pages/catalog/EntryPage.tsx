@@ -6,7 +6,7 @@ import { useNavigate, useParams } from "react-router-dom";
 import { api, ApiError } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
-import type { CatalogStack, CatalogVersion, Question, StackApplied } from "../../api/types";
+import type { CatalogQuestion, CatalogStack, CatalogVersion, StackApplied } from "../../api/types";
 import { FormDialog, useTask } from "../../components/Action";
 import { Button } from "../../components/Button";
 import { Checkbox, Input, Select } from "../../components/Field";
@@ -33,7 +33,7 @@ interface FormProps {
 }
 
 /** The error without the field errors that are shown at their questions. */
-function remainder(error: Error | null, questions: Question[]): Error | null {
+function remainder(error: Error | null, questions: CatalogQuestion[]): Error | null {
   if (!(error instanceof ApiError) || error.errors.length === 0) return error;
   const others = error.errors.filter(({ field }) => !questions.some(({ variable }) => field === `answers.${variable}`));
   return others.length > 0
@@ -49,7 +49,7 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
   // The form stays editable while the server makes the plan.
   const plan = reviewed?.entered === entered ? reviewed.plan : null;
   const { stack } = entered;
-  const valueOf = ({ variable, default: preset }: Question) => {
+  const valueOf = ({ variable, default: preset }: CatalogQuestion) => {
     const stored = installed?.answers[variable];
     return entered.answers[variable] ?? (stored === undefined ? preset : stored);
   };
@@ -57,7 +57,7 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
   const answers = Object.fromEntries(
     Object.entries(entered.answers).filter(([name]) => questions.some(({ variable }) => variable === name)),
   );
-  const submit = (mode: { dry_run: true } | { check_plan?: string }) =>
+  const submit = (mode: { dry_run: true } | { check_plan?: string | null }) =>
     installed
       ? api.post<StackApplied>(path`/v1/stacks/${stack}/upgrade`, {
           version,

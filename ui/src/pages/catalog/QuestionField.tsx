@@ -1,6 +1,6 @@
 import type { ChangeEvent } from "react";
 import { useApi } from "../../api/query";
-import type { Question } from "../../api/types";
+import type { CatalogQuestion } from "../../api/types";
 import { Input, Select, TextArea, type Option } from "../../components/Field";
 
 /** The lists from which questions of these types are answered. */
@@ -11,7 +11,7 @@ const LISTS = new Map([
 ]);
 
 interface Props {
-  question: Question;
+  question: CatalogQuestion;
   /** Null stands for a stored secret that is kept. */
   value: string | null;
   error?: string;

@@ -4,7 +4,7 @@ import { Link, Navigate, useNavigate, useParams } from "react-router-dom";
 import { api, withParams } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
-import type { Host } from "../../api/types";
+import type { Host, HostImpact, ServiceImpact } from "../../api/types";
 import { DialogButton, type Fields } from "../../components/Action";
 import { Labels, StateBadge } from "../../components/Badge";
 import { Input, TextArea } from "../../components/Field";
@@ -27,19 +27,7 @@ const TABS: [string, string][] = [
   ["Events", "events"],
 ];
 
-interface Impact {
-  services: {
-    service: string;
-    outcome: string;
-    healthy_here: number;
-    healthy_elsewhere: number;
-    reason: string | null;
-  }[];
-  volumes: string[];
-  notes: string[];
-}
-
-const IMPACT_COLUMNS: Column<Impact["services"][number]>[] = [
+const IMPACT_COLUMNS: Column<ServiceImpact>[] = [
   {
     title: "Service",
     cell: ({ service }) => (
@@ -56,7 +44,7 @@ const IMPACT_COLUMNS: Column<Impact["services"][number]>[] = [
 
 function FailureImpact({ host }: { host: string }) {
   return (
-    <Loaded read={useApi<Impact>(path`/v1/hosts/${host}/why`)}>
+    <Loaded read={useApi<HostImpact>(path`/v1/hosts/${host}/why`)}>
       {({ services, volumes, notes }) => (
         <>
           {notes.map((note) => (

@@ -1,7 +1,7 @@
 import { Link } from "react-router-dom";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
-import type { Container, Host, StatsRow } from "../../api/types";
+import type { Container, Host, UsageRow } from "../../api/types";
 import { Badge, Labels, StateBadge, toneOf } from "../../components/Badge";
 import { Filter, Picker } from "../../components/Field";
 import { Card, Page } from "../../components/Page";
@@ -27,7 +27,7 @@ const ORDERS: [string, string][] = [
 ];
 
 /** Hosts with a higher rank come first. */
-function rank(order: string, host: Host, load?: StatsRow): number {
+function rank(order: string, host: Host, load?: UsageRow): number {
   if (order === "cpu") return (load?.usage.cpu_cores ?? -1) / (host.cpu || 1);
   if (order === "memory") return (load?.usage.memory_bytes ?? -1) / (host.memory || 1);
   if (order === "containers") return host.containers;
@@ -43,7 +43,7 @@ function searchText(host: Host): string {
   ].join(" ");
 }
 
-function HostCard({ host, load }: { host: Host; load?: StatsRow }) {
+function HostCard({ host, load }: { host: Host; load?: UsageRow }) {
   const can = useCan();
   const containers =
     useApi<Container[]>("/v1/containers", { params: { host: host.name, limit: CONTAINERS_PER_CARD } }).data ?? [];

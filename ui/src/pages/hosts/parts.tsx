@@ -5,7 +5,7 @@ import { Fragment, useState, type ReactNode } from "react";
 import { api } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
-import type { Host, StatsRow } from "../../api/types";
+import type { Host, TokenCreated, UsageRow } from "../../api/types";
 import { useTask } from "../../components/Action";
 import { Button } from "../../components/Button";
 import { Dialog } from "../../components/Dialog";
@@ -13,12 +13,12 @@ import { Empty, ErrorNotice, Loading, Notice } from "../../components/States";
 import { Copyable, Meter } from "../../components/Values";
 import { percent } from "../../util/format";
 
-export function faultsOf({ reason, problems, conditions }: Host): string[] {
+export function faultsOf({ reason, problems, conditions = [] }: Host): string[] {
   return [...new Set([reason ?? "", ...conditions.map(({ message }) => message), ...problems])].filter(Boolean);
 }
 
 /** A host without a current sample shows dashes, not zeros. */
-export function HostLoad({ row }: { row?: StatsRow }) {
+export function HostLoad({ row }: { row?: UsageRow }) {
   const shares = {
     CPU: row?.cpu_limit_cores ? row.usage.cpu_cores / row.cpu_limit_cores : undefined,
     Memory: row?.memory_limit_bytes ? row.usage.memory_bytes / row.memory_limit_bytes : undefined,
@@ -36,11 +36,6 @@ export function HostLoad({ row }: { row?: StatsRow }) {
   );
 }
 
-interface Token {
-  join_command: string;
-  expires: string;
-}
-
 /** Reports the hosts that join while it is displayed. */
 function Arrivals() {
   const hosts = useApi<Host[]>("/v1/hosts").data;
@@ -56,12 +51,12 @@ function Arrivals() {
 
 export function AddHost() {
   const [isOpen, setOpen] = useState(false);
-  const [token, setToken] = useState<Token>();
+  const [token, setToken] = useState<TokenCreated>();
   const task = useTask();
   const open = () => {
     setToken(undefined);
     setOpen(true);
-    void task.run(async () => setToken(await api.post<Token>("/v1/tokens", {})));
+    void task.run(async () => setToken(await api.post<TokenCreated>("/v1/tokens", {})));
   };
   if (!useCan()("host-access")) return null;
   return (

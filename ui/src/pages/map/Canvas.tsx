@@ -2,12 +2,13 @@
 
 import { Ban, Eye, Maximize, Minus, Plus, TriangleAlert } from "lucide-react";
 import { useEffect, useMemo, useState, type KeyboardEvent } from "react";
+import type { ServiceMap } from "../../api/types";
 import { Button } from "../../components/Button";
 import { Edges } from "./Edges";
 import { centresOf, DIRECTIONS, layOut, neighbour, topologyOf, type Topology } from "./layout";
 import { EDGE_STATES, edgeId, edgeLabel, edgeState, isRollingOut, nameOf, type EdgeState } from "./model";
 import { describeNode, NodeCard } from "./NodeCard";
-import type { Select, Selection, ServiceMap } from "./types";
+import type { Select, Selection } from "./types";
 import { useViewport } from "./viewport";
 
 const ZOOM_STEP = 1.25;

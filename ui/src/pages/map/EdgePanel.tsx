@@ -2,6 +2,7 @@
 
 import { ArrowRight } from "lucide-react";
 import { useState } from "react";
+import type { MapCounts, MapEdge } from "../../api/types";
 import { Badge } from "../../components/Badge";
 import { Picker } from "../../components/Field";
 import { Facts } from "../../components/Page";
@@ -10,11 +11,10 @@ import { count, relativeTime } from "../../util/format";
 import { CLIENTS, EDGE_STATES, edgeState, mainPort, nameOf, perSecond, portName, portState } from "./model";
 import { Figures, Panel } from "./Panel";
 import { TraceView } from "./TraceView";
-import type { Counts, MapEdge, Select } from "./types";
+import type { Select } from "./types";
 
-function totals(total: Counts): string {
-  const parts = Object.entries(total) as [string, number][];
-  return parts
+function totals(total: MapCounts): string {
+  return Object.entries(total)
     .filter(([, value]) => value > 0)
     .map(([name, value]) => `${count(value)} ${name}`)
     .join(", ");
@@ -64,7 +64,7 @@ export function EdgePanel({ edge, select, close }: { edge: MapEdge; select: Sele
           Total: port && totals(port.total),
           Rule: port?.rule,
           "Last attempt":
-            idle !== null &&
+            idle != null &&
             edge.from !== CLIENTS &&
             relativeTime(new Date(Date.now() - 1000 * idle).toISOString(), Date.now()),
         }}

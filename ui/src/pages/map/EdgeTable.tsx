@@ -1,13 +1,14 @@
 // The edges of the map as a table.
 
+import type { MapCounts, MapEdge } from "../../api/types";
 import { Badge } from "../../components/Badge";
 import { Card } from "../../components/Page";
 import { Empty } from "../../components/States";
 import { Table, textColumn, type Column } from "../../components/Table";
 import { EDGE_STATES, edgeId, edgeState, nameOf, perSecond, portName } from "./model";
-import type { Counts, MapEdge, Select } from "./types";
+import type { Select } from "./types";
 
-function rateColumn(title: string, field: keyof Counts): Column<MapEdge> {
+function rateColumn(title: string, field: keyof MapCounts): Column<MapEdge> {
   const value = (edge: MapEdge) => edge.per_second[field];
   return { title, value, cell: (edge) => perSecond(value(edge)), align: "right", secondary: true };
 }

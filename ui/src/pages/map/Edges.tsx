@@ -1,8 +1,9 @@
 // The lines of the map. Width and the density of the moving dots grow with the rate.
 
+import type { ServiceMap } from "../../api/types";
 import type { Layout } from "./layout";
 import { EDGE_STATES, edgeId, edgeState, sharesOf } from "./model";
-import type { Select, ServiceMap } from "./types";
+import type { Select } from "./types";
 
 /** More moving edges than this would slow down a phone. */
 const ANIMATED_MAX = 120;

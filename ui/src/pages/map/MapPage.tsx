@@ -3,7 +3,7 @@
 import { Ban, CircleCheck, Split, TriangleAlert, Waypoints } from "lucide-react";
 import { useEffect, useState } from "react";
 import { useApi } from "../../api/query";
-import type { Stack } from "../../api/types";
+import type { ServiceMap, Stack } from "../../api/types";
 import { Picker } from "../../components/Field";
 import { Card, Page } from "../../components/Page";
 import { Empty, Loaded, Notice } from "../../components/States";
@@ -25,7 +25,7 @@ import {
   type Timelines,
 } from "./model";
 import { NodePanel } from "./NodePanel";
-import type { Select, ServiceMap } from "./types";
+import type { Select } from "./types";
 import { useSize } from "./viewport";
 import "./map.css";
 

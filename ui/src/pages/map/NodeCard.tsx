@@ -1,9 +1,9 @@
 // The content of a node: a service with its replicas, and during a rollout one lane per revision.
 
 import { Box, Cloud, Globe, Split } from "lucide-react";
+import type { MapNode, MapReplica } from "../../api/types";
 import { percent } from "../../util/format";
 import { CLIENTS, isRollingOut, nameOf, nodeTone, REPLICA_TONES, restingState, sharesOf } from "./model";
-import type { MapNode, MapReplica } from "./types";
 
 /** As many as fit on a card. */
 const PIPS_MAX = 7;

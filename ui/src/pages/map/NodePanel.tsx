@@ -1,6 +1,7 @@
 // The details of a node: its load, the progress of a rollout, its replicas and its edges.
 
 import { ArrowLeft, ArrowRight } from "lucide-react";
+import type { MapEdge, MapLoad, MapNode } from "../../api/types";
 import { Badge, StateBadge } from "../../components/Badge";
 import { LinkButton } from "../../components/Button";
 import { Notice } from "../../components/States";
@@ -19,7 +20,7 @@ import {
   sharesOf,
 } from "./model";
 import { Figures, Panel } from "./Panel";
-import type { Load, MapEdge, MapNode, Select } from "./types";
+import type { Select } from "./types";
 
 /** A short timeline is not stretched beyond this many columns. */
 const COLUMNS_MIN = 30;
@@ -107,7 +108,7 @@ interface Props {
 
 export function NodePanel({ node, edges, timeline, select, close }: Props) {
   const { service } = node;
-  const sum = (field: keyof Load) => node.revisions.reduce((total, revision) => total + revision.load[field], 0);
+  const sum = (field: keyof MapLoad) => node.revisions.reduce((total, revision) => total + revision.load[field], 0);
   const own = edges.filter((edge) => edge.from === node.id || edge.to === node.id);
   const reason = service?.change?.reason ?? service?.reason;
   return (

@@ -3,11 +3,11 @@
 import { RefreshCw, Send } from "lucide-react";
 import { useState } from "react";
 import { useApi } from "../../api/query";
+import type { Hop, Trace } from "../../api/types";
 import { Badge, type Tone } from "../../components/Badge";
 import { Button } from "../../components/Button";
 import { Loaded, Notice } from "../../components/States";
 import { capitalize, short } from "../../util/format";
-import type { Hop, Trace } from "./types";
 
 const VERDICT_TONES: Record<string, Tone> = { delivered: "ok", dropped: "bad", refused: "bad" };
 const LIVE_TONES: Record<string, Tone> = { answered: "ok", unconfirmed: "warn" };
@@ -75,7 +75,7 @@ export function TraceView({ query, isFailing }: { query: string; isFailing: bool
             {live && (
               <Notice tone={LIVE_TONES[live.outcome] ?? "bad"}>
                 Real packet: {live.message}
-                {live.rtt_ms !== null && ` (${short(live.rtt_ms)} ms)`}
+                {live.rtt_ms != null && ` (${short(live.rtt_ms)} ms)`}
               </Notice>
             )}
             {isFailing && verdict === "delivered" && !live && (

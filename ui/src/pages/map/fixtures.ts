@@ -1,21 +1,21 @@
 // Builders of map responses, for tests.
 
-import type { Counts, Load, MapEdge, MapNode } from "./types";
+import type { MapCounts, MapEdge, MapLoad, MapNode } from "../../api/types";
 
-const counts = (some: Partial<Counts>): Counts => ({ allowed: 0, failed: 0, denied: 0, audited: 0, ...some });
+const counts = (some: Partial<MapCounts>): MapCounts => ({ allowed: 0, failed: 0, denied: 0, audited: 0, ...some });
 
 export function edge(
   from: string,
   to: string,
-  rate: Partial<Counts> = {},
-  total: Partial<Counts> = {},
+  rate: Partial<MapCounts> = {},
+  total: Partial<MapCounts> = {},
   idle = 0,
 ): MapEdge {
   return { from, to, per_second: counts(rate), total: counts(total), idle_seconds: idle, ports: [] };
 }
 
 /** A node with one revision per load. The last one is current. */
-export function node(id: string, ...loads: Partial<Load>[]): MapNode {
+export function node(id: string, ...loads: Partial<MapLoad>[]): MapNode {
   const revisions = loads.map((load, index) => ({
     number: index + 1,
     is_current: index === loads.length - 1,

@@ -1,8 +1,8 @@
 // Positions of nodes and edges. dagre ranks and orders them, and this module draws the curves.
 
 import dagre from "@dagrejs/dagre";
+import type { MapNode, ServiceMap } from "../../api/types";
 import { edgeId, isRollingOut } from "./model";
-import type { MapNode, ServiceMap } from "./types";
 
 // These match map.css.
 const CARD_WIDTH = 176;

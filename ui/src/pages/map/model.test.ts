@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Service } from "../../api/types";
+import type { MapCounts, MapNode, Service } from "../../api/types";
 import { edge, node } from "./fixtures";
 import {
   edgeLabel,
@@ -13,7 +13,6 @@ import {
   sharesOf,
   type Timelines,
 } from "./model";
-import type { Counts, MapNode } from "./types";
 
 test("an edge shows its current problem, and not an old one", () => {
   expect(edgeState(edge("a", "b", { allowed: 9, denied: 1 }))).toBe("denied");
@@ -64,7 +63,7 @@ test("the problem filter keeps both ends of a failing edge", () => {
 });
 
 test("an edge is traced on the port that has its problem", () => {
-  const port = (number: number, rate: Partial<Counts>) => {
+  const port = (number: number, rate: Partial<MapCounts>) => {
     const { per_second, total } = edge("a", "b", rate);
     return { protocol: "tcp", port: number, published: null, per_second, total, rule: null, trace: null };
   };
@@ -79,7 +78,10 @@ test("an edge is traced on the port that has its problem", () => {
 
 test("a service that runs no containers by design shows why", () => {
   const state = (fields: Partial<Service>) =>
-    restingState({ ...node("a"), service: { state: "active", desired: 0, healthy: 0, ...fields } as Service });
+    restingState({
+      ...node("a"),
+      service: { state: "active", desired: 0, healthy: 0, ...fields } as MapNode["service"],
+    });
   expect(state({ scaling: { is_asleep: true } })).toBe("sleeping");
   expect(state({ scaling: { schedule: "0 3 * * *" } })).toBe("scheduled");
   expect(state({ desired: 1, completed: 1 })).toBe("complete");

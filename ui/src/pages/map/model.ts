@@ -1,9 +1,9 @@
 // What the numbers of the map mean: the state of an edge, and the shares of a service's revisions.
 
+import type { MapEdge, MapLoad, MapNode, MapPort, ServiceMap } from "../../api/types";
 import type { Tone } from "../../components/Badge";
 import { short } from "../../util/format";
 import { serviceState } from "../../util/states";
-import type { Load, MapEdge, MapNode, MapPort, ReplicaState, ServiceMap } from "./types";
 
 export const CLIENTS = "clients";
 const EXTERNAL = "external:";
@@ -36,7 +36,7 @@ export function edgeState({ per_second: rate, total, idle_seconds }: MapEdge): E
   if (rate.failed > 0) return "failing";
   if (rate.audited > 0) return "audited";
   if (rate.allowed > 0) return "active";
-  const isRecent = idle_seconds !== null && idle_seconds <= ACTIVE_SECONDS;
+  const isRecent = idle_seconds != null && idle_seconds <= ACTIVE_SECONDS;
   // A few attempts count as allowed before the server's host reports that it has denied them.
   if (total.denied > 0 && total.allowed - total.failed < total.denied) return isRecent ? "denied" : "blocked";
   if (!isRecent) return "idle";
@@ -77,7 +77,7 @@ export function edgeLabel(edge: MapEdge): string {
   return edge.ports[0] ? portName(edge.ports[0]) : "idle";
 }
 
-export const REPLICA_TONES: Record<ReplicaState, Tone> = {
+export const REPLICA_TONES: Record<string, Tone> = {
   serving: "ok",
   starting: "info",
   draining: "neutral",
@@ -114,7 +114,7 @@ export interface Shares {
 /** How a service's traffic is split between its revisions, by the most exact measure that it has. Null without traffic. */
 export function sharesOf(node: MapNode): Shares | null {
   const containers = node.revisions.reduce((sum, revision) => sum + revision.containers, 0);
-  const measures: [Shares["basis"], keyof Load, number][] = [
+  const measures: [Shares["basis"], keyof MapLoad, number][] = [
     ["requests", "requests_per_second", 0],
     ["new connections", "connections_per_second", 0],
     ["bytes", "bytes_per_second", containers * BACKGROUND_BYTES_PER_SECOND],

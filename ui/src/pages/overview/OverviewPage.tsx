@@ -4,7 +4,7 @@ import { Link } from "react-router-dom";
 import { environment } from "../../api/environment";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
-import type { FleetEvent, FleetStatus, StatsRow } from "../../api/types";
+import type { FleetEvent, FleetStatus, UsageRow } from "../../api/types";
 import { StateBadge, type Tone } from "../../components/Badge";
 import { LinkButton } from "../../components/Button";
 import { Card, Page } from "../../components/Page";
@@ -72,8 +72,9 @@ function Tile({ to, label, value, of, share, tone }: TileProps) {
   );
 }
 
-function Totals({ status: { hosts, containers }, loads }: { status: FleetStatus; loads: StatsRow[] }) {
-  const sum = (value: (row: StatsRow) => number | null) => loads.reduce((total, row) => total + (value(row) ?? 0), 0);
+function Totals({ status: { hosts, containers }, loads }: { status: FleetStatus; loads: UsageRow[] }) {
+  const sum = (value: (row: UsageRow) => number | null | undefined) =>
+    loads.reduce((total, row) => total + (value(row) ?? 0), 0);
   const ratio = (part: number, all: number) => ({
     value: count(part),
     of: `of ${count(all)}`,
@@ -111,7 +112,7 @@ function Totals({ status: { hosts, containers }, loads }: { status: FleetStatus;
   );
 }
 
-function Hosts({ status, loads }: { status: FleetStatus; loads: Map<string, StatsRow> }) {
+function Hosts({ status, loads }: { status: FleetStatus; loads: Map<string, UsageRow> }) {
   const can = useCan();
   return (
     <Card

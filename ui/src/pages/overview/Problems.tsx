@@ -1,7 +1,7 @@
 import { CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
 import { useState } from "react";
 import { Link } from "react-router-dom";
-import type { FleetStatus, Problem } from "../../api/types";
+import type { FleetStatus, StatusProblem } from "../../api/types";
 import { Badge } from "../../components/Badge";
 import { Card } from "../../components/Page";
 import { Message, Notice } from "../../components/States";
@@ -12,13 +12,13 @@ export const SEVERITY_TONES = { ok: "ok", warning: "warn", critical: "bad" } as 
 const SEVERITY_ICONS = { ok: CircleCheck, warning: TriangleAlert, critical: CircleAlert };
 const PROBLEMS_SHOWN = 5;
 
-function pageOf({ area, object }: Problem): string | undefined {
+function pageOf({ area, object }: StatusProblem): string | undefined {
   if (area === "services") return object.includes("/") ? servicePage(object) : undefined;
   if (area === "hosts" || area === "tunnels") return path`/hosts/${object}`;
   return area === "certificates" ? "/admin/certificates" : undefined;
 }
 
-function ProblemItem({ problem }: { problem: Problem }) {
+function ProblemItem({ problem }: { problem: StatusProblem }) {
   const { severity, object, message, fix } = problem;
   const [Icon, page] = [SEVERITY_ICONS[severity], pageOf(problem)];
   return (

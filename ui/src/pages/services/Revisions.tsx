@@ -1,6 +1,6 @@
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
-import type { Revision, Service } from "../../api/types";
+import type { ComposeText, Revision, Service } from "../../api/types";
 import { Badge } from "../../components/Badge";
 import { Picker } from "../../components/Field";
 import { Card } from "../../components/Page";
@@ -19,8 +19,8 @@ function Comparison({ service, numbers }: { service: Service; numbers: string[] 
   const [wantedFrom, setFrom] = useParam("from");
   const to = known(wantedTo) ?? numbers[0] ?? "";
   const from = known(wantedFrom) ?? numbers[numbers.indexOf(to) + 1] ?? to;
-  const before = useApi<{ text: string }>(`${serviceApi(service)}/revisions/${from}/compose`, { once: true });
-  const after = useApi<{ text: string }>(`${serviceApi(service)}/revisions/${to}/compose`, { once: true });
+  const before = useApi<ComposeText>(`${serviceApi(service)}/revisions/${from}/compose`, { once: true });
+  const after = useApi<ComposeText>(`${serviceApi(service)}/revisions/${to}/compose`, { once: true });
   const options = numbers.map((number): [string, string] => [number, `Revision ${number}`]);
   const pickers = (
     <>

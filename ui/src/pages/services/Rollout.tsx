@@ -1,14 +1,14 @@
 import { Check, Pause, Play, Undo2 } from "lucide-react";
 import { api } from "../../api/client";
 import { useCan } from "../../api/session";
-import type { Rollout, Service } from "../../api/types";
+import type { Change, Service } from "../../api/types";
 import { ActionButton, DialogButton } from "../../components/Action";
 import { toneOf } from "../../components/Badge";
 import { Notice } from "../../components/States";
 import { capitalize } from "../../util/format";
 import { serviceApi } from "./parts";
 
-const HEADLINES: Record<Rollout["state"], string> = {
+const HEADLINES: Record<Change["state"], string> = {
   updating: "is updating",
   "rolling-back": "is rolling back",
   "rolled-back": "was rolled back",

@@ -1,7 +1,7 @@
 // The first tab of a service: its replicas, routes, settings and automatic scaling.
 
 import { useApi } from "../../api/query";
-import type { Service, ServiceSpec } from "../../api/types";
+import type { ScalingDetails, Service, ServiceSpec } from "../../api/types";
 import { Labels, StateBadge } from "../../components/Badge";
 import { Card, Facts } from "../../components/Page";
 import { Loaded, Message } from "../../components/States";
@@ -12,12 +12,6 @@ import { Containers } from "../../widgets/Containers";
 import { portText } from "../../widgets/Plan";
 import { Routes } from "../../widgets/Routes";
 import { hasContainers, serviceApi, ServiceReplicas } from "./parts";
-
-interface ScalingDetails {
-  status: string[];
-  decisions: { time: string; from: number; to: number; reason: string }[];
-  runs: { number: number; scheduled: string; finished: string | null; state: string; reason: string }[];
-}
 
 const DECISION_COLUMNS: Column<ScalingDetails["decisions"][number]>[] = [
   { title: "Time", cell: (decision) => <Time time={decision.time} /> },

@@ -13,7 +13,7 @@ export function hasContainers({ kind }: Service): boolean {
 }
 
 /** An image reference without the digest that the server pinned. */
-export function imageText(image: string | null): string | undefined {
+export function imageText(image?: string | null): string | undefined {
   return image?.replace(/@sha256:\w+$/, "");
 }
 
@@ -23,7 +23,7 @@ export function ServiceReplicas({ service }: { service: Service }) {
   return (
     <span className="row">
       <Replicas healthy={completed ?? (serviceState(service) === "complete" ? desired : healthy)} desired={desired} />
-      {scaling?.max !== undefined && (
+      {scaling?.max != null && (
         <Badge>
           auto {scaling.min ?? 0}–{scaling.max}
         </Badge>

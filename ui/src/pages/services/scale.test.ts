@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Service } from "../../api/types";
 import { replicasOf, scaleField } from "./scale";
 
-const field = (scaling: Service["scaling"]) => scaleField({ scaling }, { mode: { replicas: 3 } });
+const field = (scaling: Service["scaling"]) => scaleField({ scaling }, { mode: { kind: "replicated", replicas: 3 } });
 
 test("a service without containers presets its declared count", () => {
   expect(field({ is_asleep: true })).toMatchObject({ defaultValue: 3, hint: "It is idle, and wakes with 3 replicas." });

@@ -6,8 +6,8 @@ import { plural } from "../../util/format";
 const REPLICAS_MAX = 100_000;
 
 /** The count comes from the spec, because `desired` is 0 while a service sleeps and between the runs of a job. */
-export function scaleField({ scaling }: Pick<Service, "scaling">, spec: ServiceSpec) {
-  const replicas = spec.mode?.replicas ?? 1;
+export function scaleField({ scaling }: Pick<Service, "scaling">, { mode }: Partial<ServiceSpec>) {
+  const replicas = (mode?.kind === "replicated" ? mode.replicas : null) ?? 1;
   const [min, max] = [scaling?.min ?? 0, scaling?.max ?? REPLICAS_MAX];
   const count = plural(replicas, "replica");
   const sentences = [
@@ -16,7 +16,7 @@ export function scaleField({ scaling }: Pick<Service, "scaling">, spec: ServiceS
       : scaling?.is_asleep
         ? `It is idle, and wakes with ${count}.`
         : `It has ${count} now.`,
-    scaling?.max !== undefined &&
+    scaling?.max != null &&
       `Autoscaling controls the count between ${min} and ${max}, and can change the number that you set.`,
   ];
   return { defaultValue: replicas, min, max, hint: sentences.filter(Boolean).join(" ") };

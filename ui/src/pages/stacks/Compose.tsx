@@ -6,6 +6,7 @@ import { useBlocker, useNavigate } from "react-router-dom";
 import { api } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
+import type { ComposePlan, ComposeText } from "../../api/types";
 import { FormDialog, useTask } from "../../components/Action";
 import { Badge } from "../../components/Badge";
 import { Button } from "../../components/Button";
@@ -18,22 +19,17 @@ import { path } from "../../util/url";
 import { Diff } from "../../widgets/Diff";
 import type { EditorHandle, Finding } from "../../widgets/Editor";
 import { OutdatedPlan, Plan } from "../../widgets/Plan";
-import { requestPlan, useValidation, type Draft, type Planned } from "./usePlan";
+import { requestPlan, useValidation, type Draft } from "./usePlan";
 
 const Editor = lazy(() => import("../../widgets/Editor"));
 
 /** The file as it was loaded. The index of a stack that does not exist is 0. */
-interface Original {
-  text: string;
-  index: number;
-}
-
 export function StackCompose({ stack }: { stack: string }) {
-  const original = useApi<Original>(path`/v1/stacks/${stack}/compose`, { once: true });
+  const original = useApi<ComposeText>(path`/v1/stacks/${stack}/compose`, { once: true });
   return <Loaded read={original}>{(data) => <Compose stack={stack} original={data} />}</Loaded>;
 }
 
-export function Compose({ stack, original }: { stack: string; original: Original }) {
+export function Compose({ stack, original }: { stack: string; original: ComposeText }) {
   const isNew = original.index === 0;
   const canDeploy = useCan()("deploy", isNew ? "*" : stack);
   const navigate = useNavigate();
@@ -42,7 +38,7 @@ export function Compose({ stack, original }: { stack: string; original: Original
   const draft: Draft = useMemo(() => ({ stack, text, ...options }), [stack, text, options]);
   const isComplete = canDeploy && stack !== "" && text.trim() !== "";
   const validation = useValidation(draft, isComplete);
-  const [reviewed, setReviewed] = useState<{ draft: Draft; planned: Planned } | null>(null);
+  const [reviewed, setReviewed] = useState<{ draft: Draft; planned: ComposePlan } | null>(null);
   // The form stays editable while the server makes the plan.
   const planned = reviewed?.draft === draft ? reviewed.planned : null;
   const review = useTask();

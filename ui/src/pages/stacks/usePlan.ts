@@ -2,23 +2,12 @@
 
 import { useEffect, useState } from "react";
 import { send } from "../../api/client";
-import type { Json, StackApplied } from "../../api/types";
+import type { ComposePlan } from "../../api/types";
 import { parsePairs } from "../../util/format";
 import { path } from "../../util/url";
 import type { Finding } from "../../widgets/Editor";
 
 const TYPING_PAUSE_MS = 600;
-
-type Diagnostic = Omit<Finding, "severity">;
-
-export interface Planned {
-  errors: Diagnostic[];
-  warnings: Diagnostic[];
-  spec: Json;
-  plan: StackApplied | null;
-  before: string;
-  after: string;
-}
 
 export interface Draft {
   stack: string;
@@ -29,11 +18,11 @@ export interface Draft {
   upgrade: boolean;
 }
 
-export async function requestPlan({ stack, variables, ...rest }: Draft, signal?: AbortSignal): Promise<Planned> {
+export async function requestPlan({ stack, variables, ...rest }: Draft, signal?: AbortSignal): Promise<ComposePlan> {
   return send("POST", path`/v1/stacks/${stack}/plan`, { body: { ...rest, variables: parsePairs(variables) }, signal });
 }
 
-export function findingsOf({ errors, warnings }: Planned): Finding[] {
+export function findingsOf({ errors, warnings }: ComposePlan): Finding[] {
   return [
     ...errors.map((error) => ({ ...error, severity: "error" as const })),
     ...warnings.map((warning) => ({ ...warning, severity: "warning" as const })),
