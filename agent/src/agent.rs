@@ -29,7 +29,7 @@ use crate::report::{self, Seen};
 use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
 use crate::source::{Assignments, file, stored, stream};
-use crate::upkeep::{flows, heap, network, pins, private_network, ways};
+use crate::upkeep::{floating, flows, heap, network, pins, private_network, ways};
 use crate::{admin, cni, external_dns, images, kubernetes, leftovers, peers, permits, preflight, see, telemetry};
 
 /// Requests come from people, one at a time.
@@ -146,7 +146,7 @@ async fn serve(
     };
     tasks.spawn(ingress);
     cni::spawn(&mut tasks, cni, &agent);
-    kubernetes::spawn(&mut tasks, cluster, &agent);
+    kubernetes::spawn(&mut tasks, cluster, &options.data_dir, &agent.parts, agent.shown.clone());
     tasks.spawn(checks::run(agent.shown.clone(), results));
     tasks.spawn(ways::keep(agent.parts.kernel.clone(), agent.parts.problems.clone()));
     tasks.spawn(pins::keep(agent.parts.kernel.clone(), node_id, agent.parts.problems.clone()));
@@ -279,7 +279,9 @@ fn spawn_link(
     let (agent, problems) = (agent.clone(), agent.parts.problems.clone());
     let (current, facts) = watch::channel(None);
     let gathered = report::facts_of(host.clone());
-    crate::upkeep::floating::spawn(tasks, &agent, network.subscribe());
+    tasks.spawn(floating::follow_holders(agent.peers.clone(), agent.parts.kernel.clone(), problems.clone()));
+    let (shown, peers) = (agent.shown.clone(), agent.peers.clone());
+    tasks.spawn(floating::elect(agent.node_id, shown, network.subscribe(), peers, problems.clone()));
     let announcements = agent.peers.floating().view.subscribe();
     tasks.spawn(network::update_facts(agent.options.clone(), gathered, network.subscribe(), announcements, current));
     tasks.spawn(private_network::keep(host.options.data_dir.clone(), agent.shown.clone(), network));
@@ -288,7 +290,7 @@ fn spawn_link(
         crate::encryption::Encryptor::new(data_dir, agent.parts.kernel.clone(), problems.clone());
     tasks.spawn(encryptor.run(agent.shown.clone()));
     let seen = Seen {
-        wake: report::watch_sleepers(tasks, &agent),
+        wake: report::watch_sleepers(tasks, agent.lately.clone(), agent.parts.runtimes.clone(), agent.shown.clone()),
         connections,
         encryption,
         shown: agent.shown.clone(),
@@ -300,7 +302,7 @@ fn spawn_link(
     };
     agent.parts.runtimes.relay_docker_api(link::docker_api::relay(identity.clone()));
     tasks.spawn(link::metadata::run(identity.clone(), agent.shown.clone(), problems.clone()));
-    let images = images::spawn(tasks, identity.clone(), &agent);
+    let images = images::spawn(tasks, identity.clone(), agent.parts.runtimes.images(), &agent.shown);
     tasks.spawn(report::run_with_images(identity.clone(), seen, images));
     tasks.spawn(orders::run(identity.clone(), move |client, order| session::answer(client, agent.clone(), order)));
     tasks.spawn(identity.renew_in_time(problems));

@@ -43,7 +43,8 @@ impl Agent {
     pub(crate) fn observer(&self) -> Observer {
         let (options, runtimes) = (self.options.clone(), self.parts.runtimes.clone());
         let host = HostHandles { options, runtimes, peers: self.peers.clone() };
-        Observer::new(self.node_id, self.parts.uplinks.clone(), self.shown.clone(), self.lately.clone(), host)
+        let (uplinks, shown, lately) = (self.parts.uplinks.clone(), self.shown.clone(), self.lately.clone());
+        Observer { node_id: self.node_id, uplinks, shown, lately, host }
     }
 
     /// What kernel maps did not take: map, reason, how often.

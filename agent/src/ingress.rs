@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::Container;
 use remuda_api::ingress::{SERVICE, STACK};
 use remuda_proxy::Options;
@@ -19,7 +20,6 @@ use remuda_routes::Touched;
 use tokio::time::timeout;
 
 use self::config::Assembly;
-use crate::handles::Agent;
 use crate::observed::UnitState;
 use crate::problems::Problems;
 use crate::runtime::Runtimes;
@@ -151,9 +151,8 @@ impl Proxy {
 }
 
 /// The counters of this host's proxy, if it has one that answers.
-pub(crate) async fn stats(agent: &Agent) -> Option<Stats> {
-    let shown = agent.shown.borrow().clone();
+pub(crate) async fn stats(shown: &Shown, runtimes: &Arc<Runtimes>) -> Option<Stats> {
     let staying = containers(shown.told.as_ref()?).filter(|container| !container.stop);
     let name = staying.min_by_key(|container| container.spec_revision)?.name.clone();
-    timeout(REQUEST_TIMEOUT, client(&agent.parts.runtimes, &name).stats()).await.ok()?.ok()
+    timeout(REQUEST_TIMEOUT, client(runtimes, &name).stats()).await.ok()?.ok()
 }

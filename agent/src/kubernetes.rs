@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 use remuda_abi::addr::{METRICS_PORT, TUNNEL_PORT};
 pub use remuda_agent_kubernetes::rollout::await_daemon_set;
 use remuda_agent_kubernetes::{Options, Update};
+use remuda_agent_model::shown::Shown;
 use remuda_api::encryption::HostReport;
 use remuda_api::tunnel::OVERHEAD_BYTES;
 use tokio::sync::{mpsc, watch};
@@ -18,9 +19,9 @@ use tokio::task::JoinSet;
 use crate::desired::{desired, desired_after};
 use crate::encryption::Encryptor;
 use crate::facts::Host;
-use crate::handles::Agent;
 use crate::options::{AgentOptions, KubernetesOptions};
 use crate::problems::Problems;
+use crate::reconcile::Parts;
 use crate::source::stored::{self, Store};
 use crate::source::{Assignments, Held};
 use crate::told::Told;
@@ -116,17 +117,21 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
 }
 
 /// Starts the tasks that a server connection would otherwise start.
-pub(crate) fn spawn(tasks: &mut JoinSet<()>, feedback: Option<Feedback>, agent: &Agent) {
+pub(crate) fn spawn(
+    tasks: &mut JoinSet<()>,
+    feedback: Option<Feedback>,
+    data_dir: &Path,
+    parts: &Parts,
+    mut shown: watch::Receiver<Arc<Shown>>,
+) {
     let Some(Feedback { encryption, is_ready }) = feedback else { return };
-    let (data_dir, parts) = (agent.options.data_dir.clone(), &agent.parts);
-    let (encryptor, mut reports) = Encryptor::new(data_dir, parts.kernel.clone(), parts.problems.clone());
-    tasks.spawn(encryptor.run(agent.shown.clone()));
+    let (encryptor, mut reports) = Encryptor::new(data_dir.to_owned(), parts.kernel.clone(), parts.problems.clone());
+    tasks.spawn(encryptor.run(shown.clone()));
     tasks.spawn(async move {
         while reports.changed().await.is_ok() {
             encryption.send_replace(reports.borrow_and_update().clone());
         }
     });
-    let mut shown = agent.shown.clone();
     tasks.spawn(async move {
         is_ready.store(shown.wait_for(|shown| shown.is_applied).await.is_ok(), Ordering::Relaxed);
     });

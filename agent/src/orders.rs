@@ -1,6 +1,7 @@
 //! What waiting users ask of this host, each answered by a session of its own.
 
 mod forward;
+mod out;
 mod promote;
 pub(crate) mod session;
 

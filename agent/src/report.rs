@@ -16,7 +16,8 @@ use crate::health::checks::Results;
 use crate::link::{Identity, Patience};
 use crate::peers::Peers;
 use crate::problems::Problems;
-use crate::runtime::{Engine, EngineState};
+use crate::runtime::{Engine, EngineState, Runtimes};
+use crate::see::drops::Lately;
 
 /// Reports under way; one more than that waits, so a slow orchestrator gets the newest instead of a backlog.
 const REPORTS_MAX: usize = 2;
@@ -60,10 +61,11 @@ pub(crate) struct Seen {
 /// Starts the tasks of wake on connect.
 pub(crate) fn watch_sleepers(
     tasks: &mut tokio::task::JoinSet<()>,
-    agent: &crate::handles::Agent,
+    lately: Lately,
+    runtimes: Arc<Runtimes>,
+    shown: watch::Receiver<Arc<Shown>>,
 ) -> watch::Receiver<remuda_agent_wake::Findings> {
     let (findings, receiver) = watch::channel(remuda_agent_wake::Findings::default());
-    let (lately, runtimes, shown) = (agent.lately.clone(), agent.parts.runtimes.clone(), agent.shown.clone());
     let events = Box::new(move || lately.follow());
     tasks.spawn(remuda_agent_wake::hold(shown.clone(), events, findings.clone()));
     tasks.spawn(remuda_agent_wake::measure(shown, Arc::new(move |name: &str| runtimes.namespace(name)), findings));

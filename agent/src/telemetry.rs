@@ -41,7 +41,8 @@ pub(crate) fn measure(
 
 /// All metrics of this agent.
 pub(crate) async fn scrape(agent: &Agent) -> Scrape {
-    let stats = crate::ingress::stats(agent).await;
+    let shown = agent.shown.borrow().clone();
+    let stats = crate::ingress::stats(&shown, &agent.parts.runtimes).await;
     let mut scrape = snapshot(agent).await.scrape();
     stats.iter().for_each(|stats| stats.write(&mut scrape));
     remuda_agent_stats::metrics::add(&mut scrape, &agent.stats.borrow());

@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::download::Server;
-use crate::handles::Agent;
 use crate::link::Identity;
 use crate::runtime::docker::{ImageRequest, Images, Needed};
 
@@ -28,13 +27,14 @@ type Key = (u32, u64);
 pub(crate) fn spawn(
     tasks: &mut JoinSet<()>,
     identity: Arc<Identity>,
-    agent: &Agent,
+    images: Option<Images>,
+    shown: &watch::Receiver<Arc<Shown>>,
 ) -> watch::Receiver<Vec<ImageStatus>> {
     let (statuses, receiver) = watch::channel(Vec::new());
-    if let Some(images) = agent.parts.runtimes.images() {
+    if let Some(images) = images {
         images.download_from(Arc::new(Server(identity)));
-        tasks.spawn(prefetch(images.clone(), agent.shown.clone(), statuses));
-        tasks.spawn(collect(images, agent.shown.clone()));
+        tasks.spawn(prefetch(images.clone(), shown.clone(), statuses));
+        tasks.spawn(collect(images, shown.clone()));
     }
     receiver
 }

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::Streaming;
 
-use super::session::Out;
+use super::out::Out;
 use crate::kernel::inside;
 use crate::runtime::Runtimes;
 

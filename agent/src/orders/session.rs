@@ -10,6 +10,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::forward::forward;
+use super::out::Out;
 use crate::handles::Agent;
 use crate::link::Client;
 use crate::reconcile::Request;
@@ -42,26 +43,6 @@ async fn open(mut client: Client, order_id: &str) -> Option<(Streaming<Frame>, O
     let opened = client.session(ReceiverStream::new(receive)).await;
     let input = opened.inspect_err(|status| tracing::debug!("session {order_id}: {status}")).ok()?;
     Some((input.into_inner(), Out(send)))
-}
-
-/// Where frames for the user go.
-pub(super) struct Out(mpsc::Sender<Frame>);
-
-impl Out {
-    /// False when the user is gone.
-    pub(super) async fn send(&self, kind: FrameKind) -> bool {
-        self.0.send(Frame { order_id: String::new(), kind: Some(kind) }).await.is_ok()
-    }
-
-    async fn close(self, outcome: Result<i32, String>) {
-        self.send(outcome.map_or_else(FrameKind::Error, FrameKind::Exit)).await;
-        self.closed().await;
-    }
-
-    /// Resolves when the user is gone.
-    pub(super) async fn closed(&self) {
-        self.0.closed().await;
-    }
 }
 
 async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Frame>, out: &Out) -> Result<i32, String> {

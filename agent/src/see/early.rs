@@ -15,7 +15,7 @@ use remuda_ebpf::xdp::Fate;
 use super::hop::{HEADROOM_BYTES, difference, peer};
 use super::names::ip_of;
 use super::packet::{self, hex};
-use super::trace::{Scene, host};
+use super::scene::{Scene, host};
 use super::words;
 use crate::kernel::netlink::{Device, Netlink};
 use crate::kernel::ways;

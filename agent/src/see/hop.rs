@@ -16,7 +16,7 @@ use remuda_ebpf::verdict::Verdict;
 
 use super::names::Held;
 use super::packet::{self, hex};
-use super::trace::{Scene, be, devices, host};
+use super::scene::{Scene, be, devices, host};
 use super::words;
 use crate::kernel::live::LiveMaps;
 use crate::kernel::netlink::Netlink;
@@ -148,7 +148,7 @@ fn fate(scene: &Scene, explained: &Explained) -> Fate {
 /// To a host of the fleet, or out to where it came from.
 fn leaves(scene: &Scene, explained: &Explained, destination: Option<IpAddr>) -> Fate {
     if let Some((host, ip)) = destination.and_then(|ip| peer(scene, ip)) {
-        let is_encrypted = super::trace::host(scene).is_ok_and(|own| own.flags & remuda_abi::host::HOST_ENCRYPTS != 0);
+        let is_encrypted = super::scene::host(scene).is_ok_and(|own| own.flags & remuda_abi::host::HOST_ENCRYPTS != 0);
         let how = if is_encrypted { ", encrypted with WireGuard" } else { "" };
         return (TraceVerdict::Pushed, None, format!("through the tunnel to {host} at {ip}{how}"), Some(ip));
     }

@@ -20,6 +20,7 @@ mod packet;
 mod policy;
 mod reach;
 mod resolve;
+mod scene;
 mod trace;
 pub(crate) mod traffic;
 mod words;
@@ -37,7 +38,7 @@ use tokio::sync::{broadcast, mpsc, watch};
 use crate::kernel::live::LiveMaps;
 pub(crate) use checkup::HostHandles;
 pub(crate) use names::Names;
-use trace::Scene;
+use scene::Scene;
 
 /// Lines on their way to who asked.
 pub const LINES_MAX: usize = 64;
@@ -52,19 +53,7 @@ pub(crate) struct Observer {
     pub(crate) uplinks: Vec<String>,
     pub(crate) shown: watch::Receiver<Arc<Shown>>,
     pub(crate) lately: drops::Lately,
-    host: HostHandles,
-}
-
-impl Observer {
-    pub(crate) fn new(
-        node_id: u16,
-        uplinks: Vec<String>,
-        shown: watch::Receiver<Arc<Shown>>,
-        lately: drops::Lately,
-        host: HostHandles,
-    ) -> Observer {
-        Observer { node_id, uplinks, shown, lately, host }
-    }
+    pub(crate) host: HostHandles,
 }
 
 /// Answers with lines of JSON until there is no more to say, or nobody listens.

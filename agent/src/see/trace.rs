@@ -5,33 +5,22 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use remuda_abi::addr::{PROTO_ICMP, PROTO_ICMP6, PROTO_TCP, PROTO_UDP};
 use remuda_abi::endpoint::{Local, LocalKey};
-use remuda_abi::host::Host;
 use remuda_abi::names::{map, program};
 use remuda_abi::socket::SocketEndpoint;
-use remuda_api::assignment::Assignment;
 use remuda_api::see::{Begin, Dial, Hop, Step, TraceVerdict};
 use remuda_ebpf::live::Live;
 use remuda_ebpf::socket;
 
-use super::names::{Held, Names, ip_of};
+use super::names::{Held, ip_of};
 use super::packet::{self, Tuple};
+use super::scene::{Scene, be, devices, host};
 use super::{early, hop, words};
 use crate::action::in_prefix;
 use crate::kernel::live::LiveMaps;
-use crate::kernel::netlink::{Device, Netlink};
+use crate::kernel::netlink::Device;
 
 /// Where a made-up source port is looked for: beyond what most kernels give to their own sockets.
 const SOURCE_PORTS: std::ops::Range<u16> = 61_000..65_000;
-
-/// What a traced packet meets.
-pub(crate) struct Scene<'a> {
-    pub(crate) maps: &'a LiveMaps,
-    pub(crate) names: &'a Names,
-    pub(crate) assignment: &'a Assignment,
-    pub(crate) uplinks: &'a [String],
-    /// For a socket's choice and a source port; any number.
-    pub(crate) random: u32,
-}
 
 /// The way of a packet on this host. Errors say what is missing, and what there is instead.
 pub(crate) fn trace(scene: &Scene, begin: &Begin) -> Result<Vec<Hop>, String> {
@@ -212,11 +201,6 @@ fn dial(scene: &Scene, live: &Live<&LiveMaps>, owner: &SocketEndpoint, tuple: &T
     }
 }
 
-pub(super) fn host(scene: &Scene) -> Result<Host, String> {
-    let host: Option<Host> = scene.maps.value(map::HOST, &0u32);
-    host.filter(|host| host.abi_version != 0).ok_or_else(|| "the dataplane of this host is not set up yet".to_owned())
-}
-
 /// Of either family; a mapped IPv4 address (`::ffff:192.0.2.1`) is what it maps.
 fn address(text: &str) -> Result<IpAddr, String> {
     let ip: Result<IpAddr, _> = text.parse();
@@ -238,13 +222,4 @@ fn tuple(scene: &Scene, src: IpAddr, dst: IpAddr, dial: &Dial) -> Result<Tuple, 
     let any = SOURCE_PORTS.start + (scene.random % ports) as u16;
     let src_port = if dial.source_port == 0 { any } else { dial.source_port };
     Ok(Tuple { protocol, src, src_port, dst, dst_port: dial.port })
-}
-
-pub(super) fn devices() -> Result<Vec<Device>, String> {
-    let devices = Netlink::open().and_then(|mut netlink| netlink.devices());
-    devices.map_err(|error| format!("list devices: {error}"))
-}
-
-pub(super) fn be(ip: Ipv4Addr) -> u32 {
-    u32::from_ne_bytes(ip.octets())
 }

@@ -230,7 +230,7 @@ fn port_ring(index: u32, value: PortRing) -> String {
 fn port_rules(rules: &PortRules, tuples: &[Tuple]) -> Option<String> {
     let IpAddr::V4(client) = tuples.first()?.src else { return None };
     let ring = format!("its rules have a ring of {} slots", rules.ring.slots());
-    Some(match rules.lets_in(super::trace::be(client)) {
+    Some(match rules.lets_in(super::scene::be(client)) {
         true => format!("{ring}; {client} is in its source ranges"),
         false => ring,
     })

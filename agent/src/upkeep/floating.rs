@@ -12,10 +12,8 @@ use remuda_agent_model::devices::HOST_DEVICE;
 use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::floating::Announcement;
 use tokio::sync::{Mutex, watch};
-use tokio::task::JoinSet;
 
 use crate::facts::Network;
-use crate::handles::Agent;
 use crate::kernel::Kernel;
 use crate::kernel::floating::{Link, NeighbourSocket, links};
 use crate::kernel::netlink::Netlink;
@@ -36,15 +34,8 @@ struct Wanted {
     off_link: BTreeSet<IpAddr>,
 }
 
-/// Starts the tasks. Without a floating address, they only wait.
-pub(crate) fn spawn(tasks: &mut JoinSet<()>, agent: &Agent, network: watch::Receiver<Network>) {
-    let (peers, problems) = (agent.peers.clone(), agent.parts.problems.clone());
-    tasks.spawn(follow_holders(peers.clone(), agent.parts.kernel.clone(), problems.clone()));
-    tasks.spawn(elect(agent.node_id, agent.shown.clone(), network, peers, problems));
-}
-
 /// Takes part in the elections for which this host is a candidate.
-async fn elect(
+pub(crate) async fn elect(
     node_id: u16,
     mut shown: watch::Receiver<Arc<Shown>>,
     network: watch::Receiver<Network>,
