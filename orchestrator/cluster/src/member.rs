@@ -11,7 +11,6 @@ pub mod join;
 mod local;
 pub mod options;
 pub mod peers;
-mod pinned;
 pub mod process;
 pub mod protocol;
 pub mod removed;

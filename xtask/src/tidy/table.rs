@@ -27,6 +27,7 @@ pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf/object", rule: Rule::Only(&["miniz_oxide"]) },
     Crate { directory: "ebpf/build", rule: Rule::Own(&[], &["aya", "tokio"]) },
     Crate { directory: "lib/backup", rule: Rule::Own(&[], &["tokio", "aya", "redb"]) },
+    Crate { directory: "lib/tls", rule: Rule::Only(&["rustls", "sha2"]) },
     Crate { directory: "lib/sys", rule: Rule::Own(&[], &["aya", "tonic", "hyper", "rtnetlink"]) },
     Crate {
         directory: "lib/api",
@@ -115,6 +116,7 @@ pub const CRATES: &[Crate] = &[
                 "remuda-cni",
                 "remuda-proxy",
                 "remuda-routes",
+                "remuda-tls",
             ],
             &[],
         ),
@@ -151,7 +153,7 @@ pub const CRATES: &[Crate] = &[
     },
     Crate {
         directory: "orchestrator/cluster",
-        rule: Rule::Own(&["remuda-api", "remuda-records", "remuda-sys"], &["aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-records", "remuda-sys", "remuda-tls"], &["aya"]),
     },
     Crate {
         directory: "orchestrator/storage",
@@ -235,7 +237,10 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-decide", "remuda-storage", "remuda-sys"], &["aya"]),
     },
     Crate { directory: "ui", rule: Rule::Own(&[], &["tokio", "aya"]) },
-    Crate { directory: "cli/client", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-agent"], &[]) },
+    Crate {
+        directory: "cli/client",
+        rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-agent", "remuda-tls"], &[]),
+    },
     Crate { directory: "cli/output", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-client"], &[]) },
     Crate {
         directory: "cli",

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use remuda_api::resource::Problem;
+use remuda_tls::Trust;
 use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -15,8 +16,9 @@ use sha2::{Digest, Sha256};
 use super::config::{self, Backend, Config, External};
 use super::process::Member;
 use super::protocol::{Admission, JOIN_PATH, JoinRequest};
-use super::{Identity, Options, pinned};
+use super::{Identity, Options};
 
+const WRONG_FLEET: &str = "the server belongs to another fleet than the token, so no secret was sent";
 const PENDING_FILE: &str = "join.json";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first join also moves the fleet's state to etcd.
@@ -79,7 +81,8 @@ impl<'a> Joining<'a> {
         }
         config::write(data_dir, PENDING_FILE, &pending)?;
         pending.addresses.extend(config::load_peers(data_dir)?);
-        let builder = reqwest::Client::builder().tls_backend_preconfigured(pinned::config(pending.ca_digest)?);
+        let tls = remuda_tls::client(Trust::Pinned(pending.ca_digest))?.with_no_client_auth();
+        let builder = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let client = builder.no_proxy().connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).build()?;
         let token_secret = token.map(|token| token.secret.clone()).unwrap_or_default();
         Ok(Joining { data_dir, identity, external, token_secret, pending, client })
@@ -205,8 +208,8 @@ impl<'a> Joining<'a> {
         let sent = self.client.post(format!("https://{address}{JOIN_PATH}")).json(request).send().await;
         let response = sent.map_err(|error| {
             let cause = anyhow::Error::from(error).root_cause().to_string();
-            if cause.contains(pinned::WRONG_FLEET) {
-                return Failure::Rejected(anyhow!(pinned::WRONG_FLEET));
+            if cause.contains(remuda_tls::WRONG_FLEET) {
+                return Failure::Rejected(anyhow!(WRONG_FLEET));
             }
             Failure::Unreachable(anyhow!("{cause}: check the address and that the server is running, and try again"))
         })?;
