@@ -2,7 +2,6 @@
 
 mod bodies;
 mod connection;
-mod rate;
 mod slots;
 
 use std::hash::{BuildHasher, Hash, RandomState};
@@ -24,10 +23,10 @@ use remuda_api::resource::Problem;
 use remuda_decide::state::State;
 use remuda_pki::token::digest_of;
 use remuda_storage::vault::Vault;
+use remuda_throttle::Rate;
 
 pub use self::bodies::drained;
 pub use self::connection::{Connection, Connections, Tracked};
-use self::rate::Rate;
 use self::slots::Slots;
 use crate::password::Hasher;
 use crate::sessions;

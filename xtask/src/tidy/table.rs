@@ -15,7 +15,7 @@ pub enum Rule {
 }
 
 /// Small libraries without I/O that any crate may use.
-pub const UTILITIES: &[&str] = &["hex", "humantime", "strsim"];
+pub const UTILITIES: &[&str] = &["hex", "humantime", "remuda-throttle", "strsim"];
 
 /// Dependencies of the CLI that only a host needs.
 pub const HOST_ONLY: &[&str] = &["remuda-agent", "remuda-orchestrator", "remuda-cni", "remuda-dns", "remuda-sys"];
@@ -27,6 +27,7 @@ pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf/object", rule: Rule::Only(&["miniz_oxide"]) },
     Crate { directory: "ebpf/build", rule: Rule::Own(&[], &["aya", "tokio"]) },
     Crate { directory: "lib/backup", rule: Rule::Own(&[], &["tokio", "aya", "redb"]) },
+    Crate { directory: "lib/throttle", rule: Rule::Only(&["backon"]) },
     Crate { directory: "lib/tls", rule: Rule::Only(&["rustls", "sha2"]) },
     Crate { directory: "lib/sys", rule: Rule::Own(&[], &["aya", "tonic", "hyper", "rtnetlink"]) },
     Crate {

@@ -9,7 +9,7 @@ const KEYS_MAX: usize = 25_000;
 const SHARED_KEY: u64 = 0;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Rate {
+pub struct Rate {
     /// The time in which a bucket gains one token.
     interval: Duration,
     /// The time in which an empty bucket fills.
@@ -25,12 +25,12 @@ struct Table {
 }
 
 impl Rate {
-    pub(super) fn new(burst: u32, interval: Duration) -> Rate {
+    pub fn new(burst: u32, interval: Duration) -> Rate {
         Rate { interval, capacity: interval * burst, table: Mutex::default() }
     }
 
     /// Takes a token if there is one within `patience`. Either way, returns the time until there is one.
-    pub(super) fn take(&self, key: u64, now: Instant, patience: Duration) -> Result<Duration, Duration> {
+    pub fn take(&self, key: u64, now: Instant, patience: Duration) -> Result<Duration, Duration> {
         let mut table = self.lock();
         let (key, full_at, wait) = self.next(&mut table, key, now);
         if wait > patience {
@@ -41,12 +41,12 @@ impl Rate {
     }
 
     /// Fails with the time until there is a token, and takes none.
-    pub(super) fn peek(&self, key: u64, now: Instant) -> Result<(), Duration> {
+    pub fn peek(&self, key: u64, now: Instant) -> Result<(), Duration> {
         let (_, _, wait) = self.next(&mut self.lock(), key, now);
         if wait.is_zero() { Ok(()) } else { Err(wait) }
     }
 
-    pub(super) fn refund(&self, key: u64) {
+    pub fn refund(&self, key: u64) {
         if let Some(full_at) = self.lock().full_at.get_mut(&key) {
             *full_at = full_at.checked_sub(self.interval).unwrap_or(*full_at);
         }
