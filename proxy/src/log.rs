@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
 
+use remuda_throttle::Rate;
 use serde::Serialize;
 
 use crate::lock::lock;
@@ -20,12 +21,10 @@ const ERRORS_PER_SECOND: u32 = 10;
 /// Clients choose the length of paths and methods.
 const TEXT_MAX_BYTES: usize = 1024;
 
-#[derive(Default)]
 pub(crate) struct Log {
     buffer: Mutex<Vec<u8>>,
     errors: [AtomicU64; REASONS.len()],
-    /// The start of each reason's current second, and the records in it.
-    windows: Mutex<[Option<(Instant, u32)>; REASONS.len()]>,
+    error_rate: Rate,
     drops: AtomicU64,
 }
 
@@ -62,6 +61,13 @@ pub(crate) fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_MAX_BYTES)]
 }
 
+impl Default for Log {
+    fn default() -> Log {
+        let error_rate = Rate::new(ERRORS_PER_SECOND, Duration::from_secs(1) / ERRORS_PER_SECOND);
+        Log { buffer: Mutex::default(), errors: Default::default(), error_rate, drops: AtomicU64::new(0) }
+    }
+}
+
 impl Log {
     pub(crate) fn access(&self, record: &Access) {
         self.append(record);
@@ -70,19 +76,11 @@ impl Log {
     /// Counts an error, and logs it unless there were too many of its kind.
     pub(crate) fn error(&self, reason: Reason, client: IpAddr, detail: &str) {
         self.errors[reason as usize].fetch_add(1, Relaxed);
-        if self.is_within_rate(reason) {
+        if self.error_rate.take(reason as u64, Instant::now(), Duration::ZERO).is_ok() {
             self.append(&Error { client, error: REASONS[reason as usize], detail: shortened(detail) });
         } else {
             self.drops.fetch_add(1, Relaxed);
         }
-    }
-
-    fn is_within_rate(&self, reason: Reason) -> bool {
-        let window = &mut lock(&self.windows)[reason as usize];
-        let current = window.filter(|(start, _)| start.elapsed() < Duration::from_secs(1));
-        let (start, count) = current.unwrap_or((Instant::now(), 0));
-        *window = Some((start, count.saturating_add(1)));
-        count < ERRORS_PER_SECOND
     }
 
     fn append(&self, record: &impl Serialize) {

@@ -1,4 +1,6 @@
 //! A token bucket for each key, in bounded memory.
+//!
+//! `governor` has no way to look at a bucket without taking a token, to refund one, or to charge a cost afterwards.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -52,6 +54,13 @@ impl Rate {
         }
     }
 
+    /// Takes the tokens that the bucket gains in `cost`, even if that leaves it in debt.
+    pub fn charge(&self, key: u64, now: Instant, cost: Duration) {
+        let mut table = self.lock();
+        let (key, full_at, _) = self.next(&mut table, key, now);
+        table.full_at.insert(key, full_at + cost - self.interval);
+    }
+
     /// The bucket of `key`, when it would be full after one more token, and the wait for that token.
     fn next(&self, table: &mut Table, key: u64, now: Instant) -> (u64, Instant, Duration) {
         if table.swept_at.is_none_or(|at| now >= at + SWEEP_INTERVAL) {
@@ -69,7 +78,7 @@ impl Rate {
 }
 
 #[cfg(test)]
-mod login_tests {
+mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -85,6 +94,13 @@ mod login_tests {
         assert_eq!([rate.peek(1, now), rate.peek(1, now + SECOND)], [Err(SECOND), Ok(())]);
         rate.refund(1);
         assert_eq!([(); 3].map(|()| rate.take(1, now, SECOND)), [Ok(AT_ONCE), Ok(SECOND), Err(2 * SECOND)]);
+    }
+
+    #[test]
+    fn a_charge_beyond_the_burst_delays_the_next_token() {
+        let (rate, now) = (Rate::new(2, SECOND), Instant::now());
+        rate.charge(1, now, 5 * SECOND);
+        assert_eq!([1, 2].map(|key| rate.peek(key, now)), [Err(4 * SECOND), Ok(())]);
     }
 
     #[test]

@@ -3,12 +3,13 @@
 //! A busy container is delayed before it is rejected, because Traefik drops the routes of a service whose task list
 //! fails to load.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use remuda_api::link::docker_api::{ApiRequest, ApiResponse, BODY_MAX_BYTES};
 use remuda_decide::state::State;
+use remuda_throttle::Rate;
 use tokio::sync::Semaphore;
 
 /// Far above the longest filter that a client builds.
@@ -19,8 +20,8 @@ const WORKERS: usize = 2;
 const COST_MIN: Duration = Duration::from_millis(5);
 /// A request is charged this multiple of its duration, which allows a container a tenth of a core.
 const COST_FACTOR: u32 = 10;
-/// The charges that a container can run up without a delay: one poll of 1,000 services.
-const BURST: Duration = Duration::from_secs(10);
+/// The cheapest requests that a container can send without a delay: one poll of 1,000 services.
+const BURST: u32 = 2_001;
 /// A request that would have to wait longer is rejected.
 const DELAY_MAX: Duration = Duration::from_secs(10);
 
@@ -29,13 +30,18 @@ pub type Build = Box<dyn FnOnce(&State) -> http::Response<Vec<u8>> + Send>;
 
 /// The limits that all containers of a server share.
 pub struct Relay {
-    budgets: Mutex<Budgets>,
+    budgets: Rate,
+    hashing: RandomState,
     workers: Arc<Semaphore>,
 }
 
 impl Default for Relay {
     fn default() -> Self {
-        Self { budgets: Mutex::default(), workers: Arc::new(Semaphore::new(WORKERS)) }
+        Self {
+            budgets: Rate::new(BURST, COST_MIN),
+            hashing: RandomState::new(),
+            workers: Arc::new(Semaphore::new(WORKERS)),
+        }
     }
 }
 
@@ -63,7 +69,8 @@ impl Relay {
 
     /// Runs `build` within the budget of `client`, which is a node id and a container name.
     pub async fn limited(&self, state: &(dyn Fn() -> Arc<State> + Sync), client: Client, build: Build) -> ApiResponse {
-        let Some(delay) = self.budgets().admit(&client, Instant::now()) else {
+        let key = self.hashing.hash_one(client);
+        let Ok(delay) = self.budgets.take(key, Instant::now(), DELAY_MAX) else {
             return ApiResponse::error(
                 429,
                 "this container sends too many requests to its Docker socket or the metadata API: poll less often",
@@ -80,12 +87,8 @@ impl Relay {
             (build(&state), started.elapsed())
         });
         let Ok((response, elapsed)) = built.await else { return ApiResponse::error(500, "internal error") };
-        self.budgets().charge(&client, (elapsed * COST_FACTOR).saturating_sub(COST_MIN), Instant::now());
+        self.budgets.charge(key, Instant::now(), (elapsed * COST_FACTOR).saturating_sub(COST_MIN));
         relayed(response)
-    }
-
-    fn budgets(&self) -> std::sync::MutexGuard<'_, Budgets> {
-        self.budgets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -109,42 +112,17 @@ fn relayed(response: http::Response<Vec<u8>>) -> ApiResponse {
 /// A node id and a container name.
 type Client = (u32, String);
 
-/// For each client, the time at which its charges are paid off (the generic cell rate algorithm).
-#[derive(Default)]
-struct Budgets(BTreeMap<Client, Instant>);
-
-impl Budgets {
-    /// Charges one request and returns its delay, or `None` if it is rejected.
-    fn admit(&mut self, client: &Client, now: Instant) -> Option<Duration> {
-        if !self.0.contains_key(client) {
-            self.0.retain(|_, paid_off| *paid_off > now);
-        }
-        let debt = self.0.get(client).map_or(Duration::ZERO, |paid_off| paid_off.saturating_duration_since(now));
-        let delay = Some(debt.saturating_sub(BURST)).filter(|delay| *delay <= DELAY_MAX)?;
-        self.charge(client, COST_MIN, now);
-        Some(delay)
-    }
-
-    fn charge(&mut self, client: &Client, cost: Duration, now: Instant) {
-        let paid_off = self.0.entry(client.clone()).or_insert(now);
-        *paid_off = now.max(*paid_off) + cost;
-    }
-}
-
 #[cfg(test)]
 mod docker_socket_tests {
     use super::*;
 
     #[test]
     fn a_busy_container_is_delayed_then_rejected_and_others_are_not() {
-        let (mut budgets, now) = (Budgets::default(), Instant::now());
-        let (busy, quiet) = ((1, "busy".to_owned()), (1, "quiet".to_owned()));
-        let delays: Vec<Duration> = (0..10_000).map_while(|_| budgets.admit(&busy, now)).collect();
+        let (relay, now, busy, quiet) = (Relay::default(), Instant::now(), 1, 2);
+        let admit = |client| relay.budgets.take(client, now, DELAY_MAX).ok();
+        let delays: Vec<Duration> = (0..10_000).map_while(|_| admit(busy)).collect();
         assert_eq!(delays.iter().filter(|delay| delay.is_zero()).count(), 2_001);
         assert_eq!((delays.len(), delays.last()), (4_001, Some(&DELAY_MAX)));
-        assert_eq!(budgets.admit(&quiet, now), Some(Duration::ZERO));
-        let later = now + Duration::from_secs(60);
-        assert_eq!(budgets.admit(&(2, "new".to_owned()), later), Some(Duration::ZERO));
-        assert_eq!(budgets.0.len(), 1, "clients without a debt are removed");
+        assert_eq!(admit(quiet), Some(Duration::ZERO));
     }
 }
