@@ -10,19 +10,18 @@ mod serve;
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use remuda_abi::addr::METADATA_LISTEN_PORT;
 use remuda_agent_model::shown::Shown;
 use remuda_sys::problems::Problems;
+use remuda_throttle::Backoff;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 pub use relay::Ask;
 
 const PROBLEM: &str = "metadata API";
-const RETRY_FIRST: Duration = Duration::from_millis(20);
-const RETRY_LAST: Duration = Duration::from_secs(1);
+const RETRY: Backoff = Backoff::from_millis(20, 1_000);
 
 /// Listens whenever the environment has the API on.
 pub async fn run(mut shown: watch::Receiver<Arc<Shown>>, ask: Ask, problems: Problems) {
@@ -54,7 +53,7 @@ fn address(shown: &Shown) -> Option<Ipv4Addr> {
 }
 
 async fn listen(ip: Ipv4Addr, problems: &Problems) -> TcpListener {
-    let mut pause = RETRY_FIRST;
+    let mut backoff = RETRY;
     loop {
         match TcpListener::bind((ip, METADATA_LISTEN_PORT)).await {
             Ok(listener) => {
@@ -68,8 +67,7 @@ async fn listen(ip: Ipv4Addr, problems: &Problems) -> TcpListener {
                 problems.set(PROBLEM, format!("cannot listen on {ip}:{METADATA_LISTEN_PORT}: {error}; {fix}"));
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = RETRY_LAST.min(pause * 2);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use remuda_api::link::HostFacts;
+use remuda_throttle::Backoff;
 
 use self::keys::Trust;
 use crate::facts::Host;
@@ -107,27 +108,22 @@ pub(crate) fn token_in(file: &Path) -> anyhow::Result<Token> {
 }
 
 /// Waits between attempts to reach the orchestrator: short enough for a restart to be unnoticed.
-#[derive(Default)]
-pub(crate) struct Patience {
-    failures: u32,
+pub(crate) struct Patience(Backoff);
+
+impl Default for Patience {
+    fn default() -> Self {
+        // A host whose link is back shall be ready within 2 s: the longest wait, a SYN of up to a second, and a report.
+        Patience(Backoff::jittered_from_millis(50, 500))
+    }
 }
 
 impl Patience {
-    const FIRST_MS: u64 = 50;
-    /// A host whose link is back shall be ready within 2 s: this, a SYN of up to a second, and a report.
-    const LONGEST_MS: u64 = 500;
-
     pub(crate) fn succeeded(&mut self) {
-        self.failures = 0;
+        self.0.reset();
     }
 
     pub(crate) async fn wait(&mut self) {
-        let doubled = Self::FIRST_MS << self.failures.min(10);
-        self.failures = self.failures.saturating_add(1);
-        // Half of it by chance, so that a fleet does not come back in one beat.
-        let wait_ms = doubled.min(Self::LONGEST_MS);
-        let wait_ms = wait_ms / 2 + rand::random_range(0..=wait_ms / 2);
-        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        tokio::time::sleep(self.0.next_delay()).await;
     }
 
     /// As [`Patience::wait`], but over when other hosts are heard again after silence.

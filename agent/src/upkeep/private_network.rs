@@ -10,28 +10,29 @@ use remuda_agent_gossip::private::{self, Candidate};
 use remuda_agent_gossip::seal::FleetKey;
 use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::Assignment;
+use remuda_throttle::Backoff;
 use tokio::sync::watch;
 
 use crate::facts::membership;
 
-/// Also the interval at which the assignment is checked for new candidates.
-const RETRY_FIRST: Duration = Duration::from_millis(500);
+/// The interval at which the assignment is checked for new candidates.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Hosts in unrelated networks never answer, but a route or a firewall rule may be added later.
-const RETRY_LAST: Duration = Duration::from_secs(30);
+const RETRY: Backoff = Backoff::from_millis(500, 30_000);
 
 /// Stores each network that is found, and notifies the receivers of `network`, so that the server is informed.
 pub(crate) async fn keep(data_dir: PathBuf, shown: watch::Receiver<Arc<Shown>>, network: watch::Sender<Network>) {
-    let (mut tried, mut pause, mut due) = (Vec::new(), RETRY_FIRST, Instant::now());
+    let (mut tried, mut backoff, mut due) = (Vec::new(), RETRY, Instant::now());
     loop {
-        tokio::time::sleep(RETRY_FIRST).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let assignment = shown.borrow().told.as_ref().map(|told| told.rest().clone());
         let Some((key, local_ip, candidates)) = assignment.as_deref().and_then(plan) else { continue };
         if candidates != tried {
-            (tried, pause) = (candidates, RETRY_FIRST);
+            (tried, backoff) = (candidates, RETRY);
         } else if Instant::now() < due {
             continue;
         }
-        (due, pause) = (Instant::now() + pause, (pause * 2).min(RETRY_LAST));
+        due = Instant::now() + backoff.next_delay();
         let found = private::search(&key, local_ip, &tried).await;
         match found.and_then(|found| found.map(|id| membership::store(&data_dir, local_ip, id)).transpose()) {
             Ok(Some(())) => {

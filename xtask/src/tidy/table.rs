@@ -285,6 +285,7 @@ pub const MODULES: &[Module] = &[
             "netlink_packet_route",
             "bollard",
             "rand",
+            "remuda_throttle",
             "Instant::now",
             "SystemTime::now",
             "tonic",
@@ -308,7 +309,7 @@ pub const MODULES: &[Module] = &[
             "orchestrator/place/src/",
             "orchestrator/state/src/",
         ],
-        never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand"],
+        never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand", "remuda_throttle"],
         instead: "decisions are pure, so the caller reads the store and the clock and passes the values",
     },
     Module {

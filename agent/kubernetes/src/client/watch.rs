@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::{Backoff, WATCH_TIMEOUT_S, cause};
+use super::{RETRY, WATCH_TIMEOUT_S, cause};
 use crate::objects::{Key, Kind, Object, key};
 use crate::translate::Change;
 
@@ -95,11 +95,11 @@ pub(crate) async fn follow(client: Client, kind: Kind, changes: mpsc::Sender<Cha
     if kind == Kind::Pod {
         config = config.fields("status.phase!=Succeeded,status.phase!=Failed");
     }
-    let mut backoff = Backoff::default();
+    let mut backoff = RETRY;
     loop {
         let mut events = pin!(watcher(Api::<Raw>::all_with(client.clone(), &kind), config.clone()));
         loop {
-            let is_failing = !backoff.0.is_zero();
+            let is_failing = backoff.is_retrying();
             let next =
                 if is_failing { timeout(RECOVERY_TIME, events.next()).await.ok() } else { Some(events.next().await) };
             let change = match next {
@@ -108,13 +108,13 @@ pub(crate) async fn follow(client: Client, kind: Kind, changes: mpsc::Sender<Cha
                 Some(Some(Ok(event))) => Some(change(kind, event)),
                 // The resource version has expired, which is routine. The watcher lists again.
                 Some(Some(Err(watcher::Error::WatchError(status)))) if status.code == 410 => {
-                    Backoff::default().wait().await;
+                    tokio::time::sleep(RETRY.first_delay()).await;
                     continue;
                 }
                 Some(Some(Err(error))) => {
                     problems
                         .set(&about, format!("cannot list or watch, so changes are not applied: {}", cause(&error)));
-                    backoff.wait().await;
+                    tokio::time::sleep(backoff.next_delay()).await;
                     if needs_list(&error) {
                         break;
                     }
@@ -123,7 +123,7 @@ pub(crate) async fn follow(client: Client, kind: Kind, changes: mpsc::Sender<Cha
             };
             // A list starts before its first request, so that proves nothing.
             if is_failing && !matches!(change, Some(Change::ListStarted(_))) {
-                backoff = Backoff::default();
+                backoff.reset();
                 problems.clear(&about);
             }
             if let Some(change) = change

@@ -8,7 +8,7 @@ use remuda_sys::problems::Problems;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
-use super::{Backoff, cause};
+use super::{RETRY, cause};
 use crate::objects::{KEY_ANNOTATION, split};
 use crate::translate::{Warning, digest};
 
@@ -26,7 +26,7 @@ const KEY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn report(client: Client, node_name: String, mut warnings: mpsc::Receiver<Warning>) {
     while let Some(warning) = warnings.recv().await {
         let (path, event) = event(&warning, &node_name, SystemTime::now());
-        let mut backoff = Backoff::default();
+        let mut backoff = RETRY;
         for attempt in 1..=EVENT_ATTEMPTS {
             let Err(error) = send(&client, Method::POST, &path, &event).await else { break };
             let code = if let kube::Error::Api(status) = &error { status.code } else { 0 };
@@ -38,7 +38,7 @@ pub(crate) async fn report(client: Client, node_name: String, mut warnings: mpsc
                 tracing::warn!("cannot create an event for {} {}: {}", warning.kind.name(), warning.key, cause(&error));
                 break;
             }
-            backoff.wait().await;
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         tokio::time::sleep(EVENT_INTERVAL).await;
     }
@@ -81,7 +81,7 @@ pub(crate) async fn publish_key(
 ) {
     // The status subresource can change annotations, but not the node's spec.
     let path = format!("/api/v1/nodes/{node_name}/status");
-    let mut backoff = Backoff::default();
+    let mut backoff = RETRY;
     loop {
         let key = missing.borrow_and_update().clone();
         let Some(key) = key else {
@@ -97,7 +97,7 @@ pub(crate) async fn publish_key(
             Err(error) => {
                 let what = format!("cannot publish it, so other nodes cannot reach this one: {}", cause(&error));
                 problems.set(KEY_PROBLEM, what);
-                backoff.wait().await;
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         }
     }

@@ -11,7 +11,7 @@ use super::record::Record;
 use super::shared::{Job, Shared};
 use super::streams::logs;
 use super::trouble::Trouble;
-use super::work::backoff;
+use super::work::RETRY;
 use crate::past_logs::{Key, LINES_MAX};
 
 /// The kernel may need a moment for large units; then they are killed again.
@@ -58,7 +58,7 @@ impl Job {
         let own = self.record().and_then(|record| record.unit).map(|unit| unit.stop_signal).unwrap_or_default();
         let signal = [signal, own, "SIGTERM".into()].into_iter().find(|signal| !signal.is_empty()).unwrap_or_default();
         let grace_over = Instant::now() + grace;
-        let mut tries = 0;
+        let mut backoff = RETRY;
         while let Some(unit) = self.record().and_then(|record| record.unit).filter(|unit| unit.is_running()) {
             let left = grace_over.saturating_duration_since(Instant::now());
             let (told, patience) = match left.is_zero() {
@@ -70,9 +70,8 @@ impl Job {
                 Ok(()) => {}
                 Err(error) => {
                     self.shared.problems.set(&self.about("stop"), error.to_string());
-                    let pause = if left.is_zero() { backoff(tries) } else { backoff(tries).min(left) };
+                    let pause = if left.is_zero() { backoff.next_delay() } else { backoff.next_delay().min(left) };
                     self.has_ended_within(pause).await;
-                    tries += 1;
                 }
             }
         }
@@ -123,11 +122,10 @@ impl Job {
             return Ok(());
         }
         self.save_log().await;
-        let mut tries = 0;
+        let mut backoff = RETRY;
         while let Err(error) = self.remove_once().await {
             self.shared.problems.set(&removal_of(&self.spec.name), error.to_string());
-            tokio::time::sleep(backoff(tries)).await;
-            tries += 1;
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         self.shared.problems.clear(&removal_of(&self.spec.name));
         self.shared.table.forget(&self.spec.name);

@@ -17,7 +17,7 @@ use super::engine::EngineError;
 use super::labels;
 use super::record::WorkKind;
 use super::shared::Shared;
-use super::work::backoff;
+use super::work::RETRY;
 
 /// How often everything is listed: what no event told is seen then.
 const LIST_EVERY: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ const ABOUT: &str = "container engine";
 
 /// Sees for as long as the agent runs.
 pub(super) async fn watch(shared: Arc<Shared>) {
-    let mut tries = 0;
+    let mut backoff = RETRY;
     loop {
         let error = match shared.engine.greet().await {
             Ok(()) => {
@@ -41,7 +41,7 @@ pub(super) async fn watch(shared: Arc<Shared>) {
         };
         // One that answers and goes away again before it told anything is not asked faster for that.
         if shared.is_seen.swap(false, Ordering::AcqRel) {
-            tries = 0;
+            backoff.reset();
         }
         shared.engine.lost(&error);
         // What runs is now said by the kernel, which tells nobody by itself.
@@ -49,8 +49,7 @@ pub(super) async fn watch(shared: Arc<Shared>) {
         if shared.engine.is_expected() {
             shared.problems.set(ABOUT, format!("{error}; Docker containers are left unchanged"));
         }
-        tokio::time::sleep(backoff(tries)).await;
-        tries += 1;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

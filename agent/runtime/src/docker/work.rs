@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use remuda_agent_model::action::UnitSpec;
 use remuda_sys::clock::now_ms;
+use remuda_throttle::Backoff;
 use tokio::sync::SemaphorePermit;
 
 use super::container::Container;
@@ -27,6 +28,8 @@ const LINES_LIMIT: Duration = Duration::from_secs(2);
 
 /// An engine that dies and is there again a moment later was silent once; twice in a row is bad luck.
 const SILENCES_MAX: u32 = 3;
+/// The delays between requests to an engine that fails.
+pub(super) const RETRY: Backoff = Backoff::from_millis(500, 10_000);
 
 impl Shared {
     /// Begins work on a unit in place of what was being done with it; returns at once.
@@ -139,7 +142,7 @@ impl Job {
                 Err(trouble) if trouble.is_silence && silences + 1 < SILENCES_MAX => {
                     match self.shared.engine.answers().await {
                         true => silences += 1,
-                        false => tokio::time::sleep(backoff(0)).await,
+                        false => tokio::time::sleep(RETRY.first_delay()).await,
                     }
                 }
                 other => return other,
@@ -160,9 +163,4 @@ impl Job {
             }
         }
     }
-}
-
-/// A wait that doubles with every try in a row.
-pub(super) fn backoff(tries: u32) -> Duration {
-    Duration::from_millis(500 << tries.min(5)).min(Duration::from_secs(10))
 }

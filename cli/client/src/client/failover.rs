@@ -7,11 +7,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use remuda_api::link::discovery::SERVERS_HEADER;
+use remuda_throttle::Backoff;
 use reqwest::header::RETRY_AFTER;
 use reqwest::{Method, Request, Response, StatusCode, Url};
 
 use super::connection::{Connection, api_url, known};
-use super::{Client, REPEAT_FIRST, REPEAT_LIMIT, Refusal, fault, limited_body, problem_of};
+use super::{Client, REPEAT_LIMIT, Refusal, fault, limited_body, problem_of};
 use crate::common::escape::errln;
 use crate::common::failure::Failure;
 
@@ -24,7 +25,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a stream that may be open for days.
 const STREAM_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const STREAM_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const RETRY: Backoff = Backoff::from_millis(100, 500);
 /// Far more than a fleet has.
 const SERVERS_MAX: usize = 32;
 
@@ -105,7 +106,7 @@ impl Client {
 
     pub(super) async fn execute(&self, request: Request) -> Result<Sent, Refusal> {
         let began = Instant::now();
-        let (mut is_repeated, mut may_recover, mut pause, mut round) = (false, false, REPEAT_FIRST, 1);
+        let (mut is_repeated, mut may_recover, mut backoff, mut round) = (false, false, RETRY, 1);
         loop {
             let (mut tried, mut misses) = (Vec::new(), Vec::new());
             // The first response may announce further servers.
@@ -132,8 +133,8 @@ impl Client {
             if tried.len() == 1 || !may_recover || began.elapsed() > REPEAT_LIMIT {
                 return Err(give_up(misses, is_repeated));
             }
-            tokio::time::sleep(pause).await;
-            (pause, round) = (PAUSE_MAX.min(pause * 2), round + 1);
+            tokio::time::sleep(backoff.next_delay()).await;
+            round += 1;
         }
     }
 

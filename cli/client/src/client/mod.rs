@@ -23,6 +23,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use remuda_api::resource::Problem;
+use remuda_throttle::Backoff;
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -55,8 +56,7 @@ const LISTINGS: [&str; 12] = [
 const PAGE_ROWS: &str = "5000";
 /// A server that restarts is back within this. First and last pause before a request is sent again.
 const REPEAT_LIMIT: Duration = Duration::from_secs(15);
-const REPEAT_FIRST: Duration = Duration::from_millis(100);
-const REPEAT_LAST: Duration = Duration::from_secs(2);
+const REPEAT: Backoff = Backoff::from_millis(100, 2_000);
 /// Most of a problem body that is read, bytes.
 const PROBLEM_MAX_BYTES: usize = 4 << 20;
 
@@ -172,7 +172,7 @@ impl Client {
     /// Sends it again while no answer comes.
     async fn once<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Refusal> {
         let request = request.header("Idempotency-Key", format!("{:032x}", rand::random::<u128>()));
-        let (began, mut pause, mut is_lost) = (Instant::now(), REPEAT_FIRST, false);
+        let (began, mut backoff, mut is_lost) = (Instant::now(), REPEAT, false);
         loop {
             // What is JSON can be copied.
             let Some(copy) = request.try_clone() else { return self.json(request).await };
@@ -185,8 +185,7 @@ impl Client {
                 return Err(failure.advice("the change may have been applied; check before you retry").into());
             }
             is_lost = true;
-            tokio::time::sleep(pause).await;
-            pause = REPEAT_LAST.min(pause * 2);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

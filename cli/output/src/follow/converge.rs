@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use remuda_api::update::ChangeState;
+use remuda_throttle::Backoff;
 use tokio::time::timeout_at;
 
 use crate::client::{Client, EventStream, Refusal};
@@ -21,8 +22,7 @@ pub const DEFAULT_TIMEOUT: &str = "60s";
 /// A watch that is silent for this long is asked again: the connection may be dead without saying so.
 const SILENCE_LIMIT: Duration = Duration::from_secs(5);
 /// First and last pause before a lost server is tried again.
-const RETRY_FIRST: Duration = Duration::from_millis(100);
-const RETRY_LAST: Duration = Duration::from_secs(2);
+const RETRY: Backoff = Backoff::from_millis(100, 2_000);
 
 /// What to wait for, and how long.
 pub struct Goal {
@@ -133,21 +133,20 @@ async fn follow(client: &Client, goals: &[Goal], display: &mut Display) -> Resul
     let limit = goals.iter().map(|goal| goal.timeout).max().unwrap_or_default();
     let deadline = tokio::time::Instant::now() + limit;
     let mut last = None;
-    let mut pause = RETRY_FIRST;
+    let mut backoff = RETRY;
     loop {
-        let attempt = timeout_at(deadline, watch(client, goals, display, &mut last, &mut pause)).await;
+        let attempt = timeout_at(deadline, watch(client, goals, display, &mut last, &mut backoff)).await;
         match attempt {
             Ok(Ok(outcome)) => return outcome,
             // With several servers, the leader may change before the first look.
-            Ok(Err(lost)) if last.is_none() && (pause > RETRY_FIRST || !client.has_several_servers()) => {
+            Ok(Err(lost)) if last.is_none() && (backoff.is_retrying() || !client.has_several_servers()) => {
                 return Err(lost);
             }
             Ok(Err(_)) => {
                 display.say("lost the connection to the server; retrying (running containers are not affected)");
-                if timeout_at(deadline, tokio::time::sleep(pause)).await.is_err() {
+                if timeout_at(deadline, tokio::time::sleep(backoff.next_delay())).await.is_err() {
                     return Err(out_of_time(limit, last));
                 }
-                pause = (pause * 2).min(RETRY_LAST);
             }
             Err(_) => return Err(out_of_time(limit, last)),
         }
@@ -161,7 +160,7 @@ async fn watch(
     goals: &[Goal],
     display: &mut Display,
     last: &mut Option<Vec<Progress>>,
-    pause: &mut Duration,
+    backoff: &mut Backoff,
 ) -> Result<Result<(), Failure>, Failure> {
     let mut ticks = client.events(&["watch"], &[]).await.map_err(Refusal::into_failure)?;
     let is_only_asking = goals.iter().all(|goal| goal.aim.is_only_asking());
@@ -173,7 +172,7 @@ async fn watch(
     loop {
         next_tick(&mut ticks, limit).await?;
         let seen = look(client).await?;
-        *pause = RETRY_FIRST;
+        backoff.reset();
         let mut progress: Vec<Progress> = goals.iter().map(|goal| goal.aim.measure(&seen)).collect();
         serving_generation = match serving_generation {
             _ if is_only_asking || !progress.iter().all(Progress::has_containers) => None,

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use remuda_api::resource::{TokenCreate, TokenCreated};
+use remuda_throttle::Backoff;
 use reqwest::Method;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
@@ -21,10 +22,8 @@ use crate::common::failure::{Context, Failure};
 pub const LOCK_FILE: &str = "agent.pid";
 /// The agent writes this when it has joined.
 pub const JOINED_FILE: &str = "agent.node";
-/// First pause before an agent that died is started again: well under the second that is promised.
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
-/// Last pause: an agent that cannot start says why every few seconds, not every moment.
-const PAUSE_LAST: Duration = Duration::from_secs(5);
+/// The first restart comes well within a second. An agent that cannot start logs its error every few seconds.
+const RESTART: Backoff = Backoff::from_millis(100, 5_000);
 /// An agent that ran for this long was well: the next death is a new one.
 const WELL_AFTER: Duration = Duration::from_secs(30);
 /// How a supervisor tells a program where it wants to hear of it (sd_notify(3), sd_watchdog_enabled(3)).
@@ -45,7 +44,7 @@ pub struct Supervisor {
 impl Supervisor {
     /// Keeps one agent running until it ends by itself without an error: then somebody asked it to.
     pub async fn keep(self) {
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = RESTART;
         loop {
             let was_member = self.is_member();
             if let Err(error) = other_agent_ended(&self.data_dir).await {
@@ -63,10 +62,9 @@ impl Supervisor {
                 Err(failure) => tracing::error!("cannot start the local agent: {failure}"),
             }
             if started.elapsed() > WELL_AFTER {
-                pause = PAUSE_FIRST;
+                backoff.reset();
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_LAST);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid, getppid};
+use remuda_throttle::Backoff;
 
 use super::config::{self, Managed};
 use super::{Identity, certificates};
 use crate::etcd::{Settings, Tls};
 
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
-const PAUSE_LAST: Duration = Duration::from_secs(5);
+const RESTART: Backoff = Backoff::from_millis(100, 5_000);
 /// After this time, an exit is a new failure.
 const STABLE_AFTER: Duration = Duration::from_secs(30);
 /// A stopping member hands over its leadership first.
@@ -63,7 +63,7 @@ pub(super) fn wait_for_ports(identity: &Identity) -> Result<()> {
     program()?;
     let started = Instant::now();
     while identity.check_etcd().is_err() && started.elapsed() < STOP_TIMEOUT {
-        std::thread::sleep(PAUSE_FIRST);
+        std::thread::sleep(RESTART.first_delay());
     }
     identity.check_etcd()
 }
@@ -181,7 +181,7 @@ impl Shared {
     }
 
     fn supervise(&self, mut command: Command) {
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = RESTART;
         loop {
             let started = Instant::now();
             let outcome = self.run_once(&mut command);
@@ -193,8 +193,10 @@ impl Shared {
                 Ok(()) => tracing::error!("etcd has exited and will be started again: {}", status.output()),
                 Err(error) => tracing::error!(%error, "cannot start etcd"),
             }
-            pause = if started.elapsed() > STABLE_AFTER { PAUSE_FIRST } else { (pause * 2).min(PAUSE_LAST) };
-            drop(self.changed.wait_timeout_while(status, pause, |status| !status.is_stopping));
+            if started.elapsed() > STABLE_AFTER {
+                backoff.reset();
+            }
+            drop(self.changed.wait_timeout_while(status, backoff.next_delay(), |status| !status.is_stopping));
         }
     }
 

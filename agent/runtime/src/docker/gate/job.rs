@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bollard::models::ContainerCreateBody;
+use remuda_throttle::Backoff;
 
 use super::{files, process, suits_unit, wrap};
 use crate::docker::container::Container;
@@ -13,8 +14,7 @@ use crate::docker::trouble::Trouble;
 
 /// A gate reacts within a millisecond, unless its container is paused or has very little CPU.
 const RELEASE_LIMIT: Duration = Duration::from_secs(30);
-const POLL_MIN: Duration = Duration::from_millis(1);
-const POLL_MAX: Duration = Duration::from_millis(100);
+const POLL: Backoff = Backoff::from_millis(1, 100);
 
 impl Job {
     /// Whether the unit starts behind a gate. A unit that has a container keeps its kind.
@@ -51,13 +51,12 @@ impl Job {
 
     /// Lets a waiting gate execute the application, and returns when it has.
     pub(in crate::docker) async fn open_gate(&self, unit: &Container) -> Result<(), Trouble> {
-        let (deadline, mut pause) = (Instant::now() + RELEASE_LIMIT, POLL_MIN);
+        let (deadline, mut backoff) = (Instant::now() + RELEASE_LIMIT, POLL);
         while unit.lives() && process::release(unit.pid) {
             if Instant::now() > deadline {
                 return Err(Trouble::new("start: the container's first process does not respond: is it paused?"));
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(POLL_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         self.shared.table.update(&self.spec.name, |record| {
             record.unit.iter_mut().filter(|now| now.pid == unit.pid).for_each(|now| now.is_waiting = false);

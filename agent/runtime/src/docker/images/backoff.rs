@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-const FIRST_DELAY: Duration = Duration::from_secs(2);
-/// Quotas are per hour or longer, so more frequent attempts would not help.
-const LONGEST_DELAY: Duration = Duration::from_secs(300);
+use remuda_throttle::Backoff as Delays;
 
-/// For each registry, the number of consecutive rejections and the time of the next attempt.
+/// Quotas are per hour or longer, so more frequent attempts would not help.
+const DELAYS: Delays = Delays::from_millis(2_000, 300_000);
+
+/// For each registry, the coming delays and the time of the next attempt.
 #[derive(Default)]
-pub(super) struct Backoff(HashMap<String, (u32, Instant)>);
+pub(super) struct Backoff(HashMap<String, (Delays, Instant)>);
 
 impl Backoff {
     /// How long a request to `registry` must wait.
@@ -19,11 +20,11 @@ impl Backoff {
 
     /// Records a rejection. `jitter` adds up to a quarter, so that hosts do not retry together.
     pub(super) fn rejected(&mut self, registry: &str, now: Instant, jitter: u8) {
-        let (count, next) = self.0.entry(registry.to_owned()).or_insert((0, now));
+        let (delays, next) = self.0.entry(registry.to_owned()).or_insert((DELAYS, now));
         // Concurrent requests fail together, and count once.
         if *next <= now {
-            let delay = (FIRST_DELAY * (1 << (*count).min(16))).min(LONGEST_DELAY);
-            (*count, *next) = (count.saturating_add(1), now + delay + delay * u32::from(jitter) / 1024);
+            let delay = delays.next_delay();
+            *next = now + delay + delay * u32::from(jitter) / 1024;
         }
     }
 

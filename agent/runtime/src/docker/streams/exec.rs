@@ -10,6 +10,7 @@ use bollard::models::{ExecConfig, ExecInspectResponse};
 use bollard::query_parameters::ResizeExecOptions;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use remuda_throttle::Backoff;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, WriteHalf, split};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -34,7 +35,7 @@ const CODE_LIMIT: Duration = Duration::from_secs(10);
 /// How long a command that nobody wants any more, and of which the engine does not say whether it began, is looked for.
 const BURY_LIMIT: Duration = Duration::from_secs(600);
 /// Between two looks, doubling up to the longest.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const LOOK_AGAIN: Backoff = Backoff::from_millis(5, LOOK_AGAIN_LONGEST.as_millis() as u64);
 const LOOK_AGAIN_LONGEST: Duration = Duration::from_secs(1);
 /// Code of a command whose end nobody can tell, as a holder that was killed leaves it.
 const CODE_UNKNOWN: i32 = 137;
@@ -167,7 +168,7 @@ impl Run {
     /// Waits until it runs, or is known not to.
     async fn begun(&self, limit: Duration) -> Begun {
         let deadline = Instant::now() + limit;
-        let mut wait = LOOK_AGAIN;
+        let mut backoff = LOOK_AGAIN;
         loop {
             // The engine answers this when the command was started, with or without a terminal to resize.
             let (rows, columns) = self.terminal.unwrap_or((24, 80));
@@ -187,8 +188,7 @@ impl Run {
             if error.is_missing() || Instant::now() >= deadline {
                 return Begun::Unknown(error);
             }
-            sleep(wait).await;
-            wait = LOOK_AGAIN_LONGEST.min(wait * 2);
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -284,7 +284,7 @@ impl Run {
     /// The code of a command that has ended.
     async fn code(&self) -> i32 {
         let deadline = Instant::now() + CODE_LIMIT;
-        let mut wait = LOOK_AGAIN;
+        let mut backoff = LOOK_AGAIN;
         while let Ok(told) = self.look().await {
             if let Some(code) = told.exit_code {
                 return i32::try_from(code).unwrap_or(CODE_UNKNOWN);
@@ -292,8 +292,7 @@ impl Run {
             if Instant::now() >= deadline {
                 break;
             }
-            sleep(wait).await;
-            wait = LOOK_AGAIN_LONGEST.min(wait * 2);
+            sleep(backoff.next_delay()).await;
         }
         CODE_UNKNOWN
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bollard::models::ContainerInspectResponse;
 use remuda_sys::clock::now_ms;
+use remuda_throttle::Backoff;
 use tokio::sync::mpsc;
 
 use super::lines::{Line, Lines};
@@ -20,8 +21,7 @@ use crate::log::{LogChunk, Stream};
 /// Lines on their way to a reader; a slow one makes the reading wait, never the container.
 const LINES_IN_FLIGHT: usize = 256;
 /// An engine that is away is looked for again after this, doubling up to the longest: it may be away for long.
-const RETRY_FIRST: Duration = Duration::from_millis(250);
-const RETRY_LONGEST: Duration = Duration::from_secs(5);
+const RETRY: Backoff = Backoff::from_millis(250, 5_000);
 /// Lines an engine may say again.
 const REPEATED_MAX: usize = 4096;
 /// How much of a line goes into the reason of an exit.
@@ -84,7 +84,7 @@ impl Reader {
             let Some((next, answer)) = self.again(&look).await else { return };
             if next == look && next.is_running {
                 // The engine ended an answer that had no reason to end.
-                tokio::time::sleep(RETRY_FIRST).await;
+                tokio::time::sleep(RETRY.first_delay()).await;
             }
             (look, pieces) = (next, answer);
             self.place.begin_again();
@@ -121,15 +121,14 @@ impl Reader {
 
     /// Waits until there may be more than when the container was as `seen`; None when it is gone.
     async fn again(&self, seen: &Look) -> Option<(Look, Pieces)> {
-        let mut wait = RETRY_FIRST;
+        let mut backoff = RETRY;
         loop {
             match self.more(seen).await {
                 Ok(more) => return Some(more),
                 Err(error) if error.is_missing() => return None,
                 Err(error) => tracing::debug!(container = self.id, %error, "cannot follow the log; retrying"),
             }
-            tokio::time::sleep(wait).await;
-            wait = RETRY_LONGEST.min(wait * 2);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -3,12 +3,12 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Bytes;
 use remuda_api::link::{FrameKind, LogsOrder, OrderKind};
 use remuda_api::moment::rfc3339;
 use remuda_decide::state::{Container, Past, replica_name};
+use remuda_throttle::Backoff;
 use tokio::sync::mpsc;
 
 use super::lines::{Line, Lines};
@@ -17,8 +17,7 @@ use crate::http::workloads::containers;
 use crate::orders::Session;
 
 /// A log that ended while its container is there is opened again after this, doubling up to the longest.
-const RETRY_FIRST: Duration = Duration::from_millis(250);
-const RETRY_LONGEST: Duration = Duration::from_secs(5);
+const RETRY: Backoff = Backoff::from_millis(250, 5_000);
 /// The first failure in a row may be the container's own end, of which its host has not told yet.
 const FAILURES_SAID: u32 = 2;
 
@@ -104,7 +103,7 @@ impl Reader {
 
     /// Reads all of it. `opened` is a session that was begun, with what came of it.
     pub async fn run(mut self, opened: Option<(Session, Bytes)>) {
-        let (mut failures, mut wait) = (0, RETRY_FIRST);
+        let (mut failures, mut backoff) = (0, RETRY);
         let mut end = match opened {
             Some((session, first)) => self.copy(session, &first).await,
             None => self.read().await,
@@ -126,7 +125,7 @@ impl Reader {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(wait) => {}
+                () = tokio::time::sleep(backoff.next_delay()) => {}
                 () = self.out.closed() => return,
             }
             if !self.is_there() {
@@ -135,7 +134,9 @@ impl Reader {
             let last_ms = self.lines.last_ms;
             self.lines.begin_again();
             end = self.read().await;
-            wait = if self.lines.last_ms > last_ms { RETRY_FIRST } else { RETRY_LONGEST.min(wait * 2) };
+            if self.lines.last_ms > last_ms {
+                backoff.reset();
+            }
         }
     }
 
