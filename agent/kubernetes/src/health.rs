@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use http::{Response, StatusCode, header};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use remuda_sys::problems::Problems;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -21,8 +24,8 @@ use crate::translate::HealthCheck;
 const NODE_HEALTH_PORT: u16 = 10256;
 const BIND_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const REQUEST_MAX_BYTES: usize = 4096;
-const HEADERS_MAX: usize = 32;
+/// The smallest limit that hyper accepts.
+const REQUEST_MAX_BYTES: usize = 8192;
 /// The open connections of one port. A further one closes the oldest, so idle clients cannot block a health check.
 const CONNECTIONS_MAX: usize = 64;
 
@@ -113,25 +116,20 @@ async fn listen(address: SocketAddrV4, subject: watch::Receiver<Subject>, node: 
 }
 
 /// Answers one request. Every path except `/livez` is treated as `/healthz`.
-async fn answer(mut stream: TcpStream, subject: Subject, node: NodeHealth) -> Option<()> {
-    let (mut buffer, mut len) = (vec![0; REQUEST_MAX_BYTES], 0);
-    let (is_head, is_liveness) = loop {
-        len += stream.read(&mut buffer[len..]).await.ok().filter(|count| *count > 0)?;
-        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-        let mut request = httparse::Request::new(&mut headers);
-        if request.parse(&buffer[..len]).ok()?.is_complete() {
-            break (request.method == Some("HEAD"), request.path?.split('?').next() == Some("/livez"));
-        }
-    };
-    // As with kube-proxy, the deletion of the node affects neither `/livez` nor the port of a service.
-    let is_eligible = (subject.is_none() && !is_liveness).then(|| node.is_eligible.load(Ordering::Relaxed));
-    let (head, body) = response(&subject, (node.is_ready)(), is_eligible);
-    let response = if is_head { head } else { head + &body };
-    stream.write_all(response.as_bytes()).await.ok()
+async fn answer(stream: TcpStream, subject: Subject, node: NodeHealth) -> hyper::Result<()> {
+    let service = service_fn(move |request: http::Request<_>| {
+        // As with kube-proxy, the deletion of the node affects neither `/livez` nor the port of a service.
+        let is_node_check = subject.is_none() && request.uri().path() != "/livez";
+        let is_eligible = is_node_check.then(|| node.is_eligible.load(Ordering::Relaxed));
+        std::future::ready(response(&subject, (node.is_ready)(), is_eligible))
+    });
+    let mut http = http1::Builder::new();
+    http.keep_alive(false).half_close(true).title_case_headers(true).max_buf_size(REQUEST_MAX_BYTES);
+    http.serve_connection(TokioIo::new(stream), service).await
 }
 
 /// `is_eligible` is `None` if it does not apply to the request.
-fn response(subject: &Subject, is_ready: bool, is_eligible: Option<bool>) -> (String, String) {
+fn response(subject: &Subject, is_ready: bool, is_eligible: Option<bool>) -> http::Result<Response<String>> {
     let (weight, mut body) = match subject {
         Some((key, count)) => {
             let (namespace, name) = split(key);
@@ -143,29 +141,42 @@ fn response(subject: &Subject, is_ready: bool, is_eligible: Option<bool>) -> (St
     if let Some(is_eligible) = is_eligible {
         body["nodeEligible"] = is_eligible.into();
     }
-    let status =
-        if is_ready && weight > 0 && is_eligible != Some(false) { "200 OK" } else { "503 Service Unavailable" };
-    let body = format!("{body}\n");
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nX-Load-Balancing-Endpoint-Weight: {weight}\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n",
-        body.len()
-    );
-    (head, body)
+    let is_healthy = is_ready && weight > 0 && is_eligible != Some(false);
+    Response::builder()
+        .status(if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE })
+        .header(header::CONTENT_TYPE, "application/json")
+        .header("x-load-balancing-endpoint-weight", weight)
+        .body(format!("{body}\n"))
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
 
     async fn get(server: &HealthServer, subject: Subject, path: &str) -> String {
+        send(server, subject, &format!("GET {path} HTTP/1.1\r\nHost: node\r\n\r\n")).await
+    }
+
+    /// Closes the sending side after the request, as some checkers do.
+    async fn send(server: &HealthServer, subject: Subject, request: &str) -> String {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        client.write_all(format!("GET {path} HTTP/1.1\r\nHost: node\r\n\r\n").as_bytes()).await.unwrap();
+        client.write_all(request.as_bytes()).await.unwrap();
+        client.shutdown().await.unwrap();
         answer(listener.accept().await.unwrap().0, subject, server.node.clone()).await.unwrap();
         let mut text = String::new();
         client.read_to_string(&mut text).await.unwrap();
         text
+    }
+
+    #[tokio::test]
+    async fn a_head_request_gets_the_weight_and_no_body() {
+        let server = HealthServer::new(Ipv4Addr::LOCALHOST, Arc::new(|| true), Problems::default());
+        let text = send(&server, Some(("shop/web".into(), 3)), "HEAD / HTTP/1.0\r\n\r\n").await;
+        assert!(text.contains(" 200 OK\r\n") && text.ends_with("\r\n\r\n"), "{text}");
+        assert!(text.contains("\r\nX-Load-Balancing-Endpoint-Weight: 3\r\n"), "{text}");
     }
 
     #[tokio::test]
