@@ -77,8 +77,7 @@ impl Site {
         Ok(Server { name, port, child })
     }
 
-    fn start(&self, name: &'static str, port: u16, core: &str, line: &str) -> Result<Server> {
-        let (program, arguments) = line.split_once(' ').unwrap_or((line, ""));
+    fn start(&self, name: &'static str, port: u16, core: &str, program: &str, arguments: &str) -> Result<Server> {
         let server = self.spawn(name, port, self.pinned(core, program)?.args(arguments.split(' ')))?;
         wait_listening(&self.netns, &(port + 1).to_string())
             .with_context(|| format!("see {name}.log in {}", self.directory.display()))?;
@@ -88,15 +87,15 @@ impl Site {
     /// One nginx, which is two backends.
     pub fn backend(&self) -> Result<Server> {
         self.write("backend.conf", &include_str!("backend.conf").replace("BODY", &"x".repeat(BODY_BYTES)))?;
-        self.start("backend", 9000, LOAD_CORE, "nginx -e stderr -p . -c backend.conf")
+        self.start("backend", 9000, LOAD_CORE, "nginx", "-e stderr -p . -c backend.conf")
     }
 
     pub fn peers(&self) -> Result<Vec<Server>> {
         self.write("nginx.conf", include_str!("nginx.conf"))?;
         self.write("haproxy.cfg", include_str!("haproxy.cfg"))?;
         let mut peers = vec![
-            self.start("nginx", 8010, PROXY_CORE, "nginx -e stderr -p . -c nginx.conf")?,
-            self.start("HAProxy", 8020, PROXY_CORE, "haproxy -db -f haproxy.cfg")?,
+            self.start("nginx", 8010, PROXY_CORE, "nginx", "-e stderr -p . -c nginx.conf")?,
+            self.start("HAProxy", 8020, PROXY_CORE, "haproxy", "-db -f haproxy.cfg")?,
         ];
         let Some(program) = conda::PEERS.find("traefik") else {
             println!("traefik is not installed, so it is left out");
@@ -105,7 +104,7 @@ impl Site {
         self.write("traefik.yml", include_str!("traefik.yml"))?;
         self.write("traefik-routes.yml", include_str!("traefik-routes.yml"))?;
         let traefik =
-            self.start("Traefik", 8030, PROXY_CORE, &format!("{} --configFile=traefik.yml", program.display()))?;
+            self.start("Traefik", 8030, PROXY_CORE, &program.to_string_lossy(), "--configFile=traefik.yml")?;
         wait_for("Traefik has its routes", Duration::from_secs(20), || {
             Ok(self.status_line(&traefik, HOST)?.contains(" 200 ").then_some(()))
         })?;
