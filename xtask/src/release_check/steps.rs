@@ -106,6 +106,10 @@ fn full() -> Result<()> {
     kubernetes::programs::install()?;
     let missing = PEERS.missing();
     ensure!(missing.is_empty(), "put {} on PATH, or install micromamba", missing.join(" and "));
+    let pinned = Path::new(PEERS.dir).join("bin/docker-compose");
+    ensure!(pinned.exists(), "the test of the Compose schema needs {}: install micromamba", pinned.display());
+    let swarm = cargo::output(Command::new("docker").args(["stack", "config", "--help"])).unwrap_or_default();
+    ensure!(swarm.contains("--skip-interpolation"), "put a Docker client that has `docker stack config` on PATH");
     if let Some(why) = kubernetes::programs::missing() {
         bail!(why);
     }
