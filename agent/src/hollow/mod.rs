@@ -28,6 +28,9 @@ pub const HOSTS_MAX: u16 = 2_000;
 const JOINS_AT_ONCE: usize = 8;
 /// Of what they say of their uplinks.
 const UPLINK_MTU_BYTES: u32 = 1500;
+/// Those that change what the server sends to every host.
+const FEATURES: [&str; 3] =
+    [remuda_api::rotation::FEATURE, remuda_api::link::PACKED_FEATURE, remuda_api::assignment::COPIES_FEATURE];
 
 /// Runs `count` hosts until SIGTERM or SIGINT. They are called `<name>-1`, `<name>-2`, … and have the addresses from
 /// `first_ip` on, which nobody ever dials. Their containers end with this process; their identities stay.
@@ -98,7 +101,7 @@ fn host(options: &AgentOptions, nth: u16, first_ip: Ipv4Addr) -> (Host, HostFact
         runtimes: vec!["process".to_owned(), "docker".to_owned()],
         engine: "hollow".to_owned(),
         arch: std::env::consts::ARCH.to_owned(),
-        features: vec![remuda_api::rotation::FEATURE.to_owned(), remuda_api::link::PACKED_FEATURE.to_owned()],
+        features: FEATURES.map(str::to_owned).into(),
         ..HostFacts::default()
     };
     let uplinks = Uplinks {

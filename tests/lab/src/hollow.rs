@@ -27,6 +27,7 @@ const HOST: [&str; 4] = ["--cpu", "64", "--memory", "256G"];
 /// Ends with all its processes and files when dropped.
 pub struct HollowFleet {
     remuda: PathBuf,
+    server_program: PathBuf,
     dir: PathBuf,
     /// Of this fleet alone, so that several can run on one machine.
     ip: Ipv4Addr,
@@ -45,13 +46,24 @@ impl HollowFleet {
 
     /// The same with this many servers, named `s1`, `s2` and so on. More than one need etcd.
     pub fn up_with_servers(name: &str, players: &[u16], servers: usize) -> Result<HollowFleet> {
+        HollowFleet::up_with_program(name, players, servers, built("remuda"))
+    }
+
+    /// The same with servers of another build.
+    pub fn up_with_program(
+        name: &str,
+        players: &[u16],
+        servers: usize,
+        server_program: PathBuf,
+    ) -> Result<HollowFleet> {
         let (remuda, dir) = (built("remuda"), labs_dir().join(name));
         // What an interrupted one left.
         Lab::down(name)?;
         fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let ip = Ipv4Addr::new(127, servers::next_network(), high, low);
-        let mut fleet = HollowFleet { remuda, dir, ip, servers: vec![None], players: Vec::new(), is_owned: true };
+        let mut fleet =
+            HollowFleet { remuda, server_program, dir, ip, servers: vec![None], players: Vec::new(), is_owned: true };
         fleet.start_server()?;
         for _ in 1..servers {
             fleet.add_server()?;
@@ -169,15 +181,15 @@ impl HollowFleet {
 
     fn play(&self, name: &str, count: u16, first_ip: Ipv4Addr) -> Result<Child> {
         let (count, ip, server) = (count.to_string(), first_ip.to_string(), format!("{}:{PORT}", self.ip));
-        let mut command = self.command(name);
+        let mut command = self.command(&self.remuda, name);
         command.args(["agent", "--hollow", &count, "--name", name, "--advertise", &ip, "--server", &server]).args(HOST);
         command.arg("--token-file").arg(self.dir.join("token")).arg("--data-dir").arg(self.dir.join(name));
         command.spawn().with_context(|| format!("start {count} hollow hosts"))
     }
 
     /// What it says on standard error goes to a log.
-    fn command(&self, log: &str) -> Command {
-        let mut command = Command::new(&self.remuda);
+    fn command(&self, program: &Path, log: &str) -> Command {
+        let mut command = Command::new(program);
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log(log));
         command.stdin(Stdio::null()).stderr(log.map_or_else(|_| Stdio::null(), Stdio::from));
         // The kernel shares CPU time between sessions (autogroup). In the test's session, the server and all hosts

@@ -1,6 +1,7 @@
 //! `bench scale`: three servers on etcd for 1,000 hosts with 30,000 containers, all on this machine. The hosts are
 //! hollow: their agents speak, plan and report as ever, and nothing runs (`remuda agent --hollow`).
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -19,6 +20,15 @@ const ROUNDS: usize = 3;
 /// After this it is stuck.
 const LIMIT: Duration = Duration::from_secs(300);
 
+/// Names the optimised binary of another release, whose servers then get the same deployment first.
+const BASELINE_ENV: &str = "REMUDA_BENCH_BASELINE";
+/// The stacks of the smaller fleet in which a service is scaled by one.
+const FEW_STACKS: usize = STACKS / 10;
+const SCALINGS: usize = 5;
+/// Long enough for every host to apply and report the generations of one new container.
+const SCALING_WINDOW: Duration = Duration::from_secs(8);
+
+const DEPLOYED: &str = "deploy 30000 containers: all running";
 const COLD: &str = "leader killed: time until all hosts are in sync";
 const REPLACED: &str = "50 hosts killed: time until their containers run elsewhere";
 const MEMORY: &str = "leader RSS, peak";
@@ -26,19 +36,23 @@ const AT_REST: &str = "leader RSS, idle";
 const ETCD: &str = "etcd RSS on the leader, peak";
 
 pub fn run() -> Result<()> {
-    let (mut report, mut hosts) = (Report::new("scale"), PLAYERS.iter().copied().map(usize::from).sum::<usize>());
+    let (mut report, mut hosts) = (Report::new("scale"), host_count());
+    let baseline_s = std::env::var_os(BASELINE_ENV).map(|program| baseline(program.into(), hosts)).transpose()?;
     let begin = Instant::now();
     let mut fleet = HollowFleet::up_with_servers("bench-scale", &PLAYERS, SERVERS)?;
     fleet.wait_in_sync(hosts, 0, LIMIT)?;
     report.sample("start 3 servers and join 1000 hosts", "s", begin.elapsed().as_secs_f64());
     let begin = Instant::now();
-    (1..=STACKS).try_for_each(|nth| fleet.declare(&format!("stack{nth}"), SERVICES, REPLICAS))?;
-    fleet.wait_running(CONTAINERS, LIMIT)?;
-    println!("all containers run after {:.1} s", begin.elapsed().as_secs_f64());
-    report.sample("deploy 30000 containers: all running", "s", begin.elapsed().as_secs_f64());
+    let deployed_s = deploy(&fleet, STACKS)?;
+    report.sample(DEPLOYED, "s", deployed_s);
+    match baseline_s {
+        Some(baseline_s) => report.compare(&format!("{DEPLOYED}, this build / baseline"), &[deployed_s], &[baseline_s]),
+        None => println!("{BASELINE_ENV} is not set, so no other release is measured"),
+    }
     let mut generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
     report.sample("deploy 30000 containers: all hosts in sync", "s", begin.elapsed().as_secs_f64());
     memory(&fleet, &mut report)?;
+    let many = scale_by_one(&fleet, hosts, STACKS, &mut report)?;
     for round in 0..ROUNDS {
         println!("round {} of {ROUNDS}", round + 1);
         let (leader, begin) = (fleet.leader()?, Instant::now());
@@ -59,8 +73,61 @@ pub fn run() -> Result<()> {
         generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
         memory(&fleet, &mut report)?;
     }
+    drop(fleet);
+    let (fleet, hosts) = (HollowFleet::up_with_servers("bench-scale", &PLAYERS, SERVERS)?, host_count());
+    fleet.wait_in_sync(hosts, 0, LIMIT)?;
+    deploy(&fleet, FEW_STACKS)?;
+    let few = scale_by_one(&fleet, hosts, FEW_STACKS, &mut report)?;
+    report.compare("scale by one: leader CPU, 30000 / 3000 containers", &many, &few);
     report.print();
     report.save()
+}
+
+fn host_count() -> usize {
+    PLAYERS.iter().copied().map(usize::from).sum()
+}
+
+/// Returns the seconds until all containers run.
+fn deploy(fleet: &HollowFleet, stacks: usize) -> Result<f64> {
+    let begin = Instant::now();
+    (1..=stacks).try_for_each(|nth| fleet.declare(&format!("stack{nth}"), SERVICES, REPLICAS))?;
+    fleet.wait_running((stacks * SERVICES * REPLICAS) as u64, LIMIT)?;
+    println!("all containers run after {:.1} s", begin.elapsed().as_secs_f64());
+    Ok(begin.elapsed().as_secs_f64())
+}
+
+fn baseline(program: PathBuf, hosts: usize) -> Result<f64> {
+    println!("baseline: {}", program.display());
+    let fleet = HollowFleet::up_with_program("bench-scale", &PLAYERS, SERVERS, program)?;
+    fleet.wait_in_sync(hosts, 0, LIMIT)?;
+    deploy(&fleet, STACKS)
+}
+
+/// The leader's CPU seconds for one more replica, beyond those of an idle period of the same length.
+///
+/// Listings cost more in a larger fleet, so none is requested while the time is measured.
+fn scale_by_one(fleet: &HollowFleet, hosts: usize, stacks: usize, report: &mut Report) -> Result<Vec<f64>> {
+    let (leader, containers) = (fleet.leader()?, stacks * SERVICES * REPLICAS);
+    let pid = fleet.nth_server_pid(leader);
+    let scale =
+        |added: usize| fleet.remuda_at(leader, &["scale", "-d", &format!("stack1/s1={}", REPLICAS + added)]).map(drop);
+    let cpu_s = |action: &dyn Fn() -> Result<()>| {
+        let (before, begin) = (process::cpu_time(pid), Instant::now());
+        action()?;
+        std::thread::sleep(SCALING_WINDOW.saturating_sub(begin.elapsed()));
+        anyhow::Ok((process::cpu_time(pid) - before).as_secs_f64())
+    };
+    let mut samples = Vec::new();
+    for added in 1..=SCALINGS {
+        fleet.wait_in_sync(hosts, 0, LIMIT)?;
+        let (idle_s, busy_s) = (cpu_s(&|| Ok(()))?, cpu_s(&|| scale(added))?);
+        anyhow::ensure!(fleet.running()? == (containers + added) as u64, "the replica did not start within the window");
+        report.sample(&format!("scale by one among {containers} containers: leader CPU"), "s", busy_s - idle_s);
+        samples.push(busy_s - idle_s);
+    }
+    scale(0)?;
+    fleet.wait_running(containers as u64, LIMIT)?;
+    Ok(samples)
 }
 
 fn memory(fleet: &HollowFleet, report: &mut Report) -> Result<()> {

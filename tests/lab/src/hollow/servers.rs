@@ -46,7 +46,7 @@ impl HollowFleet {
 
     /// The command that runs this server, without the flags for joining.
     pub fn server_command(&self, nth: usize) -> Command {
-        let mut command = self.command(&name(nth));
+        let mut command = self.command(&self.server_program, &name(nth));
         command.args(["server", "--no-agent", "--name", &format!("s{nth}"), "--overlay-pool", OVERLAY_POOL]);
         command.args(["--advertise", &self.server_ip(nth).to_string(), "--listen", &self.server_address(nth)]);
         command.arg("--data-dir").arg(self.server_dir(nth));
