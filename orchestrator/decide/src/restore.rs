@@ -56,7 +56,12 @@ pub fn roster(state: &State) -> Roster {
 /// Notes that a host is ahead of the store, which contained `opened` when the server started.
 pub fn detect(state: &mut State, opened: &Roster) {
     if state.restore.outdated.is_none() {
-        Arc::make_mut(&mut state.restore).outdated = Some(opened.clone());
+        let restored = inventory::of(state);
+        let restore = Arc::make_mut(&mut state.restore);
+        restore.outdated = Some(opened.clone());
+        if !restore.is_waiting {
+            (restore.restored, restore.latest) = (restored, None);
+        }
         skip_allocations(state);
     }
 }
@@ -97,11 +102,13 @@ fn begin(state: &mut State, known: Roster, hosts: BTreeSet<u32>, now_ms: u64) {
         let described_until = awaited.get(id).unwrap_or(&fresh).described_until;
         awaited.insert(*id, Awaited { described_until, ..fresh });
     }
+    // What the operator has changed since an outdated store was detected is not part of that store.
+    let restored = if earlier.outdated.is_some() { earlier.restored.clone() } else { inventory::of(state) };
     // A state that was still waiting has decided nothing since the earlier restore, which therefore continues.
     let mut restore = if earlier.is_waiting { earlier } else { Restore::default() };
     if !restore.is_waiting {
         restore.known.generation = known.generation;
-        restore.restored = inventory::of(state);
+        restore.restored = restored;
     }
     for id in known.hosts.difference(&hosts) {
         restore.versions.insert(Key::Host(*id).to_string(), state.revision);

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 pub use map::Map;
 
-/// Of the digest in a [`Summary`]. It detects changes, and protects against no attacker.
+/// The length of the digest in a [`Summary`], which only has to detect changes.
 const DIGEST_BYTES: usize = 8;
 
 /// A type of record.
@@ -71,7 +71,8 @@ pub enum RestoreRule<V> {
     Disposable,
 }
 
-pub type Summarize<V> = fn(&str, &V) -> Option<Summary>;
+/// Returns one summary for each part of the record that can be lost by itself, and usually one in all.
+pub type Summarize<V> = fn(&str, &V) -> Vec<Summary>;
 
 /// A record as a resync compares and names it.
 pub struct Summary {
@@ -82,9 +83,9 @@ pub struct Summary {
 
 impl Summary {
     /// `content` is the part of the record whose change the operator must know about.
-    pub fn of(name: String, content: &impl Serialize) -> Option<Summary> {
-        let digest = Sha256::digest(serde_json::to_vec(content).ok()?);
-        Some(Summary { name, digest: hex::encode(&digest[..DIGEST_BYTES]) })
+    pub fn of(name: String, content: &impl Serialize) -> Vec<Summary> {
+        let digest = Sha256::digest(serde_json::to_vec(content).unwrap_or_default());
+        vec![Summary { name, digest: hex::encode(&digest[..DIGEST_BYTES]) }]
     }
 }
 

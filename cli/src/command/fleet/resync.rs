@@ -38,7 +38,7 @@ pub enum Command {
   remuda resync keep --all
   remuda resync keep shop-web-4 shop-web-5
 
-With --all, it also accepts the lost changes that `remuda resync status` lists.")]
+With --all, a server administrator also accepts the lost changes that `remuda resync status` lists.")]
     Keep(Selection),
     /// Stop containers that the backup did not have, and scale their services down
     #[command(

@@ -6,16 +6,20 @@
 //! [`Recovered`]: crate::table::RestoreRule::Recovered
 //! [`Reported`]: crate::table::RestoreRule::Reported
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use remuda_api::event::EventKind;
 
 use super::records::{Key, Record, Row};
 use crate::state::{Inventory, State};
 use crate::table::Version;
 
-/// Copies per table. In a small fleet every host stores all of them, and must be able to return them in one message.
-/// Changes to further records are reported as lost.
+/// Limits the copies per table, and the size of all together. In a small fleet every host stores all of them, and must be
+/// able to return them in one message. Changes to further records are reported as lost.
 const COPIES_MAX: usize = 1_000;
+const COPIES_MAX_BYTES: usize = 4 << 20;
 
 pub(super) fn of(state: &State) -> Inventory {
     let mut inventory = Inventory::new();
@@ -40,6 +44,11 @@ impl Cache {
         let versions: Vec<Version> = tables.iter().filter(|table| table.is_summarized()).map(|t| t.version()).collect();
         if versions != self.versions {
             let copies = tables.iter().flat_map(|table| table.copies(COPIES_MAX));
+            let mut bytes = 0;
+            let copies = copies.take_while(|(_, _, json)| {
+                bytes += json.len();
+                bytes <= COPIES_MAX_BYTES
+            });
             self.records = copies.map(|(name, key, json)| Record::Row(Arc::new(Row { name, key, json }))).collect();
             self.records.push(Record::Inventory(Arc::new(of(state))));
             self.records.sort_by_cached_key(Record::key);
@@ -49,22 +58,60 @@ impl Cache {
     }
 }
 
+/// The names that differ between the newest inventory and the result of the restore, each with whether it is still lost.
+fn differences(state: &State) -> Vec<(&String, bool)> {
+    let restore = &state.restore;
+    let Some(latest) = &restore.latest else { return Vec::new() };
+    let (current, latest_version) = (LazyCell::new(|| of(state)), restore.version(&Key::Inventory.to_string()));
+    let is_lost = |name: &String| match latest.get(name) {
+        _ if restore.version(&Key::Row(name.clone()).to_string()) > latest_version => false,
+        Some(_) => current.get(name) == restore.restored.get(name),
+        // Editing a record that should be gone does not remove it.
+        None => current.contains_key(name),
+    };
+    let names: BTreeSet<&String> = latest.keys().chain(restore.restored.keys()).collect();
+    let differing = names.into_iter().filter(|name| latest.get(*name) != restore.restored.get(*name));
+    differing.map(|name| (name, is_lost(name))).collect()
+}
+
 /// The changes after the backup that were neither recovered nor made again, one sentence each.
 pub fn lost(state: &State) -> Vec<String> {
     let restore = &state.restore;
-    let Some(latest) = &restore.latest else { return Vec::new() };
-    let (current, latest_version) = (of(state), restore.version(&Key::Inventory.to_string()));
-    let describe = |name: &String| {
-        let restored = restore.restored.get(name);
-        let has_newer_copy = restore.version(&Key::Row(name.clone()).to_string()) > latest_version;
-        if has_newer_copy || restored == latest.get(name) || restored != current.get(name) {
-            return None;
+    let describe = |name: &String| match restore.latest.as_ref().and_then(|latest| latest.get(name)) {
+        None => format!("{name} was removed after the backup, and exists again"),
+        Some(_) if restore.restored.contains_key(name) => {
+            format!("{name} was changed after the backup, and has an earlier value")
         }
-        Some(match (restored, latest.get(name)) {
-            (None, _) => format!("{name} was created after the backup, and is missing"),
-            (_, None) => format!("{name} was removed after the backup, and exists again"),
-            _ => format!("{name} was changed after the backup, and has an earlier value"),
-        })
+        Some(_) => format!("{name} was created after the backup, and is missing"),
     };
-    latest.keys().chain(restore.restored.keys()).collect::<BTreeSet<_>>().into_iter().filter_map(describe).collect()
+    differences(state).into_iter().filter(|(_, is_lost)| *is_lost).map(|(name, _)| describe(name)).collect()
+}
+
+/// Drops the differences that are resolved, so that a later change does not bring them back, and in the end both inventories.
+pub(super) fn prune(state: &mut State) {
+    let restore = &state.restore;
+    if restore.is_waiting || restore.outdated.is_some() || (restore.latest.is_none() && restore.restored.is_empty()) {
+        return;
+    }
+    let (lost, resolved): (Vec<_>, Vec<_>) = differences(state).into_iter().partition(|(_, is_lost)| *is_lost);
+    if lost.is_empty() && restore.awaited.is_empty() {
+        let restore = Arc::make_mut(&mut state.restore);
+        (restore.restored, restore.latest) = (Inventory::new(), None);
+        return;
+    }
+    for name in resolved.into_iter().map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        let restore = Arc::make_mut(&mut state.restore);
+        let latest = restore.latest.get_or_insert_default();
+        latest.remove(&name);
+        latest.extend(restore.restored.get(&name).map(|digest| (name, digest.clone())));
+    }
+}
+
+/// Empties the list of lost changes. Returns a line for the operator, unless it was empty.
+pub fn accept(state: &mut State, now_ms: u64) -> Option<String> {
+    let count = Some(lost(state).len()).filter(|count| *count > 0)?;
+    Arc::make_mut(&mut state.restore).latest = None;
+    let message = format!("lost changes that were accepted: {count}");
+    state.record(now_ms, EventKind::StoreResynced, "server", message.clone());
+    Some(message)
 }

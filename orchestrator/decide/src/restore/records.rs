@@ -144,14 +144,31 @@ impl Record {
                 Record::Host { node: node.clone(), containers: containers.iter().map(trim).map(Arc::new).collect() }
             }
             Record::Service { service, blobs, in_use } => return encode_service(service, blobs, in_use),
+            Record::Inventory(_) | Record::Row(_) => {
+                return serde_json::to_vec(&Extension { head: ExtensionBody { record: self.clone() } });
+            }
             other => other.clone(),
         };
         serde_json::to_vec(&trimmed)
     }
 
     pub fn decode(json: &[u8]) -> serde_json::Result<Record> {
-        serde_json::from_slice(json)
+        serde_json::from_slice::<Extension>(json)
+            .map(|extension| extension.head.record)
+            .or_else(|_| serde_json::from_slice(json))
     }
+}
+
+/// A kind of record that older servers lack. They would discard a host's whole offer because of an unknown kind, but they
+/// ignore every head after the first. The key of an extension must therefore sort after `head`.
+#[derive(Serialize, Deserialize)]
+struct Extension {
+    head: ExtensionBody,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ExtensionBody {
+    record: Record,
 }
 
 fn encode_service(service: &Service, blobs: &[Arc<Blob>], in_use: &BTreeSet<u64>) -> serde_json::Result<Vec<u8>> {

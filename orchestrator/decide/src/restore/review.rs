@@ -77,11 +77,11 @@ fn chosen(state: &State, names: &[String]) -> Result<Vec<Arc<Container>>, String
     Ok(chosen.into_values().collect())
 }
 
-/// Takes containers off the list: the named ones, or all. With all of them, it also accepts the lost changes.
+/// Takes containers off the list: the named ones, or all.
 pub fn keep(state: &mut State, names: Option<&[String]>, now_ms: u64) -> Result<Vec<String>, String> {
     let containers = names.map_or_else(|| Ok(newer(state).cloned().collect()), |names| chosen(state, names))?;
     let extra = extra(state);
-    let mut lines: Vec<String> = containers.iter().map(|c| format!("{}: kept", state.public_name(c))).collect();
+    let lines: Vec<String> = containers.iter().map(|c| format!("{}: kept", state.public_name(c))).collect();
     for container in &containers {
         let restore = Arc::make_mut(&mut state.restore);
         restore.containers.remove(&container.name);
@@ -92,13 +92,6 @@ pub fn keep(state: &mut State, names: Option<&[String]>, now_ms: u64) -> Result<
     if !lines.is_empty() {
         let message = format!("containers newer than the backup that were kept: {}", lines.len());
         state.record(now_ms, EventKind::StoreResynced, "server", message);
-    }
-    let lost = if names.is_none() { super::inventory::lost(state) } else { Vec::new() };
-    if !lost.is_empty() {
-        Arc::make_mut(&mut state.restore).latest = None;
-        let message = format!("lost changes that were accepted: {}", lost.len());
-        state.record(now_ms, EventKind::StoreResynced, "server", message.clone());
-        lines.push(message);
     }
     Ok(lines)
 }

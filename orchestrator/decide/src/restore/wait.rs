@@ -108,6 +108,7 @@ pub fn advance(state: &mut State, now_ms: u64) {
     if deadline_ms(state).is_some_and(|deadline_ms| deadline_ms <= now_ms) {
         finish(state, now_ms);
     }
+    inventory::prune(state);
 }
 
 /// Resumes scheduling and publishing. Returns the event's message, or `None` if the server was not waiting.

@@ -9,7 +9,7 @@ use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::resource::{Problem, Resync, ResyncAction, ResyncApplied, ResyncOrder};
-use remuda_decide::restore::{self, review};
+use remuda_decide::restore::{self, inventory, review};
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -48,7 +48,8 @@ pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Extension(caller): Ex
     // They name keys and users.
     if !caller.is_admin && !resync.lost_changes.is_empty() {
         let count = resync.lost_changes.len();
-        resync.lost_changes = vec![format!("{count} in all, which only a server administrator can list")];
+        resync.lost_changes =
+            vec![format!("lost changes, which only a server administrator can list or accept: {count}")];
     }
     Json(resync)
 }
@@ -85,7 +86,10 @@ pub async fn order(
             ResyncAction::Keep | ResyncAction::Remove if state.restore.is_waiting => {
                 Err(restore::waiting_message(state))
             }
-            ResyncAction::Keep => review::keep(state, names, now_ms),
+            ResyncAction::Keep => review::keep(state, names, now_ms).map(|mut lines| {
+                lines.extend((order.all && caller.is_admin).then(|| inventory::accept(state, now_ms)).flatten());
+                lines
+            }),
             ResyncAction::Remove => review::remove(state, names, now_ms),
         };
         changes.map_err(|why| Refusal::new(StatusCode::CONFLICT, why))

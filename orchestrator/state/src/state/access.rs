@@ -158,8 +158,9 @@ impl Stored for LimitedKey {
     const SCHEMA: Schema<Self> = Schema {
         prefix: "limited-key",
         encrypted: None,
-        restore: RestoreRule::Reported(|digest, key| {
-            Summary::of(format!("API key {}", key.name), &digest).filter(|_| key.service.is_none())
+        restore: RestoreRule::Reported(|digest, key| match key.service {
+            None => Summary::of(format!("API key {}", key.name), &digest),
+            Some(_) => Vec::new(),
         }),
     };
 }

@@ -46,8 +46,9 @@ impl Stored for Blob {
         encrypted: Some(|_, blob| {
             vec![Encrypted { label: blob.id(), content: &blob.sealed, name: Some(blob.title()) }]
         }),
-        restore: RestoreRule::Reported(|_, blob| {
-            Summary::of(blob.title(), &blob.version).filter(|_| blob.stack.is_empty())
+        restore: RestoreRule::Reported(|_, blob| match blob.stack.is_empty() {
+            true => Summary::of(blob.title(), &blob.version),
+            false => Vec::new(),
         }),
     };
 }

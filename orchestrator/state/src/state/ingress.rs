@@ -103,7 +103,7 @@ impl Stored for Certificate {
                 None => format!("certificate {id}"),
             };
             // The cipher text is different for each upload and each order.
-            Summary::of(name, &certificate.encrypted_key.0.first_chunk::<16>()?)
+            certificate.encrypted_key.0.first_chunk::<16>().map_or_else(Vec::new, |start| Summary::of(name, start))
         }),
     };
 }

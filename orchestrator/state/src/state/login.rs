@@ -92,7 +92,11 @@ impl Stored for User {
         prefix: "user",
         encrypted: None,
         restore: RestoreRule::Reported(|name, user| {
-            Summary::of(format!("user {name}"), &(&user.password_hash, user.is_admin, user.is_disabled))
+            let mut parts = Summary::of(format!("user {name}"), &(user.is_admin, user.is_disabled));
+            parts.extend(
+                user.password_hash.iter().flat_map(|hash| Summary::of(format!("the password of {name}"), hash)),
+            );
+            parts
         }),
     };
 }

@@ -63,13 +63,13 @@ impl<T: Rows> Table for T {
         let (RestoreRule::Recovered(summarize) | RestoreRule::Reported(summarize)) = T::Value::SCHEMA.restore else {
             return Vec::new();
         };
-        self.rows().filter_map(|(id, value)| summarize(&id, value)).collect()
+        self.rows().flat_map(|(id, value)| summarize(&id, value)).collect()
     }
 
     fn copies(&self, limit: usize) -> Vec<(String, String, String)> {
         let RestoreRule::Recovered(summarize) = T::Value::SCHEMA.restore else { return Vec::new() };
         let copies = self.rows().filter_map(|(id, value)| {
-            Some((summarize(&id, value)?.name, key(self.prefix(), &id), serde_json::to_string(value).ok()?))
+            Some((summarize(&id, value).pop()?.name, key(self.prefix(), &id), serde_json::to_string(value).ok()?))
         });
         copies.take(limit).collect()
     }

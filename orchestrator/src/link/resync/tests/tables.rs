@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use remuda_decide::persist::Loaded;
-use remuda_decide::restore::{self, review};
-use remuda_decide::state::{ApiKey, Certificate, Registry, State};
+use remuda_decide::restore::{self, inventory};
+use remuda_decide::state::{ApiKey, Certificate, Registry, State, User};
 
 use super::world::World;
 
@@ -85,8 +85,47 @@ fn a_lost_change_is_listed_until_it_is_made_again_or_accepted() {
         add_key(state, "later", "4");
     });
     assert_eq!(lost(&world), ["certificate old was removed after the backup, and exists again"]);
-    let lines = world.try_change(|state, now_ms| review::keep(state, None, now_ms)).unwrap();
-    assert_eq!((lines, lost(&world)), (vec!["lost changes that were accepted: 1".to_owned()], Vec::new()));
+    world.change(|state, _| state.keys.clear());
+    assert_eq!(lost(&world).len(), 1, "a key that was created again can be removed like any other");
+    assert_eq!(world.change(inventory::accept).as_deref(), Some("lost changes that were accepted: 1"));
+    assert!(lost(&world).is_empty() && world.state.restore.restored.is_empty());
+}
+
+#[test]
+fn a_new_password_does_not_hide_that_its_user_was_removed_or_disabled() {
+    let set = |state: &mut State, name: &str, password: u8, is_disabled| {
+        let user =
+            User { password_hash: Some(remuda_api::blob::Content(vec![password])), is_disabled, ..User::default() };
+        Arc::make_mut(&mut state.logins).users.insert(name.into(), Arc::new(user));
+    };
+    let mut world = World::new(1);
+    world.change(|state, _| ["ann", "bob"].map(|name| set(state, name, 1, false)));
+    let backup = world.backup();
+    world.change(|state, _| (set(state, "ann", 1, true), Arc::make_mut(&mut state.logins).users.remove("bob")));
+    world.settle();
+    world.restore(&backup);
+    world.reconnect(&[1]);
+    world.change(|state, _| ["ann", "bob"].map(|name| set(state, name, 2, false)));
+    let expected = [
+        "the password of bob was removed after the backup, and exists again",
+        "user ann was changed after the backup, and has an earlier value",
+        "user bob was removed after the backup, and exists again",
+    ];
+    assert_eq!(lost(&world), expected);
+}
+
+#[test]
+fn an_older_server_reads_the_new_copies_as_further_heads() {
+    let (world, _) = changed_after_a_backup();
+    let is_new = |record: &restore::Record| record.key() >= restore::Key::Inventory;
+    let records: Vec<_> = restore::records(&world.state).into_iter().map(|(record, _)| record).filter(is_new).collect();
+    assert_eq!(records.len(), 5);
+    for record in records {
+        let json = record.encode().unwrap();
+        assert!(matches!(serde_json::from_slice(&json), Ok(restore::Record::Head(_))));
+        assert!(record.key().to_string().as_str() > "head");
+        assert_eq!(restore::Record::decode(&json).unwrap().key(), record.key());
+    }
 }
 
 #[test]
