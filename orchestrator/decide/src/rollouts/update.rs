@@ -32,12 +32,17 @@ use crate::volumes;
 /// Something will change at this time although nobody says anything (unix ms).
 pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
     let is_timed = |rollout: &Rollout| rollout.is_under_way() && rollout.awaited_hosts.is_empty();
-    let under_way = state.services.values().filter(|service| is_timed(&service.rollout));
+    let under_way = state.services.values().filter(|service| is_timed(&service.rollout) && !waits(state, service));
     let due = under_way.filter_map(|service| {
         let pace = rollout::pace(&service.spec, service.rollout.phase);
         canary::deadline_ms(state, service, &rollout::next(&service.rollout, &pace, &counted(state, service), 0))
     });
     due.min()
+}
+
+/// A sidekick's containers are replaced with those of its primary, so its own update waits for the primary's.
+fn waits(state: &State, service: &Service) -> bool {
+    state.services.get(&service.sidekick_of).is_some_and(|primary| primary.rollout.is_under_way())
 }
 
 /// One step of every change that is under way.
@@ -53,12 +58,8 @@ pub(crate) fn follow_specs(state: &mut State, now_ms: u64) {
         Phase::Settled => behind.contains(&service.id),
         Phase::Paused | Phase::Upgraded => false,
     };
-    // Who comes and goes with another one's containers has changed with them.
-    let waits = |service: &Service| {
-        state.services.get(&service.sidekick_of).is_some_and(|primary| primary.rollout.is_under_way())
-    };
     let changing: Vec<Arc<Service>> =
-        state.services.values().filter(is_changing).filter(|service| !waits(service)).cloned().collect();
+        state.services.values().filter(is_changing).filter(|service| !waits(state, service)).cloned().collect();
     for service in changing {
         // Another member of its group may just have rolled it back.
         if state.services.get(&service.id).is_none_or(|now| now.spec_revision != service.spec_revision) {

@@ -131,3 +131,21 @@ fn a_paused_rollback_is_reported_as_one_and_undo_does_not_reverse_it() {
     group.play.pass(6_000);
     group.assert_runs(["1", "1"]);
 }
+
+#[test]
+fn a_sidekick_that_waits_for_its_primary_sets_no_deadline_in_the_past() {
+    let mut group = Group::new(2, [PAUSE; 2]);
+    let play = &mut group.play;
+    play.state.revision += 1;
+    let mut stack = view::stack_spec(&play.state, "s").expect("declared");
+    for (name, spec) in &mut stack.services {
+        spec.user = Some("app".into());
+        spec.update.delay_ms = if name == "web" { 60_000 } else { 0 };
+    }
+    let before = play.state.clone();
+    declare::stack(&mut play.state, &stack, true).expect("room");
+    revisions::remember(&before, &mut play.state, "s", "admin", "", play.now_ms);
+    play.pass(10_000);
+    let deadline_ms = crate::reconcile::next_deadline_ms(&play.state).expect("the next batch");
+    assert!(deadline_ms > play.now_ms, "{deadline_ms} is before {}", play.now_ms);
+}
