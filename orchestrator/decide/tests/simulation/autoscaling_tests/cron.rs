@@ -135,3 +135,21 @@ fn a_global_run_waits_for_a_host_that_has_not_reconnected_yet() {
     world.run(20);
     assert_eq!((starts(&world), states(&world)), (vec![60, 70], vec![Succeeded]));
 }
+
+#[test]
+fn a_failing_run_of_an_earlier_spec_causes_no_further_writes() {
+    let fields = r#""job": true, "restart": "on-failure", "schedule": {"cron": "1 0 * * *"}"#;
+    let mut world = World::with(fields);
+    (world.run_ms, world.outcome) = (0, "failed");
+    world.run(70);
+    assert_eq!(world.deploy(&format!(r#"{fields}, "user": "app""#)), [""; 0]);
+    // Only the host of the failed container can take another one.
+    world.change(|state, _| {
+        let used = state.containers.values().next().unwrap().node_id;
+        state.nodes.retain(|id, _| *id == used);
+    });
+    world.run(40);
+    let revision = world.state.revision;
+    world.run(10);
+    assert_eq!((states(&world), world.state.revision), (vec![Running], revision));
+}
