@@ -31,11 +31,18 @@ use crate::volumes;
 
 /// Something will change at this time although nobody says anything (unix ms).
 pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
-    let is_timed = |rollout: &Rollout| rollout.is_under_way() && rollout.awaited_hosts.is_empty();
-    let under_way = state.services.values().filter(|service| is_timed(&service.rollout) && !waits(state, service));
-    let due = under_way.filter_map(|service| {
-        let pace = rollout::pace(&service.spec, service.rollout.phase);
-        canary::deadline_ms(state, service, &rollout::next(&service.rollout, &pace, &counted(state, service), 0))
+    let under_way = state.services.values().filter(|service| service.rollout.is_under_way() && !waits(state, service));
+    let due = under_way.flat_map(|service| {
+        let (rollout, counted) = (&service.rollout, counted(state, service));
+        let pace = rollout::pace(&service.spec, rollout.phase);
+        let step_ms = canary::deadline_ms(state, service, &rollout::next(rollout, &pace, &counted, 0));
+        // A container that fails after `monitor` must have been noted as settled, whatever the update waits for.
+        let monitor_ms = canary::monitored(service, rollout, &pace, &counted).monitor_ms;
+        let all = members(state, service, |_| true).into_iter();
+        let monitored =
+            all.filter(|one| !one.is_behind && one.failure.is_none() && !rollout.settled.contains(&one.name));
+        let settles_ms = monitored.filter_map(move |one| one.serves_since_ms?.checked_add(monitor_ms));
+        settles_ms.filter(|ms| *ms != u64::MAX).chain(step_ms.filter(|_| rollout.awaited_hosts.is_empty()))
     });
     due.min()
 }

@@ -3,4 +3,5 @@
 mod cron;
 mod idle;
 mod load;
+mod replicas;
 mod world;
