@@ -1,6 +1,7 @@
 //! Services with a fixed number of replicas.
 
-use remuda_decide::reconcile;
+use remuda_api::link::Report;
+use remuda_decide::{declare, reconcile, report};
 
 use super::world::World;
 
@@ -13,4 +14,16 @@ fn the_end_of_monitor_is_a_deadline_during_the_delay_between_batches() {
     world.run(5);
     let new = world.state.containers.values().find(|one| one.spec_revision == world.service().spec_revision).unwrap();
     assert_eq!(reconcile::next_deadline_ms(&world.state), Some(new.verdict.since_ms + 9_000));
+}
+
+#[test]
+fn a_stopping_container_without_a_status_goes_once_its_host_is_up_to_date() {
+    let mut world = World::with(r#""user": "app""#);
+    let (id, node_id) = (world.service().id, world.state.containers["s-web-1"].node_id);
+    world.change(|state, _| drop(declare::scale(state, id, 0)));
+    for (generation, left) in [(world.state.revision - 1, 1), (world.state.revision, 0)] {
+        world
+            .change(|state, now_ms| report::apply(state, node_id, &Report { generation, ..Report::default() }, now_ms));
+        assert_eq!(world.state.containers.len(), left);
+    }
 }
