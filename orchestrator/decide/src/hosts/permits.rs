@@ -39,8 +39,11 @@ impl Permits {
 
     /// Says of hosts that were lost before this change when they got their last permit.
     pub fn look_up(&self, state: &mut State) {
-        for (node_id, live) in state.live.iter_mut().filter(|(_, live)| live.is_lost && live.copies == Copies::Unknown)
-        {
+        let is_open = |live: &crate::state::Live| live.is_lost && live.copies == Copies::Unknown;
+        if !state.live.values().any(is_open) {
+            return;
+        }
+        for (node_id, live) in state.live.iter_mut().filter(|(_, live)| is_open(live)) {
             let at_ms = self.given().get(node_id).copied().unwrap_or(self.began_ms);
             live.copies = Copies::Permitted { at_ms, seen_ms: at_ms };
         }
