@@ -16,6 +16,10 @@ impl Random {
         from + self.next() % (to - from + 1)
     }
 
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.range(0, items.len() as u64 - 1) as usize].clone()
+    }
+
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.range(0, last as u64) as usize);

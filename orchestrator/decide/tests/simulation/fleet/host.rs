@@ -1,13 +1,18 @@
 //! One host and its agent: does what its assignment says, and says what it did, both later.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use remuda_api::assignment::{Assignment, Container};
-use remuda_api::link::{ContainerStatus, Report};
+use remuda_api::encryption::{HostReport, Plan, PublicKey};
+use remuda_api::image::ImageStatus;
+use remuda_api::link::{CheckResult, ContainerStatus, HostFacts, Report, VolumeInventory};
 use remuda_api::resource::HostState;
 use remuda_decide::report::Standing;
 use remuda_decide::state::Loss;
 
+use super::copies::Copies;
+use super::disk::Disk;
 use super::server::Server;
 use super::unit::{NEVER_MS, Next, Phase, Unit};
 use crate::random::Random;
@@ -41,6 +46,16 @@ pub struct Host {
     pub clock_ahead_ms: u64,
     /// On its disk.
     pub held: Option<Assignment>,
+    /// Stored with `held`.
+    pub copies: Option<Arc<Copies>>,
+    pub disk: Disk,
+    facts: HostFacts,
+    /// The results of its health checks of other hosts' containers.
+    pub checks: Vec<CheckResult>,
+    /// The names and spec revisions of the containers that have done their work here.
+    pub finished: BTreeSet<(String, u64)>,
+    /// A restored server does not accept it.
+    pub is_rejected: bool,
     pub units: BTreeMap<String, Unit>,
     /// The last generation whose every step is done.
     reached: u64,
@@ -60,13 +75,23 @@ pub struct Stream {
     /// The server knows what it holds: the next one is a delta.
     pub is_fed: bool,
     said: Option<(u64, BTreeMap<String, ContainerStatus>)>,
+    said_details: Details,
     under_way: VecDeque<(u64, Report)>,
 }
 
+/// What a host reports besides its containers.
+#[derive(Debug, Default, PartialEq)]
+struct Details {
+    disk: Disk,
+    plan: Option<Plan>,
+    images: Vec<ImageStatus>,
+    checks: Vec<CheckResult>,
+}
+
 impl Host {
-    pub fn new(name: String, node_id: u32, now_ms: u64) -> Host {
+    pub fn new(facts: HostFacts, node_id: u32, now_ms: u64) -> Host {
         Host {
-            name,
+            name: facts.name.clone(),
             node_id,
             trouble: None,
             silent_since_ms: now_ms,
@@ -74,6 +99,12 @@ impl Host {
             delay_ms: 50,
             clock_ahead_ms: 0,
             held: None,
+            copies: None,
+            disk: Disk::default(),
+            facts,
+            checks: Vec::new(),
+            finished: BTreeSet::new(),
+            is_rejected: false,
             units: BTreeMap::new(),
             reached: 0,
             stream: None,
@@ -81,6 +112,26 @@ impl Host {
             permits: BTreeMap::new(),
             is_permitted: false,
         }
+    }
+
+    pub fn facts(&self) -> HostFacts {
+        let volumes = Some(VolumeInventory { volumes: self.disk.named.clone(), is_partial: false });
+        HostFacts { volumes, anonymous_volumes: self.disk.anonymous.clone(), ..self.facts.clone() }
+    }
+
+    /// The step of encryption that it has applied.
+    pub fn plan(&self) -> Option<Plan> {
+        self.held.as_ref()?.fleet.as_ref()?.encryption.clone()
+    }
+
+    /// It pulls images at once.
+    fn details(&self) -> Details {
+        let services = self.held.iter().flat_map(|held| &held.services);
+        let pulls = services.filter_map(|service| Some((service.id, service.prefetch.as_ref()?)));
+        let pulls = pulls.filter(|(_, pull)| pull.node_ids.contains(&self.node_id));
+        let images =
+            pulls.map(|(service_id, pull)| ImageStatus { service_id, request: pull.request, error: String::new() });
+        Details { disk: self.disk.clone(), plan: self.plan(), images: images.collect(), checks: self.checks.clone() }
     }
 
     pub fn is_off(&self) -> bool {
@@ -172,9 +223,16 @@ impl Host {
         let Some(held) = &self.held else { return self.say(now_ms, random) };
         let has_lapsed =
             |told: &Container| told.stop_after_ms != 0 && self.permits.get(&told.name).is_none_or(|ms| *ms <= now_ms);
+        let kept = held.environment.as_ref().and_then(|environment| environment.kept_volumes.as_ref());
+        kept.into_iter().for_each(|kept| self.disk.retire(kept));
+        let with_data = self.units.iter().filter(|(_, unit)| unit.is_alive() && !unit.data.is_empty());
+        let running: Vec<String> = with_data.map(|(name, _)| name.clone()).collect();
+        let mut create = |told: &Container, random: &mut Random| {
+            Unit::of(told, self.disk.mount(self.node_id, told, &running), now_ms, random)
+        };
         for told in held.containers.iter().filter(|told| !told.stop && !has_lapsed(told)) {
             if !self.units.contains_key(&told.name) {
-                self.units.insert(told.name.clone(), Unit::of(told, now_ms, random));
+                self.units.insert(told.name.clone(), create(told, random));
             }
         }
         let find = |name: &str| held.containers.binary_search_by(|told| told.name.as_str().cmp(name)).ok();
@@ -188,8 +246,10 @@ impl Host {
                 }
             }
             let made_anew = told.filter(|told| !told.stop);
-            made_anew.inspect(|told| *unit = Unit::of(told, now_ms, random)).is_some()
+            made_anew.inspect(|told| *unit = create(told, random)).is_some()
         });
+        let finished = self.units.iter().filter(|(_, unit)| unit.has_finished);
+        self.finished.extend(finished.map(|(name, unit)| (name.clone(), unit.spec_revision)));
         let is_surplus = |name: &String| find(name).is_none();
         let is_ending = self.units.iter().any(|(name, unit)| unit.phase == Phase::Stopping || is_surplus(name));
         if !is_ending {
@@ -202,11 +262,21 @@ impl Host {
     fn say(&mut self, now_ms: u64, random: &mut Random) {
         let now: BTreeMap<String, ContainerStatus> = self.statuses(now_ms);
         let (reached, is_applied) = (self.reached, self.held.is_some());
-        let Some(stream) = &mut self.stream else { return };
-        if stream.said.as_ref().is_some_and(|(generation, said)| (*generation, said) == (reached, &now)) {
+        let Some(stream) = &self.stream else { return };
+        let details = self.details();
+        let is_said = stream.said.as_ref().is_some_and(|(generation, said)| (*generation, said) == (reached, &now));
+        if is_said && details == stream.said_details {
             return;
         }
         let complete = stream.said.is_none();
+        let facts = (complete || details.disk != stream.said_details.disk).then(|| self.facts());
+        let key = |epoch: &u32| PublicKey { epoch: *epoch, key: format!("{:032x}{epoch:032x}", self.node_id) };
+        let encryption = details.plan.as_ref().map(|plan| HostReport {
+            keys: plan.epochs.iter().map(key).collect(),
+            applied: Some(plan.clone()),
+            ..HostReport::default()
+        });
+        let Some(stream) = &mut self.stream else { return };
         let (_, said) = stream.said.take().unwrap_or_default();
         let report = Report {
             generation: reached,
@@ -214,11 +284,15 @@ impl Host {
             gone: said.keys().filter(|name| !now.contains_key(*name)).cloned().collect(),
             complete,
             is_applied,
+            facts,
+            encryption,
+            images: details.images.clone(),
+            checks: details.checks.clone(),
             ..Report::default()
         };
         let last_ms = stream.under_way.back().map_or(0, |(at_ms, _)| *at_ms);
         stream.under_way.push_back((last_ms.max(now_ms + random.range(1, self.delay_ms)), report));
-        stream.said = Some((reached, now));
+        (stream.said, stream.said_details) = (Some((reached, now)), details);
     }
 
     fn statuses(&self, now_ms: u64) -> BTreeMap<String, ContainerStatus> {

@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use remuda_decide::change::{self, Changed, Unchanged};
-use remuda_decide::permits::Permits;
+use remuda_api::link::Report;
+use remuda_control::{Effect, Inputs, Memory, Outcome, Runner};
+use remuda_decide::change::{Changed, Unchanged};
 use remuda_decide::persist::{Loaded, Write};
 use remuda_decide::publish::Shared;
 use remuda_decide::state::{FleetRecord, Live, State};
-use remuda_decide::{persist, reconcile, resume};
+use remuda_decide::{persist, reconcile, restore, resume};
+
+use super::copies::Copies;
+use super::platform::Platform;
 
 pub struct Server {
     pub state: Arc<State>,
@@ -20,9 +24,17 @@ pub struct Server {
     pub wall_ahead_ms: u64,
     /// Stopped until then.
     pub down_until_ms: Option<u64>,
+    /// Of the rules. The other controllers poll, and get their turns with the hosts' measurements.
     deadline_ms: Option<u64>,
     is_resumed: bool,
-    permits: Permits,
+    runner: Runner,
+    memory: Memory,
+    pub platform: Platform,
+    /// The last backup, and the time at which it was made.
+    backup: Option<(Loaded, u64)>,
+    /// Made only after the first backup, because a restore ignores older ones.
+    copies: Option<Arc<Copies>>,
+    inventory: restore::inventory::Cache,
 }
 
 impl Server {
@@ -36,6 +48,7 @@ impl Server {
         let state = Arc::new(State { fleet: Arc::new(record), ..State::default() });
         let store = BTreeMap::new();
         let mut server = Server {
+            runner: Runner::new(&state),
             state,
             shared: None,
             store,
@@ -44,7 +57,11 @@ impl Server {
             down_until_ms: None,
             deadline_ms: None,
             is_resumed: false,
-            permits: Permits::since(0),
+            memory: Memory::new(0),
+            platform: Platform::default(),
+            backup: None,
+            copies: None,
+            inventory: Default::default(),
         };
         let begun = persist::writes(&State::default(), &server.state).expect("records");
         server.write(begun);
@@ -57,18 +74,89 @@ impl Server {
         now_ms: u64,
         edit: impl FnOnce(&mut State, u64) -> Result<T, E>,
     ) -> Result<(T, Arc<State>), E> {
-        let changed = change::change(&self.state, self.now_ms(now_ms), |state, now_ms| {
-            self.permits.look_up(state);
-            edit(state, now_ms)
+        let inputs = Inputs { memory: &self.memory, server: &self.platform, now_ms: self.now_ms(now_ms) };
+        let outcome = self.runner.change(&self.state, inputs, |state, now_ms| {
+            edit(state, now_ms).inspect(|_| self.platform.audit.borrow_mut().begin(state, now_ms))
         });
-        let Changed { value, next, writes } = changed.map_err(|error| match error {
-            Unchanged::Refused(why) => why,
-            Unchanged::Unwritable(why) => panic!("a state that cannot be written: {why}"),
-        })?;
+        let Outcome { changed: Changed { value, next, writes }, effects, runner } =
+            outcome.map_err(|error| match error {
+                Unchanged::Refused(why) => why,
+                Unchanged::Unwritable(why) => panic!("a state that cannot be written: {why}"),
+            })?;
         self.write(writes);
+        self.runner = runner;
+        for Effect::OrderCertificate { host, .. } in effects {
+            self.platform.order = Some(host);
+        }
         let before = std::mem::replace(&mut self.state, Arc::new(next));
         self.deadline_ms = reconcile::next_deadline_ms(&self.state).map(|ms| ms.saturating_sub(self.ahead_ms));
         Ok((value, before))
+    }
+
+    /// Takes the hosts' measurements. Each container uses `cpu_cores`.
+    pub fn measured(&mut self, reports: &[(u32, Report)], cpu_cores: f64, now_ms: u64) {
+        self.platform.cpu_cores = cpu_cores;
+        for (node_id, report) in reports {
+            self.memory.report(&self.state, *node_id, report, self.now_ms(now_ms));
+        }
+    }
+
+    /// Whether a controller is due, or has an input to act on.
+    pub fn has_work(&self, now_ms: u64) -> bool {
+        self.runner.is_due(&self.memory, self.now_ms(now_ms))
+    }
+
+    /// Whether a controller polls, so that it runs before any rule is due.
+    pub fn is_polling(&self) -> bool {
+        self.runner.deadline_ms().map(|ms| ms.saturating_sub(self.ahead_ms)) != self.deadline_ms
+    }
+
+    /// The runner has neither skipped a rule that had work, nor missed a deadline.
+    pub fn check_runner(&mut self) -> Result<(), String> {
+        let planned_ms = self.runner.deadline_ms().map_or(u64::MAX, |ms| ms.saturating_sub(self.ahead_ms));
+        if self.deadline_ms.is_some_and(|deadline_ms| deadline_ms < planned_ms) {
+            return Err("the runner sleeps through the deadline of a rule".into());
+        }
+        self.platform.audit.get_mut().error.take().map_or(Ok(()), Err)
+    }
+
+    /// Whether it accepts requests.
+    pub fn is_available(&self) -> bool {
+        self.down_until_ms.is_none() && !self.state.restore.is_waiting
+    }
+
+    fn stored(&self) -> Loaded {
+        let records = self.store.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
+        Loaded { revision: self.state.revision, records }
+    }
+
+    pub fn back_up(&mut self, now_ms: u64) -> Result<String, String> {
+        if !self.is_available() {
+            return Err("the server is not available".into());
+        }
+        self.backup = Some((self.stored(), self.now_ms(now_ms)));
+        Ok(format!("revision {}", self.state.revision))
+    }
+
+    /// Replaces the store by the last backup, as `remuda restore` does. Returns false if there is none.
+    pub fn restore(&mut self, now_ms: u64) -> Result<bool, String> {
+        let Some((backup, backup_ms)) = self.backup.clone() else { return Ok(false) };
+        let mut state = persist::read(backup).map_err(|why| why.to_string())?;
+        state.revision += restore::REVISION_STEP;
+        // The clock of the first server is never behind that of a later one.
+        restore::mark(&mut state, backup_ms, now_ms + super::step::CLOCK_MAX_MS);
+        self.store.clear();
+        self.write(persist::writes(&State::default(), &state).map_err(|why| why.to_string())?);
+        self.state = Arc::new(state);
+        Ok(true)
+    }
+
+    /// The copies that go with an assignment of the present revision.
+    pub fn copies(&mut self) -> Option<Arc<Copies>> {
+        if self.backup.is_some() && self.copies.as_ref().is_none_or(|held| held.state.revision != self.state.revision) {
+            self.copies = Some(Arc::new(Copies::of(&self.state, self.copies.as_deref(), &mut self.inventory)));
+        }
+        self.copies.clone()
     }
 
     fn write(&mut self, writes: Vec<Write>) {
@@ -83,9 +171,8 @@ impl Server {
     /// Starts again from its store, by the wall clock of now.
     pub fn start(&mut self, now_ms: u64) -> Result<(), String> {
         (self.down_until_ms, self.ahead_ms) = (None, self.wall_ahead_ms);
-        self.permits = Permits::since(self.now_ms(now_ms));
-        let records = self.store.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
-        let read = persist::read(Loaded { revision: self.state.revision, records }).map_err(|why| why.to_string())?;
+        (self.memory, self.copies, self.platform.order) = (Memory::new(self.now_ms(now_ms)), None, None);
+        let read = persist::read(self.stored()).map_err(|why| why.to_string())?;
         let mut state = resume::with_live(read, |_| None::<Live>);
         resume::resume(&mut state, self.now_ms(now_ms));
         // What the last start made of times is written with the next change of a record, and made again until then.
@@ -98,13 +185,14 @@ impl Server {
             }
         }
         self.deadline_ms = reconcile::next_deadline_ms(&state).map(|ms| ms.saturating_sub(self.ahead_ms));
+        self.runner = Runner::new(&state);
         (self.state, self.shared) = (Arc::new(state), None);
         Ok(())
     }
 
     /// Those of `asked` that the host may run.
     pub fn permit(&self, node_id: u32, asked: &[String], now_ms: u64) -> Vec<String> {
-        self.permits.give(node_id, asked, || self.state.clone(), self.now_ms(now_ms))
+        self.memory.permits.give(node_id, asked, || self.state.clone(), self.now_ms(now_ms))
     }
 
     /// What its clock says.

@@ -2,8 +2,10 @@
 
 use remuda_api::resource::Availability;
 
+use super::focus::Focus;
 use super::host::Trouble;
 use super::operator::Up;
+use super::release::Release;
 use super::wish::one_in;
 use crate::random::Random;
 
@@ -12,6 +14,30 @@ use crate::random::Random;
 pub enum Step {
     /// `remuda up` of the file after an edit.
     Up(Up),
+    Release(Release),
+    Restart {
+        service: usize,
+    },
+    RunJob,
+    /// Each service gets this many connections in ten seconds from now on.
+    Clients {
+        rate: u64,
+    },
+    SwitchEncryption,
+    RotateKeys,
+    RotateGossipKey,
+    AddHooks,
+    AddFloatingAddress,
+    UploadCertificate,
+    ConfigureIngress,
+    Backup,
+    Restore {
+        down_ms: u64,
+    },
+    /// Another server continues from the store at once, with its own clock.
+    LeaderChanges {
+        ahead_ms: u64,
+    },
     Scale {
         service: usize,
         to: u32,
@@ -89,8 +115,38 @@ pub enum Step {
 /// Clocks are up to two days apart.
 pub const CLOCK_MAX_MS: u64 = 2 * 24 * 60 * 60 * 1_000;
 
+pub fn rate(random: &mut Random) -> u64 {
+    random.pick(&[0, 3, 5, 10, 60])
+}
+
+/// Each feature in focus takes a share of the steps.
+pub fn draw(focus: Focus, random: &mut Random) -> Step {
+    let (service, clients) = (random.range(0, 99) as usize, Step::Clients { rate: rate(random) });
+    let (release, undo) = (Step::Release, Step::Undo { service });
+    let restore = Step::Restore { down_ms: random.pick(&[500, 20_000]) };
+    let features: [(bool, &[Step]); 9] = [
+        (focus.has_ingress, &[Step::ConfigureIngress]),
+        (focus.has_volumes, &[release(Release::Rename), release(Release::Rename), Step::Restart { service }]),
+        (focus.has_sidekicks, &[release(Release::Group), release(Release::Group), release(Release::Sidekick), undo]),
+        (focus.has_traffic, &[release(Release::Unreachable), release(Release::Unreachable), clients]),
+        (focus.has_jobs, &[release(Release::Job), Step::RunJob]),
+        (focus.has_scaling, &[clients, clients, Step::Clients { rate: 0 }]),
+        (focus.has_options, &[release(Release::Secrets), Step::AddHooks, Step::Restart { service }]),
+        (
+            focus.has_network,
+            &[Step::SwitchEncryption, Step::RotateKeys, Step::RotateGossipKey, Step::AddFloatingAddress],
+        ),
+        (focus.has_restores, &[Step::UploadCertificate, Step::ConfigureIngress, Step::Backup, restore, restore]),
+    ];
+    let steps: Vec<Step> = features.iter().filter(|(has, _)| *has).flat_map(|(_, steps)| *steps).copied().collect();
+    if one_in(random, 30) {
+        return Step::LeaderChanges { ahead_ms: CLOCK_MAX_MS - random.range(0, 3_000) };
+    }
+    steps.get(random.range(0, steps.len() as u64 + 10) as usize).copied().unwrap_or_else(|| general(random))
+}
+
 /// How likely each kind is, together with what it is.
-pub fn draw(random: &mut Random) -> Step {
+fn general(random: &mut Random) -> Step {
     let any = |random: &mut Random| random.range(0, 99) as usize;
     let (service, host, container) = (any(random), any(random), any(random));
     match random.range(0, 99) {

@@ -4,6 +4,8 @@ use remuda_api::assignment::Container;
 use remuda_api::link::ContainerStatus;
 use remuda_api::moment::rfc3339;
 
+use super::disk::Data;
+use super::settings::WORK;
 use crate::random::Random;
 
 /// How often in a row a program that ends is started again: then it stays ended, so that a run comes to rest.
@@ -30,6 +32,16 @@ pub struct Unit {
     pub until_ms: u64,
     pub spec_revision: u64,
     pub ip: String,
+    pub endpoint_id: u32,
+    pub service: String,
+    pub data: Vec<Data>,
+    /// Its program has done its work and exited.
+    pub has_finished: bool,
+    exits_well: bool,
+    /// How often in a row it may be started again, if its restart policy sets a limit.
+    attempts_max: Option<u32>,
+    /// It accepts connections until then.
+    listens_until_ms: u64,
     /// Its health command passes from then on; [`NEVER_MS`] = it has failed.
     pub healthy_ms: u64,
     pub restarts: u32,
@@ -39,12 +51,19 @@ pub struct Unit {
 }
 
 impl Unit {
-    pub fn of(told: &Container, now_ms: u64, random: &mut Random) -> Unit {
+    pub fn of(told: &Container, data: Vec<Data>, now_ms: u64, random: &mut Random) -> Unit {
         Unit {
             phase: Phase::Starting,
             until_ms: now_ms + random.range(20, 2_000),
             spec_revision: told.spec_revision,
             ip: told.ip.clone(),
+            endpoint_id: told.endpoint_id,
+            service: told.service.clone(),
+            data,
+            has_finished: false,
+            exits_well: false,
+            attempts_max: if told.restart == "never" { Some(0) } else { told.restart_max_attempts },
+            listens_until_ms: NEVER_MS,
             healthy_ms: 0,
             restarts: 0,
             started: String::new(),
@@ -55,6 +74,18 @@ impl Unit {
 
     pub fn is_alive(&self) -> bool {
         matches!(self.phase, Phase::Running | Phase::Draining | Phase::Stopping)
+    }
+
+    pub fn listens(&self, now_ms: u64) -> bool {
+        self.is_alive() && now_ms < self.listens_until_ms
+    }
+
+    pub fn never_listens(&self) -> bool {
+        self.listens_until_ms == 0
+    }
+
+    fn has_given_up(&self) -> bool {
+        self.attempts_max.is_some_and(|most| self.ends > most)
     }
 
     /// Made as it is wanted now, and wanted to run.
@@ -84,6 +115,7 @@ impl Unit {
                 return Next::Nothing;
             }
             Phase::Ended if !is_asked => return Next::Gone,
+            Phase::Ended if self.has_finished => return Next::Nothing,
             Phase::Ended if self.until_ms == NEVER_MS && self.ends == 0 => self.turn(Phase::Ended, now_ms),
             Phase::Ended if is_due => {
                 self.restarts += 1;
@@ -104,7 +136,14 @@ impl Unit {
         let lasts_ms = match () {
             () if has("FAULT=ends") => random.range(10, 100),
             () if has("FAULT=ends-later") => random.range(1_000, 12_000),
+            () if told.is_some_and(|told| told.command == [WORK]) => random.range(100, 15_000),
             () => NEVER_MS - now_ms,
+        };
+        self.exits_well = !has("FAULT=ends") && !has("FAULT=ends-later");
+        self.listens_until_ms = match () {
+            () if has("FAULT=deaf") => 0,
+            () if has("FAULT=deaf-later") => now_ms + random.range(1_000, 12_000),
+            () => NEVER_MS,
         };
         self.healthy_ms = if has("FAULT=sick") { NEVER_MS } else { now_ms + random.range(100, 3_000) };
         self.turn(Phase::Running, now_ms + lasts_ms);
@@ -112,8 +151,8 @@ impl Unit {
 
     /// It ended, of itself or because it was told to.
     fn end(&mut self, now_ms: u64) {
-        if self.phase == Phase::Stopping {
-            self.ends = 0;
+        if self.phase == Phase::Stopping || self.exits_well {
+            (self.ends, self.has_finished) = (0, self.phase == Phase::Running);
             return self.turn(Phase::Ended, NEVER_MS);
         }
         self.crash(now_ms);
@@ -124,12 +163,15 @@ impl Unit {
         let was_well = now_ms.saturating_sub(self.started_ms) >= WELL_AFTER_MS;
         self.ends = if was_well { 1 } else { self.ends + 1 };
         let wait_ms = FIRST_WAIT_MS << self.ends;
-        self.turn(Phase::Ended, if self.ends > STARTS_MAX { NEVER_MS } else { now_ms + wait_ms });
+        self.turn(
+            Phase::Ended,
+            if self.ends > STARTS_MAX || self.has_given_up() { NEVER_MS } else { now_ms + wait_ms },
+        );
     }
 
     /// Whatever ended it again and again is over.
     pub fn mend(&mut self, now_ms: u64) {
-        if self.phase == Phase::Ended && self.ends > 0 {
+        if self.phase == Phase::Ended && self.ends > 0 && !self.has_given_up() {
             (self.ends, self.until_ms) = (0, now_ms);
         }
     }
@@ -142,6 +184,7 @@ impl Unit {
             Phase::Running => "running",
             Phase::Draining => "draining",
             Phase::Ended if told.is_some_and(|told| told.keep) => "stopped",
+            Phase::Ended if is_wanted && self.has_finished => "complete",
             Phase::Ended if is_wanted => "failed",
             Phase::Starting | Phase::Stopping | Phase::Ended => "stopping",
         };
@@ -155,7 +198,11 @@ impl Unit {
         ContainerStatus {
             state: state.into(),
             health: health.into(),
-            reason: if state == "failed" { "exited with code 1".into() } else { String::new() },
+            reason: match state {
+                "failed" if self.has_given_up() => "gave up after its last attempt".into(),
+                "failed" => "exited with code 1".into(),
+                _ => String::new(),
+            },
             restarts: self.restarts,
             started: self.started.clone(),
             spec_revision: self.spec_revision,

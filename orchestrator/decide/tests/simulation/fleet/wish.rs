@@ -9,6 +9,7 @@ use remuda_api::spec::{
 };
 use remuda_api::update::{FailureAction, UpdateOrder, UpdateSpec};
 
+use super::release::other_name;
 use crate::random::Random;
 
 pub const STACK: &str = "s";
@@ -68,7 +69,7 @@ fn resources(random: &mut Random) -> Resources {
     Resources { reserve_memory_bytes: gib * GIB, reserve_cpu_milli: cpu_milli, ..Resources::default() }
 }
 
-fn update(random: &mut Random) -> UpdateSpec {
+pub fn update(random: &mut Random) -> UpdateSpec {
     UpdateSpec {
         parallelism: [1, 1, 1, 2, 3, 0][random.range(0, 5) as usize],
         delay_ms: [0, 0, 3_000][random.range(0, 2) as usize],
@@ -82,6 +83,9 @@ fn update(random: &mut Random) -> UpdateSpec {
 /// Changes a line or two of one service's part of the file; the service's name, and what was changed.
 pub fn edit(file: &mut StackSpec, version: u64, random: &mut Random) -> String {
     let name = SERVICES[random.range(0, SERVICES.len() as u64 - 1) as usize];
+    let renamed = other_name(name);
+    let name = if file.services.contains_key(&renamed) { &renamed } else { name };
+    let has_volumes = !file.volumes.is_empty() || file.services.values().any(|spec| !spec.engine.mounts.is_empty());
     let Some(spec) = file.services.get_mut(name) else {
         file.services.insert(name.to_owned(), service(name, random));
         return format!("{name}: added");
@@ -99,6 +103,9 @@ pub fn edit(file: &mut StackSpec, version: u64, random: &mut Random) -> String {
             set("FAULT", fault);
             format!("version {version}, which {fault}")
         }
+        // A global service has other volumes than a replicated one.
+        9 | 10 if has_volumes && spec.mode == ServiceMode::Global => "unchanged".into(),
+        10 if has_volumes => "unchanged".into(),
         9 => {
             spec.mode = replicas(random);
             format!("{:?}", spec.mode)
@@ -137,9 +144,12 @@ fn constraints(random: &mut Random) -> Vec<Constraint> {
     if one_in(random, 3) { Vec::new() } else { vec![one] }
 }
 
-/// Every program of the file works.
+/// Every program of the file works, and no scheduled job is due for weeks.
 pub fn mend(file: &mut StackSpec, version: u64) {
     for spec in file.services.values_mut().filter(|spec| spec.environment.contains_key("FAULT")) {
         spec.environment = BTreeMap::from([("VERSION".to_owned(), version.to_string())]);
+    }
+    for schedule in file.services.values_mut().filter_map(|spec| spec.schedule.as_mut()) {
+        schedule.cron = "0 0 1 1 *".into();
     }
 }

@@ -2,13 +2,25 @@
 
 use std::sync::Arc;
 
-use remuda_api::resource::{Availability, HostState};
+use remuda_api::resource::{Availability, Health, HostState};
 use remuda_decide::rollout;
 use remuda_decide::state::{Container, Phase, Service, State};
 
 pub fn check(before: &State, after: &State, now_ms: u64) -> Result<(), String> {
-    for service in after.services.values().filter(|service| !service.is_global()) {
+    for service in after.services.values().filter(|service| !service.is_global() && service.spec.has_containers()) {
+        if service.sidekick_of != 0 {
+            super::sidekicks::check(after, service)?;
+            continue;
+        }
+        // A sidekick that has lost its primary gets containers of its own with the next change.
+        if before.services.get(&service.id).is_some_and(|was| was.sidekick_of != 0) {
+            continue;
+        }
         count(after, service)?;
+        // Nobody connects to the containers of a job.
+        if service.spec.job {
+            continue;
+        }
         if let Some(was) = before.services.get(&service.id).filter(|was| was.is_active() && service.is_active()) {
             unavailable(before, after, was, service, now_ms)?;
         }
@@ -55,6 +67,7 @@ fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<
         let is_well = is
             .and_then(|is| is.status.as_ref())
             .is_none_or(|said| said.state == "running" && said.health != "unhealthy");
+        let is_well = is_well && is.is_none_or(|is| is.verdict.health != Health::Unhealthy);
         serves(before, was) && is_told && is_well && !after.is_lost(was.node_id)
     };
     before.containers_of(service.id).filter(is_out).collect()

@@ -4,29 +4,24 @@ use std::sync::Arc;
 
 use remuda_api::event::EventKind;
 use remuda_decide::declare;
-use remuda_decide::state::{Node, Rest};
+use remuda_decide::state::{Node, Rest, State};
 
 use super::{Order, World};
-use crate::fleet::operator;
 use crate::fleet::step::Step;
 use crate::fleet::unit::{NEVER_MS, Phase, Unit};
-use crate::fleet::wish;
+use crate::fleet::{operator, release, settings, wish};
 
 impl World {
     pub(super) fn take(&mut self, step: Step) -> Result<(), String> {
         match step {
-            Step::Up(how) => {
-                self.version += 1;
-                let before = self.file.clone();
-                let edited = wish::edit(&mut self.file, self.version, &mut self.random);
-                let words = format!("up {edited} ({how:?})");
-                self.order(words, |world| {
-                    let outcome = world.up(how)?;
-                    if outcome.is_err() {
-                        world.file = before;
-                    }
-                    Ok(outcome)
-                })
+            Step::Up(how) => self.deploy(how, |world| wish::edit(&mut world.file, world.version, &mut world.random)),
+            Step::Release(kind) => {
+                self.deploy(operator::Up { is_pruned: true, ..Default::default() }, |world| {
+                    release::edit(&mut world.file, kind, world.version, world.focus, &mut world.random)
+                })?;
+                // A canary step takes seconds, and an analysis without enough connections over a minute.
+                let undisturbed_ms = self.random.pick(&[0, 15_000, 15_000, 80_000]);
+                self.pass(if matches!(kind, release::Release::Unreachable) { undisturbed_ms } else { 0 })
             }
             Step::Rebalance => self.order("rebalance".into(), |world| {
                 world.change(|state, now_ms| Ok(operator::rebalance(state, now_ms)))
@@ -35,14 +30,7 @@ impl World {
                 world.change(|state, _| Ok(format!("{:?}", declare::remove_stack(state, wish::STACK))))
             }),
             Step::ServerRestarts { for_ms } => {
-                self.tell(|| format!("! the server is down for {for_ms} ms"));
-                self.server.down_until_ms = Some(self.now_ms + for_ms);
-                let dials_ms = self.now_ms + for_ms + self.random.range(1, 3_000);
-                for host in &mut self.hosts {
-                    host.hang_up(self.now_ms, dials_ms);
-                    // Who was silent before is awaited anew.
-                    host.silent_since_ms = self.now_ms + for_ms;
-                }
+                self.stop_server(for_ms);
                 Ok(())
             }
             Step::ClockOfServer { ahead_ms } => {
@@ -56,14 +44,70 @@ impl World {
                 self.touch(step, container);
                 Ok(())
             }
-            Step::HostJoins if self.hosts.len() < super::HOSTS.1 as usize && self.server.down_until_ms.is_none() => {
+            Step::HostJoins if self.hosts.len() < super::HOSTS.1 as usize && self.server.is_available() => {
                 self.join();
                 self.tell(|| "! a host joins".into());
                 Ok(())
             }
             Step::HostJoins => Ok(()),
-            _ => self.take_service(step),
+            _ => self.take_feature(step),
         }
+    }
+
+    fn deploy(&mut self, how: operator::Up, edit: impl FnOnce(&mut World) -> String) -> Result<(), String> {
+        self.version += 1;
+        let before = self.file.clone();
+        let words = format!("up {} ({how:?})", edit(self));
+        self.order(words, |world| {
+            let outcome = world.up(how)?;
+            if outcome.is_err() {
+                world.file = before;
+            }
+            Ok(outcome)
+        })
+    }
+
+    pub(super) fn stop_server(&mut self, for_ms: u64) {
+        self.tell(|| format!("! the server is down for {for_ms} ms"));
+        self.server.down_until_ms = Some(self.now_ms + for_ms);
+        let dials_ms = self.now_ms + for_ms + self.random.range(1, 3_000);
+        for host in &mut self.hosts {
+            host.hang_up(self.now_ms, dials_ms);
+            // Who was silent before is awaited anew.
+            host.silent_since_ms = self.now_ms + for_ms;
+        }
+    }
+
+    fn take_feature(&mut self, step: Step) -> Result<(), String> {
+        let order: fn(&mut State, u64) -> Result<String, String> = match step {
+            Step::SwitchEncryption => operator::switch_encryption,
+            Step::RotateKeys => operator::rotate_keys,
+            Step::RotateGossipKey => operator::rotate_gossip_key,
+            Step::AddHooks => operator::add_hooks,
+            Step::AddFloatingAddress => operator::add_floating_address,
+            Step::UploadCertificate => operator::upload_certificate,
+            Step::ConfigureIngress => operator::configure_ingress,
+            Step::RunJob => |state, now_ms| {
+                let job = state.service(wish::STACK, settings::JOB).cloned().ok_or("there is no job")?;
+                operator::run_job(state, &job, now_ms)
+            },
+            Step::Clients { rate } => return self.set_rate(rate),
+            Step::Backup => return self.back_up(),
+            Step::Restore { down_ms } => return self.restore(down_ms),
+            Step::LeaderChanges { ahead_ms } => {
+                self.server.wall_ahead_ms = ahead_ms;
+                self.stop_server(1);
+                return Ok(());
+            }
+            _ => return self.take_service(step),
+        };
+        self.order(format!("{step:?}"), |world| world.change(order))
+    }
+
+    pub(super) fn set_rate(&mut self, rate: u64) -> Result<(), String> {
+        self.tell(|| format!("! {rate} connections in 10 s"));
+        (self.rate, self.active_ms) = (rate, self.now_ms);
+        self.turn()
     }
 
     fn take_service(&mut self, step: Step) -> Result<(), String> {
@@ -73,6 +117,7 @@ impl World {
             Step::RemoveService { service } => {
                 (service, |state, held, _| Ok(declare::remove(state, held.id).unwrap_or_default()))
             }
+            Step::Restart { service } => (service, operator::restart),
             Step::Confirm { service } => (service, operator::confirm),
             Step::Undo { service } => (service, operator::undo),
             Step::Pause { service } => (service, operator::pause),
