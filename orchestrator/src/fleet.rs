@@ -12,7 +12,7 @@ mod view;
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use remuda_access::trail::{self, Trail};
 use remuda_api::event::EventKind;
@@ -24,6 +24,7 @@ use remuda_decide::state::{Roster, State};
 use remuda_decide::{persist, report, restore, resume};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use self::erased::Erased;
 use crate::clock::{self, Clock};
@@ -367,7 +368,7 @@ async fn write_reports(fleet: std::sync::Weak<Fleet>, mut queue: Reports) {
     // Each change goes through the whole state: after one, reports gather for three times as long as it took.
     let mut gathered = Instant::now();
     while queue.recv_many(&mut batch, REPORTS_BACKLOG).await > 0 {
-        tokio::time::sleep_until(gathered.into()).await;
+        tokio::time::sleep_until(gathered).await;
         while let Ok(more) = queue.try_recv() {
             batch.push(more);
         }

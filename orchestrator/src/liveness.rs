@@ -19,7 +19,7 @@ use crate::fleet::Fleet;
 
 pub struct Liveness {
     /// Monotonic: a wall clock that jumps changes no verdict.
-    started: Instant,
+    started: tokio::time::Instant,
     /// The wall clock at `started`, for times in messages.
     started_unix_ms: u64,
     detector: Mutex<Detector>,
@@ -32,7 +32,7 @@ impl Liveness {
     pub fn of(state: &State, control_lost_timeout: Duration) -> Liveness {
         let control_lost_timeout_ms = control_lost_timeout.as_millis() as u64;
         Liveness {
-            started: Instant::now(),
+            started: tokio::time::Instant::now(),
             started_unix_ms: crate::clock::now_ms(),
             detector: Mutex::new(awaiting(state, control_lost_timeout_ms, 0)),
             tunnels: Mutex::default(),

@@ -100,3 +100,87 @@ impl Server for Fleet {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use remuda_api::link::HostFacts;
+    use remuda_api::resource::HostState;
+    use remuda_api::scaling::Schedule;
+    use remuda_api::spec::{ServiceSpec, StackSpec};
+    use remuda_decide::state::CronRecord;
+    use remuda_decide::{declare, detector, join};
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::store::redb::RedbStore;
+    use crate::vault::Vault;
+
+    /// Several ticks of the loop.
+    const MARGIN_MS: u64 = 500;
+
+    async fn open(dir: &std::path::Path) -> Arc<Fleet> {
+        let (store, ca) = (RedbStore::open(&dir.join("state.redb")).unwrap(), pki::Ca::open(dir).unwrap());
+        let (vault, timeout) = (Vault::of(&[0; 32]), Duration::from_secs(300));
+        let fleet = Fleet::open(Arc::new(store), Arc::new(ca), vault, "192.0.2.1:8443".into(), timeout).await.unwrap();
+        let pools = fleet.tick(|state, _| {
+            let record = Arc::make_mut(&mut state.fleet);
+            record.overlay_pools = vec!["10.42.0.0/16".parse().unwrap()];
+            record.vip_pools = vec!["10.43.0.0/16".parse().unwrap()];
+        });
+        pools.await.unwrap();
+        fleet
+    }
+
+    fn cron(fleet: &Fleet) -> CronRecord {
+        fleet.state().service("s", "job").unwrap().scaling.cron.clone().unwrap()
+    }
+
+    async fn sleep_until(fleet: &Fleet, at_ms: u64) {
+        sleep(Duration::from_millis(at_ms.saturating_sub(fleet.now_ms()))).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_starts_a_change_until_the_server_stops_leading() {
+        let dir = tempfile::tempdir().unwrap();
+        let fleet = open(dir.path()).await;
+        let schedule = Some(Box::new(Schedule { cron: "@every 300s".into(), ..Schedule::default() }));
+        let job = ServiceSpec { command: Some(vec!["work".into()]), job: true, schedule, ..ServiceSpec::default() };
+        let stack = StackSpec { name: "s".into(), services: [("job".into(), job)].into(), ..StackSpec::default() };
+        fleet.change(move |state, _| declare::stack(state, &stack, false).map(drop)).await.unwrap();
+
+        let first_ms = cron(&fleet).next_ms.unwrap();
+        sleep_until(&fleet, first_ms - 1).await;
+        assert!(cron(&fleet).runs.is_empty());
+        sleep_until(&fleet, first_ms + MARGIN_MS).await;
+        assert_eq!(cron(&fleet).runs.len(), 1);
+
+        fleet.resign();
+        let revision = fleet.state().revision;
+        sleep_until(&fleet, cron(&fleet).next_ms.unwrap() + MARGIN_MS).await;
+        assert_eq!(fleet.state().revision, revision);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_host_that_stops_reporting_is_no_longer_ready() {
+        let dir = tempfile::tempdir().unwrap();
+        let fleet = open(dir.path()).await;
+        let facts = HostFacts {
+            name: "h1".into(),
+            underlay_ip: "192.0.2.9".into(),
+            protocol_version: 1,
+            ..HostFacts::default()
+        };
+        let (node_id, generation) = fleet.change(move |state, now_ms| join::join(state, &facts, now_ms)).await.unwrap();
+        let report = remuda_api::link::Report { generation, ..Default::default() };
+        for _ in 0..10 {
+            fleet.liveness.reported(node_id, &report);
+            fleet.report(node_id, report.clone()).await;
+            sleep(Duration::from_millis(MARGIN_MS)).await;
+            assert_eq!(fleet.state().host_state(node_id), HostState::Ready);
+        }
+        sleep(Duration::from_millis(detector::SUSPECT_AFTER_MS + MARGIN_MS)).await;
+        assert_ne!(fleet.state().host_state(node_id), HostState::Ready);
+    }
+}

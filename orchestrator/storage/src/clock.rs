@@ -1,8 +1,9 @@
 //! Time as the store keeps it: milliseconds since 1970, UTC. Leases use [`std::time::Instant`], never this.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use remuda_api::moment::rfc3339;
+use tokio::time::Instant;
 
 /// Unix ms that only go forward, at the pace of time: the wall clock as it was once, and what has passed since. Deadlines
 /// are kept by it, so that a wall clock that is set moves none of them; times shown are off by the same until the next
