@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use remuda_lab::netns;
 
@@ -54,7 +54,10 @@ fn client(address: SocketAddr, name: &str, keeps_alive: bool, is_over: &AtomicBo
             open.take().map_or_else(|| TcpStream::connect_timeout(&address, TIMEOUT).map(BufReader::new), Ok);
         match connection.and_then(|connection| request(connection, name)) {
             Ok(connection) => open = connection.filter(|_| keeps_alive),
-            Err(error) => errors.push(format!("request {count} to {address}, keep-alive {keeps_alive}: {error}")),
+            Err(error) => {
+                let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                errors.push(format!("request {count} to {address} at {at:.3?}, keep-alive {keeps_alive}: {error}"));
+            }
         }
         count += 1;
         thread::sleep(PAUSE);
