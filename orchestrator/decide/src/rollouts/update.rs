@@ -35,7 +35,7 @@ pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
     let due = under_way.flat_map(|service| {
         let (rollout, counted) = (&service.rollout, counted(state, service));
         let pace = rollout::pace(&service.spec, rollout.phase);
-        let step_ms = canary::deadline_ms(state, service, &rollout::next(rollout, &pace, &counted, 0));
+        let step_ms = canary::next_deadline_ms(state, service, &counted, &rollout::next(rollout, &pace, &counted, 0));
         // A container that fails after `monitor` must have been noted as settled, whatever the update waits for.
         let monitor_ms = canary::monitored(service, rollout, &pace, &counted).monitor_ms;
         let all = members(state, service, |_| true).into_iter();

@@ -149,9 +149,20 @@ pub fn gate(
 
 /// When [`gate`] must be called again, given the step that the pace alone takes at time 0.
 pub fn deadline_ms(state: &State, service: &Service, step: &Step) -> Option<u64> {
+    // The verdict that ends this wait is itself a change of the state.
+    paced_ms(service, step).filter(|_| analysis::awaited(state, service).next().is_none())
+}
+
+/// Like [`deadline_ms`], and also the start of a canary step, which does not wait for a verdict on its containers.
+pub(crate) fn next_deadline_ms(state: &State, service: &Service, members: &[Member], step: &Step) -> Option<u64> {
+    let new = members.iter().filter(|member| !member.is_behind).count();
+    let begins = service.rollout.traffic.step_since_ms == 0
+        && current(service, &service.rollout).is_some_and(|canary| new >= new_containers(canary, members.len()));
+    if begins { paced_ms(service, step) } else { deadline_ms(state, service, step) }
+}
+
+fn paced_ms(service: &Service, step: &Step) -> Option<u64> {
     match step {
-        // The verdict that ends this wait is itself a change of the state.
-        _ if analysis::awaited(state, service).next().is_some() => None,
         Step::Wait(due_ms) => due_ms.map(|due_ms| due_ms.max(step_end_ms(service).unwrap_or(0))),
         Step::Replace(_) => step_end_ms(service),
         Step::GiveUp(..) | Step::Finish => None,
