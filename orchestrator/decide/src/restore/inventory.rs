@@ -87,16 +87,16 @@ pub fn lost(state: &State) -> Vec<String> {
     differences(state).into_iter().filter(|(_, is_lost)| *is_lost).map(|(name, _)| describe(name)).collect()
 }
 
-/// Drops the differences that are resolved, so that a later change does not bring them back, and in the end both inventories.
+/// Drops the differences that are resolved, so that a later change does not bring them back.
 pub(super) fn prune(state: &mut State) {
     let restore = &state.restore;
-    if restore.is_waiting || restore.outdated.is_some() || (restore.latest.is_none() && restore.restored.is_empty()) {
+    if restore.is_waiting || restore.outdated.is_some() || restore.latest.is_none() {
         return;
     }
     let (lost, resolved): (Vec<_>, Vec<_>) = differences(state).into_iter().partition(|(_, is_lost)| *is_lost);
     if lost.is_empty() && restore.awaited.is_empty() {
-        let restore = Arc::make_mut(&mut state.restore);
-        (restore.restored, restore.latest) = (Inventory::new(), None);
+        // `restored` stays, because a host that joined after the backup can return at any time.
+        Arc::make_mut(&mut state.restore).latest = None;
         return;
     }
     for name in resolved.into_iter().map(|(name, _)| name.clone()).collect::<Vec<_>>() {

@@ -92,7 +92,14 @@ impl Stored for User {
         prefix: "user",
         encrypted: None,
         restore: RestoreRule::Reported(|name, user| {
-            let mut parts = Summary::of(format!("user {name}"), &(user.is_admin, user.is_disabled));
+            let mut parts = Summary::of(format!("user {name}"), &user.is_disabled);
+            if user.is_admin {
+                parts.extend(Summary::of(format!("the administrator role of {name}"), &()));
+            }
+            // A provider sets the groups of its users at each login.
+            for group in user.groups.iter().filter(|_| user.password_hash.is_some()) {
+                parts.extend(Summary::of(format!("the membership of {name} in group {group}"), &()));
+            }
             parts.extend(
                 user.password_hash.iter().flat_map(|hash| Summary::of(format!("the password of {name}"), hash)),
             );

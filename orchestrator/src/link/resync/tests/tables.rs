@@ -88,7 +88,41 @@ fn a_lost_change_is_listed_until_it_is_made_again_or_accepted() {
     world.change(|state, _| state.keys.clear());
     assert_eq!(lost(&world).len(), 1, "a key that was created again can be removed like any other");
     assert_eq!(world.change(inventory::accept).as_deref(), Some("lost changes that were accepted: 1"));
-    assert!(lost(&world).is_empty() && world.state.restore.restored.is_empty());
+    assert_eq!(lost(&world), [""; 0]);
+}
+
+#[test]
+fn a_host_that_joined_after_the_backup_and_returns_late_still_shows_a_lost_revocation() {
+    let mut world = World::new(1);
+    world.change(|state, _| add_key(state, "leaked", "1"));
+    let backup = world.backup();
+    let late = world.join(2);
+    world.change(|state, _| state.keys.clear());
+    world.settle();
+    world.restore(&backup);
+    world.change(|state, _| (state.nodes.remove(&1), state.live.remove(&1)));
+    assert!(!world.state.restore.is_waiting);
+    world.reconnect(&[late]);
+    assert_eq!(lost(&world), ["API key leaked was removed after the backup, and exists again"]);
+}
+
+#[test]
+fn each_right_that_a_user_has_regained_is_named() {
+    let set = |state: &mut State, is_admin, groups: &[&str]| {
+        let (password_hash, groups) = (Some(Default::default()), groups.iter().map(ToString::to_string).collect());
+        let user = User { password_hash, is_admin, groups, ..User::default() };
+        Arc::make_mut(&mut state.logins).users.insert("ann".into(), Arc::new(user));
+    };
+    let mut world = World::new(1);
+    world.change(|state, _| set(state, true, &["dev", "ops"]));
+    let backup = world.backup();
+    world.change(|state, _| set(state, false, &["dev"]));
+    world.settle();
+    world.restore(&backup);
+    world.reconnect(&[1]);
+    assert_eq!(lost(&world).len(), 2);
+    world.change(|state, _| set(state, false, &["dev", "ops"]));
+    assert_eq!(lost(&world), ["the membership of ann in group ops was removed after the backup, and exists again"]);
 }
 
 #[test]
