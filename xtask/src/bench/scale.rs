@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use remuda_lab::{HollowFleet, process, wait_for};
 
-use super::report::Report;
+use super::report::{Report, median};
 
 /// Hosts that one process plays; all but the first are killed, one in each round.
 const PLAYERS: [u16; 4] = [850, 50, 50, 50];
@@ -49,10 +49,11 @@ pub fn run() -> Result<()> {
         Some(baseline_s) => report.compare(&format!("{DEPLOYED}, this build / baseline"), &[deployed_s], &[baseline_s]),
         None => println!("{BASELINE_ENV} is not set, so no other release is measured"),
     }
-    let mut generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
+    fleet.wait_in_sync(hosts, 0, LIMIT)?;
     report.sample("deploy 30000 containers: all hosts in sync", "s", begin.elapsed().as_secs_f64());
     memory(&fleet, &mut report)?;
     let many = scale_by_one(&fleet, hosts, STACKS, &mut report)?;
+    let mut generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
     for round in 0..ROUNDS {
         println!("round {} of {ROUNDS}", round + 1);
         let (leader, begin) = (fleet.leader()?, Instant::now());
@@ -78,7 +79,7 @@ pub fn run() -> Result<()> {
     fleet.wait_in_sync(hosts, 0, LIMIT)?;
     deploy(&fleet, FEW_STACKS)?;
     let few = scale_by_one(&fleet, hosts, FEW_STACKS, &mut report)?;
-    report.compare("scale by one: leader CPU, 30000 / 3000 containers", &many, &few);
+    report.compare("scale by one: leader CPU, 30000 / 3000 containers", &[median(&many)], &[median(&few)]);
     report.print();
     report.save()
 }
