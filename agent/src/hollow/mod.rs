@@ -28,7 +28,7 @@ pub const HOSTS_MAX: u16 = 2_000;
 const JOINS_AT_ONCE: usize = 8;
 /// Of what they say of their uplinks.
 const UPLINK_MTU_BYTES: u32 = 1500;
-/// Those that change what the server sends to every host.
+/// The features that affect what the server sends to every host.
 const FEATURES: [&str; 3] =
     [remuda_api::rotation::FEATURE, remuda_api::link::PACKED_FEATURE, remuda_api::assignment::COPIES_FEATURE];
 

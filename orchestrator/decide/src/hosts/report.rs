@@ -214,7 +214,7 @@ fn gone(state: &State, placed: &[String], report: &Report) -> Vec<String> {
     let present: BTreeSet<&str> = report.containers.iter().map(|status| status.name.as_str()).collect();
     let is_gone = |name: &str| said.contains(name) || (report.complete && !present.contains(name));
     let mine = placed.iter().filter_map(|name| state.containers.get(name));
-    // Hosts report only differences, so one that never ran repeats no `stopped` of a predecessor with the same name.
+    // Hosts report only differences. If a predecessor with this name was already `stopped`, this container gets no status.
     let is_up_to_date = report.generation != 0 && report.generation == state.revision.saturating_sub(1);
     let is_out = |container: &Container| {
         // A stopped one that was told to stop: what is left of it there goes with its record.
