@@ -3,6 +3,7 @@
 mod ending;
 mod happen;
 mod restore;
+mod unplaced;
 
 use std::sync::Arc;
 
@@ -125,7 +126,8 @@ impl World {
         self.mend()?;
         self.rest()?;
         self.judge.rested(&self.server.state, &self.hosts)?;
-        self.check_idle()
+        self.check_idle()?;
+        if self.focus.has_volumes { self.check_unplaced_stack() } else { Ok(()) }
     }
 
     pub fn story(&self) -> String {
