@@ -5,7 +5,7 @@ use std::sync::Arc;
 use remuda_api::resource::{ContainerState, Health};
 
 use crate::replicas::sidekicks;
-use crate::rollouts::rollout::Member;
+use crate::rollouts::rollout::{self, Member};
 use crate::state::{Container, Service, State, replica_name};
 
 /// Those that set the pace, with those that are about to be made: one that went with its host is waited for like any other.
@@ -53,6 +53,20 @@ pub(crate) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
         }
     };
     counted.map(member).collect()
+}
+
+/// The new sidekick containers whose primary container has settled, each with the end of its own `monitor` (unix ms).
+pub(crate) fn unsettled_sidekicks(state: &State, primary: &Service) -> Vec<(u32, String, u64)> {
+    let changing = sidekicks::of(state, primary).filter(|sidekick| sidekick.rollout.is_under_way());
+    let unsettled = changing.flat_map(|sidekick| {
+        let monitor_ms = rollout::pace(&sidekick.spec, sidekick.rollout.phase).monitor_ms;
+        let is_open =
+            |c: &Container| primary.rollout.settled.contains(&c.beside) && !sidekick.rollout.settled.contains(&c.name);
+        let working =
+            members(state, sidekick, is_open).into_iter().filter(|one| !one.is_behind && one.failure.is_none());
+        working.filter_map(move |one| Some((sidekick.id, one.name, one.serves_since_ms?.checked_add(monitor_ms)?)))
+    });
+    unsettled.collect()
 }
 
 /// It counts towards its service's scale, and its host can do what it is told: one that is dead holds up no other.

@@ -13,7 +13,7 @@ use remuda_api::resource::{Availability, FieldError};
 use remuda_api::spec::{NetworkMode, RestartPolicy};
 use remuda_api::update::{FailureAction, UpdateSpec};
 
-use super::members::{counted, is_behind, is_counted, members};
+use super::members::{counted, is_behind, is_counted, members, unsettled_sidekicks};
 use super::replace::{self, Method, Replacement};
 use super::{prefetch, rollback};
 use crate::placement::place::{self, Candidate};
@@ -42,6 +42,7 @@ pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
         let monitored =
             all.filter(|one| !one.is_behind && one.failure.is_none() && !rollout.settled.contains(&one.name));
         let settles_ms = monitored.filter_map(move |one| one.serves_since_ms?.checked_add(monitor_ms));
+        let settles_ms = settles_ms.chain(unsettled_sidekicks(state, service).into_iter().map(|(.., ms)| ms));
         settles_ms.filter(|ms| *ms != u64::MAX).chain(step_ms.filter(|_| rollout.awaited_hosts.is_empty()))
     });
     due.min()
@@ -77,8 +78,19 @@ pub(crate) fn follow_specs(state: &mut State, now_ms: u64) {
             true => set(state, service.id, Rollout::default()),
             false => advance(state, &service, now_ms),
         }
+        settle_sidekicks(state, service.id, now_ms);
     }
     release_kept(state);
+}
+
+/// A sidekick's update waits for its primary's, which can take hours. A restart after `monitor` must not fail it then.
+fn settle_sidekicks(state: &mut State, primary_id: u32, now_ms: u64) {
+    let Some(primary) = state.services.get(&primary_id) else { return };
+    for (id, name, _) in unsettled_sidekicks(state, primary).into_iter().filter(|(.., ms)| *ms <= now_ms) {
+        if let Some(sidekick) = state.services.get_mut(&id) {
+            Arc::make_mut(sidekick).rollout.settled.insert(name);
+        }
+    }
 }
 
 fn advance(state: &mut State, service: &Service, now_ms: u64) {
@@ -337,7 +349,7 @@ pub(crate) fn revive(state: &mut State, service_id: u32) {
         host.take(service.id, &container.claim);
         let status = container.status.clone().unwrap_or_default();
         state.edit_container(&container.name, |c| {
-            (c.stage, c.drains, c.is_kept) = (Stage::Wanted, false, false);
+            (c.stage, c.drains, c.is_kept, c.left_revision) = (Stage::Wanted, false, false, 0);
             c.revived = Some(Revived { started: status.started, restarts: status.restarts });
         });
         revived.push(container.replica());

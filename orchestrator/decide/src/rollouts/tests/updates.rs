@@ -17,7 +17,7 @@ pub(crate) struct Play {
     /// Fewest that served at any tick since it was last asked.
     pub(crate) least: usize,
     /// How often hosts say that they started a container again.
-    restarts: BTreeMap<String, u32>,
+    pub(crate) restarts: BTreeMap<String, u32>,
 }
 
 impl Play {

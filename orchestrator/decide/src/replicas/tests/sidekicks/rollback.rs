@@ -11,11 +11,12 @@ struct Group {
     replicas: u32,
     /// Of the primary and of the sidekick.
     actions: [FailureAction; 2],
+    delay_ms: u64,
 }
 
 impl Group {
     fn new(replicas: u32, actions: [FailureAction; 2]) -> Group {
-        let mut group = Group { play: Play::new(quick(), 0), replicas, actions };
+        let mut group = Group { play: Play::new(quick(), 0), replicas, actions, delay_ms: 0 };
         group.deploy(["1", "1"]);
         group
     }
@@ -24,7 +25,7 @@ impl Group {
     fn deploy(&mut self, versions: [&str; 2]) {
         let spec = |at: usize| ServiceSpec {
             environment: BTreeMap::from([("VERSION".to_owned(), versions[at].to_owned())]),
-            update: UpdateSpec { failure_action: self.actions[at], ..quick() },
+            update: UpdateSpec { failure_action: self.actions[at], delay_ms: self.delay_ms, ..quick() },
             rollback: quick(),
             ..service(self.replicas, 0, None)
         };
@@ -148,4 +149,18 @@ fn a_sidekick_that_waits_for_its_primary_sets_no_deadline_in_the_past() {
     play.pass(10_000);
     let deadline_ms = crate::reconcile::next_deadline_ms(&play.state).expect("the next batch");
     assert!(deadline_ms > play.now_ms, "{deadline_ms} is before {}", play.now_ms);
+}
+
+#[test]
+fn a_sidekick_that_restarts_after_monitor_does_not_fail_the_update() {
+    let mut group = Group::new(2, [ROLLBACK; 2]);
+    group.delay_ms = 10_000;
+    group.deploy(["2", "2"]);
+    let state = &group.play.state;
+    let log = state.service("s", "log").expect("declared");
+    assert_eq!(log.rollout.phase, Phase::Updating);
+    let replaced = state.containers_of(log.id).find(|c| c.is_current(log)).expect("the first batch").name.clone();
+    group.play.restarts.insert(replaced, 1);
+    group.play.pass(20_000);
+    group.assert_runs(["2", "2"]);
 }
