@@ -215,10 +215,14 @@ fn gone(state: &State, placed: &[String], report: &Report) -> Vec<String> {
     let is_gone = |name: &str| said.contains(name) || (report.complete && !present.contains(name));
     let mine = placed.iter().filter_map(|name| state.containers.get(name));
     // Hosts report only differences. If a predecessor with this name was already `stopped`, this container gets no status.
-    let is_up_to_date = report.generation != 0 && report.generation == state.revision.saturating_sub(1);
+    let is_up_to_date = |container: &Container| match container.left_revision {
+        0 => report.generation != 0 && report.generation == state.revision.saturating_sub(1),
+        revision => report.generation >= revision,
+    };
     let is_out = |container: &Container| {
         // A stopped one that was told to stop: what is left of it there goes with its record.
-        let is_stopped = container.status.as_ref().map_or(is_up_to_date, |status| status.state == "stopped");
+        let is_stopped =
+            container.status.as_ref().map_or_else(|| is_up_to_date(container), |status| status.state == "stopped");
         is_gone(&container.name) || (container.stage == Stage::Stopping && is_stopped && !container.is_kept)
     };
     mine.filter(|container| is_out(container)).map(|container| container.name.clone()).collect()

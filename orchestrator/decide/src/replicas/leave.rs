@@ -31,6 +31,7 @@ pub fn leave(state: &mut State, name: &str, now_ms: u64) {
     let container = Arc::make_mut(container);
     container.stage = if serves { draining } else { Stage::Stopping };
     container.drains = serves;
+    container.left_revision = revision;
     container.failing = None;
 }
 

@@ -44,6 +44,9 @@ pub struct Container {
     /// What it takes of its host.
     pub claim: Claim,
     pub stage: Stage,
+    /// The revision in which it began to leave; 0 if it is wanted, or an earlier release removed it.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub left_revision: u64,
     /// It served when it began to leave: its flows are kept to their end or deadline.
     pub drains: bool,
     /// Its host is being drained: it serves until another one does in its place.
@@ -96,8 +99,8 @@ pub struct Revived {
     pub restarts: u32,
 }
 
-fn is_zero(id: &u32) -> bool {
-    *id == 0
+fn is_zero<T: Default + PartialEq>(id: &T) -> bool {
+    *id == T::default()
 }
 
 /// A decision about a place, and when it was made.

@@ -1,5 +1,6 @@
 //! Services with a fixed number of replicas.
 
+use remuda_api::event::EventKind;
 use remuda_api::link::Report;
 use remuda_decide::{declare, reconcile, report};
 
@@ -21,7 +22,10 @@ fn a_stopping_container_without_a_status_goes_once_its_host_is_up_to_date() {
     let mut world = World::with(r#""user": "app""#);
     let (id, node_id) = (world.service().id, world.state.containers["s-web-1"].node_id);
     world.change(|state, _| drop(declare::scale(state, id, 0)));
-    for (generation, left) in [(world.state.revision - 1, 1), (world.state.revision, 0)] {
+    let stopped = world.state.revision;
+    for (generation, left) in [(stopped - 1, 1), (stopped, 0)] {
+        // In a busy fleet, no host ever reports the latest generation.
+        world.change(|state, now_ms| state.record(now_ms, EventKind::HostProblem, "h1", "another change"));
         world
             .change(|state, now_ms| report::apply(state, node_id, &Report { generation, ..Report::default() }, now_ms));
         assert_eq!(world.state.containers.len(), left);
