@@ -31,7 +31,6 @@ mod tests;
 mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use remuda_api::event::EventKind;
 use remuda_api::health::HealthCheck;
@@ -44,15 +43,16 @@ pub use checkers::{Checks, ask};
 pub use votes::{hear, is_news};
 
 use crate::replicas::leave::leave;
-use crate::state::{Container, Service, State, Verdict};
+use crate::replicas::select::scoped;
+use crate::state::{Container, Service, State, Tally, Verdict};
 use evidence::{Finding, Outside};
 
 /// Judges every container that is wanted and placed, and replaces those whose service asks for it.
 pub fn judge(state: &mut State, now_ms: u64) {
     let liars = votes::liars(state);
-    let judged = state.containers.values().filter(|container| container.is_wanted() && container.node_id != 0);
-    let news: BTreeMap<String, Verdict> =
-        judged.filter_map(|c| Some((c.name.clone(), verdict(state, &liars, c, now_ms)?))).collect();
+    let new = |c: &Container| (c.is_wanted() && c.node_id != 0).then(|| verdict(state, &liars, c, now_ms)).flatten();
+    let changed = scoped(state, has_checkers, |container| new(container).is_some());
+    let news: BTreeMap<String, Verdict> = changed.into_iter().filter_map(|c| Some((c.name.clone(), new(c)?))).collect();
     let doomed = recreate::doomed(state, &news, now_ms);
     // They leave before they are written down as unhealthy: what served is drained first.
     for name in &doomed {
@@ -69,8 +69,7 @@ pub fn judge(state: &mut State, now_ms: u64) {
 
 /// A verdict will change at this time although nobody says anything (unix ms).
 pub fn next_deadline_ms(state: &State) -> Option<u64> {
-    let running = state.containers.values().filter(|c| c.is_wanted() && c.is_running());
-    let unsettled: Vec<&Arc<Container>> = running.filter(|c| is_unsettled(state, c)).collect();
+    let unsettled = scoped(state, has_checkers, |c| c.is_wanted() && c.is_running() && is_unsettled(state, c));
     let liars = if unsettled.is_empty() { BTreeSet::new() } else { votes::liars(state) };
     let deadlines = unsettled.into_iter().filter_map(|container| {
         let (held, service) = (&container.verdict, state.services.get(&container.service_id)?);
@@ -84,6 +83,11 @@ pub fn next_deadline_ms(state: &State) -> Option<u64> {
         }
     });
     deadlines.chain(recreate::next_deadline_ms(state)).min()
+}
+
+/// Whether other hosts check the service. Their votes can change the verdict on a steady container.
+fn has_checkers(service: &Service, _: &Tally) -> bool {
+    service.spec.health_check.is_some()
 }
 
 /// Time alone may change the verdict on this running container.

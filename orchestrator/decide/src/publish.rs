@@ -1,6 +1,7 @@
 //! What each host is told, from the state: pure. [`ledger`] makes messages of it, which the assignment streams of
 //! the orchestrator's link send.
 
+mod affected;
 mod container;
 mod encoded;
 mod hosts;
@@ -10,6 +11,7 @@ mod records;
 pub mod rings;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use remuda_api::assignment::{
     Assignment, Attachment, Container, Endpoint, Environment, Fleet, Node, Registry, Service, ServiceDns, ServicePort,
@@ -67,7 +69,7 @@ pub fn assignment(state: &State, shared: &Shared, node_id: u32) -> Assignment {
 /// Credentials are told to hosts that can pull images, and to no others.
 fn environment_of(state: &State, environment: &Environment, node_id: u32) -> Environment {
     let has_engine = state.nodes.get(&node_id).is_some_and(|node| runtime::has_engine(node));
-    let told = |held: &std::sync::Arc<state::Registry>| Registry {
+    let told = |held: &Arc<state::Registry>| Registry {
         address: held.address.clone(),
         username: held.username.clone(),
         password: held.password.clone(),
@@ -91,9 +93,13 @@ pub struct Shared {
 
 impl Shared {
     pub fn of(state: &State) -> Shared {
-        let reachable = reachable_services(state);
-        let mut endpoints: Vec<Endpoint> =
-            state.containers.values().filter_map(|c| endpoint(state, c, &reachable)).collect();
+        Shared::with_endpoints_of(state, &state.containers.values().collect::<Vec<_>>())
+    }
+
+    /// `containers` are all those of some services.
+    fn with_endpoints_of(state: &State, containers: &[&Arc<state::Container>]) -> Shared {
+        let reachable = reachable_services(state, containers);
+        let mut endpoints: Vec<Endpoint> = containers.iter().filter_map(|c| endpoint(state, c, &reachable)).collect();
         endpoints.sort_by_key(|endpoint| endpoint.id);
         Shared {
             fleet: Fleet { lists_images: true, ..fleet(state) },
@@ -266,9 +272,9 @@ fn full_network(state: &State, stack: &str, name: &str) -> (String, bool) {
 }
 
 /// Services with a member in service on a host that nobody has a reason to avoid.
-pub(crate) fn reachable_services(state: &State) -> BTreeSet<u32> {
+pub(crate) fn reachable_services(state: &State, containers: &[&Arc<state::Container>]) -> BTreeSet<u32> {
     let is_reachable = |c: &state::Container| c.is_serving() && !state.is_avoided(c.node_id);
-    state.containers.values().filter(|c| is_reachable(c)).map(|c| c.service_id).collect()
+    containers.iter().filter(|c| is_reachable(c)).map(|c| c.service_id).collect()
 }
 
 /// As others see it. While its host is suspect it is avoided if its service has members elsewhere, and keeps its flows;

@@ -140,11 +140,9 @@ impl Publisher {
 
 fn pause_per_host(before: &State, after: &State) -> Duration {
     let bulk = BULK_MIN.max(2 * after.nodes.len());
-    let containers = after.containers.iter();
-    let mut changed =
-        containers.filter(|(name, new)| before.containers.get(*name).is_none_or(|old| !Arc::ptr_eq(old, new)));
+    let changed = after.containers.differences(&before.containers).iter().filter(|(.., new)| new.is_some()).count();
     // The first generation after a start has no predecessor to differ from.
-    if before.revision > 0 && changed.nth(bulk).is_some() { BULK_PAUSE_PER_HOST } else { PAUSE_PER_HOST }
+    if before.revision > 0 && changed > bulk { BULK_PAUSE_PER_HOST } else { PAUSE_PER_HOST }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod access;
 mod answered;
 mod blob;
 mod catalog;
+mod census;
 mod container;
 mod encryption;
 mod environment;
@@ -47,6 +48,7 @@ pub use access::{Access, ApiKey, Author, ENVIRONMENT_QUOTA, Grant, Hook, Limited
 pub use answered::Answered;
 pub use blob::{Blob, checks as blob_checks};
 pub use catalog::{CatalogOrigin, CatalogSource};
+pub use census::{Census, Tally};
 pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
 pub use encryption::EncryptionRecord;
 pub use environment::Environment;

@@ -14,6 +14,7 @@ use remuda_api::assignment::Check;
 use remuda_api::health::HealthCheck;
 use remuda_api::resource::HostState;
 
+use crate::replicas::select::scoped;
 pub use crate::state::Checkers;
 use crate::state::{Container, State};
 
@@ -36,11 +37,9 @@ pub fn ask(state: &mut State) {
 
 /// Containers that are checked from outside, and how: those that run and shall run.
 fn checked(state: &State) -> impl Iterator<Item = (&Container, &HealthCheck)> {
-    let running = state.containers.values().filter(|c| c.is_wanted() && c.is_running());
-    running.filter(|c| c.endpoint_id != 0).filter_map(|container| {
-        let service = state.services.get(&container.service_id)?;
-        Some((&**container, service.spec.health_check.as_ref()?))
-    })
+    let check = |c: &Container| state.services.get(&c.service_id)?.spec.health_check.as_ref();
+    let is_checked = |c: &Container| c.is_wanted() && c.is_running() && c.endpoint_id != 0 && check(c).is_some();
+    scoped(state, super::has_checkers, is_checked).into_iter().filter_map(move |c| Some((&**c, check(c)?)))
 }
 
 /// What every host is told to check, made once per generation.

@@ -20,7 +20,8 @@ use remuda_api::resource::{Availability, Health, HostState};
 use remuda_api::spec::RestartPolicy;
 
 use super::evidence::{Finding, Outside};
-use super::{inside, settled_ms};
+use super::{has_checkers, inside, settled_ms};
+use crate::replicas::select::scoped;
 use crate::state::{Container, Penalty, Service, State, Verdict};
 use crate::volumes;
 
@@ -65,7 +66,7 @@ pub(super) fn remember(state: &mut State, name: &str, now_ms: u64) {
 fn candidates<'a>(state: &'a State, news: &'a BTreeMap<String, Verdict>) -> impl Iterator<Item = (String, u64)> {
     let is = |c: &Container, health| c.is_wanted() && c.is_running() && latest(news, c).health == health;
     let mut worst: BTreeMap<u32, (u64, &Container)> = BTreeMap::new();
-    for container in state.containers.values().filter(|c| is(c, Health::Unhealthy) && is_replaceable(state, c)) {
+    for container in scoped(state, has_checkers, |c| is(c, Health::Unhealthy) && is_replaceable(state, c)) {
         let Some(sure_ms) = sure_ms(state, container, latest(news, container)) else { continue };
         let worst = worst.entry(container.service_id).or_insert((sure_ms, container));
         if sure_ms < worst.0 {

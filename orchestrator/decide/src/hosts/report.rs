@@ -9,6 +9,7 @@ use remuda_api::resource::{ContainerState, HostState};
 
 use crate::health;
 use crate::hosts::facts;
+use crate::replicas::select::scoped;
 use crate::state::{Container, Copies, Live, Loss, Node, Stage, State};
 
 /// Longest text of a host's that is kept: a reason is a sentence.
@@ -24,8 +25,10 @@ pub fn apply(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
 /// Applies reports in this order. Whose containers are whose is looked up once for all.
 pub fn apply_all<'a>(state: &mut State, reports: impl IntoIterator<Item = (u32, &'a Report)>, now_ms: u64) {
     let reports: Vec<_> = reports.into_iter().filter(|(node_id, _)| state.nodes.contains_key(node_id)).collect();
+    let complete: BTreeSet<u32> = reports.iter().filter(|(_, report)| report.complete).map(|(id, _)| *id).collect();
+    let may_be_gone = |c: &Container| c.stage == Stage::Stopping || complete.contains(&c.node_id);
     let mut placed: BTreeMap<u32, Vec<String>> = reports.iter().map(|(node_id, _)| (*node_id, Vec::new())).collect();
-    for container in state.containers.values() {
+    for container in scoped(state, |_, _| !complete.is_empty(), may_be_gone) {
         placed.get_mut(&container.node_id).into_iter().for_each(|names| names.push(container.name.clone()));
     }
     for (node_id, report) in reports {
@@ -33,7 +36,7 @@ pub fn apply_all<'a>(state: &mut State, reports: impl IntoIterator<Item = (u32, 
     }
 }
 
-/// `placed`: names of the host's containers, of which some may be gone since.
+/// `placed`: the keys of the host's containers that can be gone without being named in the report.
 fn apply_one(state: &mut State, node_id: u32, placed: &[String], report: &Report, now_ms: u64) {
     if let Some(facts) = &report.facts {
         update_facts(state, node_id, facts, now_ms);
@@ -43,7 +46,7 @@ fn apply_one(state: &mut State, node_id: u32, placed: &[String], report: &Report
         note_image(state, node_id, &status.name);
     }
     drop_leftovers(state, node_id, report);
-    for name in gone(state, placed, report) {
+    for name in gone(state, node_id, placed, report) {
         forget_container(state, &name, now_ms);
     }
     update_host(state, node_id, report, now_ms);
@@ -209,11 +212,12 @@ fn happened(held: &Container, status: &ContainerStatus) -> Option<(EventKind, St
 }
 
 /// Containers of this host that it no longer has.
-fn gone(state: &State, placed: &[String], report: &Report) -> Vec<String> {
+fn gone(state: &State, node_id: u32, placed: &[String], report: &Report) -> Vec<String> {
     let said: BTreeSet<&str> = report.gone.iter().map(String::as_str).collect();
     let present: BTreeSet<&str> = report.containers.iter().map(|status| status.name.as_str()).collect();
     let is_gone = |name: &str| said.contains(name) || (report.complete && !present.contains(name));
-    let mine = placed.iter().filter_map(|name| state.containers.get(name));
+    let names: BTreeSet<&str> = placed.iter().chain(&report.gone).map(String::as_str).collect();
+    let mine = names.into_iter().filter_map(|name| state.containers.get(name)).filter(|c| c.node_id == node_id);
     // Hosts report only differences. If a predecessor with this name was already `stopped`, this container gets no status.
     let is_up_to_date = |container: &Container| match container.left_revision {
         0 => report.generation != 0 && report.generation == state.revision.saturating_sub(1),

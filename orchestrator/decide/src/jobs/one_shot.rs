@@ -4,12 +4,12 @@
 use remuda_api::resource::ContainerState;
 use remuda_api::spec::RestartPolicy;
 
-use crate::replicas::select::names_where;
+use crate::replicas::select::{keys, unsteady};
 use crate::state::{Container, State};
 
 /// Marks the containers that have finished.
 pub(crate) fn finish(state: &mut State) {
-    for name in names_where(state, |container| !container.is_done && has_finished(state, container)) {
+    for name in keys(unsteady(state, |container| !container.is_done && has_finished(state, container))) {
         state.edit_container(&name, |container| container.is_done = true);
     }
 }

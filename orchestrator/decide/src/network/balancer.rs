@@ -173,13 +173,8 @@ pub fn is_published(state: &State, service: &Service) -> bool {
 pub fn announce(state: &mut State, now_ms: u64) {
     let is_one = |service: &&Arc<Service>| service.spec.balancer.is_some() && service.is_active();
     let balancers: Vec<&Arc<Service>> = state.services.values().filter(is_one).collect();
-    if balancers.is_empty() {
-        return;
-    }
-    // Looked for once: a fleet may have many of both.
-    let serving: BTreeSet<u32> =
-        state.containers.values().filter(|c| serves(state, c)).map(|container| container.service_id).collect();
-    let is_well = |service: &Service| targets(state, service).iter().any(|id| serving.contains(id));
+    let is_serving = |id: &u32| state.containers_of(*id).any(|container| serves(state, container));
+    let is_well = |service: &Service| targets(state, service).iter().any(is_serving);
     let of = |service: &Service| if is_well(service) { Health::Healthy } else { health(state, service) };
     let changed: Vec<(u32, Health)> = balancers
         .into_iter()

@@ -16,7 +16,7 @@ use crate::network::heir;
 use crate::placement::place::{self, Candidate, Wish};
 use crate::placement::runtime;
 use crate::placement::whole::Whole;
-use crate::replicas::select::number;
+use crate::replicas::select::{number, scoped};
 use crate::replicas::{depends, numbers, single};
 use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};
 use crate::volumes::{self, handover, seats};
@@ -37,15 +37,19 @@ pub(crate) fn place_pending(state: &mut State, now_ms: u64) {
 /// A container has no place and its service a rule about the hosts of others.
 fn waits_for_company(state: &State) -> bool {
     let has_rules = |service: &Arc<Service>| !service.spec.placement.affinities.is_empty();
-    let mut waiting = state.containers.values().filter(|container| needs_host(state, container));
-    waiting.any(|container| state.services.get(&container.service_id).is_some_and(has_rules))
+    waiting(state).iter().any(|container| state.services.get(&container.service_id).is_some_and(has_rules))
+}
+
+fn waiting(state: &State) -> Vec<&Arc<Container>> {
+    let mut lost = state.live.iter().filter(|(_, live)| live.is_lost);
+    let is_any_stranded = lost.any(|(id, _)| state.census().hosts.contains(id));
+    scoped(state, |_, _| is_any_stranded, |container| needs_host(state, container))
 }
 
 /// Asks once for each that has no place; whether any got one.
 fn place_round(state: &mut State, now_ms: u64) -> bool {
     let mut is_any_placed = false;
-    let mut pending: Vec<Arc<Container>> =
-        state.containers.values().filter(|container| needs_host(state, container)).cloned().collect();
+    let mut pending: Vec<Arc<Container>> = waiting(state).into_iter().cloned().collect();
     if pending.is_empty() {
         return false;
     }

@@ -34,7 +34,9 @@ pub(super) fn nodes(state: &State) -> Vec<Node> {
     // An address that came along from another host is a block of its own: the longest prefix wins.
     for container in state.containers.values() {
         let (Some(ip), Some(held)) = (container.ip, state.nodes.get(&container.node_id)) else { continue };
-        if let Some(node) = nodes.get_mut(&held.id).filter(|_| !held.blocks.iter().any(|block| block.contains(ip))) {
+        if !held.blocks.iter().any(|block| block.contains(ip))
+            && let Some(node) = nodes.get_mut(&held.id)
+        {
             node.blocks.push(format!("{ip}/32"));
         }
     }

@@ -12,6 +12,7 @@ use prost::bytes::Bytes;
 use remuda_api::assignment::{Assignment, Blob, Check, Delta, Endpoint, Environment, Fleet, Node, Ring, Service};
 use remuda_api::link::{Update, UpdateKind};
 
+use super::affected::Affected;
 use super::encoded::Encoded;
 use super::records::Records;
 use super::{Shared, environment_of, told};
@@ -26,6 +27,7 @@ const GONE_MAX: usize = 100_000;
 pub struct Ledger {
     /// The last one it followed.
     generation: u64,
+    state: State,
     /// Who holds an older one is told everything.
     oldest: u64,
     fleet: Records<(), Fleet>,
@@ -74,26 +76,27 @@ impl Ledger {
             return;
         }
         let generation = state.revision;
-        let Shared { fleet, environment, nodes, services, endpoints, checks, rings } = Shared::of(state);
+        let Affected { containers, old_endpoints, mut hosts } = Affected::between(&self.state, state);
+        let Shared { fleet, environment, nodes, services, endpoints, checks, rings } =
+            Shared::with_endpoints_of(state, &containers);
         self.fleet.follow(generation, [((), fleet)]);
         self.nodes.follow(generation, nodes.into_iter().map(|node| (node.id, node)));
         self.services.follow(generation, services.into_iter().map(|service| (service.id, service)));
-        self.endpoints.follow(generation, endpoints.into_iter().map(|endpoint| (endpoint.id, endpoint)));
+        let endpoints = endpoints.into_iter().map(|endpoint| (endpoint.id, endpoint)).collect();
+        self.endpoints.replace(generation, old_endpoints, endpoints);
         self.rings.follow(generation, rings.into_iter().map(|ring| (ring.frontend_id, ring)));
         self.policy.follow(state);
-        let mut placed: BTreeMap<u32, Vec<&Arc<state::Container>>> = BTreeMap::new();
-        state.containers.values().for_each(|container| placed.entry(container.node_id).or_default().push(container));
         self.hosts.retain(|node_id, _| state.nodes.contains_key(node_id));
         for node_id in state.nodes.keys() {
             let own = self.hosts.entry(*node_id).or_default();
             own.environment.follow(generation, [((), environment_of(state, &environment, *node_id))]);
             let checks = checks.of_host(*node_id).into_iter().map(|check| (check.endpoint_id, check));
             own.checks.follow(generation, checks);
-            let containers = placed.get(node_id).into_iter().flatten().copied();
-            let known = containers
-                .filter(|container| container.is_told() && state.services.contains_key(&container.service_id));
-            let named = known.map(|container| (container.name.clone(), container));
-            own.containers.follow_with(generation, named, |container, before| Told::of(state, container, before));
+            if let Some(placed) = hosts.remove(node_id) {
+                let known = placed.into_iter().filter(|c| c.is_told() && state.services.contains_key(&c.service_id));
+                let named = known.map(|container| (container.name.clone(), container));
+                own.containers.follow_with(generation, named, |container, before| Told::of(state, container, before));
+            }
             let blobs = own.containers.changed(0).flat_map(|told| &told.blobs);
             // One that was lost in a restore is sent as soon as it is created again.
             let blobs = blobs.filter_map(|blob| identity::published(state, blob));
@@ -101,7 +104,7 @@ impl Ledger {
             own.blobs.follow(generation, blobs);
         }
         self.encoded.clear();
-        self.generation = generation;
+        (self.generation, self.state) = (generation, state.clone());
         self.forget_gone();
     }
 

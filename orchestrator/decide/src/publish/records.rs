@@ -20,7 +20,22 @@ impl<K: Ord + Clone, V: PartialEq> Records<K, V> {
         self.follow_with(generation, now, |value, _| value);
     }
 
-    /// The same; `make` says what a record is, and may take over what it was.
+    /// From `generation` on, `now` replaces the records with these keys. All other records stay.
+    pub(super) fn replace(&mut self, generation: u64, keys: Vec<K>, now: BTreeMap<K, V>) {
+        for key in keys.into_iter().filter(|key| !now.contains_key(key)) {
+            if self.held.remove(&key).is_some() {
+                self.gone.insert(key, generation);
+            }
+        }
+        for (key, value) in now {
+            if self.held.get(&key).is_none_or(|(_, old)| *old != value) {
+                self.gone.remove(&key);
+                self.held.insert(key, (generation, value));
+            }
+        }
+    }
+
+    /// Like [`Records::follow`]; `make` says what a record is, and may take over what it was.
     pub(super) fn follow_with<S>(
         &mut self,
         generation: u64,

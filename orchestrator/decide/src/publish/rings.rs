@@ -66,12 +66,9 @@ fn published(state: &State) -> BTreeMap<u32, Vec<u32>> {
 fn members(state: &State, published: &BTreeMap<u32, Vec<u32>>) -> BTreeMap<u32, Vec<(u32, u32)>> {
     let behind: BTreeSet<u32> = published.values().flatten().copied().collect();
     let mut members: BTreeMap<u32, Vec<(u32, u32)>> = BTreeMap::new();
-    if behind.is_empty() {
-        return members;
-    }
-    let reachable = publish::reachable_services(state);
-    let is_placed = |c: &state::Container| c.node_id != 0 && c.endpoint_id != 0 && behind.contains(&c.service_id);
-    for container in state.containers.values().filter(|container| is_placed(container)) {
+    let containers: Vec<_> = behind.iter().flat_map(|id| state.containers_of(*id)).collect();
+    let reachable = publish::reachable_services(state, &containers);
+    for container in containers.into_iter().filter(|c| c.node_id != 0 && c.endpoint_id != 0) {
         let weight = match publish::standing(state, container, &reachable) {
             Standing { serving: true, .. } => {
                 weight(state, container.service_id) * canary::weight(state, container).unwrap_or(WEIGHT_DEFAULT)

@@ -7,6 +7,7 @@ use remuda_api::resource::{ContainerState, Health};
 use remuda_api::spec::{DependsOn, NetworkMode};
 
 use crate::network::balancer;
+use crate::replicas::select::unsteady;
 use crate::replicas::sidekicks;
 use crate::state::{Container, Service, State};
 
@@ -23,7 +24,7 @@ pub(crate) fn release_services(state: &mut State) {
 
 /// The same of containers that have a place; those that wait on say for whom.
 pub(crate) fn release_containers(state: &mut State) {
-    let waiting = state.containers.values().filter(|c| !c.is_told() && !state.is_lost(c.node_id));
+    let waiting = unsteady(state, |c| !c.is_told() && !state.is_lost(c.node_id)).into_iter();
     let found = waiting.map(|container| (container, waits_beside(state, container).unwrap_or_default()));
     let news = found.filter(|(container, why)| why.is_empty() || *why != container.pending_reason);
     for (name, why) in news.map(|(container, why)| (container.name.clone(), why)).collect::<Vec<_>>() {

@@ -13,6 +13,7 @@ use remuda_api::spec::RestartPolicy;
 use crate::placement::place;
 use crate::placement::whole::Whole;
 use crate::replicas::leave::leave;
+use crate::replicas::select::unsteady;
 use crate::replicas::sidekicks;
 use crate::state::{Container, Failing, Penalty, Phase, Service, State};
 use crate::volumes;
@@ -23,14 +24,13 @@ const MOVE_AFTER_MS: u64 = 30_000;
 const RECOVERED_AFTER_MS: u64 = 10_000;
 
 pub(crate) fn follow(state: &mut State, now_ms: u64) {
-    let next = state.containers.values().map(|container| (container, failing(container, now_ms)));
-    let changed = next.filter(|(container, failing)| container.failing != *failing);
-    for (name, failing) in changed.map(|(container, failing)| (container.name.clone(), failing)).collect::<Vec<_>>() {
+    let changed = unsteady(state, |container| container.failing != failing(container, now_ms));
+    for (name, failing) in changed.iter().map(|c| (c.name.clone(), failing(c, now_ms))).collect::<Vec<_>>() {
         state.edit_container(&name, |container| container.failing = failing);
     }
     review_penalties(state, now_ms);
-    let is_overdue = |c: &&Arc<Container>| c.failing.is_some_and(|failing| failing.is_overdue) && has_failed(c);
-    let overdue = state.containers.values().filter(is_overdue).filter(|container| may_move(state, container));
+    let is_overdue = |c: &Container| c.failing.is_some_and(|failing| failing.is_overdue) && has_failed(c);
+    let overdue = unsteady(state, is_overdue).into_iter().filter(|container| may_move(state, container));
     let overdue: Vec<Arc<Container>> = overdue.cloned().collect();
     if !overdue.is_empty() {
         overdue.iter().for_each(|container| penalize(state, container, now_ms));
@@ -40,7 +40,8 @@ pub(crate) fn follow(state: &mut State, now_ms: u64) {
 
 /// The next time at which a container is overdue or has recovered, or a penalty expires (unix ms).
 pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
-    let containers = state.containers.values().filter_map(|container| match container.failing? {
+    let failing = unsteady(state, |container| container.failing.is_some());
+    let containers = failing.into_iter().filter_map(|container| match container.failing? {
         _ if container.is_serving() => Some(container.verdict.since_ms + RECOVERED_AFTER_MS),
         Failing { since_ms, is_overdue: false } if has_failed(container) => Some(since_ms + MOVE_AFTER_MS),
         _ => None,
@@ -126,7 +127,7 @@ fn reviewed(state: &State, service: &Service, node_id: u32, penalty: Penalty, no
 /// Replaces each container for which a host is available where its service is not failing.
 fn relocate(state: &mut State, overdue: &[Arc<Container>], now_ms: u64) {
     let mut hosts = place::hosts(state);
-    let failing = state.containers.values().filter(|container| container.failing.is_some());
+    let failing = unsteady(state, |container| container.failing.is_some()).into_iter();
     let failing: BTreeSet<(u32, u32)> = failing.map(|container| (container.service_id, container.node_id)).collect();
     for container in overdue {
         let Some(service) = state.services.get(&container.service_id).cloned() else { continue };

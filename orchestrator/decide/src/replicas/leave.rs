@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use remuda_api::resource::HostState;
 
-use super::select::names_where;
+use super::select::{keys, unsteady};
 use super::single;
 use crate::access::docker_socket::Pollers;
 use crate::state::{Live, Stage, State};
@@ -50,7 +50,8 @@ pub const CONFIRM_TIMEOUT_MS: u64 = 2_000;
 /// Something will change at this time although nobody says anything (unix ms).
 pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
     let pollers = LazyCell::new(|| Pollers::of(state));
-    let draining = state.containers.values().filter_map(|container| match container.stage {
+    let leaving = unsteady(state, |container| !container.is_wanted());
+    let draining = leaving.into_iter().filter_map(|container| match container.stage {
         Stage::Draining { since_ms, .. } => Some(since_ms + pollers.hold_ms(state, container).max(CONFIRM_TIMEOUT_MS)),
         _ => None,
     });
@@ -59,7 +60,7 @@ pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
 
 /// Stops what every host has taken out of service, and forgets what was on its way out on a host that is lost.
 pub(crate) fn advance_leaving(state: &mut State, now_ms: u64) {
-    for name in names_where(state, |container| !container.is_wanted() && state.is_lost(container.node_id)) {
+    for name in keys(unsteady(state, |container| !container.is_wanted() && state.is_lost(container.node_id))) {
         forget_on_lost(state, &name);
     }
     // Who is suspect may be there: after a start of this server all are.
@@ -68,13 +69,13 @@ pub(crate) fn advance_leaving(state: &mut State, now_ms: u64) {
     let drained = {
         let state = &*state;
         let pollers = LazyCell::new(|| Pollers::of(state));
-        names_where(state, |container| match container.stage {
+        keys(unsteady(state, |container| match container.stage {
             Stage::Draining { revision, since_ms } => match pollers.hold_ms(state, container) {
                 0 => revision <= confirmed || since_ms + CONFIRM_TIMEOUT_MS <= now_ms,
                 hold_ms => since_ms + hold_ms <= now_ms,
             },
             _ => false,
-        })
+        }))
     };
     for name in drained {
         state.edit_container(&name, |container| container.stage = Stage::Stopping);

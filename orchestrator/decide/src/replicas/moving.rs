@@ -14,7 +14,7 @@ use std::sync::Arc;
 use remuda_api::event::EventKind;
 use remuda_api::resource::{Availability, HostState};
 
-use super::select::names_where;
+use super::select::{keys, scoped, unsteady};
 use super::{overlap, single};
 use crate::network::heir;
 use crate::placement::place;
@@ -30,14 +30,13 @@ const REBALANCE_TIMEOUT_MS: u64 = 15 * 60_000;
 
 /// Something will change at this time although nobody says anything (unix ms).
 pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
-    let moving = state.containers.values().filter(|container| is_moving(container));
-    moving.filter_map(|container| overdue_ms(state, container)).min()
+    unsteady(state, is_moving).into_iter().filter_map(|container| overdue_ms(state, container)).min()
 }
 
 /// Marks what must leave its host, and takes the mark from what may stay after all.
 pub(crate) fn start_moving(state: &mut State, now_ms: u64) {
     let is_late = |c: &Container| is_rebalanced(c) && overdue_ms(state, c).is_some_and(|ms| ms <= now_ms);
-    for name in names_where(state, is_late) {
+    for name in keys(unsteady(state, is_late)) {
         state.edit_container(&name, |c| c.toward = 0);
         state.record(
             now_ms,
@@ -52,8 +51,11 @@ pub(crate) fn start_moving(state: &mut State, now_ms: u64) {
     let must_go = |c: &Container| must_go(c) || is_past_return(state, c);
     // A sidekick goes where its primary does.
     let must_go = |c: &Container| must_go(c) && !c.is_done && c.beside.is_empty();
-    let changed = names_where(state, |c| c.is_wanted() && must_go(c) != c.moving_since_ms.is_some());
-    for name in changed {
+    let is_draining = |id: &u32| state.nodes.get(id).is_some_and(|node| node.availability == Availability::Drain);
+    let is_any_displaced = !misplaced.is_empty() || state.census().hosts.iter().any(is_draining);
+    let changed =
+        scoped(state, |_, _| is_any_displaced, |c| c.is_wanted() && must_go(c) != c.moving_since_ms.is_some());
+    for name in keys(changed) {
         state.edit_container(&name, |c| c.moving_since_ms = c.moving_since_ms.is_none().then_some(now_ms));
     }
 }
@@ -69,10 +71,10 @@ fn is_past_return(state: &State, container: &Container) -> bool {
 
 /// Containers on hosts that the constraints they were made with do not allow: these or the hosts' labels have changed.
 fn misplaced(state: &State) -> BTreeSet<String> {
-    let is_free = |service: &Arc<Service>| {
+    let is_free = |service: &Service| {
         service.spec.constraints.is_empty() && service.history.iter().all(|held| held.spec.constraints.is_empty())
     };
-    if state.services.values().all(is_free) {
+    if state.services.values().all(|service| is_free(service)) {
         return BTreeSet::new();
     }
     let hosts = place::empty_hosts(state);
@@ -82,7 +84,7 @@ fn misplaced(state: &State) -> BTreeSet<String> {
         let service = service.as_of(container.spec_revision);
         place::lack_of_label(&place::wish(state, &service, container.runtime, &container.claim, 0), host).is_some()
     };
-    let misplaced = state.containers.values().filter(|container| container.is_wanted() && is_misplaced(container));
+    let misplaced = scoped(state, |service, _| !is_free(service), |c| c.is_wanted() && is_misplaced(c)).into_iter();
     // Where a sidekick may not be, its primary may not stay.
     misplaced.map(|held| if held.beside.is_empty() { held.name.clone() } else { held.beside.clone() }).collect()
 }
@@ -90,7 +92,7 @@ fn misplaced(state: &State) -> BTreeSet<String> {
 /// Lets those leave that are replaced, or that nothing will replace.
 pub(crate) fn advance_moving(state: &mut State, now_ms: u64) {
     let mut spare: BTreeMap<(u32, bool), i64> = BTreeMap::new();
-    let mut moving = names_where(state, is_moving);
+    let mut moving = keys(unsteady(state, is_moving));
     // Those whose own replacement serves go first, so that no replica is left without a container.
     moving.sort_by_cached_key(|name| !state.containers_of_replica(name).any(|c| c.is_staying() && serves(state, c)));
     for name in moving {

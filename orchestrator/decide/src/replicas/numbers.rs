@@ -7,7 +7,7 @@ use std::sync::Arc;
 use remuda_api::names;
 use remuda_api::resource::HostState;
 
-use super::select::{names_where, wanted_counts};
+use super::select::{keys, unsteady, wanted_counts};
 use crate::network::heir;
 use crate::placement::place;
 use crate::state::{Container, Service, State, Vacancy, replica_name};
@@ -139,7 +139,7 @@ fn insert(state: &mut State, container: Container) {
 /// Drops the letters from the keys of unscheduled containers whose predecessor is gone. No host knows these keys yet.
 pub(crate) fn reclaim_names(state: &mut State) {
     let mut renamed: BTreeMap<String, String> = BTreeMap::new();
-    for key in names_where(state, |c| c.node_id == 0 && !c.is_done && c.has_suffix()) {
+    for key in keys(unsteady(state, |c| c.node_id == 0 && !c.is_done && c.has_suffix())) {
         let name = replica_name(&key).to_owned();
         if !state.containers.contains_key(&name)
             && let Some(container) = state.containers.remove(&key)
@@ -151,7 +151,8 @@ pub(crate) fn reclaim_names(state: &mut State) {
     if renamed.is_empty() {
         return;
     }
-    for sidekick in names_where(state, |container| container.node_id == 0 && renamed.contains_key(&container.beside)) {
+    for sidekick in keys(unsteady(state, |container| container.node_id == 0 && renamed.contains_key(&container.beside)))
+    {
         state.edit_container(&sidekick, |container| container.beside = renamed[&container.beside].clone());
     }
 }

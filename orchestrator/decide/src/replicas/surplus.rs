@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::leave::leave;
 use super::numbers;
-use super::select::{number, wanted_counts};
+use super::select::{number, scoped, unsteady, wanted_counts};
 use crate::state::{Container, Service, State, Vacancy};
 
 /// Containers above the declared scale: the second container of one replica; those on seats above the scale; of a job
@@ -13,10 +13,10 @@ use crate::state::{Container, Service, State, Vacancy};
 /// then from the fullest host, the highest number first.
 pub(crate) fn retire_surplus(state: &mut State, now_ms: u64) {
     let counts = wanted_counts(state);
-    let suffixed = state.containers.values().filter(|c| c.has_suffix() && c.is_staying());
-    let doubled: BTreeSet<u32> = suffixed.filter(|c| has_twin(state, c)).map(|c| c.service_id).collect();
+    let twins = scoped(state, |_, tally| tally.has_suffix, |c| c.has_suffix() && c.is_staying() && has_twin(state, c));
+    let doubled: BTreeSet<u32> = twins.iter().map(|c| c.service_id).collect();
     let left = state.vacancies.iter().map(|vacancy| vacancy.service_id);
-    let moving = state.containers.values().filter(|c| c.is_wanted() && !c.is_staying()).map(|c| c.service_id);
+    let moving = unsteady(state, |c| c.is_wanted() && !c.is_staying()).into_iter().map(|c| c.service_id);
     let replaced: BTreeSet<u32> = left.chain(moving).collect();
     for service in state.services.values().cloned().collect::<Vec<_>>() {
         let have = counts.get(&service.id).copied().unwrap_or(0);

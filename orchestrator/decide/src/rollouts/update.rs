@@ -19,7 +19,7 @@ use super::{prefetch, rollback};
 use crate::placement::place::{self, Candidate};
 use crate::placement::runtime;
 use crate::replicas::leave::leave;
-use crate::replicas::select::names_where;
+use crate::replicas::select::{keys, names_where, scoped, unsteady};
 use crate::replicas::single;
 use crate::rollouts::revisions;
 use crate::rollouts::rollout::{self, Step};
@@ -59,7 +59,8 @@ pub(crate) fn follow_specs(state: &mut State, now_ms: u64) {
         let service = state.services.get(&container.service_id);
         is_counted(state, container) && service.is_some_and(|service| is_behind(container, service))
     };
-    let behind: BTreeSet<u32> = state.containers.values().filter(|c| is_behind(c)).map(|c| c.service_id).collect();
+    let behind = scoped(state, |service, tally| tally.spec_revision != Some(service.spec_revision), is_behind);
+    let behind: BTreeSet<u32> = behind.iter().map(|container| container.service_id).collect();
     let is_changing = |service: &&Arc<Service>| match service.rollout.phase {
         Phase::Updating | Phase::RollingBack => true,
         // A server that knew no such changes left it half-way.
@@ -126,7 +127,7 @@ fn set(state: &mut State, service_id: u32, rollout: Rollout) {
 /// All are new but those that serve until their successors do. These wait for room and for a start; for successors that
 /// fail they serve on until somebody says that they shall not.
 fn conclude(state: &mut State, service: &Service, rollout: Rollout, now_ms: u64) {
-    let serving_on = names_where(state, |c| c.service_id == service.id && c.is_wanted() && c.is_superseded);
+    let serving_on = keys(state.containers_of(service.id).filter(|c| c.is_wanted() && c.is_superseded));
     let unplaced = state.containers_of(service.id).filter(|c| c.is_staying() && c.node_id == 0).count();
     match () {
         () if serving_on.is_empty() => finish(state, service, rollout, now_ms),
@@ -261,7 +262,7 @@ fn release_kept(state: &mut State) {
         let is_drained = state.nodes.get(&container.node_id).is_some_and(|n| n.availability == Availability::Drain);
         !is_drained && service.is_some_and(|service| service.is_active() && service.rollout.keeps_old)
     };
-    for name in names_where(state, |container| container.is_kept && !is_needed(container)) {
+    for name in keys(unsteady(state, |container| container.is_kept && !is_needed(container))) {
         state.edit_container(&name, |container| container.is_kept = false);
     }
 }

@@ -8,6 +8,7 @@ use remuda_api::traffic::BackendCounts;
 use remuda_api::units::duration_ms;
 
 use super::Record;
+use crate::replicas::select::unsteady;
 use crate::state::{Container, Ejection, State};
 
 /// The first ejection lasts this long, and each further one in a row twice as long as the one before.
@@ -64,7 +65,7 @@ pub fn eject(state: &mut State, record: &Record, node_id: u32, counts: &BackendC
 
 /// Ends the ejections that have expired or are no longer allowed.
 pub fn follow(state: &mut State, now_ms: u64) {
-    let ejected: Vec<Arc<Container>> = state.containers.values().filter(|c| c.is_ejected()).cloned().collect();
+    let ejected: Vec<Arc<Container>> = unsteady(state, Container::is_ejected).into_iter().cloned().collect();
     for container in &ejected {
         if !container.is_serving() {
             // It was restarted, is unhealthy or is leaving, and other rules decide when it serves again.
@@ -89,7 +90,7 @@ pub fn follow(state: &mut State, now_ms: u64) {
 
 /// When the next ejection expires, in Unix milliseconds.
 pub fn next_deadline_ms(state: &State) -> Option<u64> {
-    state.containers.values().filter(|container| container.is_ejected()).map(|container| until_ms(container)).min()
+    unsteady(state, Container::is_ejected).into_iter().map(|container| until_ms(container)).min()
 }
 
 /// The containers that would take connections if none were ejected.

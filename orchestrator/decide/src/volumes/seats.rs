@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::replicas::select::scoped;
 use crate::state::{Container, Service, State};
 use crate::volumes;
 
@@ -32,7 +33,8 @@ pub(crate) fn assign(state: &mut State) {
             state.edit_container(&container.name, |container| container.seat = seat);
         }
     }
-    let behind = state.containers.values().filter(|container| container.is_wanted()).filter_map(|container| {
+    let sidekicks = scoped(state, |_, tally| tally.has_sidekick, |c| c.is_wanted() && !c.beside.is_empty());
+    let behind = sidekicks.into_iter().filter_map(|container| {
         let seat = state.containers.get(&container.beside)?.seat;
         (seat != container.seat).then(|| (container.name.clone(), seat))
     });

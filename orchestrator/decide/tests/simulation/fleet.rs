@@ -16,6 +16,7 @@ mod disk;
 mod focus;
 mod host;
 mod judge;
+mod ledger;
 mod operator;
 mod platform;
 mod release;

@@ -126,21 +126,8 @@ impl<K: Id, V: Stored> Rows for Map<K, Arc<V>> {
     }
 
     fn changes(&self, old: &Self) -> Vec<(String, Option<&V>)> {
-        if self.version() == old.version() {
-            return Vec::new();
-        }
-        // Both are sorted: one walk through both, as most records are the same.
-        let (mut changes, mut old) = (Vec::new(), old.iter().peekable());
-        for (id, value) in self {
-            while let Some((deleted, _)) = old.next_if(|(other, _)| *other < id) {
-                changes.push((deleted.encode(), None));
-            }
-            if differs(old.next_if(|(other, _)| *other == id).map(|(_, before)| before), value) {
-                changes.push((id.encode(), Some(&**value)));
-            }
-        }
-        changes.extend(old.map(|(deleted, _)| (deleted.encode(), None)));
-        changes
+        let changed = self.differences(old).into_iter().filter(|(_, before, after)| before != after);
+        changed.map(|(id, ..)| (id.encode(), self.get(id).map(Arc::as_ref))).collect()
     }
 }
 

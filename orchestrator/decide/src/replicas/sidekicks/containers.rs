@@ -5,18 +5,14 @@ use std::sync::Arc;
 
 use crate::replicas::leave::leave;
 use crate::replicas::numbers::create;
-use crate::replicas::select::{names_where, number, wanted_counts};
-use crate::state::{Container, Service, State};
+use crate::replicas::select::{keys, number, scoped};
+use crate::state::{Container, Service, State, Tally};
 
 /// Brings records in line with those of primaries. Places are given later, together ([`crate::placement::pending`]).
 pub(crate) fn follow(state: &mut State, now_ms: u64) {
     relate(state);
-    if state.services.values().all(|service| service.sidekick_of == 0)
-        && state.containers.values().all(|container| container.beside.is_empty())
-    {
-        return;
-    }
-    for name in names_where(state, |container| container.is_wanted() && !is_in_place(state, container)) {
+    let in_scope = |service: &Service, tally: &Tally| service.sidekick_of != 0 || tally.has_sidekick;
+    for name in keys(scoped(state, in_scope, |container| container.is_wanted() && !is_in_place(state, container))) {
         leave(state, &name, now_ms);
     }
     let sidekicks = state.services.values().filter(|service| service.sidekick_of != 0 && service.is_active());
@@ -41,10 +37,9 @@ fn relate(state: &mut State) {
     if primaries.is_empty() && !state.services.values().any(is_other) {
         return;
     }
-    let counts = wanted_counts(state);
     let related = state.services.values().filter_map(|service| {
         let primary = primaries.get(&service.id).copied().unwrap_or(0);
-        let scale = if primary == 0 { service.scale } else { counts.get(&primary).copied().unwrap_or(0) };
+        let scale = if primary == 0 { service.scale } else { state.census().staying(primary) };
         let is_changed = (service.sidekick_of, service.scale) != (primary, scale);
         is_changed.then(|| Service { sidekick_of: primary, scale, ..Service::clone(service) })
     });

@@ -7,7 +7,7 @@ use remuda_api::link::Report;
 use remuda_control::{Effect, Inputs, Memory, Outcome, Runner};
 use remuda_decide::change::{Changed, Unchanged};
 use remuda_decide::persist::{Loaded, Write};
-use remuda_decide::publish::Shared;
+use remuda_decide::publish::{Ledger, Shared};
 use remuda_decide::state::{FleetRecord, Live, State};
 use remuda_decide::{persist, reconcile, restore, resume};
 
@@ -18,6 +18,8 @@ pub struct Server {
     pub state: Arc<State>,
     /// What hosts are told, of the present revision.
     shared: Option<(u64, Arc<Shared>)>,
+    /// Followed only in audited seeds.
+    ledger: Ledger,
     store: BTreeMap<String, Vec<u8>>,
     /// Its clock is so far ahead since it started, and the machine's wall clock by now.
     ahead_ms: u64,
@@ -51,6 +53,7 @@ impl Server {
             runner: Runner::new(&state),
             state,
             shared: None,
+            ledger: Ledger::default(),
             store,
             ahead_ms,
             wall_ahead_ms: ahead_ms,
@@ -186,7 +189,7 @@ impl Server {
         }
         self.deadline_ms = reconcile::next_deadline_ms(&state).map(|ms| ms.saturating_sub(self.ahead_ms));
         self.runner = Runner::new(&state);
-        (self.state, self.shared) = (Arc::new(state), None);
+        (self.state, self.shared, self.ledger) = (Arc::new(state), None, Ledger::default());
         Ok(())
     }
 
@@ -210,6 +213,10 @@ impl Server {
         match &self.shared {
             Some((of, shared)) if *of == revision => shared.clone(),
             _ => {
+                let audit = self.platform.audit.get_mut();
+                if audit.checks_skips && audit.error.is_none() {
+                    audit.error = super::ledger::check(&mut self.ledger, &self.state).err();
+                }
                 let shared = Arc::new(Shared::of(&self.state));
                 self.shared = Some((revision, shared.clone()));
                 shared
