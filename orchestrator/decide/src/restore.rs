@@ -24,6 +24,8 @@ use crate::state::{Awaited, Restore, Roster, State};
 
 /// The caller of [`mark`] adds this to the backup's revision first.
 pub const REVISION_STEP: u64 = 1_000_000;
+/// A revision above this one was set from the clock, by an earlier restore.
+const CLOCK_REVISION_MIN: u64 = 1 << 40;
 /// Limits the generation that a host can claim, so that generations stay exact in JSON.
 const GENERATION_MAX: u64 = 1 << 52;
 /// Ids skipped after a restore: more than a fleet allocates between two backups, and far fewer than exist.
@@ -34,17 +36,24 @@ const SKIPPED_FRONTEND_IDS: u32 = 1_000_000;
 ///
 /// The revision becomes at least `now_ms`, so it also exceeds those of an earlier restore of the same backup.
 pub fn mark(state: &mut State, backup_ms: u64, now_ms: u64) {
-    let generation = state.revision.saturating_sub(REVISION_STEP);
+    let revision = state.revision.saturating_sub(REVISION_STEP);
     // The backup of a store that was itself outdated is no newer than that store.
-    let generation = state.restore.outdated.as_ref().map_or(generation, |outdated| outdated.generation);
+    let generation = state.restore.outdated.as_ref().map_or(revision, |outdated| outdated.generation);
     let known = Roster { generation, ..roster(state) };
-    state.revision = state.revision.max(now_ms);
+    state.revision = revision_after(revision, now_ms);
     let hosts = known.hosts.clone();
     begin(state, known, hosts, now_ms);
     Arc::make_mut(&mut state.restore).backup_ms = backup_ms;
     skip_allocations(state);
     let message = format!("restored from the backup of {}; see `remuda resync status`", rfc3339(backup_ms));
     announce(state, &message, now_ms);
+}
+
+/// A revision above all that can have followed `revision`.
+///
+/// It runs ahead of the clock only if the clock is wrong. Otherwise the next restore would start below it.
+fn revision_after(revision: u64, now_ms: u64) -> u64 {
+    if (CLOCK_REVISION_MIN..now_ms).contains(&revision) { now_ms } else { (revision + REVISION_STEP).max(now_ms) }
 }
 
 /// The hosts and services of a state.
@@ -77,7 +86,7 @@ pub fn accept(state: &mut State, opened: &Roster, unserved: &BTreeSet<u32>, now_
     let known = state.restore.outdated.clone().unwrap_or_default();
     let awaited = state.nodes.values().filter(|node| node.ahead_generation > 0 || unserved.contains(&node.id));
     let hosts = awaited.map(|node| node.id).collect();
-    state.revision = (state.revision.max(ahead.min(GENERATION_MAX)) + REVISION_STEP).max(now_ms);
+    state.revision = revision_after(state.revision.max(ahead.min(GENERATION_MAX)), now_ms);
     begin(state, known, hosts, now_ms);
     announce(state, "an older store was accepted; see `remuda resync status`", now_ms);
     Ok(format!("accepted the store; waiting for {} hosts", state.restore.awaited.len()))
@@ -138,4 +147,26 @@ fn skip_allocations(state: &mut State) {
     cursors.endpoint_id = skip(cursors.endpoint_id, endpoints / 2, endpoints);
     cursors.block = skip(cursors.block, blocks / 2, blocks);
     cursors.vip = skip(cursors.vip, vips / 2, vips);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn restored(revision: u64, now_ms: u64) -> u64 {
+        let mut state = State { revision: revision + REVISION_STEP, ..State::default() };
+        mark(&mut state, 1, now_ms);
+        state.revision
+    }
+
+    #[test]
+    fn each_restore_starts_above_the_revisions_that_followed_the_one_before() {
+        let now_ms = 1_700_000_000_000;
+        let first = restored(50, now_ms);
+        let second = restored(first + 10, now_ms + 60_000);
+        for backup in [50, first + 10] {
+            assert!(restored(backup, now_ms + 120_000) > second + 1_000);
+        }
+        assert!(restored(first, 5_000) >= first + REVISION_STEP, "the clock is wrong");
+    }
 }
