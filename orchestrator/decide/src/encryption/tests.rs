@@ -52,6 +52,20 @@ fn encrypted(hosts: u32) -> State {
 }
 
 #[test]
+fn switching_off_does_not_take_a_report_from_switching_on_as_its_confirmation() {
+    let mut state = encrypted(2);
+    set(&mut state, Encryption::Off);
+    assert!(state.fleet.encryption.plan.is_required, "both hosts may be about to drop clear text");
+    assert_eq!([step(&mut state), step(&mut state)], [(vec![1], 1, false), (vec![1], 0, false)]);
+
+    let mut state = encrypted(1);
+    let stuck = HostReport { error: "no such device".into(), ..report(&state, 1).expect("reported").clone() };
+    hear(&mut state, 1, Some(&stuck));
+    set(&mut state, Encryption::Off);
+    assert_eq!(state.fleet.encryption.plan.send_epoch, 0, "a host that cannot apply the plan delays nothing");
+}
+
+#[test]
 fn on_rotation_and_off_each_wait_for_every_host_at_every_step() {
     let mut state = encrypted(3);
     assert_eq!((phase(&state), state.tunnel_mtu(), state.underlay_port()), (Phase::On, 1440, 8446));
