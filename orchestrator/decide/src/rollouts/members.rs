@@ -45,10 +45,13 @@ pub(crate) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
                 format!("service {}/{}, sidekick {}: {why}", one.stack, one.service, replica_name(&one.name))
             })
         };
+        let is_behind = is_behind(container, service);
+        // An old container that serves is not free to replace, whatever the state of a new sidekick beside it.
+        let mut awaited = all().take(if is_behind { 1 } else { usize::MAX });
         Member {
             name: container.name.clone(),
-            is_behind: is_behind(container, service),
-            serves_since_ms: all().try_fold(0, |since_ms, one| Some(serves_since_ms(one)?.max(since_ms))),
+            is_behind,
+            serves_since_ms: awaited.try_fold(0, |since_ms, one| Some(serves_since_ms(one)?.max(since_ms))),
             failure: all().find_map(failed),
         }
     };

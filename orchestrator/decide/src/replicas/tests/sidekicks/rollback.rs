@@ -164,3 +164,18 @@ fn a_sidekick_that_restarts_after_monitor_does_not_fail_the_update() {
     group.play.pass(20_000);
     group.assert_runs(["2", "2"]);
 }
+
+#[test]
+fn an_update_keeps_its_pace_while_new_sidekicks_fail_beside_old_containers() {
+    let mut group = Group::new(3, [PAUSE; 2]);
+    group.deploy(["1", ""]);
+    group.deploy(["1", "bad"]);
+    let state = &mut group.play.state;
+    let log = state.service("s", "log").expect("declared").id;
+    Arc::make_mut(state.services.get_mut(&log).unwrap()).rollout.phase = Phase::Updating;
+    let mut web = Service::clone(state.service("s", "web").expect("declared"));
+    web.spec_revision += 1;
+    let members = crate::rollouts::members::counted(state, &web);
+    let step = crate::rollouts::rollout::next(&web.rollout, &UpdateSpec { parallelism: 1, ..quick() }, &members, 0);
+    assert!(matches!(&step, crate::rollouts::rollout::Step::Replace(names) if names.len() == 1), "{step:?}");
+}
