@@ -42,6 +42,8 @@ pub fn leftover(state: &State, container: &Container) -> Leftover {
         endpoint_id: container.endpoint_id,
         ip: container.ip,
         runs_for_ms: runs_for_ms(state, container),
+        service_id: container.service_id,
+        written: crate::volumes::writers::written_by(state, container),
     }
 }
 

@@ -45,10 +45,17 @@ pub(crate) fn choose_host(
         Some((_, avoided)) => format!("{why}; {avoided}"),
         None => why,
     })?;
-    // A host that was lost may still run a service that has since been renamed. Its mounts are not recorded.
+    // A host that was lost may still run a service that has since been renamed.
+    let node = state.nodes.get(&choice.node_id);
+    if let Some((old, data)) = node.and_then(|node| writers::left_writer(state, node, service, container.seat)) {
+        return Err(format!("waiting for {old} to stop, because both would write to {data}"));
+    }
+    // Earlier releases did not record the mounts of such containers.
     let mut leftovers =
         wish.data.iter().filter_map(|pin| state.nodes.get(&pin.node_id)).flat_map(|node| &node.leftovers);
-    if let Some(old) = leftovers.find(|old| !anonymous::has_service(state, replica_name(&old.name))) {
+    if let Some(old) =
+        leftovers.find(|old| old.service_id == 0 && !anonymous::has_service(state, replica_name(&old.name)))
+    {
         return Err(format!("waiting for {} to stop, because it may write to the same volume", old.name));
     }
     // A move overlaps by default, also on a volume that both hosts reach. Only `start-first` asks for that.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use remuda_api::engine::Mount;
 
-use crate::state::{Container, Service, State};
+use crate::state::{Container, Node, Service, State};
 use crate::volumes;
 
 fn is_written(mount: &Mount) -> bool {
@@ -50,6 +50,13 @@ fn running_revision(container: &Container) -> u64 {
     reported.filter(|revision| *revision != 0).unwrap_or(container.spec_revision)
 }
 
+/// The data of the spec that a container runs, and of the one that its host may be about to apply.
+pub(crate) fn written_by(state: &State, container: &Container) -> BTreeSet<String> {
+    let Some(service) = state.services.get(&container.service_id) else { return BTreeSet::new() };
+    let revisions = [running_revision(container), container.spec_revision];
+    revisions.into_iter().flat_map(|revision| written(state, &service.as_of(revision), container.seat)).collect()
+}
+
 /// The data that a container may still write to and that its service has given up.
 fn given_up(state: &State, container: &Container) -> BTreeSet<String> {
     let revision = running_revision(container);
@@ -74,6 +81,20 @@ pub fn former_writers<'a>(state: &'a State, service: &Service, seat: u32) -> Vec
     }
     let others = state.containers.values().filter(|other| other.service_id != service.id);
     others.filter_map(|other| Some((&**other, given_up(state, other).intersection(&data).next()?.clone()))).collect()
+}
+
+/// A container of another service that a returned host has yet to stop, with the data that both would write to.
+pub(super) fn left_writer<'a>(
+    state: &State,
+    node: &'a Node,
+    service: &Service,
+    seat: u32,
+) -> Option<(&'a str, &'a str)> {
+    let mut others = node.leftovers.iter().filter(|old| old.service_id != service.id);
+    others.find_map(|old| {
+        let data = written(state, service, seat);
+        Some((old.name.as_str(), old.written.iter().find(|source| data.contains(*source))?.as_str()))
+    })
 }
 
 /// Rejects a new container, with the reason, while a former writer of its data may run.

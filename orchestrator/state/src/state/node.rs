@@ -1,6 +1,6 @@
 //! The record of a host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use ipnetwork::Ipv4Network;
@@ -63,6 +63,11 @@ pub struct Leftover {
     /// It must not run twice, and may run for so long after its host's last permit; 0 = nobody minds.
     #[serde(skip_serializing_if = "is_none")]
     pub runs_for_ms: u64,
+    /// 0 if an earlier release recorded it.
+    pub service_id: u32,
+    /// The volumes and host paths that it writes to.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub written: BTreeSet<String>,
 }
 
 fn is_none(ms: &u64) -> bool {

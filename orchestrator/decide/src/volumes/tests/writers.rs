@@ -100,18 +100,21 @@ fn a_renamed_service_starts_after_its_old_containers_have_stopped() {
 
 #[test]
 fn a_service_that_was_renamed_while_its_host_was_lost_waits_for_the_old_container() {
-    let mut state = running(&[("db", writer(1, "data"))]);
-    let home = state.containers["s-db-1"].node_id;
-    let ready = state.live[&home].clone();
-    crate::reconcile::tests::lose(&mut state, home);
-    deploy(&mut state, &[("postgres", writer(1, "data"))], true);
-    step(&mut state);
-    state.live.insert(home, ready);
-    step(&mut state);
-    assert!(state.containers["s-postgres-1"].pending_reason.starts_with("waiting for s-db-1 to stop"));
-    report::apply(&mut state, home, &Report { gone: vec!["s-db-1".into()], ..Report::default() }, 0);
-    step(&mut state);
-    assert_eq!(state.containers["s-postgres-1"].node_id, home);
+    for source in ["data", "/srv/db"] {
+        let mut state = hosts(1);
+        deploy(&mut state, &[("db", writer(1, source))], false);
+        settle(&mut state);
+        let ready = state.live[&1].clone();
+        crate::reconcile::tests::lose(&mut state, 1);
+        deploy(&mut state, &[("postgres", writer(1, source))], true);
+        step(&mut state);
+        state.live.insert(1, ready);
+        step(&mut state);
+        assert!(state.containers["s-postgres-1"].pending_reason.starts_with("waiting for s-db-1 to stop"), "{source}");
+        report::apply(&mut state, 1, &Report { gone: vec!["s-db-1".into()], ..Report::default() }, 0);
+        step(&mut state);
+        assert_eq!(state.containers["s-postgres-1"].node_id, 1);
+    }
 }
 
 #[test]
