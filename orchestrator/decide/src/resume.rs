@@ -6,7 +6,7 @@ use remuda_api::resource::HostState;
 
 use crate::health;
 use crate::hosts::detector;
-use crate::state::{Container, Live, Loss, Node, Stage, State};
+use crate::state::{Container, Live, Loss, Node, Service, Stage, State};
 
 /// A state that was just read, with what is not stored: `known`, or what a server that has just started knows of a host.
 pub fn with_live(mut state: State, known: impl Fn(u32) -> Option<Live>) -> State {
@@ -31,16 +31,39 @@ pub fn resume(state: &mut State, now_ms: u64) {
             *container = Arc::new(resumed);
         }
     }
-    for service in state.services.values_mut().filter(|service| service.recreation.at_ms > now_ms) {
-        Arc::make_mut(service).recreation.at_ms = now_ms;
+    for service in state.services.values_mut() {
+        let resumed = resumed_service(service, now_ms);
+        if **service != resumed {
+            *service = Arc::new(resumed);
+        }
     }
-    // The traffic counts of a canary step are kept in memory only, so the step must be observed again.
-    for service in state.services.values_mut().filter(|service| service.rollout.traffic.step_since_ms != 0) {
-        Arc::make_mut(service).rollout.traffic.step_since_ms = now_ms.max(1);
+    if state.fleet.gossip_rotation.since_ms > now_ms {
+        Arc::make_mut(&mut state.fleet).gossip_rotation.since_ms = now_ms;
     }
     if state.restore.is_waiting && state.restore.last_arrival_ms != 0 {
         Arc::make_mut(&mut state.restore).last_arrival_ms = now_ms;
     }
+}
+
+fn resumed_service(held: &Service, now_ms: u64) -> Service {
+    let mut service = held.clone();
+    service.recreation.at_ms = held.recreation.at_ms.min(now_ms);
+    for penalty in service.penalties.values_mut() {
+        move_back([&mut penalty.since_ms, &mut penalty.until_ms], now_ms);
+    }
+    let traffic = &mut service.rollout.traffic;
+    traffic.rechecked_ms = traffic.rechecked_ms.map(|rechecked_ms| rechecked_ms.min(now_ms));
+    // The traffic counts of a canary step are kept in memory only, so the step must be observed again.
+    if traffic.step_since_ms != 0 {
+        traffic.step_since_ms = now_ms.max(1);
+    }
+    service
+}
+
+/// Moves a period that begins in the future so that it begins now.
+fn move_back([since_ms, until_ms]: [&mut u64; 2], now_ms: u64) {
+    let ahead_ms = since_ms.saturating_sub(now_ms);
+    (*since_ms, *until_ms) = (*since_ms - ahead_ms, until_ms.saturating_sub(ahead_ms));
 }
 
 fn resumed(held: &Container, now_ms: u64) -> Container {
@@ -50,6 +73,10 @@ fn resumed(held: &Container, now_ms: u64) -> Container {
         Some(_) if held.is_wanted() => Some(now_ms),
         since_ms => since_ms.map(|since_ms| since_ms.min(now_ms)),
     };
+    if let Some(ejection) = &mut container.ejection {
+        ejection.first_ms = ejection.first_ms.min(now_ms);
+        move_back([&mut ejection.since_ms, &mut ejection.until_ms], now_ms);
+    }
     if let Stage::Draining { revision, since_ms } = held.stage {
         container.stage = Stage::Draining { revision, since_ms: since_ms.min(now_ms) };
     }
@@ -62,7 +89,7 @@ mod tests {
 
     use super::*;
     use crate::health::Recreation;
-    use crate::state::{Service, Verdict};
+    use crate::state::{Ejection, Penalty, Verdict};
 
     const NOW_MS: u64 = 1_700_000_000_000;
     const A_DAY_MS: u64 = 86_400_000;
@@ -89,6 +116,16 @@ mod tests {
         assert_eq!(container.stage, Stage::Draining { revision: 4, since_ms: NOW_MS });
         assert_eq!(container.moving_since_ms, Some(NOW_MS));
         assert_eq!(state.services[&7].recreation, Recreation { at_ms: NOW_MS, in_vain: 3 });
+    }
+
+    #[test]
+    fn penalties_and_ejections_keep_their_length_when_the_clock_was_set_back() {
+        let ahead_ms = NOW_MS + A_DAY_MS;
+        let ejection = Ejection { since_ms: ahead_ms, until_ms: ahead_ms + 30_000, ..Ejection::default() };
+        let state = resumed_with(Container { ejection: Some(ejection), ..Container::default() }, 0);
+        assert_eq!(state.containers["c"].ejection.as_ref().map(|ejection| ejection.until_ms), Some(NOW_MS + 30_000));
+        let service = Service { penalties: [(1, Penalty::new(1, true, ahead_ms))].into(), ..Service::default() };
+        assert_eq!(resumed_service(&service, NOW_MS).penalties[&1], Penalty::new(1, true, NOW_MS));
     }
 
     #[test]
