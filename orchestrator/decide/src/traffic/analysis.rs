@@ -194,9 +194,13 @@ fn score(new: Share, old: Share, earlier: Share) -> f64 {
 impl Analysis {
     fn begin(state: &State, record: &Record, service: &Service, now_ms: u64) -> Analysis {
         let mut analysis = Analysis { generation: service.rollout.generation, since_ms: now_ms, ..Analysis::default() };
-        for container in state.containers_of(service.id).filter(|container| !is_new(container, service)) {
+        // A container that was replaced in place has kept its endpoint, whose totals include those of the old process.
+        let has_old_counts = |c: &Container| !is_new(c, service) || c.created_ms < service.about.created_ms;
+        for container in state.containers_of(service.id).filter(|container| has_old_counts(container)) {
             let seen = record.backend(container.endpoint_id).map(|backend| backend.totals).unwrap_or_default();
-            analysis.earlier.add(&seen);
+            if !is_new(container, service) {
+                analysis.earlier.add(&seen);
+            }
             let was_old = container.status.is_some();
             analysis.containers.insert(container.endpoint_id, Trial::new(seen, was_old));
         }

@@ -140,3 +140,26 @@ fn a_step_does_not_pass_if_its_only_canary_is_a_tolerated_failure() {
     play.pass(15_000);
     assert_eq!((count(&play, "1"), play.least), (4, 3));
 }
+
+#[test]
+fn a_container_that_was_replaced_in_place_gets_no_credit_for_the_connections_of_its_predecessor() {
+    let mut spec = spec(1, ROLLBACK, TrafficSpec::default());
+    (spec.update.order, spec.update.monitor_ms) = (UpdateOrder::StopFirst, 8_000);
+    let (mut play, mut record) = (running(&spec), Record::default());
+    report(&play, &mut record, &|_, _| GOOD);
+    // The service is quiet when the update begins, so the analysis starts only with the first refused connections.
+    play.pass(20_000);
+    play.declare_spec(spec, "2");
+    let traffic = |is_new, age_ms| match (is_new, age_ms) {
+        (true, 1_000) => BackendCounts { connections: 5, refused: 5, ..NONE },
+        (true, 4_000) => REFUSED,
+        _ => NONE,
+    };
+    for _ in 0..900 {
+        report(&play, &mut record, &traffic);
+        let findings = analysis::judge(&play.state, &mut record, play.now_ms);
+        analysis::apply(&mut play.state, &findings);
+        play.pass(100);
+    }
+    assert_eq!(play.versions(), ["1"], "{:?}", play.web().rollout);
+}
