@@ -34,7 +34,9 @@ pub fn service(state: &State, service: &Service) -> Vec<Why> {
 }
 
 fn one(state: &State, container: &Container, change: impl FnOnce(&Service) -> Vec<String>) -> Why {
-    let reason = Some(container.pending_reason.clone()).filter(|reason| !reason.is_empty());
+    // A container keeps its last reason when its lost host returns.
+    let is_waiting = container.node_id == 0 || !container.is_told() || state.is_lost(container.node_id);
+    let reason = Some(container.pending_reason.clone()).filter(|reason| is_waiting && !reason.is_empty());
     let service = state.services.get(&container.service_id);
     let decided = container.decision.as_ref();
     let failed = container.status.as_ref().filter(|_| container.state() == ContainerState::Failed);

@@ -46,8 +46,21 @@ pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
         Failing { since_ms, is_overdue: false } if has_failed(container) => Some(since_ms + MOVE_AFTER_MS),
         _ => None,
     });
-    let penalties = state.services.values().flat_map(|service| service.penalties.values());
-    containers.chain(penalties.map(|penalty| penalty.until_ms)).min()
+    let penalties = state.services.values().flat_map(|service| {
+        service.penalties.iter().map(move |(node_id, penalty)| ends_ms(state, service, *node_id, penalty))
+    });
+    containers.chain(penalties).min()
+}
+
+/// When a penalty expires, or ends because a container has since come up on the host (unix ms).
+fn ends_ms(state: &State, service: &Service, node_id: u32, penalty: &Penalty) -> u64 {
+    let here = state.containers_of(service.id).filter(|c| c.node_id == node_id && is_well(c));
+    let since_ms = here.map(|c| c.verdict.since_ms).filter(|since_ms| *since_ms > penalty.since_ms);
+    since_ms.map(|since_ms| since_ms + RECOVERED_AFTER_MS).fold(penalty.until_ms, u64::min)
+}
+
+fn is_well(container: &Container) -> bool {
+    container.is_serving() && container.failing.is_none()
 }
 
 fn has_failed(container: &Container) -> bool {
@@ -111,16 +124,10 @@ fn review_penalties(state: &mut State, now_ms: u64) {
 /// Returns `None` if the penalty has expired, a container has since come up on the host, or the spec that may have been
 /// at fault was replaced.
 fn reviewed(state: &State, service: &Service, node_id: u32, penalty: Penalty, now_ms: u64) -> Option<Penalty> {
-    let well = || state.containers_of(service.id).filter(|c| c.is_serving() && c.failing.is_none());
-    let has_recovered = well().any(|c| {
-        c.node_id == node_id
-            && c.verdict.since_ms > penalty.since_ms
-            && c.verdict.since_ms + RECOVERED_AFTER_MS <= now_ms
-    });
-    let is_confirmed =
-        penalty.is_confirmed || well().any(|c| c.node_id != node_id && c.spec_revision == penalty.spec_revision);
+    let is_elsewhere = |c: &Arc<Container>| c.node_id != node_id && c.spec_revision == penalty.spec_revision;
+    let is_confirmed = penalty.is_confirmed || state.containers_of(service.id).any(|c| is_well(c) && is_elsewhere(c));
     let applies = is_confirmed || penalty.spec_revision == service.spec_revision;
-    let is_valid = applies && !has_recovered && now_ms < penalty.until_ms && state.nodes.contains_key(&node_id);
+    let is_valid = applies && now_ms < ends_ms(state, service, node_id, &penalty) && state.nodes.contains_key(&node_id);
     is_valid.then_some(Penalty { is_confirmed, ..penalty })
 }
 

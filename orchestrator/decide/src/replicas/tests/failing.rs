@@ -55,6 +55,34 @@ fn containers_leave_a_host_where_they_keep_failing_and_updates_avoid_it() {
 }
 
 #[test]
+fn a_penalty_ends_on_time_once_a_new_container_serves_on_the_host() {
+    let mut state = three_hosts(service(3, 0, None));
+    run(&mut state, &[], 1..4);
+    let since_ms = state.containers["s-web-2"].verdict.since_ms;
+    let web = Arc::make_mut(state.services.values_mut().next().expect("declared"));
+    web.penalties.insert(2, crate::state::Penalty::new(web.spec_revision, true, since_ms - 1));
+    assert_eq!(next_deadline_ms(&state), Some(since_ms + 10_000));
+    reconcile(&mut state, since_ms + 10_000);
+    assert_eq!(next_deadline_ms(&state), None);
+}
+
+#[test]
+fn why_gives_no_reason_for_a_container_whose_lost_host_has_returned() {
+    let mut state = fleet();
+    add_host(&mut state, 1);
+    declare_service(&mut state, "web", service(1, 0, None));
+    settle(&mut state);
+    let reason = |state: &State| crate::placement::why::container(state, &state.containers["s-web-1"]).reason;
+    let ready = state.live[&1].clone();
+    lose(&mut state, 1);
+    step(&mut state);
+    assert!(reason(&state).is_some());
+    state.live.insert(1, ready);
+    step(&mut state);
+    assert_eq!(reason(&state), None);
+}
+
+#[test]
 fn a_container_that_fails_everywhere_tries_each_host_once() {
     let mut state = three_hosts(service(1, 0, None));
     run(&mut state, &[1, 2, 3], 1..300);
