@@ -35,7 +35,10 @@ fn count(state: &State, service: &Service) -> Result<(), String> {
     if staying != service.wanted() {
         return Err(format!("{} has {staying} containers instead of {}", service.name, service.wanted()));
     }
-    let superseded = all().filter(|c| c.is_wanted() && c.is_superseded && !is_drained(state, c)).count() as u32;
+    // One that a scale-down has left without a replacement is no surge.
+    let is_replaced = |c: &Container| state.containers_of_replica(&c.name).any(|other| other.is_staying());
+    let superseded = all().filter(|c| c.is_wanted() && c.is_superseded && !is_drained(state, c) && is_replaced(c));
+    let superseded = superseded.count() as u32;
     let surge = match rollout::pace(&service.spec, service.rollout.phase).parallelism {
         0 => u32::MAX,
         parallelism => parallelism.max(rollout::pace(&service.spec, Phase::RollingBack).parallelism),

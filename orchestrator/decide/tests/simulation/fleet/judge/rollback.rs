@@ -52,7 +52,8 @@ impl Rollbacks {
         }
         failed.retain(|spec| *spec != service.spec);
         let has_worked = service.history.iter().rev().skip(1).any(|revision| revision.spec == was.spec);
-        if is_rollback(service) && !is_undo && !has_worked {
+        // A deployment that is rolled back within the same change leaves the spec as it was.
+        if is_rollback(service) && !is_undo && !has_worked && was.spec != service.spec {
             failed.push(was.spec.clone());
         }
         Ok(())

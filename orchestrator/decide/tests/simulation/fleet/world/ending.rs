@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use remuda_api::resource::{Availability, HostState};
+use remuda_decide::reconcile::RULES;
 use remuda_decide::state::{Phase, Service};
 
 use super::{Order, World};
@@ -61,7 +62,9 @@ impl World {
                 break;
             }
             if due_ms > until_ms {
-                return Err(format!("after {} minutes it still goes on", REST_MS / 60_000));
+                let timed = RULES.iter().filter_map(|rule| Some((rule.name, (rule.deadline_ms)(&self.server.state)?)));
+                let left_s = timed.map(|(name, ms)| (name, ms.saturating_sub(self.server.now_ms(self.now_ms)) / 1_000));
+                return Err(format!("it does not come to rest; seconds left: {:?}", Vec::from_iter(left_s)));
             }
             self.pass(due_ms.saturating_sub(self.now_ms).max(1_000))?;
             // Its program works by now.
