@@ -149,7 +149,7 @@ fn verdict(state: &State, liars: &BTreeSet<u32>, container: &Container, now_ms: 
     (*held != next).then_some(next)
 }
 
-/// Nothing speaks against a container that is healthy: found with few look-ups, as this is asked of all at each change.
+/// Nothing speaks against a container that is healthy. It needs few look-ups.
 fn passes_on(state: &State, liars: &BTreeSet<u32>, service: &Service, container: &Container) -> bool {
     let is_checked_outside = service.spec.health_check.is_some() && container.endpoint_id != 0;
     inside(service, container) == Finding::Passes

@@ -96,7 +96,7 @@ impl Shared {
         Shared::with_endpoints_of(state, &state.containers.values().collect::<Vec<_>>())
     }
 
-    /// `containers` are all those of some services.
+    /// `containers` must include every container of each service that it covers.
     fn with_endpoints_of(state: &State, containers: &[&Arc<state::Container>]) -> Shared {
         let reachable = reachable_services(state, containers);
         let mut endpoints: Vec<Endpoint> = containers.iter().filter_map(|c| endpoint(state, c, &reachable)).collect();

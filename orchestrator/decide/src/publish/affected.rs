@@ -10,16 +10,20 @@ use crate::state::{Container, State};
 pub(super) struct Affected<'a> {
     /// All containers of the affected services, in the new state.
     pub containers: Vec<&'a Arc<Container>>,
-    /// The endpoints that are gone, unless one of `containers` has them now.
+    /// The endpoint ids to remove, unless they are derived again.
     pub old_endpoints: Vec<u32>,
     /// The hosts whose list of containers can differ, each with all its containers in key order.
     pub hosts: BTreeMap<u32, Vec<&'a Arc<Container>>>,
+    /// Those of them that have changed themselves, so that any record of theirs can differ.
+    pub changed_hosts: BTreeSet<u32>,
 }
 
 impl<'a> Affected<'a> {
     /// The unit is the service, because a container's name, weight and standing depend on the service's other containers.
     pub fn between(old: &State, new: &'a State) -> Affected<'a> {
         let mut services: BTreeSet<u32> = new.services.differences(&old.services).iter().map(|(id, ..)| **id).collect();
+        let sidekicks = new.services.values().filter(|service| services.contains(&service.sidekick_of));
+        services.extend(sidekicks.map(|service| service.id).collect::<Vec<_>>());
         for (name, ..) in new.stacks.differences(&old.stacks) {
             services.extend(new.services_of(name).map(|service| service.id));
         }
@@ -42,7 +46,7 @@ impl<'a> Affected<'a> {
         for container in new.containers.values() {
             hosts.get_mut(&container.node_id).into_iter().for_each(|placed| placed.push(container));
         }
-        Affected { containers, old_endpoints, hosts }
+        Affected { containers, old_endpoints, hosts, changed_hosts }
     }
 }
 

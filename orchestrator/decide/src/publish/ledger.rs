@@ -27,6 +27,7 @@ const GONE_MAX: usize = 100_000;
 pub struct Ledger {
     /// The last one it followed.
     generation: u64,
+    /// The state of that generation, which the next one is compared with.
     state: State,
     /// Who holds an older one is told everything.
     oldest: u64,
@@ -51,13 +52,11 @@ struct Own {
     blobs: Records<String, Blob>,
 }
 
-/// A container's record, encoded, and all that it follows from: while that is the same, so is the record.
+/// A container's record, encoded. It is reused while these records and the container's host stay the same.
 struct Told {
     container: Arc<state::Container>,
     service: Arc<state::Service>,
     stack: Option<Arc<state::Stack>>,
-    /// The environment's setting, which decides on `NET_RAW`.
-    host_access: bool,
     encoded: Bytes,
     /// What it finds as files.
     blobs: Vec<Blob>,
@@ -76,7 +75,7 @@ impl Ledger {
             return;
         }
         let generation = state.revision;
-        let Affected { containers, old_endpoints, mut hosts } = Affected::between(&self.state, state);
+        let Affected { containers, old_endpoints, mut hosts, changed_hosts } = Affected::between(&self.state, state);
         let Shared { fleet, environment, nodes, services, endpoints, checks, rings } =
             Shared::with_endpoints_of(state, &containers);
         self.fleet.follow(generation, [((), fleet)]);
@@ -95,7 +94,10 @@ impl Ledger {
             if let Some(placed) = hosts.remove(node_id) {
                 let known = placed.into_iter().filter(|c| c.is_told() && state.services.contains_key(&c.service_id));
                 let named = known.map(|container| (container.name.clone(), container));
-                own.containers.follow_with(generation, named, |container, before| Told::of(state, container, before));
+                let is_reusable = !changed_hosts.contains(node_id);
+                own.containers.follow_with(generation, named, |container, before| {
+                    Told::of(state, container, before.filter(|_| is_reusable))
+                });
             }
             let blobs = own.containers.changed(0).flat_map(|told| &told.blobs);
             // One that was lost in a restore is sent as soon as it is created again.
@@ -239,9 +241,9 @@ impl Told {
     fn of(state: &State, container: &Arc<state::Container>, before: Option<&Told>) -> Told {
         let service = &state.services[&container.service_id];
         let stack = state.stacks.get(&service.stack);
-        let host_access = state.fleet.settings.host_access;
         let is_same = |before: &&Told| {
-            before.host_access == host_access
+            // A sidekick's record also depends on its primary.
+            container.beside.is_empty()
                 && Arc::ptr_eq(&before.container, container)
                 && Arc::ptr_eq(&before.service, service)
                 && before.stack.as_ref().map(Arc::as_ptr) == stack.map(Arc::as_ptr)
@@ -253,14 +255,7 @@ impl Told {
                 (told.encode_to_vec().into(), blobs::needed(std::slice::from_ref(&told)))
             }
         };
-        Told {
-            container: container.clone(),
-            service: service.clone(),
-            stack: stack.cloned(),
-            host_access,
-            encoded,
-            blobs,
-        }
+        Told { container: container.clone(), service: service.clone(), stack: stack.cloned(), encoded, blobs }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Selects and counts containers.
 //!
 //! Nearly all containers are [steady](Container::is_steady), and most rules concern only the others. A rule that can
-//! concern a steady container says for which services, so that its cost does not grow with the fleet.
+//! concern a steady container says for which services, so that it reads only their containers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -23,7 +23,7 @@ pub struct Census {
 pub struct Tally {
     /// How many count towards its scale.
     pub staying: u32,
-    /// The spec revision of all of them, unless they differ.
+    /// Their common spec revision, or `None` if they differ.
     pub spec_revision: Option<u64>,
     pub has_pinned: bool,
     pub has_sidekick: bool,
@@ -32,7 +32,7 @@ pub struct Tally {
 }
 
 impl Container {
-    /// Whether it runs and is healthy by all accounts, and nothing is being done to it.
+    /// Whether it runs, its host and its verdict both say that it is healthy, and it is not being moved or replaced.
     pub fn is_steady(&self) -> bool {
         let is_staying = self.is_staying() && !self.is_superseded && self.toward == 0 && !self.is_kept;
         let is_placed = self.node_id != 0 && !self.is_waiting && !self.is_done;

@@ -44,7 +44,7 @@ pub struct Container {
     /// What it takes of its host.
     pub claim: Claim,
     pub stage: Stage,
-    /// The revision in which it began to leave; 0 if it is wanted, or an earlier release removed it.
+    /// The revision in which it began to leave; 0 if it is wanted, or began to leave under an earlier release.
     #[serde(skip_serializing_if = "is_zero")]
     pub left_revision: u64,
     /// It served when it began to leave: its flows are kept to their end or deadline.
