@@ -168,6 +168,8 @@ fn in_place(state: &State, service_id: u32, is_drained: bool) -> i64 {
     let waits_in_vain = |c: &Container| waits_for_room(c) && !c.pending_reason.is_empty() && !may_find_room;
     // What the brake holds on a dead host stands in for nobody.
     let stands_in = |c: &Container| serves(state, c) && state.host_state(c.node_id) != HostState::Dead;
+    // A replica that has done its work is not missing.
+    let stands_in = |c: &Container| c.is_done || stands_in(c);
     let counted = state.containers_of(service_id).filter(|c| c.is_wanted() && (stands_in(c) || waits_in_vain(c)));
     let scale = state.services.get(&service_id).map_or(0, |service| service.wanted());
     counted.count() as i64 - i64::from(scale)

@@ -55,3 +55,15 @@ fn a_finished_service_runs_again_only_with_a_new_spec() {
     declare_migration(&mut state, "c");
     assert_eq!((only(&state).state(), only(&state).node_id), (ContainerState::Starting, first_host(&state)));
 }
+
+#[test]
+fn a_finished_replica_does_not_keep_a_replaced_one_running() {
+    let mut state = fleet();
+    (1..3).for_each(|n| add_host(&mut state, n));
+    declare_service(&mut state, "work", ServiceSpec { restart: RestartPolicy::Never, ..service(2, 0, None) });
+    settle(&mut state);
+    state.edit_container("s-work-2", |container| container.is_done = true);
+    state.edit_container("s-work-1", |container| container.is_superseded = true);
+    settle(&mut state);
+    assert_eq!(state.containers.keys().collect::<Vec<_>>(), ["s-work-1b", "s-work-2"]);
+}

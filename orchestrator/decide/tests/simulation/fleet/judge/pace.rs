@@ -35,10 +35,7 @@ fn count(state: &State, service: &Service) -> Result<(), String> {
     if staying != service.wanted() {
         return Err(format!("{} has {staying} containers instead of {}", service.name, service.wanted()));
     }
-    // One that a scale-down has left without a replacement is no surge.
-    let is_replaced = |c: &Container| state.containers_of_replica(&c.name).any(|other| other.is_staying());
-    let superseded = all().filter(|c| c.is_wanted() && c.is_superseded && !is_drained(state, c) && is_replaced(c));
-    let superseded = superseded.count() as u32;
+    let superseded = all().filter(|c| c.is_wanted() && c.is_superseded && !is_drained(state, c)).count() as u32;
     let surge = match rollout::pace(&service.spec, service.rollout.phase).parallelism {
         0 => u32::MAX,
         parallelism => parallelism.max(rollout::pace(&service.spec, Phase::RollingBack).parallelism),
@@ -60,6 +57,11 @@ fn serves(state: &State, container: &Container) -> bool {
         && container.status.as_ref().is_none_or(|status| status.spec_revision == container.spec_revision)
 }
 
+/// A one-shot replica that has done its work is not missing.
+fn has_finished(container: &Container) -> bool {
+    container.is_wanted() && container.is_done
+}
+
 /// Who served, and does not any more because we said so.
 fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<&'a Arc<Container>> {
     let is_out = |was: &&Arc<Container>| {
@@ -71,6 +73,7 @@ fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<
             .and_then(|is| is.status.as_ref())
             .is_none_or(|said| said.state == "running" && said.health != "unhealthy");
         let is_well = is_well && is.is_none_or(|is| is.verdict.health != Health::Unhealthy);
+        let is_well = is_well && is.is_none_or(|is| is.verdict.started == was.verdict.started);
         serves(before, was) && is_told && is_well && !after.is_lost(was.node_id)
     };
     before.containers_of(service.id).filter(is_out).collect()
@@ -78,8 +81,11 @@ fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<
 
 /// Of those asked for no more are missing than the pace of a change allows; what crashed or is away does not count.
 fn unavailable(before: &State, after: &State, was: &Service, service: &Service, now_ms: u64) -> Result<(), String> {
-    let out = taken_out(before, after, service);
-    let serving = after.containers_of(service.id).filter(|c| serves(after, c)).count() as u32;
+    let mut out = taken_out(before, after, service);
+    // A scale-down removes the highest numbers if they are identities, even while lower ones do not serve.
+    let ordinal = |c: &Container| if c.seat == 0 && service.spec.templates { c.replica() } else { c.seat };
+    out.retain(|container| ordinal(container) <= service.wanted() || service.wanted() >= was.wanted());
+    let serving = after.containers_of(service.id).filter(|c| serves(after, c) || has_finished(c)).count() as u32;
     // Who waits for another one's address begins when that one has ended.
     let missing = u32::from(service.spec.retain_ip);
     if out.is_empty() || serving + missing >= service.wanted().min(was.wanted()) {
