@@ -46,6 +46,11 @@ fn waiting(state: &State) -> Vec<&Arc<Container>> {
     scoped(state, |_, _| is_any_stranded, |container| needs_host(state, container))
 }
 
+/// Whether a pending container waits for another one to start or stop, and not for room.
+pub(crate) fn waits_for_another(container: &Container) -> bool {
+    container.pending_reason.starts_with("waiting for ")
+}
+
 /// Asks once for each that has no place; whether any got one.
 fn place_round(state: &mut State, now_ms: u64) -> bool {
     let mut is_any_placed = false;

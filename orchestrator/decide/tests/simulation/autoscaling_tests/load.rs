@@ -124,6 +124,18 @@ fn a_scale_policy_fills_the_hosts_in_steps_and_follows_their_number() {
 }
 
 #[test]
+fn a_scale_policy_keeps_replicas_that_wait_for_another_container() {
+    let mut world = World::with(r#""autoscale": {"min": 1, "max": 3, "increment": 2}"#);
+    world.run(200);
+    let mut state = world.state.clone();
+    state.edit_container("s-web-2", |container| {
+        (container.node_id, container.pending_reason) = (0, "waiting for s-old-2 to stop".into());
+    });
+    assert_eq!(steps(&world), [(1, 3)]);
+    assert!(remuda_decide::scaling::Controller::default().tick(&state, &world, 0).is_empty());
+}
+
+#[test]
 fn settings_that_cannot_work_are_rejected() {
     let job = |schedule: &str| format!(r#""job": true, "restart": "never", "schedule": {{{schedule}}}"#);
     for (fields, expected) in [
