@@ -102,12 +102,15 @@ fn may_move(state: &State, container: &Container) -> bool {
 
 fn penalize(state: &mut State, container: &Container, now_ms: u64) {
     // A penalty for a replaced spec would be dropped and added again in every change.
-    let is_new = |service: &&mut Arc<Service>| {
+    let is_new = |service: &Arc<Service>| {
         service.spec_revision == container.spec_revision && !service.penalties.contains_key(&container.node_id)
     };
-    let Some(service) = state.services.get_mut(&container.service_id).filter(is_new) else { return };
-    let penalty = Penalty::new(container.spec_revision, has_started(container), now_ms);
-    Arc::make_mut(service).penalties.insert(container.node_id, penalty);
+    if state.services.get(&container.service_id).is_some_and(is_new)
+        && let Some(service) = state.services.get_mut(&container.service_id)
+    {
+        let penalty = Penalty::new(container.spec_revision, has_started(container), now_ms);
+        Arc::make_mut(service).penalties.insert(container.node_id, penalty);
+    }
 }
 
 fn review_penalties(state: &mut State, now_ms: u64) {

@@ -87,6 +87,9 @@ fn a_container_that_fails_everywhere_tries_each_host_once() {
     let mut state = three_hosts(service(1, 0, None));
     run(&mut state, &[1, 2, 3], 1..300);
     assert_eq!(moves(&state), 2);
+    let services = state.services.version();
+    reconcile(&mut state, 300_000);
+    assert_eq!(state.services.version(), services, "every rule would run again in every change");
     state.revision += 1;
     declare_service(&mut state, "web", ServiceSpec { user: Some("app".into()), ..service(3, 0, None) });
     run(&mut state, &[], 300..310);

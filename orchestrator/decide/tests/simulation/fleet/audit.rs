@@ -3,6 +3,7 @@
 use remuda_decide::persist;
 use remuda_decide::reconcile::RULES;
 use remuda_decide::state::State;
+use remuda_decide::table::Version;
 
 #[derive(Default)]
 pub struct Audit {
@@ -12,6 +13,9 @@ pub struct Audit {
     pub checks_skips: bool,
     /// The rules that ran in the last change.
     pub rules_run: Vec<&'static str>,
+    /// The controllers that accessed a table mutably in the last change.
+    pub writers: Vec<&'static str>,
+    versions: Vec<Version>,
     pub error: Option<String>,
     turn: usize,
     now_ms: u64,
@@ -24,6 +28,10 @@ impl Audit {
     pub fn begin(&mut self, state: &State, now_ms: u64) {
         (self.turn, self.now_ms) = (0, now_ms);
         self.rules_run.clear();
+        self.writers.clear();
+        if self.checks_skips {
+            self.versions = versions(state);
+        }
         self.remember(state);
         // The end of the wait changes the state before the first controller runs.
         self.before.take_if(|_| state.restore.is_waiting);
@@ -35,9 +43,13 @@ impl Audit {
         }
         self.turn += 1;
         self.remember(state);
-        let Some(rule) = (self.checks_skips.then(|| RULES.iter().find(|rule| rule.name == name))).flatten() else {
+        if !self.checks_skips {
             return;
-        };
+        }
+        if has_run && std::mem::replace(&mut self.versions, versions(state)) != self.versions {
+            self.writers.push(name);
+        }
+        let Some(rule) = RULES.iter().find(|rule| rule.name == name) else { return };
         if has_run {
             return self.rules_run.push(name);
         }
@@ -51,6 +63,11 @@ impl Audit {
     fn remember(&mut self, state: &State) {
         self.before = self.unproven.get(self.turn).copied().flatten().map(|_| state.clone());
     }
+}
+
+fn versions(state: &State) -> Vec<Version> {
+    let tables = state.tables().into_iter().map(|table| table.version());
+    tables.chain([state.live.version(), Version::of(&state.checkers)]).collect()
 }
 
 fn difference(before: &State, after: &State) -> Option<String> {

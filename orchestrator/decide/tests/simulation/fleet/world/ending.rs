@@ -82,15 +82,16 @@ impl World {
         }
     }
 
-    /// A rule that runs in every change accesses a table mutably without changing it.
+    /// A controller that accesses a table mutably without changing it makes the others run in every change.
     pub(super) fn check_idle(&mut self) -> Result<(), String> {
         self.server.platform.audit.get_mut().checks_skips = true;
         for _ in 0..2 {
             self.commit(|_, _| Ok(()))??;
         }
-        match self.server.platform.audit.get_mut().rules_run.as_slice() {
-            [] => Ok(()),
-            rules => Err(format!("these rules run although nothing changes: {rules:?}")),
+        let audit = self.server.platform.audit.get_mut();
+        match audit.rules_run.len() {
+            0 => Ok(()),
+            count => Err(format!("{count} rules run although nothing changes; these write: {:?}", audit.writers)),
         }
     }
 }
