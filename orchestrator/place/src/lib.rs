@@ -8,6 +8,7 @@
 //!
 //! - [`place`]: the pass; [`Wish`]: what one container needs; [`Candidate`]: a host with all that is on it
 //! - [`lack_of_label`], [`lack_of_kind`], [`lack_of_room`]: groups of filters, for who keeps what is placed in order
+//! - [`Shortlist`]: the same choices for many containers of one service, with fewer passes
 //! - [`mod@cure`]: the smallest change that would make room for what fits nowhere
 //! - [`rebalance`]: who moves after hosts came and went
 //!
@@ -21,6 +22,7 @@ mod filter;
 mod moves;
 mod rule;
 mod score;
+mod shortlist;
 #[cfg(test)]
 mod tests;
 
@@ -37,6 +39,7 @@ pub use moves::{Move, Piece, rebalance};
 pub use remuda_api::units::bytes;
 pub use rule::{REQUIRE_ANY, Reach, Rule};
 pub use score::Score;
+pub use shortlist::Shortlist;
 
 /// Hosts whose scores are kept with a decision: the one that was taken, and what it was compared with.
 const SCORES_KEPT: usize = 3;
@@ -122,29 +125,44 @@ pub struct Choice {
 /// Picks a host for one container, or says in words why there is none.
 pub fn place(wish: &Wish, hosts: &[Candidate]) -> Result<Choice, String> {
     let lacks: Vec<Option<Lack>> = hosts.iter().map(|host| lack(wish, host)).collect();
-    let best = best(wish, hosts, &lacks);
-    let Some(chosen) = best.first() else {
-        return Err(explain::in_words(wish, hosts, &lacks));
+    choose(wish, hosts, &lacks, 0..hosts.len())
+}
+
+/// Picks one of the hosts at the positions `among`.
+fn choose(
+    wish: &Wish,
+    hosts: &[Candidate],
+    lacks: &[Option<Lack>],
+    among: impl Iterator<Item = usize>,
+) -> Result<Choice, String> {
+    let best = best(wish, hosts, among.filter(|at| lacks[*at].is_none()), SCORES_KEPT);
+    let Some((chosen, _)) = best.first() else {
+        return Err(explain::in_words(wish, hosts, lacks));
     };
     let decision = Decision {
         hosts: u32::try_from(hosts.len()).unwrap_or(u32::MAX),
-        refused: explain::refused(wish, hosts, &lacks),
-        scores: best.iter().map(|score| score.told(wish)).collect(),
+        refused: explain::refused(wish, hosts, lacks),
+        scores: best.iter().map(|(score, _)| score.told(wish)).collect(),
     };
     Ok(Choice { node_id: chosen.host.node_id, decision })
 }
 
-/// The best of the hosts that lack nothing, the least score first.
-fn best<'a>(wish: &Wish<'a>, hosts: &'a [Candidate], lacks: &[Option<Lack>]) -> Vec<Score<'a>> {
+/// The `count` best of the hosts at the positions `among`, each with its position. The least score comes first.
+fn best<'a>(
+    wish: &Wish<'a>,
+    hosts: &'a [Candidate],
+    among: impl Iterator<Item = usize>,
+    count: usize,
+) -> Vec<(Score<'a>, usize)> {
     let groups = score::groups(wish, hosts);
-    let mut best: Vec<Score> = Vec::with_capacity(SCORES_KEPT + 1);
-    for (at, host) in hosts.iter().enumerate().filter(|(at, _)| lacks[*at].is_none()) {
-        let score = Score::of(wish, host, groups.get(at).copied().unwrap_or_default());
-        if best.len() == SCORES_KEPT && best.last().is_some_and(|last| *last < score) {
+    let mut best: Vec<(Score, usize)> = Vec::with_capacity(count + 1);
+    for at in among {
+        let score = Score::of(wish, &hosts[at], groups.get(at).copied().unwrap_or_default());
+        if best.len() == count && best.last().is_some_and(|(last, _)| *last < score) {
             continue;
         }
-        best.insert(best.partition_point(|better| *better < score), score);
-        best.truncate(SCORES_KEPT);
+        best.insert(best.partition_point(|(better, _)| *better < score), (score, at));
+        best.truncate(count);
     }
     best
 }

@@ -13,7 +13,7 @@ use remuda_api::spec::RuntimeKind;
 
 use crate::network::addresses::Used;
 use crate::network::heir;
-use crate::placement::place::{self, Candidate, Wish};
+use crate::placement::place::{self, Candidate, Shortlist, Wish};
 use crate::placement::runtime;
 use crate::placement::whole::Whole;
 use crate::replicas::select::{number, scoped};
@@ -23,7 +23,9 @@ use crate::volumes::{self, handover, seats};
 
 /// What may still be given away.
 struct Room {
+    /// By id.
     hosts: Vec<Candidate>,
+    shortlist: Shortlist,
     used: Used,
     /// By service id: all that are placed now run under the same.
     runtimes: BTreeMap<u32, RuntimeKind>,
@@ -64,7 +66,12 @@ fn place_round(state: &mut State, now_ms: u64) -> bool {
         (first.created_ms, first.service_id, number(first), !container.beside.is_empty(), container.name.clone())
     };
     pending.sort_by_cached_key(|container| order(container));
-    let mut room = Room { hosts: place::hosts(state), used: Used::of(state), runtimes: BTreeMap::new() };
+    let mut room = Room {
+        hosts: place::hosts(state),
+        shortlist: Shortlist::default(),
+        used: Used::of(state),
+        runtimes: BTreeMap::new(),
+    };
     // What refused one container of a service refuses the next one.
     let mut refused: BTreeMap<u32, String> = BTreeMap::new();
     for container in pending {
@@ -145,11 +152,12 @@ fn place_one(
         ..whole.wish(state, service, runtime, container.pinned_node.max(host_of_primary))
     };
     let place::Choice { node_id, decision } =
-        handover::choose_host(state, (service, container), &wish, &room.hosts, now_ms)?;
+        handover::choose_host(state, (service, container), &wish, (&room.hosts, &mut room.shortlist), now_ms)?;
     let (endpoint_id, ip) = room.used.address(state, node_id, service.spec.network_mode, kept)?;
-    if let Some(host) = room.hosts.iter_mut().find(|host| host.node_id == node_id) {
-        host.take(service.id, &claim);
-        host.name_ports(&claim, &container.name);
+    if let Ok(at) = room.hosts.binary_search_by_key(&node_id, |host| host.node_id) {
+        room.hosts[at].take(service.id, &claim);
+        room.hosts[at].name_ports(&claim, &container.name);
+        room.shortlist.note_change(at);
     }
     handover::record_left_behind(state, service, container, node_id, now_ms);
     if container.node_id != 0 {

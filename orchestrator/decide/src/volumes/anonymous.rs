@@ -76,7 +76,10 @@ pub fn home(state: &State, service: &Service, container: &Container) -> Option<u
     let group: Vec<String> = beside.chain([container.name.clone()]).collect();
     let has_volumes = |id: &u32| group.iter().any(|name| of_replica(state, *id, name).next().is_some());
     match hosts_of(state, replica_name(&container.name)) {
-        hosts if hosts.is_empty() => state.nodes.keys().copied().find(has_volumes),
+        hosts if hosts.is_empty() => {
+            let holders = state.nodes.values().filter(|node| !node.facts.anonymous_volumes.is_empty());
+            holders.map(|node| node.id).find(has_volumes)
+        }
         hosts => hosts.into_iter().find(has_volumes),
     }
 }

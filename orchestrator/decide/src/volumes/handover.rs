@@ -6,7 +6,7 @@ use remuda_api::event::EventKind;
 use remuda_api::link::RETIRED_VOLUME_DAYS;
 use remuda_api::resource::HostState;
 
-use crate::placement::place::{self, Candidate, Choice, Wish};
+use crate::placement::place::{self, Candidate, Choice, Shortlist, Wish};
 use crate::replicas::leave::leave;
 use crate::state::{Container, Service, State, replica_name};
 use crate::volumes::{anonymous, copies, writers};
@@ -21,7 +21,7 @@ pub(crate) fn choose_host(
     state: &mut State,
     (service, container): (&Service, &Container),
     wish: &Wish,
-    hosts: &[Candidate],
+    (hosts, shortlist): (&[Candidate], &mut Shortlist),
     now_ms: u64,
 ) -> Result<Choice, String> {
     let abandoned = copies::abandoned_hosts(state, service, container.seat);
@@ -40,7 +40,9 @@ pub(crate) fn choose_host(
             return Ok(choice);
         }
     }
-    let choice = place::place(wish, &hosts).map_err(|why| match abandoned.first() {
+    let choice = if abandoned.is_empty() { shortlist.place(wish, &hosts) } else { place::place(wish, &hosts) };
+    debug_assert_eq!(choice, place::place(wish, &hosts));
+    let choice = choice.map_err(|why| match abandoned.first() {
         Some((_, avoided)) if hosts.is_empty() || wish.data.is_some() => avoided.clone(),
         Some((_, avoided)) => format!("{why}; {avoided}"),
         None => why,
