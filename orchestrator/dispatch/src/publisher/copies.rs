@@ -118,20 +118,29 @@ fn label(key: &str) -> String {
 /// The bytes to append to an encoded [`Update`] so that it also leads from the copies `before` to `after`. `None` stands
 /// for a full assignment. Protobuf merges concatenated messages.
 pub fn update(before: Option<&HostCopies>, after: &HostCopies) -> Bytes {
-    let find = |copies: &HostCopies, key: &Key| copies.binary_search_by(|other| other.0.cmp(key)).ok();
-    let is_sent = |copy: &Arc<(Key, StateCopy)>| {
-        before.is_some_and(|before| find(before, &copy.0).is_some_and(|at| Arc::ptr_eq(&before[at], copy)))
-    };
-    let copies = after.iter().filter(|copy| !is_sent(copy)).map(|copy| copy.1.clone()).collect();
+    let copies = unshared(after, before)
+        .filter(|copy| before.and_then(|before| find(before, &copy.0)).is_none_or(|sent| !Arc::ptr_eq(sent, copy)));
+    let copies = copies.map(|copy| copy.1.clone()).collect();
     let kind = match before {
         None => UpdateKind::Full(Assignment { copies, ..Assignment::default() }),
         Some(before) => {
-            let removed = before.iter().filter(|copy| find(after, &copy.0).is_none());
+            let removed = unshared(before, Some(after)).filter(|copy| find(after, &copy.0).is_none());
             let removed_copies = removed.map(|copy| copy.1.key.clone()).collect();
             UpdateKind::Delta(Delta { copies, removed_copies, ..Delta::default() })
         }
     };
     Update { kind: Some(kind) }.encode_to_vec().into()
+}
+
+/// The copies that `other` does not have at the same position. Few change from one generation to the next.
+fn unshared<'a>(copies: &'a HostCopies, other: Option<&HostCopies>) -> impl Iterator<Item = &'a Arc<(Key, StateCopy)>> {
+    let is_shared =
+        move |at: usize, copy| other.and_then(|other| other.get(at)).is_some_and(|one| Arc::ptr_eq(one, copy));
+    copies.iter().enumerate().filter(move |(at, copy)| !is_shared(*at, copy)).map(|(_, copy)| copy)
+}
+
+fn find<'a>(copies: &'a HostCopies, key: &Key) -> Option<&'a Arc<(Key, StateCopy)>> {
+    copies.binary_search_by(|other| other.0.cmp(key)).ok().map(|at| &copies[at])
 }
 
 /// Both lists are in ascending order.
