@@ -177,6 +177,7 @@ impl HollowFleet {
             let running = self.running()?;
             if running == containers { Ok(Some(())) } else { bail!("{running} run") }
         })
+        .with_context(|| self.remuda(&["status"]).unwrap_or_else(|error| error.to_string()))
     }
 
     fn play(&self, name: &str, count: u16, first_ip: Ipv4Addr) -> Result<Child> {

@@ -20,6 +20,9 @@ const ROUNDS: usize = 3;
 /// After this it is stuck.
 const LIMIT: Duration = Duration::from_secs(300);
 
+/// A failover starves the simulated hosts of CPU time, and can engage the mass-failure brake for this long.
+const BRAKE_WINDOW: Duration = Duration::from_secs(60);
+
 /// Names the optimised binary of another release, whose servers then get the same deployment first.
 const BASELINE_ENV: &str = "REMUDA_BENCH_BASELINE";
 /// The stacks of the smaller fleet in which a service is scaled by one.
@@ -53,9 +56,9 @@ pub fn run() -> Result<()> {
     report.sample("deploy 30000 containers: all hosts in sync", "s", begin.elapsed().as_secs_f64());
     memory(&fleet, &mut report)?;
     let many = scale_by_one(&fleet, hosts, STACKS, &mut report)?;
-    let mut generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
     for round in 0..ROUNDS {
-        println!("round {} of {ROUNDS}", round + 1);
+        println!("failover {} of {ROUNDS}", round + 1);
+        let generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
         let (leader, begin) = (fleet.leader()?, Instant::now());
         fleet.kill_nth_server(leader);
         let write = || fleet.remuda_at(leader % SERVERS + 1, &["token", "create"]).map(Some);
@@ -65,14 +68,16 @@ pub fn run() -> Result<()> {
         fleet.wait_in_sync(hosts, generation, LIMIT)?;
         report.sample(COLD, "s", begin.elapsed().as_secs_f64());
         fleet.wait_running(CONTAINERS, LIMIT)?;
+        memory(&fleet, &mut report)?;
+    }
+    std::thread::sleep(BRAKE_WINDOW);
+    for round in 0..ROUNDS {
         hosts -= usize::from(PLAYERS[round + 1]);
         let begin = Instant::now();
         fleet.kill_player(round + 2);
         fleet.wait_in_sync(hosts, 0, LIMIT)?;
         fleet.wait_running(CONTAINERS, LIMIT)?;
         report.sample(REPLACED, "s", begin.elapsed().as_secs_f64());
-        generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
-        memory(&fleet, &mut report)?;
     }
     drop(fleet);
     let (fleet, hosts) = (HollowFleet::up_with_servers("bench-scale", &PLAYERS, SERVERS)?, host_count());
@@ -124,6 +129,7 @@ fn scale_by_one(fleet: &HollowFleet, hosts: usize, stacks: usize, report: &mut R
         let (idle_s, busy_s) = (cpu_s(&|| Ok(()))?, cpu_s(&|| scale(added))?);
         anyhow::ensure!(fleet.running()? == (containers + added) as u64, "the replica did not start within the window");
         report.sample(&format!("scale by one among {containers} containers: leader CPU"), "s", busy_s - idle_s);
+        println!("scale by one among {containers} containers: {:.2} s", busy_s - idle_s);
         samples.push(busy_s - idle_s);
     }
     scale(0)?;
