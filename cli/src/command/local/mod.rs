@@ -1,6 +1,8 @@
 //! Commands that run or change Remuda on the local host.
 
 pub mod agent;
+#[cfg(target_env = "gnu")]
+mod allocator;
 pub mod cni;
 pub mod doctor;
 pub mod hold;

@@ -88,6 +88,8 @@ pub struct Args {
 }
 
 pub fn run(args: Forwarded<Args>) -> Outcome {
+    #[cfg(target_env = "gnu")]
+    super::allocator::tune();
     logging::start(args.log.as_deref());
     let program = std::env::current_exe().cannot("find the path of this executable")?;
     let advertise = args.advertise()?;
