@@ -94,7 +94,7 @@ fn next(state: &State) -> Option<Plan> {
         (Phase::Disabling, _) if plan.is_required => {
             // This is also the plan before the current one, so a late report of that one would confirm it too soon.
             let next = with(&|p| p.is_required = false);
-            let is_late = |report: &HostReport| report.applied.as_ref() == Some(&next) && report.error.is_empty();
+            let is_late = |report: &HostReport| report.applied.as_ref() == Some(&next);
             (!running(state).filter_map(|node| report(state, node.id)).any(is_late)).then_some(next)
         }
         (Phase::Disabling, _) if plan.send_epoch != 0 => is_applied().then(|| with(&|p| p.send_epoch = 0)),

@@ -51,7 +51,7 @@ pub fn mark(state: &mut State, backup_ms: u64, now_ms: u64) {
 
 /// A revision above all that can have followed `revision`.
 ///
-/// It runs ahead of the clock only if the clock is wrong. Otherwise the next restore would start below it.
+/// It must not run ahead of a correct clock, because the next restore would then start below it.
 fn revision_after(revision: u64, now_ms: u64) -> u64 {
     if (CLOCK_REVISION_MIN..now_ms).contains(&revision) { now_ms } else { (revision + REVISION_STEP).max(now_ms) }
 }

@@ -10,8 +10,8 @@ use crate::{Candidate, Choice, Lack, SCORES_KEPT, Wish, best, choose, lack, plac
 /// How many placements one pass serves.
 const PLACEMENTS: usize = 32;
 
-/// It makes the same choices as [`place`], as long as the hosts and the services' specs stay the same and it is told of
-/// each host that [changes](Shortlist::note_change).
+/// It makes the same choices as [`place`], as long as the hosts and the services' specs stay the same. Call
+/// [`Shortlist::note_change`] for each host that takes a container.
 #[derive(Debug, Default)]
 pub struct Shortlist {
     service_id: u32,

@@ -59,10 +59,10 @@ fn switching_off_does_not_take_a_report_from_switching_on_as_its_confirmation() 
     assert_eq!([step(&mut state), step(&mut state)], [(vec![1], 1, false), (vec![1], 0, false)]);
 
     let mut state = encrypted(1);
-    let stuck = HostReport { error: "no such device".into(), ..report(&state, 1).expect("reported").clone() };
+    let stuck = HostReport { error: "no such device".into(), ..HostReport::default() };
     hear(&mut state, 1, Some(&stuck));
     set(&mut state, Encryption::Off);
-    assert_eq!(state.fleet.encryption.plan.send_epoch, 0, "a host that cannot apply the plan delays nothing");
+    assert!(!state.fleet.encryption.plan.is_required, "a host that cannot apply the plan delays nothing");
 }
 
 #[test]

@@ -50,7 +50,7 @@ fn waiting(state: &State) -> Vec<&Arc<Container>> {
 
 /// Whether a pending container waits for another one to start or stop, and not for room.
 pub(crate) fn waits_for_another(container: &Container) -> bool {
-    container.pending_reason.starts_with("waiting for ")
+    container.pending_reason.starts_with("waiting for ") || container.pending_reason.contains(": waiting until ")
 }
 
 /// Asks once for each that has no place; whether any got one.

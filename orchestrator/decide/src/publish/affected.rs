@@ -14,7 +14,7 @@ pub(super) struct Affected<'a> {
     pub old_endpoints: Vec<u32>,
     /// The hosts whose list of containers can differ, each with all its containers in key order.
     pub hosts: BTreeMap<u32, Vec<&'a Arc<Container>>>,
-    /// Those of them that have changed themselves, so that any record of theirs can differ.
+    /// The hosts whose own name, address or state has changed. None of their records can be reused.
     pub changed_hosts: BTreeSet<u32>,
 }
 

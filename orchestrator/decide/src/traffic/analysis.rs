@@ -197,12 +197,15 @@ impl Analysis {
         // A container that was replaced in place has kept its endpoint, whose totals include those of the old process.
         let has_old_counts = |c: &Container| !is_new(c, service) || c.created_ms < service.about.created_ms;
         for container in state.containers_of(service.id).filter(|container| has_old_counts(container)) {
-            let seen = record.backend(container.endpoint_id).map(|backend| backend.totals).unwrap_or_default();
+            let backend = record.backend(container.endpoint_id);
+            let seen = backend.map(|backend| backend.totals).unwrap_or_default();
+            let mut trial = Trial::new(seen, container.status.is_some());
             if !is_new(container, service) {
                 analysis.earlier.add(&seen);
+            } else if backend.and_then(|backend| backend.unaccepted_ms) >= Some(container.verdict.since_ms) {
+                trial.note_failure();
             }
-            let was_old = container.status.is_some();
-            analysis.containers.insert(container.endpoint_id, Trial::new(seen, was_old));
+            analysis.containers.insert(container.endpoint_id, trial);
         }
         analysis
     }

@@ -33,6 +33,8 @@ pub struct Backend {
     failing_since_ms: u64,
     last_failure_ms: u64,
     pub(super) last_unanswered_ms: u64,
+    /// When it last refused or ignored a connection, if it has accepted none since.
+    pub(super) unaccepted_ms: Option<u64>,
 }
 
 /// Connections, failures and requests in each of the last seconds.
@@ -86,6 +88,11 @@ impl Backend {
         }
         if counts.unanswered > 0 {
             self.last_unanswered_ms = now_ms;
+        }
+        if counts.accepted + counts.requests > 0 {
+            self.unaccepted_ms = None;
+        } else if counts.refused + counts.unanswered > 0 {
+            self.unaccepted_ms = Some(now_ms);
         }
     }
 

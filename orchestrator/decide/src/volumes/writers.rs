@@ -83,16 +83,17 @@ pub fn former_writers<'a>(state: &'a State, service: &Service, seat: u32) -> Vec
     others.filter_map(|other| Some((&**other, given_up(state, other).intersection(&data).next()?.clone()))).collect()
 }
 
-/// A container of another service that a returned host has yet to stop, with the data that both would write to.
+/// A container that a returned host has yet to stop, with data that its service has given up and `service` writes to.
 pub(super) fn left_writer<'a>(
     state: &State,
     node: &'a Node,
     service: &Service,
     seat: u32,
 ) -> Option<(&'a str, &'a str)> {
-    let mut others = node.leftovers.iter().filter(|old| old.service_id != service.id);
-    others.find_map(|old| {
-        let data = written(state, service, seat);
+    node.leftovers.iter().find_map(|old| {
+        let owner = state.services.get(&old.service_id).filter(|owner| owner.is_active());
+        let shared = owner.map(|owner| written(state, owner, seat)).unwrap_or_default();
+        let data = &written(state, service, seat) - &shared;
         Some((old.name.as_str(), old.written.iter().find(|source| data.contains(*source))?.as_str()))
     })
 }

@@ -46,6 +46,11 @@ impl Trial {
         Trial { seen, was_old, ..Trial::default() }
     }
 
+    /// Notes that it failed a connection before the first reading, and has accepted none since.
+    pub(super) fn note_failure(&mut self) {
+        self.streak += 1;
+    }
+
     /// Adds one reading, and returns the part of it that is compared with the old containers.
     pub(super) fn count(&mut self, mut counts: BackendCounts, is_ejected: bool, now_ms: u64) -> BackendCounts {
         let (failed, has_accepted) = (counts.refused + counts.unanswered, counts.accepted > 0 || counts.requests > 0);

@@ -118,6 +118,19 @@ fn a_service_that_was_renamed_while_its_host_was_lost_waits_for_the_old_containe
 }
 
 #[test]
+fn a_service_does_not_wait_for_the_leftover_of_one_that_shares_its_data_on_purpose() {
+    let mut state = running(&[("a", writer(1, "/srv/log"))]);
+    let home = state.containers["s-a-1"].node_id;
+    let ready = state.live[&home].clone();
+    crate::reconcile::tests::lose(&mut state, home);
+    step(&mut state);
+    state.live.insert(home, ready);
+    deploy(&mut state, &[("a", writer(1, "/srv/log")), ("b", writer(1, "/srv/log"))], false);
+    step(&mut state);
+    assert_eq!((state.nodes[&home].leftovers.len(), state.containers["s-b-1"].node_id), (1, home));
+}
+
+#[test]
 fn a_volume_passes_from_one_service_to_another_without_an_overlap() {
     let next = |spec| updated(spec, UpdateOrder::StopFirst);
     let mut state = running(&[("a", service(1, 0, None)), ("b", writer(1, "data"))]);

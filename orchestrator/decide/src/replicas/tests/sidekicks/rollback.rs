@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::reconcile::go_back;
+use crate::rollouts::{members, rollout};
+use crate::state::Service;
 
 const ROLLBACK: FailureAction = FailureAction::Rollback;
 const PAUSE: FailureAction = FailureAction::Pause;
@@ -175,7 +177,7 @@ fn an_update_keeps_its_pace_while_new_sidekicks_fail_beside_old_containers() {
     Arc::make_mut(state.services.get_mut(&log).unwrap()).rollout.phase = Phase::Updating;
     let mut web = Service::clone(state.service("s", "web").expect("declared"));
     web.spec_revision += 1;
-    let members = crate::rollouts::members::counted(state, &web);
-    let step = crate::rollouts::rollout::next(&web.rollout, &UpdateSpec { parallelism: 1, ..quick() }, &members, 0);
-    assert!(matches!(&step, crate::rollouts::rollout::Step::Replace(names) if names.len() == 1), "{step:?}");
+    let members = members::counted(state, &web);
+    let step = rollout::next(&web.rollout, &UpdateSpec { parallelism: 1, ..quick() }, &members, 0);
+    assert!(matches!(&step, rollout::Step::Replace(names) if names.len() == 1), "{step:?}");
 }

@@ -152,7 +152,6 @@ fn a_container_that_was_replaced_in_place_gets_no_credit_for_the_connections_of_
     play.declare_spec(spec, "2");
     let traffic = |is_new, age_ms| match (is_new, age_ms) {
         (true, 1_000) => BackendCounts { connections: 5, refused: 5, ..NONE },
-        (true, 4_000) => REFUSED,
         _ => NONE,
     };
     for _ in 0..900 {

@@ -73,6 +73,7 @@ fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<
             .and_then(|is| is.status.as_ref())
             .is_none_or(|said| said.state == "running" && said.health != "unhealthy");
         let is_well = is_well && is.is_none_or(|is| is.verdict.health != Health::Unhealthy);
+        // Or that it has restarted, so that it does not serve yet.
         let is_well = is_well && is.is_none_or(|is| is.verdict.started == was.verdict.started);
         serves(before, was) && is_told && is_well && !after.is_lost(was.node_id)
     };
