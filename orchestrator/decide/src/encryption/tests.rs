@@ -59,6 +59,10 @@ fn switching_off_does_not_take_a_report_from_switching_on_as_its_confirmation() 
     assert_eq!([step(&mut state), step(&mut state)], [(vec![1], 1, false), (vec![1], 0, false)]);
 
     let mut state = encrypted(1);
+    let late = HostReport { error: "cannot store the key".into(), ..report(&state, 1).expect("reported").clone() };
+    hear(&mut state, 1, Some(&late));
+    set(&mut state, Encryption::Off);
+    assert!(state.fleet.encryption.plan.is_required, "it has applied the earlier plan despite its error");
     let stuck = HostReport { error: "no such device".into(), ..HostReport::default() };
     hear(&mut state, 1, Some(&stuck));
     set(&mut state, Encryption::Off);

@@ -202,8 +202,10 @@ impl Analysis {
             let mut trial = Trial::new(seen, container.status.is_some());
             if !is_new(container, service) {
                 analysis.earlier.add(&seen);
-            } else if backend.and_then(|backend| backend.unaccepted_ms) >= Some(container.verdict.since_ms) {
-                trial.note_failure();
+            } else if let Some((at_ms, count)) = backend.and_then(|backend| backend.unaccepted)
+                && at_ms >= container.verdict.since_ms + REPORT_DELAY_MS
+            {
+                trial.note_failures(count);
             }
             analysis.containers.insert(container.endpoint_id, trial);
         }

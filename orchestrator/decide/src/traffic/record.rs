@@ -33,8 +33,8 @@ pub struct Backend {
     failing_since_ms: u64,
     last_failure_ms: u64,
     pub(super) last_unanswered_ms: u64,
-    /// When it last refused or ignored a connection, if it has accepted none since.
-    pub(super) unaccepted_ms: Option<u64>,
+    /// The last report of refused or ignored connections, if it has accepted none since: its time and their number.
+    pub(super) unaccepted: Option<(u64, u64)>,
 }
 
 /// Connections, failures and requests in each of the last seconds.
@@ -90,9 +90,9 @@ impl Backend {
             self.last_unanswered_ms = now_ms;
         }
         if counts.accepted + counts.requests > 0 {
-            self.unaccepted_ms = None;
+            self.unaccepted = None;
         } else if counts.refused + counts.unanswered > 0 {
-            self.unaccepted_ms = Some(now_ms);
+            self.unaccepted = Some((now_ms, counts.refused + counts.unanswered));
         }
     }
 

@@ -92,7 +92,7 @@ pub(super) fn left_writer<'a>(
 ) -> Option<(&'a str, &'a str)> {
     node.leftovers.iter().find_map(|old| {
         let owner = state.services.get(&old.service_id).filter(|owner| owner.is_active());
-        let shared = owner.map(|owner| written(state, owner, seat)).unwrap_or_default();
+        let shared = owner.map(|owner| written(state, &owner.as_made_now(), seat)).unwrap_or_default();
         let data = &written(state, service, seat) - &shared;
         Some((old.name.as_str(), old.written.iter().find(|source| data.contains(*source))?.as_str()))
     })

@@ -46,9 +46,9 @@ impl Trial {
         Trial { seen, was_old, ..Trial::default() }
     }
 
-    /// Notes that it failed a connection before the first reading, and has accepted none since.
-    pub(super) fn note_failure(&mut self) {
-        self.streak += 1;
+    /// Notes connections that it failed before the first reading. It has accepted none since.
+    pub(super) fn note_failures(&mut self, count: u64) {
+        self.streak += count;
     }
 
     /// Adds one reading, and returns the part of it that is compared with the old containers.

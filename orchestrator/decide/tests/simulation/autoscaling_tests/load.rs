@@ -127,12 +127,13 @@ fn a_scale_policy_fills_the_hosts_in_steps_and_follows_their_number() {
 fn a_scale_policy_keeps_replicas_that_wait_for_another_container() {
     let mut world = World::with(r#""autoscale": {"min": 1, "max": 3, "increment": 2}"#);
     world.run(200);
-    let mut state = world.state.clone();
-    state.edit_container("s-web-2", |container| {
-        (container.node_id, container.pending_reason) = (0, "waiting for s-old-2 to stop".into());
-    });
     assert_eq!(steps(&world), [(1, 3)]);
-    assert!(remuda_decide::scaling::Controller::default().tick(&state, &world, 0).is_empty());
+    for reason in ["waiting for s-old-2 to stop", "h1 may still be running s-web-2: waiting until its agent reconnects"]
+    {
+        let mut state = world.state.clone();
+        state.edit_container("s-web-2", |container| (container.node_id, container.pending_reason) = (0, reason.into()));
+        assert!(remuda_decide::scaling::Controller::default().tick(&state, &world, 0).is_empty(), "{reason}");
+    }
 }
 
 #[test]

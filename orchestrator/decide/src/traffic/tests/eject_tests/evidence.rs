@@ -151,7 +151,7 @@ fn a_container_that_was_replaced_in_place_gets_no_credit_for_the_connections_of_
     play.pass(20_000);
     play.declare_spec(spec, "2");
     let traffic = |is_new, age_ms| match (is_new, age_ms) {
-        (true, 1_000) => BackendCounts { connections: 5, refused: 5, ..NONE },
+        (true, 2_000) => BackendCounts { connections: 5, refused: 5, ..NONE },
         _ => NONE,
     };
     for _ in 0..900 {
@@ -161,4 +161,5 @@ fn a_container_that_was_replaced_in_place_gets_no_credit_for_the_connections_of_
         play.pass(100);
     }
     assert_eq!(play.versions(), ["1"], "{:?}", play.web().rollout);
+    assert!(play.web().rollout.reason.contains("accepted none of 5 connections"), "{:?}", play.web().rollout);
 }
