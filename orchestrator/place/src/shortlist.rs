@@ -84,7 +84,7 @@ mod tests {
         for placement in [Placement::Spread, Placement::Binpack] {
             let (mut hosts, mut shortlist) = ((1..=100).map(host).collect::<Vec<_>>(), Shortlist::default());
             let mut refusals = 0;
-            for n in 0..700 {
+            for n in 0..700_u32 {
                 let (service_id, name) = (n / 90 + 1, format!("c{}", n % 7));
                 let claim = Claim { cpu_milli: u64::from(service_id) * 100, ..Claim::default() };
                 let pinned_node = if n.is_multiple_of(13) { n % 100 + 1 } else { 0 };
