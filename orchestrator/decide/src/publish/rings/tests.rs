@@ -38,8 +38,12 @@ enum Change {
     Gone,
 }
 
+fn key(state: &State, id: u32) -> String {
+    format!("{}{id}", state.services[&SERVICE].container_prefix())
+}
+
 fn change(state: &mut State, id: u32, change: Change) {
-    let name = format!("c{id}");
+    let name = key(state, id);
     if let Change::Gone = change {
         state.containers.remove(&name);
         return;
@@ -110,7 +114,7 @@ fn a_service_of_three_times_the_weight_gets_three_times_the_slots_behind_a_balan
     let other = Service { id: 8, spec: ServiceSpec { weight: 3, ..ServiceSpec::default() }, ..Service::default() };
     state.services.insert(8, Arc::new(other));
     next_generation(&mut state, &[(11, Change::Serves), (12, Change::Serves)]);
-    state.edit_container("c12", |container| container.service_id = 8);
+    state.edit_container(&key(&state, 12), |container| container.service_id = 8);
     let published = BTreeMap::from([(FRONTEND, vec![SERVICE, 8])]);
     let members = behind(&members(&state, &published), &published[&FRONTEND]);
     assert_eq!(members, [(11, 1), (12, 3)]);
