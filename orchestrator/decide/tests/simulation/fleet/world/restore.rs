@@ -31,11 +31,10 @@ impl World {
             let generation = host.held.as_ref().map_or(0, |held| held.generation);
             let offer = host.held.as_ref().zip(host.copies.as_ref()).map(|(held, copies)| copies.offer(held, &name));
             let is_member = is_known || offer.as_ref().is_some_and(|offer| offer.proves_membership(&state.restore));
-            // A change that has reached no holder of the inventory is lost without a trace.
             let mut records = offer.iter().flat_map(|offer| &offer.records);
             let has_inventory = records.any(|(_, record)| matches!(record, Record::Inventory(_)));
-            if let Some(copies) = host.copies.as_ref().filter(|_| is_member && has_inventory) {
-                self.judge.restores.returned(state, &copies.state);
+            if let Some(copies) = host.copies.as_ref().filter(|_| is_member) {
+                self.judge.restores.returned(state, &copies.state, has_inventory);
             }
             let arrived = self.commit(|state, now_ms| {
                 let merged = offer.map_or(Ok(true), |offer| restore::merge(state, offer, now_ms));
