@@ -12,6 +12,7 @@ mod changed;
 pub mod copies;
 pub(crate) mod handover;
 pub mod identity;
+pub(crate) mod mounts;
 pub mod options;
 pub(crate) mod seats;
 pub mod writers;
@@ -28,6 +29,8 @@ use crate::replicas::sidekicks;
 use crate::replicas::templates::{self, Scope};
 use crate::state::{Container, Service, State, Volume};
 pub use changed::changed_options;
+pub(crate) use mounts::meant;
+pub use mounts::told;
 use options::{LOCAL, Place};
 
 /// Its data is on the host that made it.
@@ -39,18 +42,6 @@ pub(super) fn is_on_one_host(spec: &VolumeSpec) -> bool {
 pub fn keys(spec: &ServiceSpec) -> BTreeSet<&str> {
     let named = spec.engine.mounts.iter().filter(|mount| mount.kind == "volume" && !mount.source.is_empty());
     named.map(|mount| mount.source.as_str()).collect()
-}
-
-/// What a service means by `key`: its full name, and what it is. One that was created by itself is as it was created.
-pub(super) fn meant(state: &State, service: &Service, seat: u32, key: &str) -> (String, VolumeSpec) {
-    let of_stack = state.stacks.get(&service.stack).and_then(|stack| stack.volumes.get(key));
-    let spec = of_stack.cloned().unwrap_or_default();
-    let name = templates::volume_name(service, spec.full_name(&service.stack, key), seat);
-    if spec.per_container && !sidekicks::primary(state, service).is_global() {
-        return (format!("{name}_{}_{seat}", sidekicks::primary(state, service).name), spec);
-    }
-    let created = state.volumes.get(&name).and_then(|volume| volume.created.clone());
-    (name, created.unwrap_or(spec))
 }
 
 /// Each seat has its own; who runs once per host has that anyway.
@@ -142,27 +133,6 @@ pub fn forget_data(state: &mut State, name: &str) {
     if let Some(created) = held.created.clone() {
         create(state, name, created);
     }
-}
-
-/// Mounts as a host is told them: by full name, with all the engine needs to make the volume.
-pub fn told(state: &State, service: &Service, seat: u32) -> Vec<Mount> {
-    let one = |mount: &Mount| {
-        if service.spec.is_read_only_socket(mount) {
-            return crate::access::docker_socket::assigned_mount(mount);
-        }
-        if mount.kind != "volume" || mount.source.is_empty() {
-            return mount.clone();
-        }
-        let (source, spec) = meant(state, service, seat, &mount.source);
-        Mount {
-            source,
-            is_external: spec.external,
-            driver: spec.driver.clone().unwrap_or_default(),
-            driver_options: spec.driver_options.iter().map(|(key, value)| format!("{key}={value}")).collect(),
-            ..mount.clone()
-        }
-    };
-    service.spec.engine.mounts.iter().map(one).collect()
 }
 
 /// Remembers the volumes that services of a stack mount, and that those of containers in place are there.

@@ -43,7 +43,7 @@ pub fn leftover(state: &State, container: &Container) -> Leftover {
         ip: container.ip,
         runs_for_ms: runs_for_ms(state, container),
         service_id: container.service_id,
-        written: crate::volumes::writers::written_by(state, container),
+        written: crate::volumes::mounts::written_by(state, container),
     }
 }
 

@@ -7,18 +7,9 @@ use std::collections::BTreeSet;
 
 use remuda_api::engine::Mount;
 
+use super::mounts::{is_written, running_revision, written};
 use crate::state::{Container, Node, Service, State};
 use crate::volumes;
-
-fn is_written(mount: &Mount) -> bool {
-    let is_data = mount.kind == "volume" || (mount.kind == "bind" && !mount.source.ends_with(".sock"));
-    is_data && !mount.read_only && !mount.source.is_empty()
-}
-
-/// The full names of the volumes, and the host paths, that a container writes to.
-fn written(state: &State, service: &Service, seat: u32) -> BTreeSet<String> {
-    volumes::told(state, service, seat).into_iter().filter(is_written).map(|mount| mount.source).collect()
-}
 
 /// The host paths and the volumes on one host that all containers of a service write to.
 pub fn local_data(state: &State, service: &Service) -> BTreeSet<String> {
@@ -42,19 +33,6 @@ pub fn is_sole_writer(service: &Service) -> bool {
 /// Whether a container runs or may still start.
 pub fn may_run(state: &State, container: &Container) -> bool {
     container.node_id != 0 && !container.is_done && !container.is_shelved() && !state.is_lost(container.node_id)
-}
-
-/// The spec revision that a container runs, which lags behind its record during an update in place.
-fn running_revision(container: &Container) -> u64 {
-    let reported = container.status.as_ref().map(|status| status.spec_revision);
-    reported.filter(|revision| *revision != 0).unwrap_or(container.spec_revision)
-}
-
-/// The data of the spec that a container runs, and of the one that its host may be about to apply.
-pub(crate) fn written_by(state: &State, container: &Container) -> BTreeSet<String> {
-    let Some(service) = state.services.get(&container.service_id) else { return BTreeSet::new() };
-    let revisions = [running_revision(container), container.spec_revision];
-    revisions.into_iter().flat_map(|revision| written(state, &service.as_of(revision), container.seat)).collect()
 }
 
 /// The data that a container may still write to and that its service has given up.
