@@ -179,8 +179,7 @@ fn place_one(
     Ok(())
 }
 
-/// Who still runs of a job, or of a service that is to have one container on what this one mounts, and what they would
-/// share: neither the work nor a database's files are for two.
+/// A leaving container that may still run the same job, or write to the data of a service with one replica, and which of the two.
 fn not_for_two(state: &State, service: &Service) -> Option<(String, &'static str)> {
     let mut mounts = service.spec.engine.mounts.iter().filter(|mount| !service.spec.is_read_only_socket(mount));
     let has_data = mounts.any(|mount| mount.kind != "tmpfs" && !mount.read_only);
@@ -189,8 +188,9 @@ fn not_for_two(state: &State, service: &Service) -> Option<(String, &'static str
         false if has_data && !service.is_global() && service.scale <= 1 => "write to the same data",
         false => return None,
     };
-    let mut leaving = state.containers_of(service.id).filter(|other| !other.is_wanted() && other.is_alive());
-    leaving.find(|other| !state.is_lost(other.node_id)).map(|other| (state.public_name(other).into_owned(), what))
+    // One that has not been reported as running may be starting.
+    let is_leaving = |other: &&Arc<Container>| !other.is_wanted() && volumes::writers::may_run(state, other);
+    state.containers_of(service.id).find(is_leaving).map(|other| (state.public_name(other).into_owned(), what))
 }
 
 /// Remembers what is still on the lost host, and says that the container moved.

@@ -11,6 +11,7 @@ use super::select::{keys, unsteady, wanted_counts};
 use crate::network::heir;
 use crate::placement::place;
 use crate::state::{Container, Service, State, Vacancy, replica_name};
+use crate::volumes::writers::may_run;
 use crate::volumes::{self, handover};
 
 /// Creates the containers that services lack. Sidekicks get theirs from [`super::sidekicks::containers`].
@@ -160,7 +161,8 @@ pub(crate) fn reclaim_names(state: &mut State) {
 /// Refuses a place while the predecessor of a container with templates is stopping. Templates usually give each replica
 /// an identity, such as a member id, that two processes must not use at once.
 pub(crate) fn is_free(state: &State, service: &Service, container: &Container) -> Result<(), String> {
-    let is_stopping = |other: &&Arc<Container>| !other.is_wanted() && other.is_alive() && !state.is_down(other.node_id);
+    let is_stopping =
+        |other: &&Arc<Container>| !other.is_wanted() && may_run(state, other) && !state.is_down(other.node_id);
     match service.spec.templates.then(|| state.containers_of_replica(&container.name).find(is_stopping)).flatten() {
         Some(other) => Err(format!("waiting for {} to stop and release its replica number", state.public_name(other))),
         None => Ok(()),

@@ -99,6 +99,25 @@ fn a_renamed_service_starts_after_its_old_containers_have_stopped() {
 }
 
 #[test]
+fn a_replacement_waits_for_a_predecessor_that_may_be_starting() {
+    let job = ServiceSpec { job: true, ..service(1, 0, None) };
+    for spec in [writer(1, "data"), writer(1, "/srv/db"), job, ServiceSpec { templates: true, ..service(1, 0, None) }] {
+        let mut state = hosts(1);
+        deploy(&mut state, &[("db", spec.clone())], false);
+        step(&mut state);
+        let id = state.service("s", "db").expect("declared").id;
+        declare::scale(&mut state, id, 0);
+        step(&mut state);
+        declare::scale(&mut state, id, 1);
+        step(&mut state);
+        let reasons: Vec<_> = state.containers.values().map(|one| one.pending_reason.get(..11)).collect();
+        assert_eq!(reasons, [None, Some("waiting for")], "{spec:?}");
+        settle(&mut state);
+        assert!(state.containers.values().map(|one| one.is_serving()).eq([true]));
+    }
+}
+
+#[test]
 fn a_service_that_was_renamed_while_its_host_was_lost_waits_for_the_old_container() {
     for source in ["data", "/srv/db"] {
         let mut state = hosts(1);
