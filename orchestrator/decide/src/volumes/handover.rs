@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use remuda_api::event::EventKind;
 use remuda_api::link::RETIRED_VOLUME_DAYS;
-use remuda_api::resource::HostState;
+use remuda_api::resource::{Availability, HostState};
 
 use crate::placement::place::{self, Candidate, Choice, Shortlist, Wish};
 use crate::replicas::leave::leave;
@@ -29,6 +29,11 @@ pub(crate) fn choose_host(
     if !abandoned.is_empty() {
         hosts.to_mut().retain(|host| abandoned.iter().all(|(id, _)| *id != host.node_id));
     }
+    // A sidekick belongs to its primary's replica, so it may be placed on a paused host.
+    let pinned = hosts.iter().filter(|_| !container.beside.is_empty()).find(|host| host.node_id == wish.pinned_node);
+    if let Some(paused) = pinned.filter(|host| host.availability == Availability::Pause) {
+        hosts = Cow::Owned(vec![Candidate { availability: Availability::Active, ..paused.clone() }]);
+    }
     let home = anonymous::home(state, service, container).and_then(|id| hosts.iter().find(|host| host.node_id == id));
     if let Some(home) = home.and_then(|home| anonymous::as_candidate(state, wish, home)) {
         if home.state != HostState::Ready {
@@ -40,7 +45,10 @@ pub(crate) fn choose_host(
             return Ok(choice);
         }
     }
-    let choice = if abandoned.is_empty() { shortlist.place(wish, &hosts) } else { place::place(wish, &hosts) };
+    let choice = match hosts {
+        Cow::Borrowed(all) => shortlist.place(wish, all),
+        Cow::Owned(ref some) => place::place(wish, some),
+    };
     debug_assert_eq!(choice, place::place(wish, &hosts));
     let choice = choice.map_err(|why| match abandoned.first() {
         Some((_, avoided)) if hosts.is_empty() || wish.data.is_some() => avoided.clone(),

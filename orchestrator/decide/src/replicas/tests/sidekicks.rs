@@ -98,6 +98,22 @@ fn sidekicks_go_with_their_primaries_to_other_scales_hosts_and_specs() {
 }
 
 #[test]
+fn a_sidekick_joins_its_primary_on_a_paused_host() {
+    let mut state = fleet();
+    add_host(&mut state, 1);
+    declare_service(&mut state, "web", service(1, GIB, None));
+    settle(&mut state);
+    Arc::make_mut(state.nodes.get_mut(&1).expect("known")).availability = Availability::Pause;
+    let web = ServiceSpec { sidekicks: vec!["log".into()], ..service(2, GIB, None) };
+    let services = BTreeMap::from([("web".to_owned(), web), ("log".to_owned(), service(1, 0, None))]);
+    state.revision += 1;
+    declare::stack(&mut state, &StackSpec { name: "s".into(), services, ..StackSpec::default() }, false).expect("room");
+    settle(&mut state);
+    let serving: Vec<_> = state.containers.values().filter(|one| one.is_serving()).map(|one| &one.name).collect();
+    assert_eq!(serving, ["s-log-1", "s-web-1"]);
+}
+
+#[test]
 fn a_sidekick_lives_until_its_primary_has_ended() {
     let mut state = fleet();
     add_host(&mut state, 1);
