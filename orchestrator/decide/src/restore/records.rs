@@ -1,6 +1,6 @@
 //! The records of which hosts store copies, and the hosts that store each of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -201,20 +201,23 @@ pub fn records(state: &State) -> Vec<(Record, Vec<u32>)> {
 /// Like [`records`], for a caller that follows the state.
 pub fn records_cached(state: &State, cache: &mut inventory::Cache) -> Vec<(Record, Vec<u32>)> {
     let ring = HolderRing::of(state);
-    let mut placed: BTreeMap<u32, Vec<Arc<Container>>> = BTreeMap::new();
-    let mut hosts: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
+    let mut placed: HashMap<u32, Vec<Arc<Container>>> = HashMap::new();
+    let mut hosts: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     let mut in_use: BTreeMap<u32, BTreeSet<u64>> = BTreeMap::new();
-    for container in state.containers.values().filter(|container| container.node_id != 0) {
-        placed.entry(container.node_id).or_default().push(container.clone());
-        hosts.entry(container.service_id).or_default().insert(container.node_id);
-        if state.services.get(&container.service_id).is_some_and(|s| s.spec_revision != container.spec_revision) {
-            in_use.entry(container.service_id).or_default().insert(container.spec_revision);
+    let containers: Vec<_> = state.containers.values().filter(|container| container.node_id != 0).collect();
+    for run in containers.chunk_by(|one, next| one.service_id == next.service_id) {
+        let id = run[0].service_id;
+        run.iter().for_each(|container| placed.entry(container.node_id).or_default().push(Arc::clone(container)));
+        hosts.entry(id).or_default().extend(run.iter().map(|container| container.node_id));
+        let Some(current) = state.services.get(&id).map(|service| service.spec_revision) else { continue };
+        for revision in run.iter().map(|container| container.spec_revision).filter(|revision| *revision != current) {
+            in_use.entry(id).or_default().insert(revision);
         }
     }
     let mut stacks: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     let mut services = Vec::with_capacity(state.services.len());
     for (id, service) in &state.services {
-        let holders = ring.holders(&Key::Service(*id), hosts.remove(id).unwrap_or_default());
+        let holders = ring.holders(&Key::Service(*id), BTreeSet::from_iter(hosts.remove(id).unwrap_or_default()));
         stacks.entry(&service.stack).or_default().extend(&holders);
         services.push((service_record(state, service, in_use.remove(id).unwrap_or_default()), holders));
     }

@@ -44,23 +44,35 @@ impl Container {
     }
 }
 
+impl Tally {
+    fn add(&mut self, container: &Container) {
+        self.spec_revision.take_if(|revision| *revision != container.spec_revision);
+        self.staying += u32::from(container.is_staying());
+        self.has_pinned |= container.pinned_node != 0;
+        self.has_sidekick |= !container.beside.is_empty();
+        self.has_suffix |= container.has_suffix();
+    }
+}
+
 impl Census {
     fn of(containers: &BTreeMap<String, Arc<Container>>) -> Census {
-        let mut census = Census::default();
-        for container in containers.values() {
-            let spec_revision = Some(container.spec_revision);
-            let tally =
-                census.services.entry(container.service_id).or_insert(Tally { spec_revision, ..Tally::default() });
-            tally.spec_revision.take_if(|revision| *revision != container.spec_revision);
-            tally.staying += u32::from(container.is_staying());
-            tally.has_pinned |= container.pinned_node != 0;
-            tally.has_sidekick |= !container.beside.is_empty();
-            tally.has_suffix |= container.has_suffix();
-            census.hosts.extend([container.node_id, container.pinned_node].into_iter().filter(|id| *id != 0));
-            if !container.is_steady() {
-                census.unsteady.push(container.clone());
+        let (mut census, mut hosts) = (Census::default(), Vec::with_capacity(containers.len()));
+        let mut all = containers.values().peekable();
+        // The containers of a service mostly follow each other.
+        while let Some(first) = all.peek() {
+            let (id, spec_revision) = (first.service_id, Some(first.spec_revision));
+            let tally = census.services.entry(id).or_insert(Tally { spec_revision, ..Tally::default() });
+            while let Some(container) = all.next_if(|next| next.service_id == id) {
+                tally.add(container);
+                hosts.extend([container.node_id, container.pinned_node].into_iter().filter(|id| *id != 0));
+                if !container.is_steady() {
+                    census.unsteady.push(container.clone());
+                }
             }
         }
+        hosts.sort_unstable();
+        hosts.dedup();
+        census.hosts = hosts.into_iter().collect();
         census
     }
 
