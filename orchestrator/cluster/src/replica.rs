@@ -1,13 +1,14 @@
 //! A server's copy of the replicated map.
 //!
-//! The copy is in memory and follows the log in etcd. It is also saved to a file from time to time, so that a server
+//! The copy is in memory and follows the log in etcd. It is also saved to disk from time to time, so that a server
 //! which starts without a quorum can serve reads. etcd alone decides what is committed.
+
+mod saved;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use etcd_client::GetOptions;
 use tokio::sync::watch;
@@ -18,13 +19,8 @@ use crate::key::ClusterKey;
 use crate::layout::{Joiner, Layout, Meta};
 use crate::record::{Position, Record, Value};
 
-const FILE: &str = "replica";
 /// Chunks per response, which is then at most 16 MiB.
 const PAGE_CHUNKS: i64 = 64;
-const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(2);
-const SAVE_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Saving the file takes about one part in this many of the time.
-const SAVE_TIME_RATIO: u32 = 50;
 
 pub struct Replica {
     pub(crate) etcd: Etcd,
@@ -34,8 +30,8 @@ pub struct Replica {
     pub(crate) writing: tokio::sync::Mutex<()>,
     map: Mutex<Map>,
     changed: watch::Sender<()>,
-    /// Held while the file is written.
-    path: Mutex<PathBuf>,
+    /// Held while a file in it is written.
+    dir: Mutex<PathBuf>,
 }
 
 /// The contents after one commit.
@@ -43,6 +39,8 @@ pub struct Replica {
 pub struct Map {
     position: Position,
     values: BTreeMap<String, Value>,
+    /// `None` until a snapshot of this map has been written.
+    saved: Option<saved::Saved>,
 }
 
 impl Map {
@@ -62,6 +60,9 @@ impl Map {
             return false;
         }
         self.position = record.to;
+        if let Some(saved) = &mut self.saved {
+            saved.changed.extend(record.changes.iter().map(|(key, _)| key.clone()));
+        }
         for (key, value) in record.changes {
             match value {
                 Some(value) => self.values.insert(key, value),
@@ -70,17 +71,18 @@ impl Map {
         }
         true
     }
+
+    fn snapshot(&self) -> Record {
+        let changes = self.values.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+        Record { from: Position::default(), to: self.position, changes }
+    }
 }
 
 impl Replica {
     /// Starts from the saved copy in `data_dir`, if there is a usable one. Blocks.
     pub fn open(etcd: Etcd, key: ClusterKey, data_dir: &Path) -> Arc<Replica> {
-        let (path, mut map) = (data_dir.join(crate::DIR).join(FILE), Map::default());
-        match std::fs::read(&path).map(|bytes| Record::decode(bytes, &key)) {
-            Ok(Ok(record)) => drop(map.apply(record)),
-            Ok(Err(_)) => tracing::warn!("ignoring {}, which is damaged or belongs to another fleet", path.display()),
-            Err(_) => {}
-        }
+        let dir = data_dir.join(crate::DIR);
+        let map = Map::read(&dir, &key);
         Arc::new(Replica {
             layout: Layout::new(&key.id()),
             etcd,
@@ -88,7 +90,7 @@ impl Replica {
             writing: tokio::sync::Mutex::new(()),
             map: Mutex::new(map),
             changed: watch::Sender::new(()),
-            path: Mutex::new(path),
+            dir: Mutex::new(dir),
         })
     }
 
@@ -110,42 +112,12 @@ impl Replica {
         self.changed.subscribe()
     }
 
-    /// Writes the copy to its file. A failure is only logged, because etcd has the data.
-    pub async fn save(self: &Arc<Self>) {
-        let replica = self.clone();
-        let saved = tokio::task::spawn_blocking(move || {
-            let path = replica.path.lock().unwrap_or_else(PoisonError::into_inner);
-            let encoded = replica.snapshot().encode(&replica.key).map_err(std::io::Error::other);
-            if let Err(error) = encoded.and_then(|bytes| remuda_sys::durable::write(&path, &bytes, 0o600)) {
-                tracing::warn!("cannot write {}: {error}", path.display());
-            }
-        });
-        // A panic has been logged.
-        let _ = saved.await;
-    }
-
-    /// Saves the copy after changes, until the future is dropped.
-    pub async fn keep_saved(self: Arc<Self>) {
-        let (mut changes, mut pause) = (self.watch(), SAVE_INTERVAL_MIN);
-        loop {
-            tokio::time::sleep(pause).await;
-            changes.mark_unchanged();
-            let began = Instant::now();
-            self.save().await;
-            pause = (began.elapsed() * SAVE_TIME_RATIO).clamp(SAVE_INTERVAL_MIN, SAVE_INTERVAL_MAX);
-            // The sender is a part of `self`.
-            let _ = changes.changed().await;
-        }
-    }
-
     pub(crate) fn position(&self) -> Position {
         self.map().position
     }
 
     pub(crate) fn snapshot(&self) -> Record {
-        let map = self.map();
-        let changes = map.values.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-        Record { from: Position::default(), to: map.position, changes }
+        self.map().snapshot()
     }
 
     pub(crate) fn apply(&self, record: Record) -> bool {
