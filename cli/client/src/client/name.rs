@@ -4,7 +4,7 @@ mod like;
 
 use remuda_api::resource::{Container, Host, Service};
 
-use crate::client::Client;
+use crate::client::{Client, Refusal};
 use crate::common::failure::Failure;
 use like::ambiguous;
 pub use like::{instead, unknown};
@@ -161,6 +161,19 @@ pub fn service_named(services: &[Service], typed: &str) -> Result<(String, Strin
         Target::Service { stack, service } => Ok((stack, service)),
         Target::Container(name) => Err(Failure::new(format!("`{name}` is a container, not a service"))),
     }
+}
+
+/// Like [`service_named`], but asks the server. An exact `STACK/SERVICE` needs no listing, which is slow in a large fleet.
+pub async fn find_service(client: &Client, typed: &str) -> Result<(String, String), Failure> {
+    if let Ok((stack, service)) = service_of(typed) {
+        match client.look_up::<Service>(&["services", stack, service]).await {
+            Ok(found) => return Ok((found.stack, found.name)),
+            Err(Refusal::Unreachable(failure) | Refusal::Lost(failure)) => return Err(failure),
+            // A prefix is unknown, or forbidden to a key that is limited to some stacks.
+            Err(_) => {}
+        }
+    }
+    service_named(&client.get::<Vec<Service>>(&["services"]).await?, typed)
 }
 
 /// The host that a word means: its name, its id, or the beginning of no other name.

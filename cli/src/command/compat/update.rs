@@ -1,7 +1,7 @@
 //! `remuda service update`: one service changed by what is typed, not by its file.
 
 use remuda_api::apply::{StackApplied, StackApply};
-use remuda_api::resource::{Service, Stack};
+use remuda_api::resource::Stack;
 use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
 use reqwest::Method;
 
@@ -61,7 +61,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    let (stack, service) = name::service_named(&client.get::<Vec<Service>>(&["services"]).await?, &args.service)?;
+    let (stack, service) = name::find_service(client, &args.service).await?;
     // The index first: what changes after it is noticed.
     let held: Stack = client.get(&["stacks", &stack]).await?;
     let mut spec: StackSpec = client.get(&["stacks", &stack, "spec"]).await?;

@@ -133,13 +133,8 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     }
 }
 
-/// Stack and name of what was typed.
-async fn resolved(typed: &str, client: &Client) -> Result<(String, String), Failure> {
-    name::service_named(&client.get::<Vec<Service>>(&["services"]).await?, typed)
-}
-
 async fn status(follow: &Follow, format: Format, client: &Client) -> Outcome {
-    let (stack, name) = resolved(&follow.service, client).await?;
+    let (stack, name) = name::find_service(client, &follow.service).await?;
     let service: Service = client.look_up(&["services", &stack, &name]).await.map_err(Refusal::into_failure)?;
     if format == Format::Json {
         out(&json(&service)?)?;
@@ -176,13 +171,13 @@ fn said(change: &Change) -> String {
 }
 
 async fn history(typed: &str, client: &Client) -> Result<History, Failure> {
-    let (stack, service) = resolved(typed, client).await?;
+    let (stack, service) = name::find_service(client, typed).await?;
     let revisions = client.get(&["services", &stack, &service, "revisions"]).await?;
     Ok(History { stack, service, revisions })
 }
 
 async fn undo(follow: &Follow, to: Option<u32>, detach: bool, client: &Client) -> Outcome {
-    let (stack, name) = resolved(&follow.service, client).await?;
+    let (stack, name) = name::find_service(client, &follow.service).await?;
     let counting = Counting::begin(client, &stack).await;
     let applied = order(&stack, &name, &RolloutOrder::Undo { to }, client).await?;
     if detach {
@@ -194,7 +189,7 @@ async fn undo(follow: &Follow, to: Option<u32>, detach: bool, client: &Client) -
 }
 
 async fn turn(service: &str, wanted: &RolloutOrder, client: &Client) -> Outcome {
-    let (stack, name) = resolved(service, client).await?;
+    let (stack, name) = name::find_service(client, service).await?;
     order(&stack, &name, wanted, client).await?;
     Ok(ExitCode::SUCCESS)
 }

@@ -69,12 +69,12 @@ fn once_each(names: impl ExactSizeIterator<Item = String>) -> Result<(), Failure
 
 /// A beginning is enough where no other service begins so.
 async fn resolved(wishes: &[Wish], client: &Client) -> Result<Vec<Scaled>, Failure> {
+    let scaled = |wish: &Wish, (stack, service)| Scaled { stack, service, replicas: wish.replicas };
+    if let [wish] = wishes {
+        return Ok(vec![scaled(wish, name::find_service(client, &wish.name).await?)]);
+    }
     let services: Vec<Service> = client.get(&["services"]).await?;
-    let of = |wish: &Wish| {
-        let (stack, service) = name::service_named(&services, &wish.name)?;
-        Ok(Scaled { stack, service, replicas: wish.replicas })
-    };
-    wishes.iter().map(of).collect()
+    wishes.iter().map(|wish| Ok(scaled(wish, name::service_named(&services, &wish.name)?))).collect()
 }
 
 fn goal(wish: &Scaled, generation: u64, timeout: Duration) -> Goal {

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use remuda_api::access::{Hook, HookAction, HookCreate, HookCreated};
-use remuda_api::resource::Service;
 use reqwest::Method;
 
 use crate::client::{Client, Refusal, name};
@@ -80,8 +79,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 }
 
 async fn create(args: CreateArgs, client: &Client) -> Result<(), Failure> {
-    let services: Vec<Service> = client.get(&["services"]).await?;
-    let (stack, service) = name::service_named(&services, &args.service)?;
+    let (stack, service) = name::find_service(client, &args.service).await?;
     let action = match (args.replicas, args.step) {
         (Some(replicas), _) => HookAction::Scale { replicas },
         (_, Some(step)) => HookAction::ScaleBy { step, min: args.min.unwrap_or(1), max: args.max.unwrap_or(100) },
