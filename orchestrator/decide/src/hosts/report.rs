@@ -225,9 +225,11 @@ fn gone(state: &State, node_id: u32, placed: &[String], report: &Report) -> Vec<
     };
     let is_out = |container: &Container| {
         // A stopped one that was told to stop: what is left of it there goes with its record.
-        let is_stopped =
-            container.status.as_ref().map_or_else(|| is_up_to_date(container), |status| status.state == "stopped");
-        is_gone(&container.name) || (container.stage == Stage::Stopping && is_stopped && !container.is_kept)
+        let is_stopped = match &container.status {
+            Some(status) => status.state == "stopped" && !container.is_kept,
+            None => is_up_to_date(container),
+        };
+        is_gone(&container.name) || (container.stage == Stage::Stopping && is_stopped)
     };
     mine.filter(|container| is_out(container)).map(|container| container.name.clone()).collect()
 }

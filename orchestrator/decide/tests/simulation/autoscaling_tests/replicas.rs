@@ -19,10 +19,15 @@ fn the_end_of_monitor_is_a_deadline_during_the_delay_between_batches() {
 
 #[test]
 fn a_stopping_container_without_a_status_goes_once_its_host_is_up_to_date() {
+    [false, true].into_iter().for_each(stop_before_the_first_report);
+}
+
+fn stop_before_the_first_report(is_kept: bool) {
     let mut world = World::with(r#""user": "app""#);
     let (id, node_id) = (world.service().id, world.state.containers["s-web-1"].node_id);
     world.change(|state, _| drop(declare::scale(state, id, 0)));
     let stopped = world.state.revision;
+    world.change(|state, _| state.edit_container("s-web-1", |container| container.is_kept = is_kept));
     for (generation, left) in [(stopped - 1, 1), (stopped, 0)] {
         // In a busy fleet, no host ever reports the latest generation.
         world.change(|state, now_ms| state.record(now_ms, EventKind::HostProblem, "h1", "another change"));
