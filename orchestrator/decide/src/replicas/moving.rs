@@ -102,29 +102,31 @@ pub(crate) fn advance_moving(state: &mut State, now_ms: u64) {
         if can_wait && overlap::must_wait(state, &container, |other| serves(state, other)) {
             continue;
         }
-        let is_single =
-            state.services.get(&container.service_id).is_some_and(|service| single::takes_turns(state, service));
+        let service = state.services.get(&container.service_id);
+        let is_single = service.is_some_and(|service| single::takes_turns(state, service));
         let is_awaited = is_single || heir::keeps_address(state, &container);
         // Nobody waits for another one to serve beside a job, and its work is not for two.
-        let is_of_job = state.services.get(&container.service_id).is_some_and(|service| service.spec.job);
+        let is_of_job = service.is_some_and(|service| service.spec.job);
         let is_alone = is_of_job || !serves(state, &container) || container.pinned_node != 0;
-        if is_alone || (is_awaited && container.is_superseded) {
-            leave(state, &name, now_ms);
-            continue;
+        let leaves_at_once = is_alone || (is_awaited && container.is_superseded);
+        if !leaves_at_once {
+            let is_drained = is_drained(state, &container);
+            let is_unproven = |service: &Arc<Service>| analysis::has_unproven_container(state, service);
+            if container.is_superseded && !is_drained && service.is_some_and(is_unproven) {
+                continue;
+            }
+            let key = (container.service_id, is_drained);
+            let spare = *spare.entry(key).or_insert_with(|| in_place(state, container.service_id, is_drained));
+            // Whose address another one waits for is missing meanwhile: one after the other.
+            if spare < i64::from(!is_awaited) && overdue_ms(state, &container).is_none_or(|ms| ms > now_ms) {
+                continue;
+            }
         }
-        let is_drained = is_drained(state, &container);
-        let is_unproven = |service: &Arc<Service>| analysis::has_unproven_container(state, service);
-        if container.is_superseded && !is_drained && state.services.get(&container.service_id).is_some_and(is_unproven)
-        {
-            continue;
+        // A drain and an update count the same containers.
+        for (_, spare) in spare.range_mut((container.service_id, false)..=(container.service_id, true)) {
+            *spare -= i64::from(serves(state, &container));
         }
-        let key = (container.service_id, is_drained);
-        let spare = spare.entry(key).or_insert_with(|| in_place(state, container.service_id, is_drained));
-        // Whose address another one waits for is missing meanwhile: one after the other.
-        if *spare >= i64::from(!is_awaited) || overdue_ms(state, &container).is_some_and(|ms| ms <= now_ms) {
-            *spare -= 1;
-            leave(state, &name, now_ms);
-        }
+        leave(state, &name, now_ms);
     }
 }
 

@@ -84,6 +84,24 @@ fn a_cancelled_drain_leaves_one_container_per_replica() {
 }
 
 #[test]
+fn a_drain_during_an_update_stops_no_container_whose_replacement_is_still_starting() {
+    let update = UpdateSpec { parallelism: 0, order: UpdateOrder::StartFirst, ..quick() };
+    let mut play = Play::new(update, 3);
+    let host = play.state.containers["s-web-2"].node_id;
+    Arc::make_mut(play.state.nodes.get_mut(&host).expect("known")).availability = Availability::Drain;
+    play.declare(update, 3, "2");
+    step(&mut play.state);
+    everyone_reports(&mut play.state);
+    let last = play.state.containers_of_replica("s-web-3").find(|c| c.is_staying()).expect("replaced").name.clone();
+    play.state.edit_container(&last, |container| container.status = None);
+    step(&mut play.state);
+    assert_eq!(
+        ["s-web-1", "s-web-2", "s-web-3"].map(|key| play.state.containers[key].is_wanted()),
+        [false, false, true]
+    );
+}
+
+#[test]
 fn an_upgrade_gives_the_names_to_the_new_containers() {
     let mut play = Play::new(quick(), 2);
     let before = play.state.clone();
