@@ -92,7 +92,12 @@ fn unavailable(before: &State, after: &State, was: &Service, service: &Service, 
     if out.is_empty() || serving + missing >= service.wanted().min(was.wanted()) {
         return Ok(());
     }
-    let is_moved = |c: &&&Arc<Container>| c.moving_since_ms.is_some() || is_drained(after, c);
+    // An update can replace a container in the same change in which its host is drained.
+    let is_updated = |c: &Container| {
+        c.spec_revision != service.spec_revision
+            && after.containers.get(&c.name).is_some_and(|is| is.moving_since_ms.is_none())
+    };
+    let is_moved = |c: &&&Arc<Container>| c.moving_since_ms.is_some() || (is_drained(after, c) && !is_updated(c));
     let moved = out.iter().filter(is_moved).count();
     let updated = (out.len() - moved) as u32;
     let names: Vec<&str> = out.iter().map(|container| container.name.as_str()).collect();

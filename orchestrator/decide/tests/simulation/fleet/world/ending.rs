@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use remuda_api::event::EventKind;
 use remuda_api::resource::{Availability, HostState};
 use remuda_decide::reconcile::RULES;
 use remuda_decide::state::{Phase, Service};
 
 use super::{Order, World};
 use crate::fleet::host::Host;
-use crate::fleet::operator;
 use crate::fleet::wish::{self, one_in};
+use crate::fleet::{judge, operator};
 
 /// Once nothing goes wrong any more, all is as declared within this time.
 const REST_MS: u64 = 40 * 60_000;
@@ -86,7 +87,13 @@ impl World {
     pub(super) fn check_idle(&mut self) -> Result<(), String> {
         self.server.platform.audit.get_mut().checks_skips = true;
         for _ in 0..2 {
+            let before = self.server.state.clone();
             self.commit(|_, _| Ok(()))??;
+            self.commit(|_, _| Ok(()))??;
+            // A scale policy can become due just now.
+            if !judge::events(&before, &self.server.state).any(|event| event.kind == EventKind::ServiceScaled.name()) {
+                break;
+            }
         }
         let audit = self.server.platform.audit.get_mut();
         match audit.rules_run.len() {
