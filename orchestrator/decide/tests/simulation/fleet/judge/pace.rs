@@ -87,8 +87,8 @@ fn unavailable(before: &State, after: &State, was: &Service, service: &Service, 
     let ordinal = |c: &Container| if c.seat == 0 && service.spec.templates { c.replica() } else { c.seat };
     out.retain(|container| ordinal(container) <= service.wanted() || service.wanted() >= was.wanted());
     let serving = after.containers_of(service.id).filter(|c| serves(after, c) || has_finished(c)).count() as u32;
-    // Who waits for another one's address begins when that one has ended.
-    let missing = u32::from(service.spec.retain_ip);
+    // A replacement that needs its predecessor's address or lease starts when that one has ended.
+    let missing = u32::from(service.spec.retain_ip || service.spec.on_partition.stop_after_ms().is_some());
     if out.is_empty() || serving + missing >= service.wanted().min(was.wanted()) {
         return Ok(());
     }
@@ -123,8 +123,8 @@ fn unavailable(before: &State, after: &State, was: &Service, service: &Service, 
     };
     let open = after.containers_of(service.id).filter(is_open).count() as u32;
     // The others were above its scale.
-    let updated = updated.min(service.wanted() - serving);
-    if parallelism != 0 && updated > 0 && updated + open > parallelism + service.rollout.unplaced {
+    let missing = (updated + open).min(service.wanted() - serving);
+    if parallelism != 0 && updated > 0 && missing > parallelism + service.rollout.unplaced {
         return Err(format!("{names:?} gave way at once with {open} yet to serve: {parallelism} may"));
     }
     Ok(())
