@@ -39,8 +39,7 @@ pub(crate) fn choose_host(
         if home.state != HostState::Ready {
             return Err(format!("its anonymous volumes are on {}, which is not ready", home.name));
         }
-        let is_in_the_way = |old: &Container| old.node_id == home.node_id && !service.spec.may_overlap;
-        stop_predecessor(state, container, is_in_the_way, "hand over its anonymous volumes", now_ms)?;
+        hand_over(state, service, container, home.node_id, now_ms)?;
         if let Ok(choice) = place::place(wish, &[home]) {
             return Ok(choice);
         }
@@ -55,6 +54,10 @@ pub(crate) fn choose_host(
         Some((_, avoided)) => format!("{why}; {avoided}"),
         None => why,
     })?;
+    // A replica that is being moved has anonymous volumes on a second host.
+    if anonymous::of_replica(state, choice.node_id, &container.name).next().is_some() {
+        hand_over(state, service, container, choice.node_id, now_ms)?;
+    }
     // A host that was lost may still run a service that has since been renamed.
     let node = state.nodes.get(&choice.node_id);
     if let Some((old, data)) = node.and_then(|node| writers::left_writer(state, node, service, container.seat)) {
@@ -72,6 +75,18 @@ pub(crate) fn choose_host(
     let is_moving = |old: &Container| writers::is_sole_writer(service) && old.is_wanted() && !old.is_superseded;
     stop_predecessor(state, container, is_moving, "release its volumes", now_ms)?;
     Ok(choice)
+}
+
+/// Fails while another container of the replica may use its anonymous volumes on this host.
+fn hand_over(
+    state: &mut State,
+    service: &Service,
+    container: &Container,
+    host: u32,
+    now_ms: u64,
+) -> Result<(), String> {
+    let is_in_the_way = |old: &Container| old.node_id == host && !service.spec.may_overlap;
+    stop_predecessor(state, container, is_in_the_way, "hand over its anonymous volumes", now_ms)
 }
 
 /// Fails while a chosen container of the same replica may run, and starts its removal.

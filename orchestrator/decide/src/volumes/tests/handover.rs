@@ -108,6 +108,20 @@ fn a_move_is_announced_and_retires_the_volume_that_stays_behind() {
 }
 
 #[test]
+fn a_container_that_is_replaced_during_its_move_hands_over_its_new_volume() {
+    let mut state = with_image_volumes(1);
+    node(&mut state, 1).availability = Availability::Drain;
+    node(&mut state, 3).availability = Availability::Pause;
+    step(&mut state);
+    let moved = state.containers.values().find(|one| one.node_id == 2).expect("a replacement").name.clone();
+    node(&mut state, 2).facts.anonymous_volumes = state.nodes[&1].facts.anonymous_volumes.clone();
+    crate::replicas::leave::leave(&mut state, &moved, 0);
+    step(&mut state);
+    let next = state.containers.values().find(|one| one.is_staying()).expect("another replacement");
+    assert!(next.pending_reason.ends_with("hand over its anonymous volumes"), "{next:?}");
+}
+
+#[test]
 fn a_new_mount_or_a_removal_names_the_volume_and_only_the_removal_retires_it() {
     let mut state = with_image_volumes(1);
     let home = state.containers["s-db-1"].node_id;
