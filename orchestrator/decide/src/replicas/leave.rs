@@ -8,7 +8,7 @@ use remuda_api::resource::HostState;
 use super::select::{keys, unsteady};
 use super::single;
 use crate::access::docker_socket::Pollers;
-use crate::state::{Live, Stage, State};
+use crate::state::{Container, Live, Stage, State};
 
 /// Starts the way out of a container; one without a place is simply forgotten, as is one of a lost host, which leaves
 /// something behind there.
@@ -60,7 +60,9 @@ pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
 
 /// Stops what every host has taken out of service, and forgets what was on its way out on a host that is lost.
 pub(crate) fn advance_leaving(state: &mut State, now_ms: u64) {
-    for name in keys(unsteady(state, |container| !container.is_wanted() && state.is_lost(container.node_id))) {
+    // Earlier releases left finished containers of a removed host without one.
+    let has_no_host = |container: &Container| container.node_id == 0 || state.is_lost(container.node_id);
+    for name in keys(unsteady(state, |container| !container.is_wanted() && has_no_host(container))) {
         forget_on_lost(state, &name);
     }
     // Who is suspect may be there: after a start of this server all are.

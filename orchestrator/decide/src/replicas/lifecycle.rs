@@ -25,7 +25,7 @@ pub(crate) fn forget_lost(state: &mut State, now_ms: u64) {
     heir::outlive_hosts(state);
     let State { nodes, containers, .. } = state;
     let exists = |id: u32| id == 0 || nodes.contains_key(&id);
-    for container in containers.values_mut().filter(|container| container.is_done && !exists(container.node_id)) {
+    for container in containers.values_mut().filter(|c| c.is_done && c.is_wanted() && !exists(c.node_id)) {
         // The work is done, wherever that was.
         Arc::make_mut(container).node_id = 0;
     }

@@ -57,6 +57,25 @@ fn a_finished_service_runs_again_only_with_a_new_spec() {
 }
 
 #[test]
+fn a_finished_container_that_is_being_removed_goes_with_its_host() {
+    let mut state = fleet();
+    add_host(&mut state, 1);
+    declare_migration(&mut state, "a");
+    complete(&mut state);
+    declare::remove_stack(&mut state, "s");
+    step(&mut state);
+    assert!(state.containers.values().map(|one| one.is_wanted()).eq([false]));
+    state.nodes.remove(&1);
+    state.live.remove(&1);
+    let mut of_earlier_release = state.clone();
+    of_earlier_release.containers.values_mut().for_each(|container| Arc::make_mut(container).node_id = 0);
+    for mut state in [state, of_earlier_release] {
+        settle(&mut state);
+        assert!(state.containers.is_empty() && state.services.is_empty(), "{:#?}", state.containers);
+    }
+}
+
+#[test]
 fn a_finished_replica_does_not_keep_a_replaced_one_running() {
     let mut state = fleet();
     (1..3).for_each(|n| add_host(&mut state, n));
