@@ -22,6 +22,7 @@ use remuda_control::{Inputs, Memory, Outcome, Runner};
 use remuda_decide::change::{Changed, Unchanged};
 use remuda_decide::state::{Roster, State};
 use remuda_decide::{persist, report, restore, resume};
+use remuda_throttle::Rate;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -56,7 +57,7 @@ pub struct Fleet {
     pub(crate) publisher: Publisher,
     pub(crate) ingress_encoder: remuda_ingress::delivery::Encoder,
     reports: mpsc::Sender<(u32, Report)>,
-    refusals: Mutex<(u64, u32)>,
+    refusals: Rate,
     clock: Clock,
     /// Belongs to `current`.
     runner: Mutex<Arc<Runner>>,
@@ -145,7 +146,7 @@ impl Fleet {
             current: watch::Sender::new(Arc::new(state)),
             turn: tokio::sync::Mutex::new(()),
             reports,
-            refusals: Mutex::new((0, 0)),
+            refusals: Rate::new(REFUSALS_PER_MINUTE, Duration::from_secs(60) / REFUSALS_PER_MINUTE),
             memory: Memory::new(clock.now_ms()),
             wake: Arc::default(),
             effects: Mutex::new(Some(JoinSet::new())),
@@ -333,7 +334,7 @@ impl Fleet {
     /// Writes a refused join into the events, within a limit: strangers must not fill the store.
     pub async fn audit_refusal(self: &Arc<Self>, object: String, message: String) {
         tracing::warn!(object, message, "request rejected");
-        if !self.may_audit(self.now_ms() / 60_000) {
+        if self.refusals.take(0, std::time::Instant::now(), Duration::ZERO).is_err() {
             return;
         }
         let outcome = self.change(move |state, now_ms| {
@@ -343,15 +344,6 @@ impl Fleet {
         if let Err(error) = outcome.await {
             tracing::error!(%error, "cannot record an event for a rejected request");
         }
-    }
-
-    fn may_audit(&self, minute: u64) -> bool {
-        let mut held = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.0 != minute {
-            *held = (minute, 0);
-        }
-        held.1 += 1;
-        held.1 <= REFUSALS_PER_MINUTE
     }
 }
 

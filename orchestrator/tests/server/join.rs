@@ -34,6 +34,12 @@ async fn expired_used_up_truncated_and_foreign_tokens_are_refused_by_name_and_au
     assert_eq!(events.iter().filter(|event| event.kind == "refused").count(), 4);
     let text = serde_json::to_string(&events).expect("text");
     assert!(!text.contains(whole.rsplit('.').next().expect("a secret")), "no secret in the events");
+    for _ in 4..60 {
+        refusal(&once.token).await;
+    }
+    let events: Vec<Event> = fleet.api.get("/v1/events").await;
+    let recorded = events.iter().filter(|event| event.kind == "refused").count();
+    assert!((20..60).contains(&recorded), "strangers must not fill the events: {recorded}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
