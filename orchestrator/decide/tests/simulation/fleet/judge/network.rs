@@ -13,7 +13,8 @@ pub fn changed(before: &State, after: &State, hosts: &[Host]) -> Result<(), Stri
     if old == new || before.restore.is_waiting {
         return Ok(());
     }
-    for host in hosts.iter().filter(|host| after.host_state(host.node_id) != HostState::Dead) {
+    let members = hosts.iter().filter(|host| after.nodes.contains_key(&host.node_id));
+    for host in members.filter(|host| after.host_state(host.node_id) != HostState::Dead) {
         let applied = host.plan().unwrap_or_default();
         if host.held.is_some() && can_talk(old, &applied) && !can_talk(new, &applied) {
             return Err(format!("{new:?} cuts off {}, which has {applied:?}", host.name));
