@@ -63,8 +63,9 @@ pub(crate) fn start_moving(state: &mut State, now_ms: u64) {
 /// A move is no longer cancelled once the replacement serves: the old container leaves as soon as the service can spare it.
 fn is_past_return(state: &State, container: &Container) -> bool {
     let replaces = |other: &Arc<Container>| {
+        // One with the same spec still replaces it after another update has begun.
         let is_current = state.services.get(&other.service_id).is_some_and(|service| other.is_current(service));
-        other.is_staying() && is_current && serves(state, other)
+        other.is_staying() && (is_current || other.spec_revision == container.spec_revision) && serves(state, other)
     };
     container.moving_since_ms.is_some() && state.containers_of_replica(&container.name).any(replaces)
 }

@@ -84,6 +84,22 @@ fn a_cancelled_drain_leaves_one_container_per_replica() {
 }
 
 #[test]
+fn an_update_does_not_stop_a_moved_container_that_the_service_cannot_spare() {
+    let mut play = Play::new(quick(), 2);
+    let host = play.state.containers["s-web-1"].node_id;
+    Arc::make_mut(play.state.nodes.get_mut(&host).expect("known")).availability = Availability::Drain;
+    step(&mut play.state);
+    everyone_reports(&mut play.state);
+    play.state.edit_container("s-web-2", |container| container.status = None);
+    Arc::make_mut(play.state.nodes.get_mut(&host).expect("known")).availability = Availability::Active;
+    step(&mut play.state);
+    assert_eq!(serving(&play.state), 2);
+    play.declare(quick(), 2, "2");
+    step(&mut play.state);
+    assert_eq!(serving(&play.state), 2);
+}
+
+#[test]
 fn a_drain_during_an_update_stops_no_container_whose_replacement_is_still_starting() {
     let update = UpdateSpec { parallelism: 0, order: UpdateOrder::StartFirst, ..quick() };
     let mut play = Play::new(update, 3);
