@@ -32,6 +32,19 @@ pub fn check(state: &State, hosts: &[Host]) -> Result<(), String> {
 fn one(state: &State, service: &Service) -> Result<(), String> {
     let wanted: Vec<_> = state.containers_of(service.id).filter(|container| container.is_wanted()).collect();
     let waits = wanted.iter().any(|container| container.node_id == 0 && !container.pending_reason.is_empty());
+    // Nothing is done about it on purpose: its restart policy or its health check's strategy says so.
+    let is_left_alone = |container: &Container| {
+        let has_given_up = container.status.as_ref().is_some_and(|status| status.reason.starts_with("gave up"));
+        let is_tolerated = container.health() == Health::Unhealthy
+            && service.spec.health_check.as_ref().is_some_and(|check| check.strategy != Strategy::Recreate);
+        has_given_up || is_tolerated
+    };
+    // `start-first` stops no serving container while the service lacks one.
+    let has_failed_later =
+        |c: &Container| c.is_staying() && is_left_alone(c) && service.rollout.settled.contains(&c.name);
+    let stands_in = wanted.iter().any(|container| container.is_superseded && container.is_serving())
+        && wanted.iter().any(|container| has_failed_later(container))
+        && wanted.iter().filter(|c| c.is_serving() || c.is_done).count() <= service.wanted() as usize;
     let name = &service.name;
     if service.removing {
         return Err(format!("{name} is never forgotten"));
@@ -39,7 +52,7 @@ fn one(state: &State, service: &Service) -> Result<(), String> {
     match service.rollout.phase {
         Phase::Settled | Phase::Upgraded => {}
         Phase::Paused if !service.rollout.reason.is_empty() => {}
-        Phase::Updating | Phase::RollingBack if waits => {}
+        Phase::Updating | Phase::RollingBack if waits || stands_in => {}
         _ if service.rest.is_some() => {}
         phase => return Err(format!("{name} stays {phase:?} for ever: {:?}", service.rollout)),
     }
@@ -53,11 +66,7 @@ fn one(state: &State, service: &Service) -> Result<(), String> {
         // Its own host takes no other one.
         let is_last =
             state.nodes.get(&container.pinned_node).is_some_and(|node| node.availability != Availability::Active);
-        // Its restart policy allows no further attempt.
-        let has_given_up = container.status.as_ref().is_some_and(|status| status.reason.starts_with("gave up"));
-        let is_tolerated = container.health() == Health::Unhealthy
-            && service.spec.health_check.as_ref().is_some_and(|check| check.strategy != Strategy::Recreate);
-        let is_left = has_given_up || is_tolerated || is_earlier_run(container);
+        let is_left = is_left_alone(container) || is_earlier_run(container);
         !container.is_serving() && !container.is_done && !is_left && !is_waiting && !is_held && !is_last
     };
     if let Some(container) = wanted.iter().find(|container| is_open(container)) {
