@@ -33,6 +33,10 @@ fn relate(state: &mut State) {
             primaries.entry(sidekick.id).or_insert(service.id);
         });
     }
+    // If both are deployed again before they are gone, their updates must still be one.
+    let is_removing = |id: u32| state.services.get(&id).is_some_and(|service| service.removing);
+    let removed = state.services.values().filter(|service| service.removing && is_removing(service.sidekick_of));
+    primaries.extend(removed.map(|service| (service.id, service.sidekick_of)));
     let is_other = |service: &Arc<Service>| service.sidekick_of != primaries.get(&service.id).copied().unwrap_or(0);
     if primaries.is_empty() && !state.services.values().any(is_other) {
         return;

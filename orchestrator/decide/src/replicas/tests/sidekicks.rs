@@ -130,6 +130,21 @@ fn a_sidekick_lives_until_its_primary_has_ended() {
 }
 
 #[test]
+fn a_stack_that_is_deployed_again_during_its_removal_has_its_sidekicks_at_once() {
+    let mut state = fleet();
+    add_host(&mut state, 1);
+    declare_pair(&mut state, 1, "1");
+    settle(&mut state);
+    declare::remove_stack(&mut state, "s");
+    step(&mut state);
+    declare_pair(&mut state, 1, "1");
+    let [web, log] = ["web", "log"].map(|name| state.service("s", name).expect("declared"));
+    assert_eq!(log.sidekick_of, web.id);
+    settle(&mut state);
+    assert_eq!(pairs(&state), 1);
+}
+
+#[test]
 fn who_was_alone_and_becomes_a_sidekick_moves_beside_its_primary_and_back() {
     let mut state = fleet();
     (1..3).for_each(|n| add_host(&mut state, n));
