@@ -10,6 +10,7 @@ mod machine;
 mod main_job;
 mod manual;
 mod membership;
+mod migration;
 mod production;
 mod provisioning;
 mod restore;
