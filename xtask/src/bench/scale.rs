@@ -39,7 +39,8 @@ const AT_REST: &str = "leader RSS, idle";
 const ETCD: &str = "etcd RSS on the leader, peak";
 
 pub fn run() -> Result<()> {
-    let (mut report, mut hosts) = (Report::new("scale"), host_count());
+    let (mut report, hosts) = (Report::new("scale"), host_count());
+    let few = scale_small_fleet(hosts, &mut report)?;
     let baseline_s = std::env::var_os(BASELINE_ENV).map(|program| baseline(program.into(), hosts)).transpose()?;
     let begin = Instant::now();
     let mut fleet = HollowFleet::up_with_servers("bench-scale", &PLAYERS, SERVERS)?;
@@ -56,6 +57,15 @@ pub fn run() -> Result<()> {
     report.sample("deploy 30000 containers: all hosts in sync", "s", begin.elapsed().as_secs_f64());
     memory(&fleet, &mut report)?;
     let many = scale_by_one(&fleet, hosts, STACKS, &mut report)?;
+    report.compare("scale by one: leader CPU, 30000 / 3000 containers", &[median(&many)], &[median(&few)]);
+    // A slow machine may not recover from a failover in time. Print what was measured, but keep the page as it is.
+    let recovered = recover(&mut fleet, hosts, &mut report);
+    report.print();
+    recovered.and_then(|()| report.save())
+}
+
+/// Kills the leader, and then groups of hosts.
+fn recover(fleet: &mut HollowFleet, mut hosts: usize, report: &mut Report) -> Result<()> {
     for round in 0..ROUNDS {
         println!("failover {} of {ROUNDS}", round + 1);
         let generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
@@ -68,7 +78,7 @@ pub fn run() -> Result<()> {
         fleet.wait_in_sync(hosts, generation, LIMIT)?;
         report.sample(COLD, "s", begin.elapsed().as_secs_f64());
         fleet.wait_running(CONTAINERS, LIMIT)?;
-        memory(&fleet, &mut report)?;
+        memory(fleet, report)?;
     }
     std::thread::sleep(BRAKE_WINDOW);
     for round in 0..ROUNDS {
@@ -79,14 +89,15 @@ pub fn run() -> Result<()> {
         fleet.wait_running(CONTAINERS, LIMIT)?;
         report.sample(REPLACED, "s", begin.elapsed().as_secs_f64());
     }
-    drop(fleet);
-    let (fleet, hosts) = (HollowFleet::up_with_servers("bench-scale", &PLAYERS, SERVERS)?, host_count());
+    Ok(())
+}
+
+/// [`scale_by_one`] in a fleet of its own, which has fewer containers.
+fn scale_small_fleet(hosts: usize, report: &mut Report) -> Result<Vec<f64>> {
+    let fleet = HollowFleet::up_with_servers("bench-scale", &PLAYERS, SERVERS)?;
     fleet.wait_in_sync(hosts, 0, LIMIT)?;
     deploy(&fleet, FEW_STACKS)?;
-    let few = scale_by_one(&fleet, hosts, FEW_STACKS, &mut report)?;
-    report.compare("scale by one: leader CPU, 30000 / 3000 containers", &[median(&many)], &[median(&few)]);
-    report.print();
-    report.save()
+    scale_by_one(&fleet, hosts, FEW_STACKS, report)
 }
 
 fn host_count() -> usize {
