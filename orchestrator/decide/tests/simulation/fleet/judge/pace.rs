@@ -80,16 +80,26 @@ fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<
     before.containers_of(service.id).filter(is_out).collect()
 }
 
+/// Two containers of one replica were being replaced, and the other one stays after all. The replica still serves, and
+/// keeps only one container.
+fn is_duplicate(before: &State, after: &State, container: &Container) -> bool {
+    let stays =
+        |was: &Arc<Container>| after.containers.get(&was.name).is_some_and(|is| is.is_staying() && serves(after, is));
+    let mut replaced = before.containers_of_replica(&container.name).filter(|was| was.is_superseded);
+    container.is_superseded && replaced.any(|was| was.seat == container.seat && stays(was))
+}
+
 /// Of those asked for no more are missing than the pace of a change allows; what crashed or is away does not count.
 fn unavailable(before: &State, after: &State, was: &Service, service: &Service, now_ms: u64) -> Result<(), String> {
     let mut out = taken_out(before, after, service);
     // A scale-down removes the highest numbers if they are identities, even while lower ones do not serve.
     let ordinal = |c: &Container| if c.seat == 0 && service.spec.templates { c.replica() } else { c.seat };
     out.retain(|container| ordinal(container) <= service.wanted() || service.wanted() >= was.wanted());
+    out.retain(|container| !is_duplicate(before, after, container));
     let serving = after.containers_of(service.id).filter(|c| serves(after, c) || has_finished(c)).count() as u32;
     // A replacement that needs its predecessor's address or lease starts when that one has ended.
-    let missing = u32::from(service.spec.retain_ip || service.spec.on_partition.stop_after_ms().is_some());
-    if out.is_empty() || serving + missing >= service.wanted().min(was.wanted()) {
+    let allowed_gap = u32::from(service.spec.retain_ip || service.spec.on_partition.stop_after_ms().is_some());
+    if out.is_empty() || serving + allowed_gap >= service.wanted().min(was.wanted()) {
         return Ok(());
     }
     // An update can replace a container in the same change in which its host is drained.
