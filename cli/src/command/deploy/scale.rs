@@ -68,13 +68,13 @@ fn once_each(names: impl ExactSizeIterator<Item = String>) -> Result<(), Failure
 }
 
 /// A beginning is enough where no other service begins so.
-async fn resolved(wishes: &[Wish], client: &Client) -> Result<Vec<Scaled>, Failure> {
-    let scaled = |wish: &Wish, (stack, service)| Scaled { stack, service, replicas: wish.replicas };
-    if let [wish] = wishes {
-        return Ok(vec![scaled(wish, name::find_service(client, &wish.name).await?)]);
+async fn resolved(requests: &[Wish], client: &Client) -> Result<Vec<Scaled>, Failure> {
+    let scaled = |request: &Wish, (stack, service)| Scaled { stack, service, replicas: request.replicas };
+    if let [request] = requests {
+        return Ok(vec![scaled(request, name::find_service(client, &request.name).await?)]);
     }
     let services: Vec<Service> = client.get(&["services"]).await?;
-    wishes.iter().map(|wish| Ok(scaled(wish, name::service_named(&services, &wish.name)?))).collect()
+    requests.iter().map(|request| Ok(scaled(request, name::service_named(&services, &request.name)?))).collect()
 }
 
 fn goal(wish: &Scaled, generation: u64, timeout: Duration) -> Goal {
