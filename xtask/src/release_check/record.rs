@@ -25,15 +25,13 @@ impl Record {
     pub fn open(dir: &Path, commit: &str) -> Result<Record> {
         fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
         let path = dir.join(format!("{commit}.json"));
-        let entries = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => BTreeMap::new(),
-            read => serde_json::from_slice(&read?).with_context(|| format!("delete the damaged {}", path.display()))?,
-        };
-        Ok(Record { path, entries })
+        Ok(Record { entries: read(&path)?, path })
     }
 
     /// Stores the result of a step, or removes it.
     pub fn set(&mut self, step: Step, entry: Option<Entry>) -> Result<()> {
+        // Another step can have finished in another terminal.
+        self.entries = read(&self.path)?;
         self.entries.remove(&step.to_string());
         self.entries.extend(entry.map(|entry| (step.to_string(), entry)));
         let draft = self.path.with_extension("new");
@@ -73,6 +71,13 @@ impl Record {
     }
 }
 
+fn read(path: &Path) -> Result<BTreeMap<String, Entry>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
+        read => serde_json::from_slice(&read?).with_context(|| format!("delete the damaged {}", path.display())),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -80,7 +85,7 @@ mod tests {
     #[test]
     fn results_outlive_the_process_and_belong_to_one_commit() {
         let dir = std::env::temp_dir().join(format!("remuda-release-check-{}", std::process::id()));
-        let mut first = Record::open(&dir, "aaaa").unwrap();
+        let (mut first, mut concurrent) = (Record::open(&dir, "aaaa").unwrap(), Record::open(&dir, "aaaa").unwrap());
         for (step, outcome) in [
             (Step::Dist, Outcome::Passed),
             (Step::Client, Outcome::Passed),
@@ -90,7 +95,7 @@ mod tests {
             first.set(step, Some(Entry { outcome, seconds: 61 })).unwrap();
         }
         // A step that is started again and interrupted has no result.
-        first.set(Step::Client, None).unwrap();
+        concurrent.set(Step::Client, None).unwrap();
 
         let (resumed, other) = (Record::open(&dir, "aaaa").unwrap(), Record::open(&dir, "bbbb").unwrap());
         fs::remove_dir_all(&dir).unwrap();
