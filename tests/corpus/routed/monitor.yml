@@ -31,7 +31,8 @@ services:
         - traefik.http.routers.alerts.middlewares=staff
         - traefik.http.services.alerts.loadbalancer.server.port=9000
   collector:
-    image: localhost/port-9000:1
+    # Containers of this image get the host's real Docker socket.
+    image: localhost/portainer/agent:1
     networks: [inner]
     volumes: ["/var/run/docker.sock:/var/run/docker.sock"]
     deploy: {mode: global}

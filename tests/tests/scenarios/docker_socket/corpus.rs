@@ -10,6 +10,9 @@ use crate::ingress_control::pebble::Pebble;
 
 /// The files in `tests/corpus/routed`. Each stack's `DOMAIN` is its name followed by `.test`.
 const STACKS: [&str; 3] = ["middlewares", "wiki", "monitor"];
+/// The port on which an image listens, and its names.
+const IMAGES: [(&str, &[&str]); 2] =
+    [("3000", &["localhost/port-3000:1"]), ("9000", &["localhost/port-9000:1", "localhost/portainer/agent:1"])];
 /// The host name, the container that answers, and whether the route requires a password.
 const ROUTES: [(&str, &str, bool); 3] = [
     ("wiki.test", "wiki-app-1", false),
@@ -21,8 +24,8 @@ const LOGIN: &str = "admin:secret";
 const HASHED_PASSWORD: &str = "$apr1$D2zjj/.5$vmfZttfT3OJvn9CaV5uED/";
 
 fn prepare(fleet: &Fleet) {
-    for port in ["3000", "9000"] {
-        let archive = program_image(&[&format!("localhost/port-{port}:1")], &image::whoami(), &[port], None).unwrap();
+    for (port, names) in IMAGES {
+        let archive = program_image(names, &image::whoami(), &[port], None).unwrap();
         fleet.lab.host_names().iter().for_each(|host| fleet.lab.engine(host).unwrap().load(&archive).unwrap());
     }
     fleet.remuda(&["host", "label", "h1", "storage=true"]).unwrap();
