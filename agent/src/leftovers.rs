@@ -2,6 +2,7 @@
 //!
 //! They cannot be adopted: a host that joins again gets a new node id and new addresses. Volumes are never touched.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -44,11 +45,21 @@ impl Search {
     async fn remove_containers(&self, engine: &Engine) -> anyhow::Result<bool> {
         let current = self.current.as_ref().map(|(fleet, node_id)| (fleet.as_str(), *node_id));
         let found = containers::find(engine, &self.data_dir, current, &|netns| self.attachment(netns)).await?;
-        if !found.is_empty() {
-            self.ensure_unused()?;
-            containers::remove(engine, &found).await?;
+        // An agent that joins again takes over the keepers, so its volumes stay protected.
+        let kept_volumes = match self.current {
+            Some(_) => BTreeSet::new(),
+            None => docker::leftover_keepers(engine, &self.data_dir, &found).await?,
+        };
+        if found.is_empty() && kept_volumes.is_empty() {
+            return Ok(false);
         }
-        Ok(!found.is_empty())
+        self.ensure_unused()?;
+        // Keepers go first, because a second attempt needs the other containers to recognise them.
+        for volume in &kept_volumes {
+            docker::remove_keeper(engine, volume).await?;
+        }
+        containers::remove(engine, &found).await?;
+        Ok(true)
     }
 
     /// Removes the containers of the process runtime, and then the dataplane. Returns whether there was anything.

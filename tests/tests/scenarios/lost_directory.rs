@@ -114,6 +114,8 @@ fn a_host_that_lost_its_directory_keeps_its_volumes_and_other_docker_containers(
         ["fleet=other", "node=2", "unit=theirs", "role=unit"].map(|label| format!("--label=io.remuda.{label}"));
     let run = ["run", "-d", "--network", "none", "--name", "theirs"].into_iter();
     engine.docker(&run.chain(labels.iter().map(String::as_str)).chain(["localhost/web"]).collect::<Vec<_>>())?;
+    // That agent's keeper of a volume.
+    engine.docker(&["create", "--label=io.remuda.keeper=/other", "--name", "remuda-keep-other", "localhost/web"])?;
     let volumes = engine.docker(&["volume", "ls", "-q"])?;
     assert_eq!(volumes.lines().count(), 2, "{volumes}");
 
@@ -121,7 +123,7 @@ fn a_host_that_lost_its_directory_keeps_its_volumes_and_other_docker_containers(
     let describe = |c: &Value| format!("{} {}", c["Names"][0].as_str().unwrap_or_default(), text(c, "State"));
     let mut remaining: Vec<String> = engine.containers()?.iter().map(describe).collect();
     remaining.sort();
-    assert_eq!(remaining, ["/mine running", "/theirs running"]);
+    assert_eq!(remaining, ["/mine running", "/remuda-keep-other created", "/theirs running"]);
     let now = engine.docker(&["volume", "ls", "-q"])?;
     assert!(volumes.lines().all(|volume| now.contains(volume)), "{now}");
     Ok(())

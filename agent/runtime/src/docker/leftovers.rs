@@ -31,8 +31,16 @@ pub struct Leftover {
     /// It is in a network namespace that Remuda connects, and not in the host's.
     is_managed: bool,
     grace_s: u64,
+    data_dir: Option<String>,
     has_our_directory: bool,
     attachment: Attachment,
+}
+
+impl Leftover {
+    /// The data directory of the agent that created it, if its labels name one.
+    pub(super) fn data_dir(&self) -> Option<&str> {
+        self.data_dir.as_deref()
+    }
 }
 
 /// The label by which a later agent with this data directory recognises a container.
@@ -65,6 +73,7 @@ pub async fn find(
             role,
             is_managed: spec.network_mode == "managed",
             grace_s: spec.stop_grace_ms.div_ceil(1000).min(GRACE_MAX_S),
+            data_dir: all_labels.get(DATA_DIR).cloned(),
             has_our_directory: all_labels.get(DATA_DIR) == Some(&directory),
             attachment: pid.map(|pid| probe(format!("/proc/{pid}/ns/net").as_ref())).unwrap_or_default(),
         });
@@ -155,6 +164,7 @@ mod tests {
             role: Role::Holder,
             is_managed: true,
             grace_s: 0,
+            data_dir: None,
             has_our_directory,
             attachment: Attachment { node_ids: node_ids.to_vec(), has_interface },
         };

@@ -57,6 +57,7 @@ pub use self::engine::{Engine, EngineError, EngineState};
 use self::hold_image::HoldImage;
 pub use self::images::{ImageRequest, ImageSource, Images, Needed};
 use self::record::{Record, WorkKind};
+pub use self::retention::{leftover_keepers, remove_keeper};
 pub use self::shared::DockerOptions;
 use self::shared::{Job, Shared};
 use self::state::Kept;

@@ -19,6 +19,7 @@ use remuda_api::link::{AnonymousVolume, KeptVolumes};
 use remuda_sys::clock::now_ms;
 use remuda_sys::durable;
 
+pub use self::keepers::{leftover_keepers, remove_keeper};
 pub(super) use self::ledger::is_generated_name;
 use self::ledger::{Ledger, Mounted};
 use self::state::{Retention, Round, lock};
