@@ -147,6 +147,16 @@ await withPage(loginUrl, async (page) => {
   });
 
   await step("controls follow the role", async () => {
+    // A slow browser must have closed its streams before the server ends the session and resets them.
+    await page.evaluate(() => {
+      const send = window.fetch;
+      window.fetch = (url, init) => {
+        const response = send(url, init);
+        const end = performance.now() + 1500;
+        while (url === "/v1/logout" && performance.now() < end);
+        return response;
+      };
+    });
     await button("Log out", page).click();
     await see("Log in to Remuda");
     await page.goto("/stacks/greeter/services/web");

@@ -1,3 +1,4 @@
+import { flushSync } from "react-dom";
 import { api, type ApiError } from "../api/client";
 import { toast } from "../components/Toasts";
 import { createStore } from "../util/store";
@@ -6,7 +7,8 @@ import { createStore } from "../util/store";
 export const isLoggingOut = createStore(false);
 
 export function logOut() {
-  isLoggingOut.set(true);
+  // The page closes its streams when it is unmounted. The server would reset those that are still open.
+  flushSync(() => isLoggingOut.set(true));
   api.post("/v1/logout").then(
     () => location.assign("/"),
     (error: ApiError) => {
