@@ -55,6 +55,8 @@ const ALL: [(&str, Bench); 20] = [
     ("docker", docker::run),
     ("kubernetes", kubernetes::run),
 ];
+/// Names the optimised binary of another release, which `http` and `scale` then measure in the same run.
+const BASELINE_ENV: &str = "REMUDA_BENCH_BASELINE";
 /// Need no fleet: the kernel programs at most.
 const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 

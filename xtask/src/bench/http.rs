@@ -3,7 +3,7 @@
 mod servers;
 mod wrk;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -11,6 +11,7 @@ use remuda_lab::{process, wait_for};
 use serde_json::json;
 
 use self::servers::{Control, Server, Site};
+use super::BASELINE_ENV;
 use super::report::Report;
 use crate::{cargo, setup};
 
@@ -19,6 +20,8 @@ const ROUND_SECONDS: u32 = 2;
 /// wrk stalls for about 50 ms while it does its TLS handshakes. In a round of this length, that is less than 1% of the time.
 const LATENCY_ROUND_SECONDS: u32 = 10;
 const LATENCY_ROUNDS: usize = 5;
+/// Two builds of one proxy differ by less than the noise of a round.
+const BASELINE_ROUNDS: usize = 21;
 const CONNECTIONS: u32 = 64;
 const MANY_ROUTES: usize = 10_000;
 const IDLE_CONNECTIONS: u32 = 1000;
@@ -32,7 +35,7 @@ pub fn run() -> Result<()> {
         Some(program) => PathBuf::from(program),
         None => cargo::build_remuda().map(|()| cargo::at("target/release/remuda"))?,
     };
-    let site = Site::create()?;
+    let site = Site::create("http")?;
     let _backend = site.backend()?;
     let mut report = Report::new("http");
     let (ours, _) = site.remuda(&program, 1)?;
@@ -41,6 +44,9 @@ pub fn run() -> Result<()> {
         compare(&site, &servers, scheme, &mut report)?;
     }
     compare_latency(&site, &servers[..2], &mut report)?;
+    if let Some(baseline) = std::env::var_os(BASELINE_ENV) {
+        compare_baseline(&site, &servers[0], Path::new(&baseline), &mut report)?;
+    }
     drop(servers);
     let (ours, mut control) = site.remuda(&program, MANY_ROUTES)?;
     let scaled = scale(&site, &ours, &mut control, &mut report);
@@ -55,12 +61,9 @@ fn compare(site: &Site, servers: &[Server], scheme: &str, report: &mut Report) -
     for round in 0..ROUNDS {
         // Each round starts with another proxy.
         for server in servers.iter().cycle().skip(round).take(servers.len()) {
-            let before = process::cpu_time(server.pid());
-            let load = wrk::run(site, &server.url(scheme), CONNECTIONS, ROUND_SECONDS)?;
-            let cpu = process::cpu_time(server.pid()).saturating_sub(before);
-            let name = server.name;
-            report.sample(&format!("{scheme}: {name}"), "requests/CPU-s", load.requests / cpu.as_secs_f64());
-            report.sample(&format!("{scheme} p99: {name}"), "ms", load.p99_us / 1000.0);
+            let (name, measured) = (server.name, measure(site, server, scheme)?);
+            report.sample(&format!("{scheme}: {name}"), "requests/CPU-s", measured.requests_per_cpu_s);
+            report.sample(&format!("{scheme} p99: {name}"), "ms", measured.p99_ms);
         }
     }
     for peer in servers.iter().skip(1).map(|server| server.name) {
@@ -69,6 +72,38 @@ fn compare(site: &Site, servers: &[Server], scheme: &str, report: &mut Report) -
     }
     let name = format!("{scheme}, p99 latency: remuda / nginx");
     report.ratio(&name, &format!("{scheme} p99: remuda"), &format!("{scheme} p99: nginx"));
+    Ok(())
+}
+
+struct Round {
+    requests_per_cpu_s: f64,
+    p99_ms: f64,
+}
+
+fn measure(site: &Site, server: &Server, scheme: &str) -> Result<Round> {
+    let before = process::cpu_time(server.pid());
+    let load = wrk::run(site, &server.url(scheme), CONNECTIONS, ROUND_SECONDS)?;
+    let cpu = process::cpu_time(server.pid()).saturating_sub(before);
+    Ok(Round { requests_per_cpu_s: load.requests / cpu.as_secs_f64(), p99_ms: load.p99_us / 1000.0 })
+}
+
+/// Our proxy against that of another release. A namespace has only one control socket, so the baseline runs in another.
+fn compare_baseline(site: &Site, ours: &Server, program: &Path, report: &mut Report) -> Result<()> {
+    let other_site = Site::create("http-baseline")?;
+    let _backend = other_site.backend()?;
+    let (other, _) = other_site.remuda(program, 1)?;
+    let builds = [("this build", site, ours), ("baseline", &other_site, &other)];
+    for scheme in ["http", "https"] {
+        let series = |name: &str| format!("{scheme}, two builds: {name}");
+        wrk::run(&other_site, &other.url(scheme), CONNECTIONS, 1)?;
+        for round in 0..BASELINE_ROUNDS {
+            for (name, site, server) in builds.iter().cycle().skip(round).take(builds.len()) {
+                report.sample(&series(name), "requests/CPU-s", measure(site, server, scheme)?.requests_per_cpu_s);
+            }
+        }
+        let name = format!("{scheme}, requests per CPU-second: this build / baseline");
+        report.ratio(&name, &series("this build"), &series("baseline"));
+    }
     Ok(())
 }
 

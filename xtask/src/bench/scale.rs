@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use remuda_lab::{HollowFleet, process, wait_for};
 
+use super::BASELINE_ENV;
 use super::report::{Report, median};
 
 /// Hosts that one process plays; all but the first are killed, one in each round.
@@ -23,8 +24,6 @@ const LIMIT: Duration = Duration::from_secs(300);
 /// A failover starves the simulated hosts of CPU time, and can engage the mass-failure brake for this long.
 const BRAKE_WINDOW: Duration = Duration::from_secs(60);
 
-/// Names the optimised binary of another release, whose servers then get the same deployment first.
-const BASELINE_ENV: &str = "REMUDA_BENCH_BASELINE";
 /// The stacks of the smaller fleet in which a service is scaled by one.
 const FEW_STACKS: usize = STACKS / 10;
 const SCALINGS: usize = 5;

@@ -40,11 +40,13 @@ pub struct Server {
 pub struct Control(BufReader<UnixStream>);
 
 impl Site {
-    pub fn create() -> Result<Site> {
+    pub fn create(name: &str) -> Result<Site> {
         let (_, descriptors) = getrlimit(Resource::RLIMIT_NOFILE)?;
         setrlimit(Resource::RLIMIT_NOFILE, descriptors, descriptors)?;
-        let site =
-            Site { netns: format!("rmbench{}-http", std::process::id()), directory: cargo::at("target/bench/http") };
+        let site = Site {
+            netns: format!("rmbench{}-{name}", std::process::id()),
+            directory: cargo::at("target/bench").join(name),
+        };
         fs::create_dir_all(&site.directory)?;
         netns::add(&site.netns)?;
         let request =
