@@ -31,7 +31,7 @@ pub const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
 /// The packet test that loads every eBPF program.
 const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
-const QUIET: [(Group, &str); 9] = [
+const QUIET: [(Group, &str); 10] = [
     (Group::Faults, "agent::e12_"),
     (Group::Faults, "disruption::"),
     (Group::Faults, "high_availability::"),
@@ -41,6 +41,7 @@ const QUIET: [(Group, &str); 9] = [
     (Group::Faults, "updates::"),
     (Group::Faults, "upgrade::"),
     (Group::Scenarios, "scale::"),
+    (Group::Scenarios, "web_ui::pages_stay_small"),
 ];
 /// Long unit test programs that only compute. In the compute lane they use the core that the quiet tests leave idle.
 const COMPUTING: [&str; 4] = ["remuda_decide", "compose", "chance", "kubernetes_source"];
