@@ -21,8 +21,7 @@ pub fn test(say: impl FnMut(&str)) -> Result<()> {
     let archive = root_archive(&kernel, &Arch::Arm64.release_binary()?)?;
     let mut qemu = Command::new("qemu-system-aarch64");
     qemu.args(["-machine", "virt,accel=tcg", "-cpu", "cortex-a72"]);
-    qemu.args(["-append", "console=ttyAMA0 quiet panic=-1 mitigations=off"]);
-    guest::boot(qemu, &kernel, &archive, say).map(drop)
+    guest::boot(qemu, &kernel, "console=ttyAMA0", &archive, say).map(drop)
 }
 
 fn kernel() -> Result<Kernel> {

@@ -7,7 +7,7 @@ use crate::libtest::{self, Counts};
 use anyhow::{Context, Result, bail, ensure};
 use remuda_lab::process;
 use serde_json::Value;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
@@ -28,6 +28,10 @@ exec "$@""#;
 const CPU: &str = "max,-erms,-fsrm";
 /// Begins a line of the guest that is for us.
 const MARK: &str = "REMUDA-VM ";
+/// What to type on the console of a guest that hangs. Ctrl-A, `b` and a key is a SysRq: show all messages, then the stacks
+/// of the CPUs, the memory and all tasks. Ctrl-A, `c` opens QEMU's monitor, which answers even if the kernel does not.
+const DIAGNOSIS_KEYS: [&str; 5] = ["\x01b9", "\x01bl", "\x01bm", "\x01bt", "\x01cinfo registers -a\n"];
+const DIAGNOSIS_STEP: Duration = Duration::from_secs(10);
 
 /// The test programs, built here.
 pub struct Programs {
@@ -111,21 +115,27 @@ pub fn run(
     let archive = initramfs::with_script(kernel, archive, &script(programs, tests))?;
     let mut qemu = if matches!(tests, Tests::Packets(_)) { Command::new(QEMU) } else { qemu_with_nics()? };
     qemu.args(["-machine", "q35,accel=tcg", "-cpu", CPU])
-        .args(["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"])
-        .args(["-append", "console=ttyS0 quiet panic=-1 random.trust_cpu=on mitigations=off init_on_alloc=0"]);
-    boot(qemu, kernel, &archive, say)
+        .args(["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]);
+    boot(qemu, kernel, "console=ttyS0 random.trust_cpu=on init_on_alloc=0", &archive, say)
 }
 
 /// Starts `qemu`, which already names the machine, and reads its console until the guest is off.
-pub fn boot(mut qemu: Command, kernel: &Kernel, archive: &Path, mut say: impl FnMut(&str)) -> Result<Outcome> {
+pub fn boot(
+    mut qemu: Command,
+    kernel: &Kernel,
+    parameters: &str,
+    archive: &Path,
+    mut say: impl FnMut(&str),
+) -> Result<Outcome> {
     let mut child = qemu
         .args(["-smp", "2", "-m", "3G", "-nographic", "-no-reboot"])
-        .args(["-monitor", "none", "-serial", "stdio", "-nic", "none"])
+        .args(["-serial", "mon:stdio", "-nic", "none"])
+        .args(["-append", &format!("{parameters} quiet panic=-1 mitigations=off sysrq_always_enabled")])
         .arg("-kernel")
         .arg(kernel.image())
         .arg("-initrd")
         .arg(archive)
-        .stdin(Stdio::null())
+        .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .context("starting QEMU")?;
@@ -159,9 +169,15 @@ pub fn boot(mut qemu: Command, kernel: &Kernel, archive: &Path, mut say: impl Fn
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
             Err(mpsc::RecvTimeoutError::Timeout) => {
+                if let Some(keyboard) = &mut child.stdin {
+                    diagnose(keyboard, &lines, &mut say);
+                }
                 process::kill_tree(child.id());
                 let _ = child.wait();
-                bail!("kernel {}: the guest hung and was ended; its last lines are above", kernel.version);
+                bail!(
+                    "kernel {}: the guest hung and was ended; its last lines and its state are above",
+                    kernel.version
+                );
             }
         }
     }
@@ -172,5 +188,17 @@ pub fn boot(mut qemu: Command, kernel: &Kernel, archive: &Path, mut say: impl Fn
         Some(_) if outcome.counts.failed > 0 => Ok(outcome),
         Some(code) => bail!("kernel {}: the tests ended with {code}; see above", kernel.version),
         None => bail!("kernel {}: the guest ended before its tests did; see above", kernel.version),
+    }
+}
+
+/// Makes a guest that hangs print what it is doing.
+fn diagnose(keyboard: &mut impl Write, lines: &mpsc::Receiver<String>, say: &mut impl FnMut(&str)) {
+    for keys in DIAGNOSIS_KEYS {
+        if keyboard.write_all(keys.as_bytes()).is_err() {
+            return;
+        }
+        let deadline = Instant::now() + DIAGNOSIS_STEP;
+        let next = || lines.recv_timeout(deadline.checked_duration_since(Instant::now())?).ok();
+        std::iter::from_fn(next).for_each(|line| say(&line));
     }
 }
