@@ -1,7 +1,7 @@
 //! The steps of the release check.
 
 use crate::dist::{Arch, Packages};
-use crate::test::{DEB_ENV, IMAGE_ENV, RPM_ENV};
+use crate::test::{DEB_ENV, Group, IMAGE_ENV, RPM_ENV};
 use crate::{cargo, toolchain};
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
@@ -42,6 +42,8 @@ pub enum Step {
     UpgradeE108c77f,
     /// Build the arm64 packages, and run a fleet in an arm64 guest
     Arm64,
+    /// The packet tests and some network tests on each other kernel, in guests
+    Kernels,
     /// The rest of cargo xtask test --full
     Full,
 }
@@ -94,6 +96,7 @@ impl Step {
                 run(&mut xtask(&["dist", "--arch", "arm64"]))?;
                 run(&mut xtask(&["vm", "--arm64"]))?;
             }
+            Step::Kernels => run(&mut xtask(&["test", "vm"]))?,
             Step::Full => full()?,
         }
         Ok(Outcome::Passed)
@@ -113,7 +116,8 @@ fn full() -> Result<()> {
     if let Some(why) = kubernetes::programs::missing() {
         bail!(why);
     }
-    run(&mut xtask(&["test", "--full", "--skip", "arm64", "--skip", "released::"]))
+    let groups = Group::value_variants().iter().filter(|group| **group != Group::Vm).map(Group::to_string);
+    run(xtask(&["test", "--full", "--skip", "released::"]).args(groups))
 }
 
 fn xtask(args: &[&str]) -> Command {

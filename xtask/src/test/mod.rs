@@ -19,7 +19,7 @@ mod skips;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use group::Group;
+pub use group::Group;
 use plan::Selection;
 pub use plan::{DEB_ENV, IMAGE_ENV, RPM_ENV};
 use report::Report;
