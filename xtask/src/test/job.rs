@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 pub const LOGS: &str = "target/test/logs";
 
-/// A process that runs longer than this hangs. The longest simulation of `--full` takes about a third of it.
-const TIME_LIMIT: Duration = Duration::from_mins(25);
+/// The default time after which a process is considered hung.
+pub const TIME_LIMIT: Duration = Duration::from_mins(25);
 
 /// What limits a job, which decides what may run beside it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,19 +67,32 @@ impl Job {
 }
 
 /// Runs `command` to its end with its output in `log`, and kills it if it hangs.
-pub fn execute(command: &mut Command, mut log: &File) -> Result<()> {
+pub fn execute(command: &mut Command, log: &File) -> Result<()> {
+    execute_within(TIME_LIMIT, command, log)
+}
+
+/// The same with another time limit.
+pub fn execute_within(limit: Duration, command: &mut Command, mut log: &File) -> Result<()> {
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
     let mut child = command.spawn().with_context(|| format!("cannot start {:?}", command.get_program()))?;
     let pid = child.id();
     let (sender, ended) = mpsc::channel();
     std::thread::spawn(move || sender.send(child.wait()));
-    match ended.recv_timeout(TIME_LIMIT) {
+    match ended.recv_timeout(limit) {
         Ok(Ok(status)) if status.success() => Ok(()),
         Ok(status) => bail!("{}", status?),
         Err(_) => {
             process::kill_tree(pid);
             writeln!(log)?;
-            bail!("killed after {} minutes", TIME_LIMIT.as_secs() / 60)
+            bail!("killed after {} minutes", limit.as_secs() / 60)
         }
     }
+}
+
+#[test]
+fn a_process_is_killed_at_its_limit() {
+    let log = File::options().write(true).open("/dev/null").unwrap();
+    let error = execute_within(Duration::ZERO, Command::new("sleep").arg("600"), &log).unwrap_err();
+    assert_eq!(error.to_string(), "killed after 0 minutes");
+    execute_within(TIME_LIMIT, &mut Command::new("true"), &log).unwrap();
 }

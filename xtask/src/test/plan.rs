@@ -2,7 +2,7 @@
 
 use super::artifacts::{Artifacts, TestProgram};
 use super::group::Group;
-use super::job::{Job, Lane, execute};
+use super::job::{Job, Lane, TIME_LIMIT, execute, execute_within};
 use super::sandbox::Sandbox;
 use super::{checks, released};
 use crate::{cargo, dist, setup, vm};
@@ -12,6 +12,7 @@ use remuda_lab::engine::docker26;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 /// Tests run their long variants if this variable is set.
 const FULL_ENV: &str = "REMUDA_TEST_FULL";
@@ -45,6 +46,8 @@ const QUIET: [(Group, &str); 10] = [
 ];
 /// Long unit test programs that only compute. In the compute lane they use the core that the quiet tests leave idle.
 const COMPUTING: [&str; 4] = ["remuda_decide", "compose", "chance", "kubernetes_source"];
+/// The 10,000 seeds of `--full` can take an hour of CPU time, and share the cores with other jobs.
+const FULL_SIMULATION_LIMIT: Duration = Duration::from_hours(2);
 
 /// What the command line asked for.
 pub struct Selection {
@@ -180,7 +183,8 @@ fn unit(selection: &Selection, artifacts: &Artifacts, env: &Env) -> Vec<Job> {
         let is_computing = COMPUTING.contains(&program.name.as_str());
         let lane = if is_computing { Lane::Compute } else { Lane::Shared };
         command.args(is_computing.then_some("--test-threads=1"));
-        Job::new(Group::Unit, lane, &name, move |log| execute(&mut command, log))
+        let limit = if selection.is_full && program.name == "simulation" { FULL_SIMULATION_LIMIT } else { TIME_LIMIT };
+        Job::new(Group::Unit, lane, &name, move |log| execute_within(limit, &mut command, log))
     };
     let mut jobs: Vec<Job> = artifacts.programs.iter().filter(|program| !program.needs_root).map(job).collect();
     if selection.filter.is_empty() {
