@@ -1,6 +1,6 @@
 //! An etcd with one member on a loopback address.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -44,6 +44,7 @@ impl LocalEtcd {
         Some(etcd)
     }
 
+    /// Starts etcd, and waits until it accepts connections.
     pub fn run(&mut self) {
         let mut command = Command::new("etcd");
         command.arg("--data-dir").arg(self.dir.path().join("data"));
@@ -53,6 +54,8 @@ impl LocalEtcd {
         command.args(["--heartbeat-interval", "20", "--election-timeout", "100"]);
         let log = std::fs::File::create(self.dir.path().join("log")).unwrap();
         self.process = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        let address = self.url.trim_start_matches("http://");
+        remuda_lab::wait_until("etcd listens", LIMIT, || TcpStream::connect(address).is_ok()).unwrap();
     }
 
     pub fn kill(&mut self) {
