@@ -345,8 +345,9 @@ async fn a_health_command_that_leaves_a_child_behind_is_answered_and_nothing_of_
     };
     let in_time = tokio::time::timeout(LIMIT, are_gone).await;
     assert!(in_time.is_ok(), "{} tasks more than before", tasks() - before);
-    let sleepers =
-        checked(&runtimes, "cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | grep -o '[s]leep 1000' | wc -l").await?;
+    // A process can end between the expansion of the pattern and the read.
+    let count = "cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\\0' ' ' | grep -o '[s]leep 1000' | wc -l";
+    let sleepers = checked(&runtimes, count).await?;
     assert_eq!(sleepers, ("2\n".into(), 0), "the unit's own and the one in a session of its own");
     Ok(())
 }
