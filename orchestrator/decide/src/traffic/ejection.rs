@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
+use remuda_api::spec::Protocol;
 use remuda_api::traffic::BackendCounts;
 use remuda_api::units::duration_ms;
 
 use super::Record;
 use crate::replicas::select::unsteady;
-use crate::state::{Container, Ejection, State};
+use crate::state::{Container, Ejection, Service, State};
 
 /// The first ejection lasts this long, and each further one in a row twice as long as the one before.
 const BACK_OFF_MS: u64 = 5_000;
@@ -29,10 +30,10 @@ pub fn candidate<'a>(
 ) -> Option<&'a Arc<Container>> {
     let fault = counts.fault?;
     // A host whose own network fails is no judge of others.
-    state
-        .services
-        .get(&counts.service_id)
-        .filter(|service| service.spec.traffic.eject && !state.is_avoided(node_id))?;
+    let service = state.services.get(&counts.service_id)?;
+    if !service.spec.traffic.eject || state.is_avoided(node_id) || !is_declared(state, service, fault.port) {
+        return None;
+    }
     let members = members(state, counts.service_id);
     let container = *members.iter().find(|member| member.endpoint_id == counts.endpoint_id && !member.is_ejected())?;
     let is_slow = |member: &Container| {
@@ -43,6 +44,15 @@ pub fn candidate<'a>(
     let is_unwell = |member: &Container| member.is_ejected() || (!fault.is_refused && is_slow(member));
     let others = members.iter().filter(|member| member.name != container.name && is_unwell(member)).count();
     (others < members.len() / 2).then_some(container)
+}
+
+/// An ejection applies to all ports, so a debug port that only some replicas open must not cause one. If a service
+/// declares no port, every port counts.
+fn is_declared(state: &State, service: &Service, port: u32) -> bool {
+    let tcp = service.spec.ports.iter().filter(|own| own.protocol == Protocol::Tcp).map(|own| own.target);
+    let declared: Vec<u16> = tcp.chain(state.ingress.targets.get(&service.id).into_iter().flatten().copied()).collect();
+    let checked = service.spec.health_check.as_ref().map(|check| check.port);
+    declared.is_empty() || declared.into_iter().chain(checked).any(|own| u32::from(own) == port)
 }
 
 /// Ejects the [`candidate`], if there is one.

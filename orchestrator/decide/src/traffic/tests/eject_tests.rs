@@ -51,6 +51,21 @@ fn ejected(play: &Play) -> Vec<String> {
 }
 
 #[test]
+fn only_a_declared_port_causes_an_ejection_unless_there_is_none() {
+    let ejected_with = |targets: &[u16], routed: &[u16]| {
+        let ports = targets.iter().map(|target| PortSpec { target: *target, ..PortSpec::default() }).collect();
+        let traffic = TrafficSpec { eject: true, ..TrafficSpec::default() };
+        let mut play = running(&ServiceSpec { ports, ..spec(3, ROLLBACK, traffic) });
+        let id = play.state.containers["s-web-2"].service_id;
+        std::sync::Arc::make_mut(&mut play.state.ingress).targets.insert(id, routed.iter().copied().collect());
+        blame(&mut play, &Record::default(), 2, true);
+        ejected(&play).len()
+    };
+    assert_eq!([ejected_with(&[81], &[]), ejected_with(&[], &[81])], [0, 0]);
+    assert_eq!([ejected_with(&[80, 81], &[]), ejected_with(&[81], &[80]), ejected_with(&[], &[])], [1, 1, 1]);
+}
+
+#[test]
 fn an_ejected_container_leaves_the_ring_and_returns_after_a_growing_back_off() {
     let mut play = running(&spec(3, ROLLBACK, TrafficSpec { eject: true, ..TrafficSpec::default() }));
     for back_off_ms in [5_000, 10_000, 20_000] {
