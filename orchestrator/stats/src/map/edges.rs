@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
 use remuda_api::policy::PortRange;
+use remuda_api::resource::{ContainerState, Health};
 use remuda_policy::record::{Counts, RATE_SECONDS};
 use remuda_records::state::{Service, State};
 
@@ -65,7 +66,11 @@ impl MapCounts {
 impl Link {
     /// Larger for an edge that matters more. Among idle edges, that is the one that was active last.
     pub fn weight(&self) -> f64 {
-        self.edge.per_second.weight() + self.edge.idle_seconds.map_or(0.0, |seconds| 0.001 / (1.0 + seconds as f64))
+        let rate = MapCounts {
+            failed: self.edge.per_second.failed.max(self.edge.is_server_down.into()),
+            ..self.edge.per_second
+        };
+        rate.weight() + self.edge.idle_seconds.map_or(0.0, |seconds| 0.001 / (1.0 + seconds as f64))
     }
 
     fn port(&mut self, protocol: u8, port: u16, address: Option<IpAddr>) -> &mut MapPort {
@@ -126,6 +131,21 @@ pub(super) fn links(sources: &Sources, is_selected: &dyn Fn(&Service) -> bool) -
         }
     }
     add_published(sources, is_selected, &mut links);
+    let mut down = BTreeMap::new();
+    for link in links.0.values_mut() {
+        let Some(server) = link.to.service(state) else { continue };
+        let is_down = || {
+            let view = (sources.view)(state, server);
+            // Containers that cannot be placed or started never get a health.
+            let is_stuck = view.health == Health::Initializing
+                && view.reason.is_some()
+                && !state
+                    .containers_of(server.id)
+                    .any(|c| matches!(c.state(), ContainerState::Starting | ContainerState::Running));
+            view.health == Health::Unhealthy || (is_stuck && view.desired > 0)
+        };
+        link.edge.is_server_down = *down.entry(server.id).or_insert_with(is_down);
+    }
     links.0.into_values().collect()
 }
 

@@ -85,6 +85,9 @@ pub struct MapEdge {
     pub total: MapCounts,
     /// Seconds since the last new connection. Null if that is not known.
     pub idle_seconds: Option<u64>,
+    /// The server has no healthy container. Its name then has no address, so its clients fail without an attempt.
+    #[serde(default)]
+    pub is_server_down: bool,
     /// Up to 16 ports, those with denials or failures first.
     pub ports: Vec<MapPort>,
 }

@@ -2,6 +2,7 @@
 
 mod resource_stats {
     use remuda_api::policy::ConnectionCount;
+    use remuda_api::resource::Health;
     use remuda_api::spec::PortSpec;
     use remuda_api::traffic::BackendTraffic;
     use remuda_policy::record::Record;
@@ -64,6 +65,22 @@ mod resource_stats {
         assert_eq!(busy.ports[0].trace.as_deref(), Some("from=shop-web-1&to=10.43.0.2&port=5432&protocol=tcp"));
         let map = build(&state, &record, &[], None, START_MS + 20_000);
         assert_eq!((map.edges[0].per_second.allowed, map.edges[0].total.allowed), (0.0, 180_062.0));
+    }
+
+    #[test]
+    fn an_edge_without_attempts_shows_that_its_server_is_down() {
+        let (mut state, mut record) = (fleet(1), Record::default());
+        let [web, db, _] = ["shop/web", "shop/db", "shop/cache"].map(|path| deploy(&mut state, path, &[1]));
+        record.report(1, &[count(web, db, 5432, 9), count(db, web, 80, 9)], START_MS, &|_| true);
+        let view = |state: &State, service: &remuda_records::state::Service| {
+            let health = if service.name == "db" { Health::Unhealthy } else { Health::Healthy };
+            remuda_api::resource::Service { health, ..view(state, service) }
+        };
+        let (statistics, now_ms) = (&Statistics::default(), START_MS + 60_000);
+        let (state, totals, rates) = (&state, record.edges(&|_| true), record.rates(&|_| true, now_ms));
+        let sources = Sources { state, statistics, totals, rates, has_overflowed: false, backends: &[], view, now_ms };
+        let map = map::build(&sources, None);
+        assert!(edge(&map, "shop/web", "shop/db").is_server_down && !edge(&map, "shop/db", "shop/web").is_server_down);
     }
 
     #[test]

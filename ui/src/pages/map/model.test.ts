@@ -22,6 +22,12 @@ test("an edge shows its current problem, and not an old one", () => {
   expect(edgeState(edge("a", "b", {}, { denied: 3 }, 600))).toBe("blocked");
 });
 
+test("an edge to a service that is down fails, although no connection is attempted", () => {
+  const quiet = { ...edge("a", "b", {}, { allowed: 3 }, 600), is_server_down: true };
+  expect([edgeState(quiet), edgeLabel(quiet)]).toEqual(["failing", "server down"]);
+  expect(edgeState({ ...edge("a", "b", {}, { denied: 3 }, 600), is_server_down: true })).toBe("blocked");
+});
+
 test("a new edge has a state before it has a rate", () => {
   const states = [{ allowed: 1 }, { allowed: 1, failed: 1 }, { denied: 1 }, { allowed: 1, audited: 1 }];
   expect(states.map((total) => edgeState(edge("a", "b", {}, total)))).toEqual([

@@ -31,9 +31,10 @@ export const EDGE_STATES: Record<EdgeState, { tone: Tone; label: string }> = {
   idle: { tone: "neutral", label: "no new connections" },
 };
 
-export function edgeState({ per_second: rate, total, idle_seconds }: MapEdge): EdgeState {
+export function edgeState({ per_second: rate, total, idle_seconds, is_server_down }: MapEdge): EdgeState {
   if (rate.denied > 0) return "denied";
-  if (rate.failed > 0) return "failing";
+  // An edge that policy has only ever denied does not depend on its server.
+  if (rate.failed > 0 || (is_server_down && total.allowed >= total.denied)) return "failing";
   if (rate.audited > 0) return "audited";
   if (rate.allowed > 0) return "active";
   const isRecent = idle_seconds != null && idle_seconds <= ACTIVE_SECONDS;
@@ -71,6 +72,7 @@ export function edgeLabel(edge: MapEdge): string {
   const { allowed, failed } = edge.per_second;
   const state = edgeState(edge);
   if (state === "denied" || state === "blocked") return "denied";
+  if (state === "failing" && edge.is_server_down) return "server down";
   if (state === "failing")
     return allowed > 0 ? `${Math.min(100, Math.ceil((100 * failed) / allowed))}% fail` : "failing";
   if (allowed > 0) return perSecond(allowed);
