@@ -162,6 +162,9 @@ pub struct EncryptionStatus {
     pub errors: Vec<String>,
     /// Pairs of running hosts that have no WireGuard session.
     pub unconnected: Vec<UnconnectedPair>,
+    /// Hosts whose probes through WireGuard fail, each with the likely cause. A session outlasts its path by minutes.
+    #[serde(default)]
+    pub failed_paths: Vec<String>,
 }
 
 /// Two hosts that cannot exchange encrypted traffic.

@@ -62,7 +62,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
                 Format::Json => crate::output::listing::out(&json(&status)?)?,
                 Format::Text => lines(&status).iter().try_for_each(|line| outln!("{line}"))?,
             }
-            let is_sound = status.errors.is_empty() && status.unconnected.is_empty();
+            let is_sound = faults(&status).next().is_none();
             return Ok(if is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Command::Rotate { detach } => {
@@ -123,7 +123,7 @@ fn summary(status: &EncryptionStatus) -> String {
 
 fn faults(status: &EncryptionStatus) -> impl Iterator<Item = String> {
     let errors = status.errors.iter().map(|error| format!("cannot encrypt on {error}"));
-    let pairs = status.unconnected.iter();
+    let (pairs, errors) = (status.unconnected.iter(), errors.chain(status.failed_paths.iter().cloned()));
     errors.chain(pairs.map(|pair| format!("no path between {}: {}", pair.hosts.join(" and "), pair.reason)))
 }
 

@@ -52,6 +52,17 @@ fn encrypted(hosts: u32) -> State {
 }
 
 #[test]
+fn a_failed_probe_is_reported_while_the_session_still_exists() {
+    let blocked = |mut state: State| {
+        let fault = remuda_api::resource::Condition { kind: "tunnel-blocked".into(), message: "blocked".into() };
+        state.live.get_mut(&2).unwrap().tunnel_warning = Some(fault);
+        status(&state).failed_paths
+    };
+    assert_eq!(blocked(encrypted(2)), ["h2: blocked"]);
+    assert!(blocked(fleet(2)).is_empty(), "that path is not an encrypted one");
+}
+
+#[test]
 fn switching_off_does_not_take_a_report_from_switching_on_as_its_confirmation() {
     let mut state = encrypted(2);
     set(&mut state, Encryption::Off);

@@ -32,10 +32,19 @@ pub fn status(state: &State) -> EncryptionStatus {
         reason: reason(state, pair),
     };
     status.unconnected = distinct(pairs::unconnected(state)).map(pair).collect();
+    if plan.send_epoch != 0 {
+        status.failed_paths =
+            state.nodes.values().filter_map(|node| failed_path(state, node)).take(LISTED_MAX).collect();
+    }
     if status.phase != Phase::On {
         status.waiting_for = waiting_for(state, status.phase);
     }
     status
+}
+
+fn failed_path(state: &State, node: &Node) -> Option<String> {
+    let live = state.live.get(&node.id).filter(|live| live.state != HostState::Dead)?;
+    Some(format!("{}: {}", node.name, live.tunnel_fault.as_ref().or(live.tunnel_warning.as_ref())?.message))
 }
 
 fn waiting_for(state: &State, phase: Phase) -> Vec<String> {
