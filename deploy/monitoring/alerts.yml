@@ -9,6 +9,13 @@ groups:
         annotations:
           summary: "The Remuda API does not respond"
           description: "Containers keep running, but nothing is rescheduled. Run `remuda servers`."
+      - alert: RemudaCriticalProblem
+        expr: remuda_status_problems{severity="critical", caused_by=""} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.object }}"
+          description: "Run `remuda status`."
       - alert: RemudaHostNotReady
         expr: remuda_host_ready == 0
         for: 2m

@@ -22,6 +22,7 @@ use remuda_control::{Inputs, Memory, Outcome, Runner};
 use remuda_decide::change::{Changed, Unchanged};
 use remuda_decide::state::{Roster, State};
 use remuda_decide::{persist, report, restore, resume};
+use remuda_status::tracker::Tracker;
 use remuda_throttle::Rate;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
@@ -80,6 +81,7 @@ pub struct Fleet {
     pub orders: Orders,
     pub(crate) connections: crate::connections::ConnectionRecord,
     pub(crate) stats: remuda_stats::Statistics,
+    pub(crate) problems: Mutex<Tracker>,
     /// Set when the environment is opened.
     pub images: OnceLock<Arc<ImageStore>>,
     pub(crate) catalogs: OnceLock<Arc<remuda_catalog::library::Library>>,
@@ -142,6 +144,7 @@ impl Fleet {
             store: Mutex::new(store),
             publisher: Publisher::new(),
             ingress_encoder: Default::default(),
+            problems: Mutex::new(Tracker::resume(&state, clock.now_ms())),
             runner: Mutex::new(Arc::new(Runner::new(&state))),
             current: watch::Sender::new(Arc::new(state)),
             turn: tokio::sync::Mutex::new(()),

@@ -7,7 +7,7 @@
 //! - [`fleet`]: the one place where state changes, by the time of [`clock`]; [`store`]: where it is kept; [`vault`]: what seals secrets
 //! - [`pki`]: who may talk to whom; [`listen`]: the port; [`link`]: agents, told when [`publisher`] says; [`http`]: people
 //! - [`liveness`]: what the failure detector is fed with, and its verdicts written; [`streams`]: reports' streams
-//! - [`orders`]: logs, exec, look-ups; [`audit`]: the audit log
+//! - [`orders`]: logs, exec, look-ups; [`audit`]: the audit log; [`status`]: the list of problems
 //! - [`images`]: digests of tags, and pushed images; [`passwords`]: registry credentials
 //! - [`data_dir`]: the layout and lock of the data directory; [`backup`]: archives, snapshots and restore; [`recover`]: local repairs
 //!
@@ -30,6 +30,7 @@ pub mod replicated;
 pub mod rotation;
 pub mod server;
 pub mod servers;
+mod status;
 
 pub use prefix6::Ipv6Prefix;
 pub use remuda_cluster::member as members;

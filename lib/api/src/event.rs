@@ -18,6 +18,7 @@ macro_rules! kinds {
         }
     };
 }
+pub(crate) use kinds;
 
 kinds! {
     /// Everything that is recorded, in the order in which people look for it.

@@ -33,6 +33,7 @@ pub mod names;
 pub mod network;
 pub mod placement;
 pub mod policy;
+pub mod problem;
 pub mod resource;
 mod revision;
 pub mod rotation;

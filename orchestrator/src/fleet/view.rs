@@ -33,6 +33,7 @@ impl Fleet {
     }
 
     fn show(&self, mut state: State) {
+        state.is_stale = true;
         state.live.values_mut().for_each(|live| live.reason = UNKNOWN_TO_FOLLOWER.into());
         self.current.send_replace(Arc::new(state));
     }

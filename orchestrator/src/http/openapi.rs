@@ -143,6 +143,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         events::list,
         events::watch,
         super::inspect::status::show,
+        super::inspect::status::problems,
         super::inspect::status::host_impact,
         super::workloads::compose::stack,
         super::workloads::compose::revision,

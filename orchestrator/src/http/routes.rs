@@ -176,6 +176,7 @@ fn infrastructure() -> Vec<Route> {
 fn observation() -> Vec<Route> {
     vec![
         get("/v1/status", "status.read", Read, super::inspect::status::show).scope(Scope::Open),
+        get("/v1/problems", "status.read", Read, super::inspect::status::problems).scope(Scope::Open),
         get("/v1/hosts/{name}/why", "host.read", Read, super::inspect::status::host_impact),
         get("/v1/events", "event.list", Read, events::list).scope(Scope::Open),
         get("/v1/watch", "event.watch", Read, events::watch).scope(Scope::Open),

@@ -22,6 +22,7 @@ pub(super) async fn on_every_server(environments: &Arc<Environments>, discovery:
         admin_key::watch(environments.clone()),
         super::audit::run(environments.clone()),
         crate::servers::watch(environments.clone()),
+        crate::status::monitor(environments.clone()),
         crate::rotation::follow(environments.clone(), discovery.clone()),
     );
 }

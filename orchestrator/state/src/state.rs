@@ -22,6 +22,7 @@ mod login;
 mod names;
 mod network;
 mod node;
+mod problem;
 mod registry;
 mod restore;
 mod ring;
@@ -63,6 +64,7 @@ pub use login::{Logins, Parent, Provider, Session, User};
 pub use names::replica_name;
 pub use network::Network;
 pub use node::{Leftover, Loss, Node};
+pub use problem::ProblemStart;
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
 pub use restore::{AwaitCause, Awaited, Inventory, Restore, Roster};
@@ -118,6 +120,8 @@ tables! {
         /// The last restore from a backup.
         pub restore: Arc<Restore>,
         pub authority: Arc<Authority>,
+        /// By the problem's ID.
+        pub problem_starts: Map<String, Arc<ProblemStart>>,
         /// Oldest first, ids growing.
         pub events: VecDeque<Arc<Event>>,
     }
@@ -130,6 +134,8 @@ tables! {
         pub revision: u64,
         /// What is known of each host since this server started.
         pub live: Map<u32, Live>,
+        /// This is a follower's copy, which has no reports from hosts.
+        pub is_stale: bool,
         /// Which hosts check which containers.
         pub checkers: Arc<Checkers>,
         /// Replicas that lost their container in this change.

@@ -1,4 +1,4 @@
-//! The answer to `GET /v1/status`.
+//! The one list of problems, from which the status, the listings, the metrics and the notifications are made.
 
 mod addresses;
 mod findings;
@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use remuda_api::ingress::Certificate;
+use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::{FleetStatus, Severity};
 use remuda_api::servers::Server;
 use remuda_decide::state::State;
@@ -50,8 +51,15 @@ pub struct Rejected {
 impl Rejected {
     fn report(&self, findings: &mut Findings) {
         let message = format!("a key that is limited to its stack cannot deploy it again: {}", self.reason);
-        findings.add(Severity::Warning, &format!("{}/{}", self.stack, self.service), &message, self.fix.clone());
+        let path = format!("{}/{}", self.stack, self.service);
+        findings.add(ProblemKind::ReferenceRejected, Severity::Warning, &path, &message, self.fix.clone());
     }
+}
+
+/// What the server has found out about the services, in any scope.
+#[derive(Default)]
+pub struct Observations<'a> {
+    pub rejected: &'a [Rejected],
 }
 
 pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
@@ -60,6 +68,17 @@ pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
 
 /// The status, with `rejected` among the problems of services.
 pub fn status_with(state: &State, scope: &Scope, rejected: &[Rejected], now_ms: u64) -> FleetStatus {
+    shorten(assess(state, scope, &Observations { rejected }, now_ms))
+}
+
+/// Keeps the worst [`PROBLEMS_MAX`] problems.
+pub fn shorten(mut status: FleetStatus) -> FleetStatus {
+    status.problems.truncate(PROBLEMS_MAX);
+    status
+}
+
+/// The status with all of its problems, which have no start times yet.
+pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms: u64) -> FleetStatus {
     let (mut findings, all_hosts) = (Findings::default(), view::hosts(state));
     let mut status = FleetStatus {
         environment: state.fleet.environment.clone(),
@@ -67,29 +86,32 @@ pub fn status_with(state: &State, scope: &Scope, rejected: &[Rejected], now_ms: 
         hosts: hosts::count(&all_hosts),
         ..FleetStatus::default()
     };
-    match scope {
-        Scope::Stacks(stacks) => {
-            rejected.iter().filter(|one| stacks.contains(&one.stack)).for_each(|one| one.report(&mut findings));
-            services::check(state, Some(stacks), &mut status, &mut findings);
-        }
-        Scope::Environment(facts) => {
-            servers::check(state, &facts.servers, &mut findings);
-            hosts::check(&all_hosts, status.hosts, &mut findings);
-            hosts::check_tunnels(state, &all_hosts, &mut findings);
-            security::check_encryption(state, &mut findings);
-            addresses::check(state, &mut findings);
-            rejected.iter().for_each(|one| one.report(&mut findings));
-            services::check(state, None, &mut status, &mut findings);
-            security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
-            servers::check_backups(&facts.backups, now_ms, &mut findings);
-        }
+    let is_visible = |stack: &str| match scope {
+        Scope::Environment(_) => true,
+        Scope::Stacks(stacks) => stacks.contains(stack),
+    };
+    if state.is_stale {
+        servers::report_stale(&mut findings);
     }
+    if let Scope::Environment(facts) = scope {
+        servers::check(state, &facts.servers, &mut findings);
+        hosts::check(state, &all_hosts, status.hosts, &mut findings);
+        hosts::check_tunnels(state, &all_hosts, &mut findings);
+        security::check_encryption(state, &mut findings);
+        addresses::check(state, &mut findings);
+    }
+    observations.rejected.iter().filter(|one| is_visible(&one.stack)).for_each(|one| one.report(&mut findings));
+    services::check(state, &is_visible, &mut status, &mut findings, now_ms);
+    if let Scope::Environment(facts) = scope {
+        security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
+        servers::check_backups(&facts.backups, now_ms, &mut findings);
+    }
+    findings.resolve();
     status.host_list = hosts::list(&all_hosts, &findings);
-    let Findings { checks, mut problems } = findings;
-    // The sort is stable, so a failed host stays ahead of the services that it took down.
-    problems.sort_by_key(|problem| Reverse(problem.severity));
+    services::list_stacks(state, &is_visible, &findings, &mut status);
+    let Findings { checks, mut problems, .. } = findings;
+    problems.sort_by_key(|problem| (Reverse(problem.severity), problem.caused_by.is_some()));
     status.severity = problems.first().map(|problem| problem.severity).unwrap_or_default();
     status.problems_total = problems.len() as u32;
-    problems.truncate(PROBLEMS_MAX);
     FleetStatus { checks, problems, ..status }
 }

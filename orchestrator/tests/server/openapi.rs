@@ -84,6 +84,7 @@ const TYPES: &[(&str, Check)] = &[
     ("HostPatch", check::<HostPatch>),
     ("HostImpact", check::<remuda_api::resource::status::HostImpact>),
     ("FleetStatus", check::<remuda_api::resource::status::FleetStatus>),
+    ("StatusProblem", check::<remuda_api::resource::status::StatusProblem>),
     ("LoginLink", check::<remuda_api::resource::ui::LoginLink>),
     ("LoginLinkCreate", check::<remuda_api::resource::ui::LoginLinkCreate>),
     ("ComposeText", check::<remuda_api::resource::ui::ComposeText>),

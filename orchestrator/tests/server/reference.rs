@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use remuda_api::event::EventKind;
+use remuda_api::problem::ProblemKind;
 use remuda_decide::state::EVENTS_MAX;
 
 use crate::openapi::operations;
@@ -26,6 +27,13 @@ fn the_events_page_lists_every_kind() {
         EventKind::ALL.iter().map(|kind| format!("| `{}` | {} |\n", kind.name(), kind.meaning())).collect();
     let retention = format!("The server keeps the newest {EVENTS_MAX} events of each environment.");
     check_section("events.md", "kinds", &format!("{retention}\n\n| Kind | Meaning |\n|---|---|\n{rows}"));
+}
+
+#[test]
+fn the_problems_page_lists_every_kind() {
+    let rows: String =
+        ProblemKind::ALL.iter().map(|kind| format!("| `{}` | {} |\n", kind.name(), kind.meaning())).collect();
+    check_section("problems.md", "kinds", &format!("| Kind | Meaning |\n|---|---|\n{rows}"));
 }
 
 #[test]

@@ -231,7 +231,7 @@ pub const CRATES: &[Crate] = &[
     },
     Crate {
         directory: "orchestrator/status",
-        rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-decide"], &["tokio", "aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-decide", "remuda-sys"], &["tokio", "aya"]),
     },
     Crate {
         directory: "orchestrator/catalog",

@@ -14,6 +14,7 @@ pub mod merged;
 pub mod pcap;
 pub mod plan;
 pub mod policy;
+pub mod problems;
 pub mod rows;
 pub mod scaling;
 pub mod servers;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
+use remuda_api::resource::status::StatusProblem;
 use remuda_api::resource::{Host, HostPatch, HostState, Volume};
 use reqwest::Method;
 
@@ -17,6 +18,7 @@ use crate::common::quantity;
 use crate::follow::progress::containers;
 use crate::output::confirm::listed;
 use crate::output::listing::{Format, OutputArgs, first_line, json, out, outln, print, word};
+use crate::output::problems::Problems;
 use crate::output::swarm_rows::NodeRow;
 
 /// Conditions that are printed below the table. A fault of the network can give every host one.
@@ -119,7 +121,11 @@ there. If the path is still narrow after a reset, large packets are lost for a f
 /// `as_swarm`: the table has Swarm's columns.
 pub async fn list(args: ListArgs, as_swarm: bool, client: &Client) -> Outcome {
     let hosts: Vec<Host> = client.get(&["hosts"]).await?;
-    show(&hosts, args.output, as_swarm)
+    let code = show(&hosts, args.output, as_swarm)?;
+    let is_of_host =
+        |problem: &StatusProblem| problem.stack().is_none() && hosts.iter().any(|h| h.name == problem.object);
+    Problems::read(client, args.output.output, is_of_host).await.notes().iter().for_each(|note| errln!("note: {note}"));
+    Ok(code)
 }
 
 /// Prints the hosts, followed by notes on those that need attention.

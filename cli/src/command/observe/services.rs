@@ -1,7 +1,9 @@
 //! `remuda services` and `remuda stacks`.
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 
+use remuda_api::resource::status::StatusProblem;
 use remuda_api::resource::{Service, Stack};
 
 use super::ps::stack_named;
@@ -10,6 +12,7 @@ use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::output::docker::ListOptions;
 use crate::output::listing::{Format, OutputArgs, print};
+use crate::output::problems::Problems;
 use crate::output::rows::StackRow;
 use crate::output::status;
 use crate::output::swarm_rows::ServiceRow;
@@ -30,9 +33,14 @@ pub struct StacksArgs {
 
 pub async fn services(args: ServicesArgs, client: &Client) -> Outcome {
     let services = chosen(args.stack.as_deref(), client).await?;
-    print(&services, args.output.output)?;
+    let path = |service: &Service| format!("{}/{}", service.stack, service.name);
+    let paths: HashSet<String> = services.iter().map(path).collect();
+    let problems = Problems::read(client, args.output.output, |problem| paths.contains(&problem.object)).await;
+    let notes = [status::service_notes(&services), problems.notes()].concat();
+    let rows = services.into_iter().map(|service| (path(&service), service));
+    print(&problems.mark(rows, |problem| Some(&problem.object)), args.output.output)?;
     if args.output.output == Format::Table {
-        status::service_notes(&services).iter().for_each(|note| errln!("note: {note}"));
+        notes.iter().for_each(|note| errln!("note: {note}"));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -78,7 +86,8 @@ async fn show_stacks(stacks: &[Stack], output: OutputArgs, client: &Client) -> O
         Format::Json => Vec::new(),
         Format::Table | Format::Wide => client.get(&["services"]).await?,
     };
-    let rows: Vec<StackRow> = stacks.iter().map(|stack| StackRow { stack, services: &services }).collect();
-    print(&rows, output.output)?;
+    let problems = Problems::read(client, output.output, |_| true).await;
+    let rows = stacks.iter().map(|stack| (stack.name.clone(), StackRow { stack, services: &services }));
+    print(&problems.mark(rows, StatusProblem::stack), output.output)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,5 +1,7 @@
 //! The health of an environment, and the predicted effect of a host's failure.
 
+use std::collections::HashMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -39,6 +41,16 @@ pub enum Severity {
     Critical,
 }
 
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostCounts {
     pub total: u32,
@@ -72,10 +84,13 @@ pub struct ContainerCounts {
 /// The result for one area.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StatusCheck {
-    /// `servers`, `hosts`, `tunnels`, `encryption`, `addresses`, `services`, `certificates` or `backup`.
+    /// Such as `servers`, `hosts`, `services` or `certificates`. Newer servers may add areas.
     pub area: String,
     pub severity: Severity,
     pub summary: String,
+    /// A part of the area cannot be observed, so `ok` does not mean that it works.
+    #[serde(default)]
+    pub is_unknown: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -87,6 +102,44 @@ pub struct StatusProblem {
     pub message: String,
     /// The next step. Commands are in backticks.
     pub fix: String,
+    /// It stays the same while the problem lasts.
+    #[serde(default)]
+    pub id: String,
+    /// Such as `host-dead`. Newer servers may add kinds.
+    #[serde(default)]
+    pub kind: String,
+    /// When the server first saw it (RFC 3339).
+    #[serde(default)]
+    pub since: Option<String>,
+    /// The ID of its root cause. Null if it is a root cause itself.
+    #[serde(default)]
+    pub caused_by: Option<String>,
+    /// The object cannot be observed, and may be working.
+    #[serde(default)]
+    pub is_unknown: bool,
+}
+
+impl StatusProblem {
+    /// The stack, if the object is a service.
+    pub fn stack(&self) -> Option<&str> {
+        self.object.split_once('/').map(|(stack, _)| stack)
+    }
+}
+
+/// Each root cause with the problems that follow from it, in the order of each group's first member. A problem whose
+/// cause is not in the list counts as a root.
+pub fn by_cause(problems: &[StatusProblem]) -> Vec<(&StatusProblem, Vec<&StatusProblem>)> {
+    let positions: HashMap<&str, usize> = problems.iter().enumerate().map(|(at, one)| (one.id.as_str(), at)).collect();
+    let (mut groups, mut group_of) = (Vec::new(), HashMap::new());
+    for (at, problem) in problems.iter().enumerate() {
+        let root = problem.caused_by.as_deref().and_then(|id| positions.get(id).copied()).unwrap_or(at);
+        let group = *group_of.entry(root).or_insert_with(|| {
+            groups.push((&problems[root], Vec::new()));
+            groups.len() - 1
+        });
+        groups[group].1.extend((root != at).then_some(problem));
+    }
+    groups
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

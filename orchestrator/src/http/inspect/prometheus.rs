@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use http::{HeaderMap, StatusCode, Uri, header};
@@ -14,6 +14,7 @@ use remuda_stats::discovery::{self, Role, TargetGroup};
 use remuda_sys::metrics::CONTENT_TYPE;
 
 use super::stats::without_blocking;
+use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::{Query, wrong};
@@ -53,14 +54,19 @@ pub async fn targets(
 
 /// Read the environment's Prometheus metrics
 ///
-/// They have the replicas and the resource usage of each service, and the state of each host.
+/// They have the replicas and the resource usage of each service, the state of each host, and the open problems.
 #[utoipa::path(get, path = "/v1/metrics", tag = "statistics", operation_id = "read_environment_metrics",
     responses((status = 200, content_type = "text/plain")))]
-pub async fn environment(Extension(fleet): Extension<Arc<Fleet>>) -> Result<Response, Refusal> {
+pub async fn environment(
+    State(environments): State<Arc<Environments>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
+) -> Result<Response, Refusal> {
     let response = without_blocking(move || {
         let state = fleet.state();
         let services: Vec<_> = state.services.values().map(|one| remuda_decide::view::service(&state, one)).collect();
-        Ok(page(remuda_stats::metrics::encode(&state, &fleet.stats, &services, fleet.now_ms()).into_bytes()))
+        let usage = remuda_stats::metrics::encode(&state, &fleet.stats, &services, fleet.now_ms());
+        let status = crate::status::assess(&environments, &fleet, None);
+        Ok(page((usage + &remuda_status::metrics::encode(&status)).into_bytes()))
     });
     response.await
 }

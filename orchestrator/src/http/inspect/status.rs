@@ -1,23 +1,21 @@
-//! `/v1/status` and `/v1/hosts/{name}/why`: the health of the environment, and what a host's failure would do.
+//! `/v1/status`, `/v1/problems` and `/v1/hosts/{name}/why`: the health of the environment, and what a host's failure
+//! would do.
 
-use std::cell::LazyCell;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use remuda_access::{Caller, admission};
+use remuda_access::Caller;
 use remuda_api::resource::Problem;
-use remuda_api::resource::status::{FleetStatus, HostImpact};
-use remuda_ingress::owners::Claims;
-use remuda_ingress::view::View;
-use remuda_status::impact;
-use remuda_status::overview::{self, Backups, Facts, Rejected, Scope};
+use remuda_api::resource::status::{FleetStatus, HostImpact, StatusProblem};
+use remuda_status::{impact, overview};
 
 use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::http::request::problem::{Refusal, computed};
+use crate::http::request::query::Query;
 use crate::servers::health;
+use crate::status::assess;
 
 /// Summarise the environment and list its problems
 ///
@@ -29,44 +27,29 @@ pub async fn show(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
 ) -> Result<Json<FleetStatus>, Refusal> {
-    let scope = match caller.grant.stacks {
-        Some(stacks) => Scope::Stacks(stacks),
-        None => Scope::Environment(facts(&environments, &fleet).await),
-    };
-    let status = move || {
-        let state = fleet.state();
-        overview::status_with(&state, &scope, &rejected(&fleet, &state), fleet.now_ms())
-    };
-    computed(status).await.map(Json)
+    computed(move || overview::shorten(assess(&environments, &fleet, caller.grant.stacks))).await.map(Json)
 }
 
-/// The stored references that a limited key could not deploy again.
-fn rejected(fleet: &Fleet, state: &remuda_decide::state::State) -> Vec<Rejected> {
-    let table = LazyCell::new(|| fleet.memory.routes.table(state));
-    let claims = LazyCell::new(|| Claims::new(Arc::clone(&table), &state.ingress.settings));
-    let describe = |one: admission::Rejection| Rejected {
-        reason: one.reason(),
-        fix: one.fix(),
-        stack: one.stack,
-        service: one.reference.service,
-    };
-    admission::stored(state, &|stack| claims.references(&table, stack)).into_iter().map(describe).collect()
-}
-
-async fn facts(environments: &Environments, fleet: &Arc<Fleet>) -> Facts {
-    let (state, table) = crate::ingress::table(fleet).await;
-    let backups = &environments.backups;
-    Facts {
-        servers: health::recent(environments, &state),
-        certificates: View::new(&state, &table, &fleet.vault, fleet.now_ms()).certificates(),
-        ca_expires_ms: fleet.ca.keys().not_after_ms(),
-        backups: Backups {
-            downloaded_ms: environments.default.state().fleet.last_backup_ms,
-            snapshot_ms: Some(backups.snapshot_ms.load(Relaxed)).filter(|ms| *ms != 0),
-            is_snapshot_failing: backups.is_snapshot_failing.load(Relaxed),
-            are_snapshots_off: backups.are_snapshots_off.load(Relaxed),
-        },
-    }
+/// List all problems, worst first
+///
+/// This is the list of `/v1/status` without its limit. A key that is limited to stacks gets only the problems of those stacks.
+#[utoipa::path(get, path = "/v1/problems", tag = "system", operation_id = "list_problems",
+    params(("stack" = Option<String>, Query, description = "Only the problems of this stack's services."),
+        ("object" = Option<String>, Query, description = "Only the problems of this object, such as a host or stack/service.")),
+    responses((status = 200, body = [StatusProblem])))]
+pub async fn problems(
+    State(environments): State<Arc<Environments>>,
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Json<Vec<StatusProblem>>, Refusal> {
+    let query = query.only(&["stack", "object"])?;
+    let mut all = computed(move || assess(&environments, &fleet, caller.grant.stacks)).await?.problems;
+    all.retain(|problem| {
+        query.text("stack").is_none_or(|stack| problem.stack() == Some(stack))
+            && query.text("object").is_none_or(|object| problem.object == object)
+    });
+    Ok(Json(all))
 }
 
 /// Show what would go down if a host failed

@@ -3,12 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::resource::status::{HostCounts, HostSummary, Severity};
 use remuda_api::resource::{Availability, Host, HostState};
 use remuda_api::tunnel::Cause;
 use remuda_api::units::counted;
-use remuda_decide::state::State;
+use remuda_decide::state::{Live, State};
 
 use super::LISTED_MAX;
 use super::findings::{Findings, tally};
@@ -30,10 +31,22 @@ fn severity(host: &Host) -> Severity {
     }
 }
 
-pub(super) fn check(hosts: &[Host], counts: HostCounts, findings: &mut Findings) {
+/// The ID that the problem of a host has while it is not ready.
+pub(super) fn state_problem(state: HostState, name: &str) -> String {
+    kind(state).id(name)
+}
+
+fn kind(state: HostState) -> ProblemKind {
+    if state == HostState::Dead { ProblemKind::HostDead } else { ProblemKind::HostNotReady }
+}
+
+pub(super) fn check(state: &State, hosts: &[Host], counts: HostCounts, findings: &mut Findings) {
+    if state.is_stale {
+        return findings.conclude_unknown("hosts");
+    }
     if hosts.is_empty() {
         let fix = "run `remuda token create`, and paste its output on a host".into();
-        findings.add(Warning, "", "the environment has no hosts", fix);
+        findings.add(ProblemKind::NoHosts, Warning, "", "the environment has no hosts", fix);
     }
     for host in hosts {
         let name = &host.name;
@@ -41,7 +54,10 @@ pub(super) fn check(hosts: &[Host], counts: HostCounts, findings: &mut Findings)
         let (word, fix) = match host.state {
             HostState::Ready => {
                 for problem in &host.problems {
-                    findings.add(Warning, name, problem, format!("run `remuda doctor` on {name}, and {log}"));
+                    // An agent's errors begin with their subject.
+                    let subject = problem.split(": ").next().unwrap_or_default();
+                    let fix = format!("run `remuda doctor` on {name}, and {log}");
+                    findings.add(ProblemKind::HostError, Warning, name, problem, fix).part(subject);
                 }
                 continue;
             }
@@ -51,13 +67,18 @@ pub(super) fn check(hosts: &[Host], counts: HostCounts, findings: &mut Findings)
             HostState::Dead => ("dead", format!("bring it back, or remove it with `remuda host rm --dead {name}`")),
         };
         let reason = host.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        findings.add(severity(host), name, &format!("the host is {word}{reason}"), fix);
+        let added = findings.add(kind(host.state), severity(host), name, &format!("the host is {word}{reason}"), fix);
+        let id = added.unknown(state.live.get(&host.node_id).is_some_and(Live::is_unheard)).id();
+        findings.host_faults.insert(host.node_id, id);
     }
     let others = [(counts.dead, "dead"), (counts.unready, "not ready"), (counts.drained, "drained")];
     findings.conclude("hosts", tally(counts.ready, counts.total, "ready", &others));
 }
 
 pub(super) fn check_tunnels(state: &State, hosts: &[Host], findings: &mut Findings) {
+    if state.is_stale {
+        return findings.conclude_unknown("tunnels");
+    }
     let mut failing = 0;
     // The state of a dead host explains its tunnels.
     for host in hosts.iter().filter(|host| host.state != HostState::Dead) {
@@ -66,7 +87,11 @@ pub(super) fn check_tunnels(state: &State, hosts: &[Host], findings: &mut Findin
         let cause = Cause::ALL.into_iter().find(|cause| cause.condition_kind() == condition.kind);
         let fix = cause.unwrap_or(Cause::Unreachable).fix(state.underlay_port());
         let severity = if live.tunnel_fault.is_some() || live.is_tunnel_held { Critical } else { Warning };
-        findings.add(severity, &host.name, &condition.message, format!("{fix}; then run `remuda doctor --fleet`"));
+        let fix = format!("{fix}; then run `remuda doctor --fleet`");
+        let id = findings.add(ProblemKind::TunnelFault, severity, &host.name, &condition.message, fix).id();
+        if severity == Critical {
+            findings.host_faults.entry(host.node_id).or_insert(id);
+        }
         failing += 1;
     }
     let summary = match (failing, state.fleet.path_mtu) {

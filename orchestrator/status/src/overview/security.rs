@@ -3,6 +3,7 @@
 use remuda_api::encryption::Phase;
 use remuda_api::ingress::Certificate;
 use remuda_api::moment::rfc3339_seconds;
+use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_decide::encryption;
 use remuda_decide::state::State;
@@ -14,20 +15,32 @@ const CA_WARNING_MS: u64 = 90 * 24 * 3600 * 1000;
 
 pub(super) fn check_encryption(state: &State, findings: &mut Findings) {
     let status = encryption::status(state);
+    if state.is_stale && status.phase != Phase::Off {
+        return findings.conclude_unknown("encryption");
+    }
     let details = || "`remuda encryption status` has the details".to_owned();
     // Until the switch, traffic does not depend on the encrypted paths.
     let severity = if status.phase == Phase::Preparing { Warning } else { Critical };
     for error in &status.errors {
         let (host, why) = error.split_once(": ").unwrap_or(("", error));
-        findings.add(severity, host, &format!("the host cannot encrypt: {why}"), details());
+        findings.add(
+            ProblemKind::EncryptionFailed,
+            severity,
+            host,
+            &format!("the host cannot encrypt: {why}"),
+            details(),
+        );
     }
     for pair in &status.unconnected {
         let message = format!("there is no encrypted path between {}", pair.hosts.join(" and "));
-        findings.add(severity, "", &message, pair.reason.clone());
+        let cause = pair.hosts.iter().find_map(|name| findings.host_faults.get(&state.node_by_name(name)?.id)).cloned();
+        let added = findings.add(ProblemKind::EncryptionNoPath, severity, "", &message, pair.reason.clone());
+        added.part(&pair.hosts.join(",")).caused_by(cause);
     }
     if matches!(status.phase, Phase::Preparing | Phase::Switching) {
         let cause = status.waiting_for.first().map(|cause| format!(": {cause}")).unwrap_or_default();
-        findings.add(Warning, "", &format!("encryption is requested, but clear text still passes{cause}"), details());
+        let message = format!("encryption is requested, but clear text still passes{cause}");
+        findings.add(ProblemKind::EncryptionPending, Warning, "", &message, details());
     }
     let summary = match status.phase {
         Phase::Off => "off".to_owned(),
@@ -40,14 +53,15 @@ pub(super) fn check_certificates(all: &[Certificate], ca_expires_ms: u64, now_ms
     let ca_expires = rfc3339_seconds(ca_expires_ms);
     if ca_expires_ms < now_ms + CA_WARNING_MS {
         let severity = if ca_expires_ms <= now_ms { Critical } else { Warning };
-        findings.add(severity, "", &format!("the fleet's CA expires at {ca_expires}"), "run `remuda ca rotate`".into());
+        let message = format!("the fleet's CA expires at {ca_expires}");
+        findings.add(ProblemKind::CaExpiring, severity, "", &message, "run `remuda ca rotate`".into());
     }
     for certificate in all {
         let (name, expires) = (&certificate.name, certificate.expires.as_deref().unwrap_or_default());
-        let (severity, what) = match certificate.state.as_str() {
-            "expired" => (Critical, format!("the certificate expired at {expires}")),
-            "expiring" => (Warning, format!("the certificate expires at {expires}")),
-            "failed" => (Warning, "the certificate is not available".to_owned()),
+        let (kind, severity, what) = match certificate.state.as_str() {
+            "expired" => (ProblemKind::CertificateExpired, Critical, format!("the certificate expired at {expires}")),
+            "expiring" => (ProblemKind::CertificateExpiring, Warning, format!("the certificate expires at {expires}")),
+            "failed" => (ProblemKind::CertificateFailed, Warning, "the certificate is not available".to_owned()),
             _ => continue,
         };
         let fix = match certificate.source.as_str() {
@@ -55,7 +69,7 @@ pub(super) fn check_certificates(all: &[Certificate], ca_expires_ms: u64, now_ms
             _ => format!("replace it with `remuda cert add {name}`"),
         };
         let error = certificate.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-        findings.add(severity, name, &(what + &error), fix);
+        findings.add(kind, severity, name, &(what + &error), fix);
     }
     let valid = all.iter().filter(|certificate| certificate.state == "valid").count() as u32;
     let ingress =

@@ -1,5 +1,6 @@
 //! The problems of the servers, and of their backups.
 
+use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::servers::{Server, ServerState, ServerStore};
 use remuda_api::units::counted;
@@ -7,6 +8,7 @@ use remuda_decide::restore;
 use remuda_decide::state::State;
 
 use super::findings::{Findings, tally};
+use super::hosts;
 
 /// Without scheduled snapshots, an older backup is a problem.
 const BACKUP_AGE_MAX_MS: u64 = 7 * 24 * 3600 * 1000;
@@ -20,20 +22,35 @@ pub struct Backups {
     pub are_snapshots_off: bool,
 }
 
+/// A follower answers only if it cannot reach a leader.
+pub(super) fn report_stale(findings: &mut Findings) {
+    let message = "the state of hosts and containers is unknown, because this server has no contact with a leader";
+    let added = findings.add(ProblemKind::StateUnknown, Warning, "", message, "run `remuda servers`".into());
+    added.unknown(true).caused_by(Some(ProblemKind::NoLeader.id("")));
+}
+
 pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) {
     let leader = servers.iter().find(|server| server.is_leader && server.state != ServerState::Unreachable);
     if leader.is_none() {
         let fix = "start a majority of the servers; if they are lost for good, see `remuda recover --help`".into();
-        findings.add(Critical, "", "the servers have no leader, so nothing can be changed or rescheduled", fix);
+        let message = "the servers have no leader, so nothing can be changed or rescheduled";
+        findings.add(ProblemKind::NoLeader, Critical, "", message, fix);
     }
     if state.restore.is_waiting || state.nodes.values().any(|node| node.ahead_generation != 0) {
         let message = "the server was restored, and some hosts receive no changes until the resync is complete";
-        findings.add(Critical, "", message, "`remuda resync status` shows what it waits for".into());
+        findings.add(
+            ProblemKind::ResyncPending,
+            Critical,
+            "",
+            message,
+            "`remuda resync status` shows what it waits for".into(),
+        );
     }
     let lost = restore::inventory::lost(state).len();
     if lost > 0 {
         let fix = "`remuda resync status` lists them: make them again, or accept them with `remuda resync keep --all`";
-        findings.add(Warning, "", &format!("changes after the backup that the restore has lost: {lost}"), fix.into());
+        let message = format!("changes after the backup that the restore has lost: {lost}");
+        findings.add(ProblemKind::ChangesLost, Warning, "", &message, fix.into());
     }
     for server in servers.iter().filter(|server| server.state != ServerState::Healthy) {
         let (name, reason) = (&server.name, server.reason.as_deref().unwrap_or_default());
@@ -41,7 +58,11 @@ pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) 
             ServerState::Unreachable => format!("start it again, or remove it with `remuda servers rm {name}`"),
             _ => format!("if this persists, read the log on {name} with `journalctl -u remuda-server`"),
         };
-        findings.add(Warning, name, &format!("the server is {}: {reason}", server.state.name()), fix);
+        let host = server.host.as_ref().and_then(|host| state.node_by_name(host));
+        let cause = host.filter(|_| server.state == ServerState::Unreachable);
+        let cause = cause.map(|node| hosts::state_problem(state.host_state(node.id), &node.name));
+        let message = format!("the server is {}: {reason}", server.state.name());
+        findings.add(ProblemKind::ServerUnhealthy, Warning, name, &message, fix).caused_by(cause);
     }
     let healthy = servers.iter().filter(|server| server.state == ServerState::Healthy).count();
     let mut summary = tally(healthy as u32, servers.len() as u32, "healthy", &[]);
@@ -54,10 +75,11 @@ pub(super) fn check_backups(backups: &Backups, now_ms: u64, findings: &mut Findi
     let is_recent = |time_ms: u64| now_ms.saturating_sub(time_ms) <= BACKUP_AGE_MAX_MS;
     if backups.is_snapshot_failing {
         let fix = "check the server's disk space; `remuda events --kind snapshot-failed` shows the error".into();
-        findings.add(Warning, "", "the last scheduled snapshot failed", fix);
+        findings.add(ProblemKind::SnapshotFailed, Warning, "", "the last scheduled snapshot failed", fix);
     } else if backups.are_snapshots_off && !backups.downloaded_ms.is_some_and(is_recent) {
         let fix = "run `remuda backup`, or start the server with a --snapshot-interval".into();
-        findings.add(Warning, "", "snapshots are off, and no backup was taken in the last 7 days", fix);
+        let message = "snapshots are off, and no backup was taken in the last 7 days";
+        findings.add(ProblemKind::BackupMissing, Warning, "", message, fix);
     }
     let backup = backups.downloaded_ms.map(|ms| format!("last backup {} ago", age(now_ms.saturating_sub(ms))));
     let snapshot = match backups.snapshot_ms {

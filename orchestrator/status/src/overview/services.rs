@@ -2,17 +2,22 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::resource::status::{FleetStatus, ServiceCounts, Severity, StackSummary};
 use remuda_api::resource::{Availability, ContainerState, Health, Service, ServiceState};
 use remuda_api::scaling::RunState;
 use remuda_api::units::counted;
-use remuda_decide::state::{self, State};
+use remuda_decide::state::{self, Container, State};
 use remuda_decide::{sidekicks, view, volumes};
 
 use super::LISTED_MAX;
 use super::findings::{Findings, tally};
+
+/// For this long, a new container may pull its image, or run without listening or passing its health check.
+const START_MS: u64 = 120_000;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Condition {
@@ -25,20 +30,17 @@ enum Condition {
     Down,
 }
 
-/// With `visible`, only those stacks are looked at.
 pub(super) fn check(
     state: &State,
-    visible: Option<&BTreeSet<String>>,
+    is_visible: &dyn Fn(&str) -> bool,
     status: &mut FleetStatus,
     findings: &mut Findings,
+    now_ms: u64,
 ) {
-    let is_visible = |stack: &String| visible.is_none_or(|visible| visible.contains(stack));
-    let mut stacks: BTreeMap<&str, Severity> =
-        state.stacks.keys().filter(|name| is_visible(name)).map(|name| (name.as_str(), Severity::Ok)).collect();
     let services = state.services.values().filter(|service| is_visible(&service.stack));
     for (path, record) in services.map(|service| (service.path(), service)).collect::<BTreeMap<_, _>>() {
         let service = view::service(state, record);
-        let condition = condition(&service, record);
+        let condition = condition(state, &service, record, now_ms);
         count(&mut status.services, condition);
         if record.spec.has_containers() {
             let done = state.containers_of(record.id).filter(|c| c.is_wanted() && c.is_done).count();
@@ -46,16 +48,45 @@ pub(super) fn check(
             status.containers.running += service.running;
             status.containers.healthy += service.healthy;
         }
-        let problem = rollout_problem(&service, &path).into_iter().chain(problem(state, record, &service, condition));
+        if let Some((kind, message, fix)) = rollout_problem(&service, &path) {
+            findings.add(kind, Warning, &path, &message, fix);
+        }
+        if let Some((kind, message, fix)) = problem(state, record, &service, condition) {
+            let cause = host_fault(state, record, findings);
+            let severity = if condition == Condition::Down { Critical } else { Warning };
+            findings.add(kind, severity, &path, &message, fix).caused_by(cause);
+        }
         let others = [schedule_problem(record, &service), ejection(state, record), blocked_start(state, record)];
-        for (severity, message, fix) in problem.chain(others.into_iter().flatten()) {
-            findings.add(severity, &path, &message, fix);
-            stacks.entry(&record.stack).and_modify(|worst| *worst = severity.max(*worst));
+        for (kind, message, fix) in others.into_iter().flatten() {
+            findings.add(kind, Warning, &path, &message, fix);
         }
     }
     let ServiceCounts { total, healthy, degraded, down, updating, inactive } = status.services;
     let others = [(down, "down"), (degraded, "degraded"), (updating, "updating"), (inactive, "inactive")];
-    findings.conclude("services", if total == 0 { "none".into() } else { tally(healthy, total, "healthy", &others) });
+    let summary = if total == 0 { "none".into() } else { tally(healthy, total, "healthy", &others) };
+    findings.conclude("services", summary).is_unknown |= state.is_stale;
+}
+
+/// The problem of a host that explains a missing container. There is none if another container fails by itself.
+fn host_fault(state: &State, record: &state::Service, findings: &Findings) -> Option<String> {
+    let is_missing = |c: &&Arc<Container>| c.is_wanted() && !c.is_done && (!c.is_serving() || state.is_down(c.node_id));
+    let missing = state.containers_of(record.id).filter(is_missing);
+    let faults: Option<Vec<&String>> = missing.map(|container| findings.host_faults.get(&container.node_id)).collect();
+    faults?.first().copied().cloned()
+}
+
+/// Ranks the stacks by the worst problem of their services.
+pub(super) fn list_stacks(
+    state: &State,
+    is_visible: &dyn Fn(&str) -> bool,
+    findings: &Findings,
+    status: &mut FleetStatus,
+) {
+    let mut stacks: BTreeMap<&str, Severity> =
+        state.stacks.keys().filter(|name| is_visible(name)).map(|name| (name.as_str(), Severity::Ok)).collect();
+    for (stack, problem) in findings.problems.iter().filter_map(|problem| Some((problem.stack()?, problem))) {
+        stacks.entry(stack).and_modify(|worst| *worst = problem.severity.max(*worst));
+    }
     status.stacks_total = stacks.len() as u32;
     let ranked: BTreeSet<_> = stacks.into_iter().map(|(name, severity)| (Reverse(severity), name)).collect();
     let summary = |(Reverse(severity), name): (Reverse<Severity>, &str)| {
@@ -66,7 +97,12 @@ pub(super) fn check(
     status.stack_list = ranked.into_iter().take(LISTED_MAX).filter_map(summary).collect();
 }
 
-fn condition(service: &Service, record: &state::Service) -> Condition {
+fn condition(state: &State, service: &Service, record: &state::Service, now_ms: u64) -> Condition {
+    let is_starting = |container: &Arc<Container>| {
+        let is_placed = matches!(container.state(), ContainerState::Starting | ContainerState::Running);
+        container.is_wanted() && is_placed && now_ms < container.created_ms + START_MS
+    };
+    let may_start = || service.reason.is_none() || state.containers_of(record.id).any(is_starting);
     let is_changing = matches!(service.state, ServiceState::Updating | ServiceState::RollingBack);
     // This includes one-shot services whose containers have completed.
     let is_complete = service.health == Health::Healthy;
@@ -79,7 +115,7 @@ fn condition(service: &Service, record: &state::Service) -> Condition {
         _ if record.spec.job => Condition::Degraded,
         _ if service.healthy > 0 && is_changing && service.reason.is_none() => Condition::Updating,
         _ if service.healthy > 0 => Condition::Degraded,
-        _ if service.health == Health::Initializing && service.reason.is_none() && !is_changing => Condition::Starting,
+        _ if service.health == Health::Initializing && !is_changing && may_start() => Condition::Starting,
         _ => Condition::Down,
     }
 }
@@ -95,19 +131,19 @@ fn count(counts: &mut ServiceCounts, condition: Condition) {
     } += 1;
 }
 
-/// The severity, the message and the next step.
-type Problem = (Severity, String, String);
+/// The kind, the message and the next step.
+type Problem = (ProblemKind, String, String);
 
 fn problem(state: &State, record: &state::Service, service: &Service, condition: Condition) -> Option<Problem> {
-    let (severity, word) = match condition {
-        Condition::Down => (Critical, "down"),
-        Condition::Degraded => (Warning, "degraded"),
-        Condition::Starting => (Warning, "starting"),
+    let (kind, word) = match condition {
+        Condition::Down => (ProblemKind::ServiceDown, "down"),
+        Condition::Degraded => (ProblemKind::ServiceDegraded, "degraded"),
+        Condition::Starting => (ProblemKind::ServiceStarting, "starting"),
         Condition::Healthy | Condition::Updating | Condition::Inactive => return None,
     };
     let (path, reason) = (record.path(), service.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default());
     if !record.spec.has_containers() {
-        return Some((severity, format!("{word}{reason}"), format!("check its targets with `remuda inspect {path}`")));
+        return Some((kind, format!("{word}{reason}"), format!("check its targets with `remuda inspect {path}`")));
     }
     let is_pending = state.containers_of(record.id).any(|c| view::shown_state(state, c) == ContainerState::Pending);
     let fix = match condition {
@@ -119,7 +155,7 @@ fn problem(state: &State, record: &state::Service, service: &Service, condition:
         Some(completed) => format!("{completed} of {} containers complete", service.desired),
         None => format!("{} of {} containers healthy", service.healthy, service.desired),
     };
-    Some((severity, format!("{word}, {counts}{reason}"), fix))
+    Some((kind, format!("{word}, {counts}{reason}"), fix))
 }
 
 fn rollout_problem(service: &Service, path: &str) -> Option<Problem> {
@@ -127,10 +163,10 @@ fn rollout_problem(service: &Service, path: &str) -> Option<Problem> {
     let reason = change.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
     if change.is_restoring {
         let fix = format!("find the cause with `remuda logs {path}`, then run `remuda rollout resume {path}`");
-        return Some((Warning, format!("its rollback is paused{reason}"), fix));
+        return Some((ProblemKind::UpdatePaused, format!("its rollback is paused{reason}"), fix));
     }
     let fix = format!("continue with `remuda rollout resume {path}`, or run `remuda rollout undo {path}`");
-    Some((Warning, format!("its update is paused{reason}"), fix))
+    Some((ProblemKind::UpdatePaused, format!("its update is paused{reason}"), fix))
 }
 
 fn schedule_problem(record: &state::Service, service: &Service) -> Option<Problem> {
@@ -138,13 +174,15 @@ fn schedule_problem(record: &state::Service, service: &Service) -> Option<Proble
     let path = record.path();
     // The leader lacks the time zone, which the server that accepted the job had.
     if scaling.next_run.is_none() && (record.is_global() || record.scale > 0) {
-        return Some((Warning, "no run is planned".to_owned(), format!("`remuda why {path}` shows the cause")));
+        let fix = format!("`remuda why {path}` shows the cause");
+        return Some((ProblemKind::JobBlocked, "no run is planned".to_owned(), fix));
     }
     if let Some(problem) = blocked_schedule(record) {
         return Some(problem);
     }
     let run = scaling.last_run.as_ref().filter(|run| run.state == RunState::Failed)?;
-    Some((Warning, format!("its last run failed: {}", run.reason), format!("run `remuda cron history {path}`")))
+    let fix = format!("run `remuda cron history {path}`");
+    Some((ProblemKind::JobFailed, format!("its last run failed: {}", run.reason), fix))
 }
 
 /// A run that hangs never fails. The only sign is that the runs after it are skipped.
@@ -158,14 +196,15 @@ fn blocked_schedule(record: &state::Service) -> Option<Problem> {
     let message =
         format!("run {} has not ended since {started}, so run {} was skipped", running.number, skipped.number);
     let fix = format!("read `remuda logs {path}`; to end the run, use `remuda stop {path}` and `remuda start {path}`");
-    Some((Warning, message, fix))
+    Some((ProblemKind::JobBlocked, message, fix))
 }
 
 /// An ejected container can pass its health check although its clients' connections fail.
 fn ejection(state: &State, record: &state::Service) -> Option<Problem> {
     let count = state.containers_of(record.id).filter(|c| c.is_serving() && c.is_ejected()).count() as u64;
     let message = || format!("{} ejected because of failed traffic", counted(count, "container"));
-    (count > 0).then(|| (Warning, message(), format!("`remuda why {}` shows the failures", record.path())))
+    let fix = || format!("`remuda why {}` shows the failures", record.path());
+    (count > 0).then(|| (ProblemKind::ContainerEjected, message(), fix()))
 }
 
 /// A sleeping service or a job between two runs has no container that could show that its data is out of reach.
@@ -184,7 +223,7 @@ fn blocked_start(state: &State, record: &state::Service) -> Option<Problem> {
         };
         let message = format!("it cannot start: volume {} is on {}, which {why}", pin.volume, pin.host);
         Some((
-            Warning,
+            ProblemKind::VolumeUnavailable,
             message,
             format!("check the host with `remuda hosts`, or run `remuda volume inspect {}`", pin.volume),
         ))

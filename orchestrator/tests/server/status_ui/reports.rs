@@ -1,6 +1,6 @@
 //! `/v1/status` and the impact of a host, with hosts that speak the real protocol.
 
-use remuda_api::resource::status::{FleetStatus, HostImpact, ImpactOutcome, Severity};
+use remuda_api::resource::status::{FleetStatus, HostImpact, ImpactOutcome, Severity, StatusProblem};
 use serde_json::{Value, json};
 
 use crate::access_control::key;
@@ -37,7 +37,17 @@ async fn problems_appear_worst_first_and_only_for_those_who_may_see_them() {
     assert_eq!(found, [(Severity::Critical, "other/db"), (Severity::Warning, "other/api")], "{ill:#?}");
     assert!(ill.problems[0].fix.contains("remuda why other/db") && ill.stack_list[0].name == "other");
 
-    let limited = status(&key(&fleet.api, json!({"name": "shop", "stacks": ["shop"]})).await).await;
+    assert!(ill.problems.iter().all(|problem| problem.since.is_some()));
+    assert_eq!(fleet.api.get::<Vec<StatusProblem>>("/v1/problems?stack=other").await, ill.problems);
+    assert_eq!(fleet.api.get::<Vec<StatusProblem>>("/v1/problems?object=other/api").await, ill.problems[1..]);
+    let metrics = fleet.api.client.get(format!("{}/v1/metrics", fleet.api.base)).bearer_auth(&fleet.api.key);
+    let metrics = metrics.send().await.unwrap().text().await.unwrap();
+    let down = r#"remuda_status_problems{kind="service-down",object="other/db",severity="critical",caused_by=""} 1"#;
+    assert!(metrics.contains(down) && metrics.contains("\nremuda_status_severity 2\n"), "{metrics}");
+
+    let shop = key(&fleet.api, json!({"name": "shop", "stacks": ["shop"]})).await;
+    assert_eq!(shop.get::<Vec<StatusProblem>>("/v1/problems?stack=other").await, []);
+    let limited = status(&shop).await;
     assert_eq!((limited.severity, limited.stacks_total, limited.checks.len()), (Severity::Ok, 1, 1));
     assert!(!serde_json::to_string(&limited).unwrap().contains("other"));
 }

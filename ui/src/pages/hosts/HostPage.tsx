@@ -16,6 +16,7 @@ import { hostState } from "../../util/states";
 import { path, servicePage } from "../../util/url";
 import { Containers } from "../../widgets/Containers";
 import { Events } from "../../widgets/Events";
+import { ProblemBadge, ProblemNotices } from "../../widgets/Problems";
 import { Statistics } from "../../widgets/Statistics";
 import { Availability } from "./Drain";
 import { faultsOf } from "./parts";
@@ -174,7 +175,7 @@ export function HostPage() {
       key={name}
       title={name}
       parents={[["Hosts", "/hosts"]]}
-      badge={host && <StateBadge state={hostState(host)} />}
+      badge={host && <ProblemBadge name={name} state={hostState(host)} />}
       description={host && `${host.underlay_ip} · ${plural(host.containers, "container")}`}
       actions={
         host &&
@@ -194,6 +195,7 @@ export function HostPage() {
                 {fault}
               </Notice>
             ))}
+            <ProblemNotices name={name} />
             <Tabs base={path`/hosts/${name}`} tabs={TABS} />
             <Tab host={data} tab={tab} />
           </>

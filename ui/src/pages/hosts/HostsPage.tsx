@@ -2,7 +2,7 @@ import { Link } from "react-router-dom";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { Container, Host, UsageRow } from "../../api/types";
-import { Badge, Labels, StateBadge, toneOf } from "../../components/Badge";
+import { Badge, Labels, toneOf } from "../../components/Badge";
 import { Filter, Picker } from "../../components/Field";
 import { Card, Page } from "../../components/Page";
 import { Loaded, Notice } from "../../components/States";
@@ -11,6 +11,7 @@ import { bytes, matches, plural } from "../../util/format";
 import { containerState, hostState } from "../../util/states";
 import { path, useParam } from "../../util/url";
 import { containerPage } from "../../widgets/Containers";
+import { ProblemBadge } from "../../widgets/Problems";
 import { rowsByName, useStats } from "../../widgets/Statistics";
 import { Availability } from "./Drain";
 import { AddHost, faultsOf, HostLoad, NoHosts } from "./parts";
@@ -56,7 +57,7 @@ function HostCard({ host, load }: { host: Host; load?: UsageRow }) {
       ) : (
         host.name
       )}
-      <StateBadge state={hostState(host)} />
+      <ProblemBadge name={host.name} state={hostState(host)} />
       {host.is_manager && <Badge>server</Badge>}
     </span>
   );

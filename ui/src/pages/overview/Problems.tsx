@@ -1,11 +1,13 @@
-import { CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
+import { CircleAlert, CircleCheck, CircleHelp, TriangleAlert } from "lucide-react";
 import { useState } from "react";
 import { Link } from "react-router-dom";
 import type { FleetStatus, StatusProblem } from "../../api/types";
 import { Badge } from "../../components/Badge";
 import { Card } from "../../components/Page";
 import { Message, Notice } from "../../components/States";
+import { Time } from "../../components/Values";
 import { capitalize, count } from "../../util/format";
+import { byCause, type ProblemGroup } from "../../util/problems";
 import { path, servicePage } from "../../util/url";
 
 export const SEVERITY_TONES = { ok: "ok", warning: "warn", critical: "bad" } as const;
@@ -13,17 +15,38 @@ const SEVERITY_ICONS = { ok: CircleCheck, warning: TriangleAlert, critical: Circ
 const PROBLEMS_SHOWN = 5;
 
 function pageOf({ area, object }: StatusProblem): string | undefined {
-  if (area === "services") return object.includes("/") ? servicePage(object) : undefined;
+  if (object.includes("/")) return servicePage(object);
   if (area === "hosts" || area === "tunnels") return path`/hosts/${object}`;
   return area === "certificates" ? "/admin/certificates" : undefined;
 }
 
-function ProblemItem({ problem }: { problem: StatusProblem }) {
-  const { severity, object, message, fix } = problem;
-  const [Icon, page] = [SEVERITY_ICONS[severity], pageOf(problem)];
+function SeverityIcon({ severity, is_unknown }: Pick<StatusProblem, "severity" | "is_unknown">) {
+  const isUnknown = is_unknown && severity !== "critical";
+  const Icon = isUnknown ? CircleHelp : SEVERITY_ICONS[severity];
+  return <Icon role="img" aria-label={isUnknown ? "unknown" : severity} />;
+}
+
+function Effects({ effects }: Pick<ProblemGroup, "effects">) {
+  return (
+    <>
+      {effects.slice(0, PROBLEMS_SHOWN).map(({ id, object, message }) => (
+        <p key={id}>
+          <span className="muted">Effect: </span>
+          {object && <strong>{object}: </strong>}
+          <Message text={message} />
+        </p>
+      ))}
+      {effects.length > PROBLEMS_SHOWN && <p className="muted">and {effects.length - PROBLEMS_SHOWN} more effects</p>}
+    </>
+  );
+}
+
+function ProblemItem({ root, effects }: ProblemGroup) {
+  const { severity, object, message, fix, since } = root;
+  const page = pageOf(root);
   return (
     <li className={`tone-${SEVERITY_TONES[severity]}`}>
-      <Icon role="img" aria-label={severity} />
+      <SeverityIcon {...root} />
       <div className="grow">
         <p>
           {object && <strong>{object}: </strong>}
@@ -32,7 +55,9 @@ function ProblemItem({ problem }: { problem: StatusProblem }) {
         <p className="muted">
           <Message text={capitalize(fix)} />
         </p>
+        <Effects effects={effects} />
       </div>
+      {since && <Time time={since} />}
       {object && page && (
         <Link className="button small" to={page} aria-label={`Open ${object}`}>
           Open
@@ -42,14 +67,16 @@ function ProblemItem({ problem }: { problem: StatusProblem }) {
   );
 }
 
-export function Problems({ status: { problems, problems_total: total, severity } }: { status: FleetStatus }) {
+export function Problems({ status: { problems, problems_total: total, severity, checks } }: { status: FleetStatus }) {
   const [showsAll, setShowsAll] = useState(false);
   if (total === 0)
     return (
       <Notice tone="ok">
-        <strong>No problems.</strong> All checks pass.
+        <strong>No problems.</strong>{" "}
+        {checks.some((check) => check.is_unknown) ? "Some checks have no result." : "All checks pass."}
       </Notice>
     );
+  const groups = byCause(problems);
   const more = problems.length < total ? `Show the ${problems.length} most serious` : `Show all ${total}`;
   return (
     <Card
@@ -61,11 +88,11 @@ export function Problems({ status: { problems, problems_total: total, severity }
       flush
     >
       <ul className="list">
-        {problems.slice(0, showsAll ? undefined : PROBLEMS_SHOWN).map((problem, index) => (
-          <ProblemItem key={index} problem={problem} />
+        {groups.slice(0, showsAll ? undefined : PROBLEMS_SHOWN).map((group) => (
+          <ProblemItem key={group.root.id} {...group} />
         ))}
       </ul>
-      {problems.length > PROBLEMS_SHOWN && (
+      {groups.length > PROBLEMS_SHOWN && (
         <button type="button" className="more" onClick={() => setShowsAll(!showsAll)}>
           {showsAll ? "Show fewer" : more}
         </button>
@@ -78,16 +105,13 @@ export function Checks({ status }: { status: FleetStatus }) {
   return (
     <Card title="Checks" flush>
       <ul className="list">
-        {status.checks.map(({ area, severity, summary }) => {
-          const Icon = SEVERITY_ICONS[severity];
-          return (
-            <li key={area} className={`tone-${SEVERITY_TONES[severity]}`}>
-              <Icon role="img" aria-label={severity} />
-              <strong className="check-area">{capitalize(area)}</strong>
-              <span className="grow muted">{summary}</span>
-            </li>
-          );
-        })}
+        {status.checks.map(({ area, severity, summary, is_unknown }) => (
+          <li key={area} className={`tone-${is_unknown && severity === "ok" ? "neutral" : SEVERITY_TONES[severity]}`}>
+            <SeverityIcon severity={severity} is_unknown={is_unknown} />
+            <strong className="check-area">{capitalize(area)}</strong>
+            <span className="grow muted">{summary}</span>
+          </li>
+        ))}
       </ul>
     </Card>
   );

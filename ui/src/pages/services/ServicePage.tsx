@@ -4,7 +4,6 @@ import { withParams } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { Service } from "../../api/types";
-import { StateBadge } from "../../components/Badge";
 import { LinkButton } from "../../components/Button";
 import { Page, Tabs } from "../../components/Page";
 import { Loaded, Message } from "../../components/States";
@@ -12,6 +11,7 @@ import { capitalize } from "../../util/format";
 import { serviceState } from "../../util/states";
 import { path, servicePage } from "../../util/url";
 import { Events } from "../../widgets/Events";
+import { ProblemBadge, ProblemNotices } from "../../widgets/Problems";
 import { Statistics } from "../../widgets/Statistics";
 import { ServiceActions } from "./Actions";
 import { ServiceLogs, ServiceShell } from "./Console";
@@ -35,6 +35,7 @@ function Sections({ service, tab }: { service: Service; tab: string }) {
   return (
     <>
       <RolloutNotice service={service} />
+      <ProblemNotices name={fullName} />
       <Tabs base={servicePage(fullName)} tabs={sections.map(({ label, segment }) => [label, segment])} />
       {sections.find(({ segment }) => segment === tab)?.content ?? <Navigate to={servicePage(fullName)} replace />}
     </>
@@ -64,7 +65,7 @@ export function ServicePage() {
         ["Stacks", "/stacks"],
         [stack, path`/stacks/${stack}`],
       ]}
-      badge={service && <StateBadge state={serviceState(service)} />}
+      badge={service && <ProblemBadge name={`${stack}/${name}`} state={serviceState(service)} />}
       description={
         service &&
         (service.reason ? (

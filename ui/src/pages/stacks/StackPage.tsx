@@ -5,7 +5,6 @@ import { currentData, useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { CatalogStack, FleetStatus, Service, Stack } from "../../api/types";
 import { DialogButton } from "../../components/Action";
-import { StateBadge } from "../../components/Badge";
 import { LinkButton } from "../../components/Button";
 import { Input } from "../../components/Field";
 import { Card, Page, Tabs } from "../../components/Page";
@@ -17,6 +16,7 @@ import { path, servicePage } from "../../util/url";
 import { Events } from "../../widgets/Events";
 import { Logs } from "../../widgets/Logs";
 import { portText } from "../../widgets/Plan";
+import { ProblemBadge, ProblemNotices } from "../../widgets/Problems";
 import { Routes } from "../../widgets/Routes";
 import { Statistics } from "../../widgets/Statistics";
 import { imageText, ServiceReplicas } from "../services/parts";
@@ -48,7 +48,11 @@ const COLUMNS: Column<Service>[] = [
       </>
     ),
   },
-  { title: "State", value: serviceState, cell: (service) => <StateBadge state={serviceState(service)} /> },
+  {
+    title: "State",
+    value: serviceState,
+    cell: (service) => <ProblemBadge name={`${service.stack}/${service.name}`} state={serviceState(service)} />,
+  },
   { title: "Replicas", value: (service) => service.desired, cell: (service) => <ServiceReplicas service={service} /> },
   textColumn("Image", (service) => imageText(service.image), { secondary: true }),
   textColumn("Ports", (service) => service.ports.map(portText).join(", "), { secondary: true }),
@@ -61,6 +65,7 @@ function Services({ stack }: { stack: string }) {
       {services.data?.map((service) => (
         <RolloutNotice key={service.name} service={service} />
       ))}
+      <ProblemNotices isStack name={stack} />
       <Card flush>
         <Loaded read={services}>
           {(rows) => (
@@ -145,7 +150,7 @@ export function StackPage() {
       key={name}
       title={name}
       parents={[["Stacks", "/stacks"]]}
-      badge={stack && <StateBadge state={stackState(stack)} />}
+      badge={stack && <ProblemBadge isStack name={name} state={stackState(stack)} />}
       description={
         stack &&
         `${plural(stack.services, "service")} · ${stack.healthy} of ${plural(stack.desired, "replica")} healthy${source}`

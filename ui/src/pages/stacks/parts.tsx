@@ -4,13 +4,13 @@ import { Layers, Plus, Store } from "lucide-react";
 import { Link } from "react-router-dom";
 import { useCan } from "../../api/session";
 import type { Stack } from "../../api/types";
-import { StateBadge } from "../../components/Badge";
 import { LinkButton } from "../../components/Button";
 import { Empty } from "../../components/States";
 import { textColumn, type Column } from "../../components/Table";
 import { Replicas } from "../../components/Values";
 import { stackState } from "../../util/states";
 import { path } from "../../util/url";
+import { ProblemBadge } from "../../widgets/Problems";
 
 export const STACK_COLUMNS: Column<Omit<Stack, "generation">>[] = [
   {
@@ -22,7 +22,11 @@ export const STACK_COLUMNS: Column<Omit<Stack, "generation">>[] = [
       </Link>
     ),
   },
-  { title: "State", value: stackState, cell: (stack) => <StateBadge state={stackState(stack)} /> },
+  {
+    title: "State",
+    value: stackState,
+    cell: (stack) => <ProblemBadge isStack name={stack.name} state={stackState(stack)} />,
+  },
   textColumn("Services", (stack) => stack.services, { secondary: true }),
   { title: "Replicas", value: (stack) => stack.desired, cell: (stack) => <Replicas {...stack} /> },
 ];

@@ -1,5 +1,7 @@
 //! The overview and a host's impact, for states that are hard to reach in a small fleet.
 
+mod causes;
+
 mod status_ui {
     use std::sync::Arc;
 
@@ -14,10 +16,10 @@ mod status_ui {
     use remuda_status::impact;
     use remuda_status::overview::{self, Backups, Facts, LISTED_MAX, PROBLEMS_MAX, Scope};
 
-    const NOW_MS: u64 = 1_800_000_000_000;
+    pub const NOW_MS: u64 = 1_800_000_000_000;
 
     /// Each service has ten healthy containers, and each stack three services.
-    fn fleet(hosts: u32, services: u32) -> State {
+    pub fn fleet(hosts: u32, services: u32) -> State {
         let mut state = State::default();
         for id in 1..=hosts {
             state.nodes.insert(id, Arc::new(Node { id, name: format!("h{id}"), ..Node::default() }));
@@ -43,16 +45,16 @@ mod status_ui {
         state
     }
 
-    fn server(number: u32, state: ServerState) -> Server {
+    pub fn server(number: u32, state: ServerState) -> Server {
         let (name, store) = (format!("h{number}"), ServerStore::Etcd);
         Server { host: Some(name.clone()), name, is_leader: number == 1, state, store, ..Server::default() }
     }
 
-    fn healthy() -> Facts {
+    pub fn healthy() -> Facts {
         Facts { servers: vec![server(1, ServerState::Healthy)], ca_expires_ms: 2 * NOW_MS, ..Facts::default() }
     }
 
-    fn status(state: &State, facts: Facts) -> FleetStatus {
+    pub fn status(state: &State, facts: Facts) -> FleetStatus {
         overview::status(state, &Scope::Environment(facts), NOW_MS)
     }
 

@@ -1,0 +1,74 @@
+//! The kinds of problems that `remuda status` reports.
+
+use crate::event::kinds;
+
+kinds! {
+    /// The value of [`crate::resource::status::StatusProblem::kind`].
+    ProblemKind {
+        /// Critical: the servers have no leader.
+        NoLeader = "no-leader";
+        /// Unknown: this server has no contact with a leader, so it has no reports from the hosts.
+        StateUnknown = "state-unknown";
+        /// Critical: a restored server waits for its resync.
+        ResyncPending = "resync-pending";
+        /// Warning: a restore has lost changes that were made after the backup.
+        ChangesLost = "changes-lost";
+        /// Warning: a server is joining, degraded or unreachable.
+        ServerUnhealthy = "server-unhealthy";
+        /// Warning: the environment has no hosts.
+        NoHosts = "no-hosts";
+        /// Warning: a host is joining, suspect or control-lost. Unknown if it has not reported to this server yet.
+        HostNotReady = "host-not-ready";
+        /// Critical: a host is dead. A warning if it was drained.
+        HostDead = "host-dead";
+        /// Warning: an agent reports an error, or containers fail on its host that run well on others.
+        HostError = "host-error";
+        /// Critical: most peers cannot reach a host through the tunnel, or most hosts are affected. A warning for one path.
+        TunnelFault = "tunnel-fault";
+        /// Critical: a host cannot encrypt. A warning before the switch to encrypted traffic.
+        EncryptionFailed = "encryption-failed";
+        /// Critical: two hosts have no encrypted path. A warning before the switch to encrypted traffic.
+        EncryptionNoPath = "encryption-no-path";
+        /// Warning: encryption is requested, but clear text still passes.
+        EncryptionPending = "encryption-pending";
+        /// Critical: no host announces a floating address.
+        AddressDown = "address-down";
+        /// Critical: a service has no healthy container.
+        ServiceDown = "service-down";
+        /// Warning: a service has fewer healthy containers than it should.
+        ServiceDegraded = "service-degraded";
+        /// Warning: a service is starting or waking, and nothing has failed.
+        ServiceStarting = "service-starting";
+        /// Warning: an update or a rollback is paused.
+        UpdatePaused = "update-paused";
+        /// Warning: a container is ejected.
+        ContainerEjected = "container-ejected";
+        /// Warning: the last run of a scheduled job failed.
+        JobFailed = "job-failed";
+        /// Warning: a scheduled job has no next run, or a run is still running and made a later one skip.
+        JobBlocked = "job-blocked";
+        /// Warning: the volume of a sleeping service or scheduled job is on a host that is down or drained.
+        VolumeUnavailable = "volume-unavailable";
+        /// Warning: a service uses an object that a key which is limited to its stack may not use.
+        ReferenceRejected = "reference-rejected";
+        /// Warning: a certificate of the ingress expires soon.
+        CertificateExpiring = "certificate-expiring";
+        /// Critical: a certificate of the ingress has expired.
+        CertificateExpired = "certificate-expired";
+        /// Warning: a certificate could not be obtained or decrypted.
+        CertificateFailed = "certificate-failed";
+        /// Warning: the fleet's CA expires within 90 days. Critical once it has expired.
+        CaExpiring = "ca-expiring";
+        /// Warning: the last scheduled snapshot failed.
+        SnapshotFailed = "snapshot-failed";
+        /// Warning: snapshots are off, and the last backup is older than 7 days.
+        BackupMissing = "backup-missing";
+    }
+}
+
+impl ProblemKind {
+    /// The [`crate::resource::status::StatusProblem::id`] of this problem of an object.
+    pub fn id(self, object: &str) -> String {
+        if object.is_empty() { self.name().to_owned() } else { format!("{}:{object}", self.name()) }
+    }
+}

@@ -1,0 +1,65 @@
+//! Gathers what the server knows about an environment, and makes the list of its problems.
+
+mod monitor;
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use remuda_access::admission;
+use remuda_api::resource::status::FleetStatus;
+use remuda_decide::state::State;
+use remuda_ingress::Table;
+use remuda_ingress::owners::Claims;
+use remuda_ingress::view::View;
+use remuda_status::overview::{self, Backups, Facts, Observations, Rejected, Scope};
+use remuda_status::tracker::Tracker;
+
+pub(crate) use self::monitor::run as monitor;
+use crate::environments::Environments;
+use crate::fleet::Fleet;
+use crate::servers::health;
+
+/// The status with all problems, or with those of `stacks`. It reads the whole state, so it must not run in an async task.
+pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<BTreeSet<String>>) -> FleetStatus {
+    let (state, now_ms) = (fleet.state(), fleet.now_ms());
+    let table = fleet.memory.routes.table(&state);
+    let ingress = View::new(&state, &table, &fleet.vault, now_ms);
+    let scope = stacks.map_or_else(|| Scope::Environment(facts(environments, fleet, &state, &ingress)), Scope::Stacks);
+    let observations = Observations { rejected: &rejected(&state, &table) };
+    let mut status = overview::assess(&state, &scope, &observations, now_ms);
+    tracker(fleet).stamp(&mut status.problems, now_ms);
+    status
+}
+
+fn tracker(fleet: &Fleet) -> MutexGuard<'_, Tracker> {
+    fleet.problems.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The stored references that a limited key could not deploy again.
+fn rejected(state: &State, table: &Arc<Table>) -> Vec<Rejected> {
+    let claims = LazyCell::new(|| Claims::new(Arc::clone(table), &state.ingress.settings));
+    let describe = |one: admission::Rejection| Rejected {
+        reason: one.reason(),
+        fix: one.fix(),
+        stack: one.stack,
+        service: one.reference.service,
+    };
+    admission::stored(state, &|stack| claims.references(table, stack)).into_iter().map(describe).collect()
+}
+
+fn facts(environments: &Environments, fleet: &Fleet, state: &State, ingress: &View) -> Facts {
+    let backups = &environments.backups;
+    Facts {
+        servers: health::recent(environments, state),
+        certificates: ingress.certificates(),
+        ca_expires_ms: fleet.ca.keys().not_after_ms(),
+        backups: Backups {
+            downloaded_ms: environments.default.state().fleet.last_backup_ms,
+            snapshot_ms: Some(backups.snapshot_ms.load(Relaxed)).filter(|ms| *ms != 0),
+            is_snapshot_failing: backups.is_snapshot_failing.load(Relaxed),
+            are_snapshots_off: backups.are_snapshots_off.load(Relaxed),
+        },
+    }
+}

@@ -1,0 +1,60 @@
+//! The task that looks for problems while nobody asks, so that each has a start time.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use remuda_api::resource::status::StatusProblem;
+use remuda_decide::state::State;
+use tokio::time::{Instant, sleep};
+
+use super::{assess, tracker};
+use crate::environments::Environments;
+use crate::fleet::Fleet;
+
+const INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// In a large fleet, the task spends one part in this many of its time on looking.
+const TIME_RATIO: u32 = 50;
+/// A busy machine must not stop the monitor for long.
+const INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// Runs on every server.
+pub(crate) async fn run(environments: Arc<Environments>) {
+    let mut busy = Duration::ZERO;
+    loop {
+        sleep((std::mem::take(&mut busy) * TIME_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+        for fleet in environments.all() {
+            let began = Instant::now();
+            let problems = look(&environments, &fleet).await;
+            busy += began.elapsed();
+            if problems.is_some() && environments.is_leading() {
+                store_starts(&fleet).await;
+            }
+        }
+    }
+}
+
+/// Returns the current problems. A follower has none to report while there is a leader.
+async fn look(environments: &Arc<Environments>, fleet: &Arc<Fleet>) -> Option<Vec<StatusProblem>> {
+    let (now_ms, mut problems) = (fleet.now_ms(), Vec::new());
+    if environments.is_leading() || environments.common().replication.leader().is_none() {
+        let (environments, fleet) = (environments.clone(), fleet.clone());
+        problems = tokio::task::spawn_blocking(move || assess(&environments, &fleet, None)).await.ok()?.problems;
+    }
+    tracker(fleet).expire(now_ms);
+    Some(problems)
+}
+
+async fn store_starts(fleet: &Arc<Fleet>) {
+    let set = |state: &mut State, starts: Vec<_>| {
+        state.problem_starts = starts.into_iter().collect();
+        Ok::<(), Infallible>(())
+    };
+    let state = fleet.state();
+    let starts = tracker(fleet).starts_to_store(&state, fleet.now_ms());
+    if let Some(starts) = starts.filter(|_| !state.restore.is_waiting)
+        && let Err(error) = fleet.change(move |state, _| set(state, starts)).await
+    {
+        tracing::debug!(%error, "cannot store the start times of problems");
+    }
+}

@@ -1,0 +1,65 @@
+//! Root causes, and what cannot be observed.
+
+use std::sync::Arc;
+
+use remuda_api::resource::status::{FleetStatus, Severity, by_cause};
+use remuda_api::resource::{Health, HostState};
+use remuda_api::servers::ServerState;
+use remuda_decide::resume;
+use remuda_decide::state::{Container, State};
+use remuda_status::overview::{self, Facts, Scope};
+
+use crate::status_ui::{NOW_MS, fleet, healthy, server, status};
+
+/// The ID of each root cause, followed by those of its effects.
+pub fn groups(status: &FleetStatus) -> Vec<Vec<&str>> {
+    let groups = by_cause(&status.problems).into_iter();
+    groups.map(|(root, effects)| [root].into_iter().chain(effects).map(|one| one.id.as_str()).collect()).collect()
+}
+
+pub fn edit_containers(state: &mut State, edit: impl Fn(&mut Container)) {
+    state.containers.values_mut().map(Arc::make_mut).for_each(edit);
+}
+
+#[test]
+fn a_dead_host_is_shown_once_with_its_server_and_services_below_it() {
+    let mut state = fleet(2, 2);
+    state.live.get_mut(&2).unwrap().state = HostState::Dead;
+    state.edit_container("stack0-web2-2", |container| container.verdict.health = Health::Unhealthy);
+    let servers = vec![server(1, ServerState::Healthy), server(2, ServerState::Unreachable)];
+    let all = status(&state, Facts { servers, ..healthy() });
+    let dead = vec!["host-dead:h2", "server-unhealthy:h2", "service-degraded:stack0/web1"];
+    assert_eq!(groups(&all), [dead, vec!["service-degraded:stack0/web2"]], "web2 also fails on a ready host");
+
+    let limited = overview::status(&state, &Scope::Stacks(["stack0".to_owned()].into()), NOW_MS);
+    assert!(limited.problems.len() == 2 && limited.problems.iter().all(|one| one.caused_by.is_none()));
+}
+
+#[test]
+fn without_a_leader_hosts_and_addresses_are_unknown() {
+    let mut state = State { is_stale: true, ..resume::with_live(fleet(3, 1), |_| None) };
+    Arc::make_mut(&mut state.fleet).floating_ips.insert("192.0.2.50".parse().unwrap());
+    let all = status(&state, Facts { servers: vec![server(2, ServerState::Healthy)], ..healthy() });
+    assert_eq!(groups(&all), [["no-leader", "state-unknown"]]);
+    let is_unknown = |area: &str| all.checks.iter().any(|check| check.area == area && check.is_unknown);
+    assert!(["hosts", "tunnels", "addresses", "services"].into_iter().all(is_unknown), "{all:#?}");
+
+    let limited = overview::status(&state, &Scope::Stacks(["stack0".to_owned()].into()), NOW_MS);
+    assert_eq!((limited.severity, groups(&limited)), (Severity::Warning, vec![vec!["state-unknown"]]));
+}
+
+#[test]
+fn a_waking_service_is_starting_until_it_has_taken_too_long() {
+    let waking_for = |age_ms: u64| {
+        let mut state = fleet(1, 1);
+        edit_containers(&mut state, |container| {
+            (container.created_ms, container.verdict.health) = (NOW_MS - age_ms, Health::Initializing);
+            let status = container.status.as_mut().unwrap();
+            (status.health, status.reason) = ("initializing".into(), remuda_api::scaling::NOT_LISTENING.into());
+        });
+        let found = status(&state, healthy());
+        (found.severity, found.problems[0].kind.clone())
+    };
+    assert_eq!(waking_for(8_000), (Severity::Warning, "service-starting".into()));
+    assert_eq!(waking_for(130_000), (Severity::Critical, "service-down".into()));
+}

@@ -1,0 +1,40 @@
+// The server's problems on the pages of hosts, stacks and services.
+
+import { currentData, useApi } from "../api/query";
+import type { StatusProblem } from "../api/types";
+import { StateBadge } from "../components/Badge";
+import { Message, Notice } from "../components/States";
+import { capitalize } from "../util/format";
+import { problemsOf, withProblems } from "../util/problems";
+
+/** Many problems begin without a change of the fleet's state, and the list is too costly to reload at each change. */
+const INTERVAL_MS = 5000;
+const NOTICES_SHOWN = 5;
+
+interface Subject {
+  /** A host, a stack or `stack/service`. */
+  name: string;
+  isStack?: boolean;
+}
+
+function useProblems({ name, isStack }: Subject): StatusProblem[] {
+  return problemsOf(
+    currentData(useApi<StatusProblem[]>("/v1/problems", { everyMs: INTERVAL_MS })) ?? [],
+    name,
+    isStack,
+  );
+}
+
+export function ProblemBadge({ state, ...subject }: Subject & { state: string }) {
+  return <StateBadge state={withProblems(state, useProblems(subject))} />;
+}
+
+export function ProblemNotices(subject: Subject) {
+  return useProblems(subject)
+    .slice(0, NOTICES_SHOWN)
+    .map(({ id, object, severity, message, fix }) => (
+      <Notice key={id} tone={severity === "critical" ? "bad" : "warn"}>
+        <Message text={`${subject.isStack ? `${object}: ${message}` : capitalize(message)}. Next: ${fix}`} />
+      </Notice>
+    ));
+}
