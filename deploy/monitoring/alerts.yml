@@ -72,6 +72,12 @@ groups:
         annotations:
           summary: "{{ $labels.stack }}/{{ $labels.service }} has fewer healthy replicas than it should"
           description: "Run `remuda why {{ $labels.stack }}/{{ $labels.service }}`."
+      - alert: RemudaContainerRestarting
+        expr: increase(remuda_container_restarts_total[10m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.container }} keeps restarting"
+          description: "Run `remuda logs {{ $labels.container }}`."
       - alert: RemudaConnectionsFailing
         expr: >-
           sum by (environment, stack, service) (rate(remuda_service_failures_total[5m]))

@@ -87,6 +87,7 @@ fn targets(shown: &Shown, oom_exits: &OomLookup) -> Vec<Target> {
             limit_cpu_milli: container.limit_cpu_milli,
             limit_memory_bytes: container.limit_memory_bytes,
             run,
+            restarts: unit.restarts,
             oom_exits: OomExits { count, last_started_ms },
         })
     });

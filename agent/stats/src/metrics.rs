@@ -11,7 +11,7 @@ const LABELS: &[&str] = &["stack", "service", "container"];
 type OfContainer = (Metric, fn(&Measured) -> Option<Value>);
 type OfHost = (Metric, fn(&Counters, &Capacity) -> Value);
 
-const CONTAINER: [OfContainer; 7] = [
+const CONTAINER: [OfContainer; 8] = [
     (
         Metric::counter(
             "remuda_container_cpu_seconds_total",
@@ -50,6 +50,14 @@ const CONTAINER: [OfContainer; 7] = [
             "Processes of a container that were killed for lack of memory.",
         ),
         |c| Some(c.oom_kills.into()),
+    ),
+    (
+        Metric::counter(
+            "remuda_container_restarts_total",
+            LABELS,
+            "Times that a container exited and was started again.",
+        ),
+        |c| Some(u64::from(c.target.restarts).into()),
     ),
 ];
 

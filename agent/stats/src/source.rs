@@ -22,6 +22,7 @@ pub(crate) struct Target {
     /// Absent while it has no process.
     pub run: Option<Run>,
     pub oom_exits: OomExits,
+    pub restarts: u32,
 }
 
 /// One start of a container.

@@ -39,6 +39,8 @@ kinds! {
         ServiceDegraded = "service-degraded";
         /// Warning: a service is starting or waking, and nothing has failed.
         ServiceStarting = "service-starting";
+        /// Warning: a container has crashed three times in ten minutes. It ends when the next crash is long overdue.
+        ServiceRestarting = "service-restarting";
         /// Warning: an update or a rollback is paused.
         UpdatePaused = "update-paused";
         /// Warning: a container is ejected.

@@ -53,7 +53,7 @@ pub use census::{Census, Tally};
 pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
 pub use encryption::EncryptionRecord;
 pub use environment::Environment;
-pub use failure::{Failing, Penalty};
+pub use failure::{Crashes, Failing, Penalty};
 pub use fleet::{Cursors, FleetRecord};
 pub use health::Asked;
 pub use health::{Checkers, Recreation};

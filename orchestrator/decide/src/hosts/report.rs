@@ -10,7 +10,7 @@ use remuda_api::resource::{ContainerState, HostState};
 use crate::health;
 use crate::hosts::facts;
 use crate::replicas::select::scoped;
-use crate::state::{Container, Copies, Live, Loss, Node, Stage, State};
+use crate::state::{Container, Copies, Crashes, Live, Loss, Node, Stage, State};
 
 /// Longest text of a host's that is kept: a reason is a sentence.
 const TEXT_MAX_BYTES: usize = 1_024;
@@ -168,7 +168,10 @@ fn update_container(state: &mut State, node_id: u32, status: &ContainerStatus, n
     let happened = happened(held, &status);
     let name = held.name.clone();
     let is_done = held.is_done || finishes_job(state, held, &status);
-    state.edit_container(&name, |container| (container.status, container.is_done) = (Some(status), is_done));
+    let crashes = held.status.as_ref().and_then(|old| Crashes::after(held.crashes.as_deref(), old, &status, now_ms));
+    state.edit_container(&name, |container| {
+        (container.status, container.is_done, container.crashes) = (Some(status), is_done, crashes.map(Box::new));
+    });
     if let Some((kind, message)) = happened {
         state.record(now_ms, kind, name, message);
     }

@@ -9,7 +9,7 @@ use remuda_api::resource::{ContainerState, Health};
 use remuda_api::spec::RuntimeKind;
 use serde::{Deserialize, Serialize};
 
-use super::{Claim, Failing, Service};
+use super::{Claim, Crashes, Failing, Service};
 use crate::table::{RestoreRule, Schema, Stored};
 
 /// One container, from the wish for it until its host says it is gone.
@@ -77,6 +77,8 @@ pub struct Container {
     pub verdict: Verdict,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<Failing>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub crashes: Option<Box<Crashes>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ejection: Option<super::Ejection>,
 }

@@ -9,7 +9,7 @@ use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::resource::status::{FleetStatus, ServiceCounts, Severity, StackSummary};
 use remuda_api::resource::{Availability, ContainerState, Health, Service, ServiceState};
 use remuda_api::scaling::RunState;
-use remuda_api::units::counted;
+use remuda_api::units::{counted, duration_ms};
 use remuda_decide::state::{self, Container, State};
 use remuda_decide::{sidekicks, view, volumes};
 
@@ -51,8 +51,12 @@ pub(super) fn check(
         if let Some((kind, message, fix)) = rollout_problem(&service, &path) {
             findings.add(kind, Warning, &path, &message, fix);
         }
+        let crashing = crash_loop(state, record, now_ms).map(|(node_id, (kind, message, fix))| {
+            let cause = findings.host_faults.get(&node_id).cloned();
+            findings.add(kind, Warning, &path, &message, fix).caused_by(cause).id()
+        });
         if let Some((kind, message, fix)) = problem(state, record, &service, condition) {
-            let cause = host_fault(state, record, findings);
+            let cause = crashing.or_else(|| host_fault(state, record, findings));
             let severity = if condition == Condition::Down { Critical } else { Warning };
             findings.add(kind, severity, &path, &message, fix).caused_by(cause);
         }
@@ -95,6 +99,10 @@ pub(super) fn list_stacks(
         Some(StackSummary { name: stack.name, severity, services, desired, running, healthy, state: stack.state })
     };
     status.stack_list = ranked.into_iter().take(LISTED_MAX).filter_map(summary).collect();
+}
+
+pub(super) fn is_starting(state: &State, record: &state::Service, now_ms: u64) -> bool {
+    matches!(condition(state, &view::service(state, record), record, now_ms), Condition::Starting)
 }
 
 fn condition(state: &State, service: &Service, record: &state::Service, now_ms: u64) -> Condition {
@@ -156,6 +164,18 @@ fn problem(state: &State, record: &state::Service, service: &Service, condition:
         None => format!("{} of {} containers healthy", service.healthy, service.desired),
     };
     Some((kind, format!("{word}, {counts}{reason}"), fix))
+}
+
+/// A container that crashes every few seconds is healthy most of the time. Also returns its host.
+fn crash_loop(state: &State, record: &state::Service, now_ms: u64) -> Option<(u32, Problem)> {
+    let (container, crashes, interval_ms) = state.containers_of(record.id).find_map(|container| {
+        let crashes = container.crashes.as_ref().filter(|_| container.is_wanted() && !container.is_done)?;
+        Some((container, crashes, crashes.loop_interval_ms(now_ms)?))
+    })?;
+    let (name, interval) = (state.public_name(container), duration_ms(interval_ms.max(1).div_ceil(1000) * 1000));
+    let reason = if crashes.reason.is_empty() { String::new() } else { format!(": {}", crashes.reason) };
+    let message = format!("{name} keeps restarting, about every {interval}{reason}");
+    Some((container.node_id, (ProblemKind::ServiceRestarting, message, format!("run `remuda logs {name}`"))))
 }
 
 fn rollout_problem(service: &Service, path: &str) -> Option<Problem> {
