@@ -27,7 +27,10 @@ pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<
     let table = fleet.memory.routes.table(&state);
     let ingress = View::new(&state, &table, &fleet.vault, now_ms);
     let scope = stacks.map_or_else(|| Scope::Environment(facts(environments, fleet, &state, &ingress)), Scope::Stacks);
-    let observations = Observations { rejected: &rejected(&state, &table) };
+    let observations = Observations {
+        rejected: &rejected(&state, &table),
+        ingress: state.ingress.is_enabled.then(|| ingress.status()),
+    };
     let mut status = overview::assess(&state, &scope, &observations, now_ms);
     tracker(fleet).stamp(&mut status.problems, now_ms);
     status

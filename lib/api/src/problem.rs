@@ -53,6 +53,14 @@ kinds! {
         VolumeUnavailable = "volume-unavailable";
         /// Warning: a service uses an object that a key which is limited to its stack may not use.
         ReferenceRejected = "reference-rejected";
+        /// Critical: the ingress is enabled and has routes, but no proxy serves them.
+        IngressDown = "ingress-down";
+        /// Warning: a route has an error or a conflict, or its port is not published.
+        RouteDisabled = "route-disabled";
+        /// A route has no backend. It has the severity of the problem of its service.
+        RouteDown = "route-down";
+        /// Warning: no certificate covers the host name of a route with TLS, so clients get the default one.
+        CertificateMissing = "certificate-missing";
         /// Warning: a certificate of the ingress expires soon.
         CertificateExpiring = "certificate-expiring";
         /// Critical: a certificate of the ingress has expired.

@@ -3,6 +3,7 @@
 mod addresses;
 mod findings;
 mod hosts;
+mod ingress;
 mod security;
 mod servers;
 mod services;
@@ -10,7 +11,7 @@ mod services;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use remuda_api::ingress::Certificate;
+use remuda_api::ingress::{Certificate, IngressStatus};
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::{FleetStatus, Severity};
 use remuda_api::servers::Server;
@@ -60,6 +61,8 @@ impl Rejected {
 #[derive(Default)]
 pub struct Observations<'a> {
     pub rejected: &'a [Rejected],
+    /// None if the ingress is disabled.
+    pub ingress: Option<IngressStatus>,
 }
 
 pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
@@ -68,7 +71,7 @@ pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
 
 /// The status, with `rejected` among the problems of services.
 pub fn status_with(state: &State, scope: &Scope, rejected: &[Rejected], now_ms: u64) -> FleetStatus {
-    shorten(assess(state, scope, &Observations { rejected }, now_ms))
+    shorten(assess(state, scope, &Observations { rejected, ..Observations::default() }, now_ms))
 }
 
 /// Keeps the worst [`PROBLEMS_MAX`] problems.
@@ -102,6 +105,9 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     }
     observations.rejected.iter().filter(|one| is_visible(&one.stack)).for_each(|one| one.report(&mut findings));
     services::check(state, &is_visible, &mut status, &mut findings, now_ms);
+    if let Some(ingress) = &observations.ingress {
+        ingress::check(state, ingress, &is_visible, &mut findings);
+    }
     if let Scope::Environment(facts) = scope {
         security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
         servers::check_backups(&facts.backups, now_ms, &mut findings);

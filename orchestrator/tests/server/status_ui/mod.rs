@@ -2,4 +2,5 @@
 
 mod browser;
 mod compose;
+mod ingress;
 mod reports;
