@@ -33,6 +33,12 @@ kinds! {
         EncryptionPending = "encryption-pending";
         /// Critical: no host announces a floating address.
         AddressDown = "address-down";
+        /// Unknown: none of the hosts that could announce a floating address is reporting.
+        AddressUnknown = "address-unknown";
+        /// Warning: a floating address has two holders, its holder's agent is down, or a standby cannot take it.
+        AddressDegraded = "address-degraded";
+        /// Warning: a port with `mode: host` does not answer at a floating address, because the holder has no container of the service.
+        PortNotAtAddress = "port-not-at-address";
         /// Critical: a service has no healthy container.
         ServiceDown = "service-down";
         /// Warning: a service has fewer healthy containers than it should.

@@ -217,7 +217,9 @@ impl Row for Address {
     const COLUMNS: &'static [&'static str] = &["ADDRESS", "ANNOUNCED BY", "INTERFACE", "STANDBY", "MESSAGE"];
     const WIDE: &'static [&'static str] = &[];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
-        let holder = self.announce.as_ref().map(|status| status.host.clone().unwrap_or_else(|| "none".into()));
+        let holder = self.announce.as_ref().map(|status| {
+            status.host.clone().unwrap_or_else(|| if status.is_unknown { "unknown" } else { "none" }.into())
+        });
         let status = self.announce.clone().unwrap_or_default();
         let cells = [holder, status.interface, Some(status.standby.join(",")), status.message];
         let cells = cells.map(|cell| cell.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into()));

@@ -53,4 +53,7 @@ pub struct AnnounceStatus {
     pub standby: Vec<String>,
     /// Why no host answers, or a warning. Null if there is nothing to report.
     pub message: Option<String>,
+    /// No candidate is reporting, so a host may be answering although `host` is null.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unknown: bool,
 }

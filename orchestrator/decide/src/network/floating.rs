@@ -5,13 +5,17 @@ use std::net::IpAddr;
 use ipnetwork::IpNetwork;
 use remuda_api::assignment::floating::{AnnounceStatus, Announcement, FEATURE, FloatingAddress};
 use remuda_api::resource::{Availability, HostState};
-use remuda_api::see::{Hop, Step, Trace, TraceVerdict};
+use remuda_api::see::{Dial, Hop, Step, Trace, TraceVerdict};
+use remuda_api::spec::{PortSpec, PublishMode};
 use sha2::{Digest, Sha256};
 
-use crate::state::{Node, State};
+use crate::state::{Node, Service, State};
 
 /// Candidates exchange heartbeats with each other, so there are few. Four of them may fail while no server is up.
 const CANDIDATES_MAX: usize = 5;
+
+/// The [`AnnounceStatus::message`] of an address that works as it was set up.
+pub const OFF_LINK: &str = "it is in no host's subnet, so clients need an on-link route";
 
 /// The floating addresses of an assignment.
 pub fn assigned(state: &State) -> Vec<FloatingAddress> {
@@ -53,15 +57,23 @@ pub fn status(state: &State, ip: IpAddr) -> Option<AnnounceStatus> {
     let others = || views.iter().filter(|(node, _)| holder.is_none_or(|holder| holder.id != node.id));
     let rival = others().find(|(node, view)| view.holder == node.id);
     let problem = others().find(|(_, view)| !view.problem.is_empty());
+    let is_silent = |id: &u32| matches!(state.host_state(*id), HostState::Suspect | HostState::ControlLost);
+    let is_unknown = views.is_empty() && assigned.candidates.iter().any(is_silent);
     let message = match (holder, rival, problem) {
         (_, Some((node, _)), _) => Some(format!("{} announces it too: check gossip between the hosts", node.name)),
+        (Some(node), ..) if state.host_state(node.id) == HostState::ControlLost => Some(format!(
+            "the agent on {0} is not connected, so it may forward to outdated backends: reconnect it, or remove the \
+             address from its interface with `ip address del` on {0}",
+            node.name
+        )),
         (_, _, Some((node, view))) => Some(format!("{}: {}", node.name, view.problem)),
         (None, ..) if assigned.candidates.is_empty() => {
             Some("no host can announce it: add or upgrade a host in its subnet".to_owned())
         }
+        (None, ..) if is_unknown => Some("unknown, because none of its candidate hosts is reporting".to_owned()),
         (None, ..) if views.is_empty() => Some("none of its candidate hosts has reported".to_owned()),
         (None, ..) => Some("the hosts are electing a holder".to_owned()),
-        _ if !assigned.is_on_link => Some("it is in no host's subnet, so clients need an on-link route".to_owned()),
+        _ if !assigned.is_on_link => Some(OFF_LINK.to_owned()),
         _ => None,
     };
     Some(AnnounceStatus {
@@ -69,12 +81,13 @@ pub fn status(state: &State, ip: IpAddr) -> Option<AnnounceStatus> {
         interface: holder.and_then(|node| view(&node.id)).map(|(_, view)| view.interface.clone()),
         standby: others().filter(|(_, view)| view.problem.is_empty()).map(|(node, _)| node.name.clone()).collect(),
         message,
+        is_unknown,
     })
 }
 
 /// Completes the trace of a packet from outside to a floating address. If no host announces it, the packet never arrives.
 pub fn explain(mut trace: Trace, status: &AnnounceStatus) -> Trace {
-    let Some(first) = trace.hops.first_mut() else { return trace };
+    let Some(first) = trace.hops.first_mut().filter(|_| !status.is_unknown) else { return trace };
     let Some(holder) = &status.host else {
         let says = format!("lost: no host announces the address: {}", status.message.as_deref().unwrap_or_default());
         let (host, packet, reason) = (first.host.clone(), first.packet.clone(), Some("not-announced".to_owned()));
@@ -84,6 +97,29 @@ pub fn explain(mut trace: Trace, status: &AnnounceStatus) -> Trace {
     let says = format!("{holder} announces the floating address, so clients on its link send to {holder}");
     first.steps.insert(0, Step { says, ..Step::default() });
     trace
+}
+
+/// The ports that a service publishes only on the hosts of its containers, at all of their addresses.
+pub fn host_ports(service: &Service) -> impl Iterator<Item = &PortSpec> {
+    let is_local =
+        |port: &&PortSpec| port.mode == PublishMode::Host && port.published.is_some() && port.host_ip.is_none();
+    service.spec.ports.iter().filter(is_local)
+}
+
+/// Corrects the trace of a packet that was dropped at an external address. A host does not know the host ports of others.
+pub fn explain_closed(state: &State, trace: &mut Trace, packet: &Dial) {
+    let Some(last) = trace.hops.last_mut().filter(|hop| hop.reason.as_deref() == Some("external_closed")) else {
+        return;
+    };
+    let protocol = if packet.protocol.is_empty() { "tcp" } else { &packet.protocol };
+    let is_dialled = |port: &PortSpec| port.published == Some(packet.port) && port.protocol.name() == protocol;
+    if let Some(service) = state.services.values().find(|service| host_ports(service).any(is_dialled)) {
+        last.says = format!(
+            "dropped: {} publishes this port with `mode: host`, and {} runs none of its containers",
+            service.path(),
+            last.host
+        );
+    }
 }
 
 #[cfg(test)]
@@ -145,5 +181,34 @@ mod tests {
         assert_eq!((before.host.as_deref(), before.standby, before.message), (Some("h1"), vec!["h2".into()], None));
         set_state(&mut state, 1, HostState::Dead);
         assert_eq!(status(&state, IP).unwrap().host, None);
+    }
+
+    #[test]
+    fn a_holder_without_an_agent_gets_a_warning_and_without_any_report_the_state_is_unknown() {
+        let mut state = fleet(2, 2);
+        node(&mut state, 2).facts.announcements =
+            vec![Announcement { address: IP.to_string(), holder: 1, ..Default::default() }];
+        set_state(&mut state, 1, HostState::ControlLost);
+        node(&mut state, 1).availability = Availability::Drain;
+        let stale = status(&state, IP).unwrap();
+        assert!(stale.host.is_some() && !stale.is_unknown && stale.message.unwrap().contains("`ip address del` on h1"));
+        set_state(&mut state, 2, HostState::Suspect);
+        assert!(status(&state, IP).unwrap().is_unknown);
+        [1, 2].into_iter().for_each(|id| set_state(&mut state, id, HostState::Dead));
+        assert!(!status(&state, IP).unwrap().is_unknown);
+    }
+
+    #[test]
+    fn a_trace_names_the_service_that_publishes_the_port_on_other_hosts() {
+        let (mut state, mut edge) =
+            (fleet(1, 1), Service { stack: "s".into(), name: "edge".into(), ..Service::default() });
+        edge.spec.ports.push(PortSpec { published: Some(8080), mode: PublishMode::Host, ..PortSpec::default() });
+        state.services.insert(1, Arc::new(edge));
+        let explained = |port: u16| {
+            let mut trace = Trace::of(vec![Hop { reason: Some("external_closed".into()), ..Hop::default() }]);
+            explain_closed(&state, &mut trace, &Dial { port, ..Dial::default() });
+            trace.hops.remove(0).says
+        };
+        assert!(explained(8080).contains("s/edge publishes this port with `mode: host`") && explained(81).is_empty());
     }
 }

@@ -62,6 +62,7 @@ pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
         protocol: text("protocol"),
         source_port: query.number("source_port")?,
     };
+    let dialled = packet.clone();
     let (node_id, begin) = match (query.text("from"), query.text("client")) {
         (Some(container), None) => {
             query.required("to")?;
@@ -90,6 +91,7 @@ pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
         _ => None,
     };
     let mut trace = follow_packet(&fleet, node_id, begin).await?;
+    floating::explain_closed(&fleet.state(), &mut trace, &dialled);
     if let Some(status) = announced {
         trace = floating::explain(trace, &status);
     }

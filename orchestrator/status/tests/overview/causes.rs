@@ -63,3 +63,32 @@ fn a_waking_service_is_starting_until_it_has_taken_too_long() {
     assert_eq!(waking_for(8_000), (Severity::Warning, "service-starting".into()));
     assert_eq!(waking_for(130_000), (Severity::Critical, "service-down".into()));
 }
+
+#[test]
+fn a_host_port_is_reported_while_the_holder_of_a_floating_address_has_no_container() {
+    use remuda_api::assignment::floating::{Announcement, FEATURE};
+    use remuda_api::spec::{PortSpec, PublishMode};
+    let mut state = fleet(2, 1);
+    Arc::make_mut(&mut state.fleet).floating_ips.insert("192.0.2.50".parse().unwrap());
+    let facts = &mut Arc::make_mut(state.nodes.get_mut(&1).unwrap()).facts;
+    facts.features.push(FEATURE.into());
+    facts.announcements.push(Announcement { address: "192.0.2.50".into(), holder: 1, ..Announcement::default() });
+    let port = PortSpec { published: Some(8080), mode: PublishMode::Host, ..PortSpec::default() };
+    Arc::make_mut(state.services.get_mut(&1).unwrap()).spec.ports.push(port);
+    assert_eq!(status(&state, healthy()).problems, []);
+    edit_containers(&mut state, |container| container.node_id = 2);
+    assert_eq!(groups(&status(&state, healthy())), [["port-not-at-address:stack0/web1:192.0.2.50"]]);
+}
+
+#[test]
+fn a_key_that_is_limited_to_a_stack_does_not_learn_the_other_side_of_a_route_conflict() {
+    use remuda_api::ingress::{IngressStatus, RouteStatus};
+    let error = Some("conflict: service other/web already routes shop.test/".to_owned());
+    let route = RouteStatus { service: "stack0/web1".into(), state: "disabled".into(), error, ..Default::default() };
+    let ingress = Some(IngressStatus { routes: vec![route], ..Default::default() });
+    let observations = overview::Observations { ingress, ..Default::default() };
+    let names_other = [Scope::Environment(healthy()), Scope::Stacks(["stack0".to_owned()].into())].map(|scope| {
+        overview::assess(&fleet(1, 1), &scope, &observations, NOW_MS).problems[0].message.contains("other/")
+    });
+    assert_eq!(names_other, [true, false]);
+}
