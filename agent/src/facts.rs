@@ -95,6 +95,7 @@ const FEATURES: &[&str] = &[
     remuda_api::network::HOST_IP_FEATURE,
     remuda_api::resource::history::FEATURE,
     remuda_api::assignment::COPIES_FEATURE,
+    remuda_api::inspection::FEATURE,
 ];
 /// The server keeps no more than this.
 const ROUTES_MAX: usize = 1_000;

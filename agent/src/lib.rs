@@ -23,6 +23,7 @@ mod handles;
 pub mod hollow;
 mod images;
 mod ingress;
+mod inspection;
 pub mod kubernetes;
 pub mod leftovers;
 pub mod link;

@@ -51,6 +51,7 @@ pub(crate) struct Seen {
     pub(crate) checks: watch::Receiver<Results>,
     pub(crate) peers: Peers,
     pub(crate) stats: remuda_agent_stats::Latest,
+    pub(crate) inspection: crate::inspection::Latest,
     pub(crate) connections: crate::connections::Connections,
     pub(crate) encryption: watch::Receiver<Option<remuda_api::encryption::HostReport>>,
     pub(crate) wake: watch::Receiver<remuda_agent_wake::Findings>,
@@ -110,6 +111,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
     let began = Instant::now();
     let mut told = Told::default();
     seen.stats.mark_changed();
+    seen.inspection.mark_changed();
     let mut tick = tokio::time::interval(Duration::from_millis(REPORT_INTERVAL_MS));
     tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
@@ -132,6 +134,9 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
         report.encryption.clone_from(&seen.encryption.borrow_and_update());
         if seen.stats.has_changed().unwrap_or(false) {
             report.stats = seen.stats.borrow_and_update().sample();
+        }
+        if seen.inspection.has_changed().unwrap_or(false) {
+            report.inspection.clone_from(&seen.inspection.borrow_and_update());
         }
         report.made_ms = Some(made_ms);
         if send.send(report).await.is_err() {
@@ -238,6 +243,7 @@ mod tests {
             checks,
             peers: Peers::default(),
             stats: watch::channel(Arc::default()).1,
+            inspection: watch::channel(None).1,
             problems: Problems::default(),
             facts,
         };

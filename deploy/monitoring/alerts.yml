@@ -10,11 +10,11 @@ groups:
           summary: "The Remuda API does not respond"
           description: "Containers keep running, but nothing is rescheduled. Run `remuda servers`."
       - alert: RemudaCriticalProblem
-        expr: remuda_status_problems{severity="critical", caused_by=""} > 0
+        expr: remuda_status_severity == 2
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.kind }} {{ $labels.object }}"
+          summary: "Environment {{ $labels.environment }} has a critical problem"
           description: "Run `remuda status`."
       - alert: RemudaHostNotReady
         expr: remuda_host_ready == 0
@@ -116,3 +116,12 @@ groups:
         annotations:
           summary: "Host {{ $labels.host }} uses more than 90% of its CPU"
           description: "Run `remuda stats --host {{ $labels.host }} --sort cpu`."
+      - alert: RemudaDiskFillingUp
+        expr: >-
+          predict_linear(remuda_disk_available_bytes[6h], 86400) < 0
+          and remuda_disk_available_bytes < remuda_disk_used_bytes / 3
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk `{{ $labels.role }}` on {{ $labels.host }} will be full within a day"
+          description: "Run `remuda host inspect {{ $labels.host }}`."

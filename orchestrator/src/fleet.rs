@@ -22,6 +22,7 @@ use remuda_control::{Inputs, Memory, Outcome, Runner};
 use remuda_decide::change::{Changed, Unchanged};
 use remuda_decide::state::{Roster, State};
 use remuda_decide::{persist, report, restore, resume};
+use remuda_status::inspections::Inspections;
 use remuda_status::tracker::Tracker;
 use remuda_throttle::Rate;
 use tokio::sync::{Notify, mpsc, watch};
@@ -82,6 +83,7 @@ pub struct Fleet {
     pub(crate) connections: crate::connections::ConnectionRecord,
     pub(crate) stats: remuda_stats::Statistics,
     pub(crate) problems: Mutex<Tracker>,
+    pub(crate) inspections: Mutex<Inspections>,
     /// Set when the environment is opened.
     pub images: OnceLock<Arc<ImageStore>>,
     pub(crate) catalogs: OnceLock<Arc<remuda_catalog::library::Library>>,
@@ -162,6 +164,7 @@ impl Fleet {
             orders: Orders::default(),
             connections: Default::default(),
             stats: Default::default(),
+            inspections: Mutex::default(),
             images: OnceLock::new(),
             catalogs: OnceLock::new(),
         });

@@ -124,6 +124,9 @@ impl AgentLink for Link {
                 fleet.wake.notify_one();
             }
             fleet.stats.report(&state, node_id, report.stats.take().as_ref(), fleet.now_ms());
+            if let Some(inspection) = &report.inspection {
+                crate::status::inspections(&fleet).insert(node_id, inspection.clone(), fleet.now_ms());
+            }
             if state.restore.suspends(node_id) {
                 // It describes containers that the state may not have yet.
                 has_skipped = true;
@@ -342,7 +345,8 @@ fn says_something(state: &State, node_id: u32, report: &Report) -> bool {
     let has_content = !report.containers.is_empty() || !report.gone.is_empty() || report.facts.is_some();
     let is_news = is_news || remuda_decide::encryption::is_news(state, node_id, report.encryption.as_ref());
     let is_found = health::is_news(live, report) || live.native != report.native;
-    is_news || is_found || is_back || has_content || report.complete
+    let is_disk_news = report.inspection.as_ref().is_some_and(|found| found.is_disk_full() != live.is_disk_full);
+    is_news || is_found || is_disk_news || is_back || has_content || report.complete
 }
 
 fn shorten(name: &str) -> String {

@@ -13,6 +13,7 @@ use remuda_decide::state::State;
 use remuda_ingress::Table;
 use remuda_ingress::owners::Claims;
 use remuda_ingress::view::View;
+use remuda_status::inspections::Inspections;
 use remuda_status::overview::{self, Backups, Facts, Observations, Rejected, Scope};
 use remuda_status::tracker::Tracker;
 
@@ -27,13 +28,22 @@ pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<
     let table = fleet.memory.routes.table(&state);
     let ingress = View::new(&state, &table, &fleet.vault, now_ms);
     let scope = stacks.map_or_else(|| Scope::Environment(facts(environments, fleet, &state, &ingress)), Scope::Stacks);
-    let observations = Observations {
-        rejected: &rejected(&state, &table),
-        ingress: state.ingress.is_enabled.then(|| ingress.status()),
-    };
+    let (ingress, inspections) = (state.ingress.is_enabled.then(|| ingress.status()), inspections(fleet).clone());
+    let observations = Observations { rejected: &rejected(&state, &table), ingress, inspections };
     let mut status = overview::assess(&state, &scope, &observations, now_ms);
     tracker(fleet).stamp(&mut status.problems, now_ms);
     status
+}
+
+/// The Prometheus metrics of the problems and the disks. Like [`assess`], it must not run in an async task.
+pub(crate) fn metrics(environments: &Environments, fleet: &Fleet) -> String {
+    let (status, state, inspections) = (assess(environments, fleet, None), fleet.state(), inspections(fleet).clone());
+    let servers = health::recent(environments, &state);
+    remuda_status::metrics::encode(&status, &overview::disks::all(&state, &servers, &inspections, fleet.now_ms()))
+}
+
+pub(crate) fn inspections(fleet: &Fleet) -> MutexGuard<'_, Inspections> {
+    fleet.inspections.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn tracker(fleet: &Fleet) -> MutexGuard<'_, Tracker> {

@@ -26,6 +26,7 @@ pub mod event;
 pub mod health;
 pub mod image;
 pub mod ingress;
+pub mod inspection;
 pub mod link;
 pub mod login;
 pub mod moment;

@@ -249,6 +249,9 @@ pub struct Report {
     /// Set if resource usage was measured since the last report, and in the first report of a connection.
     #[prost(message, optional, tag = "165")]
     pub stats: Option<crate::stats::HostSample>,
+    /// Set if the host was inspected since the last report, and in the first report of a connection.
+    #[prost(message, optional, tag = "170")]
+    pub inspection: Option<crate::inspection::Inspection>,
 }
 
 impl Report {

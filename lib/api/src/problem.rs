@@ -23,6 +23,12 @@ kinds! {
         HostDead = "host-dead";
         /// Warning: an agent reports an error, or containers fail on its host that run well on others.
         HostError = "host-error";
+        /// Warning: a disk is low on space or inodes.
+        DiskLow = "disk-low";
+        /// Critical: a disk is full.
+        DiskFull = "disk-full";
+        /// Unknown: a disk cannot be measured, or does not respond.
+        DiskUnknown = "disk-unknown";
         /// Critical: most peers cannot reach a host through the tunnel, or most hosts are affected. A warning for one path.
         TunnelFault = "tunnel-fault";
         /// Critical: a host cannot encrypt. A warning before the switch to encrypted traffic.

@@ -163,6 +163,9 @@ pub struct Host {
     /// How its traffic reaches other hosts. Omitted if the environment uses neither encryption nor native routing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<crate::encryption::HostPath>,
+    /// The disks of Docker, the volumes and the agent. Omitted in listings, and without a current measurement.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disks: Vec<crate::inspection::Disk>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]

@@ -22,6 +22,8 @@ pub struct Server {
     pub version: Option<String>,
     /// The host of this environment on which it runs. Null if there is none.
     pub host: Option<String>,
+    /// The disk of its data directory. Null if the server is unreachable or too old to report it.
+    pub disk: Option<crate::inspection::Disk>,
 }
 
 /// The health of a server, as seen by the server that handled the request.

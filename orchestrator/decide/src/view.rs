@@ -340,6 +340,7 @@ fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
         problems: live.problems.into_iter().chain(penalties).collect(),
         is_manager: node.facts.is_manager,
         manager_status: None,
+        disks: Vec::new(),
         conditions: [crate::encryption::condition(state, node), live.tunnel_fault, live.tunnel_warning]
             .into_iter()
             .flatten()

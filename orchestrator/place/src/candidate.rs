@@ -31,6 +31,7 @@ pub struct Candidate {
     pub serves_docker_api: bool,
     /// Most of its peers cannot reach it through the tunnel.
     pub has_tunnel_fault: bool,
+    pub is_disk_full: bool,
     pub cpu_milli: u64,
     pub memory_bytes: u64,
     pub runtimes: Vec<String>,

@@ -63,6 +63,9 @@ fn steps(wish: &Wish, host: &Candidate) -> Option<Vec<Step>> {
     if host.has_tunnel_fault && wish.pinned_node == 0 && wish.data.is_none() {
         add(Effort::Other, format!("repair the tunnel to {name}: `remuda doctor --host {name}` shows the cause"));
     }
+    if host.is_disk_full && wish.pinned_node == 0 && wish.data.is_none() {
+        add(Effort::Other, format!("free disk space on {name}: `remuda status` names the disk"));
+    }
     if (wish.is_image_pushed && !host.receives_images) || (wish.needs_docker_api && !host.serves_docker_api) {
         add(Effort::Other, format!("upgrade Remuda on {name}"));
     }

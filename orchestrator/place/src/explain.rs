@@ -82,6 +82,7 @@ fn words(wish: &Wish, lack: &Lack, hosts: &[&Candidate]) -> String {
         Lack::Availability(held) => format!("not active ({})", word(held)),
         Lack::Runtime if wish.runtime == RuntimeKind::Docker => "have no Docker engine".into(),
         Lack::Runtime => "do not support runtime process".into(),
+        Lack::Disk => "out of disk space".into(),
         Lack::Tunnel => "not reachable through the tunnel".into(),
         Lack::Platform => format!("cannot run platform {}", wish.platforms.join(" or ")),
         Lack::DockerApi => "have an agent that is too old to serve the read-only Docker socket".into(),

@@ -13,6 +13,7 @@ pub enum Lack {
     NotReady(HostState),
     Availability(Availability),
     Tunnel,
+    Disk,
     Runtime,
     Platform,
     /// The agent is too old to receive a pushed image.
@@ -44,6 +45,9 @@ pub fn lack(wish: &Wish, host: &Candidate) -> Option<Lack> {
     // A container that can run nowhere else is better off there than pending.
     if host.has_tunnel_fault && wish.pinned_node == 0 && wish.data.is_none() {
         return Some(Lack::Tunnel);
+    }
+    if host.is_disk_full && wish.pinned_node == 0 && wish.data.is_none() {
+        return Some(Lack::Disk);
     }
     let broken = || wish.rules.iter().position(|rule| !rule.affinity.soft && !rule.holds(host)).map(Lack::Rule);
     lack_of_kind(wish, host).or_else(broken).or_else(|| lack_of_room(wish, host))

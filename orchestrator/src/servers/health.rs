@@ -36,12 +36,14 @@ pub(super) fn describe(environments: &Environments, state: &State, probes: &BTre
             store: if is_external { ServerStore::ExternalEtcd } else { ServerStore::Redb },
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             host: state.nodes.values().find(|node| node.facts.is_manager).map(|node| node.name.clone()),
+            disk: Some(common.members.disk()),
         }];
     }
     let leader = common.replication.leader();
     let one = |record: &ServerRecord| {
         let probe = probes.get(&record.address);
         let (health, reason) = judge(record, probe);
+        let status = if let Some(Probe::Responded(status)) = probe { Some(status) } else { None };
         Server {
             name: record.name.clone(),
             address: record.address.clone(),
@@ -49,7 +51,8 @@ pub(super) fn describe(environments: &Environments, state: &State, probes: &BTre
             state: health,
             reason,
             store: if record.peer_url.is_empty() { ServerStore::ExternalEtcd } else { ServerStore::Etcd },
-            version: if let Some(Probe::Responded(status)) = probe { Some(status.version.clone()) } else { None },
+            version: status.map(|status| status.version.clone()),
+            disk: status.and_then(|status| status.disk.clone()),
             host: state.nodes.values().find(|node| record.is_on(&node.facts)).map(|node| node.name.clone()),
         }
     };

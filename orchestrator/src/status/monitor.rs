@@ -8,7 +8,7 @@ use remuda_api::resource::status::StatusProblem;
 use remuda_decide::state::State;
 use tokio::time::{Instant, sleep};
 
-use super::{assess, tracker};
+use super::{assess, inspections, tracker};
 use crate::environments::Environments;
 use crate::fleet::Fleet;
 
@@ -42,6 +42,7 @@ async fn look(environments: &Arc<Environments>, fleet: &Arc<Fleet>) -> Option<Ve
         problems = tokio::task::spawn_blocking(move || assess(&environments, &fleet, None)).await.ok()?.problems;
     }
     tracker(fleet).expire(now_ms);
+    inspections(fleet).prune(&fleet.state());
     Some(problems)
 }
 

@@ -164,6 +164,12 @@ impl State {
         self.live.get(&node_id).is_some_and(|live| live.tunnel_fault.is_some())
     }
 
+    /// An agent that was downgraded would never report that the disk has room again.
+    pub fn is_disk_full(&self, node_id: u32) -> bool {
+        self.live.get(&node_id).is_some_and(|live| live.is_disk_full)
+            && self.has_feature(node_id, remuda_api::inspection::FEATURE)
+    }
+
     /// Whether the host is dead or lost, so that its last report of its containers is out of date.
     pub fn is_down(&self, node_id: u32) -> bool {
         self.live.get(&node_id).is_some_and(|live| live.is_lost || live.state == HostState::Dead)

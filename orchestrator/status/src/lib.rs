@@ -1,7 +1,7 @@
 //! Read-only reports about an environment. They are pure functions of its state.
 //!
 //! - [`overview`]: its health, and its problems with their next steps
-//! - [`tracker`]: when each problem began; [`metrics`]: the problems for Prometheus
+//! - [`inspections`]: what the agents have measured; [`tracker`]: when each problem began; [`metrics`]: the problems for Prometheus
 //! - [`impact`]: what the failure of a host would do
 //! - [`events`]: which events concern a stack, a service or a host
 //! - [`compose`]: stacks as Compose text, for the editor of the web UI
@@ -9,6 +9,7 @@
 pub mod compose;
 pub mod events;
 pub mod impact;
+pub mod inspections;
 pub mod metrics;
 pub mod overview;
 pub mod tracker;

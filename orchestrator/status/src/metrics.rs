@@ -1,9 +1,12 @@
-//! The problems of an environment as Prometheus metrics.
+//! The problems and the disks of an environment as Prometheus metrics.
 
 use std::collections::BTreeMap;
 
+use remuda_api::inspection::Disk;
 use remuda_api::resource::status::FleetStatus;
 use remuda_sys::metrics::{Metric, Scrape};
+
+use crate::overview::disks::Located;
 
 const SEVERITY: Metric = Metric::gauge(
     "remuda_status_severity",
@@ -16,11 +19,34 @@ const PROBLEMS: Metric = Metric::gauge(
     "Number of open problems. `caused_by` is the ID of their root cause, and empty for a root cause.",
 );
 
+/// A metric, and its value for a disk.
+type OfDisk = (Metric, fn(&Disk) -> u64);
+const DISK: &[&str] = &["host", "role"];
+const DISKS: [OfDisk; 4] = [
+    (
+        Metric::gauge(
+            "remuda_disk_used_bytes",
+            DISK,
+            "Space in use on the file system of Docker, a volume, an agent or a server.",
+        ),
+        |disk| disk.used_bytes,
+    ),
+    (Metric::gauge("remuda_disk_available_bytes", DISK, "Space that is available on that file system."), |disk| {
+        disk.available_bytes
+    }),
+    (Metric::gauge("remuda_disk_used_inodes", DISK, "Inodes in use on that file system."), |disk| disk.used_inodes),
+    (Metric::gauge("remuda_disk_available_inodes", DISK, "Inodes that are available on that file system."), |disk| {
+        disk.available_inodes
+    }),
+];
+
 /// Every metric that [`encode`] writes.
-pub const ALL: &[Metric] = &[SEVERITY, PROBLEMS];
+pub fn all() -> Vec<Metric> {
+    [SEVERITY, PROBLEMS].into_iter().chain(DISKS.map(|(metric, _)| metric)).collect()
+}
 
 /// `status` has all problems.
-pub fn encode(status: &FleetStatus) -> String {
+pub fn encode(status: &FleetStatus, disks: &[Located]) -> String {
     let (mut scrape, mut counts) = (Scrape::default(), BTreeMap::<_, u64>::new());
     for problem in &status.problems {
         let cause = problem.caused_by.as_deref().unwrap_or_default();
@@ -28,6 +54,12 @@ pub fn encode(status: &FleetStatus) -> String {
     }
     scrape.single(&SEVERITY, status.severity as u64);
     scrape.family(&PROBLEMS, counts);
+    for (metric, value) in &DISKS {
+        // Two servers can share a host.
+        let measured = disks.iter().filter(|one| one.disk.error.is_empty());
+        let rows: BTreeMap<_, _> = measured.map(|one| ([one.owner, &one.disk.role], value(one.disk))).collect();
+        scrape.family(metric, rows);
+    }
     scrape.encode()
 }
 
@@ -36,6 +68,6 @@ mod tests {
     #[test]
     fn the_reference_lists_these_metrics() {
         let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
-        assert_eq!(remuda_sys::metrics::reference::check_page(&page, "status", super::ALL), Ok(()));
+        assert_eq!(remuda_sys::metrics::reference::check_page(&page, "status", &super::all()), Ok(()));
     }
 }

@@ -1,6 +1,7 @@
 //! The one list of problems, from which the status, the listings, the metrics and the notifications are made.
 
 mod addresses;
+pub mod disks;
 mod findings;
 mod hosts;
 mod ingress;
@@ -18,6 +19,7 @@ use remuda_api::servers::Server;
 use remuda_decide::state::State;
 use remuda_decide::view;
 
+use crate::inspections::Inspections;
 use findings::Findings;
 pub use servers::Backups;
 
@@ -57,12 +59,13 @@ impl Rejected {
     }
 }
 
-/// What the server has found out about the services, in any scope.
+/// What the server has found out, in any scope.
 #[derive(Default)]
 pub struct Observations<'a> {
     pub rejected: &'a [Rejected],
     /// None if the ingress is disabled.
     pub ingress: Option<IngressStatus>,
+    pub inspections: Inspections,
 }
 
 pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
@@ -99,6 +102,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     if let Scope::Environment(facts) = scope {
         servers::check(state, &facts.servers, &mut findings);
         hosts::check(state, &all_hosts, status.hosts, &mut findings);
+        disks::check(state, &facts.servers, &observations.inspections, now_ms, &mut findings);
         hosts::check_tunnels(state, &all_hosts, &mut findings);
         security::check_encryption(state, &mut findings);
         addresses::check(state, &mut findings);

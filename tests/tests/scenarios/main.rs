@@ -29,5 +29,6 @@ mod rings;
 mod scale;
 mod see;
 mod server_failover;
+mod status;
 mod swarm_api;
 mod web_ui;

@@ -33,6 +33,7 @@ struct Inner {
     /// See [`super::gate::suits_engine`]. False until the engine has described itself.
     allows_gate: AtomicBool,
     greetings: AtomicU64,
+    root_dir: Mutex<Option<PathBuf>>,
 }
 
 /// How the engine is.
@@ -70,11 +71,17 @@ impl Engine {
             volumes_changed: Notify::new(),
             allows_gate: AtomicBool::new(false),
             greetings: AtomicU64::new(0),
+            root_dir: Mutex::new(None),
         }))
     }
 
     pub fn socket(&self) -> &Path {
         &self.0.socket
+    }
+
+    /// The directory of its images, containers and volumes, in its own mount namespace. None until it has answered.
+    pub fn root_dir(&self) -> Option<PathBuf> {
+        self.0.root_dir.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// How it was when last heard, and the next time that changes.
@@ -118,6 +125,7 @@ impl Engine {
         match info {
             Ok(info) => {
                 self.0.allows_gate.store(super::gate::suits_engine(&info), Ordering::Relaxed);
+                *self.0.root_dir.lock().unwrap_or_else(PoisonError::into_inner) = info.docker_root_dir.map(Into::into);
                 Some(info.labels.unwrap_or_default())
             }
             Err(_) => self.0.state.borrow().labels.clone(),

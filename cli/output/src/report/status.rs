@@ -22,9 +22,11 @@ pub fn exit_code(severity: Severity) -> u8 {
 pub fn text(status: &FleetStatus) -> String {
     let (total, containers) = (status.problems_total as usize, &status.containers);
     let problems = if total == 0 { "no problems".to_owned() } else { counted(total as u64, "problem") };
+    let unknown: Vec<&str> = status.checks.iter().filter(|c| c.is_unknown).map(|c| c.area.as_str()).collect();
+    let unknown = if unknown.is_empty() { String::new() } else { format!("; unknown: {}", unknown.join(", ")) };
     let mut lines = vec![
         format!(
-            "{}: {problems} in environment {}; {} of {} containers healthy",
+            "{}: {problems} in environment {}; {} of {} containers healthy{unknown}",
             word(&status.severity).to_uppercase(),
             status.environment,
             containers.healthy,

@@ -16,7 +16,7 @@ use crate::output::listing::{Format, OutputArgs, json, out};
   remuda status
   remuda status -o json | jq -r '.problems[] | .object + \": \" + .fix'
 
-It covers servers, hosts, tunnels, encryption, services, certificates and backups. The exit code is 0 without
+It covers servers, hosts, disks, the network, services, the ingress and backups. The exit code is 0 without
 problems, 1 for warnings, 2 if something is down, and 3 if the status cannot be read.")]
 pub struct Args {
     #[command(flatten)]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use futures::future::join_all;
+use remuda_api::inspection::Disk;
 use tokio::sync::watch;
 
 use super::config::{self, Backend, Config, Managed};
@@ -164,7 +165,12 @@ impl Members {
             None => None,
         };
         let missing_layers = self.missing_layers.load(Ordering::Relaxed);
-        Status { version: env!("CARGO_PKG_VERSION").to_owned(), store_problem, missing_layers }
+        Status { version: env!("CARGO_PKG_VERSION").to_owned(), store_problem, missing_layers, disk: Some(self.disk()) }
+    }
+
+    /// The disk of this server's data directory.
+    pub fn disk(&self) -> Disk {
+        Disk::new("server", &self.data_dir.to_string_lossy(), remuda_sys::machine::disk_space(&self.data_dir), false)
     }
 
     /// Asks these servers for their status now. The list may include this server.

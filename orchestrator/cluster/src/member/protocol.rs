@@ -59,4 +59,5 @@ pub struct Status {
     pub store_problem: Option<String>,
     /// The number of layers of pushed images that it has not copied yet.
     pub missing_layers: usize,
+    pub disk: Option<remuda_api::inspection::Disk>,
 }

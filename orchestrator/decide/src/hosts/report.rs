@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
+use remuda_api::inspection::Inspection;
 use remuda_api::link::{ContainerStatus, HostFacts, Report};
 use remuda_api::resource::{ContainerState, HostState};
 
@@ -265,6 +266,7 @@ fn update_host(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
     live.generation = report.generation;
     live.prefetched.clone_from(&report.images);
     live.native = report.native;
+    live.is_disk_full = report.inspection.as_ref().map_or(live.is_disk_full, Inspection::is_disk_full);
     let new: Vec<String> = problems.iter().filter(|problem| !live.problems.contains(problem)).cloned().collect();
     live.problems = problems;
     for problem in new {

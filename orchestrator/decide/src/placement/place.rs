@@ -110,6 +110,7 @@ pub fn empty_hosts(state: &State) -> BTreeMap<u32, Candidate> {
     let empty = |node: &Node| Candidate {
         images: images(node.id),
         has_tunnel_fault: state.has_tunnel_fault(node.id),
+        is_disk_full: state.is_disk_full(node.id),
         ..host(node, state.host_state(node.id))
     };
     state.nodes.values().map(|node| (node.id, empty(node))).collect()

@@ -70,8 +70,9 @@ fn create_global(state: &mut State, service: &Service, now_ms: u64) {
     let mut before: BTreeMap<u32, u32> = past.map(|(number, past)| (past.node_id, number)).collect();
     let leaving: BTreeMap<u32, u32> = state.containers_of(service.id).map(|c| (c.node_id, c.replica())).collect();
     before.extend(&leaving);
-    // A host with a broken tunnel gets a replacement, but no first container.
-    let hosts = hosts.into_iter().filter(|id| !state.has_tunnel_fault(*id) || before.contains_key(id));
+    // A host with a broken tunnel or a full disk gets a replacement, but no first container.
+    let is_fit = |id: u32| !state.has_tunnel_fault(id) && !state.is_disk_full(id);
+    let hosts = hosts.into_iter().filter(|id| is_fit(*id) || before.contains_key(id));
     let inherited = |id: u32| (id, before.get(&id).copied().filter(|number| wanted.insert(*number)));
     let hosts: Vec<(u32, Option<u32>)> = hosts.map(inherited).collect();
     taken.extend(wanted);

@@ -92,6 +92,7 @@ pub fn as_candidate(state: &State, wish: &Wish, home: &Candidate) -> Option<Cand
     (is_open && is_allowed).then(|| Candidate {
         availability: Availability::Active,
         has_tunnel_fault: false,
+        is_disk_full: false,
         ..home.clone()
     })
 }

@@ -49,6 +49,7 @@ pub(crate) fn choose_host(
         Cow::Owned(ref some) => place::place(wish, some),
     };
     debug_assert_eq!(choice, place::place(wish, &hosts));
+    let choice = choice.or_else(|why| on_full_host(state, (service, container), wish, &hosts).ok_or(why));
     let choice = choice.map_err(|why| match abandoned.first() {
         Some((_, avoided)) if hosts.is_empty() || wish.data.is_some() => avoided.clone(),
         Some((_, avoided)) => format!("{why}; {avoided}"),
@@ -75,6 +76,21 @@ pub(crate) fn choose_host(
     let is_moving = |old: &Container| writers::is_sole_writer(service) && old.is_wanted() && !old.is_superseded;
     stop_predecessor(state, container, is_moving, "release its volumes", now_ms)?;
     Ok(choice)
+}
+
+/// As a last resort, a replica returns to its previous host although a disk is full there. Otherwise an update or a wake
+/// would take down a service that still works.
+fn on_full_host(
+    state: &State,
+    (service, container): (&Service, &Container),
+    request: &Wish,
+    hosts: &[Candidate],
+) -> Option<Choice> {
+    let history = state.histories.get(replica_name(&container.name)).filter(|one| one.service_id == service.id);
+    let placed = state.containers_of_replica(&container.name).map(|old| old.node_id).find(|id| *id != 0);
+    let previous = placed.or_else(|| Some(history?.containers.last()?.node_id))?;
+    let host = hosts.iter().find(|host| host.node_id == previous && host.is_disk_full)?;
+    place::place(request, &[Candidate { is_disk_full: false, ..host.clone() }]).ok()
 }
 
 /// Fails while another container of the replica may use its anonymous volumes on this host.

@@ -64,7 +64,11 @@ pub async fn show(
 ) -> Result<Response, Refusal> {
     let state = fleet.state();
     let node = find(&state, &name)?;
-    Ok(Tag::host(&node).on(with_status(&environments, &state, view::host(&state, &node))))
+    let mut host = with_status(&environments, &state, view::host(&state, &node));
+    if let Some((inspection, _)) = crate::status::inspections(&fleet).get(&state, node.id, fleet.now_ms()) {
+        host.disks.clone_from(&inspection.disks);
+    }
+    Ok(Tag::host(&node).on(host))
 }
 
 /// Show what draining a host would do

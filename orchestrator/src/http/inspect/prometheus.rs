@@ -65,8 +65,7 @@ pub async fn environment(
         let state = fleet.state();
         let services: Vec<_> = state.services.values().map(|one| remuda_decide::view::service(&state, one)).collect();
         let usage = remuda_stats::metrics::encode(&state, &fleet.stats, &services, fleet.now_ms());
-        let status = crate::status::assess(&environments, &fleet, None);
-        Ok(page((usage + &remuda_status::metrics::encode(&status)).into_bytes()))
+        Ok(page((usage + &crate::status::metrics(&environments, &fleet)).into_bytes()))
     });
     response.await
 }

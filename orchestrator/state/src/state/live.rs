@@ -39,6 +39,8 @@ pub struct Live {
     pub tunnel_warning: Option<Condition>,
     /// It stays in service only because the tunnel fails on most hosts.
     pub is_tunnel_held: bool,
+    /// A disk that every new container needs is full.
+    pub is_disk_full: bool,
     /// Its answers to prefetch requests, from its last report.
     pub prefetched: Vec<ImageStatus>,
     /// The state of its WireGuard devices, from its last report.

@@ -106,7 +106,9 @@ pub(super) fn check_tunnels(state: &State, hosts: &[Host], findings: &mut Findin
 /// `hosts` are sorted by name.
 pub(super) fn list(hosts: &[Host], findings: &Findings) -> Vec<HostSummary> {
     let mut worst: BTreeMap<&str, Severity> = BTreeMap::new();
-    for problem in findings.problems.iter().filter(|problem| ["hosts", "tunnels"].contains(&problem.area.as_str())) {
+    for problem in
+        findings.problems.iter().filter(|problem| ["hosts", "disks", "tunnels"].contains(&problem.area.as_str()))
+    {
         let known = worst.entry(&problem.object).or_default();
         *known = problem.severity.max(*known);
     }

@@ -1,6 +1,7 @@
 //! The overview and a host's impact, for states that are hard to reach in a small fleet.
 
 mod causes;
+mod inspections;
 mod restarts;
 
 mod status_ui {
@@ -92,7 +93,7 @@ mod status_ui {
         let status = status(&state, facts);
         let (ok, warning, critical) = (Severity::Ok, Severity::Warning, Severity::Critical);
         let severities: Vec<Severity> = status.checks.iter().map(|check| check.severity).collect();
-        assert_eq!(severities, [critical, warning, critical, warning, ok, warning, warning], "{status:#?}");
+        assert_eq!(severities, [critical, warning, ok, critical, warning, ok, warning, warning], "{status:#?}");
         assert!(status.problems.is_sorted_by(|one, next| one.severity >= next.severity));
         assert!(status.problems[1].fix.contains("allow UDP port") && status.problems.iter().all(|p| !p.fix.is_empty()));
     }

@@ -25,7 +25,7 @@ async fn problems_appear_worst_first_and_only_for_those_who_may_see_them() {
     fleet.api.until("all is well", async |api: &Api| status(api).await.containers.healthy == 2).await;
     let well = status(&fleet.api).await;
     let areas: Vec<&str> = well.checks.iter().map(|check| check.area.as_str()).collect();
-    assert_eq!(areas, ["servers", "hosts", "tunnels", "encryption", "services", "certificates", "backup"]);
+    assert_eq!(areas, ["servers", "hosts", "disks", "tunnels", "encryption", "services", "certificates", "backup"]);
     assert_eq!((well.severity, well.problems.len()), (Severity::Ok, 0), "{well:#?}");
 
     let mut spread = web(3);

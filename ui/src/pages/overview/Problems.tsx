@@ -16,7 +16,7 @@ const PROBLEMS_SHOWN = 5;
 
 function pageOf({ area, object }: StatusProblem): string | undefined {
   if (object.includes("/")) return servicePage(object);
-  if (area === "hosts" || area === "tunnels") return path`/hosts/${object}`;
+  if (["hosts", "tunnels"].includes(area)) return path`/hosts/${object}`;
   return area === "certificates" ? "/admin/certificates" : undefined;
 }
 

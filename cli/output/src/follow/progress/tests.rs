@@ -63,6 +63,7 @@ fn host(generation: u64) -> Host {
         is_manager: false,
         manager_status: None,
         conditions: Vec::new(),
+        disks: Vec::new(),
         path: None,
     }
 }

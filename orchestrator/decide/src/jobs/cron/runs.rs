@@ -78,6 +78,7 @@ impl<'a> Job<'a> {
                 && matches!(state.host_state(node.id), HostState::Ready | HostState::Suspect)
                 && !state.is_lost(node.id)
                 && !state.has_tunnel_fault(node.id)
+                && !state.is_disk_full(node.id)
         });
         !place::eligible_hosts(state, self.service, awaited.map(Arc::as_ref)).is_empty()
     }

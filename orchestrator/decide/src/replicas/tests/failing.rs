@@ -154,3 +154,51 @@ fn a_host_with_a_tunnel_fault_gets_no_new_containers_or_connections() {
     assert_eq!(here, [("single", true), ("web", false)].into());
     assert!(state.containers.values().all(|container| container.node_id != 0));
 }
+
+#[test]
+fn a_host_with_a_full_disk_keeps_its_containers_and_gets_no_new_ones_until_it_has_room() {
+    use remuda_api::inspection::{Disk, FEATURE, Inspection};
+    let report_disk = |state: &mut State, role: &str, is_full: bool| {
+        let inspection = Inspection { disks: vec![Disk { role: role.into(), is_full, ..Disk::default() }] };
+        report::apply(state, 2, &Report { inspection: Some(inspection), ..Report::default() }, 0);
+        settle(state);
+    };
+    let mut state = three_hosts(service(3, 0, None));
+    Arc::make_mut(state.nodes.get_mut(&2).expect("known")).facts.features.push(FEATURE.into());
+    report_disk(&mut state, "volume:db", true);
+    assert_eq!(on_host(&state, 2).len(), 1, "one full volume does not close the host");
+    report_disk(&mut state, "docker", true);
+    declare_service(&mut state, "more", service(4, 0, None));
+    declare_service(&mut state, "each", ServiceSpec { mode: ServiceMode::Global, ..service(0, 0, None) });
+    settle(&mut state);
+    assert_eq!((on_host(&state, 2).len(), serving(&state)), (1, 9));
+    report_disk(&mut state, "docker", false);
+    assert_eq!((on_host(&state, 2).len(), serving(&state)), (2, 10));
+}
+
+#[test]
+fn an_update_replaces_containers_although_every_disk_is_full() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let mut state = three_hosts(service(3, 0, None));
+        run(&mut state, &[], 1..4);
+        for id in 1..4 {
+            let node = Arc::make_mut(state.nodes.get_mut(&id).expect("known"));
+            node.facts.features.push(remuda_api::inspection::FEATURE.into());
+            state.live.get_mut(&id).expect("known").is_disk_full = true;
+        }
+        declare_service(
+            &mut state,
+            "web",
+            ServiceSpec { user: Some("app".into()), update: UpdateSpec { order, ..quick() }, ..service(3, 0, None) },
+        );
+        run(&mut state, &[], 4..120);
+        let web = state.service("s", "web").expect("declared");
+        let updated = state.containers.values().filter(|c| c.is_serving() && c.is_current(web));
+        assert_eq!(updated.count(), 3, "{order:?}");
+    }
+    declare_service(&mut state, "web", ServiceSpec { user: Some("app".into()), ..service(4, 0, None) });
+    run(&mut state, &[], 4..120);
+    let web = state.service("s", "web").expect("declared");
+    let updated = state.containers.values().filter(|c| c.is_serving() && c.is_current(web));
+    assert_eq!(updated.count(), 3, "only the additional replica waits");
+}

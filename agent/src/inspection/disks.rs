@@ -1,0 +1,154 @@
+//! Measures the disks of Docker, its volumes and the agent.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use remuda_api::inspection::{DISKS_MAX, Disk, VOLUME_ROLE_PREFIX};
+use tokio::net::UnixStream;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use crate::runtime::Engine;
+
+/// A measurement that takes longer is collected in the next round.
+const WAIT: Duration = Duration::from_secs(1);
+/// After this time, the file system counts as not responding.
+const HUNG_AFTER: Duration = Duration::from_secs(15);
+
+type Measurement = oneshot::Receiver<Result<[u64; 5], String>>;
+
+pub(super) struct Disks {
+    data_dir: PathBuf,
+    engine: Option<Engine>,
+    /// By role.
+    known: BTreeMap<String, Watched>,
+}
+
+#[derive(Default)]
+struct Watched {
+    last: Option<Disk>,
+    /// The measurement in progress and its start. There is at most one, because a thread cannot be cancelled.
+    pending: Option<(Measurement, Instant)>,
+}
+
+/// A directory to measure.
+#[derive(Debug, PartialEq)]
+struct Directory {
+    role: String,
+    /// As its owner sees it.
+    path: PathBuf,
+    /// The root directory of its owner.
+    root: PathBuf,
+}
+
+impl Disks {
+    pub(super) fn new(data_dir: PathBuf, engine: Option<Engine>) -> Disks {
+        Disks { data_dir, engine, known: BTreeMap::new() }
+    }
+
+    pub(super) async fn measure(&mut self) -> Vec<Disk> {
+        let (directories, mut before) = (self.directories().await, std::mem::take(&mut self.known));
+        for directory in &directories {
+            let mut watched = before.remove(&directory.role).unwrap_or_default();
+            watched.pending.get_or_insert_with(|| (directory.measure(), Instant::now()));
+            self.known.insert(directory.role.clone(), watched);
+        }
+        let (deadline, mut disks) = (Instant::now() + WAIT, Vec::new());
+        for directory in &directories {
+            if let Some(watched) = self.known.get_mut(&directory.role) {
+                disks.extend(watched.collect(directory, deadline).await);
+            }
+        }
+        disks
+    }
+
+    /// Docker's come first, because the first role of a file system names its problem.
+    async fn directories(&self) -> Vec<Directory> {
+        let mut all = Vec::new();
+        if let Some((engine, root_dir)) = self.engine.as_ref().and_then(|engine| Some((engine, engine.root_dir()?))) {
+            if let Ok(socket) = UnixStream::connect(engine.socket()).await {
+                // The engine may have a mount namespace of its own, and so may this agent.
+                let pid = socket.peer_cred().ok().and_then(|peer| peer.pid()).filter(|pid| *pid > 0);
+                let process = Path::new("/proc").join(pid.map_or("self".to_owned(), |pid| pid.to_string()));
+                let mounts = tokio::fs::read(process.join("mounts")).await.unwrap_or_default();
+                all = of_engine(&root_dir, &process.join("root"), &String::from_utf8_lossy(&mounts));
+            } else if self.known.get("docker").and_then(|one| one.last.as_ref()).is_some_and(|disk| disk.is_full) {
+                // A stopped engine is reported by itself, but its full disk may be the cause.
+                all = of_engine(&root_dir, Path::new("/proc/1/root"), "");
+            }
+        }
+        let own = Directory { role: "agent".into(), path: self.data_dir.clone(), root: PathBuf::new() };
+        all.insert(all.len().min(2), own);
+        all.truncate(DISKS_MAX);
+        all
+    }
+}
+
+/// The engine's directory, that of its volumes, and each writable volume that is a mount of its own.
+fn of_engine(root_dir: &Path, root: &Path, mounts: &str) -> Vec<Directory> {
+    let volumes = root_dir.join("volumes");
+    let directory = |role: String, path: &Path| Directory { role, path: path.to_owned(), root: root.to_owned() };
+    let volume = |line: &str| {
+        let [_, point, _, options] = line.split(' ').take(4).collect::<Vec<_>>().try_into().ok()?;
+        let name = Path::new(point).strip_prefix(&volumes).ok()?.to_str()?.strip_suffix("/_data")?;
+        (options.starts_with("rw") && !name.contains('/')).then(|| (name.to_owned(), PathBuf::from(point)))
+    };
+    let mounted: BTreeMap<String, PathBuf> = mounts.lines().filter_map(volume).collect();
+    let own = mounted.iter().map(|(name, path)| directory(format!("{VOLUME_ROLE_PREFIX}{name}"), path));
+    [directory("docker".into(), root_dir), directory("volumes".into(), &volumes)].into_iter().chain(own).collect()
+}
+
+impl Directory {
+    /// Uses a thread of its own, because a network file system can block it for ever.
+    fn measure(&self) -> Measurement {
+        let ((send, receive), mut path) = (oneshot::channel(), self.root.clone().into_os_string());
+        path.push(&self.path);
+        let work = move || drop(send.send(remuda_sys::machine::disk_space(Path::new(&path))));
+        // If there is no thread, the channel closes.
+        drop(std::thread::Builder::new().name("remuda-disk".into()).spawn(work));
+        receive
+    }
+}
+
+impl Watched {
+    async fn collect(&mut self, directory: &Directory, deadline: Instant) -> Option<Disk> {
+        let (result, began) = self.pending.as_mut()?;
+        let space = match timeout_at(deadline, result).await {
+            Ok(space) => {
+                self.pending = None;
+                space.unwrap_or_else(|_| Err("the agent cannot start a thread".into()))
+            }
+            Err(_) if began.elapsed() < HUNG_AFTER => return self.last.clone(),
+            Err(_) => Err("the file system does not respond".into()),
+        };
+        let was_full = self.last.as_ref().is_some_and(|disk| disk.is_full);
+        self.last = Some(Disk::new(&directory.role, &directory.path.to_string_lossy(), space, was_full));
+        self.last.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_writable_volume_with_its_own_file_system_is_measured() {
+        let mounts = "/dev/sdb /srv/docker/volumes/db/_data ext4 rw,relatime 0 0\n\
+                      /dev/sdc /srv/docker/volumes/iso/_data iso9660 ro 0 0\n\
+                      overlay /srv/docker/overlay2/1f/merged overlay rw 0 0\n";
+        let found = of_engine(Path::new("/srv/docker"), Path::new("/proc/7/root"), mounts);
+        assert_eq!(found.iter().map(|one| one.role.as_str()).collect::<Vec<_>>(), ["docker", "volumes", "volume:db"]);
+    }
+
+    #[tokio::test]
+    async fn a_measurement_that_hangs_becomes_an_error_and_is_not_repeated() {
+        let ((_never, result), directory) =
+            (oneshot::channel(), of_engine(Path::new("/"), Path::new(""), "").remove(0));
+        let mut watched = Watched { last: None, pending: Some((result, Instant::now())) };
+        assert_eq!(watched.collect(&directory, Instant::now()).await, None);
+        watched.pending.as_mut().unwrap().1 -= HUNG_AFTER;
+        assert!(watched.collect(&directory, Instant::now()).await.unwrap().error.contains("does not respond"));
+        assert!(watched.pending.is_some());
+    }
+}

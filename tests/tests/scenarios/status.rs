@@ -1,0 +1,59 @@
+//! `remuda status` against real faults and real clients.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use remuda_lab::wait_for;
+use remuda_tests::stack::{Fleet, text};
+use serde_json::Value;
+
+const LIMIT: Duration = Duration::from_secs(90);
+
+/// Waits until the problems of these kinds have exactly these IDs, and returns them.
+fn until_problems(fleet: &Fleet, kinds: &str, ids: &[&str]) -> Result<Vec<Value>> {
+    let mut status = Value::Null;
+    let found = wait_for(&format!("the problems are {ids:?}"), LIMIT, || {
+        std::thread::sleep(Duration::from_millis(300));
+        status = serde_json::from_slice(&fleet.lab.remuda(&["status", "-o", "json"])?.stdout)?;
+        let all = status["problems"].as_array().context("no problems")?.iter();
+        let found: Vec<Value> = all.filter(|problem| text(problem, "kind").starts_with(kinds)).cloned().collect();
+        Ok(found.iter().map(|problem| text(problem, "id")).eq(ids.iter().copied()).then_some(found))
+    });
+    found.with_context(|| format!("{status:#}"))
+}
+
+/// Runs a shell script in the mount namespace of a host's Docker, in the directory of its volumes.
+fn in_volumes(fleet: &Fleet, host: &str, script: &str) -> Result<()> {
+    let engine = fleet.lab.engine(host)?;
+    let (pid, info) = (engine.pid().context("no dockerd")?.to_string(), engine.ask("/info")?);
+    let script = format!("cd {}/volumes && {script}", text(&info, "DockerRootDir"));
+    let output = std::process::Command::new("nsenter").args(["-m", "-t", &pid, "sh", "-c", &script]).output()?;
+    ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
+
+#[test]
+fn a_host_whose_docker_disk_is_full_is_reported_and_gets_no_new_containers() -> Result<()> {
+    let Some(fleet) = Fleet::with_docker("disk", 2)? else { return Ok(()) };
+    in_volumes(&fleet, "h2", "mount -t tmpfs -o size=8m,nr_inodes=200 small $PWD")?;
+    in_volumes(&fleet, "h2", "dd if=/dev/zero of=fill bs=1M count=9; true")?;
+    let full = until_problems(&fleet, "disk-full", &["disk-full:h2:volumes"])?.remove(0);
+    ensure!(text(&full, "message").contains("100% used") && full["severity"] == "critical", "{full}");
+    let hosts = fleet.lab.remuda(&["hosts"])?;
+    ensure!(String::from_utf8_lossy(&hosts.stderr).contains("note: h2: the disk of Docker's data"), "{hosts:?}");
+
+    fleet.deploy("a", "services: {idle: {command: [sleep, '86400'], deploy: {replicas: 2}}}")?;
+    ensure!(fleet.containers()?.iter().all(|container| container["host"] == "h1"));
+
+    in_volumes(&fleet, "h2", "rm fill && { touch $(seq 300); true; }")?;
+    wait_for("the inodes are reported", LIMIT, || {
+        let full = until_problems(&fleet, "disk-full", &["disk-full:h2:volumes"])?.remove(0);
+        Ok(text(&full, "message").contains("full: 0 inodes left").then_some(()))
+    })?;
+
+    in_volumes(&fleet, "h2", "rm -f $(seq 300)")?;
+    until_problems(&fleet, "disk-full", &[])?;
+    fleet.remuda(&["scale", "a/idle=3"])?;
+    ensure!(fleet.containers()?.iter().any(|container| container["host"] == "h2"));
+    Ok(())
+}
