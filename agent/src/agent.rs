@@ -291,7 +291,7 @@ fn spawn_link(
     tasks.spawn(encryptor.run(agent.shown.clone()));
     let seen = Seen {
         wake: report::watch_sleepers(tasks, agent.lately.clone(), agent.parts.runtimes.clone(), agent.shown.clone()),
-        inspection: crate::inspection::spawn(tasks, host),
+        inspection: crate::inspection::spawn(tasks, host, &agent),
         connections,
         encryption,
         shown: agent.shown.clone(),

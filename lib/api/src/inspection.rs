@@ -28,6 +28,21 @@ const STILL_FULL: Reserve = Reserve { percent: 4, bytes: 2 << 30, inodes: 20_000
 pub struct Inspection {
     #[prost(message, repeated, tag = "1")]
     pub disks: Vec<Disk>,
+    /// Without the containers whose sockets could not be listed.
+    #[prost(message, repeated, tag = "2")]
+    pub listeners: Vec<Listeners>,
+}
+
+/// The TCP ports on which one run of a container listens, apart from those on a loopback address.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Listeners {
+    /// The container's [`crate::link::ContainerStatus::name`] and [`crate::link::ContainerStatus::started`].
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(string, tag = "2")]
+    pub started: String,
+    #[prost(uint32, repeated, tag = "3")]
+    pub ports: Vec<u32>,
 }
 
 impl Inspection {

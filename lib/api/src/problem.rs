@@ -53,6 +53,8 @@ kinds! {
         ServiceStarting = "service-starting";
         /// Warning: a container has crashed three times in ten minutes. It ends when the next crash is long overdue.
         ServiceRestarting = "service-restarting";
+        /// Warning: a container does not listen on a published or routed TCP port. Critical if no container listens on a routed port, or on any published one.
+        PortClosed = "port-closed";
         /// Warning: an update or a rollback is paused.
         UpdatePaused = "update-paused";
         /// Warning: a container is ejected.

@@ -5,6 +5,7 @@ pub mod disks;
 mod findings;
 mod hosts;
 mod ingress;
+mod ports;
 mod security;
 mod servers;
 mod services;
@@ -109,6 +110,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     }
     observations.rejected.iter().filter(|one| is_visible(&one.stack)).for_each(|one| one.report(&mut findings));
     services::check(state, &is_visible, &mut status, &mut findings, now_ms);
+    ports::check(state, &observations.inspections, &is_visible, now_ms, &mut findings);
     if let Some(ingress) = &observations.ingress {
         ingress::check(state, ingress, &is_visible, &mut findings);
     }

@@ -57,3 +57,43 @@ fn a_host_whose_docker_disk_is_full_is_reported_and_gets_no_new_containers() -> 
     ensure!(fleet.containers()?.iter().any(|container| container["host"] == "h2"));
     Ok(())
 }
+
+/// Logs each connection that it accepts.
+const SERVER: &str = "import socket, sys
+listener = socket.create_server((sys.argv[1], 80))
+while True:
+    listener.accept()[0].close()
+    print('connection', flush=True)
+";
+
+#[test]
+fn closed_ports_and_crash_loops_are_found_without_a_connection_to_any_application() -> Result<()> {
+    let fleet = Fleet::up("ports", 1)?;
+    let script = fleet.file("server.py", SERVER)?.display().to_string();
+    let service =
+        |address: &str, port: u16| format!("{{command: [python3, -S, {script}, {address}], ports: ['{port}:80']}}");
+    let crash = "{command: [sh, -c, 'sleep 2; exit 3']}";
+    let stack = |local: &str| {
+        format!("services: {{good: {}, local: {}, crash: {crash}}}", service("0.0.0.0", 8080), service(local, 8081))
+    };
+    let up = |local: &str| {
+        fleet.remuda(&["up", "-d", "-s", "a", "-f", &fleet.file("a.yml", &stack(local))?.display().to_string()])
+    };
+    let connects = |port: u16| -> Result<bool> {
+        let connect = format!("exec 3<>/dev/tcp/{}/{port}", fleet.lab.host("h1")?.underlay_ip);
+        Ok(fleet.lab.run("client", &["timeout", "5", "bash", "-c", &connect])?.status.success())
+    };
+    up("127.0.0.1")?;
+    let closed = until_problems(&fleet, "port-closed", &["port-closed:a/local"])?.remove(0);
+    ensure!(closed["severity"] == "critical" && !connects(8081)?, "{closed}");
+    ensure!(!fleet.remuda(&["logs", "a/good"])?.contains("connection"), "a check reached the application");
+    ensure!(connects(8080)?);
+    let crashing = until_problems(&fleet, "service-restarting", &["service-restarting:a/crash"])?.remove(0);
+    ensure!(text(&crashing, "message").contains("a-crash-1 keeps restarting"), "{crashing}");
+    let services = fleet.remuda(&["services"])?;
+    ensure!(services.lines().any(|row| row.starts_with("a/local ") && row.contains(" degraded ")), "{services}");
+
+    up("0.0.0.0")?;
+    wait_for("the port answers", LIMIT, || Ok(connects(8081)?.then_some(())))?;
+    until_problems(&fleet, "port-closed", &[]).map(drop)
+}

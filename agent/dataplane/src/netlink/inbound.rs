@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use rtnetlink::sys::Socket;
+
 use super::namespace::inside;
 use super::sockets::{TCP_LISTEN, address, dump, in_use, open};
 
@@ -21,18 +23,36 @@ pub struct Inbound {
     pub connections: BTreeSet<u64>,
 }
 
+/// Only [`Inbound::ports`], which is much cheaper.
+pub fn listening_ports(netns: &Path) -> io::Result<BTreeSet<u16>> {
+    inside(netns, || {
+        let (socket, mut ports) = (open()?, BTreeSet::new());
+        [libc::AF_INET, libc::AF_INET6]
+            .into_iter()
+            .try_for_each(|family| add_ports(&socket, family, &mut ports).map(drop))?;
+        Ok(ports)
+    })
+}
+
+/// Returns the number of listeners, including those on loopback.
+fn add_ports(socket: &Socket, family: i32, ports: &mut BTreeSet<u16>) -> io::Result<usize> {
+    let mut listeners = 0;
+    dump(socket, [family as u8, libc::IPPROTO_TCP as u8, 0, 0], TCP_LISTEN, |message| {
+        listeners += 1;
+        let message = message.first_chunk::<MESSAGE_BYTES>();
+        let reachable = message.filter(|message| !address(family, &message[8..24]).is_loopback());
+        ports.extend(reachable.map(local_port));
+    })?;
+    Ok(listeners)
+}
+
 pub fn inbound(netns: &Path) -> io::Result<Inbound> {
     inside(netns, || {
         let (socket, mut found) = (open()?, Inbound::default());
         let mut busy = Vec::new();
         for family in [libc::AF_INET, libc::AF_INET6] {
-            let (head, mut listeners) = ([family as u8, libc::IPPROTO_TCP as u8, 0, 0], 0);
-            dump(&socket, head, TCP_LISTEN, |message| {
-                listeners += 1;
-                let message = message.first_chunk::<MESSAGE_BYTES>();
-                let reachable = message.filter(|message| !address(family, &message[8..24]).is_loopback());
-                found.ports.extend(reachable.map(local_port));
-            })?;
+            let head = [family as u8, libc::IPPROTO_TCP as u8, 0, 0];
+            let listeners = add_ports(&socket, family, &mut found.ports)?;
             // Listing connections walks the whole machine's table, so it is skipped if there are only listeners.
             if in_use(family, libc::IPPROTO_TCP) != Some(listeners) {
                 busy.push((family, head));

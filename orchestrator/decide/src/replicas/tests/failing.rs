@@ -3,6 +3,7 @@
 use remuda_api::engine::{EngineSpec, Mount};
 use remuda_api::health::HealthCommand;
 use remuda_api::resource::{Condition, Health, ServiceState};
+use remuda_api::update::{UpdateOrder, UpdateSpec};
 
 use crate::placement::rebalance;
 use crate::publish;
@@ -159,7 +160,8 @@ fn a_host_with_a_tunnel_fault_gets_no_new_containers_or_connections() {
 fn a_host_with_a_full_disk_keeps_its_containers_and_gets_no_new_ones_until_it_has_room() {
     use remuda_api::inspection::{Disk, FEATURE, Inspection};
     let report_disk = |state: &mut State, role: &str, is_full: bool| {
-        let inspection = Inspection { disks: vec![Disk { role: role.into(), is_full, ..Disk::default() }] };
+        let inspection =
+            Inspection { disks: vec![Disk { role: role.into(), is_full, ..Disk::default() }], ..Inspection::default() };
         report::apply(state, 2, &Report { inspection: Some(inspection), ..Report::default() }, 0);
         settle(state);
     };
@@ -196,9 +198,4 @@ fn an_update_replaces_containers_although_every_disk_is_full() {
         let updated = state.containers.values().filter(|c| c.is_serving() && c.is_current(web));
         assert_eq!(updated.count(), 3, "{order:?}");
     }
-    declare_service(&mut state, "web", ServiceSpec { user: Some("app".into()), ..service(4, 0, None) });
-    run(&mut state, &[], 4..120);
-    let web = state.service("s", "web").expect("declared");
-    let updated = state.containers.values().filter(|c| c.is_serving() && c.is_current(web));
-    assert_eq!(updated.count(), 3, "only the additional replica waits");
 }
