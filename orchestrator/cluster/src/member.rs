@@ -18,6 +18,7 @@ pub mod roster;
 mod start;
 pub mod survivor;
 pub mod token;
+mod version;
 
 pub use local::Members;
 pub use options::{Identity, Options};

@@ -3,6 +3,7 @@
 //! The kernel kills the member when the server dies, so a restarted server never finds an earlier one.
 
 use std::collections::VecDeque;
+use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use nix::unistd::{Pid, getpid, getppid};
 use remuda_throttle::Backoff;
 
 use super::config::{self, Managed};
+use super::version::{Version, skip_san_flag};
 use super::{Identity, certificates};
 use crate::etcd::{Settings, Tls};
 
@@ -27,11 +29,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const LINES_KEPT: usize = 3;
 const LINE_MAX_CHARS: usize = 400;
 
-const FLAGS: [&str; 15] = [
+const FLAGS: [&str; 14] = [
     "--client-cert-auth",
     "--peer-client-cert-auth",
-    // The source address of a member differs from its advertised one behind NAT or with several interfaces.
-    "--experimental-peer-skip-client-san-verification",
     "--enable-grpc-gateway=false",
     // An election begins 0.75 to 1.5 s after the last heartbeat. Pre-vote keeps a slow member from forcing one.
     "--heartbeat-interval=75",
@@ -54,7 +54,7 @@ pub fn program() -> Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|directory| directory.join("etcd")).find(|path| path.is_file());
     found.context(
-        "the program `etcd` is not on PATH: install version 3.4 or 3.5, for example with `apt install etcd-server`",
+        "the program `etcd` is not on PATH: install version 3.4 or later, for example with `apt install etcd-server`",
     )
 }
 
@@ -100,20 +100,22 @@ impl Member {
 
     fn start_with(data_dir: &Path, identity: &Identity, managed: &Managed, flags: &[&str]) -> Result<Member> {
         let (certificate, key) = certificates::issue(managed, identity.advertise)?;
-        let mut command = command(data_dir, identity, managed)?;
+        let mut arguments = arguments(data_dir, identity, managed);
         for (flag, name, content) in [
             ("trusted-ca-file", "etcd-ca.pem", &managed.ca_pem),
             ("cert-file", "etcd.pem", &certificate),
             ("key-file", "etcd.key", &key),
         ] {
-            let path = config::write_bytes(data_dir, name, content.as_bytes())?;
-            command.arg(format!("--{flag}")).arg(&path).arg(format!("--peer-{flag}")).arg(&path);
+            let path = config::write_bytes(data_dir, name, content.as_bytes())?.into_os_string();
+            arguments.extend([format!("--{flag}").into(), path.clone(), format!("--peer-{flag}").into(), path]);
         }
-        command.args(flags);
-        let shared = Arc::new(Shared::default());
-        let supervisor = shared.clone();
+        arguments.extend(flags.iter().map(OsString::from));
+        let (shared, data_dir) = (Arc::new(Shared::default()), data_dir.to_owned());
+        let (supervisor, first) = (shared.clone(), command(&data_dir, &arguments)?);
+        // A package upgrade can replace the program between two starts.
+        let commands = std::iter::once(Ok(first)).chain(std::iter::repeat_with(move || command(&data_dir, &arguments)));
         // The parent-death signal is tied to the thread that forks, so that thread must live as long as the member.
-        std::thread::Builder::new().name("etcd".into()).spawn(move || supervisor.supervise(command))?;
+        std::thread::Builder::new().name("etcd".into()).spawn(move || supervisor.supervise(commands))?;
         let tls = Tls { ca_pem: managed.ca_pem.clone(), identity: Some((certificate, key)) };
         let settings = Settings { endpoints: vec![format!("https://{}", identity.client_socket())], tls: Some(tls) };
         Ok(Member { shared, settings })
@@ -141,16 +143,9 @@ impl Drop for Member {
     }
 }
 
-fn command(data_dir: &Path, identity: &Identity, managed: &Managed) -> Result<Command> {
-    let mut command = Command::new(program()?);
-    // Variables such as ETCD_NAME would conflict with the flags.
-    command.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).process_group(0);
-    if cfg!(target_arch = "aarch64") {
-        // etcd 3.4 refuses to start on arm64 without it.
-        command.env("ETCD_UNSUPPORTED_ARCH", "arm64");
-    }
+fn arguments(data_dir: &Path, identity: &Identity, managed: &Managed) -> Vec<OsString> {
     let client_url = format!("https://{}", identity.client_socket());
-    command.args(FLAGS).arg("--data-dir").arg(config::etcd_dir(data_dir)).args([
+    let own = [
         format!("--name={}", identity.name),
         format!("--listen-client-urls={client_url}"),
         format!("--advertise-client-urls={client_url}"),
@@ -158,7 +153,27 @@ fn command(data_dir: &Path, identity: &Identity, managed: &Managed) -> Result<Co
         format!("--initial-advertise-peer-urls={}", identity.peer_url()),
         format!("--initial-cluster={}", managed.initial_cluster),
         format!("--initial-cluster-state={}", if managed.member_id == 0 { "new" } else { "existing" }),
-    ]);
+    ];
+    let data = ["--data-dir".into(), config::etcd_dir(data_dir).into_os_string()];
+    FLAGS.into_iter().map(OsString::from).chain(data).chain(own.map(OsString::from)).collect()
+}
+
+fn bare_command() -> Result<Command> {
+    let mut command = Command::new(program()?);
+    // Variables such as ETCD_NAME would conflict with the flags.
+    command.env_clear().stdin(Stdio::null()).process_group(0);
+    if cfg!(target_arch = "aarch64") {
+        // etcd 3.4 refuses to start on arm64 without it.
+        command.env("ETCD_UNSUPPORTED_ARCH", "arm64");
+    }
+    Ok(command)
+}
+
+/// Fails if the installed version cannot take over the member's data.
+fn command(data_dir: &Path, arguments: &[OsString]) -> Result<Command> {
+    let (mut command, version) = (bare_command()?, Version::of(bare_command()?));
+    version.map(|version| version.take_over(data_dir)).transpose()?;
+    command.stdout(Stdio::null()).stderr(Stdio::piped()).arg(skip_san_flag(version)).args(arguments);
     let server = getpid();
     let die_with_server = move || {
         nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
@@ -180,23 +195,26 @@ impl Shared {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn supervise(&self, mut command: Command) {
+    fn supervise(&self, commands: impl Iterator<Item = Result<Command>>) {
         let mut backoff = RESTART;
-        loop {
+        for command in commands {
             let started = Instant::now();
-            let outcome = self.run_once(&mut command);
+            let outcome = command.and_then(|mut command| Ok(self.run_once(&mut command)?));
             let status = self.status();
             if status.is_stopping {
                 return;
             }
             match outcome {
                 Ok(()) => tracing::error!("etcd has exited and will be started again: {}", status.output()),
-                Err(error) => tracing::error!(%error, "cannot start etcd"),
+                Err(error) => tracing::error!("cannot start etcd: {error:#}"),
             }
             if started.elapsed() > STABLE_AFTER {
                 backoff.reset();
             }
-            drop(self.changed.wait_timeout_while(status, backoff.next_delay(), |status| !status.is_stopping));
+            let waited = self.changed.wait_timeout_while(status, backoff.next_delay(), |status| !status.is_stopping);
+            if waited.is_ok_and(|(status, _)| status.is_stopping) {
+                return;
+            }
         }
     }
 
