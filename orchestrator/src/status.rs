@@ -39,7 +39,11 @@ pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<
 pub(crate) fn metrics(environments: &Environments, fleet: &Fleet) -> String {
     let (status, state, inspections) = (assess(environments, fleet, None), fleet.state(), inspections(fleet).clone());
     let servers = health::recent(environments, &state);
-    remuda_status::metrics::encode(&status, &overview::disks::all(&state, &servers, &inspections, fleet.now_ms()))
+    remuda_status::metrics::encode(
+        &status,
+        &servers,
+        &overview::disks::all(&state, &servers, &inspections, fleet.now_ms()),
+    )
 }
 
 pub(crate) fn inspections(fleet: &Fleet) -> MutexGuard<'_, Inspections> {

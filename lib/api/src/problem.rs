@@ -15,6 +15,12 @@ kinds! {
         ChangesLost = "changes-lost";
         /// Warning: a server is joining, degraded or unreachable.
         ServerUnhealthy = "server-unhealthy";
+        /// Warning: etcd's database has reached 80% of its quota.
+        EtcdLow = "etcd-low";
+        /// Critical: etcd is over its quota, and rejects all writes.
+        EtcdFull = "etcd-full";
+        /// Critical: etcd reports that the data of a member is corrupt.
+        EtcdCorrupt = "etcd-corrupt";
         /// Warning: the environment has no hosts.
         NoHosts = "no-hosts";
         /// Warning: a host is joining, suspect or control-lost. Unknown if it has not reported to this server yet.

@@ -24,6 +24,37 @@ pub struct Server {
     pub host: Option<String>,
     /// The disk of its data directory. Null if the server is unreachable or too old to report it.
     pub disk: Option<crate::inspection::Disk>,
+    /// Its own etcd member, or the first endpoint of an external etcd that responds. Null if there is none.
+    pub etcd: Option<EtcdMember>,
+}
+
+/// The state of one member of etcd.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct EtcdMember {
+    pub version: String,
+    /// The size of its database, which the quota limits.
+    pub size_bytes: u64,
+    /// The part of it that a defragmentation would keep.
+    pub used_bytes: u64,
+    /// Null for an external etcd before 3.6, which does not report it.
+    pub quota_bytes: Option<u64>,
+    /// The alarms of the whole cluster: `NOSPACE` or `CORRUPT`.
+    pub alarms: Vec<String>,
+}
+
+impl EtcdMember {
+    pub const NO_SPACE: &str = "NOSPACE";
+    pub const CORRUPT: &str = "CORRUPT";
+
+    pub fn has_alarm(&self, alarm: &str) -> bool {
+        self.alarms.iter().any(|raised| raised == alarm)
+    }
+
+    /// Whether it has reached 80% of its quota.
+    pub fn is_low(&self) -> bool {
+        self.quota_bytes.is_some_and(|quota_bytes| self.size_bytes >= quota_bytes / 5 * 4)
+    }
 }
 
 /// The health of a server, as seen by the server that handled the request.

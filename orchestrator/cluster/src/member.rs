@@ -4,6 +4,7 @@
 //! [`process`] runs its etcd member with [`certificates`] from a CA that only servers use, and [`roster`] changes the
 //! members of that cluster. [`Members`] holds all this for a running server, and watches the other servers through
 //! [`peers`]. [`removed`] records that it was removed, and [`survivor`] recovers a cluster without a quorum.
+//! `space` keeps the member's database small, and `version` checks an upgrade of the program.
 
 mod certificates;
 pub mod config;
@@ -15,6 +16,7 @@ pub mod process;
 pub mod protocol;
 pub mod removed;
 pub mod roster;
+mod space;
 mod start;
 pub mod survivor;
 pub mod token;

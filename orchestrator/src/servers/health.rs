@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use remuda_api::resource::Host;
-use remuda_api::servers::{Server, ServerState, ServerStore};
+use remuda_api::servers::{EtcdMember, Server, ServerState, ServerStore};
 use remuda_api::units;
 use remuda_cluster::member::Members;
 use remuda_cluster::member::peers::Probe;
+use remuda_cluster::member::protocol::Status;
 use remuda_decide::state::{ServerRecord, State};
 
 use super::records;
@@ -37,6 +38,7 @@ pub(super) fn describe(environments: &Environments, state: &State, probes: &BTre
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             host: state.nodes.values().find(|node| node.facts.is_manager).map(|node| node.name.clone()),
             disk: Some(common.members.disk()),
+            etcd: None,
         }];
     }
     let leader = common.replication.leader();
@@ -52,6 +54,7 @@ pub(super) fn describe(environments: &Environments, state: &State, probes: &BTre
             reason,
             store: if record.peer_url.is_empty() { ServerStore::ExternalEtcd } else { ServerStore::Etcd },
             version: status.map(|status| status.version.clone()),
+            etcd: status.and_then(|status| status.etcd.clone()),
             disk: status.and_then(|status| status.disk.clone()),
             host: state.nodes.values().find(|node| record.is_on(&node.facts)).map(|node| node.name.clone()),
         }
@@ -64,6 +67,10 @@ pub(super) fn describe(environments: &Environments, state: &State, probes: &BTre
 fn judge(record: &ServerRecord, probe: Option<&Probe>) -> (ServerState, Option<String>) {
     let (state, reason) = match probe {
         _ if record.is_joining => (ServerState::Joining, "it has not copied the state yet".to_owned()),
+        Some(Probe::Responded(Status { etcd: Some(member), .. })) if !member.alarms.is_empty() => {
+            let why = if member.has_alarm(EtcdMember::CORRUPT) { "reports corrupt data" } else { "is over its quota" };
+            (ServerState::Degraded, format!("etcd {why}, and rejects all writes"))
+        }
         Some(Probe::Responded(status)) => match (&status.store_problem, status.missing_layers) {
             (Some(problem), _) => (ServerState::Degraded, format!("etcd is down or has no quorum: {problem}")),
             (None, 0) => return (ServerState::Healthy, None),

@@ -1,9 +1,10 @@
-//! The problems and the disks of an environment as Prometheus metrics.
+//! The problems, the disks and the etcd of an environment as Prometheus metrics.
 
 use std::collections::BTreeMap;
 
 use remuda_api::inspection::Disk;
 use remuda_api::resource::status::FleetStatus;
+use remuda_api::servers::Server;
 use remuda_sys::metrics::{Metric, Scrape};
 
 use crate::overview::disks::Located;
@@ -40,13 +41,18 @@ const DISKS: [OfDisk; 4] = [
     }),
 ];
 
+const ETCD_SIZE: Metric =
+    Metric::gauge("remuda_etcd_size_bytes", &["server"], "Size of the database of a server's etcd member.");
+const ETCD_QUOTA: Metric =
+    Metric::gauge("remuda_etcd_quota_bytes", &["server"], "The limit of that size, if it is known.");
+
 /// Every metric that [`encode`] writes.
 pub fn all() -> Vec<Metric> {
-    [SEVERITY, PROBLEMS].into_iter().chain(DISKS.map(|(metric, _)| metric)).collect()
+    [SEVERITY, PROBLEMS, ETCD_SIZE, ETCD_QUOTA].into_iter().chain(DISKS.map(|(metric, _)| metric)).collect()
 }
 
 /// `status` has all problems.
-pub fn encode(status: &FleetStatus, disks: &[Located]) -> String {
+pub fn encode(status: &FleetStatus, servers: &[Server], disks: &[Located]) -> String {
     let (mut scrape, mut counts) = (Scrape::default(), BTreeMap::<_, u64>::new());
     for problem in &status.problems {
         let cause = problem.caused_by.as_deref().unwrap_or_default();
@@ -54,6 +60,9 @@ pub fn encode(status: &FleetStatus, disks: &[Located]) -> String {
     }
     scrape.single(&SEVERITY, status.severity as u64);
     scrape.family(&PROBLEMS, counts);
+    let members = || servers.iter().filter_map(|server| Some(([&server.name], server.etcd.as_ref()?)));
+    scrape.family(&ETCD_SIZE, members().map(|(labels, member)| (labels, member.size_bytes)));
+    scrape.family(&ETCD_QUOTA, members().filter_map(|(labels, member)| Some((labels, member.quota_bytes?))));
     for (metric, value) in &DISKS {
         // Two servers can share a host.
         let measured = disks.iter().filter(|one| one.disk.error.is_empty());

@@ -6,7 +6,7 @@ use super::listing::{Row, or_dash};
 
 impl Row for Server {
     const COLUMNS: &'static [&'static str] = &["NAME", "ADDRESS", "ROLE", "STATE", "STORE", "VERSION", "REASON"];
-    const WIDE: &'static [&'static str] = &["HOST"];
+    const WIDE: &'static [&'static str] = &["HOST", "ETCD", "ETCD SIZE", "ALARMS"];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         vec![
             self.name.clone(),
@@ -17,6 +17,9 @@ impl Row for Server {
             or_dash(&self.version),
             or_dash(&self.reason),
             or_dash(&self.host),
+            or_dash(&self.etcd.as_ref().map(|member| &member.version)),
+            or_dash(&self.etcd.as_ref().map(|member| remuda_api::units::bytes(member.size_bytes))),
+            or_dash(&self.etcd.as_ref().map(|member| member.alarms.join(",")).filter(|alarms| !alarms.is_empty())),
         ]
     }
 }

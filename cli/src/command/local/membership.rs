@@ -24,8 +24,8 @@ use crate::common::failure::{Context, Failure};
 /// The flags that describe one start, and are therefore not stored in a unit.
 pub const JOIN_FLAGS: [&str; 2] = ["join", "token-file"];
 /// A restored server starts without etcd, so backups do not record these.
-pub const NOT_BACKED_UP: [&str; 8] =
-    ["data-dir", "join", "token-file", "etcd", "etcd-ca", "etcd-cert", "etcd-key", "etcd-port"];
+pub const NOT_BACKED_UP: [&str; 9] =
+    ["data-dir", "join", "token-file", "etcd", "etcd-ca", "etcd-cert", "etcd-key", "etcd-port", "etcd-quota"];
 /// A token is about 100 bytes long.
 const TOKEN_MAX_BYTES: u64 = 1024;
 const STANDBY_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -42,6 +42,9 @@ pub struct ClusterArgs {
     /// [default: the API port plus 3, which is 8446]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..65_535))]
     etcd_port: Option<u16>,
+    /// Size limit of the database of this server's etcd member, such as 16GiB [default: 8GiB]
+    #[arg(long = "etcd-quota", value_name = "SIZE", value_parser = crate::common::quantity::memory_bytes)]
+    etcd_quota_bytes: Option<u64>,
     /// Store the fleet's state in this external etcd cluster; repeatable, or separated by commas
     #[arg(long = "etcd", value_name = "URL", value_delimiter = ',')]
     etcd_urls: Vec<String>,
@@ -79,8 +82,8 @@ impl ClusterArgs {
             };
             join = Some(Join { address: agent::server_address(address)?, token });
         }
-        let ClusterArgs { etcd_port, etcd_urls, etcd_ca, etcd_cert, etcd_key, .. } = self.clone();
-        let options = Options { name, join, etcd_port, etcd_urls, etcd_ca, etcd_cert, etcd_key };
+        let ClusterArgs { etcd_port, etcd_quota_bytes, etcd_urls, etcd_ca, etcd_cert, etcd_key, .. } = self.clone();
+        let options = Options { name, join, etcd_port, etcd_quota_bytes, etcd_urls, etcd_ca, etcd_cert, etcd_key };
         options.external().map_err(|error| Failure::usage(format!("{error:#}")))?;
         Ok(options)
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use futures::future::join_all;
@@ -16,11 +16,17 @@ use super::config::{self, Backend, Config, Managed};
 use super::peers::{Peers, Probe};
 use super::process::Member;
 use super::protocol::Status;
+use super::space::{self, Step};
 use super::start::{self, CA_FILE};
 use super::{Identity, Options, removed, roster};
 use crate::etcd::{Etcd, Settings};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// After a defragmentation. Each attempt that fails doubles the pause, up to the limit.
+const MAINTENANCE_PAUSE: Duration = Duration::from_secs(5);
+const MAINTENANCE_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// While an alarm lasts, a member is defragmented again after a deletion, or after this long if it has free pages.
+const RECLAIM_AGAIN: Duration = Duration::from_secs(60);
 /// For a new cluster to elect its only member, on a busy machine.
 const FIRST_START_LIMIT: Duration = Duration::from_secs(20);
 
@@ -34,6 +40,7 @@ pub struct Members {
     pub changing: tokio::sync::Mutex<()>,
     /// See [`Status::missing_layers`].
     pub missing_layers: AtomicUsize,
+    is_defragmenting: AtomicBool,
 }
 
 #[derive(Default)]
@@ -66,6 +73,7 @@ impl Members {
             is_retired: watch::Sender::new(false),
             changing: tokio::sync::Mutex::new(()),
             missing_layers: AtomicUsize::new(0),
+            is_defragmenting: AtomicBool::new(false),
         });
         if let Some((config, member)) = started {
             let settings = match (&config.backend, &member) {
@@ -111,6 +119,9 @@ impl Members {
     }
 
     fn enter(self: &Arc<Self>, config: Config, etcd: Etcd, member: Option<Member>) {
+        if member.is_some() {
+            tokio::spawn(maintain_periodically(Arc::downgrade(self)));
+        }
         let mut inner = self.inner();
         (inner.cluster, inner.member) = (Some((config, etcd)), member);
         self.is_clustered.send_replace(true);
@@ -160,12 +171,19 @@ impl Members {
 
     /// This server's current status.
     pub async fn status(&self) -> Status {
-        let store_problem = match self.etcd() {
-            Some(etcd) => roster::check(&etcd).await.err().map(|error| format!("{error:#}")),
-            None => None,
+        let mut status = Status {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            missing_layers: self.missing_layers.load(Ordering::Relaxed),
+            disk: Some(self.disk()),
+            is_defragmenting: self.is_defragmenting.load(Ordering::SeqCst),
+            ..Status::default()
         };
-        let missing_layers = self.missing_layers.load(Ordering::Relaxed);
-        Status { version: env!("CARGO_PKG_VERSION").to_owned(), store_problem, missing_layers, disk: Some(self.disk()) }
+        if let Some(etcd) = self.etcd() {
+            let quota_bytes = self.inner().member.as_ref().map(|_| self.flags.quota_bytes);
+            let (checked, member) = tokio::join!(roster::check(&etcd), space::read(&etcd, quota_bytes));
+            (status.store_problem, status.etcd) = (checked.err().map(|error| format!("{error:#}")), member);
+        }
+        status
     }
 
     /// The disk of this server's data directory.
@@ -205,6 +223,50 @@ impl Members {
         self.probe(addresses).await;
     }
 
+    /// The step that `probes` call for. A server that has not been probed counts as down.
+    fn next_step(&self, probes: &BTreeMap<String, Probe>) -> Step {
+        let Some(Probe::Responded(own)) = probes.get(&self.flags.address()) else { return Step::Wait };
+        let probe = |address| probes.get(address).cloned().unwrap_or(Probe::Unreachable(String::new()));
+        space::plan(own, &self.inner().addresses.iter().map(probe).collect::<Vec<_>>())
+    }
+
+    /// Returns whether it has done something. `reclaimed` is the revision and the time of the last [`Step::Reclaim`].
+    async fn maintain(&self, etcd: &Etcd, reclaimed: &mut Option<(i64, Instant)>) -> Result<bool> {
+        let (step, mut revision) = (self.next_step(&self.last_probes()), None);
+        match step {
+            Step::Wait => return Ok(false),
+            Step::Disarm => {
+                space::disarm(etcd).await?;
+                tracing::warn!("etcd has room again, and its space alarm is cleared");
+                return Ok(true);
+            }
+            Step::Reclaim => revision = Some(space::revision(etcd).await?),
+            Step::Defragment => {}
+        }
+        if let Some((_, at)) = reclaimed.filter(|(last, _)| Some(*last) == revision)
+            && (at.elapsed() < RECLAIM_AGAIN || !space::is_fragmented(&self.status().await))
+        {
+            return Ok(false);
+        }
+        // Each server sets its flag before it reads those of the others, so two cannot both go ahead.
+        self.is_defragmenting.store(true, Ordering::SeqCst);
+        let addresses = self.inner().addresses.iter().cloned().chain([self.flags.address()]).collect();
+        if self.next_step(&self.probe(addresses).await) != step {
+            return Ok(false);
+        }
+        if let Some(revision) = revision {
+            space::compact(etcd, revision).await?;
+            if !space::has_room(&self.status().await) {
+                tracing::warn!("cannot defragment the etcd member: the disk has no room for a copy of its data");
+                return Ok(true);
+            }
+        }
+        tracing::info!("defragmenting the etcd member");
+        space::defragment(etcd).await?;
+        *reclaimed = revision.map(|revision| (revision, Instant::now()));
+        Ok(true)
+    }
+
     async fn retire(&self) {
         if *self.is_retired.borrow() {
             return;
@@ -229,5 +291,25 @@ async fn probe_periodically(members: Weak<Members>) {
         members.probe_all().await;
         drop(members);
         tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}
+
+async fn maintain_periodically(members: Weak<Members>) {
+    let (mut reclaimed, mut pause) = (None, PROBE_INTERVAL);
+    loop {
+        // Servers that backed off from each other must not collide again.
+        tokio::time::sleep(pause.mul_f64(1.0 + rand::random::<f64>())).await;
+        let Some(members) = members.upgrade() else { return };
+        let Some(etcd) = members.etcd() else { continue };
+        let outcome = members.maintain(&etcd, &mut reclaimed).await;
+        members.is_defragmenting.store(false, Ordering::SeqCst);
+        pause = match outcome {
+            Ok(false) => PROBE_INTERVAL,
+            Ok(true) => MAINTENANCE_PAUSE,
+            Err(error) => {
+                tracing::warn!("cannot maintain the etcd member: {error:#}");
+                (pause * 2).min(MAINTENANCE_PAUSE_MAX)
+            }
+        };
     }
 }

@@ -11,6 +11,10 @@ use super::token::Token;
 
 /// The distance from the API port to etcd's peer port. The two ports between belong to the agent.
 const PEER_PORT_OFFSET: u16 = 3;
+/// The largest size that etcd recommends.
+pub(super) const QUOTA_BYTES: u64 = 8 << 30;
+/// A small fleet's log and snapshots alone would exceed a smaller quota.
+const QUOTA_MIN_BYTES: u64 = 16 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -19,6 +23,8 @@ pub struct Options {
     pub join: Option<Join>,
     /// The peer port of the local etcd member. Its client port is the next one.
     pub etcd_port: Option<u16>,
+    /// The size limit of the local member's database.
+    pub etcd_quota_bytes: Option<u64>,
     /// The URLs of an external etcd cluster.
     pub etcd_urls: Vec<String>,
     pub etcd_ca: Option<PathBuf>,
@@ -38,11 +44,17 @@ impl Options {
     /// The external cluster that the flags describe, with the contents of its files.
     pub fn external(&self) -> Result<Option<External>> {
         let has_tls_flags = self.etcd_ca.is_some() || self.etcd_cert.is_some() || self.etcd_key.is_some();
+        let is_valid = |bytes: u64| (QUOTA_MIN_BYTES..=i64::MAX.cast_unsigned()).contains(&bytes);
+        ensure!(self.etcd_quota_bytes.is_none_or(is_valid), "--etcd-quota must be a size of at least 16 MiB");
         if self.etcd_urls.is_empty() {
             ensure!(!has_tls_flags, "--etcd-ca, --etcd-cert and --etcd-key need --etcd URL");
             return Ok(None);
         }
         ensure!(self.etcd_port.is_none(), "--etcd-port applies only to the etcd that Remuda runs: omit it with --etcd");
+        ensure!(
+            self.etcd_quota_bytes.is_none(),
+            "--etcd-quota applies only to the etcd that Remuda runs: omit it with --etcd"
+        );
         for url in &self.etcd_urls {
             let parsed = reqwest::Url::parse(url).ok().filter(|parsed| parsed.has_host() && parsed.path() == "/");
             match parsed.as_ref().filter(|parsed| parsed.username().is_empty()).map(reqwest::Url::scheme) {
@@ -72,13 +84,14 @@ pub struct Identity {
     /// The socket of the API.
     pub listen: SocketAddr,
     pub peer_port: u16,
+    pub quota_bytes: u64,
 }
 
 impl Identity {
     pub fn new(options: &Options, advertise: Ipv4Addr, listen: SocketAddr) -> Identity {
         let name = if options.name.is_empty() { advertise.to_string().replace('.', "-") } else { options.name.clone() };
         let peer_port = options.etcd_port.unwrap_or(listen.port().saturating_add(PEER_PORT_OFFSET));
-        Identity { name, advertise, listen, peer_port }
+        Identity { name, advertise, listen, peer_port, quota_bytes: options.etcd_quota_bytes.unwrap_or(QUOTA_BYTES) }
     }
 
     /// `IP:PORT` of the API.

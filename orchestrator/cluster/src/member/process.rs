@@ -29,7 +29,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const LINES_KEPT: usize = 3;
 const LINE_MAX_CHARS: usize = 400;
 
-const FLAGS: [&str; 14] = [
+const FLAGS: [&str; 13] = [
     "--client-cert-auth",
     "--peer-client-cert-auth",
     "--enable-grpc-gateway=false",
@@ -39,7 +39,6 @@ const FLAGS: [&str; 14] = [
     "--pre-vote=true",
     // Remuda checks the quorum itself. etcd's check also forbids adding a learner while any member is down.
     "--strict-reconfig-check=false",
-    "--quota-backend-bytes=8589934592",
     "--max-txn-ops=1024",
     "--max-request-bytes=8388608",
     // The log entries since the last snapshot stay in memory.
@@ -147,6 +146,7 @@ fn arguments(data_dir: &Path, identity: &Identity, managed: &Managed) -> Vec<OsS
     let client_url = format!("https://{}", identity.client_socket());
     let own = [
         format!("--name={}", identity.name),
+        format!("--quota-backend-bytes={}", identity.quota_bytes),
         format!("--listen-client-urls={client_url}"),
         format!("--advertise-client-urls={client_url}"),
         format!("--listen-peer-urls=https://{}", identity.peer_socket()),

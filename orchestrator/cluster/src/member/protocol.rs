@@ -1,5 +1,7 @@
 //! The JSON messages between servers. They are not part of the public API.
 
+use remuda_api::inspection::Disk;
+use remuda_api::servers::EtcdMember;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -59,5 +61,8 @@ pub struct Status {
     pub store_problem: Option<String>,
     /// The number of layers of pushed images that it has not copied yet.
     pub missing_layers: usize,
-    pub disk: Option<remuda_api::inspection::Disk>,
+    pub disk: Option<Disk>,
+    pub etcd: Option<EtcdMember>,
+    /// It is defragmenting its member, or is about to.
+    pub is_defragmenting: bool,
 }

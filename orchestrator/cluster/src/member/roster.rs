@@ -77,11 +77,14 @@ pub fn initial_cluster(entries: &[Entry], own_name: &str, own_url: &str) -> Stri
     entries.iter().map(pair).collect::<Vec<_>>().join(",")
 }
 
-fn client(etcd: &Etcd) -> Result<Client> {
+pub(super) fn client(etcd: &Etcd) -> Result<Client> {
     etcd.clients().into_iter().next().context("this server has no connection to etcd")
 }
 
-async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, etcd_client::Error>>) -> Result<T> {
+pub(super) async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, etcd_client::Error>>,
+) -> Result<T> {
     match tokio::time::timeout(limit, request).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(etcd_client::Error::GRpcStatus(status))) => Err(anyhow!("{}", status.message())),

@@ -91,7 +91,10 @@ fn resume(
             config.save(data_dir)?;
             Ok((config, None))
         }
-        (Backend::External(_), None) => Ok((config, None)),
+        (Backend::External(_), None) => {
+            ensure!(options.etcd_quota_bytes.is_none(), "this fleet uses an external etcd: omit --etcd-quota");
+            Ok((config, None))
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 
 use super::config::{self, Backend, Config, Managed};
+use super::options::QUOTA_BYTES;
 use super::peers::{Peers, Probe};
 use super::process::{self, Member};
 use super::{Identity, removed, roster};
@@ -51,7 +52,8 @@ impl<'a> Survivor<'a> {
         // No other member has to reach it meanwhile.
         let ip = if address.ip().is_loopback() { address.ip() } else { [127, 0, 0, 1].into() };
         let listen = SocketAddr::new(ip, address.port());
-        let identity = Identity { name: config.name, advertise, listen, peer_port: managed.peer_port };
+        let identity =
+            Identity { name: config.name, advertise, listen, peer_port: managed.peer_port, quota_bytes: QUOTA_BYTES };
         process::wait_for_ports(&identity)?;
         Ok(Survivor { data_dir, identity, managed, others })
     }

@@ -2,8 +2,8 @@
 
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
-use remuda_api::servers::{Server, ServerState, ServerStore};
-use remuda_api::units::counted;
+use remuda_api::servers::{EtcdMember, Server, ServerState, ServerStore};
+use remuda_api::units::{bytes, counted};
 use remuda_decide::restore;
 use remuda_decide::state::State;
 
@@ -30,11 +30,12 @@ pub(super) fn report_stale(findings: &mut Findings) {
 }
 
 pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) {
+    let alarm = check_etcd(servers, findings);
     let leader = servers.iter().find(|server| server.is_leader && server.state != ServerState::Unreachable);
     if leader.is_none() {
         let fix = "start a majority of the servers; if they are lost for good, see `remuda recover --help`".into();
         let message = "the servers have no leader, so nothing can be changed or rescheduled";
-        findings.add(ProblemKind::NoLeader, Critical, "", message, fix);
+        findings.add(ProblemKind::NoLeader, Critical, "", message, fix).caused_by(alarm.clone());
     }
     if state.restore.is_waiting || state.nodes.values().any(|node| node.ahead_generation != 0) {
         let message = "the server was restored, and some hosts receive no changes until the resync is complete";
@@ -61,6 +62,7 @@ pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) 
         let host = server.host.as_ref().and_then(|host| state.node_by_name(host));
         let cause = host.filter(|_| server.state == ServerState::Unreachable);
         let cause = cause.map(|node| hosts::state_problem(state.host_state(node.id), &node.name));
+        let cause = cause.or_else(|| alarm.clone().filter(|_| server.state == ServerState::Degraded));
         let message = format!("the server is {}: {reason}", server.state.name());
         findings.add(ProblemKind::ServerUnhealthy, Warning, name, &message, fix).caused_by(cause);
     }
@@ -69,6 +71,32 @@ pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) 
     let is_replicated = |server: &&Server| server.store != ServerStore::Redb;
     summary.extend(leader.filter(is_replicated).map(|leader| format!("; the leader is {}", leader.name)));
     findings.conclude("servers", summary);
+}
+
+/// Returns the ID of an alarm's problem.
+fn check_etcd(servers: &[Server], findings: &mut Findings) -> Option<String> {
+    let members = || servers.iter().filter_map(|server| Some((server, server.etcd.as_ref()?)));
+    if members().any(|(_, member)| member.has_alarm(EtcdMember::CORRUPT)) {
+        let fix = "etcd's log names the member: replace it, or restore a backup".to_owned();
+        return Some(findings.add(ProblemKind::EtcdCorrupt, Critical, "", "etcd reports corrupt data", fix).id());
+    }
+    let is_full = members().any(|(_, member)| member.has_alarm(EtcdMember::NO_SPACE));
+    let (server, member) =
+        members().filter(|(_, one)| is_full || one.is_low()).max_by_key(|(_, one)| one.size_bytes)?;
+    let quota = member.quota_bytes.map(|quota| format!(" of {}", bytes(quota))).unwrap_or_default();
+    let size = format!("its database has {}{quota}", bytes(member.size_bytes));
+    let fix = match server.store {
+        ServerStore::Etcd => {
+            "the servers defragment it by themselves; if this persists, restart them with a larger --etcd-quota"
+        }
+        _ => "compact and defragment it or raise its quota, and then run `etcdctl alarm disarm`",
+    };
+    if !is_full {
+        findings.add(ProblemKind::EtcdLow, Warning, "", &format!("etcd is near its quota: {size}"), fix.into());
+        return None;
+    }
+    let message = format!("etcd is over its quota, and rejects all writes: {size}");
+    Some(findings.add(ProblemKind::EtcdFull, Critical, "", &message, fix.into()).id())
 }
 
 pub(super) fn check_backups(backups: &Backups, now_ms: u64, findings: &mut Findings) {

@@ -4,4 +4,5 @@ mod access_control;
 pub mod etcd;
 mod log;
 mod login_tests;
-mod servers;
+pub mod servers;
+mod space;
