@@ -244,6 +244,9 @@ same file does not start a service that was stopped with this command.")]
     /// Manage deploy hooks: secret URLs that redeploy or scale a service
     #[command(subcommand, arg_required_else_help = true, after_help = crate::command::fleet::hook::EXAMPLES)]
     Hook(crate::command::fleet::hook::Command),
+    /// Post to a chat or another URL when a problem starts or ends
+    #[command(subcommand, arg_required_else_help = true, after_help = crate::command::fleet::notify::EXAMPLES)]
+    Notify(crate::command::fleet::notify::Command),
     /// Manage external addresses, on which every host serves published ports
     #[command(
         subcommand,

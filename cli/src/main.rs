@@ -141,6 +141,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Key(command) => command::fleet::key::run(command, &client()?).await,
         Command::Audit(args) => command::fleet::audit::run(args, &client()?).await,
         Command::Quota(command) => command::fleet::quota::run(command, &client()?).await,
+        Command::Notify(command) => command::fleet::notify::run(command, &client()?).await,
         Command::Hook(command) => command::fleet::hook::run(command, &client()?).await,
         Command::Backup(args) => command::backup::create::run(args, &client()?).await,
         Command::Ca(command) => command::fleet::ca::run(command, &client()?).await,

@@ -4,6 +4,7 @@
 //! one always, and nobody who is slow holds up anybody.
 
 mod control;
+pub(crate) mod deliveries;
 mod erased;
 mod request;
 #[cfg(test)]
@@ -84,6 +85,7 @@ pub struct Fleet {
     pub(crate) stats: remuda_stats::Statistics,
     pub(crate) problems: Mutex<Tracker>,
     pub(crate) inspections: Mutex<Inspections>,
+    pub(crate) deliveries: deliveries::Deliveries,
     /// Set when the environment is opened.
     pub images: OnceLock<Arc<ImageStore>>,
     pub(crate) catalogs: OnceLock<Arc<remuda_catalog::library::Library>>,
@@ -165,6 +167,7 @@ impl Fleet {
             connections: Default::default(),
             stats: Default::default(),
             inspections: Mutex::default(),
+            deliveries: Default::default(),
             images: OnceLock::new(),
             catalogs: OnceLock::new(),
         });

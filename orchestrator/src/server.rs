@@ -201,9 +201,9 @@ pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
     let app = discovery.wrap(gateway.router());
     let mut process = Process { common: common.clone(), gateway: gateway.clone(), tasks: JoinSet::new(), _lock: lock };
     let ServerOptions { snapshots, network, ipv6_prefix, .. } = options;
-    process
-        .tasks
-        .spawn(Roles { common, gateway, discovery, snapshots, network: network.clone(), ipv6_prefix }.run(first));
+    let outages = Arc::default();
+    let roles = Roles { common, gateway, discovery, snapshots, network: network.clone(), ipv6_prefix, outages };
+    process.tasks.spawn(roles.run(first));
     let environments = process.loaded().await?;
     if token.is_empty() {
         open::check_flags(&environments.default.state(), &network, ipv6_prefix)?;

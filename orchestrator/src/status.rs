@@ -1,6 +1,8 @@
 //! Gathers what the server knows about an environment, and makes the list of its problems.
 
 mod monitor;
+pub(crate) mod notify;
+pub(crate) mod post;
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -29,7 +31,8 @@ pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<
     let ingress = View::new(&state, &table, &fleet.vault, now_ms);
     let scope = stacks.map_or_else(|| Scope::Environment(facts(environments, fleet, &state, &ingress)), Scope::Stacks);
     let (ingress, inspections) = (state.ingress.is_enabled.then(|| ingress.status()), inspections(fleet).clone());
-    let observations = Observations { rejected: &rejected(&state, &table), ingress, inspections };
+    let notifiers = fleet.deliveries.list(&state);
+    let observations = Observations { notifiers, rejected: &rejected(&state, &table), ingress, inspections };
     let mut status = overview::assess(&state, &scope, &observations, now_ms);
     tracker(fleet).stamp(&mut status.problems, now_ms);
     status

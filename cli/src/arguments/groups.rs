@@ -12,7 +12,10 @@ pub const GROUPS: [(&str, &[&str]); 12] = [
     ),
     ("Manage configuration and data", &["config", "secret", "volume", "network", "policy", "image", "registry"]),
     ("Route HTTP", &["ingress", "routes", "cert"]),
-    ("Manage the fleet", &["hosts", "host", "servers", "rebalance", "token", "ca", "env", "encryption", "address"]),
+    (
+        "Manage the fleet",
+        &["hosts", "host", "servers", "rebalance", "token", "ca", "env", "encryption", "address", "notify"],
+    ),
     ("Control access", &["login", "logout", "whoami", "user", "member", "provider", "key", "quota", "audit"]),
     ("Back up and recover", &["backup", "restore", "reconnect", "resync", "recover"]),
     ("Troubleshoot containers", &["why", "inspect", "events", "stats", "port-forward", "support-bundle"]),

@@ -201,6 +201,10 @@ kinds! {
         HookCreated = "hook-created";
         /// A deploy hook was removed.
         HookRemoved = "hook-removed";
+        /// A notifier was added or replaced.
+        NotifierAdded = "notifier-added";
+        /// A notifier was removed.
+        NotifierRemoved = "notifier-removed";
         /// A join token was created.
         TokenCreated = "token-created";
         /// A host renewed its certificate.

@@ -32,6 +32,7 @@ pub mod login;
 pub mod moment;
 pub mod names;
 pub mod network;
+pub mod notify;
 pub mod placement;
 pub mod policy;
 pub mod problem;

@@ -47,7 +47,7 @@ kinds! {
         AddressDown = "address-down";
         /// Unknown: none of the hosts that could announce a floating address is reporting.
         AddressUnknown = "address-unknown";
-        /// Warning: a floating address has two holders, its holder's agent is down, or a standby cannot take it.
+        /// Warning: a floating address has two holders, its holder's agent is not connected, or a standby cannot take it.
         AddressDegraded = "address-degraded";
         /// Warning: a port with `mode: host` does not answer at a floating address, because the holder has no container of the service.
         PortNotAtAddress = "port-not-at-address";
@@ -55,9 +55,9 @@ kinds! {
         ServiceDown = "service-down";
         /// Warning: a service has fewer healthy containers than it should.
         ServiceDegraded = "service-degraded";
-        /// Warning: a service is starting or waking, and nothing has failed.
+        /// Warning: a service has no healthy container yet, because it is starting or waking and nothing has failed.
         ServiceStarting = "service-starting";
-        /// Warning: a container has crashed three times in ten minutes. It ends when the next crash is long overdue.
+        /// Warning: a container has crashed three times in ten minutes. It ends when the container has run for three times the mean time between its crashes, and at least 30 seconds.
         ServiceRestarting = "service-restarting";
         /// Warning: a container does not listen on a published or routed TCP port. Critical if no container listens on a routed port, or on any published one.
         PortClosed = "port-closed";
@@ -89,6 +89,8 @@ kinds! {
         CertificateFailed = "certificate-failed";
         /// Warning: the fleet's CA expires within 90 days. Critical once it has expired.
         CaExpiring = "ca-expiring";
+        /// Warning: the last three attempts to send to a notifier have failed.
+        NotifierFailing = "notifier-failing";
         /// Warning: the last scheduled snapshot failed.
         SnapshotFailed = "snapshot-failed";
         /// Warning: snapshots are off, and the last backup is older than 7 days.

@@ -8,6 +8,7 @@ pub(super) mod environments;
 pub(super) mod hosts;
 pub(super) mod keys;
 pub(super) mod metrics;
+pub(super) mod notifiers;
 pub(super) mod peers;
 pub(super) mod resync;
 pub(super) mod rotation;

@@ -7,7 +7,8 @@ use remuda_access::Permission::{Admin, Deploy, HostAccess, Identity, Manage, Own
 
 use super::access::{audit, hooks, quotas};
 use super::admin::{
-    addresses, backup, encryption, environment, environments, hosts, keys, metrics, resync, rotation, servers, system,
+    addresses, backup, encryption, environment, environments, hosts, keys, metrics, notifiers, resync, rotation,
+    servers, system,
 };
 use super::data::{blob_update, configs, images, networks, policy, registries, secrets, volumes};
 use super::inspect::{doctor, events, exec, forward, logs, see};
@@ -177,6 +178,10 @@ fn observation() -> Vec<Route> {
     vec![
         get("/v1/status", "status.read", Read, super::inspect::status::show).scope(Scope::Open),
         get("/v1/problems", "status.read", Read, super::inspect::status::problems).scope(Scope::Open),
+        get("/v1/notifiers", "notifier.list", Read, notifiers::list),
+        put("/v1/notifiers/{name}", "notifier.set", Admin, notifiers::set),
+        delete("/v1/notifiers/{name}", "notifier.remove", Admin, notifiers::remove),
+        post("/v1/notifiers/{name}/test", "notifier.test", Admin, notifiers::test),
         get("/v1/hosts/{name}/why", "host.read", Read, super::inspect::status::host_impact),
         get("/v1/events", "event.list", Read, events::list).scope(Scope::Open),
         get("/v1/watch", "event.watch", Read, events::watch).scope(Scope::Open),

@@ -14,6 +14,7 @@ use super::network::{self, NetworkOptions};
 use super::{admin_key, tasks};
 use crate::backup::snapshots::Schedule;
 use crate::environments::{Common, Environments};
+use crate::fleet::deliveries::Deliveries;
 use crate::link::{self, Discovery, Role};
 use crate::prefix6::Ipv6Prefix;
 use crate::replicated::gateway::{Gateway, Serving};
@@ -32,6 +33,8 @@ pub(super) struct Roles {
     pub(super) snapshots: Schedule,
     pub(super) network: NetworkOptions,
     pub(super) ipv6_prefix: Option<Ipv6Prefix>,
+    /// The notifications about a missing leader.
+    pub(super) outages: Arc<Deliveries>,
 }
 
 impl Roles {
@@ -87,7 +90,7 @@ impl Roles {
         self.serve(&environments, true);
         self.discovery.set_role(Role::Leader);
         let work = async {
-            let every_server = tasks::on_every_server(&environments, &self.discovery, self.snapshots);
+            let every_server = tasks::on_every_server(&environments, &self.discovery, self.snapshots, &self.outages);
             tokio::join!(tasks::on_leader(&environments, &self.discovery), every_server);
             std::future::pending::<()>().await;
         };
@@ -136,7 +139,7 @@ impl Roles {
                 }
             }
         };
-        let every_server = tasks::on_every_server(&view, &self.discovery, self.snapshots);
+        let every_server = tasks::on_every_server(&view, &self.discovery, self.snapshots, &self.outages);
         tokio::join!(refresh, every_server, election.replica.clone().keep_saved());
     }
 

@@ -1,16 +1,18 @@
-//! The task that looks for problems while nobody asks, so that each has a start time.
+//! The task that looks for problems while nobody asks, so that each has a start time and reaches the notifiers.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use remuda_api::resource::status::StatusProblem;
 use remuda_decide::state::State;
 use tokio::time::{Instant, sleep};
 
-use super::{assess, inspections, tracker};
+use super::{assess, inspections, notify, tracker};
 use crate::environments::Environments;
 use crate::fleet::Fleet;
+use crate::fleet::deliveries::Deliveries;
 
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// In a large fleet, the task spends one part in this many of its time on looking.
@@ -18,19 +20,27 @@ const TIME_RATIO: u32 = 50;
 /// A busy machine must not stop the monitor for long.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
 
-/// Runs on every server.
-pub(crate) async fn run(environments: Arc<Environments>) {
+/// Runs on every server. `outages` has what it has sent about a missing leader.
+pub(crate) async fn run(environments: Arc<Environments>, outages: Arc<Deliveries>) {
     let mut busy = Duration::ZERO;
     loop {
-        sleep((std::mem::take(&mut busy) * TIME_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+        sleep((busy * TIME_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+        let (began, mut rounds) = (Instant::now(), Vec::new());
         for fleet in environments.all() {
-            let began = Instant::now();
-            let problems = look(&environments, &fleet).await;
-            busy += began.elapsed();
-            if problems.is_some() && environments.is_leading() {
-                store_starts(&fleet).await;
+            if let Some(problems) = look(&environments, &fleet).await {
+                rounds.push(act(&environments, &outages, fleet, problems));
             }
         }
+        busy = began.elapsed();
+        join_all(rounds).await;
+    }
+}
+
+async fn act(environments: &Environments, outages: &Deliveries, fleet: Arc<Fleet>, problems: Vec<StatusProblem>) {
+    notify::about_leader(outages, environments, &fleet, &problems).await;
+    if environments.is_leading() {
+        notify::as_leader(environments, &fleet, &problems).await;
+        store_starts(&fleet).await;
     }
 }
 

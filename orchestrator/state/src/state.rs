@@ -22,6 +22,7 @@ mod login;
 mod names;
 mod network;
 mod node;
+mod notifier;
 mod problem;
 mod registry;
 mod restore;
@@ -64,6 +65,7 @@ pub use login::{Logins, Parent, Provider, Session, User};
 pub use names::replica_name;
 pub use network::Network;
 pub use node::{Leftover, Loss, Node};
+pub use notifier::{Notified, Notifier};
 pub use problem::ProblemStart;
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
@@ -120,6 +122,10 @@ tables! {
         /// The last restore from a backup.
         pub restore: Arc<Restore>,
         pub authority: Arc<Authority>,
+        /// By name.
+        pub notifiers: Map<String, Arc<Notifier>>,
+        /// By the name of the notifier.
+        pub notified: Map<String, Arc<Notified>>,
         /// By the problem's ID.
         pub problem_starts: Map<String, Arc<ProblemStart>>,
         /// Oldest first, ids growing.

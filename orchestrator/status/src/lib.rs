@@ -2,6 +2,7 @@
 //!
 //! - [`overview`]: its health, and its problems with their next steps
 //! - [`inspections`]: what the agents have measured; [`tracker`]: when each problem began; [`metrics`]: the problems for Prometheus
+//! - [`notify`]: which problems to send to a notifier, and how
 //! - [`impact`]: what the failure of a host would do
 //! - [`events`]: which events concern a stack, a service or a host
 //! - [`compose`]: stacks as Compose text, for the editor of the web UI
@@ -11,5 +12,6 @@ pub mod events;
 pub mod impact;
 pub mod inspections;
 pub mod metrics;
+pub mod notify;
 pub mod overview;
 pub mod tracker;

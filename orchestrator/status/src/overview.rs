@@ -14,6 +14,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use remuda_api::ingress::{Certificate, IngressStatus};
+use remuda_api::notify::Notifier;
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::{FleetStatus, Severity};
 use remuda_api::servers::Server;
@@ -67,6 +68,7 @@ pub struct Observations<'a> {
     /// None if the ingress is disabled.
     pub ingress: Option<IngressStatus>,
     pub inspections: Inspections,
+    pub notifiers: Vec<Notifier>,
 }
 
 pub fn status(state: &State, scope: &Scope, now_ms: u64) -> FleetStatus {
@@ -107,16 +109,19 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
         hosts::check_tunnels(state, &all_hosts, &mut findings);
         security::check_encryption(state, &mut findings);
         addresses::check(state, &mut findings);
+    } else {
+        addresses::check_stacks(state, &is_visible, &mut findings);
     }
     observations.rejected.iter().filter(|one| is_visible(&one.stack)).for_each(|one| one.report(&mut findings));
     services::check(state, &is_visible, &mut status, &mut findings, now_ms);
     ports::check(state, &observations.inspections, &is_visible, now_ms, &mut findings);
     if let Some(ingress) = &observations.ingress {
-        ingress::check(state, ingress, &is_visible, &mut findings);
+        ingress::check(state, ingress, &is_visible, matches!(scope, Scope::Stacks(_)), now_ms, &mut findings);
     }
     if let Scope::Environment(facts) = scope {
         security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
         servers::check_backups(&facts.backups, now_ms, &mut findings);
+        servers::check_notifiers(&observations.notifiers, &mut findings);
     }
     findings.resolve();
     status.host_list = hosts::list(&all_hosts, &findings);

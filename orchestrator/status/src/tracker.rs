@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use remuda_api::moment::rfc3339;
+use remuda_api::moment::{rfc3339, unix_ns};
 use remuda_api::resource::status::StatusProblem;
 use remuda_decide::state::{ProblemStart, State};
 
@@ -29,10 +29,12 @@ impl Tracker {
     /// Continues with the problems that an earlier server has stored.
     pub fn resume(state: &State, now_ms: u64) -> Tracker {
         let starts = state.problem_starts.iter().map(|(id, start)| (id, start.since_ms));
+        let sent = state.notified.values().flat_map(|notified| &notified.problems);
+        let sent = sent.filter_map(|(id, problem)| Some((id, unix_ns(problem.since.as_ref()?)? / 1_000_000)));
         let open = |(id, since_ms): (&String, u64)| {
             (id.clone(), Open { since_ms: since_ms.min(now_ms), ends_ms: now_ms + RESUME_MS })
         };
-        Tracker(starts.map(open).collect())
+        Tracker(starts.chain(sent).map(open).collect())
     }
 
     /// Notes that these problems exist now, and sets their start times.

@@ -85,6 +85,8 @@ const TYPES: &[(&str, Check)] = &[
     ("HostImpact", check::<remuda_api::resource::status::HostImpact>),
     ("FleetStatus", check::<remuda_api::resource::status::FleetStatus>),
     ("StatusProblem", check::<remuda_api::resource::status::StatusProblem>),
+    ("Notifier", check::<remuda_api::notify::Notifier>),
+    ("NotifierSet", check::<remuda_api::notify::NotifierSet>),
     ("LoginLink", check::<remuda_api::resource::ui::LoginLink>),
     ("LoginLinkCreate", check::<remuda_api::resource::ui::LoginLinkCreate>),
     ("ComposeText", check::<remuda_api::resource::ui::ComposeText>),

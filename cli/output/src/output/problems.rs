@@ -1,13 +1,15 @@
-//! The server's list of problems in the listings of services, stacks and hosts.
+//! The server's list of problems in the listings of services, stacks and hosts, and the table of notifiers.
 
 use std::collections::HashMap;
 
+use remuda_api::notify::Notifier;
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::{Severity, StatusProblem};
 use serde::Serialize;
 
-use crate::client::Client;
-use crate::output::listing::{Format, Row, first_line};
+use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
+use crate::output::listing::{Format, Row, first_line, or_dash, word};
 
 /// More notes than this would push the table off the screen.
 const NOTES_MAX: usize = 5;
@@ -32,7 +34,13 @@ impl Problems {
         if format == Format::Json {
             return Problems::default();
         }
-        let mut all: Vec<StatusProblem> = client.look_up(&["problems"]).await.unwrap_or_default();
+        let mut all: Vec<StatusProblem> = match client.look_up(&["problems"]).await {
+            Err(Refusal::Unreachable(_) | Refusal::Lost(_)) => {
+                errln!("note: cannot read the list of problems, so some may not be shown (see `remuda status`)");
+                Vec::new()
+            }
+            read => read.unwrap_or_default(),
+        };
         all.retain(|problem| is_wanted(problem) && LISTED.iter().all(|kind| kind.name() != problem.kind));
         Problems(all)
     }
@@ -79,6 +87,15 @@ impl<R: Row> Row for Marked<R> {
             _ => cell,
         };
         self.row.cells(is_wide).into_iter().enumerate().map(refine).collect()
+    }
+}
+
+impl Row for Notifier {
+    const COLUMNS: &'static [&'static str] = &["NAME", "RECEIVER", "FORMAT", "SENDS", "LAST SENT", "ERROR"];
+    const WIDE: &'static [&'static str] = &[];
+    fn cells(&self, _is_wide: bool) -> Vec<String> {
+        let (name, sends) = (self.name.clone(), if self.critical_only { "critical" } else { "all" }.to_owned());
+        vec![name, self.origin.clone(), word(&self.format), sends, or_dash(&self.last_sent), or_dash(&self.error)]
     }
 }
 

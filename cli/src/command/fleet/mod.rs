@@ -8,6 +8,7 @@ pub mod env;
 pub mod hook;
 pub mod host;
 pub mod key;
+pub mod notify;
 pub mod quota;
 pub mod resync;
 pub mod servers;

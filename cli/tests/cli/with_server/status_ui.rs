@@ -26,6 +26,19 @@ fn the_exit_code_of_status_follows_the_worst_problem() {
 }
 
 #[test]
+fn a_notifier_is_added_from_standard_input_and_its_url_is_never_printed() {
+    let fleet = Fleet::new();
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let added = fleet.told(&["notify", "add", "ops", "-", "--format", "slack"], &format!("http://{closed}/SECRET\n"));
+    assert_eq!(added.out, format!("ops: sends to http://{closed}\n"), "{added:?}");
+    let (tested, listed) = (fleet.remuda(&["notify", "test", "ops"]), fleet.done(&["notify", "ls"]).out);
+    assert!(tested.code == 1 && tested.err.contains("cannot send to") && !tested.err.contains("SECRET"), "{tested:?}");
+    assert!(listed.contains(" slack ") && !listed.contains("SECRET"), "{listed}");
+    fleet.done(&["notify", "rm", "ops"]);
+    assert_eq!(fleet.remuda(&["notify", "rm", "ops"]).code, 1);
+}
+
+#[test]
 fn ui_prints_only_the_link() {
     let fleet = Fleet::new();
     let said = fleet.done(&["ui", "--print-url"]);

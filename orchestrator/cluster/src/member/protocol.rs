@@ -65,4 +65,6 @@ pub struct Status {
     pub etcd: Option<EtcdMember>,
     /// It is defragmenting its member, or is about to.
     pub is_defragmenting: bool,
+    /// It is the leader, or sees one. Only set in a response to another server.
+    pub has_leader: bool,
 }

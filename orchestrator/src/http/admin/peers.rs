@@ -60,7 +60,8 @@ fn environment(environments: &Environments, id: &str) -> Result<Arc<Fleet>, Refu
 
 async fn status(State(environments): All, headers: HeaderMap) -> Result<Json<Status>, Refusal> {
     authenticate(&environments, &headers)?;
-    Ok(Json(environments.common().members.status().await))
+    let status = environments.common().members.status().await;
+    Ok(Json(Status { has_leader: environments.common().replication.leader().is_some(), ..status }))
 }
 
 /// Takes the entries of the requests that a follower rejected itself.

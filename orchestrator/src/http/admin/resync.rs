@@ -19,7 +19,7 @@ use crate::http::request::problem::{Body, Refusal};
 /// How long a change waits for a restored server to resume: longer than the usual wait, shorter than clients' timeouts.
 const CHANGE_WAIT: Duration = Duration::from_secs(15);
 /// Resources whose changes a merge does not overwrite.
-const NOT_MERGED: [&str; 16] = [
+const NOT_MERGED: [&str; 17] = [
     "resync",
     "tokens",
     "keys",
@@ -29,6 +29,7 @@ const NOT_MERGED: [&str; 16] = [
     "environments",
     "audit",
     "quotas",
+    "notifiers",
     "members",
     "users",
     "providers",

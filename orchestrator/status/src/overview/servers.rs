@@ -1,5 +1,6 @@
-//! The problems of the servers, and of their backups.
+//! The problems of the servers, their backups and their notifications.
 
+use remuda_api::notify::Notifier;
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::servers::{EtcdMember, Server, ServerState, ServerStore};
@@ -12,6 +13,7 @@ use super::hosts;
 
 /// Without scheduled snapshots, an older backup is a problem.
 const BACKUP_AGE_MAX_MS: u64 = 7 * 24 * 3600 * 1000;
+const NOTIFIER_FAILURES_MAX: u32 = 3;
 
 /// Times are Unix milliseconds.
 #[derive(Default)]
@@ -87,7 +89,7 @@ fn check_etcd(servers: &[Server], findings: &mut Findings) -> Option<String> {
     let size = format!("its database has {}{quota}", bytes(member.size_bytes));
     let fix = match server.store {
         ServerStore::Etcd => {
-            "the servers defragment it by themselves; if this persists, restart them with a larger --etcd-quota"
+            "the servers defragment it by themselves; if this persists, free disk space on them, or restart them with a larger --etcd-quota"
         }
         _ => "compact and defragment it or raise its quota, and then run `etcdctl alarm disarm`",
     };
@@ -116,6 +118,23 @@ pub(super) fn check_backups(backups: &Backups, now_ms: u64, findings: &mut Findi
         None => "no snapshot yet".to_owned(),
     };
     findings.conclude("backup", format!("{}; {snapshot}", backup.unwrap_or_else(|| "no backup downloaded".into())));
+}
+
+/// An environment without notifiers does not get this area.
+pub(super) fn check_notifiers(notifiers: &[Notifier], findings: &mut Findings) {
+    let mut working = 0;
+    for Notifier { name, origin, failures, error, .. } in notifiers {
+        if *failures < NOTIFIER_FAILURES_MAX {
+            working += 1;
+            continue;
+        }
+        let message = format!("notifier {name} cannot send to {origin}: {}", error.as_deref().unwrap_or_default());
+        let fix = format!("repair the receiver, and check it with `remuda notify test {name}`");
+        findings.add(ProblemKind::NotifierFailing, Warning, "", &message, fix).part(name);
+    }
+    if !notifiers.is_empty() {
+        findings.conclude("notifications", tally(working, notifiers.len() as u32, "without errors", &[]));
+    }
 }
 
 fn age(ms: u64) -> String {

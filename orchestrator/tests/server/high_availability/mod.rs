@@ -5,4 +5,4 @@ pub mod etcd;
 mod log;
 mod login_tests;
 pub mod servers;
-mod space;
+pub mod space;

@@ -3,4 +3,5 @@
 mod browser;
 mod compose;
 mod ingress;
+mod notify;
 mod reports;
