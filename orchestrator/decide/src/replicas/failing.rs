@@ -38,7 +38,7 @@ pub(crate) fn follow(state: &mut State, now_ms: u64) {
     }
 }
 
-/// The next time at which a container is overdue or has recovered, or a penalty expires (unix ms).
+/// The next time at which a container is overdue or has recovered, or a penalty is confirmed or expires (unix ms).
 pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
     let failing = unsteady(state, |container| container.failing.is_some());
     let containers = failing.into_iter().filter_map(|container| match container.failing? {
@@ -47,7 +47,10 @@ pub(crate) fn next_deadline_ms(state: &State) -> Option<u64> {
         _ => None,
     });
     let penalties = state.services.values().flat_map(|service| {
-        service.penalties.iter().map(move |(node_id, penalty)| ends_ms(state, service, *node_id, penalty))
+        service.penalties.iter().map(move |(node_id, penalty)| {
+            let confirmed_ms = confirmed_ms(state, service, *node_id, penalty).filter(|_| !penalty.is_confirmed);
+            ends_ms(state, service, *node_id, penalty).min(confirmed_ms.unwrap_or(u64::MAX))
+        })
     });
     containers.chain(penalties).min()
 }
@@ -57,6 +60,14 @@ fn ends_ms(state: &State, service: &Service, node_id: u32, penalty: &Penalty) ->
     let here = state.containers_of(service.id).filter(|c| c.node_id == node_id && is_well(c));
     let since_ms = here.map(|c| c.verdict.since_ms).filter(|since_ms| *since_ms > penalty.since_ms);
     since_ms.map(|since_ms| since_ms + RECOVERED_AFTER_MS).fold(penalty.until_ms, u64::min)
+}
+
+/// When the same spec has served on another host for long enough to show that this host is at fault (unix ms). A program
+/// that crashes everywhere also serves for a moment after each move.
+fn confirmed_ms(state: &State, service: &Service, node_id: u32, penalty: &Penalty) -> Option<u64> {
+    let is_elsewhere = |c: &Container| c.node_id != node_id && c.spec_revision == penalty.spec_revision;
+    let well = state.containers_of(service.id).filter(|c| is_well(c) && is_elsewhere(c));
+    well.map(|c| c.verdict.since_ms + RECOVERED_AFTER_MS).min()
 }
 
 fn is_well(container: &Container) -> bool {
@@ -127,8 +138,8 @@ fn review_penalties(state: &mut State, now_ms: u64) {
 /// Returns `None` if the penalty has expired, a container has since come up on the host, or the spec that may have been
 /// at fault was replaced.
 fn reviewed(state: &State, service: &Service, node_id: u32, penalty: Penalty, now_ms: u64) -> Option<Penalty> {
-    let is_elsewhere = |c: &Arc<Container>| c.node_id != node_id && c.spec_revision == penalty.spec_revision;
-    let is_confirmed = penalty.is_confirmed || state.containers_of(service.id).any(|c| is_well(c) && is_elsewhere(c));
+    let is_confirmed =
+        penalty.is_confirmed || confirmed_ms(state, service, node_id, &penalty).is_some_and(|ms| ms <= now_ms);
     let applies = is_confirmed || penalty.spec_revision == service.spec_revision;
     let is_valid = applies && now_ms < ends_ms(state, service, node_id, &penalty) && state.nodes.contains_key(&node_id);
     is_valid.then_some(Penalty { is_confirmed, ..penalty })

@@ -98,6 +98,19 @@ fn a_container_that_fails_everywhere_tries_each_host_once() {
 }
 
 #[test]
+fn no_host_is_blamed_for_a_program_that_serves_for_a_moment_and_then_crashes_everywhere() {
+    let mut state = three_hosts(service(1, 0, None));
+    let mut served = 0;
+    for second in 1..200 {
+        let broken: &[u32] = if second % 8 < 5 { &[] } else { &[1, 2, 3] };
+        run(&mut state, broken, second..second + 1);
+        served += serving(&state);
+        assert!(view::hosts(&state).iter().all(|host| host.problems.is_empty()), "after {second} s");
+    }
+    assert!(served > 0 && moves(&state) == 2, "{served} {}", moves(&state));
+}
+
+#[test]
 fn replacements_that_stay_unhealthy_on_one_host_go_to_another() {
     let healthcheck = Some(HealthCommand::new(vec!["check".into()]));
     let mut state = three_hosts(ServiceSpec { healthcheck, ..service(3, 0, None) });
