@@ -55,7 +55,7 @@ pub(super) fn describe(environments: &Environments, state: &State, probes: &BTre
             store: if record.peer_url.is_empty() { ServerStore::ExternalEtcd } else { ServerStore::Etcd },
             version: status.map(|status| status.version.clone()),
             etcd: status.and_then(|status| status.etcd.clone()),
-            disk: status.and_then(|status| status.disk.clone()),
+            disk: status.and_then(|status| status.disk.as_deref().cloned()),
             host: state.nodes.values().find(|node| record.is_on(&node.facts)).map(|node| node.name.clone()),
         }
     };

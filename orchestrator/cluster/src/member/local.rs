@@ -174,7 +174,7 @@ impl Members {
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             missing_layers: self.missing_layers.load(Ordering::Relaxed),
-            disk: Some(self.disk()),
+            disk: Some(Box::new(self.disk())),
             is_defragmenting: self.is_defragmenting.load(Ordering::SeqCst),
             ..Status::default()
         };

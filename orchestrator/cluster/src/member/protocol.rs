@@ -61,7 +61,7 @@ pub struct Status {
     pub store_problem: Option<String>,
     /// The number of layers of pushed images that it has not copied yet.
     pub missing_layers: usize,
-    pub disk: Option<Disk>,
+    pub disk: Option<Box<Disk>>,
     pub etcd: Option<EtcdMember>,
     /// It is defragmenting its member, or is about to.
     pub is_defragmenting: bool,

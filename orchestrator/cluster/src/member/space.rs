@@ -138,7 +138,7 @@ mod tests {
     fn a_member_near_its_quota_is_defragmented_earlier_if_the_disk_has_room_for_the_copy() {
         let step = |available_mib: u64| {
             let disk = remuda_api::inspection::Disk { available_bytes: available_mib << 20, ..Default::default() };
-            plan(&Status { disk: Some(disk), ..status(900, 500, &[]) }, &[])
+            plan(&Status { disk: Some(Box::new(disk)), ..status(900, 500, &[]) }, &[])
         };
         assert_eq!([step(1000), step(510)], [Step::Defragment, Step::Wait]);
     }
