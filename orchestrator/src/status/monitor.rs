@@ -1,4 +1,4 @@
-//! The task that looks for problems while nobody asks, so that each has a start time and reaches the notifiers.
+//! The task that checks for problems periodically, to record their start times and to send notifications.
 
 use std::convert::Infallible;
 use std::sync::Arc;
