@@ -12,6 +12,8 @@ use super::servers::{eventually, new_server};
 use crate::common::{Fleet, web};
 
 const QUOTA_BYTES: u64 = 16 << 20;
+/// Each write leaves free pages of a few times its size. With large values, a defragmentation alone would end the alarm.
+const FILLER_BYTES: usize = 64 << 10;
 
 pub async fn trio() -> Option<[Fleet; 3]> {
     if remuda_cluster::member::process::program().is_err() {
@@ -50,9 +52,12 @@ async fn a_space_alarm_is_named_as_the_cause_and_is_cleared_once_there_is_room()
     first.api.up("shop", json!({"web": web(0)})).await;
     let (mut etcd, mut number) = (client(&first).await, 0);
     eventually("etcd is full", async || {
-        number += 1;
-        let written = etcd.put(format!("filler/{number}"), vec![7; 1 << 20], None).await;
-        written.is_err_and(|error| error.to_string().contains("database space exceeded"))
+        loop {
+            number += 1;
+            if let Err(error) = etcd.put(format!("filler/{number}"), vec![7; FILLER_BYTES], None).await {
+                return error.to_string().contains("database space exceeded");
+            }
+        }
     })
     .await;
     eventually("the alarm explains the missing leader", async || {
