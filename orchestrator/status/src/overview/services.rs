@@ -111,6 +111,15 @@ fn condition(state: &State, service: &Service, record: &state::Service, now_ms: 
         container.is_wanted() && is_placed && now_ms < container.created_ms + START_MS
     };
     let may_start = || service.reason.is_none() || state.containers_of(record.id).any(is_starting);
+    // The reason of a container that is starting is only its progress.
+    let is_on_course = || {
+        let mut open = state.containers_of(record.id).filter(|c| c.is_wanted() && !c.is_done).peekable();
+        let is_fine = |c: &Arc<Container>| match c.health() {
+            Health::Unhealthy => false,
+            _ => !c.is_ejected() && (c.is_serving() || (is_starting(c) && c.crashes.is_none())),
+        };
+        service.reason.is_none() || (open.peek().is_some() && open.all(|c| is_fine(c) && !state.is_down(c.node_id)))
+    };
     let is_changing = matches!(service.state, ServiceState::Updating | ServiceState::RollingBack);
     // This includes one-shot services whose containers have completed.
     let is_complete = service.health == Health::Healthy;
@@ -119,9 +128,9 @@ fn condition(state: &State, service: &Service, record: &state::Service, now_ms: 
         _ if is_complete && is_changing => Condition::Updating,
         _ if is_complete => Condition::Healthy,
         // A job serves no clients, and its containers need not run at the same time.
-        _ if record.spec.job && service.reason.is_none() => Condition::Healthy,
+        _ if record.spec.job && is_on_course() => Condition::Healthy,
         _ if record.spec.job => Condition::Degraded,
-        _ if service.healthy > 0 && is_changing && service.reason.is_none() => Condition::Updating,
+        _ if service.healthy > 0 && is_changing && is_on_course() => Condition::Updating,
         _ if service.healthy > 0 => Condition::Degraded,
         _ if service.health == Health::Initializing && !is_changing && may_start() => Condition::Starting,
         _ => Condition::Down,

@@ -109,6 +109,24 @@ mod status_ui {
     }
 
     #[test]
+    fn a_job_or_an_update_is_degraded_only_if_a_container_fails_or_takes_too_long_to_start() {
+        for is_job in [true, false] {
+            let kinds = |container_state: &str, age_ms: u64| -> Vec<String> {
+                let mut state = fleet(1, 1);
+                let service = Arc::make_mut(state.services.get_mut(&1).unwrap());
+                (service.spec.job, service.spec_revision) = (is_job, u64::from(!is_job));
+                let container = Arc::make_mut(state.containers.values_mut().next().unwrap());
+                let (reported, reason) = (container_state.to_owned(), "creating the container".to_owned());
+                container.status = Some(ContainerStatus { state: reported, reason, ..ContainerStatus::default() });
+                (container.verdict, container.created_ms) = (Verdict::default(), NOW_MS - age_ms);
+                status(&state, healthy()).problems.into_iter().map(|problem| problem.kind).collect()
+            };
+            assert_eq!(kinds("starting", 500), [""; 0]);
+            assert_eq!([kinds("starting", 200_000), kinds("failed", 500)], [["service-degraded"]; 2]);
+        }
+    }
+
+    #[test]
     fn a_scheduled_job_without_a_next_run_is_a_problem_and_a_stopped_one_is_not() {
         let problems = |next_ms: Option<u64>, last: RunState, rest: Option<Rest>| -> Vec<String> {
             let mut state = fleet(1, 1);
