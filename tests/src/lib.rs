@@ -4,6 +4,7 @@
 
 pub mod agent_loop;
 pub mod build;
+pub mod capture;
 pub mod counters;
 pub mod crowd;
 pub mod datagrams;

@@ -11,6 +11,7 @@ mod bench;
 mod bench;
 mod build_ebpf;
 mod cargo;
+mod chaos;
 mod demo;
 mod dist;
 mod fuzz;
@@ -55,6 +56,8 @@ enum Command {
     Lab(lab::Args),
     /// Run the tests: unit, packets, net, engine, faults, scenarios, package, kubernetes, vm
     Test(test::Args),
+    /// Run a fleet with every feature on under random operations and faults, and check what its clients saw
+    Chaos(chaos::Args),
     /// Measure the release build beside its peers; writes target/bench/NAME.json
     Bench(bench::Args),
     /// Feed everything that parses with what libFuzzer makes up
@@ -85,6 +88,7 @@ fn main() -> ExitCode {
         Command::Demo(args) => demo::run(&args),
         Command::Lab(args) => lab::run(args),
         Command::Test(args) => test::run(&args),
+        Command::Chaos(args) => chaos::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Vm(args) => vm::run(&args),

@@ -115,6 +115,12 @@ pub fn application_tests() -> Result<()> {
         .try_for_each(|tree| tree.cached().map(drop))
 }
 
+/// The image of the database in the chaos test.
+pub fn chaos() -> Result<()> {
+    debian_trees()?;
+    debian::POSTGRES.cached().map(drop)
+}
+
 /// The program that makes Debian root file systems.
 pub fn debian_trees() -> Result<()> {
     apt::install(&[Package::new("mmdebstrap", "mmdebstrap", "root file systems of images and test hosts")])

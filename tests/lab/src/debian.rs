@@ -32,7 +32,7 @@ pub const APPLICATIONS: Tree = Tree {
     packages: &["nginx-light", "redis-server", "curl"],
 };
 
-/// The contents of the images of the application tests, which run under `--full`.
+/// The contents of the images of the application tests, which run under `--full`, and of the chaos test.
 pub const WORDPRESS: Tree =
     essential(&["wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "curl"]);
 pub const MARIADB: Tree = essential(&["mariadb-server"]);

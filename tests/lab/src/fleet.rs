@@ -8,6 +8,7 @@ use crate::supervised::{find_servers_agent, is_servers_host, supervised_again};
 use crate::underlay::{EXTERNAL, Underlay, host_name};
 use crate::{Engine, Options, Runtime, Source, assignment, external, netns, process, wait_for};
 use anyhow::{Context, Result, bail};
+use nix::mount::{MsFlags, mount};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -22,7 +23,7 @@ use std::time::{Duration, Instant};
 pub(crate) const READY_LIMIT: Duration = Duration::from_secs(180);
 /// An agent that was asked to stop has this long.
 pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(15);
-const LOG: &str = "remuda.log";
+pub(crate) const LOG: &str = "remuda.log";
 /// MTU of the lab's uplinks is 1500, the tunnel takes 50.
 const ENDPOINT_MTU: u32 = 1450;
 pub(crate) const API_PORT: u16 = 8443;
@@ -43,6 +44,10 @@ pub(crate) fn start(options: &Options, underlay: &Underlay, dir: &Path) -> Resul
     state.hosts = (0..options.hosts).map(|index| host(options, underlay, dir, index)).collect();
     for host in &state.hosts {
         fs::create_dir_all(&host.data_dir)?;
+        if let Some(size) = options.disk_bytes.map(|bytes| format!("size={bytes},mode=755")) {
+            mount(Some("disk"), &host.data_dir, Some("tmpfs"), MsFlags::empty(), Some(size.as_str()))
+                .with_context(|| format!("mounting {}", host.data_dir.display()))?;
+        }
     }
     if options.runtime == Runtime::Docker {
         underlay.answer_that_nothing_is_beyond()?;

@@ -23,6 +23,8 @@ pub struct Options {
     pub extra_args: Vec<String>,
     /// Added to the server's command line alone.
     pub server_args: Vec<String>,
+    /// Gives each host's directory a file system of this size, in memory.
+    pub disk_bytes: Option<u64>,
 }
 
 /// Where agents get their assignments from.
@@ -59,6 +61,7 @@ impl Options {
             remuda,
             extra_args: Vec::new(),
             server_args: Vec::new(),
+            disk_bytes: None,
         }
     }
 

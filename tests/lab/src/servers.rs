@@ -105,6 +105,18 @@ impl Lab {
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 
+    /// Replaces `server2` and the following, which must have ended, with new servers that join `server`.
+    pub fn replace_further_servers(&mut self, options: &Options) -> Result<()> {
+        for server in std::mem::take(&mut self.state.more_servers) {
+            // The log stays.
+            let log = fs::read(server.data_dir.join(fleet::LOG))?;
+            fs::remove_dir_all(&server.data_dir)?;
+            fs::create_dir(&server.data_dir)?;
+            fs::write(server.data_dir.join(fleet::LOG), log)?;
+        }
+        self.add_servers(options)
+    }
+
     /// Joins the further servers, one after the other.
     pub(crate) fn add_servers(&mut self, options: &Options) -> Result<()> {
         for index in 1..options.servers {

@@ -6,6 +6,7 @@
 mod agent;
 mod assignment;
 mod brake;
+mod chaos;
 mod crash;
 mod cut;
 mod disruption;

@@ -1,7 +1,7 @@
 //! The steps of the release check.
 
 use crate::dist::{Arch, Packages};
-use crate::test::{DEB_ENV, Group, IMAGE_ENV, RPM_ENV};
+use crate::test::{BINARY_ENV, DEB_ENV, Group, IMAGE_ENV, RPM_ENV};
 use crate::{cargo, toolchain};
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
@@ -12,8 +12,6 @@ use std::fmt;
 use std::path::Path;
 use std::process::Command;
 
-/// Names the binary that the upgrade tests upgrade to.
-const BINARY_ENV: &str = "REMUDA_TEST_BINARY";
 const CARGO_DENY: Prefix = Prefix {
     dir: "/var/cache/remuda/cargo-deny",
     packages: &["cargo-deny=0.19"],
@@ -40,6 +38,8 @@ pub enum Step {
     UpgradeB91906c,
     /// Live upgrade from release e108c77f to the packaged binary, in both orders
     UpgradeE108c77f,
+    /// 15 minutes of cargo xtask chaos with the packaged binary, and the commit as the seed
+    Chaos,
     /// Build the arm64 packages, and run a fleet in an arm64 guest
     Arm64,
     /// The packet tests and some network tests on each other kernel, in guests
@@ -70,7 +70,7 @@ impl Step {
 
     /// The step whose files this one uses.
     pub fn needs(self) -> Option<Step> {
-        matches!(self, Step::Package | Step::UpgradeB91906c | Step::UpgradeE108c77f).then_some(Step::Dist)
+        matches!(self, Step::Package | Step::UpgradeB91906c | Step::UpgradeE108c77f | Step::Chaos).then_some(Step::Dist)
     }
 
     pub fn run(self, commit: &str) -> Result<Outcome> {
@@ -92,6 +92,10 @@ impl Step {
             Step::Client => client(commit)?,
             Step::UpgradeB91906c => upgrade("released::b91906c::")?,
             Step::UpgradeE108c77f => upgrade("released::e108c77f::")?,
+            Step::Chaos => {
+                let seed = u64::from_str_radix(commit, 16)?.to_string();
+                run(xtask(&["chaos", "--minutes", "15", "--seed", &seed, "--binary"]).arg(&packages.binary))?;
+            }
             Step::Arm64 => {
                 run(&mut xtask(&["dist", "--arch", "arm64"]))?;
                 run(&mut xtask(&["vm", "--arm64"]))?;

@@ -21,9 +21,10 @@ use anyhow::Result;
 use clap::ValueEnum;
 pub use group::Group;
 use plan::Selection;
-pub use plan::{DEB_ENV, IMAGE_ENV, RPM_ENV};
+pub use plan::{BINARY_ENV, DEB_ENV, IMAGE_ENV, RPM_ENV};
 use report::Report;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 
 /// Run the tests.
 ///
@@ -69,4 +70,10 @@ fn run_all(args: &Args, report: &mut Report) -> Result<()> {
     report.start(jobs.len());
     pool::run(jobs, args.jobs.get(), |finished| report.record(&finished));
     Ok(())
+}
+
+/// Installs what the group needs, and builds its test program.
+pub fn build_suite(group: Group) -> Result<PathBuf> {
+    let selection = Selection { groups: vec![group], filter: Vec::new(), is_full: false, has_all_kernels: false };
+    Ok(plan::suite(&prepare::build_and_install(&selection)?.programs, group)?.path.clone())
 }

@@ -29,11 +29,14 @@ pub const DEB_ENV: &str = "REMUDA_TEST_DEB";
 pub const RPM_ENV: &str = "REMUDA_TEST_RPM";
 /// The image archive that goes with it, for `--full`.
 pub const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
+/// Names the binary that the upgrade tests upgrade to, and that the chaos test runs.
+pub const BINARY_ENV: &str = "REMUDA_TEST_BINARY";
 /// The packet test that loads every eBPF program.
 const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
-const QUIET: [(Group, &str); 10] = [
+const QUIET: [(Group, &str); 11] = [
     (Group::Faults, "agent::e12_"),
+    (Group::Faults, "chaos::a_fleet_"),
     (Group::Faults, "disruption::"),
     (Group::Faults, "high_availability::"),
     (Group::Faults, "loss::"),
@@ -144,7 +147,7 @@ fn environment(selection: &Selection, group: Group) -> Result<Env> {
     Ok(env)
 }
 
-fn suite(programs: &[TestProgram], group: Group) -> Result<&TestProgram> {
+pub fn suite(programs: &[TestProgram], group: Group) -> Result<&TestProgram> {
     let found = programs.iter().find(|program| program.needs_root && program.name == group.to_string());
     found.with_context(|| format!("cargo built no test program `{group}`"))
 }

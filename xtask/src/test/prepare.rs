@@ -31,6 +31,9 @@ fn install(selection: &Selection) -> Result<()> {
         sandbox::remove_stale();
     }
     setup::unit()?;
+    if has(Group::Faults) {
+        setup::chaos()?;
+    }
     if has(Group::Kubernetes) {
         crate::lab::kubernetes::install_programs()?;
     }

@@ -1,6 +1,5 @@
 //! Encrypted fleets. They use the kernel's WireGuard where it exists, as in the guests, and `wireguard-go` elsewhere.
 
-mod capture;
 mod device;
 pub mod traffic;
 
@@ -8,11 +7,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use remuda_lab::{built, netns, process, wait_for};
+use remuda_tests::capture::Capture;
 use remuda_tests::talk::ask_tcp;
 use remuda_tests::wire::Datagram;
 use serde_json::Value;
 
-use self::capture::Capture;
 use self::traffic::{Client, PORT};
 use super::site::{Container, Site, check_all_paths, limit, mtu, reach};
 
@@ -75,12 +74,12 @@ fn switching_on_rotating_and_switching_off_break_none_of_200_connections() -> Re
     site.agent("h2", "192.168.1.2", "--advertise 192.168.2.2")?;
     let containers = site.deploy_with(|n| format!(", '700{n}:{PORT}'"))?;
     let clients = start_clients(&site, &containers)?;
-    assert!(Capture::start(&site.ns("r"))?.marked()? > 0, "the capture finds the marker in clear text");
+    assert!(capture(&site)?.marked()? > 0, "the capture finds the marker in clear text");
     let clear = Datagram::capture(&site.ns("r"), [192, 168, 1, 2].into(), 4789, limit())?;
 
     site.remuda("env set encryption=wireguard")?;
     clients.iter().try_for_each(Client::settle)?;
-    let capture = Capture::start(&site.ns("r"))?;
+    let capture = capture(&site)?;
     assert_eq!((mtu(&containers[0])?, mtu(&containers[1])?), (1390, 1390));
     let path = &site.host("h2")?["path"];
     let implementation = if has_kernel_wireguard(&site) { "kernel" } else { "wireguard-go" };
@@ -110,7 +109,7 @@ fn switching_on_rotating_and_switching_off_break_none_of_200_connections() -> Re
 #[ignore = "needs --full"]
 fn nothing_is_in_clear_text_during_a_join_a_rotation_a_killed_agent_and_an_upgrade() -> Result<()> {
     let mut site = routed("wg-life", 3)?;
-    let capture = Capture::start(&site.ns("r"))?;
+    let capture = capture(&site)?;
     site.server("--advertise 192.168.1.2 --encryption wireguard --xdp generic --ipv6-prefix fd42::/96")?;
     site.agent("h2", "192.168.1.2", "--advertise 192.168.2.2")?;
     let containers = site.deploy_with(|n| format!(", '700{n}:{PORT}'"))?;
@@ -215,4 +214,8 @@ fn hosts_behind_masquerading_nat_reach_a_public_host_and_the_pair_without_one_is
     }
     assert_eq!(site.host("h2")?["path"]["is_behind_nat"], true);
     site.leave()
+}
+
+fn capture(site: &Site) -> Result<Capture> {
+    Capture::start(&site.ns("r"), &[[198, 51, 100, 2].into()])
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use remuda_lab::{netns, wait_until};
+use remuda_tests::capture::MARKER;
 
 use super::super::site::limit;
-use super::capture::MARKER;
 
 /// The echo server's TCP and UDP port.
 pub const PORT: u16 = 7;

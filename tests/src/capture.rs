@@ -1,6 +1,6 @@
-//! Searches the packets that pass a router for a marker.
+//! Searches the packets that pass a router or a switch for a marker.
 
-use std::net::UdpSocket;
+use std::net::{IpAddr, UdpSocket};
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -9,12 +9,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use remuda_lab::{netns, wait_until};
 
-use super::super::site::limit;
-
 /// What all test traffic consists of.
 pub const MARKER: &[u8; 16] = b"<remuda-marker/>";
-/// The outside client, whose own packets are always in clear text.
-const CLIENT: [u8; 4] = [198, 51, 100, 2];
+/// Long enough for an emulated guest.
+const TRAFFIC_LIMIT: Duration = Duration::from_secs(360);
 
 #[derive(Default)]
 struct Counts {
@@ -22,11 +20,12 @@ struct Counts {
     marked: AtomicUsize,
 }
 
-/// Counts the IPv4 frames between hosts until it is dropped.
+/// Counts the IP frames between hosts until it is dropped.
 pub struct Capture(Arc<Counts>);
 
 impl Capture {
-    pub fn start(router: &str) -> Result<Capture> {
+    /// `clients` are outside the fleet, so their own packets are always in clear text.
+    pub fn start(router: &str, clients: &[IpAddr]) -> Result<Capture> {
         let protocol = i32::from((libc::ETH_P_ALL as u16).to_be());
         // SAFETY: takes no pointers.
         let fd = netns::inside(router, || unsafe {
@@ -41,12 +40,12 @@ impl Capture {
         });
         socket.set_read_timeout(Some(Duration::from_millis(100)))?;
         let capture = Capture(Arc::default());
-        let counts = Arc::downgrade(&capture.0);
+        let (counts, clients) = (Arc::downgrade(&capture.0), clients.to_vec());
         std::thread::spawn(move || {
             let mut buffer = vec![0; 1 << 17];
             while let Some(counts) = counts.upgrade() {
                 let frame = socket.recv(&mut buffer).map_or(&[][..], |len| &buffer[..len]);
-                if frame.len() < 34 || frame[12..14] != [8, 0] || frame[26..30] == CLIENT || frame[30..34] == CLIENT {
+                if addresses(frame).is_none_or(|ends| ends.iter().any(|end| clients.contains(end))) {
                     continue;
                 }
                 let is_marked = (0..frame.len()).any(|at| frame[at] == MARKER[0] && frame[at..].starts_with(MARKER));
@@ -60,7 +59,19 @@ impl Capture {
     /// The number of frames with the marker, once 500 more frames have passed.
     pub fn marked(&self) -> Result<usize> {
         let enough = self.0.frames.load(Relaxed) + 500;
-        wait_until("traffic passes the router", limit(), || self.0.frames.load(Relaxed) >= enough)?;
+        wait_until("traffic passes the router", TRAFFIC_LIMIT, || self.0.frames.load(Relaxed) >= enough)?;
         Ok(self.0.marked.load(Relaxed))
+    }
+}
+
+/// The source and the destination of an Ethernet frame with an IP packet.
+fn addresses(frame: &[u8]) -> Option<[IpAddr; 2]> {
+    fn at<const LEN: usize>(frame: &[u8], offset: usize) -> Option<[u8; LEN]> {
+        frame.get(offset..)?.first_chunk().copied()
+    }
+    match at(frame, 12)? {
+        [8, 0] => Some([at::<4>(frame, 26)?.into(), at::<4>(frame, 30)?.into()]),
+        [0x86, 0xdd] => Some([at::<16>(frame, 22)?.into(), at::<16>(frame, 38)?.into()]),
+        _ => None,
     }
 }

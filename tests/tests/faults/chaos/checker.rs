@@ -1,0 +1,202 @@
+//! Verifies a history. Each check returns its violations.
+
+use std::collections::BTreeMap;
+
+use super::history::{ClientRecord, EpisodeRecord, History, Problem, Request, Status};
+
+/// After clients have failed for this long, `status` must name the cause.
+const OUTAGE_S: f64 = 15.0;
+/// Failures belong to one outage unless the client is served for this long between them.
+const RECOVERY_S: f64 = 3.0;
+/// Connections between servers, agents and etcd come and go.
+const DESCRIPTOR_SLACK: u64 = 16;
+/// An allocator keeps freed pages, and the event and audit logs fill up to their limits.
+const MEMORY_SLACK_BYTES: u64 = 32 << 20;
+
+type Check = fn(&History) -> Vec<String>;
+
+pub const CHECKS: [(&str, Check); 5] = [
+    ("no acknowledged write is lost", writes),
+    ("no denied connection and no clear text passes", boundaries),
+    ("no request fails during a planned operation", planned_operations),
+    ("status agrees with the clients", status),
+    ("the fleet converges and leaks nothing", convergence),
+];
+
+fn writes(history: &History) -> Vec<String> {
+    let lost = history.stores.iter().flat_map(|(name, store)| {
+        let is_absent = |key: &String| store.present.as_ref().is_some_and(|present| !present.contains(key));
+        let is_lost = move |key: &&String| is_absent(key) && !store.reported_lost.contains(*key);
+        store.acknowledged.iter().filter(is_lost).map(move |key| format!("the {name} has lost {key}"))
+    });
+    lost.collect()
+}
+
+fn boundaries(history: &History) -> Vec<String> {
+    let denied = history.denied_successes.iter().map(|(at_s, to)| format!("{at_s} s: the guest reached {to}"));
+    let frames = history.clear_frames;
+    denied.chain((frames > 0).then(|| format!("{frames} frames between hosts were in clear text"))).collect()
+}
+
+/// This includes the time outside of all episodes, in which nothing happens.
+fn planned_operations(history: &History) -> Vec<String> {
+    let mut found = Vec::new();
+    for episode in history.episodes.iter().filter(|episode| episode.is_planned) {
+        found.extend(episode.operation_error.iter().map(|error| format!("{} failed: {error}", episode.name)));
+    }
+    for (name, client) in history.clients.iter().filter(|(_, client)| client.has_spare_replica) {
+        for (request, error) in failures(client) {
+            if during(history, request.start_s, request.end_s).all(|episode| episode.is_planned) {
+                found.push(format!("{}: client {name}: {error}", when(history, request.start_s)));
+            }
+        }
+    }
+    found
+}
+
+fn status(history: &History) -> Vec<String> {
+    let mut found = Vec::new();
+    for (name, client) in &history.clients {
+        for (start_s, end_s) in outages(client) {
+            let is_due = |status: &&Status| status.start_s >= start_s + OUTAGE_S && status.end_s <= end_s;
+            let silent = history.statuses.iter().filter(is_due).find(|status| !names_cause(history, client, status));
+            found.extend(silent.map(|status| {
+                let ids: Vec<&str> = status.problems.iter().map(|problem| problem.id.as_str()).collect();
+                format!(
+                    "{}: client {name} has failed since {start_s} s, and status has {ids:?}",
+                    when(history, status.start_s)
+                )
+            }));
+        }
+    }
+    for status in &history.statuses {
+        let Some(critical) = status.problems.iter().find(|problem| problem.is_critical) else { continue };
+        let has_fault = during(history, status.start_s, status.end_s).any(|episode| !episode.causes.is_empty());
+        let is_near = |request: &Request| {
+            request.start_s <= status.end_s + RECOVERY_S && request.end_s >= status.start_s - RECOVERY_S
+        };
+        if !has_fault && !history.clients.values().flat_map(failures).any(|(request, _)| is_near(request)) {
+            let Problem { id, message, .. } = critical;
+            found.push(format!(
+                "{}: clients are served, and {id} is critical: {message}",
+                when(history, status.start_s)
+            ));
+        }
+    }
+    found
+}
+
+/// While a fault lasts, a problem has to name it. Otherwise, it is enough to name a service that the client needs.
+fn names_cause(history: &History, client: &ClientRecord, status: &Status) -> bool {
+    let episodes = || during(history, status.start_s, status.end_s);
+    let has_fault = episodes().any(|episode| !episode.causes.is_empty() && status.end_s < episode.healed_s);
+    let services = client.services.iter().copied().filter(|_| !has_fault);
+    let mut words = episodes().flat_map(|episode| &episode.causes).map(String::as_str).chain(services);
+    words.any(|word| status.problems.iter().any(|problem| problem.id.contains(word) || problem.message.contains(word)))
+}
+
+fn convergence(history: &History) -> Vec<String> {
+    let stuck =
+        |episode: &EpisodeRecord| Some(format!("after {}: {}", episode.name, episode.convergence_error.as_ref()?));
+    history.episodes.iter().filter_map(stuck).chain(history.panics.clone()).chain(leaks(history)).collect()
+}
+
+pub fn leaks(history: &History) -> Vec<String> {
+    let [before, after] = &history.holdings;
+    let grown = |what: &str, before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>, slack: u64| {
+        let pairs = after.iter().map(|(name, count)| (name, before.get(name).copied().unwrap_or(0), *count));
+        let grown = pairs.filter(|(_, before, after)| *after > before + slack);
+        grown.map(|(name, before, after)| format!("{name}: {before} {what} before, {after} after")).collect::<Vec<_>>()
+    };
+    [
+        grown("objects", &before.objects, &after.objects, 0),
+        grown("descriptors", &before.descriptors, &after.descriptors, DESCRIPTOR_SLACK),
+        grown("bytes", &before.memory_bytes, &after.memory_bytes, MEMORY_SLACK_BYTES),
+    ]
+    .concat()
+}
+
+fn failures(client: &ClientRecord) -> impl Iterator<Item = (&Request, &String)> {
+    client.requests.iter().filter_map(|request| Some((request, request.error.as_ref()?)))
+}
+
+/// The start and the end of each time in which all or some of the client's requests failed.
+fn outages(client: &ClientRecord) -> Vec<(f64, f64)> {
+    let mut outages: Vec<(f64, f64)> = Vec::new();
+    for (request, _) in failures(client) {
+        match outages.last_mut() {
+            Some((_, end_s)) if request.start_s - *end_s < RECOVERY_S => *end_s = request.end_s,
+            _ => outages.push((request.start_s, request.end_s)),
+        }
+    }
+    outages
+}
+
+fn during(history: &History, start_s: f64, end_s: f64) -> impl Iterator<Item = &EpisodeRecord> {
+    history.episodes.iter().filter(move |episode| episode.start_s <= end_s && start_s <= episode.end_s)
+}
+
+fn when(history: &History, at_s: f64) -> String {
+    format!("{at_s} s ({})", during(history, at_s, at_s).last().map_or("no episode", |episode| &episode.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fail(history: &mut History, seconds: std::ops::Range<usize>) {
+        let requests = &mut history.clients.get_mut("web").unwrap().requests[seconds];
+        requests.iter_mut().for_each(|request| request.error = Some("refused".into()));
+    }
+
+    fn problem(id: &str) -> Vec<Problem> {
+        vec![Problem { id: id.into(), message: String::new(), is_critical: true }]
+    }
+
+    /// An update from 0 to 20 s. Then h2 is cut off from 30 to 60 s, and the client fails until 65 s.
+    fn correct() -> History {
+        let update = EpisodeRecord { is_planned: true, healed_s: 15.0, end_s: 20.0, ..Default::default() };
+        let (causes, start_s, healed_s, end_s) = (vec!["h2".into()], 30.0, 60.0, 70.0);
+        let cut = EpisodeRecord { causes, start_s, healed_s, end_s, ..Default::default() };
+        let seconds = || (0..90).map(f64::from);
+        let requests = seconds().map(|start_s| Request { start_s, end_s: start_s + 0.1, error: None }).collect();
+        let mut history = History {
+            episodes: vec![update, cut],
+            clients: [("web", ClientRecord { services: &["shop/web"], has_spare_replica: true, requests })].into(),
+            statuses: seconds().map(|start_s| Status { start_s, end_s: start_s + 0.1, problems: vec![] }).collect(),
+            ..History::default()
+        };
+        fail(&mut history, 30..65);
+        history.statuses[45..60].iter_mut().for_each(|status| status.problems = problem("host-dead:h2"));
+        history.statuses[60..68].iter_mut().for_each(|status| status.problems = problem("service-down:shop/web"));
+        let store = history.stores.entry("API").or_default();
+        store.acknowledged = ["a", "b"].map(String::from).into();
+        (store.present, store.reported_lost) = (Some(["a", "c"].map(String::from).into()), ["b".to_owned()].into());
+        history.holdings[1].descriptors.insert("h1 agent".into(), DESCRIPTOR_SLACK);
+        history
+    }
+
+    #[test]
+    fn each_kind_of_violation_fails_its_own_check_and_no_other() {
+        let failing = |change: fn(&mut History)| {
+            let mut history = correct();
+            change(&mut history);
+            (0..CHECKS.len()).filter(|at| !CHECKS[*at].1(&history).is_empty()).collect::<Vec<_>>()
+        };
+        assert!(failing(|_| {}).is_empty());
+        assert_eq!(failing(|history| history.stores.get_mut("API").unwrap().reported_lost.clear()), [0]);
+        assert_eq!(failing(|history| history.denied_successes.push((40.0, "api".into()))), [1]);
+        assert_eq!(failing(|history| history.clear_frames = 1), [1]);
+        assert_eq!(failing(|history| fail(history, 5..6)), [2]);
+        assert_eq!(failing(|history| fail(history, 80..81)), [2]);
+        assert_eq!(failing(|history| history.episodes[0].operation_error = Some(String::new())), [2]);
+        assert_eq!(failing(|history| history.statuses[45].problems.clear()), [3]);
+        assert_eq!(failing(|history| history.statuses[50].problems = problem("host-dead:h3")), [3]);
+        assert_eq!(failing(|history| history.statuses[50].problems = problem("service-down:shop/web")), [3]);
+        assert_eq!(failing(|history| history.statuses[10].problems = problem("service-down:shop/web")), [3]);
+        assert_eq!(failing(|history| history.episodes[1].convergence_error = Some(String::new())), [4]);
+        assert_eq!(failing(|history| history.holdings[1].objects.extend([("h1 containers".into(), 1)])), [4]);
+        assert_eq!(failing(|history| history.holdings[1].descriptors.extend([("h1 agent".into(), 17)])), [4]);
+        assert_eq!(failing(|history| history.holdings[1].memory_bytes.extend([("server".into(), 33 << 20)])), [4]);
+    }
+}

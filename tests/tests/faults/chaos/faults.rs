@@ -1,0 +1,156 @@
+//! Starts and ends the faults of the schedule.
+
+use std::any::Any;
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use nix::mount::{MsFlags, mount};
+use remuda_lab::fault::{Direction, Frozen};
+use remuda_lab::{Lab, netns, process};
+
+use super::schedule::{Fault, HOSTS};
+use super::site::{DISK_BYTES, server_on};
+
+const WIREGUARD_PORTS: [u16; 2] = [8446, 8447];
+const BUSY_PROCESSES_PER_CORE: usize = 2;
+
+/// Ends its fault when it is dropped. Killed processes are left to [`restart_services`].
+pub type Guard = Box<dyn Any>;
+
+struct OnDrop<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}
+
+/// See [`super::history::EpisodeRecord::causes`].
+pub fn causes(fault: Fault, host: &str) -> Vec<String> {
+    use Fault::*;
+    let more: &[&str] = match fault {
+        KillServer | KillEtcd | PauseServer | KillHost | CutHost | DropInbound => &["no-leader"],
+        KillContainers | DeafReplica => &["shop/"],
+        PartitionPair => &[next(host)],
+        BusyCpus => &HOSTS,
+        KillAgent | KillDocker | PauseAgent | PauseDocker | BlockWireguard | FullDisk => &[],
+    };
+    [host].iter().chain(more).map(|word| (*word).to_owned()).collect()
+}
+
+fn next(host: &str) -> &'static str {
+    HOSTS.into_iter().cycle().skip_while(|one| *one != host).nth(1).unwrap_or_default()
+}
+
+pub fn begin(lab: &Lab, fault: Fault, host: &str) -> Result<Guard> {
+    let (server, engine) = (server_on(host), lab.engine(host)?);
+    let kill = |pids: Vec<u32>| -> Guard {
+        process::kill_all(&pids);
+        Box::new(())
+    };
+    // Another fault may have killed the process.
+    let pause = |pid: Option<u32>| -> Result<Guard> {
+        Ok(Box::new(pid.filter(|pid| process::is_alive(*pid)).map(Frozen::begin).transpose()?))
+    };
+    Ok(match fault {
+        Fault::KillAgent => kill(vec![lab.pid(host)?]),
+        Fault::KillServer => kill(vec![lab.pid(&server)?]),
+        Fault::KillEtcd => kill(processes(lab, host, |program| program.ends_with("etcd"))?),
+        Fault::KillDocker => kill(engine.pid().into_iter().collect()),
+        Fault::KillContainers => kill(containers(lab, host)?),
+        Fault::KillHost => {
+            let cut = lab.cut_off(&[host])?;
+            // The sleeping process is the lab's, and holds the mounts of Docker.
+            kill(process::trees(&processes(lab, host, |program| program != "sleep")?));
+            Box::new(cut)
+        }
+        Fault::PauseAgent => pause(Some(lab.pid(host)?))?,
+        Fault::PauseServer => pause(Some(lab.pid(&server)?))?,
+        Fault::PauseDocker => pause(engine.pid())?,
+        Fault::DeafReplica => deafen_web(lab, host)?,
+        Fault::CutHost => Box::new(lab.cut_off(&[host])?),
+        Fault::PartitionPair => Box::new(lab.part(host, next(host))?),
+        Fault::DropInbound => Box::new(lab.one_way(host, Direction::ToHost)?),
+        Fault::BlockWireguard => {
+            Box::new(WIREGUARD_PORTS.iter().map(|port| lab.block_udp_port(host, *port)).collect::<Result<Vec<_>>>()?)
+        }
+        Fault::FullDisk => fill(lab.dir().join(host))?,
+        Fault::BusyCpus => {
+            let count = std::thread::available_parallelism()?.get() * BUSY_PROCESSES_PER_CORE;
+            Box::new((0..count).map(|_| spin()).collect::<Result<Vec<_>>>()?)
+        }
+    })
+}
+
+/// Does the work of an init system: starts each engine, server and agent that does not run.
+pub fn restart_services(lab: &mut Lab) -> Result<()> {
+    for host in HOSTS {
+        let engine = lab.engine(host)?;
+        if engine.pid().is_none() {
+            engine.start()?;
+        }
+        // The first server supervises the agent of its host.
+        for who in [server_on(host), host.to_owned()].iter().filter(|who| *who != HOSTS[0]) {
+            if !process::is_alive(lab.pid(who)?) {
+                lab.spawn(who)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The processes in the host's network namespace whose program matches.
+pub fn processes(lab: &Lab, host: &str, matches: impl Fn(&str) -> bool) -> Result<Vec<u32>> {
+    let namespace = netns::inode(&netns::path(&lab.netns(host)?)).context("the host has no namespace")?;
+    let is_inside = |pid: &u32| netns::inode(Path::new(&format!("/proc/{pid}/ns/net"))) == Some(namespace);
+    let is_match = |pid: &u32| process::argv(*pid).first().is_some_and(|program| matches(program));
+    Ok(process::all().into_iter().filter(is_inside).filter(is_match).collect())
+}
+
+/// The first process of each Docker container. Docker is not asked, because another fault may have stopped it.
+fn containers(lab: &Lab, host: &str) -> Result<Vec<u32>> {
+    let shims = processes(lab, host, |program| program.contains("containerd-shim"))?;
+    let is_child = |pid: &u32| process::parent(*pid).is_some_and(|parent| shims.contains(&parent));
+    Ok(process::all().into_iter().filter(is_child).collect())
+}
+
+/// Makes a container of `web` refuse connections, if the host has one.
+fn deafen_web(lab: &Lab, host: &str) -> Result<Guard> {
+    let file = |pid: u32, path: &str| format!("/proc/{pid}/root/{path}");
+    let is_web = |pid: &u32| fs::read_to_string(file(*pid, "etc/hostname")).is_ok_and(|name| name.contains("web"));
+    let Some(pid) = containers(lab, host)?.into_iter().find(is_web) else { return Ok(Box::new(())) };
+    fs::write(file(pid, "tmp/deaf"), "")?;
+    let is_server = |pid: &u32| process::argv(*pid).first().is_some_and(|program| program == "httpd");
+    process::kill_all(&process::trees(&[pid]).into_iter().filter(is_server).collect::<Vec<_>>());
+    // The container may have been replaced by then.
+    Ok(Box::new(OnDrop(move || drop(fs::remove_file(file(pid, "tmp/deaf"))))))
+}
+
+/// Shrinks the host's disk to little more than its contents, and fills the rest.
+fn fill(disk: PathBuf) -> Result<Guard> {
+    const REST_BYTES: u64 = 16 << 20;
+    let resize = |disk: &Path, bytes: u64| {
+        mount(None::<&str>, disk, None::<&str>, MsFlags::MS_REMOUNT, Some(format!("size={bytes}").as_str()))
+    };
+    let space = nix::sys::statvfs::statvfs(&disk)?;
+    resize(&disk, (space.blocks() - space.blocks_free()) * space.fragment_size() + REST_BYTES)?;
+    let written = fs::write(disk.join("filler"), vec![0; 2 * REST_BYTES as usize]);
+    ensure!(written.is_err_and(|error| error.kind() == ErrorKind::StorageFull), "{} is not full", disk.display());
+    Ok(Box::new(OnDrop(move || {
+        resize(&disk, DISK_BYTES).expect("the disk can grow");
+        fs::remove_file(disk.join("filler")).expect("the filler exists");
+    })))
+}
+
+/// A process that only computes. The scheduler shares time between sessions, so it gets one of its own.
+fn spin() -> Result<Guard> {
+    let mut command = Command::new("sh");
+    // SAFETY: setsid is async-signal-safe.
+    unsafe { command.pre_exec(|| Ok(nix::unistd::setsid().map(drop)?)) };
+    let pid = command.args(["-c", "while :; do :; done"]).spawn()?.id();
+    Ok(Box::new(OnDrop(move || process::kill_all(&[pid]))))
+}

@@ -1,0 +1,245 @@
+//! A fleet with every feature on, under a random [`schedule`] of [`operations`] and [`faults`]. Its [`clients`] record a
+//! [`history`], which the [`checker`] verifies. `cargo xtask chaos` runs this test with its own settings.
+
+mod checker;
+mod clients;
+mod faults;
+mod history;
+mod holdings;
+mod operations;
+mod schedule;
+mod site;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+use std::{env, fs};
+
+use anyhow::{Context, Result, ensure};
+use remuda_lab::wait_for;
+use remuda_tests::capture::Capture;
+use remuda_tests::stack::text;
+
+use self::clients::{API, Clients, DATABASE, NO_SERVER, Page, Psql};
+use self::history::{EpisodeRecord, Recorder};
+use self::schedule::{Episode, HOSTS, Kind, Operation};
+use self::site::{CLIENT_IPV6, Site, server_on};
+
+/// After this, an operation or a recovery is stuck.
+const LIMIT: Duration = Duration::from_secs(180);
+const WAIT: &str = "--timeout=3m";
+/// The fleet has converged when it has had no problem and no failed request for this long.
+const CALM_S: f64 = 3.0;
+/// This warning outlasts the crashes that it reports, by up to half an hour.
+const LASTING_WARNING: &str = "service-restarting";
+const VIOLATIONS_SHOWN: usize = 10;
+/// Without `REMUDA_CHAOS_MINUTES`, the run has one episode for each of these.
+const SHORT_RUN: &str = "update-web,kill-host";
+
+#[test]
+fn a_fleet_with_every_feature_keeps_its_promises() -> Result<()> {
+    if let Err(reason) = remuda_lab::engine::check() {
+        remuda_lab::skip(&reason);
+        return Ok(());
+    }
+    let (seed, minutes) = (super::number("REMUDA_CHAOS_SEED").unwrap_or(1), super::number("REMUDA_CHAOS_MINUTES"));
+    let names = env::var("REMUDA_CHAOS_ONLY").ok().or(minutes.is_none().then(|| SHORT_RUN.to_owned()));
+    let parse = |name: &str| serde_json::from_value::<Kind>(name.into()).with_context(|| format!("--only {name}"));
+    let kinds = names.map_or(Ok(schedule::all_kinds()), |names| names.split(',').map(parse).collect())?;
+    let count = if minutes.is_some() { usize::MAX } else { kinds.len() };
+
+    println!("seed {seed}: starting three hosts with Docker and a server each");
+    let site = Site::up(env::var_os("REMUDA_TEST_BINARY").map(PathBuf::from))?;
+    let mut run = Run { site, recorder: Arc::new(Recorder::start()), web_version_min: 1 };
+    let outcome = run.all(schedule::episodes(seed, kinds).take(count), minutes.map_or(f64::MAX, |m| m as f64 * 60.0));
+    let saved = run.save(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("../chaos/seed-{seed}")));
+    let violations = run.report(outcome.is_ok());
+    println!("the history and the logs are in {}", saved?.display());
+    outcome?;
+    ensure!(violations == 0, "seed {seed} has {violations} violations");
+    Ok(())
+}
+
+struct Run {
+    site: Site,
+    recorder: Arc<Recorder>,
+    /// That of the last planned update. An update during a fault may be rejected or rolled back.
+    web_version_min: u32,
+}
+
+impl Run {
+    fn all(&mut self, episodes: impl Iterator<Item = Episode>, duration_s: f64) -> Result<()> {
+        self.recorder.history().holdings[0] = holdings::count(&self.site.fleet.lab)?;
+
+        let lab = &self.site.fleet.lab;
+        let capture = Capture::start(&lab.netns("switch")?, &[lab.state.client.ip.parse()?, CLIENT_IPV6.into()])?;
+        self.site.cli.run(&["ingress", "enable", "--no-acme"])?;
+        self.site.deploy_guest("--detach")?;
+        self.site.deploy_shop(WAIT)?;
+        self.site.cli.run(&["wait", "guest", WAIT])?;
+        let psql = Psql::new(&self.site)?;
+        wait_for("PostgreSQL accepts connections", LIMIT, || psql.run("SELECT 1").map(Some))?;
+        let clients = Clients::start(&self.site, &self.recorder)?;
+        self.converge()?;
+
+        let end_s = self.recorder.now_s() + duration_s;
+        for episode in episodes {
+            if self.recorder.now_s() >= end_s || !self.episode(&episode)? {
+                break;
+            }
+        }
+        drop(clients);
+        self.recorder.history().clear_frames = capture.marked()?;
+        let secrets = self.site.fleet.list(&["secret", "ls"])?;
+        let secrets = secrets.iter().map(|secret| text(secret, "name").to_owned()).collect();
+        for (name, present) in [(API, secrets), (DATABASE, psql.keys()?)] {
+            let mut history = self.recorder.history();
+            let store = history.stores.get_mut(name).with_context(|| format!("the {name} accepted no write"))?;
+            store.present = Some(present);
+        }
+        self.probe_denied_pages_without_policy()?;
+        self.remove_stacks()?;
+
+        // The capture has to find what it is looking for.
+        self.site.cli.run(&["env", "set", "encryption=off"])?;
+        self.site.deploy_guest(WAIT)?;
+        (0..20).try_for_each(|_| Page::new(&self.site, 8082).get().map(drop))?;
+        let clear_frames = capture.marked()?;
+        ensure!(clear_frames > self.recorder.history().clear_frames, "the capture does not find clear text");
+        Ok(())
+    }
+
+    /// Returns whether the fleet has converged afterwards.
+    fn episode(&mut self, episode: &Episode) -> Result<bool> {
+        let (name, start_s, is_planned) = (episode.to_string(), self.recorder.now_s(), episode.faults.is_empty());
+        println!("{start_s:5.0} s  {name}");
+        let mut causes: Vec<_> = episode.faults.iter().flat_map(|(fault, host)| faults::causes(*fault, host)).collect();
+        if episode.operation.is_some_and(|(operation, _)| operation == Operation::Restore) {
+            causes.extend([NO_SERVER, "resync-pending", "no-leader"].map(str::to_owned));
+        }
+        let begin = |(fault, host): &(_, &str)| faults::begin(&self.site.fleet.lab, *fault, host);
+        let guards = episode.faults.iter().map(begin).collect::<Result<Vec<_>>>()?;
+        let healing_s = self.recorder.now_s() + episode.fault_duration.as_secs_f64();
+        let operation_error = episode.operation.and_then(|(operation, host)| {
+            let done = operations::run(&mut self.site, &self.recorder, operation, host, is_planned);
+            if is_planned && done.is_ok() && operation == Operation::UpdateWeb {
+                self.web_version_min = self.site.web_version;
+            }
+            done.err().map(|error| format!("{error:#}"))
+        });
+        sleep(Duration::from_secs_f64((healing_s - self.recorder.now_s()).max(0.0)));
+        drop(guards);
+        let healed_s = self.recorder.now_s();
+        let restarted = if is_planned { Ok(()) } else { faults::restart_services(&mut self.site.fleet.lab) };
+        let convergence_error = restarted.and_then(|()| self.converge()).err().map(|error| format!("{error:#}"));
+        let (end_s, has_converged) = (self.recorder.now_s(), convergence_error.is_none());
+        self.recorder.history().episodes.push(EpisodeRecord {
+            name,
+            is_planned,
+            causes,
+            start_s,
+            healed_s,
+            end_s,
+            operation_error,
+            convergence_error,
+        });
+        Ok(has_converged)
+    }
+
+    fn converge(&self) -> Result<()> {
+        let since_s = self.recorder.now_s();
+        wait_for("the fleet converges", LIMIT, || {
+            sleep(Duration::from_millis(200));
+            self.is_calm(since_s)?;
+            let page = Page::new(&self.site, 8080).get()?;
+            let version: u32 = page.split_whitespace().last().unwrap_or_default().parse()?;
+            ensure!(version >= self.web_version_min, "web has version {version}, not {}", self.web_version_min);
+            Ok(Some(()))
+        })
+    }
+
+    /// Whether `status` and the clients have been fine for a while, counted from `since_s` at the earliest.
+    fn is_calm(&self, since_s: f64) -> Result<()> {
+        let (history, calm_s) = (self.recorder.history(), self.recorder.now_s() - CALM_S);
+        let first = history.statuses.iter().rposition(|status| (since_s..calm_s).contains(&status.start_s));
+        let statuses = &history.statuses[first.context("status has not run yet")?..];
+        let problems = statuses.iter().flat_map(|status| &status.problems);
+        let problems: Vec<_> = problems.filter(|problem| !problem.id.starts_with(LASTING_WARNING)).collect();
+        ensure!(problems.is_empty(), "{:?}", statuses.last().map(|status| &status.problems));
+        for (name, client) in &history.clients {
+            let last = client.requests.last().with_context(|| format!("client {name} has not run yet"))?;
+            ensure!(!client.has_spare_replica || last.start_s >= calm_s, "client {name} is waiting");
+            let recent = client.requests.iter().rev().take_while(|request| request.end_s >= calm_s).chain([last]);
+            let error = recent.filter_map(|request| request.error.as_ref()).next();
+            ensure!(error.is_none(), "client {name}: {error:?}");
+        }
+        Ok(())
+    }
+
+    /// Shows that it was the policy that stopped the guest.
+    fn probe_denied_pages_without_policy(&self) -> Result<()> {
+        self.site.cli.run(&["env", "set", "policy_mode=audit"])?;
+        for page in clients::denied_pages(&self.site)? {
+            wait_for("the guest connects without a policy", LIMIT, || page.get().map(Some))?;
+        }
+        self.site.cli.run(&["env", "set", "policy_mode=enforce"]).map(drop)
+    }
+
+    fn remove_stacks(&self) -> Result<()> {
+        self.site.cli.run(&["ingress", "disable"])?;
+        self.site.cli.run(&["down", "guest", "--detach"])?;
+        self.site.cli.run(&["down", "shop", WAIT])?;
+        self.site.cli.run(&["volume", "rm", "shop_data"])?;
+        // The checker reports what is left after the limit.
+        let _ = wait_for("nothing is left", LIMIT / 3, || {
+            sleep(Duration::from_millis(500));
+            let mut history = self.recorder.history();
+            history.holdings[1] = holdings::count(&self.site.fleet.lab)?;
+            Ok(checker::leaks(&history).is_empty().then_some(()))
+        });
+        let after = holdings::count(&self.site.fleet.lab)?;
+        self.recorder.history().holdings[1] = after;
+        Ok(())
+    }
+
+    /// Returns the directory's path.
+    fn save(&self, directory: &Path) -> Result<PathBuf> {
+        fs::create_dir_all(directory)?;
+        let (lab, mut history) = (&self.site.fleet.lab, self.recorder.history());
+        // The first server and its agent share a log.
+        for who in HOSTS[1..].iter().map(|host| (*host).to_owned()).chain(HOSTS.map(server_on)) {
+            let log = lab.log(&who, usize::MAX);
+            history
+                .panics
+                .extend(log.lines().filter(|line| line.contains("panicked")).map(|line| format!("{who}: {line}")));
+            fs::write(directory.join(format!("{who}.log")), log)?;
+        }
+        for listing in ["events", "ps"] {
+            fs::write(directory.join(format!("{listing}.txt")), self.site.cli.output(&[listing])?.stdout)?;
+        }
+        fs::write(directory.join("history.json"), serde_json::to_vec(&*history)?)?;
+        Ok(directory.canonicalize()?)
+    }
+
+    /// Prints the result of each check, and returns the number of violations.
+    fn report(&self, is_complete: bool) -> usize {
+        let history = self.recorder.history();
+        let requests = history.clients.values().flat_map(|client| &client.requests);
+        let failed = requests.clone().filter(|request| request.error.is_some()).count();
+        let writes: usize = history.stores.values().map(|store| store.acknowledged.len()).sum();
+        let (episodes, requests) = (history.episodes.len(), requests.count());
+        println!("{episodes} episodes, {writes} acknowledged writes, {requests} requests of which {failed} failed");
+        let (mut count, passed) = (0, if is_complete { "ok" } else { "unknown" });
+        for (name, check) in checker::CHECKS {
+            let violations = check(&history);
+            println!("{:7} {name}", if violations.is_empty() { passed } else { "FAILED" });
+            violations.iter().take(VIOLATIONS_SHOWN).for_each(|violation| println!("        {violation}"));
+            if violations.len() > VIOLATIONS_SHOWN {
+                println!("        and {} more", violations.len() - VIOLATIONS_SHOWN);
+            }
+            count += violations.len();
+        }
+        count
+    }
+}

@@ -1,0 +1,95 @@
+//! Does the operations of the schedule, with the commands that the manual gives for them.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use remuda_lab::{process, wait_for};
+
+use super::clients::{API, Page};
+use super::faults::processes;
+use super::history::Recorder;
+use super::schedule::{HOSTS, Operation};
+use super::site::{Site, server_on};
+use super::{LIMIT, WAIT};
+
+/// How long a host stays drained, or a process stopped.
+const MAINTENANCE: Duration = Duration::from_secs(5);
+
+/// With `is_planned`, it waits until the operation has finished.
+pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &str, is_planned: bool) -> Result<()> {
+    let (cli, wait) = (site.cli.clone(), if is_planned { WAIT } else { "--detach" });
+    let remuda = |args: &[&str]| cli.run(args).map(drop);
+    match operation {
+        Operation::UpdateWeb => {
+            site.web_version += 1;
+            site.deploy_shop(wait)
+        }
+        Operation::UpdateApi => {
+            site.api_version += 1;
+            site.deploy_shop(wait)
+        }
+        Operation::ScaleApi => ["shop/api=4", "shop/api=2"].iter().try_for_each(|to| remuda(&["scale", to, wait])),
+        Operation::RestartIngress => remuda(&["restart", "remuda-ingress/proxy", wait]),
+        Operation::RotateKeys => remuda(&["encryption", "rotate"]),
+        Operation::Drain => {
+            let drained = remuda(&["host", "drain", "--yes", host, WAIT]);
+            sleep(MAINTENANCE);
+            remuda(&["host", "activate", host])?;
+            drained.and_then(|()| remuda(&["rebalance"]))
+        }
+        Operation::RestartAgent => restart(site, host),
+        Operation::RestartServer => restart(site, &server_on(host)),
+        Operation::Surge => surge(site),
+        Operation::Restore => restore(site, recorder),
+    }
+}
+
+fn restart(site: &mut Site, who: &str) -> Result<()> {
+    site.fleet.lab.stop(who)?;
+    sleep(MAINTENANCE);
+    site.fleet.lab.start(who)
+}
+
+/// Sends requests through the ingress until `web` has grown, and waits until it has shrunk again.
+fn surge(site: &Site) -> Result<()> {
+    let (page, mut errors) = (Page::new(site, 80), Vec::new());
+    let replicas = || Ok(site.fleet.containers()?.iter().filter(|one| one["service"] == "web").count());
+    let grows = |count: Result<usize>| count.map(|count| (count > 3).then_some(()));
+    wait_for("web grows", LIMIT, || {
+        for _ in 0..100 {
+            errors.extend(page.get().err().map(|error| format!("{error:#}")));
+            sleep(Duration::from_millis(5));
+        }
+        grows(replicas())
+    })?;
+    ensure!(errors.is_empty(), "requests of the surge failed: {errors:?}");
+    wait_for("web shrinks", LIMIT, || Ok((replicas()? == 3).then_some(())))
+}
+
+/// Loses all servers some writes after a backup, restores the first, and joins the others again.
+fn restore(site: &mut Site, recorder: &Recorder) -> Result<()> {
+    let lab = &mut site.fleet.lab;
+    let (backup, data_dir) = (lab.dir().join("fleet.backup"), lab.dir().join(HOSTS[0]));
+    let (backup, data_dir) = (backup.display().to_string(), data_dir.display().to_string());
+    site.cli.run(&["backup", "--force", &backup])?;
+    sleep(MAINTENANCE);
+    for host in HOSTS {
+        let etcd = processes(lab, host, |program| program.ends_with("etcd"))?;
+        process::kill_all(&[vec![lab.pid(&server_on(host))?], etcd].concat());
+    }
+    lab.output(HOSTS[0], &[&site.options.remuda.display().to_string(), "restore", &backup, "--data-dir", &data_dir])?;
+    lab.spawn("server")?;
+    let report = wait_for("the server has resumed", LIMIT, || {
+        let report = site.cli.run(&["resync", "status", "-o", "json"])?;
+        let state = serde_json::from_str::<serde_json::Value>(&report)?["state"].take();
+        ensure!(state == "resumed", "{report}");
+        Ok(Some(report))
+    })?;
+    let mut history = recorder.history();
+    let store = history.stores.entry(API).or_default();
+    store.reported_lost.extend(store.acknowledged.iter().filter(|key| report.contains(*key)).cloned());
+    drop(history);
+    site.cli.run(&["resync", "keep", "--all"])?;
+    lab.replace_further_servers(&site.options)
+}

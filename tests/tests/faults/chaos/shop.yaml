@@ -1,0 +1,57 @@
+# The stack of a chaos run. Words in capitals between @ signs are replaced before each deployment.
+x-app: &app
+  image: localhost/app:1
+  command: [sh, /app.sh]
+  configs: [{source: app, target: /app.sh}]
+x-check: &check {port: 80, request_line: GET / HTTP/1.0, interval: 1000, healthy_threshold: 1, unhealthy_threshold: 10}
+
+services:
+  web:
+    <<: *app
+    environment: {VERSION: "@WEB@"}
+    ports: ["8080:80"]
+    deploy:
+      replicas: 3
+      update_config: {order: start-first, failure_action: rollback, monitor: 2s}
+    x-remuda:
+      http: {host: shop.test, tls: false}
+      health_check: *check
+      eject: true
+      canary: [{weight: 30, pause: 3s}]
+      autoscale: {min: 3, max: 5, requests: 10, stabilization: 10s}
+  api:
+    <<: *app
+    environment: {VERSION: "@API@"}
+    expose: [80]
+    deploy:
+      replicas: 2
+      update_config: {failure_action: rollback, monitor: 2s}
+    x-remuda:
+      health_check: *check
+      eject: true
+      policy: {ingress: [{service: web, ports: [80]}]}
+  wiki:
+    <<: *app
+    ports: ["8081:80"]
+    x-remuda: {idle: 10s}
+  report:
+    image: localhost/app:1
+    command: [date]
+    x-remuda: {schedule: "@every 30s"}
+  db:
+    image: localhost/db:1
+    user: postgres
+    command:
+      - sh
+      - -c
+      - |
+        test -e $$PGDATA/PG_VERSION || { initdb --no-locale -A trust && echo 'host all all all trust' >>$$PGDATA/pg_hba.conf; }
+        rm -f $$PGDATA/postmaster.pid
+        exec postgres -c listen_addresses='*' -c shared_buffers=16MB -k /tmp
+    stop_signal: SIGINT
+    ports: ["5432:5432"]
+    volumes: ["data:/var/lib/postgresql"]
+    deploy: {placement: {constraints: [node.hostname == h3]}}
+
+volumes: {data: {}}
+configs: {app: {file: ./app.sh}}
