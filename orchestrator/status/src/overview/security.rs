@@ -23,6 +23,12 @@ pub(super) fn check_encryption(state: &State, findings: &mut Findings) {
     let severity = if status.phase == Phase::Preparing { Warning } else { Critical };
     for error in &status.errors {
         let (host, why) = error.split_once(": ").unwrap_or(("", error));
+        // A host reports its implementation only while the device that carries its traffic works. If only the next
+        // key fails, the agent's own error is enough.
+        let report = state.node_by_name(host).and_then(|node| state.live.get(&node.id)?.encryption.as_deref());
+        if status.phase == Phase::Rotating && report.is_some_and(|report| !report.implementation.is_empty()) {
+            continue;
+        }
         findings.add(
             ProblemKind::EncryptionFailed,
             severity,

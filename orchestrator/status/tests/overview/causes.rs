@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use remuda_api::encryption::{Encryption, HostReport, Plan};
 use remuda_api::resource::status::{FleetStatus, Severity, by_cause};
 use remuda_api::resource::{Health, HostState};
 use remuda_api::servers::ServerState;
@@ -91,4 +92,20 @@ fn a_key_that_is_limited_to_a_stack_does_not_learn_the_other_side_of_a_route_con
         overview::assess(&fleet(1, 1), &scope, &observations, NOW_MS).problems[0].message.contains("other/")
     });
     assert_eq!(names_other, [true, false]);
+}
+
+#[test]
+fn a_key_that_cannot_be_stored_is_critical_only_if_traffic_depends_on_it() {
+    let severity = |implementation: &str| {
+        let mut state = fleet(2, 1);
+        let fleet = Arc::make_mut(&mut state.fleet);
+        fleet.settings.encryption = Encryption::Wireguard;
+        fleet.encryption.plan = Plan { epochs: vec![1, 2], send_epoch: 1, is_required: true };
+        let (error, live) = ("No space left on device".to_owned(), state.live.get_mut(&2).unwrap());
+        live.problems = vec![format!("encryption: {error}")];
+        live.encryption =
+            Some(HostReport { implementation: implementation.into(), error, ..Default::default() }.into());
+        status(&state, healthy()).severity
+    };
+    assert_eq!([severity("kernel"), severity("")], [Severity::Warning, Severity::Critical]);
 }
