@@ -77,6 +77,11 @@ fn obstacle(state: &State, service: &Service, load: Load) -> Option<String> {
     if let Some(host) = outdated_host(state) {
         return Some(format!("the agent of {host} is too old to wake it"));
     }
+    // Without its agent, a host still forwards connections to the containers that it knows.
+    let is_cut_off = |id: u32| state.host_state(id) == HostState::ControlLost && !state.is_lost(id);
+    if let Some(node) = state.nodes.values().find(|node| is_cut_off(node.id)) {
+        return Some(format!("the agent of {} is not connected", node.name));
+    }
     if service.rollout.phase != Phase::Settled {
         return Some("its update has not finished".to_owned());
     }

@@ -1,6 +1,6 @@
 //! `idle`.
 
-use remuda_api::resource::{Health, ServiceState};
+use remuda_api::resource::{Health, HostState, ServiceState};
 use remuda_api::spec::StackSpec;
 use remuda_decide::declare;
 use remuda_decide::publish::{self, Shared};
@@ -64,6 +64,23 @@ fn a_connection_a_request_a_silent_host_or_an_old_agent_keeps_it_awake() {
         }
         assert!(world.status().contains(expected), "{}", world.status());
     }
+}
+
+#[test]
+fn it_does_not_fall_asleep_while_a_host_without_an_agent_forwards_to_it() {
+    let mut world = World::with(IDLE);
+    while world.service().scaling.sleep.is_none() {
+        world.run(1);
+        assert!(world.now_ms < super::world::START_MS + 100_000, "{}", world.status());
+    }
+    let set = |world: &mut World, to| world.change(|state, _| state.live.values_mut().for_each(|live| live.state = to));
+    set(&mut world, HostState::ControlLost);
+    world.run(100);
+    assert_eq!((world.starts.len(), world.running()), (2, 2));
+    assert!(world.status().contains("is not connected"), "{}", world.status());
+    set(&mut world, HostState::Ready);
+    world.run(75);
+    assert_eq!(world.running(), 0, "{}", world.status());
 }
 
 #[test]
