@@ -58,7 +58,13 @@ fn status(history: &History) -> Vec<String> {
     let mut found = Vec::new();
     for (name, client) in &history.clients {
         for (start_s, end_s) in outages(client) {
-            let is_due = |status: &&Status| status.start_s >= start_s + OUTAGE_S && status.end_s <= end_s;
+            // After a fault, a connection that is still backing off does not show that the service is still down.
+            let still_fails = |status: &Status| {
+                has_fault(history, status)
+                    || failures(client).any(|(one, _)| (status.start_s..end_s).contains(&one.start_s))
+            };
+            let is_due =
+                |status: &&Status| status.start_s >= start_s + OUTAGE_S && status.end_s <= end_s && still_fails(status);
             let silent = history.statuses.iter().filter(is_due).find(|status| !names_cause(history, client, status));
             found.extend(silent.map(|status| {
                 let ids: Vec<&str> = status.problems.iter().map(|problem| problem.id.as_str()).collect();
@@ -71,11 +77,11 @@ fn status(history: &History) -> Vec<String> {
     }
     for status in &history.statuses {
         let Some(critical) = status.problems.iter().find(|problem| problem.is_critical) else { continue };
-        let has_fault = during(history, status.start_s, status.end_s).any(|episode| !episode.causes.is_empty());
+        let is_disturbed = during(history, status.start_s, status.end_s).any(|episode| !episode.causes.is_empty());
         let is_near = |request: &Request| {
             request.start_s <= status.end_s + RECOVERY_S && request.end_s >= status.start_s - RECOVERY_S
         };
-        if !has_fault && !history.clients.values().flat_map(failures).any(|(request, _)| is_near(request)) {
+        if !is_disturbed && !history.clients.values().flat_map(failures).any(|(request, _)| is_near(request)) {
             let Problem { id, message, .. } = critical;
             found.push(format!(
                 "{}: clients are served, and {id} is critical: {message}",
@@ -88,11 +94,14 @@ fn status(history: &History) -> Vec<String> {
 
 /// While a fault lasts, a problem has to name it. Otherwise, it is enough to name a service that the client needs.
 fn names_cause(history: &History, client: &ClientRecord, status: &Status) -> bool {
-    let episodes = || during(history, status.start_s, status.end_s);
-    let has_fault = episodes().any(|episode| !episode.causes.is_empty() && status.end_s < episode.healed_s);
-    let services = client.services.iter().copied().filter(|_| !has_fault);
-    let mut words = episodes().flat_map(|episode| &episode.causes).map(String::as_str).chain(services);
+    let services = client.services.iter().copied().filter(|_| !has_fault(history, status));
+    let causes = during(history, status.start_s, status.end_s).flat_map(|episode| &episode.causes);
+    let mut words = causes.map(String::as_str).chain(services);
     words.any(|word| status.problems.iter().any(|problem| problem.id.contains(word) || problem.message.contains(word)))
+}
+
+fn has_fault(history: &History, status: &Status) -> bool {
+    during(history, status.start_s, status.end_s).any(|one| !one.causes.is_empty() && status.end_s < one.healed_s)
 }
 
 fn convergence(history: &History) -> Vec<String> {
@@ -184,6 +193,10 @@ mod tests {
             (0..CHECKS.len()).filter(|at| !CHECKS[*at].1(&history).is_empty()).collect::<Vec<_>>()
         };
         assert!(failing(|_| {}).is_empty());
+        let last_attempt_ends_late = |history: &mut History| {
+            history.clients.get_mut("web").unwrap().requests[64].end_s = 69.5;
+        };
+        assert!(failing(last_attempt_ends_late).is_empty());
         assert_eq!(failing(|history| history.stores.get_mut("API").unwrap().reported_lost.clear()), [0]);
         assert_eq!(failing(|history| history.denied_successes.push((40.0, "api".into()))), [1]);
         assert_eq!(failing(|history| history.clear_frames = 1), [1]);
@@ -191,6 +204,7 @@ mod tests {
         assert_eq!(failing(|history| fail(history, 80..81)), [2]);
         assert_eq!(failing(|history| history.episodes[0].operation_error = Some(String::new())), [2]);
         assert_eq!(failing(|history| history.statuses[45].problems.clear()), [3]);
+        assert_eq!(failing(|history| history.statuses[62].problems.clear()), [3]);
         assert_eq!(failing(|history| history.statuses[50].problems = problem("host-dead:h3")), [3]);
         assert_eq!(failing(|history| history.statuses[50].problems = problem("service-down:shop/web")), [3]);
         assert_eq!(failing(|history| history.statuses[10].problems = problem("service-down:shop/web")), [3]);
