@@ -111,14 +111,16 @@ fn condition(state: &State, service: &Service, record: &state::Service, now_ms: 
         container.is_wanted() && is_placed && now_ms < container.created_ms + START_MS
     };
     let may_start = || service.reason.is_none() || state.containers_of(record.id).any(is_starting);
-    // The reason of a container that is starting is only its progress.
+    // Unless its host has a problem, the reason of a container that is starting is only its progress.
     let is_on_course = || {
         let mut open = state.containers_of(record.id).filter(|c| c.is_wanted() && !c.is_done).peekable();
+        let is_host_fine = |c: &Container| state.live.get(&c.node_id).is_some_and(|live| live.problems.is_empty());
         let is_fine = |c: &Arc<Container>| match c.health() {
+            _ if c.is_ejected() || state.is_down(c.node_id) => false,
             Health::Unhealthy => false,
-            _ => !c.is_ejected() && (c.is_serving() || (is_starting(c) && c.crashes.is_none())),
+            _ => c.is_serving() || (is_starting(c) && c.crashes.is_none() && is_host_fine(c)),
         };
-        service.reason.is_none() || (open.peek().is_some() && open.all(|c| is_fine(c) && !state.is_down(c.node_id)))
+        service.reason.is_none() || (open.peek().is_some() && open.all(is_fine))
     };
     let is_changing = matches!(service.state, ServiceState::Updating | ServiceState::RollingBack);
     // This includes one-shot services whose containers have completed.

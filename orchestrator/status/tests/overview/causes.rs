@@ -96,16 +96,18 @@ fn a_key_that_is_limited_to_a_stack_does_not_learn_the_other_side_of_a_route_con
 
 #[test]
 fn a_key_that_cannot_be_stored_is_critical_only_if_traffic_depends_on_it() {
-    let severity = |implementation: &str| {
+    let severity = |implementation: &str, is_applied: bool| {
         let mut state = fleet(2, 1);
         let fleet = Arc::make_mut(&mut state.fleet);
         fleet.settings.encryption = Encryption::Wireguard;
         fleet.encryption.plan = Plan { epochs: vec![1, 2], send_epoch: 1, is_required: true };
+        let applied = is_applied.then(|| fleet.encryption.plan.clone());
         let (error, live) = ("No space left on device".to_owned(), state.live.get_mut(&2).unwrap());
         live.problems = vec![format!("encryption: {error}")];
         live.encryption =
-            Some(HostReport { implementation: implementation.into(), error, ..Default::default() }.into());
+            Some(HostReport { implementation: implementation.into(), applied, error, ..Default::default() }.into());
         status(&state, healthy()).severity
     };
-    assert_eq!([severity("kernel"), severity("")], [Severity::Warning, Severity::Critical]);
+    assert_eq!(severity("kernel", true), Severity::Warning);
+    assert_eq!([severity("", true), severity("kernel", false)], [Severity::Critical; 2]);
 }

@@ -111,8 +111,9 @@ mod status_ui {
     #[test]
     fn a_job_or_an_update_is_degraded_only_if_a_container_fails_or_takes_too_long_to_start() {
         for is_job in [true, false] {
-            let kinds = |container_state: &str, age_ms: u64| -> Vec<String> {
+            let kinds = |container_state: &str, age_ms: u64, host_problem: Option<&str>| -> Vec<String> {
                 let mut state = fleet(1, 1);
+                state.live.get_mut(&1).unwrap().problems.extend(host_problem.map(str::to_owned));
                 let service = Arc::make_mut(state.services.get_mut(&1).unwrap());
                 (service.spec.job, service.spec_revision) = (is_job, u64::from(!is_job));
                 let container = Arc::make_mut(state.containers.values_mut().next().unwrap());
@@ -121,8 +122,9 @@ mod status_ui {
                 (container.verdict, container.created_ms) = (Verdict::default(), NOW_MS - age_ms);
                 status(&state, healthy()).problems.into_iter().map(|problem| problem.kind).collect()
             };
-            assert_eq!(kinds("starting", 500), [""; 0]);
-            assert_eq!([kinds("starting", 200_000), kinds("failed", 500)], [["service-degraded"]; 2]);
+            assert_eq!(kinds("starting", 500, None), [""; 0]);
+            assert!(kinds("starting", 500, Some("disk: full")).contains(&"service-degraded".to_owned()));
+            assert_eq!([kinds("starting", 200_000, None), kinds("failed", 500, None)], [["service-degraded"]; 2]);
         }
     }
 
