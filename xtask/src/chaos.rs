@@ -2,10 +2,10 @@
 
 use crate::cargo;
 use crate::test::{self, BINARY_ENV, Group, sandbox::Sandbox};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
 
-const TEST: &str = "chaos::a_fleet_with_every_feature_keeps_its_promises";
+const TEST: &str = "chaos::a_fleet_with_every_feature_passes_all_checks";
 
 /// Run a fleet with every feature on under random operations and faults, and check what its clients saw.
 ///
@@ -34,12 +34,18 @@ pub fn run(args: &Args) -> Result<()> {
     let given = given.transpose()?;
     let program = test::build_suite(Group::Faults)?;
     let binary = given.map_or_else(release_build, Ok)?;
+    let results = cargo::at(&format!("target/chaos/seed-{}", args.seed));
+    if results.exists() {
+        std::fs::remove_dir_all(&results).with_context(|| format!("removing {}", results.display()))?;
+    }
     let sandbox = Sandbox::new()?;
     let mut command = sandbox.command(&program)?;
     command.args(["--exact", TEST, "--nocapture", "--quiet"]).env(BINARY_ENV, binary).env("RUST_BACKTRACE", "0");
     command.env("REMUDA_CHAOS_SEED", args.seed.to_string()).env("REMUDA_CHAOS_MINUTES", args.minutes.to_string());
     command.envs(args.only.iter().map(|names| ("REMUDA_CHAOS_ONLY", names)));
-    cargo::run(&mut command, &format!("seed {} failed", args.seed))
+    cargo::run(&mut command, &format!("seed {} failed", args.seed))?;
+    ensure!(results.join("history.json").exists(), "the test did not run");
+    Ok(())
 }
 
 fn release_build() -> Result<PathBuf> {

@@ -1,4 +1,4 @@
-# The web server in the containers of a chaos run. It refuses connections while /tmp/deaf exists.
+# The web server in the containers of a chaos run. It refuses connections while /tmp/refuse exists.
 #   /                     the marker and the version
 #   /cgi-bin/via?ADDRESS  the same page of another service, or status 502
 trap 'exit 0' TERM
@@ -11,7 +11,7 @@ printf 'Content-Type: text/plain\r\n\r\n%s\n' "$page"
 END
 chmod +x /tmp/www/cgi-bin/via
 while :; do
-    test -e /tmp/deaf || httpd -f -h /tmp/www
+    test -e /tmp/refuse || httpd -f -h /tmp/www
     sleep 1
 done &
 wait

@@ -38,15 +38,17 @@ fn boundaries(history: &History) -> Vec<String> {
     denied.chain((frames > 0).then(|| format!("{frames} frames between hosts were in clear text"))).collect()
 }
 
-/// This includes the time outside of all episodes, in which nothing happens.
+/// Outside of all episodes, no client may fail.
 fn planned_operations(history: &History) -> Vec<String> {
     let mut found = Vec::new();
     for episode in history.episodes.iter().filter(|episode| episode.is_planned) {
         found.extend(episode.operation_error.iter().map(|error| format!("{} failed: {error}", episode.name)));
     }
-    for (name, client) in history.clients.iter().filter(|(_, client)| client.has_spare_replica) {
+    for (name, client) in &history.clients {
         for (request, error) in failures(client) {
-            if during(history, request.start_s, request.end_s).all(|episode| episode.is_planned) {
+            if during(history, request.start_s, request.end_s)
+                .all(|episode| episode.is_planned && client.has_spare_replica)
+            {
                 found.push(format!("{}: client {name}: {error}", when(history, request.start_s)));
             }
         }
@@ -97,7 +99,8 @@ fn names_cause(history: &History, client: &ClientRecord, status: &Status) -> boo
     let services = client.services.iter().copied().filter(|_| !has_fault(history, status));
     let causes = during(history, status.start_s, status.end_s).flat_map(|episode| &episode.causes);
     let mut words = causes.map(String::as_str).chain(services);
-    words.any(|word| status.problems.iter().any(|problem| problem.id.contains(word) || problem.message.contains(word)))
+    let problems = status.problems.iter().filter(|problem| !problem.is_lasting());
+    words.any(|word| problems.clone().any(|problem| problem.id.contains(word) || problem.message.contains(word)))
 }
 
 fn has_fault(history: &History, status: &Status) -> bool {
@@ -111,7 +114,7 @@ fn convergence(history: &History) -> Vec<String> {
 }
 
 pub fn leaks(history: &History) -> Vec<String> {
-    let [before, after] = &history.holdings;
+    let [before, after] = &history.resources;
     let grown = |what: &str, before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>, slack: u64| {
         let pairs = after.iter().map(|(name, count)| (name, before.get(name).copied().unwrap_or(0), *count));
         let grown = pairs.filter(|(_, before, after)| *after > before + slack);
@@ -181,7 +184,7 @@ mod tests {
         let store = history.stores.entry("API").or_default();
         store.acknowledged = ["a", "b"].map(String::from).into();
         (store.present, store.reported_lost) = (Some(["a", "c"].map(String::from).into()), ["b".to_owned()].into());
-        history.holdings[1].descriptors.insert("h1 agent".into(), DESCRIPTOR_SLACK);
+        history.resources[1].descriptors.insert("h1 agent".into(), DESCRIPTOR_SLACK);
         history
     }
 
@@ -205,12 +208,13 @@ mod tests {
         assert_eq!(failing(|history| history.episodes[0].operation_error = Some(String::new())), [2]);
         assert_eq!(failing(|history| history.statuses[45].problems.clear()), [3]);
         assert_eq!(failing(|history| history.statuses[62].problems.clear()), [3]);
+        assert_eq!(failing(|history| history.statuses[62].problems = problem("service-restarting:shop/web")), [3]);
         assert_eq!(failing(|history| history.statuses[50].problems = problem("host-dead:h3")), [3]);
         assert_eq!(failing(|history| history.statuses[50].problems = problem("service-down:shop/web")), [3]);
         assert_eq!(failing(|history| history.statuses[10].problems = problem("service-down:shop/web")), [3]);
         assert_eq!(failing(|history| history.episodes[1].convergence_error = Some(String::new())), [4]);
-        assert_eq!(failing(|history| history.holdings[1].objects.extend([("h1 containers".into(), 1)])), [4]);
-        assert_eq!(failing(|history| history.holdings[1].descriptors.extend([("h1 agent".into(), 17)])), [4]);
-        assert_eq!(failing(|history| history.holdings[1].memory_bytes.extend([("server".into(), 33 << 20)])), [4]);
+        assert_eq!(failing(|history| history.resources[1].objects.extend([("h1 containers".into(), 1)])), [4]);
+        assert_eq!(failing(|history| history.resources[1].descriptors.extend([("h1 agent".into(), 17)])), [4]);
+        assert_eq!(failing(|history| history.resources[1].memory_bytes.extend([("server".into(), 33 << 20)])), [4]);
     }
 }

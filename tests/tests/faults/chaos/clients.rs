@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use remuda_api::resource::status::{FleetStatus, Severity};
-use remuda_lab::{debian, netns};
+use remuda_lab::{debian, netns, wait_for};
 use remuda_tests::capture::MARKER;
 
+use super::LIMIT;
 use super::history::{ClientRecord, Problem, Recorder, Request, Status};
 use super::site::{Cli, FLOATING_IPV6, POSTGRES_BIN, Site};
 
@@ -42,6 +43,10 @@ impl Page {
     pub fn new(site: &Site, port: u16) -> Page {
         let namespace = site.fleet.lab.state.client.netns.clone();
         Page { namespace, address: (site.floating_ip, port).into(), path: "/".into(), timeout: TIMEOUT }
+    }
+
+    pub fn idle(site: &Site) -> Page {
+        Page { timeout: WAKE_TIMEOUT, ..Page::new(site, 8081) }
     }
 
     /// The page that the container at this address fetches from `target`.
@@ -117,11 +122,12 @@ impl Clients {
             ("name", web.via("api"), &["shop/web", "shop/api"]),
             ("vip-ipv6", web.via(&api_ipv6), &["shop/web", "shop/api"]),
         ] {
+            wait_for(&format!("client {name} is served"), LIMIT, || page.get().map(Some))?;
             let record = ClientRecord { services, has_spare_replica: true, requests: Vec::new() };
             clients.request(name, record, REQUEST_PAUSE, move |_| page.get().map(drop));
         }
         let single = |services| ClientRecord { services, ..ClientRecord::default() };
-        let wiki = Page { timeout: WAKE_TIMEOUT, ..Page::new(site, 8081) };
+        let wiki = Page::idle(site);
         clients.request("idle", single(&["shop/wiki"]), IDLE_PAUSE, move |_| wiki.get().map(drop));
 
         let (psql, marker) = (Psql::new(site)?, String::from_utf8_lossy(MARKER));
@@ -130,7 +136,7 @@ impl Clients {
             write(recorder, DATABASE, |key| psql.run(&format!("INSERT INTO writes VALUES ('{key}', '{marker}')")))
         });
         let (cli, file) = (site.cli.clone(), site.fleet.file("value", "value")?.display().to_string());
-        // A write that is rejected is no fault: there may be no leader.
+        // A write that is rejected is not a violation: there may be no leader.
         clients.repeat(COMMAND_PAUSE * 2, move |recorder| {
             drop(write(recorder, API, |key| cli.run(&["secret", "create", key, &file])));
         });

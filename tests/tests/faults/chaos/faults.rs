@@ -34,7 +34,7 @@ pub fn causes(fault: Fault, host: &str) -> Vec<String> {
     use Fault::*;
     let more: &[&str] = match fault {
         KillServer | KillEtcd | PauseServer | KillHost | CutHost | DropInbound => &["no-leader"],
-        KillContainers | DeafReplica => &["shop/"],
+        KillContainers | RefuseConnections => &["shop/"],
         PartitionPair => &[next(host)],
         BusyCpus => &HOSTS,
         KillAgent | KillDocker | PauseAgent | PauseDocker | BlockWireguard | FullDisk => &[],
@@ -46,32 +46,40 @@ fn next(host: &str) -> &'static str {
     HOSTS.into_iter().cycle().skip_while(|one| *one != host).nth(1).unwrap_or_default()
 }
 
-pub fn begin(lab: &Lab, fault: Fault, host: &str) -> Result<Guard> {
+/// A fault that `is_alone` must find the processes that it affects. Otherwise, the other fault may have killed them.
+pub fn begin(lab: &Lab, fault: Fault, host: &str, is_alone: bool) -> Result<Guard> {
     let (server, engine) = (server_on(host), lab.engine(host)?);
-    let kill = |pids: Vec<u32>| -> Guard {
-        process::kill_all(&pids);
-        Box::new(())
+    let alive = |mut pids: Vec<u32>| {
+        pids.retain(|pid| process::is_alive(*pid));
+        ensure!(!is_alone || !pids.is_empty(), "{fault:?} finds no process on {host}");
+        Ok(pids)
     };
-    // Another fault may have killed the process.
-    let pause = |pid: Option<u32>| -> Result<Guard> {
-        Ok(Box::new(pid.filter(|pid| process::is_alive(*pid)).map(Frozen::begin).transpose()?))
+    let kill = |pids: Vec<u32>| -> Result<Guard> {
+        process::kill_all(&alive(pids)?);
+        Ok(Box::new(()))
+    };
+    let pause = |pids: Vec<u32>| -> Result<Guard> {
+        Ok(Box::new(alive(pids)?.into_iter().map(Frozen::begin).collect::<Result<Vec<_>>>()?))
     };
     Ok(match fault {
-        Fault::KillAgent => kill(vec![lab.pid(host)?]),
-        Fault::KillServer => kill(vec![lab.pid(&server)?]),
-        Fault::KillEtcd => kill(processes(lab, host, |program| program.ends_with("etcd"))?),
-        Fault::KillDocker => kill(engine.pid().into_iter().collect()),
-        Fault::KillContainers => kill(containers(lab, host)?),
+        Fault::KillAgent => kill(vec![lab.pid(host)?])?,
+        Fault::KillServer => kill(vec![lab.pid(&server)?])?,
+        Fault::KillEtcd => kill(processes(lab, host, |program| program.ends_with("etcd"))?)?,
+        Fault::KillDocker => kill(engine.pid().into_iter().collect())?,
+        Fault::KillContainers => kill(containers(lab, host)?)?,
         Fault::KillHost => {
             let cut = lab.cut_off(&[host])?;
             // The sleeping process is the lab's, and holds the mounts of Docker.
-            kill(process::trees(&processes(lab, host, |program| program != "sleep")?));
+            kill(process::trees(&processes(lab, host, |program| program != "sleep")?))?;
             Box::new(cut)
         }
-        Fault::PauseAgent => pause(Some(lab.pid(host)?))?,
-        Fault::PauseServer => pause(Some(lab.pid(&server)?))?,
-        Fault::PauseDocker => pause(engine.pid())?,
-        Fault::DeafReplica => deafen_web(lab, host)?,
+        Fault::PauseAgent => pause(vec![lab.pid(host)?])?,
+        Fault::PauseServer => pause(vec![lab.pid(&server)?])?,
+        Fault::PauseDocker => pause(engine.pid().into_iter().collect())?,
+        Fault::RefuseConnections => {
+            let web = web_containers(lab, host)?;
+            Box::new(alive(web)?.first().map(|pid| refuse_connections(*pid)).transpose()?)
+        }
         Fault::CutHost => Box::new(lab.cut_off(&[host])?),
         Fault::PartitionPair => Box::new(lab.part(host, next(host))?),
         Fault::DropInbound => Box::new(lab.one_way(host, Direction::ToHost)?),
@@ -118,16 +126,24 @@ fn containers(lab: &Lab, host: &str) -> Result<Vec<u32>> {
     Ok(process::all().into_iter().filter(is_child).collect())
 }
 
-/// Makes a container of `web` refuse connections, if the host has one.
-fn deafen_web(lab: &Lab, host: &str) -> Result<Guard> {
-    let file = |pid: u32, path: &str| format!("/proc/{pid}/root/{path}");
+/// Those of the host, or of the following hosts if it has none.
+fn web_containers(lab: &Lab, host: &str) -> Result<Vec<u32>> {
+    let all: Result<Vec<_>> = [host, next(host), next(next(host))].iter().map(|host| containers(lab, host)).collect();
     let is_web = |pid: &u32| fs::read_to_string(file(*pid, "etc/hostname")).is_ok_and(|name| name.contains("web"));
-    let Some(pid) = containers(lab, host)?.into_iter().find(is_web) else { return Ok(Box::new(())) };
-    fs::write(file(pid, "tmp/deaf"), "")?;
+    Ok(all?.concat().into_iter().filter(is_web).collect())
+}
+
+/// A file of the container of this process.
+fn file(pid: u32, path: &str) -> String {
+    format!("/proc/{pid}/root/{path}")
+}
+
+fn refuse_connections(pid: u32) -> Result<Guard> {
+    fs::write(file(pid, "tmp/refuse"), "")?;
     let is_server = |pid: &u32| process::argv(*pid).first().is_some_and(|program| program == "httpd");
     process::kill_all(&process::trees(&[pid]).into_iter().filter(is_server).collect::<Vec<_>>());
     // The container may have been replaced by then.
-    Ok(Box::new(OnDrop(move || drop(fs::remove_file(file(pid, "tmp/deaf"))))))
+    Ok(Box::new(OnDrop(move || drop(fs::remove_file(file(pid, "tmp/refuse"))))))
 }
 
 /// Shrinks the host's disk to little more than its contents, and fills the rest.

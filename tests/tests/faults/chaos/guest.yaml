@@ -5,5 +5,5 @@ services:
     command: [sh, /app.sh]
     configs: [{source: app, target: /app.sh}]
     ports: ["8082:80"]
-    deploy: {replicas: 2}
+    deploy: {mode: global}
 configs: {app: {file: ./app.sh}}

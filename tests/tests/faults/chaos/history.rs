@@ -19,7 +19,7 @@ pub struct History {
     /// The number of frames between hosts that showed a container's payload.
     pub clear_frames: usize,
     /// What the fleet holds without stacks, before and after the run.
-    pub holdings: [Holdings; 2],
+    pub resources: [Resources; 2],
     /// Lines of the logs that report a panic.
     pub panics: Vec<String>,
 }
@@ -69,6 +69,13 @@ pub struct Problem {
     pub is_critical: bool,
 }
 
+impl Problem {
+    /// This warning outlasts the crashes that it reports, by up to half an hour.
+    pub fn is_lasting(&self) -> bool {
+        self.id.starts_with("service-restarting")
+    }
+}
+
 /// The keys that were written to the API or the database.
 #[derive(Debug, Default, Serialize)]
 pub struct Store {
@@ -81,7 +88,7 @@ pub struct Store {
 
 /// Counts by names such as `h1 agent`.
 #[derive(Debug, Default, Serialize)]
-pub struct Holdings {
+pub struct Resources {
     /// Containers, interfaces and map entries.
     pub objects: BTreeMap<String, u64>,
     pub descriptors: BTreeMap<String, u64>,

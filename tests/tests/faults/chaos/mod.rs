@@ -5,8 +5,8 @@ mod checker;
 mod clients;
 mod faults;
 mod history;
-mod holdings;
 mod operations;
+mod resources;
 mod schedule;
 mod site;
 
@@ -31,14 +31,12 @@ const LIMIT: Duration = Duration::from_secs(180);
 const WAIT: &str = "--timeout=3m";
 /// The fleet has converged when it has had no problem and no failed request for this long.
 const CALM_S: f64 = 3.0;
-/// This warning outlasts the crashes that it reports, by up to half an hour.
-const LASTING_WARNING: &str = "service-restarting";
 const VIOLATIONS_SHOWN: usize = 10;
 /// Without `REMUDA_CHAOS_MINUTES`, the run has one episode for each of these.
 const SHORT_RUN: &str = "update-web,kill-host";
 
 #[test]
-fn a_fleet_with_every_feature_keeps_its_promises() -> Result<()> {
+fn a_fleet_with_every_feature_passes_all_checks() -> Result<()> {
     if let Err(reason) = remuda_lab::engine::check() {
         remuda_lab::skip(&reason);
         return Ok(());
@@ -64,13 +62,13 @@ fn a_fleet_with_every_feature_keeps_its_promises() -> Result<()> {
 struct Run {
     site: Site,
     recorder: Arc<Recorder>,
-    /// That of the last planned update. An update during a fault may be rejected or rolled back.
+    /// The version of the last planned update. An update during a fault may be rejected or rolled back.
     web_version_min: u32,
 }
 
 impl Run {
     fn all(&mut self, episodes: impl Iterator<Item = Episode>, duration_s: f64) -> Result<()> {
-        self.recorder.history().holdings[0] = holdings::count(&self.site.fleet.lab)?;
+        self.recorder.history().resources[0] = resources::count(&self.site.fleet.lab)?;
 
         let lab = &self.site.fleet.lab;
         let capture = Capture::start(&lab.netns("switch")?, &[lab.state.client.ip.parse()?, CLIENT_IPV6.into()])?;
@@ -90,10 +88,12 @@ impl Run {
             }
         }
         drop(clients);
+        Page::idle(&self.site).get().context("the idle service does not wake")?;
         self.recorder.history().clear_frames = capture.marked()?;
-        let secrets = self.site.fleet.list(&["secret", "ls"])?;
+        let secrets = wait_for("the secrets are read", LIMIT, || self.site.fleet.list(&["secret", "ls"]).map(Some))?;
         let secrets = secrets.iter().map(|secret| text(secret, "name").to_owned()).collect();
-        for (name, present) in [(API, secrets), (DATABASE, psql.keys()?)] {
+        let rows = wait_for("the rows are read", LIMIT, || psql.keys().map(Some))?;
+        for (name, present) in [(API, secrets), (DATABASE, rows)] {
             let mut history = self.recorder.history();
             let store = history.stores.get_mut(name).with_context(|| format!("the {name} accepted no write"))?;
             store.present = Some(present);
@@ -101,13 +101,14 @@ impl Run {
         self.probe_denied_pages_without_policy()?;
         self.remove_stacks()?;
 
-        // The capture has to find what it is looking for.
+        // Verify that the capture detects clear text.
         self.site.cli.run(&["env", "set", "encryption=off"])?;
         self.site.deploy_guest(WAIT)?;
-        (0..20).try_for_each(|_| Page::new(&self.site, 8082).get().map(drop))?;
-        let clear_frames = capture.marked()?;
-        ensure!(clear_frames > self.recorder.history().clear_frames, "the capture does not find clear text");
-        Ok(())
+        let (page, clear_frames) = (Page::new(&self.site, 8082), self.recorder.history().clear_frames);
+        wait_for("the capture detects clear text", LIMIT, || {
+            (0..10).try_for_each(|_| page.get().map(drop))?;
+            Ok((capture.marked()? > clear_frames).then_some(()))
+        })
     }
 
     /// Returns whether the fleet has converged afterwards.
@@ -118,7 +119,8 @@ impl Run {
         if episode.operation.is_some_and(|(operation, _)| operation == Operation::Restore) {
             causes.extend([NO_SERVER, "resync-pending", "no-leader"].map(str::to_owned));
         }
-        let begin = |(fault, host): &(_, &str)| faults::begin(&self.site.fleet.lab, *fault, host);
+        let begin =
+            |(fault, host): &(_, &str)| faults::begin(&self.site.fleet.lab, *fault, host, episode.faults.len() == 1);
         let guards = episode.faults.iter().map(begin).collect::<Result<Vec<_>>>()?;
         let healing_s = self.recorder.now_s() + episode.fault_duration.as_secs_f64();
         let operation_error = episode.operation.and_then(|(operation, host)| {
@@ -165,7 +167,7 @@ impl Run {
         let first = history.statuses.iter().rposition(|status| (since_s..calm_s).contains(&status.start_s));
         let statuses = &history.statuses[first.context("status has not run yet")?..];
         let problems = statuses.iter().flat_map(|status| &status.problems);
-        let problems: Vec<_> = problems.filter(|problem| !problem.id.starts_with(LASTING_WARNING)).collect();
+        let problems: Vec<_> = problems.filter(|problem| !problem.is_lasting()).collect();
         ensure!(problems.is_empty(), "{:?}", statuses.last().map(|status| &status.problems));
         for (name, client) in &history.clients {
             let last = client.requests.last().with_context(|| format!("client {name} has not run yet"))?;
@@ -195,11 +197,11 @@ impl Run {
         let _ = wait_for("nothing is left", LIMIT / 3, || {
             sleep(Duration::from_millis(500));
             let mut history = self.recorder.history();
-            history.holdings[1] = holdings::count(&self.site.fleet.lab)?;
+            history.resources[1] = resources::count(&self.site.fleet.lab)?;
             Ok(checker::leaks(&history).is_empty().then_some(()))
         });
-        let after = holdings::count(&self.site.fleet.lab)?;
-        self.recorder.history().holdings[1] = after;
+        let after = resources::count(&self.site.fleet.lab)?;
+        self.recorder.history().resources[1] = after;
         Ok(())
     }
 
@@ -210,6 +212,7 @@ impl Run {
         // The first server and its agent share a log.
         for who in HOSTS[1..].iter().map(|host| (*host).to_owned()).chain(HOSTS.map(server_on)) {
             let log = lab.log(&who, usize::MAX);
+            ensure!(log.contains("INFO"), "{who} has no log");
             history
                 .panics
                 .extend(log.lines().filter(|line| line.contains("panicked")).map(|line| format!("{who}: {line}")));

@@ -31,7 +31,8 @@ pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &st
         }
         Operation::ScaleApi => ["shop/api=4", "shop/api=2"].iter().try_for_each(|to| remuda(&["scale", to, wait])),
         Operation::RestartIngress => remuda(&["restart", "remuda-ingress/proxy", wait]),
-        Operation::RotateKeys => remuda(&["encryption", "rotate"]),
+        Operation::RotateKeys if is_planned => remuda(&["encryption", "rotate"]),
+        Operation::RotateKeys => remuda(&["encryption", "rotate", "--detach"]),
         Operation::Drain => {
             let drained = remuda(&["host", "drain", "--yes", host, WAIT]);
             sleep(MAINTENANCE);

@@ -8,12 +8,12 @@ use remuda_lab::memory::Memory;
 use remuda_tests::pins;
 
 use super::faults::processes;
-use super::history::Holdings;
+use super::history::Resources;
 use super::schedule::HOSTS;
 use super::site::server_on;
 
-pub fn count(lab: &Lab) -> Result<Holdings> {
-    let mut holdings = Holdings::default();
+pub fn count(lab: &Lab) -> Result<Resources> {
+    let mut resources = Resources::default();
     for host in HOSTS {
         let mut objects = pins::entries(lab, host)?;
         objects.insert("containers".into(), lab.engine(host)?.containers()?.len());
@@ -21,12 +21,12 @@ pub fn count(lab: &Lab) -> Result<Holdings> {
         for program in ["etcd", "wireguard-go", "containerd-shim-runc-v2"] {
             objects.insert(program.into(), processes(lab, host, |one| one.ends_with(program))?.len());
         }
-        holdings.objects.extend(objects.into_iter().map(|(name, count)| (format!("{host} {name}"), count as u64)));
+        resources.objects.extend(objects.into_iter().map(|(name, count)| (format!("{host} {name}"), count as u64)));
         for (role, pid) in [("agent", lab.pid(host)?), ("server", lab.pid(&server_on(host))?)] {
             let descriptors = fs::read_dir(format!("/proc/{pid}/fd"))?.count();
-            holdings.descriptors.insert(format!("{host} {role}"), descriptors as u64);
-            holdings.memory_bytes.insert(format!("{host} {role}"), Memory::of(pid)?.private_bytes);
+            resources.descriptors.insert(format!("{host} {role}"), descriptors as u64);
+            resources.memory_bytes.insert(format!("{host} {role}"), Memory::of(pid)?.private_bytes);
         }
     }
-    Ok(holdings)
+    Ok(resources)
 }
