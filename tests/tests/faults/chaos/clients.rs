@@ -23,6 +23,8 @@ pub const DATABASE: &str = "database";
 /// The ID of the problem that stands for a `remuda status` without a result.
 pub const NO_SERVER: &str = "no server responds";
 
+/// The question mark turns the slash that `via` appends into a query.
+const SLOW_API: &str = "api/cgi-bin/slow?";
 const TIMEOUT: Duration = Duration::from_secs(5);
 const WAKE_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_PAUSE: Duration = Duration::from_millis(200);
@@ -121,6 +123,9 @@ impl Clients {
             ("port-ipv6", Page { address: (FLOATING_IPV6, 8080).into(), ..web.clone() }, &["shop/web"]),
             ("name", web.via("api"), &["shop/web", "shop/api"]),
             ("vip-ipv6", web.via(&api_ipv6), &["shop/web", "shop/api"]),
+            // Only a request that is under way when its container is replaced needs the drain.
+            ("slow-port", web.via(SLOW_API), &["shop/web", "shop/api"]),
+            ("slow-ingress", Page::new(site, 80).via(SLOW_API), &["remuda-ingress/proxy", "shop/web", "shop/api"]),
         ] {
             wait_for(&format!("client {name} is served"), LIMIT, || page.get().map(Some))?;
             let record = ClientRecord { services, has_spare_replica: true, requests: Vec::new() };
