@@ -45,12 +45,14 @@ pub(super) fn remember(state: &mut State, name: &str, now_ms: u64) {
     // The verdict was not stored yet when the container left.
     state.add_to_history(&lost, now_ms);
     let works_elsewhere = state.containers_of(lost.service_id).any(|c| c.is_serving() && c.node_id != lost.node_id);
-    let is_movable = !is_bound_to_host(state, &lost);
+    // A tunnel fault explains the failed checks, and keeps new containers off the host for exactly as long as it lasts.
+    let may_penalize = !is_bound_to_host(state, &lost) && !state.has_tunnel_fault(lost.node_id);
     if let Some(service) = state.services.get_mut(&lost.service_id) {
         let service = Arc::make_mut(service);
         service.recreation = service.recreation.after(&lost.verdict, now_ms);
         // If all replicas are unhealthy, the host is probably not the cause.
-        if service.recreation.in_vain >= PENALTY_AFTER_COUNT && is_movable && (works_elsewhere || service.scale == 1) {
+        if service.recreation.in_vain >= PENALTY_AFTER_COUNT && may_penalize && (works_elsewhere || service.scale == 1)
+        {
             service.penalties.entry(lost.node_id).or_insert(Penalty::new(lost.spec_revision, true, now_ms));
         }
     }

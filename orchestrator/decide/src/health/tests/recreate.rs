@@ -28,6 +28,21 @@ fn replacements_that_do_not_help_come_slower_and_slower() {
 }
 
 #[test]
+fn a_host_is_not_ranked_down_for_checks_that_its_tunnel_fault_explains() {
+    for has_tunnel_fault in [false, true] {
+        let mut fleet = Fleet::of(4, checked(3, Strategy::Recreate));
+        fleet.all_pass();
+        let (node_id, service_id) = (fleet.container("s-web-2").node_id, fleet.container("s-web-2").service_id);
+        let fault = remuda_api::resource::Condition { kind: "tunnel-blocked-port".into(), message: "blocked".into() };
+        fleet.state.live.get_mut(&node_id).expect("a host").tunnel_fault = has_tunnel_fault.then_some(fault);
+        for _ in 0..3 {
+            crate::health::recreate::remember(&mut fleet.state, "s-web-2", fleet.now_ms);
+        }
+        assert_eq!(fleet.state.services[&service_id].penalties.contains_key(&node_id), !has_tunnel_fault);
+    }
+}
+
+#[test]
 fn a_global_services_container_on_a_paused_host_is_kept_as_there_will_be_no_other() {
     let spec = ServiceSpec { mode: ServiceMode::Global, ..checked(1, Strategy::Recreate) };
     let mut fleet = Fleet::of(3, spec);
