@@ -8,12 +8,14 @@ use std::time::Duration;
 
 /// An engine that says nothing for this long hangs.
 const SILENCE_LIMIT: Duration = Duration::from_secs(30);
+/// It is silent while it unpacks an image, which can take minutes on a busy machine.
+const UPLOAD_LIMIT: Duration = Duration::from_secs(300);
 
 /// The body of the answer; errors with the engine's own words when it is no success.
 pub(super) fn request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>> {
     let mut stream =
         UnixStream::connect(socket).with_context(|| format!("no container engine at {}", socket.display()))?;
-    stream.set_read_timeout(Some(SILENCE_LIMIT))?;
+    stream.set_read_timeout(Some(if body.is_empty() { SILENCE_LIMIT } else { UPLOAD_LIMIT }))?;
     let length = body.len();
     let kind = if body.is_empty() { "application/json" } else { "application/x-tar" };
     write!(stream, "{method} {path} HTTP/1.0\r\nHost: d\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\r\n")?;
