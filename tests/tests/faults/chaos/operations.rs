@@ -1,9 +1,10 @@
 //! Does the operations of the schedule, with the commands that the manual gives for them.
 
-use std::thread::sleep;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, sleep};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use remuda_lab::{process, wait_for};
 
 use super::clients::{API, Page};
@@ -15,6 +16,9 @@ use super::{LIMIT, WAIT};
 
 /// How long a host stays drained, or a process stopped.
 const MAINTENANCE: Duration = Duration::from_secs(5);
+/// Together they exceed the 33 requests per second at which `web` grows, even if each request takes 400 ms.
+const SURGE_CLIENTS: usize = 24;
+const SURGE_PAUSE: Duration = Duration::from_millis(250);
 
 /// With `is_planned`, it waits until the operation has finished.
 pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &str, is_planned: bool) -> Result<()> {
@@ -54,17 +58,21 @@ fn restart(site: &mut Site, who: &str) -> Result<()> {
 
 /// Sends requests through the ingress until `web` has grown, and waits until it has shrunk again.
 fn surge(site: &Site) -> Result<()> {
-    let (page, mut errors) = (Page::new(site, 80), Vec::new());
-    let replicas = || Ok(site.fleet.containers()?.iter().filter(|one| one["service"] == "web").count());
-    let grows = |count: Result<usize>| count.map(|count| (count > 3).then_some(()));
-    wait_for("web grows", LIMIT, || {
-        for _ in 0..100 {
-            errors.extend(page.get().err().map(|error| format!("{error:#}")));
-            sleep(Duration::from_millis(5));
+    let (page, is_over) = (Page::new(site, 80), AtomicBool::new(false));
+    let replicas = || site.fleet.containers().map(|all| all.iter().filter(|one| one["service"] == "web").count());
+    let client = || -> Result<()> {
+        while !is_over.load(Ordering::Relaxed) {
+            page.get().context("a request of the surge failed")?;
+            sleep(SURGE_PAUSE);
         }
-        grows(replicas())
+        Ok(())
+    };
+    thread::scope(|scope| {
+        let clients: Vec<_> = (0..SURGE_CLIENTS).map(|_| scope.spawn(client)).collect();
+        let grown = wait_for("web grows", LIMIT, || Ok((replicas()? > 3).then_some(())));
+        is_over.store(true, Ordering::Relaxed);
+        clients.into_iter().try_for_each(|client| client.join().expect("a client does not panic")).and(grown)
     })?;
-    ensure!(errors.is_empty(), "requests of the surge failed: {errors:?}");
     wait_for("web shrinks", LIMIT, || Ok((replicas()? == 3).then_some(())))
 }
 
