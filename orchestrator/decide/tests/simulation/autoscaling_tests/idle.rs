@@ -73,11 +73,15 @@ fn it_does_not_fall_asleep_while_a_host_without_an_agent_forwards_to_it() {
         world.run(1);
         assert!(world.now_ms < super::world::START_MS + 100_000, "{}", world.status());
     }
-    let set = |world: &mut World, to| world.change(|state, _| state.live.values_mut().for_each(|live| live.state = to));
+    world.add_host(&[remuda_api::scaling::WAKE_FEATURE]);
+    let node_id = *world.state.nodes.keys().max().unwrap();
+    let set = |world: &mut World, to| world.change(|state, _| state.live.get_mut(&node_id).unwrap().state = to);
+    world.silent = Some(node_id);
     set(&mut world, HostState::ControlLost);
     world.run(100);
     assert_eq!((world.starts.len(), world.running()), (2, 2));
     assert!(world.status().contains("is not connected"), "{}", world.status());
+    world.silent = None;
     set(&mut world, HostState::Ready);
     world.run(75);
     assert_eq!(world.running(), 0, "{}", world.status());
