@@ -26,7 +26,8 @@ pub fn status(state: &State) -> EncryptionStatus {
         status.waiting_for = if status.phase == Phase::Off { Vec::new() } else { obstacles(state) };
         return status;
     }
-    status.errors = failing(state).take(LISTED_MAX).map(|(node, why)| format!("{}: {why}", node.name)).collect();
+    let errors = failing(state).filter(|(node, _)| !lacks_only_next_key(state, node));
+    status.errors = errors.take(LISTED_MAX).map(|(node, why)| format!("{}: {why}", node.name)).collect();
     let pair = |pair: Pair| UnconnectedPair {
         hosts: vec![pair.0.name.clone(), pair.1.name.clone()],
         reason: reason(state, pair),
@@ -40,6 +41,13 @@ pub fn status(state: &State) -> EncryptionStatus {
         status.waiting_for = waiting_for(state, status.phase);
     }
     status
+}
+
+/// Whether a failing host still encrypts, so that its error only delays a rotation. A host reports its implementation
+/// only while the device that carries its traffic works.
+fn lacks_only_next_key(state: &State, node: &Node) -> bool {
+    phase(state) == Phase::Rotating
+        && report(state, node.id).is_some_and(|report| !report.implementation.is_empty() && report.applied.is_some())
 }
 
 fn failed_path(state: &State, node: &Node) -> Option<String> {
@@ -61,8 +69,10 @@ fn waiting_for(state: &State, phase: Phase) -> Vec<String> {
         }
         _ => return lines,
     };
-    lines
-        .extend(failing(state).take(LISTED_MAX).map(|(node, why)| format!("host {} cannot encrypt: {why}", node.name)));
+    lines.extend(failing(state).take(LISTED_MAX).map(|(node, why)| {
+        let what = if lacks_only_next_key(state, node) { "prepare its next key" } else { "encrypt" };
+        format!("host {} cannot {what}: {why}", node.name)
+    }));
     let port = PORTS[slot(epoch)];
     let line = |(one, other): Pair| format!("{} and {} have no handshake on UDP port {port}", one.name, other.name);
     lines.extend(blocking.into_iter().map(line));

@@ -23,13 +23,6 @@ pub(super) fn check_encryption(state: &State, findings: &mut Findings) {
     let severity = if status.phase == Phase::Preparing { Warning } else { Critical };
     for error in &status.errors {
         let (host, why) = error.split_once(": ").unwrap_or(("", error));
-        // A host reports its implementation only while the device that carries its traffic works. If only the next
-        // key fails, the agent's own error is enough.
-        let report = state.node_by_name(host).and_then(|node| state.live.get(&node.id)?.encryption.as_deref());
-        let is_encrypting = report.is_some_and(|report| !report.implementation.is_empty() && report.applied.is_some());
-        if status.phase == Phase::Rotating && is_encrypting {
-            continue;
-        }
         findings.add(
             ProblemKind::EncryptionFailed,
             severity,

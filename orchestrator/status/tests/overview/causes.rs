@@ -106,7 +106,10 @@ fn a_key_that_cannot_be_stored_is_critical_only_if_traffic_depends_on_it() {
         live.problems = vec![format!("encryption: {error}")];
         live.encryption =
             Some(HostReport { implementation: implementation.into(), applied, error, ..Default::default() }.into());
-        status(&state, healthy()).severity
+        let (severity, details) = (status(&state, healthy()).severity, remuda_decide::encryption::status(&state));
+        assert_eq!(details.errors.is_empty(), severity != Severity::Critical, "`encryption status` agrees");
+        assert!(details.waiting_for.iter().any(|line| line.ends_with("No space left on device")), "{details:?}");
+        severity
     };
     assert_eq!(severity("kernel", true), Severity::Warning);
     assert_eq!([severity("", true), severity("kernel", false)], [Severity::Critical; 2]);
