@@ -46,10 +46,16 @@ pub(super) fn remember(state: &mut State, name: &str, now_ms: u64) {
     state.add_to_history(&lost, now_ms);
     let works_elsewhere = state.containers_of(lost.service_id).any(|c| c.is_serving() && c.node_id != lost.node_id);
     // A tunnel fault explains the failed checks, and keeps new containers off the host for exactly as long as it lasts.
-    let may_penalize = !is_bound_to_host(state, &lost) && !state.has_tunnel_fault(lost.node_id);
+    let is_explained = state.has_tunnel_fault(lost.node_id);
+    let may_penalize = !is_explained && !is_bound_to_host(state, &lost);
     if let Some(service) = state.services.get_mut(&lost.service_id) {
         let service = Arc::make_mut(service);
-        service.recreation = service.recreation.after(&lost.verdict, now_ms);
+        let mut next = service.recreation.after(&lost.verdict, now_ms);
+        if is_explained {
+            // It may lower the count of replacements that did not help, but does not raise it.
+            next.in_vain = next.in_vain.min(service.recreation.in_vain);
+        }
+        service.recreation = next;
         // If all replicas are unhealthy, the host is probably not the cause.
         if service.recreation.in_vain >= PENALTY_AFTER_COUNT && may_penalize && (works_elsewhere || service.scale == 1)
         {

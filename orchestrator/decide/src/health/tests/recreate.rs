@@ -39,6 +39,13 @@ fn a_host_is_not_ranked_down_for_checks_that_its_tunnel_fault_explains() {
             crate::health::recreate::remember(&mut fleet.state, "s-web-2", fleet.now_ms);
         }
         assert_eq!(fleet.state.services[&service_id].penalties.contains_key(&node_id), !has_tunnel_fault);
+
+        // The first replacement after the fault is not the fourth in a row.
+        fleet.state.live.get_mut(&node_id).expect("a host").tunnel_fault = None;
+        crate::health::recreate::remember(&mut fleet.state, "s-web-2", fleet.now_ms);
+        let service = &fleet.state.services[&service_id];
+        let expected = if has_tunnel_fault { (1, false) } else { (4, true) };
+        assert_eq!((service.recreation.in_vain, service.penalties.contains_key(&node_id)), expected);
     }
 }
 
