@@ -19,6 +19,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// With so many peers and not one word from any for so long, it is the way that is closed.
 const PEERS_EXPECTED: usize = 2;
 const UNHEARD: Duration = Duration::from_secs(10);
+/// A longer gap between two checks for silence means that the process was paused, or had no peer to ping.
+const PAUSE: Duration = Duration::from_secs(5);
 
 /// Gossips for as long as the agent runs, with those who are on the roster, where the fleet has a key.
 pub async fn run(mut rosters: Rosters, peers: Peers, problems: Problems) {
@@ -59,6 +61,9 @@ struct Gossip<'a> {
     peer_count: usize,
     /// Talks and swim count time from here.
     begin: Instant,
+    /// Silence counts from here, because an agent that does not run cannot hear its peers.
+    listening_since: Instant,
+    silence_checked: Instant,
     peers: &'a Peers,
     problems: &'a Problems,
 }
@@ -69,7 +74,19 @@ impl<'a> Gossip<'a> {
         let talks = Talks::new(key, own.node_id, rand::random());
         let swim = Swim::new(own.node_id, rand::random());
         let begin = Instant::now();
-        let mut gossip = Gossip { socket, own, talks, swim, peer_count: 0, begin, peers, problems };
+        let (listening_since, silence_checked) = (begin, begin);
+        let mut gossip = Gossip {
+            socket,
+            own,
+            talks,
+            swim,
+            peer_count: 0,
+            begin,
+            listening_since,
+            silence_checked,
+            peers,
+            problems,
+        };
         gossip.set_peers(roster);
         gossip
     }
@@ -193,8 +210,12 @@ impl<'a> Gossip<'a> {
         }
     }
 
-    fn judge_silence(&self) {
-        let since = self.peers.last_word().map_or(self.begin, |last| last.max(self.begin));
+    fn judge_silence(&mut self) {
+        let now = Instant::now();
+        if now - std::mem::replace(&mut self.silence_checked, now) >= PAUSE {
+            self.listening_since = now;
+        }
+        let since = self.peers.last_word().map_or(self.listening_since, |last| last.max(self.listening_since));
         if self.peer_count >= PEERS_EXPECTED && since.elapsed() >= UNHEARD {
             let what = format!(
                 "none of the other {} hosts responds on {GOSSIP_PORT}/udp: this host is isolated, or a firewall \

@@ -105,13 +105,29 @@ async fn the_silence_of_hosts_that_left_the_fleet_is_no_problem_any_more() {
     let roster = fleet.roster(1);
     let socket = UdpSocket::bind((fleet.ip(1), 0)).await.expect("a port");
     let mut gossip = Gossip::new(socket, fleet.key.clone(), &roster, &peers, &problems);
-    gossip.begin = Instant::now().checked_sub(UNHEARD).expect("a machine that is up for longer");
+    gossip.listening_since = Instant::now().checked_sub(UNHEARD).expect("a machine that is up for longer");
     gossip.judge_silence();
     assert!(problems.lines()[0].contains("none of the other 2 hosts responds"));
     fleet.hosts = 2;
     gossip.set_peers(&fleet.roster(1));
     gossip.judge_silence();
     assert!(problems.lines().is_empty());
+}
+
+#[tokio::test]
+async fn an_agent_that_resumes_after_a_pause_does_not_report_that_it_is_isolated() {
+    let fleet = Fleet::new(3);
+    let (peers, problems) = (Peers::default(), Problems::default());
+    let socket = UdpSocket::bind((fleet.ip(1), 0)).await.expect("a port");
+    let mut gossip = Gossip::new(socket, fleet.key.clone(), &fleet.roster(1), &peers, &problems);
+    let paused = Instant::now().checked_sub(UNHEARD).expect("a machine that is up for longer");
+    (gossip.listening_since, gossip.silence_checked) = (paused, paused);
+    gossip.judge_silence();
+    assert!(problems.lines().is_empty());
+
+    gossip.listening_since = paused;
+    gossip.judge_silence();
+    assert!(problems.lines()[0].contains("this host is isolated"), "silence while it runs is still reported");
 }
 
 #[tokio::test]
