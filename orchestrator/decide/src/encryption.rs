@@ -141,11 +141,18 @@ fn lagging(state: &State) -> impl Iterator<Item = &Node> {
     running(state).filter(move |node| !has_applied(node) && (!is_disabling || state.has_feature(node.id, FEATURE)))
 }
 
-/// The running hosts that cannot encrypt, with the reason.
+/// The running hosts that report an error, with the reason.
 fn failing(state: &State) -> impl Iterator<Item = (&Node, &str)> {
     running(state)
         .filter_map(|node| Some((node, report(state, node.id)?.error.as_str())))
         .filter(|(_, e)| !e.is_empty())
+}
+
+/// Whether a failing host still encrypts, so that its error only delays a rotation. A host reports its implementation
+/// only while the device that carries its traffic works.
+fn lacks_only_next_key(state: &State, node_id: u32) -> bool {
+    phase(state) == Phase::Rotating
+        && report(state, node_id).is_some_and(|report| !report.implementation.is_empty() && report.applied.is_some())
 }
 
 /// Whether [`hear`] would change anything.

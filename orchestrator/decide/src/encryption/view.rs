@@ -7,7 +7,7 @@ use remuda_api::moment::rfc3339;
 use remuda_api::resource::{Condition, HostState};
 
 use super::pairs::{self, Pair, is_behind_nat};
-use super::{failing, lagging, obstacles, phase, report};
+use super::{failing, lacks_only_next_key, lagging, obstacles, phase, report};
 use crate::state::{Node, State};
 
 /// Each list shows enough to find the cause. A large fleet has a million pairs.
@@ -26,7 +26,7 @@ pub fn status(state: &State) -> EncryptionStatus {
         status.waiting_for = if status.phase == Phase::Off { Vec::new() } else { obstacles(state) };
         return status;
     }
-    let errors = failing(state).filter(|(node, _)| !lacks_only_next_key(state, node));
+    let errors = failing(state).filter(|(node, _)| !lacks_only_next_key(state, node.id));
     status.errors = errors.take(LISTED_MAX).map(|(node, why)| format!("{}: {why}", node.name)).collect();
     let pair = |pair: Pair| UnconnectedPair {
         hosts: vec![pair.0.name.clone(), pair.1.name.clone()],
@@ -41,13 +41,6 @@ pub fn status(state: &State) -> EncryptionStatus {
         status.waiting_for = waiting_for(state, status.phase);
     }
     status
-}
-
-/// Whether a failing host still encrypts, so that its error only delays a rotation. A host reports its implementation
-/// only while the device that carries its traffic works.
-fn lacks_only_next_key(state: &State, node: &Node) -> bool {
-    phase(state) == Phase::Rotating
-        && report(state, node.id).is_some_and(|report| !report.implementation.is_empty() && report.applied.is_some())
 }
 
 fn failed_path(state: &State, node: &Node) -> Option<String> {
@@ -70,7 +63,7 @@ fn waiting_for(state: &State, phase: Phase) -> Vec<String> {
         _ => return lines,
     };
     lines.extend(failing(state).take(LISTED_MAX).map(|(node, why)| {
-        let what = if lacks_only_next_key(state, node) { "prepare its next key" } else { "encrypt" };
+        let what = if lacks_only_next_key(state, node.id) { "prepare its next key" } else { "encrypt" };
         format!("host {} cannot {what}: {why}", node.name)
     }));
     let port = PORTS[slot(epoch)];

@@ -96,7 +96,7 @@ fn a_key_that_is_limited_to_a_stack_does_not_learn_the_other_side_of_a_route_con
 
 #[test]
 fn a_key_that_cannot_be_stored_is_critical_only_if_traffic_depends_on_it() {
-    let severity = |implementation: &str, is_applied: bool| {
+    let severity = |implementation: &str, is_applied: bool, unconnected: &[u32]| {
         let mut state = fleet(2, 1);
         let fleet = Arc::make_mut(&mut state.fleet);
         fleet.settings.encryption = Encryption::Wireguard;
@@ -104,13 +104,15 @@ fn a_key_that_cannot_be_stored_is_critical_only_if_traffic_depends_on_it() {
         let applied = is_applied.then(|| fleet.encryption.plan.clone());
         let (error, live) = ("No space left on device".to_owned(), state.live.get_mut(&2).unwrap());
         live.problems = vec![format!("encryption: {error}")];
-        live.encryption =
-            Some(HostReport { implementation: implementation.into(), applied, error, ..Default::default() }.into());
+        let (implementation, unconnected) = (implementation.to_owned(), unconnected.to_vec());
+        live.encryption = Some(HostReport { implementation, applied, error, unconnected, ..Default::default() }.into());
         let (severity, details) = (status(&state, healthy()).severity, remuda_decide::encryption::status(&state));
-        assert_eq!(details.errors.is_empty(), severity != Severity::Critical, "`encryption status` agrees");
+        let is_fine = details.errors.is_empty() && details.unconnected.is_empty();
+        assert_eq!(is_fine, severity != Severity::Critical, "`encryption status` agrees");
         assert!(details.waiting_for.iter().any(|line| line.ends_with("No space left on device")), "{details:?}");
         severity
     };
-    assert_eq!(severity("kernel", true), Severity::Warning);
-    assert_eq!([severity("", true), severity("kernel", false)], [Severity::Critical; 2]);
+    assert_eq!(severity("kernel", true, &[]), Severity::Warning);
+    assert_eq!([severity("", true, &[]), severity("kernel", false, &[])], [Severity::Critical; 2]);
+    assert_eq!(severity("kernel", true, &[1]), Severity::Critical, "the error does not hide a missing session");
 }
