@@ -101,13 +101,26 @@ impl Failures {
 
     /// The second try comes after 100 ms, then the wait doubles to 10 s.
     pub fn failed(&mut self, action: &Action, error: String, now_ms: u64, problems: &Problems) {
+        if is_told_by_its_container(action) {
+            return self.failed_in_container(action, error, now_ms, problems);
+        }
+        problems.set(&action.to_string(), error.clone());
+        self.schedule_retry(action, error, now_ms);
+    }
+
+    /// As [`Failures::failed`], for a failure that only the container's status reports, because the host is not the cause.
+    pub fn failed_in_container(&mut self, action: &Action, error: String, now_ms: u64, problems: &Problems) {
         let step = action.to_string();
-        let held = self.steps.get(&step);
-        if !is_told_by_its_container(action) {
-            problems.set(&step, error.clone());
-        } else if held.is_none_or(|failure| failure.error != error) {
+        problems.clear(&step);
+        if self.steps.get(&step).is_none_or(|failure| failure.error != error) {
             tracing::warn!("{step}: {error}");
         }
+        self.schedule_retry(action, error, now_ms);
+    }
+
+    fn schedule_retry(&mut self, action: &Action, error: String, now_ms: u64) {
+        let step = action.to_string();
+        let held = self.steps.get(&step);
         let count = held.map_or(1, |failure| failure.count.saturating_add(1));
         let next_ms = now_ms.saturating_add(wait_ms(count.saturating_add(1)));
         let (unit, kind) = (action.unit().map(str::to_owned), Kind::of(action));
@@ -161,6 +174,19 @@ mod tests {
         assert_eq!(failures.of_network()["shop-web-1"], "no space left");
         failures.failed(&Action::SetHost(desired.host.clone()), "nft is missing".into(), 1100, &problems);
         assert_eq!(failures.of_network()["shop-web-1"], "nft is missing");
+    }
+
+    #[test]
+    fn a_network_setup_is_no_problem_of_the_host_once_the_container_has_exited() {
+        let desired = crate::desired::desired(&crate::desired::fixtures::two_hosts(), &[]).expect("valid");
+        let plug = Action::PlugEndpoint(desired.units["shop-web-1"].plug.clone().expect("on the overlay"));
+        let (mut failures, problems) = (Failures::default(), Problems::default());
+        failures.failed(&plug, "no space left".into(), 1000, &problems);
+        assert_eq!(problems.lines().len(), 1);
+        failures.failed_in_container(&plug, "no namespace".into(), 1100, &problems);
+        assert!(problems.lines().is_empty());
+        assert!(failures.by_unit()["shop-web-1"].ends_with("no namespace"));
+        assert_eq!(failures.next_ms(), Some(1300));
     }
 
     #[test]

@@ -86,11 +86,20 @@ impl Reconciler {
                 Ok(()) => self.failures.done(action, &self.parts.problems),
                 Err(error) => {
                     failed.push(*action);
-                    self.failures.failed(action, error, now_ms(), &self.parts.problems);
+                    if self.has_exited_before_setup(action) {
+                        self.failures.failed_in_container(action, error, now_ms(), &self.parts.problems);
+                    } else {
+                        self.failures.failed(action, error, now_ms(), &self.parts.problems);
+                    }
                 }
             }
         }
         failed
+    }
+
+    /// A short job can exit, and lose its network namespace, between the plan and this step.
+    fn has_exited_before_setup(&self, action: &Action) -> bool {
+        matches!(action, Action::PlugEndpoint(plug) if self.parts.runtimes.namespace(&plug.name).is_none())
     }
 }
 
