@@ -6,7 +6,7 @@ use remuda_api::scaling::OpenConnections;
 
 use crate::scaling::autoscale::Autoscaler;
 use crate::scaling::connections::Measurements;
-use crate::scaling::idle::Timer;
+use crate::scaling::idle::{Hosts, Timer};
 use crate::scaling::{Action, Load, Metrics};
 use crate::state::{Service, State};
 
@@ -38,14 +38,14 @@ impl Controller {
     pub fn tick(&mut self, state: &State, metrics: &dyn Metrics, now_ms: u64) -> Vec<Action> {
         self.services.retain(|id, _| state.services.get(id).is_some_and(|service| is_controlled(service)));
         self.measurements.expire(now_ms);
-        let mut actions = Vec::new();
+        let (mut actions, hosts) = (Vec::new(), Hosts::of(state));
         for service in state.services.values().filter(|service| is_controlled(service)) {
             let (timer, autoscaler) = self.services.entry(service.id).or_default();
             let load = Load { metrics, traffic: metrics.traffic(service), open: self.measurements.of(state, service) };
             if !service.wakes() {
                 *timer = Timer::default();
             }
-            actions.extend(timer.next(state, service, load, now_ms));
+            actions.extend(timer.next(state, hosts, service, load, now_ms));
             match service.spec.autoscale.as_deref().filter(|_| service.scaling.sleep.is_none()) {
                 Some(settings) => actions.extend(autoscaler.next(state, service, settings, load, now_ms)),
                 None => *autoscaler = Autoscaler::default(),

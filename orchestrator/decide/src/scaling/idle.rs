@@ -29,15 +29,42 @@ pub(crate) struct Timer {
     pub(crate) status: String,
 }
 
+/// The hosts that keep every service awake, by name. They are looked up once for all services.
+#[derive(Clone, Copy)]
+pub(crate) struct Hosts<'a> {
+    /// It would reject connections to a sleeping service.
+    outdated: Option<&'a str>,
+    /// Without its agent, a host still forwards connections to the containers that it knows.
+    cut_off: Option<&'a str>,
+}
+
+impl<'a> Hosts<'a> {
+    pub(crate) fn of(state: &'a State) -> Hosts<'a> {
+        let first =
+            |is: &dyn Fn(u32) -> bool| state.nodes.values().find(|node| is(node.id)).map(|node| node.name.as_str());
+        Hosts {
+            outdated: first(&|id| !state.is_down(id) && !state.has_feature(id, WAKE_FEATURE)),
+            cut_off: first(&|id| state.host_state(id) == HostState::ControlLost && !state.is_lost(id)),
+        }
+    }
+}
+
 impl Timer {
-    pub(crate) fn next(&mut self, state: &State, service: &Service, load: Load, now_ms: u64) -> Option<Action> {
+    pub(crate) fn next(
+        &mut self,
+        state: &State,
+        hosts: Hosts,
+        service: &Service,
+        load: Load,
+        now_ms: u64,
+    ) -> Option<Action> {
         let (service_id, idle_ms) = (service.id, service.spec.idle_ms.filter(|_| service.wakes())?);
         if service.is_asleep() {
             *self = Timer::default();
-            let reason = format!("{} cannot hold connections: upgrade its agent", outdated_host(state)?);
+            let reason = format!("{} cannot hold connections: upgrade its agent", hosts.outdated?);
             return Some(Action::Wake { service_id, reason });
         }
-        let obstacle = obstacle(state, service, load);
+        let obstacle = obstacle(state, hosts, service, load);
         // A hold that has ended by itself was ended by a connection attempt.
         let was_woken = self.is_holding && service.scaling.sleep.is_none();
         let since_ms = self.quiet_since_ms.filter(|_| obstacle.is_none() && !was_woken).unwrap_or(now_ms);
@@ -73,14 +100,12 @@ pub(crate) fn whole_seconds(ms: u64) -> String {
 }
 
 /// Why the service must not sleep now, as the end of a sentence.
-fn obstacle(state: &State, service: &Service, load: Load) -> Option<String> {
-    if let Some(host) = outdated_host(state) {
+fn obstacle(state: &State, hosts: Hosts, service: &Service, load: Load) -> Option<String> {
+    if let Some(host) = hosts.outdated {
         return Some(format!("the agent of {host} is too old to wake it"));
     }
-    // Without its agent, a host still forwards connections to the containers that it knows.
-    let is_cut_off = |id: u32| state.host_state(id) == HostState::ControlLost && !state.is_lost(id);
-    if let Some(node) = state.nodes.values().find(|node| is_cut_off(node.id)) {
-        return Some(format!("the agent of {} is not connected", node.name));
+    if let Some(host) = hosts.cut_off {
+        return Some(format!("the agent of {host} is not connected"));
     }
     if service.rollout.phase != Phase::Settled {
         return Some("its update has not finished".to_owned());
@@ -97,13 +122,6 @@ fn obstacle(state: &State, service: &Service, load: Load) -> Option<String> {
         Some(0) => None,
         Some(open) => Some(format!("it has {}", units::counted(open.into(), "open connection"))),
     }
-}
-
-/// A host that would reject connections to a sleeping service.
-fn outdated_host(state: &State) -> Option<&str> {
-    let mut nodes = state.nodes.values();
-    let outdated = nodes.find(|node| !state.is_down(node.id) && !state.has_feature(node.id, WAKE_FEATURE));
-    outdated.map(|node| node.name.as_str())
 }
 
 pub(crate) fn hold(state: &mut State, service_id: u32) {
