@@ -11,8 +11,6 @@ use remuda_lab::{netns, wait_until};
 
 /// What all test traffic consists of.
 pub const MARKER: &[u8; 16] = b"<remuda-marker/>";
-/// Long enough for an emulated guest.
-const TRAFFIC_LIMIT: Duration = Duration::from_secs(360);
 
 #[derive(Default)]
 struct Counts {
@@ -56,10 +54,10 @@ impl Capture {
         Ok(capture)
     }
 
-    /// The number of frames with the marker, once 500 more frames have passed.
-    pub fn marked(&self) -> Result<usize> {
+    /// The number of frames with the marker, once 500 more frames have passed. They must pass within `limit`.
+    pub fn marked(&self, limit: Duration) -> Result<usize> {
         let enough = self.0.frames.load(Relaxed) + 500;
-        wait_until("traffic passes the router", TRAFFIC_LIMIT, || self.0.frames.load(Relaxed) >= enough)?;
+        wait_until("traffic passes the router", limit, || self.0.frames.load(Relaxed) >= enough)?;
         Ok(self.0.marked.load(Relaxed))
     }
 }

@@ -89,7 +89,7 @@ impl Run {
         }
         drop(clients);
         Page::idle(&self.site).get().context("the idle service does not wake")?;
-        self.recorder.history().clear_frames = capture.marked()?;
+        self.recorder.history().clear_frames = capture.marked(LIMIT)?;
         let secrets = wait_for("the secrets are read", LIMIT, || self.site.fleet.list(&["secret", "ls"]).map(Some))?;
         let secrets = secrets.iter().map(|secret| text(secret, "name").to_owned()).collect();
         let rows = wait_for("the rows are read", LIMIT, || psql.keys().map(Some))?;
@@ -107,7 +107,7 @@ impl Run {
         let (page, clear_frames) = (Page::new(&self.site, 8082), self.recorder.history().clear_frames);
         wait_for("the capture detects clear text", LIMIT, || {
             (0..10).try_for_each(|_| page.get().map(drop))?;
-            Ok((capture.marked()? > clear_frames).then_some(()))
+            Ok((capture.marked(LIMIT)? > clear_frames).then_some(()))
         })
     }
 

@@ -74,7 +74,7 @@ fn switching_on_rotating_and_switching_off_break_none_of_200_connections() -> Re
     site.agent("h2", "192.168.1.2", "--advertise 192.168.2.2")?;
     let containers = site.deploy_with(|n| format!(", '700{n}:{PORT}'"))?;
     let clients = start_clients(&site, &containers)?;
-    assert!(capture(&site)?.marked()? > 0, "the capture finds the marker in clear text");
+    assert!(capture(&site)?.marked(limit())? > 0, "the capture finds the marker in clear text");
     let clear = Datagram::capture(&site.ns("r"), [192, 168, 1, 2].into(), 4789, limit())?;
 
     site.remuda("env set encryption=wireguard")?;
@@ -94,7 +94,7 @@ fn switching_on_rotating_and_switching_off_break_none_of_200_connections() -> Re
     site.remuda("encryption rotate")?;
     assert_eq!(status(&site)?["epoch"], 2);
     check_all_paths(&mut site, &containers, &["192.168.1.2", "192.168.2.2"])?;
-    assert_eq!(capture.marked()?, 0);
+    assert_eq!(capture.marked(limit())?, 0);
 
     site.remuda("env set encryption=off")?;
     wait_for("the devices are gone", limit(), || {
@@ -145,7 +145,7 @@ fn nothing_is_in_clear_text_during_a_join_a_rotation_a_killed_agent_and_an_upgra
     site.remuda("encryption rotate")?;
     clients.into_iter().chain([datagrams]).try_for_each(Client::finish)?;
     let busy = Client::tcp(&site.ns("c"), "192.168.1.2:7002", 5)?;
-    assert_eq!(capture.marked()?, 0);
+    assert_eq!(capture.marked(limit())?, 0);
     busy.finish()?;
     site.leave()?;
     wait_for("wireguard-go has ended", limit(), || Ok(daemons(&site, "h2").is_empty().then_some(())))?;
