@@ -1,6 +1,7 @@
 //! `cargo xtask chaos`: runs the test `chaos` of the group `faults` for a given time, and shows its progress.
 
 use crate::cargo;
+use crate::dist::Arch;
 use crate::test::{self, BINARY_ENV, Group, sandbox::Sandbox};
 use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
@@ -33,7 +34,7 @@ pub fn run(args: &Args) -> Result<()> {
     let given = args.binary.as_ref().map(|path| path.canonicalize().with_context(|| path.display().to_string()));
     let given = given.transpose()?;
     let program = test::build_suite(Group::Faults)?;
-    let binary = given.map_or_else(release_build, Ok)?;
+    let binary = given.map_or_else(|| Arch::NATIVE.release_binary(), Ok)?;
     let results = cargo::at(&format!("target/chaos/seed-{}", args.seed));
     if results.exists() {
         std::fs::remove_dir_all(&results).with_context(|| format!("removing {}", results.display()))?;
@@ -46,10 +47,4 @@ pub fn run(args: &Args) -> Result<()> {
     cargo::run(&mut command, &format!("seed {} failed", args.seed))?;
     ensure!(results.join("history.json").exists(), "the test did not run");
     Ok(())
-}
-
-fn release_build() -> Result<PathBuf> {
-    let mut build = cargo::cargo(&["build", "--release", "--package", "remuda-cli"]);
-    cargo::run(build.env("REMUDA_UI_REQUIRED", "1"), "remuda did not compile; see the errors above")?;
-    Ok(cargo::at("target/release/remuda"))
 }

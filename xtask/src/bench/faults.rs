@@ -18,8 +18,9 @@ const LONGER: [(&str, &str); 7] = [
     ("REMUDA_FAULTS_TURNOVERS", "50"),
 ];
 
-/// The long tests print figures too, except the upgrades from the last release, which need its binary.
-const LONG_TESTS: [&str; 3] = ["--include-ignored", "--skip", "released::"];
+/// The long tests print figures too, except the upgrades from the last release, which need its binary, and the
+/// chaos test.
+const LONG_TESTS: [&str; 5] = ["--include-ignored", "--skip", "released::", "--skip", "chaos::"];
 
 pub fn run() -> Result<()> {
     crate::setup::tests()?;

@@ -9,13 +9,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use nix::mount::{MsFlags, mount};
+use remuda_api::encryption::PORTS as WIREGUARD_PORTS;
 use remuda_lab::fault::{Direction, Frozen};
 use remuda_lab::{Lab, netns, process};
 
 use super::schedule::{Fault, HOSTS};
 use super::site::{DISK_BYTES, server_on};
 
-const WIREGUARD_PORTS: [u16; 2] = [8446, 8447];
 const BUSY_PROCESSES_PER_CORE: usize = 2;
 
 /// Ends its fault when it is dropped. Killed processes are left to [`restart_services`].
