@@ -99,7 +99,8 @@ impl Reconciler {
 
     /// A short job can exit, and lose its network namespace, between the plan and this step.
     fn has_exited_before_setup(&self, action: &Action) -> bool {
-        matches!(action, Action::PlugEndpoint(plug) if self.parts.runtimes.namespace(&plug.name).is_none())
+        let Action::PlugEndpoint(plug) = action else { return false };
+        self.parts.runtimes.namespace(&plug.name).is_none_or(|path| !path.exists())
     }
 }
 
