@@ -58,7 +58,7 @@ pub fn refused(connection: &Connection, path: &str, problem: &Problem) -> Failur
             .advice(format!("the key was read from {key_file}; check --key-file (or REMUDA_KEY_FILE)")),
         403 => Failure::new(format!("permission denied: {reason}"))
             .advice(format!("the API key was read from {key_file}; select another key with --key-file")),
-        404 => Failure::new(format!("the server at {api} does not support {path}"))
+        404 => Failure::unsupported(format!("the server at {api} does not support {path}"))
             .advice("the server may be older than this client; compare the versions with `remuda version`"),
         502..=504 if is_from_server(problem) => host_unavailable(path, &reason),
         502..=504 => Failure::new(format!("cannot reach the server through the proxy at {api}: {reason}"))

@@ -20,11 +20,19 @@ pub struct Failure {
     code: u8,
     /// The body was printed already, in a form of its own.
     is_shown: bool,
+    is_unsupported: bool,
 }
 
 impl Failure {
     pub fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), details: Vec::new(), advice: None, code: 1, is_shown: false }
+        Self {
+            message: message.into(),
+            details: Vec::new(),
+            advice: None,
+            code: 1,
+            is_shown: false,
+            is_unsupported: false,
+        }
     }
 
     /// For text with intended line breaks: the first line is the message and the others are details.
@@ -41,6 +49,15 @@ impl Failure {
     /// Everything worth saying stands on the screen already.
     pub fn shown() -> Self {
         Self { is_shown: true, ..Self::new("") }
+    }
+
+    /// The server does not have the route, usually because it is older than this client.
+    pub fn unsupported(message: impl Into<String>) -> Self {
+        Self { is_unsupported: true, ..Self::new(message) }
+    }
+
+    pub fn is_unsupported(&self) -> bool {
+        self.is_unsupported
     }
 
     pub fn is_usage(&self) -> bool {

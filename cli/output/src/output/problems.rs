@@ -34,13 +34,12 @@ impl Problems {
         if format == Format::Json {
             return Problems::default();
         }
-        let mut all: Vec<StatusProblem> = match client.look_up(&["problems"]).await {
-            Err(Refusal::Unreachable(_) | Refusal::Lost(_)) => {
+        let mut all: Vec<StatusProblem> = client.look_up(&["problems"]).await.unwrap_or_else(|refusal| {
+            if hides_problems(&refusal) {
                 errln!("note: cannot read the list of problems, so some may not be shown (see `remuda status`)");
-                Vec::new()
             }
-            read => read.unwrap_or_default(),
-        };
+            Vec::new()
+        });
         all.retain(|problem| is_wanted(problem) && LISTED.iter().all(|kind| kind.name() != problem.kind));
         Problems(all)
     }
@@ -65,6 +64,11 @@ impl Problems {
         }
         notes
     }
+}
+
+/// Every failure does, except that of a server which has no such list.
+fn hides_problems(refusal: &Refusal) -> bool {
+    !matches!(refusal, Refusal::Other(failure) if failure.is_unsupported())
 }
 
 /// A row whose STATE is not `active` while its object has a problem.
@@ -105,6 +109,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::common::failure::Failure;
+
+    #[test]
+    fn a_listing_says_that_it_cannot_read_the_problems_unless_the_server_is_too_old() {
+        assert!(hides_problems(&Refusal::Other(Failure::new("the server failed"))));
+        assert!(hides_problems(&Refusal::Lost(Failure::new("the connection was reset"))));
+        assert!(!hides_problems(&Refusal::Other(Failure::unsupported("no such route"))));
+    }
 
     #[test]
     fn a_service_with_a_problem_is_not_listed_as_active() {
