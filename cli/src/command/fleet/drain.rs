@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use remuda_api::resource::{Availability, DrainPlan, Host, HostPatch, HostState};
+use remuda_api::resource::{Address, Availability, DrainPlan, Host, HostPatch, HostState};
 use reqwest::Method;
 
 use super::host::host_named;
@@ -63,6 +63,11 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
     if host.state != HostState::Ready {
         let reason = host.reason.as_deref().unwrap_or("it is not responding");
         errln!("note: {} is {}: {reason}", host.name, word(&host.state));
+        // The drain has begun, and must not fail for a warning. Older servers have no addresses.
+        let addresses: Vec<Address> = client.get(&["addresses"]).await.unwrap_or_default();
+        for warning in addresses.iter().filter_map(|address| stuck_address(&host.name, address)) {
+            errln!("warning: {warning}");
+        }
     }
     if args.detach || emptying.before == 0 {
         return Ok(ExitCode::SUCCESS);
@@ -76,6 +81,17 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
         confirm_alive(&host.name, client).await?;
     }
     Ok(end.code())
+}
+
+/// A host releases a floating address only through its agent. Without one, its kernel keeps answering.
+fn stuck_address(host: &str, Address { address, announce }: &Address) -> Option<String> {
+    let announce = announce.as_ref().filter(|announce| announce.host.as_deref() == Some(host))?;
+    let (length, interface) = (if address.contains(':') { 128 } else { 32 }, announce.interface.as_deref());
+    Some(format!(
+        "{address} stays on {host} until its agent is back, and is forwarded to the backends that it knew last; \
+         to move it now, run `ip address del {address}/{length} dev {}` on {host}",
+        interface.unwrap_or("INTERFACE")
+    ))
 }
 
 /// Shows what draining this host moves and stops, and asks if a service goes down or data stays behind.
@@ -129,4 +145,22 @@ async fn say_what_waits(emptying: &Emptying, client: &Client) -> Result<(), Fail
         errln!("note: {reason} ({})", containers(count));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use remuda_api::assignment::floating::AnnounceStatus;
+
+    use super::*;
+
+    #[test]
+    fn only_the_holder_of_an_address_is_told_how_to_release_it() {
+        let (host, interface) = (Some("h2".to_owned()), Some("eth1".to_owned()));
+        let announce = Some(AnnounceStatus { host, interface, ..AnnounceStatus::default() });
+        let held = Address { address: "2001:db8::200".into(), announce };
+        let warning = stuck_address("h2", &held).unwrap();
+        assert!(warning.ends_with("run `ip address del 2001:db8::200/128 dev eth1` on h2"), "{warning}");
+        assert_eq!(stuck_address("h1", &held), None);
+        assert_eq!(stuck_address("h2", &Address { announce: None, ..held }), None);
+    }
 }

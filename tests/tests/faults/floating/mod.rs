@@ -191,6 +191,28 @@ fn the_address_outlives_its_agent_exposes_no_port_of_the_host_and_is_released() 
 
 #[test]
 #[ignore = "needs --full"]
+fn draining_a_holder_without_an_agent_prints_the_command_that_moves_the_address() {
+    let mut site = Site::on(Fleet::up("f-float-drain", 3).unwrap());
+    let (ip, holder) = site.announce((200..220).map(|last| site.address(last)));
+    site.fleet.lab.kill(&holder).unwrap();
+    let lab = &site.fleet.lab;
+    let is_noticed = || {
+        let hosts = site.fleet.list(&["hosts"])?;
+        Ok(hosts.iter().any(|host| host["name"] == *holder && host["state"] != "ready").then_some(()))
+    };
+    wait_for("the server misses the agent", LIMIT, is_noticed).unwrap();
+
+    let said = String::from_utf8(lab.remuda(&["host", "drain", &holder, "--detach"]).unwrap().stderr).unwrap();
+    let warning = said.lines().find(|line| line.starts_with(&format!("warning: {ip} stays on {holder}")));
+    let command: Vec<&str> = warning.expect(&said).split('`').nth(1).expect(&said).split(' ').collect();
+    lab.output(&holder, &command).unwrap();
+    assert_ne!(site.wait_for_holders(ip, 1), [holder]);
+    site.wait_for_service(ip);
+    site.end();
+}
+
+#[test]
+#[ignore = "needs --full"]
 fn an_address_in_use_is_not_taken_and_a_host_that_leaves_releases_its_own() {
     let site = Site::on(Fleet::up("f-float-use", 2).unwrap());
     let used = site.fleet.lab.state.client.ip.clone();
