@@ -40,3 +40,9 @@ export function problemsOf(all: StatusProblem[], name: string, isStack = false):
 export function withProblems(state: string, problems: StatusProblem[]): string {
   return problems.length > 0 && ["healthy", "ready"].includes(state) ? "degraded" : state;
 }
+
+/** The notice for a list of problems that failed to load. An unreachable server (status 0) has a warning of its own. */
+export function unreadNotice(error: { status: number; message: string } | null): string | undefined {
+  if (!error || error.status === 0) return undefined;
+  return `Problems may be missing from this page, because their list failed to load: ${error.message}`;
+}

@@ -1,11 +1,11 @@
 // The server's problems on the pages of hosts, stacks and services.
 
-import { currentData, useApi } from "../api/query";
+import { currentData, useApi, type Read } from "../api/query";
 import type { StatusProblem } from "../api/types";
 import { StateBadge } from "../components/Badge";
 import { Message, Notice } from "../components/States";
 import { capitalize } from "../util/format";
-import { problemsOf, withProblems } from "../util/problems";
+import { problemsOf, unreadNotice, withProblems } from "../util/problems";
 
 /** Many problems begin without a change of the fleet's state, and the list is too costly to reload at each change. */
 const INTERVAL_MS = 5000;
@@ -17,12 +17,12 @@ interface Subject {
   isStack?: boolean;
 }
 
+function useAllProblems(): Read<StatusProblem[]> {
+  return useApi<StatusProblem[]>("/v1/problems", { everyMs: INTERVAL_MS });
+}
+
 function useProblems({ name, isStack }: Subject): StatusProblem[] {
-  return problemsOf(
-    currentData(useApi<StatusProblem[]>("/v1/problems", { everyMs: INTERVAL_MS })) ?? [],
-    name,
-    isStack,
-  );
+  return problemsOf(currentData(useAllProblems()) ?? [], name, isStack);
 }
 
 export function ProblemBadge({ state, ...subject }: Subject & { state: string }) {
@@ -30,11 +30,12 @@ export function ProblemBadge({ state, ...subject }: Subject & { state: string })
 }
 
 export function ProblemNotices(subject: Subject) {
-  return useProblems(subject)
-    .slice(0, NOTICES_SHOWN)
-    .map(({ id, object, severity, message, fix }) => (
-      <Notice key={id} tone={severity === "critical" ? "bad" : "warn"}>
-        <Message text={`${subject.isStack ? `${object}: ${message}` : capitalize(message)}. Next: ${fix}`} />
-      </Notice>
-    ));
+  const problems = useProblems(subject);
+  const unread = unreadNotice(useAllProblems().error);
+  if (unread) return <Notice tone="warn">{unread}</Notice>;
+  return problems.slice(0, NOTICES_SHOWN).map(({ id, object, severity, message, fix }) => (
+    <Notice key={id} tone={severity === "critical" ? "bad" : "warn"}>
+      <Message text={`${subject.isStack ? `${object}: ${message}` : capitalize(message)}. Next: ${fix}`} />
+    </Notice>
+  ));
 }
