@@ -56,6 +56,8 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
         return Ok(if plan.containers.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_USAGE) });
     }
     announce(&name, args.confirm, client).await?;
+    // These only serve a warning, and older servers have none.
+    let addresses: Vec<Address> = client.get(&["addresses"]).await.unwrap_or_default();
     let host = set(&name, Availability::Drain, client).await?;
     let seen = look(client).await?;
     let emptying = Emptying::of(&host.name, &seen);
@@ -63,8 +65,8 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
     if host.state != HostState::Ready {
         let reason = host.reason.as_deref().unwrap_or("it is not responding");
         errln!("note: {} is {}: {reason}", host.name, word(&host.state));
-        // The drain has begun, and must not fail for a warning. Older servers have no addresses.
-        let addresses: Vec<Address> = client.get(&["addresses"]).await.unwrap_or_default();
+    }
+    if host.state == HostState::ControlLost {
         for warning in addresses.iter().filter_map(|address| stuck_address(&host.name, address)) {
             errln!("warning: {warning}");
         }

@@ -198,7 +198,7 @@ fn draining_a_holder_without_an_agent_prints_the_command_that_moves_the_address(
     let lab = &site.fleet.lab;
     let is_noticed = || {
         let hosts = site.fleet.list(&["hosts"])?;
-        Ok(hosts.iter().any(|host| host["name"] == *holder && host["state"] != "ready").then_some(()))
+        Ok(hosts.iter().any(|host| host["name"] == *holder && host["state"] == "control-lost").then_some(()))
     };
     wait_for("the server misses the agent", LIMIT, is_noticed).unwrap();
 
