@@ -68,7 +68,11 @@ impl Problems {
 
 /// Every failure does, except that of a server which has no such list.
 fn hides_problems(refusal: &Refusal) -> bool {
-    !matches!(refusal, Refusal::Other(failure) if failure.is_unsupported())
+    match refusal {
+        Refusal::NotFound(_) => false,
+        Refusal::Other(failure) => !failure.is_unsupported(),
+        _ => true,
+    }
 }
 
 /// A row whose STATE is not `active` while its object has a problem.
@@ -116,6 +120,8 @@ mod tests {
         assert!(hides_problems(&Refusal::Other(Failure::new("the server failed"))));
         assert!(hides_problems(&Refusal::Lost(Failure::new("the connection was reset"))));
         assert!(!hides_problems(&Refusal::Other(Failure::unsupported("no such route"))));
+        let not_found = json!({"type": "about:blank", "title": "Not Found", "status": 404, "detail": "no such route"});
+        assert!(!hides_problems(&Refusal::NotFound(serde_json::from_value(not_found).unwrap())));
     }
 
     #[test]
