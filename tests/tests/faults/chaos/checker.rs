@@ -174,7 +174,11 @@ mod tests {
         let requests = seconds().map(|start_s| Request { start_s, end_s: start_s + 0.1, error: None }).collect();
         let mut history = History {
             episodes: vec![update, cut],
-            clients: [("web", ClientRecord { services: &["shop/web"], has_spare_replica: true, requests })].into(),
+            clients: [(
+                "web",
+                ClientRecord { services: &["shop/web"], has_spare_replica: true, requests, pending_s: None },
+            )]
+            .into(),
             statuses: seconds().map(|start_s| Status { start_s, end_s: start_s + 0.1, problems: vec![] }).collect(),
             ..History::default()
         };

@@ -128,7 +128,7 @@ impl Clients {
             ("slow-ingress", Page::new(site, 80).via(SLOW_API), &["remuda-ingress/proxy", "shop/web", "shop/api"]),
         ] {
             wait_for(&format!("client {name} is served"), LIMIT, || page.get().map(Some))?;
-            let record = ClientRecord { services, has_spare_replica: true, requests: Vec::new() };
+            let record = ClientRecord { services, has_spare_replica: true, ..ClientRecord::default() };
             clients.request(name, record, REQUEST_PAUSE, move |_| page.get().map(drop));
         }
         let single = |services| ClientRecord { services, ..ClientRecord::default() };
@@ -171,9 +171,13 @@ impl Clients {
         self.recorder.history().clients.insert(name, record);
         self.repeat(pause, move |recorder| {
             let start_s = recorder.now_s();
+            recorder.history().clients.entry(name).or_default().pending_s = Some(start_s);
             let error = request(recorder).err().map(|error| format!("{error:#}"));
             let request = Request { start_s, end_s: recorder.now_s(), error };
-            recorder.history().clients.entry(name).or_default().requests.push(request);
+            let mut history = recorder.history();
+            let client = history.clients.entry(name).or_default();
+            client.requests.push(request);
+            client.pending_s = None;
         });
     }
 

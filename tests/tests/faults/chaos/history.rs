@@ -45,6 +45,9 @@ pub struct ClientRecord {
     pub services: &'static [&'static str],
     pub has_spare_replica: bool,
     pub requests: Vec<Request>,
+    /// The start of the request that is under way.
+    #[serde(skip)]
+    pub pending_s: Option<f64>,
 }
 
 #[derive(Debug, Serialize)]

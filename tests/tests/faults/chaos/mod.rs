@@ -172,6 +172,8 @@ impl Run {
         for (name, client) in &history.clients {
             let last = client.requests.last().with_context(|| format!("client {name} has not run yet"))?;
             ensure!(!client.has_spare_replica || last.start_s >= calm_s, "client {name} is waiting");
+            // Its failure would otherwise be attributed to the next episode.
+            ensure!(client.pending_s.is_none_or(|start_s| start_s >= since_s), "client {name} has an older request");
             let recent = client.requests.iter().rev().take_while(|request| request.end_s >= calm_s).chain([last]);
             let error = recent.filter_map(|request| request.error.as_ref()).next();
             ensure!(error.is_none(), "client {name}: {error:?}");
