@@ -120,7 +120,7 @@ pub fn processes(lab: &Lab, host: &str, matches: impl Fn(&str) -> bool) -> Resul
 }
 
 /// The first process of each Docker container. Docker is not asked, because another fault may have stopped it.
-fn containers(lab: &Lab, host: &str) -> Result<Vec<u32>> {
+pub fn containers(lab: &Lab, host: &str) -> Result<Vec<u32>> {
     let shims = processes(lab, host, |program| program.contains("containerd-shim"))?;
     let is_child = |pid: &u32| process::parent(*pid).is_some_and(|parent| shims.contains(&parent));
     Ok(process::all().into_iter().filter(is_child).collect())

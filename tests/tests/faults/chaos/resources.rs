@@ -7,7 +7,7 @@ use remuda_lab::Lab;
 use remuda_lab::memory::Memory;
 use remuda_tests::pins;
 
-use super::faults::processes;
+use super::faults::{containers, processes};
 use super::history::Resources;
 use super::schedule::HOSTS;
 use super::site::server_on;
@@ -18,7 +18,9 @@ pub fn count(lab: &Lab) -> Result<Resources> {
         let mut objects = pins::entries(lab, host)?;
         objects.insert("containers".into(), lab.engine(host)?.containers()?.len());
         objects.insert("interfaces".into(), lab.output(host, &["ip", "-oneline", "link"])?.lines().count());
-        for program in ["etcd", "wireguard-go", "containerd-shim-runc-v2"] {
+        // These may be unknown to Docker. Shims are not counted: Docker leaves an empty one if it is killed during a start.
+        objects.insert("container processes".into(), containers(lab, host)?.len());
+        for program in ["etcd", "wireguard-go"] {
             objects.insert(program.into(), processes(lab, host, |one| one.ends_with(program))?.len());
         }
         resources.objects.extend(objects.into_iter().map(|(name, count)| (format!("{host} {name}"), count as u64)));
