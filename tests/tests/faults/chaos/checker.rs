@@ -8,6 +8,8 @@ use super::history::{ClientRecord, EpisodeRecord, History, Problem, Request, Sta
 const OUTAGE_S: f64 = 15.0;
 /// Failures belong to one outage unless the client is served for this long between them.
 const RECOVERY_S: f64 = 3.0;
+/// The server reports a recovery when it publishes it. The hosts have this long to apply it.
+const PROPAGATION_S: f64 = 1.0;
 /// Connections between servers, agents and etcd come and go.
 const DESCRIPTOR_SLACK: u64 = 16;
 /// An allocator keeps freed pages, and the event and audit logs fill up to their limits.
@@ -60,10 +62,10 @@ fn status(history: &History) -> Vec<String> {
     let mut found = Vec::new();
     for (name, client) in &history.clients {
         for (start_s, end_s) in outages(client) {
-            // After a fault, a connection that is still backing off does not show that the service is still down.
+            // After a fault, only a request that starts after the status shows that the service is still down.
             let still_fails = |status: &Status| {
                 has_fault(history, status)
-                    || failures(client).any(|(one, _)| (status.start_s..end_s).contains(&one.start_s))
+                    || failures(client).any(|(one, _)| (status.end_s + PROPAGATION_S..end_s).contains(&one.start_s))
             };
             let is_due =
                 |status: &&Status| status.start_s >= start_s + OUTAGE_S && status.end_s <= end_s && still_fails(status);
@@ -204,6 +206,8 @@ mod tests {
             history.clients.get_mut("web").unwrap().requests[64].end_s = 69.5;
         };
         assert!(failing(last_attempt_ends_late).is_empty());
+        let status_is_just_ahead = |history: &mut History| history.statuses[63].problems.clear();
+        assert!(failing(status_is_just_ahead).is_empty());
         assert_eq!(failing(|history| history.stores.get_mut("API").unwrap().reported_lost.clear()), [0]);
         assert_eq!(failing(|history| history.denied_successes.push((40.0, "api".into()))), [1]);
         assert_eq!(failing(|history| history.clear_frames = 1), [1]);

@@ -48,6 +48,8 @@ services:
         test -e $$PGDATA/PG_VERSION || { initdb --no-locale -A trust && echo 'host all all all trust' >>$$PGDATA/pg_hba.conf; }
         rm -f $$PGDATA/postmaster.pid
         exec postgres -c listen_addresses='*' -c shared_buffers=16MB -k /tmp
+    # Without it, the container counts as healthy while PostgreSQL recovers from a crash.
+    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 10s, retries: 30, start_period: 3m, start_interval: 1s}
     stop_signal: SIGINT
     ports: ["5432:5432"]
     volumes: ["data:/var/lib/postgresql"]
