@@ -6,6 +6,9 @@
 //!
 //! There is no quorum, so both sides of a partition have a holder. That is safe, because every host can serve every
 //! packet. When two holders hear each other, the claim with the higher term wins.
+//!
+//! A host that receives no heartbeats marks its own as isolated. It may be able to send and not to receive, so the others
+//! treat it as silent, and only counter its announcements.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +33,8 @@ pub const TUNNEL_TIMEOUT: Duration = Duration::from_millis(1600);
 const ANNOUNCE_PAUSES_MS: [u64; 5] = [100, 100, 500, 1_000, 10_000];
 /// An address as 16 bytes, and a term.
 const CLAIM_BYTES: usize = 20;
+/// Follows the claims of a host that receives no heartbeats. Older agents ignore it.
+const ISOLATED: [u8; 1] = [1];
 
 /// A step for the caller to execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +62,10 @@ pub enum Holder {
 pub struct Election {
     node_id: u16,
     addresses: BTreeMap<IpAddr, Address>,
-    /// The time of each peer's last heartbeat.
+    /// The time of each peer's last heartbeat, except for those marked as [`ISOLATED`].
     heard: BTreeMap<u16, Duration>,
+    /// The time of the last heartbeat of any kind. None after [`TIMEOUT`].
+    received: Option<Duration>,
     last_tick: Duration,
     /// The time of the first tick after the last pause of this process.
     resumed: Duration,
@@ -108,6 +115,8 @@ impl Held {
 struct Context {
     /// Another candidate is alive.
     has_peers: bool,
+    /// There are other candidates, and no heartbeat arrives.
+    is_isolated: bool,
     /// The wait for the live candidates that are preferred to this host.
     stagger: Duration,
     /// The agent of [`Address::other`] is silent, and this is whether its kernel answers through the tunnel.
@@ -118,8 +127,8 @@ struct Context {
 
 impl Election {
     pub fn new(node_id: u16) -> Election {
-        let (last_tick, resumed) = (Duration::ZERO, Duration::ZERO);
-        Election { node_id, addresses: BTreeMap::new(), heard: BTreeMap::new(), last_tick, resumed, conflicts: 0 }
+        let (addresses, heard, received, last_tick, resumed) = Default::default();
+        Election { node_id, addresses, heard, received, last_tick, resumed, conflicts: 0 }
     }
 
     /// Sets the addresses with their candidates, and those that the kernel has. The caller releases all others.
@@ -147,18 +156,30 @@ impl Election {
                 message.extend(held.term.to_be_bytes());
             }
         }
+        if self.received.is_none() {
+            message.extend(ISOLATED);
+        }
         (message, peers)
     }
 
     /// Processes a peer's heartbeat.
     pub fn receive(&mut self, from: u16, message: &[u8], now: Duration) {
-        let is_back = !self.is_alive(from, now);
-        self.heard.insert(from, now);
+        let (claims, rest) = message.as_chunks::<CLAIM_BYTES>();
+        let is_isolated = rest.starts_with(&ISOLATED);
+        let is_back = !is_isolated && !self.is_alive(from, now);
+        self.received = Some(now);
+        if !is_isolated {
+            self.heard.insert(from, now);
+        }
         for (ip, address) in &mut self.addresses {
-            let mut claims = message.chunks_exact(CLAIM_BYTES);
-            let term = claims.find(|claim| claim.starts_with(&encode(*ip))).and_then(<[u8]>::last_chunk);
-            let term = term.map(|bytes| u32::from_be_bytes(*bytes));
+            let claim = claims.iter().find(|claim| claim.starts_with(&encode(*ip)));
+            let term = claim.and_then(|claim| claim.last_chunk()).map(|bytes| u32::from_be_bytes(*bytes));
             match term {
+                // The claim does not delay a takeover, and displaces no holder.
+                Some(term) if is_isolated => {
+                    (address.other, address.highest_term) =
+                        (address.other.or(Some(from)), address.highest_term.max(term));
+                }
                 Some(term) => {
                     (address.other, address.claimed, address.answered) = (Some(from), now, None);
                     (address.highest_term, address.unanswered_probes) = (address.highest_term.max(term), 0);
@@ -167,7 +188,7 @@ impl Election {
                 None => {}
             }
             let Some(held) = &mut address.held else { continue };
-            if let Some(term) = term {
+            if let Some(term) = term.filter(|_| !is_isolated) {
                 held.has_lost |= (term, Reverse(from)) > (held.term, Reverse(self.node_id));
                 held.unsettled = now;
             }
@@ -197,12 +218,14 @@ impl Election {
             self.resumed = now;
         }
         self.heard.retain(|_, heard| now.saturating_sub(*heard) < TIMEOUT);
+        self.received = self.received.filter(|received| now.saturating_sub(*received) < TIMEOUT);
         let mut actions = Vec::new();
         for (ip, address) in &mut self.addresses {
             let is_alive = |id: &&u16| self.heard.contains_key(id);
             let preferred = address.candidates.iter().take_while(|id| **id != self.node_id).filter(is_alive);
             let context = Context {
                 has_peers: address.candidates.iter().any(|id| is_alive(&id)),
+                is_isolated: self.received.is_none() && address.candidates.len() > 1,
                 stagger: STAGGER * preferred.count() as u32,
                 is_silent_other_reachable: address.other.filter(|id| !is_alive(&id)).map(is_reachable),
                 resumed: self.resumed,
@@ -286,7 +309,9 @@ impl Address {
             held.term = self.next_term();
             held.announce_again(now);
         }
-        let is_due = now >= held.announce_at;
+        // Another host may have taken over, and a repeated announcement would draw its clients here.
+        let is_withheld = context.is_isolated && held.announcements == ANNOUNCE_PAUSES_MS.len() - 1;
+        let is_due = now >= held.announce_at && !is_withheld;
         if is_due {
             held.announce_at = now + Duration::from_millis(ANNOUNCE_PAUSES_MS[held.announcements]);
             held.announcements = (held.announcements + 1).min(ANNOUNCE_PAUSES_MS.len() - 1);

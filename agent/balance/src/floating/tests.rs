@@ -14,6 +14,8 @@ struct Host {
     /// Hosts exchange IP packets only within their side.
     side: u8,
     is_link_down: bool,
+    /// It sends, and receives no IP packet.
+    drops_inbound: bool,
 }
 
 #[derive(Default)]
@@ -51,9 +53,11 @@ impl Link {
         let (side, is_usable, now) = (self.hosts[id].side, !self.hosts[id].is_link_down, self.now);
         let present = self.hosts[id].has_address.then_some(IP).into_iter().collect();
         agent.configure(&[(IP, (0..self.hosts.len() as u16).collect())].into(), &present, now);
-        for (_, action) in agent.tick(now, &|_| is_usable, &|other| self.hosts[usize::from(other)].side == side) {
+        let drops_inbound = self.hosts[id].drops_inbound;
+        let is_reachable = |host: &Host| host.side == side && !host.drops_inbound && !drops_inbound;
+        for (_, action) in agent.tick(now, &|_| is_usable, &|other| is_reachable(&self.hosts[usize::from(other)])) {
             let answers = |(other, host): (usize, &Host)| {
-                other != id && host.has_address && (host.side == side || self.passes_arp)
+                other != id && host.has_address && (is_reachable(host) || self.passes_arp)
             };
             match action {
                 Action::Probe if self.has_foreign_owner || self.hosts.iter().enumerate().any(answers) => {
@@ -68,7 +72,7 @@ impl Link {
         let (message, peers) = agent.heartbeat();
         for peer in peers {
             let host = &mut self.hosts[usize::from(peer)];
-            if let Some(other) = host.agent.as_mut().filter(|_| host.side == side) {
+            if let Some(other) = host.agent.as_mut().filter(|_| host.side == side && !host.drops_inbound) {
                 other.receive(id as u16, &message, now);
             }
         }
@@ -89,6 +93,32 @@ fn the_next_host_takes_over_and_keeps_the_address_when_the_partition_heals() {
         link.hosts[0].side = 0;
         assert_eq!(link.run(TICK * 2), [1]);
         assert_eq!((link.run(PROMISE), link.last_announcer, link.takeovers), (vec![1], Some(1), 2));
+    }
+}
+
+#[test]
+fn a_holder_that_only_sends_is_replaced_and_announces_no_more() {
+    for (hosts, passes_arp) in [(2, false), (3, false), (3, true)] {
+        let mut link = Link { passes_arp, ..Link::settled(hosts) };
+        link.hosts[0].drops_inbound = true;
+        assert_eq!(link.run(TIMEOUT + PROMISE), [0, 1]);
+        // Without its agent, the successor cannot counter an announcement.
+        let successor = link.hosts[1].agent.take();
+        assert_eq!((link.run(PROMISE * 10), link.last_announcer), (vec![0, 1], Some(1)));
+        (link.hosts[0].drops_inbound, link.hosts[1].agent) = (false, successor);
+        let holders = link.run(PROMISE * 2);
+        assert_eq!((holders.len(), link.last_announcer, link.takeovers), (1, Some(holders[0]), 2));
+    }
+}
+
+#[test]
+fn a_standby_that_only_sends_does_not_displace_the_holder() {
+    for hosts in [2, 3] {
+        let mut link = Link::settled(hosts);
+        link.hosts[1].drops_inbound = true;
+        assert_eq!((link.run(PROMISE * 4), link.last_announcer), (vec![0, 1], Some(0)));
+        link.hosts[1].drops_inbound = false;
+        assert_eq!((link.run(PROMISE), link.last_announcer), (vec![0], Some(0)));
     }
 }
 
@@ -164,16 +194,17 @@ fn any_sequence_of_faults_ends_with_one_holder() {
         };
         for _ in 0..30 {
             let id = random(5) as usize;
-            match random(5) {
+            match random(6) {
                 0 => link.hosts[id].agent = None,
                 1 => link.hosts[id].agent = Some(Election::new(id as u16)),
                 2 => link.hosts[id].has_address = false,
+                3 => link.hosts[id].drops_inbound ^= true,
                 _ => link.hosts[id].side = random(3) as u8,
             }
             link.run(TICK * random(15) as u32);
         }
         for (id, host) in link.hosts.iter_mut().enumerate() {
-            host.side = 0;
+            (host.side, host.drops_inbound) = (0, false);
             host.agent.get_or_insert_with(|| Election::new(id as u16));
         }
         let holders = link.run(PROMISE * 2);

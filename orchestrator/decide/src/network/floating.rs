@@ -66,6 +66,10 @@ pub fn status(state: &State, ip: IpAddr) -> Option<AnnounceStatus> {
              address from its interface with `ip address del` on {0}",
             node.name
         )),
+        (Some(node), ..) if state.host_state(node.id) == HostState::Dead => Some(format!(
+            "{0} is dead but still answers for it on the link: repair the network of {0}, or switch it off",
+            node.name
+        )),
         (_, _, Some((node, view))) => Some(format!("{}: {}", node.name, view.problem)),
         (None, ..) if assigned.candidates.is_empty() => {
             Some("no host can announce it: add or upgrade a host in its subnet".to_owned())
@@ -181,6 +185,8 @@ mod tests {
         assert_eq!((before.host.as_deref(), before.standby, before.message), (Some("h1"), vec!["h2".into()], None));
         set_state(&mut state, 1, HostState::Dead);
         assert_eq!(status(&state, IP).unwrap().host, None);
+        node(&mut state, 2).facts.announcements[0].holder = 1;
+        assert!(status(&state, IP).unwrap().message.unwrap().starts_with("h1 is dead but still answers"));
     }
 
     #[test]

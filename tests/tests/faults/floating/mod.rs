@@ -154,6 +154,21 @@ fn another_host_takes_over_without_a_server_and_no_connection_breaks() {
 }
 
 #[test]
+fn the_address_leaves_a_holder_that_sends_but_does_not_receive() {
+    let site = Site::on(Fleet::up("f-float-inbound", 3).unwrap());
+    let (ip, holder) = site.announce((200..220).map(|last| site.address(last)));
+    site.wait_for_service(ip);
+    let (fault, began) = (site.fleet.lab.one_way(&holder, Direction::ToHost).unwrap(), Instant::now());
+    site.wait_for_service(ip);
+    figure::seconds("new connections to a floating address after its holder stops receiving", began.elapsed());
+    let successor = site.wait_for_holders(ip, 2).into_iter().find(|host| *host != holder).unwrap();
+    fault.heal().unwrap();
+    assert_eq!(site.wait_for_holders(ip, 1), [successor]);
+    site.wait_for_service(ip);
+    site.end();
+}
+
+#[test]
 #[ignore = "needs --full"]
 fn the_address_outlives_its_agent_exposes_no_port_of_the_host_and_is_released() {
     let mut site = Site::on(Fleet::up("f-float-agent", 3).unwrap());
