@@ -33,6 +33,31 @@ fn a_blocked_port_nat_and_a_narrow_path_are_each_reported_with_their_cause() {
     super::end(scene.crowd);
 }
 
+#[test]
+fn of_two_hosts_with_a_blocked_tunnel_one_keeps_a_checked_service_healthy() {
+    let check = format!("    x-remuda: {{health_check: {{port: {LINES}, interval: 500, response_timeout: 500}}}}");
+    let crowd = super::crowd_with("f-tunnel-pair", 2, 2, &check);
+    let healthy_on_h1 = || -> Vec<Value> {
+        let is_healthy = |one: &Value| one["service"] == "web" && one["host"] == "h1" && one["health"] == "healthy";
+        crowd.fleet.containers().unwrap().into_iter().filter(is_healthy).map(|one| one["pid"].clone()).collect()
+    };
+    let wait_event = |kind: &str| {
+        wait_for(kind, LIMIT, || Ok(crowd.fleet.list(&["events"])?.into_iter().find(|event| event["kind"] == kind)))
+            .unwrap()
+    };
+    let fault = crowd.fleet.lab.block_udp_port("h2", TUNNEL_PORT).unwrap();
+    // By then, the checks from h2 have failed several times.
+    wait_event("host-tunnel-failed");
+    let pid = wait_for("a replica is healthy on h1", LIMIT, || Ok(healthy_on_h1().pop())).unwrap();
+
+    fault.heal().unwrap();
+    wait_event("host-tunnel-cleared");
+    // h2 checks it again, and may have its old failures on record.
+    super::pass(std::time::Duration::from_secs(3));
+    assert!(healthy_on_h1().contains(&pid));
+    super::end(crowd);
+}
+
 struct Scene {
     crowd: Crowd,
     /// A listener outside the fleet.

@@ -6,6 +6,9 @@
 //!
 //! Asked are hosts that are ready or suspect. A suspect host does not vote, but it is ready or gone within seconds, and
 //! after a restart of the server all are suspect at first: to take the checks away from it would make it begin anew.
+//!
+//! A host whose tunnel is down checks no other host's containers. If it stays in service, because the tunnel fails on
+//! most hosts, it checks its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +24,12 @@ use crate::state::{Container, State};
 /// Asks the right hosts: chooses checkers for what there is now, and forgets what was said of what is gone.
 pub fn ask(state: &mut State) {
     let is_there = |id: &u32| matches!(state.host_state(*id), HostState::Ready | HostState::Suspect);
-    let hosts: Vec<u32> = state.nodes.keys().copied().filter(is_there).collect();
+    let (mut local, hosts): (Vec<u32>, Vec<u32>) =
+        state.nodes.keys().copied().filter(is_there).partition(|id| state.live[id].is_tunnel_down());
+    local.retain(|id| !state.has_tunnel_fault(*id));
+    if local != state.checkers.local {
+        state.checkers = Arc::new(Checkers { local, ..Checkers::default() });
+    }
     let checked: Vec<(u32, u32)> = checked(state).map(|(c, _)| (c.endpoint_id, c.node_id)).collect();
     if state.checkers.is_for(&hosts, &checked) {
         return;

@@ -32,6 +32,8 @@ pub struct Recreation {
 pub struct Checkers {
     /// Hosts that can be asked, ascending.
     pub hosts: Vec<u32>,
+    /// Hosts that check their own containers and no others, ascending.
+    pub local: Vec<u32>,
     pub by_endpoint: BTreeMap<u32, Asked>,
 }
 
@@ -83,6 +85,7 @@ impl Checkers {
         let new: Vec<u32> = hosts.iter().filter(is_new).copied().collect();
         let stays = |host: u32| hosts.binary_search(&host).is_ok();
         let pick_for = |(endpoint_id, own): (u32, u32)| match self.by_endpoint.get(&endpoint_id) {
+            _ if self.local.binary_search(&own).is_ok() => pick(endpoint_id, own, std::iter::once(own)),
             // The best of the old ones and the new ones are the best of all.
             Some(asked) if asked.own == own && asked.hosts.iter().all(|host| *host == 0 || stays(*host)) => {
                 let held = asked.hosts.into_iter().filter(|host| *host != 0);
@@ -91,7 +94,7 @@ impl Checkers {
             _ => pick(endpoint_id, own, hosts.iter().copied()),
         };
         let by_endpoint = checked.iter().map(|pair| (pair.0, pick_for(*pair))).collect();
-        Checkers { hosts, by_endpoint }
+        Checkers { hosts, local: self.local.clone(), by_endpoint }
     }
 
     pub fn is_for(&self, hosts: &[u32], checked: &[(u32, u32)]) -> bool {

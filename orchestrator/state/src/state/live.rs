@@ -62,6 +62,11 @@ pub enum Copies {
 }
 
 impl Live {
+    /// Whether the tunnel to most of its peers fails.
+    pub fn is_tunnel_down(&self) -> bool {
+        self.tunnel_fault.is_some() || self.is_tunnel_held
+    }
+
     /// Whether the host has not reconnected since this server started. It is ready or gone within seconds.
     pub fn is_unheard(&self) -> bool {
         self.state == HostState::Suspect && self.generation == 0 && self.reachable_since_ms == 0

@@ -86,7 +86,7 @@ pub(super) fn check_tunnels(state: &State, hosts: &[Host], findings: &mut Findin
         let Some(condition) = live.tunnel_fault.as_ref().or(live.tunnel_warning.as_ref()) else { continue };
         let cause = Cause::ALL.into_iter().find(|cause| cause.condition_kind() == condition.kind);
         let fix = cause.unwrap_or(Cause::Unreachable).fix(state.underlay_port());
-        let severity = if live.tunnel_fault.is_some() || live.is_tunnel_held { Critical } else { Warning };
+        let severity = if live.is_tunnel_down() { Critical } else { Warning };
         let fix = format!("{fix}; then run `remuda doctor --fleet`");
         let id = findings.add(ProblemKind::TunnelFault, severity, &host.name, &condition.message, fix).id();
         if severity == Critical {

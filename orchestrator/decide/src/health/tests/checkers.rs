@@ -39,6 +39,31 @@ fn alone_a_host_checks_its_own_until_another_one_comes() {
     assert_eq!(fleet.checkers("s-web-1"), [2]);
 }
 
+#[test]
+fn no_check_crosses_a_broken_tunnel_to_a_host_that_stays_in_service() {
+    let mut fleet = Fleet::of(3, ServiceSpec { mode: ServiceMode::Global, ..checked(1, Strategy::None) });
+    let mut checkers_with = |blamed: &[u32], held: &[u32]| {
+        fleet.change(|state, _| {
+            for node_id in 1..=3 {
+                let live = state.live.get_mut(&node_id).expect("a host");
+                let fault = remuda_api::resource::Condition { kind: "tunnel-nat".into(), message: String::new() };
+                live.tunnel_fault = blamed.contains(&node_id).then_some(fault);
+                live.is_tunnel_held = held.contains(&node_id);
+            }
+        });
+        [1, 2, 3].map(|node_id| {
+            let container = fleet.state.containers.values().find(|c| c.node_id == node_id).expect("one on each");
+            let mut checkers = fleet.checkers(&container.name);
+            checkers.sort_unstable();
+            checkers
+        })
+    };
+    assert_eq!(checkers_with(&[3], &[]), [vec![2], vec![1], vec![1, 2]]);
+    assert_eq!(checkers_with(&[2, 3], &[]), [[1], [1], [1]]);
+    assert_eq!(checkers_with(&[], &[1, 2, 3]), [[1], [2], [3]]);
+    assert_eq!(checkers_with(&[], &[]), [[2, 3], [1, 3], [1, 2]]);
+}
+
 /// A table for `hosts`, made from `before`; endpoint `n` runs on host `n % 7 + 1`.
 fn table(before: &Checkers, hosts: &[u32], endpoints: u32) -> Checkers {
     let checked: Vec<(u32, u32)> = (1..=endpoints).map(|id| (id, id % 7 + 1)).collect();

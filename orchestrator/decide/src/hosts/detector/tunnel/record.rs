@@ -65,8 +65,13 @@ pub(super) fn verdict(state: &mut State, node_id: u32, verdict: Option<&Verdict>
         Some(condition) => (EventKind::HostTunnelFailed, condition.message.clone()),
         None => (EventKind::HostTunnelCleared, "the host no longer has a tunnel fault".to_owned()),
     };
+    let was_down = live.is_tunnel_down();
     (live.tunnel_fault, live.tunnel_warning) = (fault, warning);
     live.is_tunnel_held = verdict.is_some_and(|verdict| verdict.role == Role::Held);
+    if was_down && !live.is_tunnel_down() {
+        // Health checks that failed during the fault must not count now.
+        live.reachable_since_ms = now_ms.max(1);
+    }
     if is_news {
         let host = name(state, node_id);
         state.record(now_ms, kind, host, message);
