@@ -64,8 +64,8 @@ pub struct Election {
     addresses: BTreeMap<IpAddr, Address>,
     /// The time of each peer's last heartbeat, except for those marked as [`ISOLATED`].
     heard: BTreeMap<u16, Duration>,
-    /// The time of the last heartbeat of any kind. None after [`TIMEOUT`].
-    received: Option<Duration>,
+    /// The same for those heartbeats.
+    isolated: BTreeMap<u16, Duration>,
     last_tick: Duration,
     /// The time of the first tick after the last pause of this process.
     resumed: Duration,
@@ -117,6 +117,8 @@ struct Context {
     has_peers: bool,
     /// There are other candidates, and no heartbeat arrives.
     is_isolated: bool,
+    /// The agent of [`Address::other`] runs, and receives no heartbeat.
+    is_other_isolated: bool,
     /// The wait for the live candidates that are preferred to this host.
     stagger: Duration,
     /// The agent of [`Address::other`] is silent, and this is whether its kernel answers through the tunnel.
@@ -127,8 +129,8 @@ struct Context {
 
 impl Election {
     pub fn new(node_id: u16) -> Election {
-        let (addresses, heard, received, last_tick, resumed) = Default::default();
-        Election { node_id, addresses, heard, received, last_tick, resumed, conflicts: 0 }
+        let (addresses, heard, isolated, last_tick, resumed) = Default::default();
+        Election { node_id, addresses, heard, isolated, last_tick, resumed, conflicts: 0 }
     }
 
     /// Sets the addresses with their candidates, and those that the kernel has. The caller releases all others.
@@ -148,7 +150,8 @@ impl Election {
 
     /// The heartbeat, and the hosts to send it to.
     pub fn heartbeat(&self) -> (Vec<u8>, BTreeSet<u16>) {
-        let (mut message, mut peers) = (Vec::new(), BTreeSet::new());
+        // An isolated host may no longer be a candidate, and needs a heartbeat to release its addresses.
+        let (mut message, mut peers) = (Vec::new(), BTreeSet::from_iter(self.isolated.keys().copied()));
         for (ip, address) in &self.addresses {
             peers.extend(address.candidates.iter().chain(&address.other).filter(|id| **id != self.node_id));
             if let Some(held) = &address.held {
@@ -156,7 +159,7 @@ impl Election {
                 message.extend(held.term.to_be_bytes());
             }
         }
-        if self.received.is_none() {
+        if self.is_isolated() {
             message.extend(ISOLATED);
         }
         (message, peers)
@@ -167,8 +170,10 @@ impl Election {
         let (claims, rest) = message.as_chunks::<CLAIM_BYTES>();
         let is_isolated = rest.starts_with(&ISOLATED);
         let is_back = !is_isolated && !self.is_alive(from, now);
-        self.received = Some(now);
-        if !is_isolated {
+        if is_isolated {
+            self.isolated.insert(from, now);
+        } else {
+            self.isolated.remove(&from);
             self.heard.insert(from, now);
         }
         for (ip, address) in &mut self.addresses {
@@ -218,14 +223,15 @@ impl Election {
             self.resumed = now;
         }
         self.heard.retain(|_, heard| now.saturating_sub(*heard) < TIMEOUT);
-        self.received = self.received.filter(|received| now.saturating_sub(*received) < TIMEOUT);
-        let mut actions = Vec::new();
+        self.isolated.retain(|_, heard| now.saturating_sub(*heard) < TIMEOUT);
+        let (mut actions, is_isolated) = (Vec::new(), self.is_isolated());
         for (ip, address) in &mut self.addresses {
             let is_alive = |id: &&u16| self.heard.contains_key(id);
             let preferred = address.candidates.iter().take_while(|id| **id != self.node_id).filter(is_alive);
             let context = Context {
                 has_peers: address.candidates.iter().any(|id| is_alive(&id)),
-                is_isolated: self.received.is_none() && address.candidates.len() > 1,
+                is_isolated: is_isolated && address.candidates.len() > 1,
+                is_other_isolated: address.other.is_some_and(|id| self.isolated.contains_key(&id)),
                 stagger: STAGGER * preferred.count() as u32,
                 is_silent_other_reachable: address.other.filter(|id| !is_alive(&id)).map(is_reachable),
                 resumed: self.resumed,
@@ -268,6 +274,10 @@ impl Election {
         }
     }
 
+    fn is_isolated(&self) -> bool {
+        self.heard.is_empty() && self.isolated.is_empty()
+    }
+
     fn is_alive(&self, node_id: u16, now: Duration) -> bool {
         self.heard.get(&node_id).is_some_and(|heard| now.saturating_sub(*heard) < TIMEOUT)
     }
@@ -286,7 +296,7 @@ impl Address {
     /// Whether this holder must yield: to a better claim, or to a previous holder that has no agent to make it yield.
     fn has_lost(&mut self, context: &Context, now: Duration) -> bool {
         let Some(held) = &mut self.held else { return false };
-        let has_rival = context.is_silent_other_reachable == Some(true);
+        let has_rival = context.is_silent_other_reachable == Some(true) && !context.is_other_isolated;
         held.rival_since = held.rival_since.or(Some(now)).filter(|_| has_rival);
         let is_confirmed = |since| self.answered.is_some_and(|answered| answered >= since + TIMEOUT);
         held.has_lost || held.rival_since.is_some_and(is_confirmed)
@@ -309,8 +319,9 @@ impl Address {
             held.term = self.next_term();
             held.announce_again(now);
         }
-        // Another host may have taken over, and a repeated announcement would draw its clients here.
-        let is_withheld = context.is_isolated && held.announcements == ANNOUNCE_PAUSES_MS.len() - 1;
+        // Another host may have taken over, and a repeated announcement would draw its clients here. A host
+        // that took the address while it was alone has the term 0, and may be the only survivor.
+        let is_withheld = context.is_isolated && held.term != 0 && held.announcements == ANNOUNCE_PAUSES_MS.len() - 1;
         let is_due = now >= held.announce_at && !is_withheld;
         if is_due {
             held.announce_at = now + Duration::from_millis(ANNOUNCE_PAUSES_MS[held.announcements]);

@@ -112,6 +112,25 @@ fn a_holder_that_only_sends_is_replaced_and_announces_no_more() {
 }
 
 #[test]
+fn the_only_survivor_repeats_its_announcement() {
+    let mut link = Link::settled(2);
+    link.hosts[0] = Host::default();
+    assert_eq!(link.run(PROMISE * 2), [1]);
+    link.last_announcer = None;
+    assert_eq!((link.run(PROMISE * 5), link.last_announcer), (vec![1], Some(1)));
+}
+
+#[test]
+fn an_isolated_host_that_is_no_candidate_gets_heartbeats() {
+    let mut link = Link::settled(2);
+    let standby = link.hosts[1].agent.as_mut().unwrap();
+    standby.receive(9, &ISOLATED, link.now);
+    assert_eq!(standby.heartbeat().1, [0, 9].into());
+    standby.receive(9, &[], link.now);
+    assert_eq!(standby.heartbeat().1, [0].into());
+}
+
+#[test]
 fn a_standby_that_only_sends_does_not_displace_the_holder() {
     for hosts in [2, 3] {
         let mut link = Link::settled(hosts);
