@@ -60,16 +60,17 @@ pub(super) fn verdict(state: &mut State, node_id: u32, verdict: Option<&Verdict>
     let (fault, warning) = conditions(state, verdict);
     let Some(live) = state.live.get_mut(&node_id) else { return };
     let kind = |condition: &Option<Condition>| condition.as_ref().map(|condition| condition.kind.clone());
-    let is_news = kind(&live.tunnel_fault) != kind(&fault) || kind(&live.tunnel_warning) != kind(&warning);
+    let is_held = verdict.is_some_and(|verdict| verdict.role == Role::Held);
+    let has_other_checkers = live.is_tunnel_held != is_held || (live.tunnel_fault.is_some() && fault.is_none());
+    let is_news =
+        has_other_checkers || kind(&live.tunnel_fault) != kind(&fault) || kind(&live.tunnel_warning) != kind(&warning);
     let (kind, message) = match fault.as_ref().or(warning.as_ref()) {
         Some(condition) => (EventKind::HostTunnelFailed, condition.message.clone()),
         None => (EventKind::HostTunnelCleared, "the host no longer has a tunnel fault".to_owned()),
     };
-    let was_down = live.is_tunnel_down();
-    (live.tunnel_fault, live.tunnel_warning) = (fault, warning);
-    live.is_tunnel_held = verdict.is_some_and(|verdict| verdict.role == Role::Held);
-    if was_down && !live.is_tunnel_down() {
-        // Health checks that failed during the fault must not count now.
+    (live.tunnel_fault, live.tunnel_warning, live.is_tunnel_held) = (fault, warning, is_held);
+    if has_other_checkers {
+        // Health checks that failed across the broken tunnel must not count now.
         live.reachable_since_ms = now_ms.max(1);
     }
     if is_news {
@@ -105,4 +106,24 @@ pub fn reset_path_mtu(state: &mut State, now_ms: u64) {
 
 fn name(state: &State, node_id: u32) -> String {
     state.nodes.get(&node_id).map_or_else(|| format!("node {node_id}"), |node| node.name.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_checks_are_discounted_when_a_host_is_held_and_when_it_is_back() {
+        let mut state = State::default();
+        state.live.insert(1, Live::default());
+        let (cause, translated_source) = (Cause::BlockedPort, String::new());
+        let failure = Failure { cause, observer: 1, peer: 2, is_one_way: false, path_mtu: 0, translated_source };
+        let roles = [Some(Role::Blamed), None, Some(Role::Affected), Some(Role::Held), Some(Role::Affected)];
+        let after = roles.into_iter().zip(1..).map(|(role, now_ms)| {
+            let found = role.map(|role| Verdict { role, peers: vec![2], failure: failure.clone() });
+            verdict(&mut state, 1, found.as_ref(), now_ms);
+            (state.live[&1].reachable_since_ms, state.events.len())
+        });
+        assert_eq!(Vec::from_iter(after), [(0, 1), (2, 2), (2, 3), (4, 4), (5, 5)]);
+    }
 }
