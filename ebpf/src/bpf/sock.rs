@@ -25,7 +25,7 @@ use remuda_abi::{
     traffic::Failure,
 };
 use remuda_ebpf::{
-    socket::{Choice, To, datagram_peer, dial, dial6, meant},
+    socket::{Choice, To, datagram_peer, dial, dial6, meant, per_packet_peer},
     tables::Tables,
 };
 
@@ -62,6 +62,17 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
         To::Leave => {}
         To::Refuse => return reject::<LOG>(Hook::Connect, e, proto, Address { ip_be, port_be, is_native }),
         To::Unserved { traffic } => {
+            if proto == PROTO_UDP
+                && let Some(real_ip_be) = per_packet_peer(&Maps, e, meant_be, bound_ip_be(c))
+            {
+                // The `endpoint` program rejects each datagram until the service has a backend.
+                let note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be: port_be };
+                remember_udp(c, note);
+                count(reason(ip_be, meant_be));
+                put(c, v6, real_ip_be, port_be);
+                log::socket::<LOG>(Hook::Connect, e.endpoint_id, proto, is_native, &note);
+                return ALLOW;
+            }
             if proto == PROTO_TCP {
                 Maps.flow_began(traffic);
                 Maps.flow_failed(traffic, Failure::NoBackend);

@@ -137,13 +137,23 @@ pub fn datagram_peer<T: Tables>(
     if backend_ip_be == DNS_IP_BE || (cost_ns != 0 && !t.admits(Budget::Datagram, e.endpoint_id, cost_ns)) {
         return None;
     }
+    // The program sends no packet of the host back to the host's stack.
+    if e.flags & SOCKET_HOST != 0
+        && !matches!(Addresses::<V4>::route(t, e.vni, backend_ip_be)?.kind(), RouteKind::Block)
+    {
+        return None;
+    }
+    per_packet_peer(t, e, ip_be, bound_ip_be)
+}
+
+/// The address at which the `endpoint` program translates a socket's datagrams for the frontend at `ip_be`, if there is one.
+#[inline(always)]
+pub fn per_packet_peer<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, bound_ip_be: u32) -> Option<u32> {
     if e.flags & SOCKET_HOST == 0 {
         return Some(ip_be);
     }
-    // The program translates only packets from the host's overlay address, and sends none back to the host's stack.
-    let has_other_source = bound_ip_be != 0 && bound_ip_be != host.endpoint_ip_be;
-    let is_container = matches!(Addresses::<V4>::route(t, e.vni, backend_ip_be)?.kind(), RouteKind::Block);
-    if has_other_source || !is_container {
+    // Of the host's packets, the program translates only those from its overlay address.
+    if bound_ip_be != 0 && bound_ip_be != t.host()?.endpoint_ip_be {
         return None;
     }
     if ip_be & e.vip_mask_be == e.vip_net_be {

@@ -47,6 +47,13 @@ fn run(namespace: &str, script: &str) -> Result<String> {
     netns::output(namespace, &["sh", "-ec", script])
 }
 
+fn connect(namespace: &str, to: (&str, u16)) -> Result<UdpSocket> {
+    let socket = netns::inside(namespace, || UdpSocket::bind("0.0.0.0:0"))??;
+    socket.set_read_timeout(Some(LIMIT))?;
+    socket.connect(to)?;
+    Ok(socket)
+}
+
 fn server_of(socket: &UdpSocket) -> Result<String> {
     socket.send(b"?")?;
     let mut reply = [0; 64];
@@ -62,14 +69,7 @@ fn connected_udp_sockets_follow_when_their_backend_is_replaced() -> Result<()> {
     let vip = |n| anyhow::Ok(frontend(FrontendKey::Vip(VIP.parse()?), 7, 0, &[backend_id(2, n)]));
     publish(&pair, 8080, &FrontendSettings::default())?;
     pair.apply(1, &[vip(1)?])?;
-    let connect = |namespace: &str, to: (&str, u16)| {
-        netns::inside(namespace, || {
-            let socket = UdpSocket::bind("0.0.0.0:0")?;
-            socket.set_read_timeout(Some(LIMIT))?;
-            socket.connect(to).map(|()| socket)
-        })
-    };
-    let sockets = [connect(&pair.container(1, 1), (VIP, TARGET))??, connect(&pair.host(1), ("127.0.0.1", 8080))??];
+    let sockets = [connect(&pair.container(1, 1), (VIP, TARGET))?, connect(&pair.host(1), ("127.0.0.1", 8080))?];
     for socket in &sockets {
         assert_eq!(server_of(socket)?, "h2c1");
     }
@@ -78,6 +78,33 @@ fn connected_udp_sockets_follow_when_their_backend_is_replaced() -> Result<()> {
     pair.apply(1, &[vip(2)?, tcp, udp, Action::RemoveBackend { id: backend_id(2, 1) }, gone])?;
     for socket in &sockets {
         assert_eq!(server_of(socket)?, "h2c2");
+    }
+    Ok(())
+}
+
+#[test]
+fn udp_sockets_that_connect_to_an_empty_service_reach_its_first_backend() -> Result<()> {
+    let pair = Pair::new(128)?;
+    pair.up()?;
+    let _mirror = mirror(&pair, 2, 1)?;
+    publish(&pair, 8080, &FrontendSettings::default())?;
+    let set = |backends: &[u32]| {
+        let port = frontend(FrontendKey::Published { protocol: 17, port: 8080 }, 17 << 16 | 8080, TARGET, backends);
+        pair.apply(1, &[frontend(FrontendKey::Vip(VIP.parse()?), 7, 0, backends), port])
+    };
+    set(&[])?;
+    let (container, host) = (pair.container(1, 1), pair.host(1));
+    let (vip, port) = ((VIP, TARGET), ("192.0.2.1", 8080));
+    let ways = [(&container, vip), (&container, port), (&host, vip), (&host, port), (&host, ("127.0.0.1", 8080))];
+    let sockets = ways.map(|(namespace, to)| (connect(namespace, to).unwrap(), format!("{namespace} to {to:?}")));
+    for (socket, way) in &sockets {
+        let error = server_of(socket).unwrap_err().downcast::<std::io::Error>()?;
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused, "{way}");
+    }
+    set(&[backend_id(2, 1)])?;
+    for ((socket, way), (_, (ip, port))) in sockets.iter().zip(ways) {
+        assert_eq!(server_of(socket)?, "h2c1", "{way}");
+        assert_eq!(socket.peer_addr()?, SocketAddr::new(ip.parse()?, port));
     }
     Ok(())
 }
