@@ -11,13 +11,15 @@ use aya_ebpf::{
     bindings::{
         __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L2_ETH, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4, BPF_F_ADJ_ROOM_ENCAP_L4_UDP,
         BPF_F_ADJ_ROOM_FIXED_GSO, BPF_F_INGRESS, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM,
-        BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC,
+        BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH,
+        bpf_adj_room_mode::{BPF_ADJ_ROOM_MAC, BPF_ADJ_ROOM_NET},
         bpf_fib_lookup as FibParams, bpf_sock_tuple,
     },
     helpers::generated::{
-        bpf_fib_lookup, bpf_l3_csum_replace, bpf_l4_csum_replace, bpf_redirect, bpf_redirect_peer, bpf_sk_lookup_udp,
-        bpf_sk_release, bpf_skb_adjust_room, bpf_skb_change_head, bpf_skb_change_tail, bpf_skb_change_type,
-        bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes, bpf_skc_lookup_tcp, bpf_tcp_sock,
+        bpf_clone_redirect, bpf_fib_lookup, bpf_l3_csum_replace, bpf_l4_csum_replace, bpf_redirect, bpf_redirect_peer,
+        bpf_sk_lookup_udp, bpf_sk_release, bpf_skb_adjust_room, bpf_skb_change_head, bpf_skb_change_tail,
+        bpf_skb_change_type, bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes, bpf_skc_lookup_tcp,
+        bpf_tcp_sock,
     },
     programs::TcContext,
 };
@@ -226,6 +228,18 @@ impl Hook for Skb {
     #[inline(always)]
     fn icmp_room(&mut self, bytes: u16) -> Result<(), DropReason> {
         self.adjust(i32::from(bytes), u64::from(BPF_F_ADJ_ROOM_FIXED_GSO), DropReason::PushFailed)
+    }
+    #[inline(always)]
+    fn send_copy(&mut self, is_leaving: bool) -> Result<(), DropReason> {
+        let flags = if is_leaving { 0 } else { u64::from(BPF_F_INGRESS) };
+        // SAFETY: a live context; no pointers besides.
+        done(unsafe { bpf_clone_redirect(self.0, self.ifindex(), flags) }).map_err(|_| DropReason::PushFailed)
+    }
+    #[inline(always)]
+    fn remove_payload(&mut self, bytes: u16) -> Result<(), DropReason> {
+        // SAFETY: a live context; no pointers besides.
+        done(unsafe { bpf_skb_adjust_room(self.0, -i32::from(bytes), BPF_ADJ_ROOM_NET, 0) })
+            .map_err(|_| DropReason::PopFailed)
     }
     #[inline(always)]
     fn pull(&mut self, bytes: u32) {

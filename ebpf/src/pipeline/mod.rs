@@ -8,6 +8,7 @@ pub(crate) mod l3;
 pub(crate) mod native_stages;
 pub(crate) mod published;
 pub(crate) mod rare;
+mod split;
 pub mod stages;
 pub(crate) mod uplink;
 pub mod wireguard;

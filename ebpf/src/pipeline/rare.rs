@@ -13,7 +13,7 @@ use crate::{
         verdict::{Stop, Verdict},
         width::Width,
     },
-    pipeline::{self, control, published, uplink},
+    pipeline::{self, control, published, split, uplink},
     tables::{Addresses, TablesOf},
 };
 use remuda_abi::{
@@ -91,6 +91,9 @@ pub(crate) fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, 
         && let Some(frontend) = lb::published_here(t, host, &flow, dst)
         && !guard::is_closed_to::<W>(&frontend)
     {
+        if split::is_needed(p, host, &flow) {
+            return split::run(p, host, false);
+        }
         if W::ETHER_TYPE == ETH_IPV4 && frontend.flags & FRONTEND_GUARDED != 0 {
             return Err(Stop::Stage(Stage::UplinkGuarded));
         }
@@ -135,5 +138,8 @@ pub(crate) fn leaves<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Res
         return control::leaves(p, t, host, &mut flow);
     }
     fragment::follow(t, host.vni, &mut flow).map_err(|_| Stop::Pass)?;
+    if split::is_needed(p, host, &flow) && uplink::is_tunnelled_reply(t, host, &flow) {
+        return split::run(p, host, true);
+    }
     uplink::from_host_backend(p, t, host, &mut flow)
 }

@@ -314,3 +314,11 @@ pub(crate) fn from_host_backend<W: Width, H: Hook, T: TablesOf<W>>(
     t.count(reply_counter::<W>(host, &entry));
     Err(Stop::Pass)
 }
+
+/// Whether [`from_host_backend`] would send this packet through the tunnel.
+#[inline(always)]
+pub(crate) fn is_tunnelled_reply<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> bool {
+    flow.is_translatable()
+        && Addresses::<W>::conntrack(t, &conntrack::key_of(host.vni, flow, KEY_REPLY))
+            .is_some_and(|entry| goes_by_ingress::<W>(host, &entry))
+}

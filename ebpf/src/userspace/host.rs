@@ -202,6 +202,19 @@ impl Hook for Frame {
     fn icmp_room(&mut self, bytes: u16) -> Result<(), DropReason> {
         self.make_room(usize::from(bytes))
     }
+    /// The copy is a packet of its own, which no caller follows.
+    fn send_copy(&mut self, _is_leaving: bool) -> Result<(), DropReason> {
+        Ok(())
+    }
+    fn remove_payload(&mut self, bytes: u16) -> Result<(), DropReason> {
+        let (headers, start) = (self.start..self.start + 14 + 20, self.start + usize::from(bytes));
+        if start + headers.len() > self.end {
+            return Err(DropReason::PopFailed);
+        }
+        self.all().copy_within(headers, start);
+        self.start = start;
+        Ok(())
+    }
     fn pop_room(&mut self) -> Result<(), DropReason> {
         // The kernel keeps at least an IP header.
         if self.end - self.start < 14 + ROOM + 20 {

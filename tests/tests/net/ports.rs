@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use remuda_agent::action::{Action, FrontendKey, FrontendSettings, HostConfig};
+use anyhow::{Context, Result, ensure};
+use remuda_agent::action::{Action, Backend, FrontendKey, FrontendSettings, HostConfig};
 use remuda_lab::netns;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
@@ -105,6 +105,38 @@ fn udp_sockets_that_connect_to_an_empty_service_reach_its_first_backend() -> Res
     for ((socket, way), (_, (ip, port))) in sockets.iter().zip(ways) {
         assert_eq!(server_of(socket)?, "h2c1", "{way}");
         assert_eq!(socket.peer_addr()?, SocketAddr::new(ip.parse()?, port));
+    }
+    Ok(())
+}
+
+#[test]
+fn fragmented_datagrams_reach_a_published_port_and_return_on_the_first_try() -> Result<()> {
+    let pair = Pair::new(129)?;
+    pair.up()?;
+    publish(&pair, 8080, &FrontendSettings::default())?;
+    let on_host = Backend { id: 300, endpoint_id: 300, ip: underlay(2), host_network: true, ..pair.backend(2, 1) };
+    for host in [1, 2] {
+        let key = FrontendKey::Published { protocol: 17, port: 8081 };
+        pair.apply(host, &[Action::PutBackend(on_host.clone()), frontend(key, 9, TARGET, &[on_host.id])])?;
+    }
+    let mut received = vec![0; 65_536];
+    for (namespace, port) in [(pair.container(2, 1), 8080), (pair.host(2), 8081)] {
+        let server = netns::inside(&namespace, || UdpSocket::bind(("0.0.0.0", TARGET)))??;
+        server.set_read_timeout(Some(LIMIT))?;
+        // The last fragment has one byte, is one byte too big for the tunnel, is small, or is one of many.
+        for (ingress, len_bytes) in
+            ["192.0.2.1", "192.0.2.2"].into_iter().flat_map(|ip| [1473, 2903, 4000, 20_000].map(|n| (ip, n)))
+        {
+            let sent: Vec<u8> = (0..len_bytes).map(|at: usize| (at % 251) as u8).collect();
+            let (client, case) =
+                (connect(&pair.client(), (ingress, port))?, format!("{len_bytes} bytes to {ingress}:{port}"));
+            client.send(&sent)?;
+            let (count, from) = server.recv_from(&mut received).context(case.clone())?;
+            ensure!(received[..count] == sent, "{case} have changed");
+            server.send_to(&sent, from)?;
+            let count = client.recv(&mut received).with_context(|| format!("the reply to {case}"))?;
+            ensure!(received[..count] == sent, "the reply to {case} has changed");
+        }
     }
     Ok(())
 }

@@ -110,6 +110,19 @@ fn at_the_ingress_all_go_to_the_host_the_first_one_goes_to_and_its_replies_out()
 }
 
 #[test]
+fn a_fragment_that_is_too_big_for_the_tunnel_is_split_at_the_ingress() {
+    let mut d = Datapath::load();
+    d.model.host.uplink_mtu_bytes = 1500;
+    d.write_tables().unwrap();
+    let datagram = tcp(OUTSIDE, PORT, H1, AT_H2).payload((0..3000).map(|at| at as u8).collect::<Vec<u8>>()).id(7);
+    let (sent, front) = (fragments(&datagram, 1480).remove(0), fragments(&datagram, 1424).remove(0));
+    let padded = [&front[..], &[0; 56]].concat();
+    for packet in [sent, padded] {
+        assert_eq!(hex(&d.arrives(packet).verdict(REDIRECTED).bytes()[64..]), hex(&front[14..]));
+    }
+}
+
+#[test]
 fn to_a_process_of_the_host_and_back() {
     let mut d = Datapath::load();
     let sent = long(tcp(OUTSIDE, PORT, H1, AT_HOST));
