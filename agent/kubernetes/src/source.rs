@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use remuda_api::encryption::HostReport;
 use remuda_sys::problems::Problems;
@@ -19,6 +20,8 @@ const NODE_PROBLEM: &str = "Kubernetes node";
 const CHANGES_MAX: usize = 1024;
 /// The events that can wait for the API server. Further warnings are only logged.
 const WARNINGS_MAX: usize = 1024;
+/// How late the drain of an endpoint can end if no object changes.
+const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// What the source needs from the rest of the agent.
 pub struct Host {
@@ -63,16 +66,18 @@ pub async fn run_with(
     let mut health = HealthServer::new(options.health_address, is_ready, problems.clone());
     let mut translator = Translator::new(options, &backends);
     drop(backends);
-    let mut batch = Vec::new();
+    let (mut batch, began) = (Vec::new(), Instant::now());
     loop {
         tokio::select! {
             _ = changes.recv_many(&mut batch, CHANGES_MAX) => {}
             Ok(()) = encryption.changed(), if has_wireguard => {}
+            () = tokio::time::sleep(IDLE_MAX) => {}
             () = updates.closed() => return Ok(()),
             Some(ended) = tasks.join_next() => anyhow::bail!("a task of the Kubernetes client has ended: {ended:?}"),
         }
         let Ok(permit) = updates.reserve().await else { return Ok(()) };
         let arrived = std::iter::from_fn(|| changes.try_recv().ok()).take(CHANGES_MAX);
+        translator.set_time(began.elapsed());
         batch.drain(..).chain(arrived).for_each(|change| translator.apply(change));
         let translation = translator.translate();
         if let Some(update) = translation.update {

@@ -58,6 +58,38 @@ pub fn rolling_upgrade(cluster: &Cluster) -> Result<()> {
     })
 }
 
+/// Switches a Service from pod `a` on `n1` to pod `b` on `n2`, while clients on both nodes and outside stay connected.
+pub fn selector_change(cluster: &Cluster) -> Result<()> {
+    let targets = ["192.168.211.11:30030", "192.168.211.12:30030"];
+    let select = |pod: &str| {
+        let spec = format!(
+            "type: NodePort, selector: {{name: {pod}}}, ports: [{{port: 80, targetPort: 7000, nodePort: 30030}}]"
+        );
+        let metadata = "name: switch, namespace: shop";
+        cluster
+            .submit("apply", &format!("apiVersion: v1\nkind: Service\nmetadata: {{{metadata}}}\nspec: {{{spec}}}\n"))?;
+        eventually(&format!("new connections reach {pod}"), &|| {
+            let answers =
+                ask(cluster, "client", 4, &targets.map(|to| format!("tcp/{to}")).each_ref().map(String::as_str))?;
+            ensure!(answers.iter().all(|answers| outcome(answers) == pod), "{answers:?}");
+            Ok(())
+        })
+    };
+    select("a")?;
+    let flows = targets.map(|to| format!("flows/{to}"));
+    let flows = flows.each_ref().map(String::as_str);
+    under_traffic(
+        cluster,
+        "change of the selector",
+        &[("client", &flows), ("n1/client", &flows), ("n2", &flows)],
+        &|| {
+            // Each connection sends a line every 50 ms.
+            select("b").map(|()| std::thread::sleep(Duration::from_secs(1)))
+        },
+    )?;
+    cluster.kubectl("-n shop delete service switch").map(drop)
+}
+
 fn kill_agent(cluster: &Cluster, node: &str) -> Result<()> {
     cluster
         .shell(node, &format!("pid={AGENT_PID}; kill -KILL $pid; while [ -e /proc/$pid ]; do sleep 0.05; done"))

@@ -17,6 +17,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &names::answered_in_the_kernel,
             &|cluster| policy::cases(cluster, 1),
             &chart::commands,
+            &disruption::selector_change,
             &disruption::rolling_upgrade,
         ],
     );

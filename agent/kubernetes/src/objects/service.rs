@@ -146,6 +146,8 @@ pub(crate) struct SliceEndpoint {
     pub(crate) is_ready: bool,
     /// It is terminating, but still passes its readiness probe.
     pub(crate) is_finishing: bool,
+    /// It is no longer in the slice, and only drains.
+    pub(crate) has_left: bool,
     pub(crate) hostname: Box<str>,
     pub(crate) pod: Option<Key>,
     pub(crate) hints: Option<Box<Hints>>,
@@ -202,6 +204,7 @@ pub(super) fn parse_slice(json: &str) -> serde_json::Result<Object> {
             ip: one.addresses.first()?.parse().ok()?,
             is_ready: one.conditions.ready.unwrap_or(true),
             is_finishing: one.conditions.serving.unwrap_or(true) && one.conditions.terminating.unwrap_or(false),
+            has_left: false,
             hostname: one.hostname,
             pod: one.target_ref.filter(|target| &*target.kind == "Pod").map(|pod| key(&pod.namespace, &pod.name)),
             hints: one.hints,

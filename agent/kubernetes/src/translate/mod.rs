@@ -8,6 +8,7 @@ mod policy;
 mod service;
 
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
 
 use remuda_agent_model::desired::WIRE_VERSION;
 use remuda_api::assignment::{Assignment, Delta, Environment, Fleet};
@@ -64,6 +65,11 @@ impl Translator {
         self.store.apply(change, &mut self.dirty);
     }
 
+    /// Sets the time, from any fixed moment, for the following changes and translations. It ends the drain of endpoints.
+    pub fn set_time(&mut self, now: Duration) {
+        self.store.departures.set_time(now);
+    }
+
     /// Why this node's own object cannot be used. The assignment then keeps the nodes that it has.
     pub fn problem(&self) -> Option<&str> {
         self.nodes.problem.as_deref()
@@ -97,6 +103,7 @@ impl Translator {
             self.nodes.send(&mut output);
         }
         let mut dirty = std::mem::take(&mut self.dirty);
+        self.store.departures.expire(&self.store.services, &self.store.pods, &mut dirty.services);
         if has_moved {
             dirty.pods.append(&mut self.store.keys(Kind::Pod));
             dirty.services.append(&mut self.store.keys(Kind::Service));

@@ -150,6 +150,9 @@ fn any_sequence_of_changes_stays_valid_and_ends_where_a_new_agent_starts() {
                 cluster.put((0..=random.below(2)).map(|_| random.object()).collect::<Vec<_>>());
             }
             if step % 5 == 0 {
+                // Only endpoints that drain depend on the history.
+                cluster.translator.set_time(std::time::Duration::from_secs(3600 * (step + 1)));
+                cluster.translate();
                 let fresh = cluster.restarted("n1", &[]).assignment();
                 assert_eq!(contents(cluster.assignment()), contents(fresh), "seed {seed}, step {step}");
             }

@@ -1,7 +1,9 @@
 //! The Maglev tables of different nodes.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
+use remuda_agent_kubernetes::objects::Kind;
 use remuda_agent_kubernetes::translate::Reason;
 use remuda_ring::Ring;
 use serde_json::{Value, json};
@@ -52,6 +54,47 @@ fn a_flow_is_found_from_a_node_that_started_after_its_backend_was_replaced() {
     let node_of = |ip| cluster.desired().backends.values().find(|backend| Some(backend.ip) == ip).unwrap().node_id;
     for ((was, _), (is, previous)) in before.into_iter().zip(slots(&cluster.restarted("n3", &[]))) {
         assert!(new.contains(&is.unwrap().to_string().as_str()) && previous.contains(&node_of(was)));
+    }
+}
+
+#[test]
+fn after_a_selector_change_the_old_pods_drain_until_they_end_or_an_hour_has_passed() {
+    let ips = |last: u8| Vec::from_iter((1..=8).map(|node| format!("10.244.{node}.{last}")));
+    let (blue, green) = (ips(2), ips(3));
+    let select = |ips: &[String]| slice("web-a", 8080, ips.iter().map(|ip| ready(ip)).collect());
+    let mut cluster = Cluster::new();
+    cluster.put((4..=8).map(node).chain(green.iter().map(|ip| ready_pod(ip, 1))));
+    cluster.put(blue.iter().map(|ip| ready_pod(ip, 9)).chain([web(), select(&blue)]));
+    let before = slots(&cluster);
+    for ips in [&green, &blue, &green] {
+        cluster.put([select(ips)]);
+    }
+    let node_of = |ip| cluster.desired().backends.values().find(|backend| Some(backend.ip) == ip).unwrap().node_id;
+    for ((was, _), (is, previous)) in before.into_iter().zip(slots(&cluster)) {
+        assert!(green.contains(&is.unwrap().to_string()));
+        assert!(node_of(was) == node_of(is) || previous.contains(&node_of(was)));
+    }
+    assert_eq!(cluster.targets(node_port(30080)), Vec::from_iter(green.iter().map(|ip| format!("{ip}:8080"))));
+
+    cluster.delete(Kind::Pod, &format!("default/{}", pod_name(&blue[0])));
+    for (elapsed_s, count) in [(3599, 15), (3600, 8)] {
+        cluster.translator.set_time(Duration::from_secs(elapsed_s));
+        cluster.translate();
+        assert_eq!(cluster.desired().backends.values().count(), count);
+    }
+}
+
+#[test]
+fn a_pod_that_has_left_keeps_no_udp_flow_and_no_address_that_another_pod_has() {
+    for (protocol, draining) in [("UDP", 0), ("TCP", 1)] {
+        let ports = json!({ "ports": [{ "name": "", "port": 8080, "nodePort": 30080, "protocol": protocol }] });
+        let select = |ip| with(slice("web-a", 8080, vec![ready(ip)]), ports.clone());
+        let mut cluster = Cluster::new();
+        cluster.put([with(web(), json!({ "spec": ports })), ready_pod("10.244.1.2", 1), select("10.244.1.2")]);
+        cluster.put([select("10.244.2.2")]);
+        assert_eq!(cluster.desired().backends.values().count(), 1 + draining, "{protocol}");
+        cluster.put([pod(&pod_name("10.244.1.2"), "10.244.1.3", json!({}))]);
+        assert_eq!(cluster.desired().backends.values().count(), 1, "{protocol}");
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use super::departures::Departures;
 use crate::objects::{Body, Key, Kind, Namespace, NetworkPolicy, Node, Object, Pod, Service, Slice};
 
 /// One event of a watch.
@@ -29,6 +30,7 @@ pub(crate) struct Store {
     pub(crate) policies: Objects<NetworkPolicy>,
     slices: Objects<Slice>,
     slices_by_service: Pairs,
+    pub(crate) departures: Departures,
     /// During a list: the known objects that it has not returned yet.
     unseen: BTreeMap<Kind, BTreeSet<Key>>,
     /// The kinds that have been listed completely at least once.
@@ -111,7 +113,7 @@ impl Store {
                 if let Some((service, _)) = self.services.get_key_value(&slice.service) {
                     slice.service = service.clone();
                 }
-                self.delete(Kind::EndpointSlice, key.clone(), dirty);
+                self.remove_slice(&key, Some(&slice), dirty);
                 self.slices_by_service.insert(&slice.service, &key);
                 dirty.services.insert(slice.service.clone());
                 self.slices.insert(key, slice);
@@ -126,12 +128,15 @@ impl Store {
             Kind::Pod => dirty.pods.extend(self.pods.remove(&key).map(|_| key)),
             Kind::Service => dirty.services.extend(self.services.remove(&key).map(|_| key)),
             Kind::NetworkPolicy => dirty.policies.extend(self.policies.remove(&key).map(|_| key)),
-            Kind::EndpointSlice => {
-                if let Some(slice) = self.slices.remove(&key) {
-                    self.slices_by_service.remove(&slice.service, &key);
-                    dirty.services.insert(slice.service);
-                }
-            }
+            Kind::EndpointSlice => self.remove_slice(&key, None, dirty),
+        }
+    }
+
+    fn remove_slice(&mut self, key: &Key, successor: Option<&Slice>, dirty: &mut Dirty) {
+        if let Some(slice) = self.slices.remove(key) {
+            self.slices_by_service.remove(&slice.service, key);
+            dirty.services.insert(slice.service.clone());
+            self.departures.record(*slice, successor);
         }
     }
 }

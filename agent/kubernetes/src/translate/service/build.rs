@@ -56,10 +56,13 @@ impl<'a> Builder<'a, '_> {
         self.built.findings = findings;
         let cluster_ip = cluster_ip.filter(|ip| self.has_won(Address::Ip(*ip)));
         outside.retain(|one| self.has_won(one.claim.0));
+        // Connections of pods are not translated per packet, so they continue without a backend.
+        let departed = self.at.store.departures.of(self.key).filter(|_| !outside.is_empty());
+        let with_departed: Vec<&Slice> = slices.iter().copied().chain(departed).collect();
         let (mut ports, mut local) = (Vec::new(), BTreeSet::<Ipv4Addr>::new());
         for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.protocol.is_supported()) {
             let outside: Vec<&Outside> = outside.iter().filter(|one| one.port_index == index).collect();
-            let all = candidates(port, &slices, self.at);
+            let all = candidates(port, &with_departed, self.at);
             local.extend(
                 all.iter().filter(|one| one.is_serving && one.node_id == self.at.topology.own_id).map(|one| one.ip),
             );
@@ -157,13 +160,19 @@ impl<'a> Builder<'a, '_> {
             // A pod that has never been ready has no flows, and would only displace a previous owner that has.
             let is_idle = readiness == Readiness::Starting && !backend.is_serving && !backend.source.is_finishing;
             let Some(id) = self.backend_id(group_id, backend).filter(|_| !is_idle) else { continue };
+            let (created_s, ready_since_s) = match (pod, readiness) {
+                // Its successors can be older pods. It had the slots before all of them.
+                _ if backend.source.has_left => (0, Some(0)),
+                (Some(pod), Readiness::Since(time_s)) => (pod.created_s, Some(time_s)),
+                _ => (pod.map_or(0, |pod| pod.created_s), None),
+            };
             members.push(Member {
                 id,
                 address: SocketAddrV4::new(backend.ip, backend.port.max(group.target)),
                 node_id: backend.node_id,
                 is_serving: backend.is_serving,
-                created_s: pod.map_or(0, |pod| pod.created_s),
-                ready_since_s: if let Readiness::Since(time_s) = readiness { Some(time_s) } else { None },
+                created_s,
+                ready_since_s,
             });
         }
         let slot_count = self.slot_count();

@@ -1,0 +1,82 @@
+//! Endpoints that have left their Service while their pod still runs, as after a change of the selector or of a label.
+//!
+//! They drain, so that open connections from outside continue. No object records this, so a restarted agent has none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use crate::objects::{Key, Pod, Readiness, Service, Slice, SliceEndpoint};
+
+/// A draining backend takes one of a slot's three places for previous owners, so it cannot stay for good.
+const DRAIN_TIME: Duration = Duration::from_secs(3600);
+
+#[derive(Default)]
+pub(crate) struct Departures {
+    /// For each Service, the former slices with only those endpoints, and the end of their drain time.
+    by_service: BTreeMap<Key, Vec<(Slice, Duration)>>,
+    now: Duration,
+}
+
+impl Departures {
+    pub(crate) fn of(&self, service: &Key) -> impl Iterator<Item = &Slice> {
+        self.by_service.get(service).into_iter().flatten().map(|(slice, _)| slice)
+    }
+
+    pub(crate) fn set_time(&mut self, now: Duration) {
+        self.now = now;
+    }
+
+    /// Records the endpoints of `old` that `new` lacks.
+    pub(crate) fn record(&mut self, old: Slice, new: Option<&Slice>) {
+        let same_ports = new.filter(|new| new.service == old.service && new.ports == old.ports);
+        let kept: BTreeSet<IpAddr> = same_ports.iter().flat_map(|new| &new.endpoints).map(|one| one.ip).collect();
+        let drained = |one| SliceEndpoint { is_ready: false, is_finishing: false, has_left: true, ..one };
+        let left = old.endpoints.into_iter().filter(|one| one.pod.is_some() && !kept.contains(&one.ip));
+        let slice = Slice { endpoints: left.map(drained).collect(), ..old };
+        if slice.endpoints.is_empty() {
+            return;
+        }
+        let (earlier, ips) = (
+            self.by_service.entry(slice.service.clone()).or_default(),
+            BTreeSet::from_iter(slice.endpoints.iter().map(|one| one.ip)),
+        );
+        // An endpoint that leaves again replaces its record, so repeated switches need no more memory.
+        for (other, _) in earlier.iter_mut().filter(|(other, _)| other.ports == slice.ports) {
+            retain(other, |one| !ips.contains(&one.ip));
+        }
+        earlier.push((slice, self.now + DRAIN_TIME));
+    }
+
+    /// Removes the endpoints whose time is over or whose pod or Service has ended, and adds their Services to `changed`.
+    pub(crate) fn expire(
+        &mut self,
+        services: &BTreeMap<Key, Box<Service>>,
+        pods: &BTreeMap<Key, Box<Pod>>,
+        changed: &mut BTreeSet<Key>,
+    ) {
+        let is_running = |one: &SliceEndpoint| {
+            let pod =
+                one.pod.as_ref().and_then(|key| pods.get(key)).filter(|pod| pod.ip.map(IpAddr::V4) == Some(one.ip));
+            pod.is_some_and(|pod| pod.needs_address || matches!(pod.readiness, Readiness::Since(_)))
+        };
+        self.by_service.retain(|service, slices| {
+            slices.retain_mut(|(slice, end)| {
+                if retain(slice, |one| self.now < *end && is_running(one)) {
+                    changed.insert(service.clone());
+                }
+                !slice.endpoints.is_empty()
+            });
+            !slices.is_empty() && services.contains_key(service)
+        });
+    }
+}
+
+/// Returns whether an endpoint was removed.
+fn retain(slice: &mut Slice, is_kept: impl Fn(&SliceEndpoint) -> bool) -> bool {
+    let is_changed = !slice.endpoints.iter().all(&is_kept);
+    if is_changed {
+        slice.endpoints = std::mem::take(&mut slice.endpoints).into_iter().filter(is_kept).collect();
+    }
+    is_changed
+}
