@@ -5,13 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use aya::maps::{Array, Map, MapData};
+use aya::maps::{Array, Map, MapData, PerCpuArray};
 use remuda_abi::counter::Counter;
 use remuda_abi::names::{PIN_LINKS, PIN_MAPS, map};
 use remuda_abi::next_hop::NEXT_HOPS;
 use remuda_agent::Xdp;
 use remuda_agent::action::{Action, FrontendKey};
-use remuda_agent::kernel::Kernel;
 use remuda_agent::kernel::xdp::{Mode, Uplink};
 use remuda_lab::netns;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
@@ -32,11 +31,11 @@ pub fn serving(pair: Pair) -> Result<(Pair, Mirror)> {
     pair.up()?;
     for host in [1, 2] {
         let backends = [backend_id(2, 1)];
-        pair.apply(host, &[frontend(TCP, 8, PORT, &backends), frontend(UDP, 9, PORT, &backends)])?;
-    }
-    // As an agent does all the time.
-    for host in [1, 2] {
         pair.agent(host, async |mut kernel| {
+            for action in [frontend(TCP, 8, PORT, &backends), frontend(UDP, 9, PORT, &backends)] {
+                kernel.apply(&action, None).await?;
+            }
+            // As an agent does all the time.
             kernel.observe().await?;
             kernel.refresh_ways()
         })??;
@@ -56,8 +55,8 @@ pub fn uplink(pair: &Pair) -> Result<Uplink> {
 }
 
 pub fn counted(pair: &Pair, counter: Counter) -> Result<u64> {
-    let all = pair.agent(1, async |kernel: Kernel| kernel.counters())??;
-    Ok(all.into_iter().find(|(name, _)| name == counter.name()).map_or(0, |(_, n)| n))
+    let map = Map::PerCpuArray(MapData::from_pin(pair.pins(1).join(PIN_MAPS).join(map::COUNTERS))?);
+    Ok(PerCpuArray::<_, u64>::try_from(map)?.get(&counter.index(), 0)?.iter().sum())
 }
 
 #[test]
