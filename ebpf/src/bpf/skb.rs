@@ -4,8 +4,7 @@ use crate::bpf::{
     fib::{TC_ACT_SHOT, cell, leave, way},
     log,
     maps::{Maps, STAGES},
-    sock_tuple::{netns, tuple_bytes, tuple_of},
-    tell, told,
+    sock_tuple, tell, told,
 };
 use aya_ebpf::{
     bindings::{
@@ -13,13 +12,12 @@ use aya_ebpf::{
         BPF_F_ADJ_ROOM_FIXED_GSO, BPF_F_INGRESS, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM,
         BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH,
         bpf_adj_room_mode::{BPF_ADJ_ROOM_MAC, BPF_ADJ_ROOM_NET},
-        bpf_fib_lookup as FibParams, bpf_sock_tuple,
+        bpf_fib_lookup as FibParams,
     },
     helpers::generated::{
         bpf_clone_redirect, bpf_fib_lookup, bpf_l3_csum_replace, bpf_l4_csum_replace, bpf_redirect, bpf_redirect_peer,
-        bpf_sk_lookup_udp, bpf_sk_release, bpf_skb_adjust_room, bpf_skb_change_head, bpf_skb_change_tail,
-        bpf_skb_change_type, bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes, bpf_skc_lookup_tcp,
-        bpf_tcp_sock,
+        bpf_skb_adjust_room, bpf_skb_change_head, bpf_skb_change_tail, bpf_skb_change_type, bpf_skb_load_bytes,
+        bpf_skb_pull_data, bpf_skb_store_bytes,
     },
     programs::TcContext,
 };
@@ -317,46 +315,11 @@ impl Hook for Skb {
     }
     #[inline(always)]
     fn tcp_socket(&mut self, at: &SocketTuple) -> TcpSocket {
-        let mut tuple = tuple_of(at);
-        let tuple: *mut bpf_sock_tuple = tuple.as_mut_ptr().cast();
-        let found = TcpSocket::default();
-        // SAFETY: a live context; the tuple lives across the call and is at least as long as said.
-        let sk = unsafe { bpf_skc_lookup_tcp(self.0.cast(), tuple, tuple_bytes(at), netns(at), 0) };
-        // VERIFIER: what was found is released on every way out, and read before.
-        if sk.is_null() {
-            return found;
-        }
-        // SAFETY: not null, ours until released.
-        let tcp = unsafe { bpf_tcp_sock(sk) };
-        let mut found = found;
-        if !tcp.is_null() {
-            // SAFETY: both belong to the socket we hold.
-            unsafe {
-                found.state = (*sk).state;
-                found.snd_una = (*tcp).snd_una;
-                found.snd_nxt = (*tcp).snd_nxt;
-                found.rcv_nxt = (*tcp).rcv_nxt;
-            }
-        }
-        // SAFETY: found above, released once.
-        unsafe { bpf_sk_release(sk.cast()) };
-        found
+        sock_tuple::tcp_socket(self.0, at)
     }
     #[inline(always)]
     fn is_udp_connected(&mut self, at: &SocketTuple) -> bool {
-        let mut tuple = tuple_of(at);
-        let tuple: *mut bpf_sock_tuple = tuple.as_mut_ptr().cast();
-        // SAFETY: as above.
-        let sk = unsafe { bpf_sk_lookup_udp(self.0.cast(), tuple, tuple_bytes(at), netns(at), 0) };
-        if sk.is_null() {
-            return false;
-        }
-        // SAFETY: not null, ours until released. Only a connected socket has a remote port; the look-up has compared
-        // it with the client's.
-        let port_be = unsafe { (*sk).dst_port };
-        // SAFETY: found above, released once.
-        unsafe { bpf_sk_release(sk.cast()) };
-        port_be != 0
+        sock_tuple::is_udp_connected(self.0, at)
     }
     #[inline(always)]
     fn next_hop6(&mut self, src_be: Ip6, dst_be: Ip6) -> Result<NextHop, DropReason> {

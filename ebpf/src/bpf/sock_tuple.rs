@@ -1,11 +1,15 @@
-//! Arguments of the kernel's socket look-up helpers.
+//! Socket look-ups from a tc program.
 
+use aya_ebpf::{
+    bindings::{__sk_buff, bpf_sock_tuple},
+    helpers::generated::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp, bpf_tcp_sock},
+};
 use core::mem::MaybeUninit;
-use remuda_ebpf::hook::SocketTuple;
+use remuda_ebpf::hook::{SocketTuple, TcpSocket};
 
 /// VERIFIER: only the words the helper reads are written: LLVM would call `memset` for the zeros behind a v4 tuple.
 #[inline(always)]
-pub fn tuple_of(at: &SocketTuple) -> MaybeUninit<[u32; 9]> {
+fn tuple_of(at: &SocketTuple) -> MaybeUninit<[u32; 9]> {
     let mut tuple = MaybeUninit::<[u32; 9]>::uninit();
     let words = tuple.as_mut_ptr().cast::<u32>();
     for (i, word) in at.words.iter().enumerate() {
@@ -17,11 +21,58 @@ pub fn tuple_of(at: &SocketTuple) -> MaybeUninit<[u32; 9]> {
     tuple
 }
 #[inline(always)]
-pub fn tuple_bytes(at: &SocketTuple) -> u32 {
+fn tuple_bytes(at: &SocketTuple) -> u32 {
     if at.is_v6 { 36 } else { 12 }
 }
 /// BPF_F_CURRENT_NETNS, or the id.
 #[inline(always)]
-pub fn netns(at: &SocketTuple) -> u64 {
+fn netns(at: &SocketTuple) -> u64 {
     if at.netns_id == 0 { u64::MAX } else { u64::from(at.netns_id - 1) }
+}
+
+/// See [`remuda_ebpf::hook::Hook::tcp_socket`].
+#[inline(always)]
+pub fn tcp_socket(skb: *mut __sk_buff, at: &SocketTuple) -> TcpSocket {
+    let mut tuple = tuple_of(at);
+    let tuple: *mut bpf_sock_tuple = tuple.as_mut_ptr().cast();
+    let found = TcpSocket::default();
+    // SAFETY: a live context; the tuple lives across the call and is at least as long as said.
+    let sk = unsafe { bpf_skc_lookup_tcp(skb.cast(), tuple, tuple_bytes(at), netns(at), 0) };
+    // VERIFIER: what was found is released on every way out, and read before.
+    if sk.is_null() {
+        return found;
+    }
+    // SAFETY: not null, ours until released.
+    let tcp = unsafe { bpf_tcp_sock(sk) };
+    let mut found = found;
+    if !tcp.is_null() {
+        // SAFETY: both belong to the socket we hold.
+        unsafe {
+            found.state = (*sk).state;
+            found.snd_una = (*tcp).snd_una;
+            found.snd_nxt = (*tcp).snd_nxt;
+            found.rcv_nxt = (*tcp).rcv_nxt;
+        }
+    }
+    // SAFETY: found above, released once.
+    unsafe { bpf_sk_release(sk.cast()) };
+    found
+}
+
+/// See [`remuda_ebpf::hook::Hook::is_udp_connected`].
+#[inline(always)]
+pub fn is_udp_connected(skb: *mut __sk_buff, at: &SocketTuple) -> bool {
+    let mut tuple = tuple_of(at);
+    let tuple: *mut bpf_sock_tuple = tuple.as_mut_ptr().cast();
+    // SAFETY: as above.
+    let sk = unsafe { bpf_sk_lookup_udp(skb.cast(), tuple, tuple_bytes(at), netns(at), 0) };
+    if sk.is_null() {
+        return false;
+    }
+    // SAFETY: not null, ours until released. Only a connected socket has a remote port; the look-up has compared
+    // it with the client's.
+    let port_be = unsafe { (*sk).dst_port };
+    // SAFETY: found above, released once.
+    unsafe { bpf_sk_release(sk.cast()) };
+    port_be != 0
 }
