@@ -24,9 +24,10 @@ const MTU_MIN_BYTES: u16 = 576;
 const COPY_MARK: u32 = 0x5245_4d53;
 const MORE_FRAGMENTS: u16 = 0x2000;
 const OFFSET_MAX_UNITS: u16 = 0x1fff;
-/// The offsets of the header's total length, and of its flags and fragment offset.
+/// The offsets of the header's total length, of its flags and fragment offset, and of its TTL and protocol.
 const LENGTH_AT: u16 = ETH_BYTES + 2;
 const FRAGMENT_AT: u16 = ETH_BYTES + 6;
+const TTL_AT: u16 = ETH_BYTES + 8;
 
 /// Whether this is an IPv4 fragment without options that does not fit the tunnel.
 #[inline(always)]
@@ -57,6 +58,7 @@ pub(crate) fn run<H: Hook>(p: &mut H, host: &Host, is_leaving: bool) -> Result<V
     let mark = p.mark();
     let is_copy = mark == COPY_MARK;
     if !is_copy {
+        decrement_ttl(p)?;
         p.set_mark(COPY_MARK);
         p.send_copy(is_leaving)?;
     }
@@ -82,4 +84,17 @@ fn set_header<H: Hook>(p: &mut H, len_bytes: u16, fragment: u16) -> Result<(), D
     p.fix_l3(old_be, word_be(len_bytes, fragment))?;
     p.store16(LENGTH_AT, len_bytes.to_be())?;
     p.store16(FRAGMENT_AT, fragment.to_be())
+}
+
+/// If another tc program overwrites the mark, a copy is copied again. The TTL ends that.
+#[inline(always)]
+fn decrement_ttl<H: Hook>(p: &mut H) -> Result<(), DropReason> {
+    let header = p.at::<Ipv4>(ETH_BYTES)?;
+    let (ttl, proto) = (header.ttl, header.proto);
+    if ttl <= 1 {
+        return Err(DropReason::TooBig);
+    }
+    let (old_be, new_be) = (u16::from_ne_bytes([ttl, proto]), u16::from_ne_bytes([ttl - 1, proto]));
+    p.fix_l3(u32::from(old_be), u32::from(new_be))?;
+    p.store16(TTL_AT, new_be)
 }

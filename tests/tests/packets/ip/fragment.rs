@@ -115,11 +115,20 @@ fn a_fragment_that_is_too_big_for_the_tunnel_is_split_at_the_ingress() {
     d.model.host.uplink_mtu_bytes = 1500;
     d.write_tables().unwrap();
     let datagram = tcp(OUTSIDE, PORT, H1, AT_H2).payload((0..3000).map(|at| at as u8).collect::<Vec<u8>>()).id(7);
-    let (sent, front) = (fragments(&datagram, 1480).remove(0), fragments(&datagram, 1424).remove(0));
+    let first = |ttl: u8, bytes| {
+        let mut packet = fragments(&datagram, bytes).remove(0);
+        let word = |at: usize| u16::from_ne_bytes([packet[at], packet[at + 1]]);
+        let check = remuda_abi::checksum::update16(word(24), word(22), u16::from_ne_bytes([ttl, PROTO_TCP]));
+        packet[22] = ttl;
+        packet[24..26].copy_from_slice(&check.to_ne_bytes());
+        packet
+    };
+    let front = first(63, 1424);
     let padded = [&front[..], &[0; 56]].concat();
-    for packet in [sent, padded] {
+    for packet in [first(64, 1480), padded] {
         assert_eq!(hex(&d.arrives(packet).verdict(REDIRECTED).bytes()[64..]), hex(&front[14..]));
     }
+    d.arrives(first(1, 1480)).dropped(DropReason::TooBig);
 }
 
 #[test]
