@@ -2,7 +2,7 @@
 
 use crate::dist::{Arch, Packages};
 use crate::test::{BINARY_ENV, DEB_ENV, Group, IMAGE_ENV, RPM_ENV};
-use crate::{cargo, toolchain};
+use crate::{cargo, toolchain, vm};
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 use remuda_lab::conda::{PEERS, Prefix};
@@ -42,10 +42,25 @@ pub enum Step {
     Chaos,
     /// Build the arm64 packages, and run a fleet in an arm64 guest
     Arm64,
-    /// The packet tests and some network tests on each other kernel, in guests
-    Kernels,
-    /// The rest of cargo xtask test --full
-    Full,
+    /// The packet tests and some network tests in a guest with Linux 6.1
+    #[value(name = "kernel-6.1")]
+    Kernel6_1,
+    /// The same with Linux 6.12
+    #[value(name = "kernel-6.12")]
+    Kernel6_12,
+    /// The same with Linux 6.18
+    #[value(name = "kernel-6.18")]
+    Kernel6_18,
+    /// The group unit of cargo xtask test --full, with the long simulations
+    Unit,
+    /// The groups packets, net and engine of cargo xtask test --full
+    Network,
+    /// The group faults of cargo xtask test --full, without the upgrades from the releases
+    Faults,
+    /// The group scenarios of cargo xtask test --full
+    Scenarios,
+    /// The group kubernetes of cargo xtask test --full
+    Kubernetes,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -80,6 +95,8 @@ impl Step {
         }
         let upgrade =
             |test: &str| run(xtask(&["test", "--full", "faults", "--", test]).env(BINARY_ENV, &packages.binary));
+        let [oldest, middle, newest] = vm::KERNELS;
+        let guest = |kernel: &str| run(&mut xtask(&["test", "vm", "--kernel", kernel]));
         match self {
             Step::Dependencies => run(cargo_deny()?.args(["check", "licenses", "bans", "sources"]))?,
             Step::Advisories => return advisories(),
@@ -100,15 +117,29 @@ impl Step {
                 run(&mut xtask(&["dist", "--arch", "arm64"]))?;
                 run(&mut xtask(&["vm", "--arm64"]))?;
             }
-            Step::Kernels => run(&mut xtask(&["test", "vm"]))?,
-            Step::Full => full()?,
+            Step::Kernel6_1 => guest(oldest)?,
+            Step::Kernel6_12 => guest(middle)?,
+            Step::Kernel6_18 => guest(newest)?,
+            Step::Unit | Step::Network | Step::Faults | Step::Scenarios | Step::Kubernetes => full(self)?,
         }
         Ok(Outcome::Passed)
     }
 }
 
-/// A release needs the tests that are otherwise allowed to skip without their programs.
-fn full() -> Result<()> {
+/// The step in which [`full`] runs a group. The groups without one have steps that need other arguments.
+fn full_step(group: Group) -> Option<Step> {
+    match group {
+        Group::Unit => Some(Step::Unit),
+        Group::Packets | Group::Net | Group::Engine => Some(Step::Network),
+        Group::Faults => Some(Step::Faults),
+        Group::Scenarios => Some(Step::Scenarios),
+        Group::Kubernetes => Some(Step::Kubernetes),
+        Group::Package | Group::Vm => None,
+    }
+}
+
+/// Runs the groups of `step`. A release needs the tests that are otherwise allowed to skip without their programs.
+fn full(step: Step) -> Result<()> {
     PEERS.install()?;
     kubernetes::programs::install()?;
     let missing = PEERS.missing();
@@ -120,7 +151,7 @@ fn full() -> Result<()> {
     if let Some(why) = kubernetes::programs::missing() {
         bail!(why);
     }
-    let groups = Group::value_variants().iter().filter(|group| **group != Group::Vm).map(Group::to_string);
+    let groups = Group::value_variants().iter().filter(|group| full_step(**group) == Some(step)).map(Group::to_string);
     run(xtask(&["test", "--full", "--skip", "released::"]).args(groups))
 }
 
@@ -177,4 +208,11 @@ fn client(commit: &str) -> Result<()> {
     let has_agent = Command::new(&binary).args(["agent", "--help"]).output()?.status.success();
     ensure!(!has_agent, "the client build has the command `agent`");
     has_commit(&binary, commit)
+}
+
+#[test]
+fn every_kernel_has_a_step() {
+    for kernel in vm::KERNELS {
+        Step::from_str(&format!("kernel-{kernel}"), false).unwrap();
+    }
 }

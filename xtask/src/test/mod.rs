@@ -17,7 +17,8 @@ mod report;
 pub mod sandbox;
 mod skips;
 
-use anyhow::Result;
+use crate::vm;
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
 pub use group::Group;
 use plan::Selection;
@@ -42,6 +43,9 @@ pub struct Args {
     /// Also run the long variants
     #[arg(long)]
     full: bool,
+    /// Run the group vm only on this kernel; repeatable
+    #[arg(long, value_name = "SERIES", value_parser = vm::KERNELS, requires = "groups")]
+    kernel: Vec<String>,
     /// How many tests run at the same time
     #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZeroUsize,
@@ -63,8 +67,11 @@ pub fn run(args: &Args) -> Result<()> {
 
 fn run_all(args: &Args, report: &mut Report) -> Result<()> {
     let groups = if args.groups.is_empty() { Group::value_variants() } else { &args.groups }.to_vec();
-    let has_all_kernels = args.full || args.groups.contains(&Group::Vm);
-    let selection = Selection { groups, filter: args.filter.clone(), is_full: args.full, has_all_kernels };
+    ensure!(args.kernel.is_empty() || groups.contains(&Group::Vm), "--kernel needs the group vm");
+    let has_guests = args.full || args.groups.contains(&Group::Vm);
+    let is_selected = |series: &str| args.kernel.is_empty() || args.kernel.iter().any(|named| named == series);
+    let kernels = vm::KERNELS.into_iter().filter(|series| has_guests && is_selected(series)).collect();
+    let selection = Selection { groups, filter: args.filter.clone(), is_full: args.full, kernels };
     let mut jobs = plan::jobs(&selection, &prepare::build_and_install(&selection)?)?;
     jobs.retain(|job| !args.skip.iter().any(|text| job.name.contains(text)));
     report.start(jobs.len());
@@ -74,6 +81,6 @@ fn run_all(args: &Args, report: &mut Report) -> Result<()> {
 
 /// Installs what the group needs, and builds its test program.
 pub fn build_suite(group: Group) -> Result<PathBuf> {
-    let selection = Selection { groups: vec![group], filter: Vec::new(), is_full: false, has_all_kernels: false };
+    let selection = Selection { groups: vec![group], filter: Vec::new(), is_full: false, kernels: Vec::new() };
     Ok(plan::suite(&prepare::build_and_install(&selection)?.programs, group)?.path.clone())
 }

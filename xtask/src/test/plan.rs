@@ -57,8 +57,8 @@ pub struct Selection {
     pub groups: Vec<Group>,
     pub filter: Vec<String>,
     pub is_full: bool,
-    /// Otherwise, the group `vm` only loads the programs on the oldest kernel.
-    pub has_all_kernels: bool,
+    /// The guests of the group `vm`. Without any, it only loads the programs on the oldest kernel.
+    pub kernels: Vec<&'static str>,
 }
 
 type Env = Vec<(&'static str, PathBuf)>;
@@ -206,11 +206,12 @@ fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
         })
     };
     let is_unfiltered = selection.filter.is_empty();
-    if !selection.has_all_kernels {
+    if selection.kernels.is_empty() {
         return Ok(Vec::from_iter(is_unfiltered.then(|| job(vm::KERNELS[0], vec![VERIFIER_TEST.to_owned()]))));
     }
     let arm64 =
         Job::new(Group::Vm, Lane::Compute, "arm64", |mut log| vm::test_arm64(|line| drop(writeln!(log, "{line}"))));
-    let kernels = vm::KERNELS.iter().map(|series| job(series, selection.filter.clone()));
-    Ok(kernels.chain((selection.is_full && is_unfiltered).then_some(arm64)).collect())
+    let kernels = selection.kernels.iter().map(|series| job(series, selection.filter.clone()));
+    let has_arm64 = selection.is_full && is_unfiltered && selection.kernels == vm::KERNELS;
+    Ok(kernels.chain(has_arm64.then_some(arm64)).collect())
 }
