@@ -143,6 +143,11 @@ pub trait Tables: OutcomeTables + NativeTables + Addresses<V4> + Addresses<V6> +
     /// Whose bare names an endpoint of this host sees; `None`: its queries are for the name server.
     fn asker(&self, ip_be: u32) -> Option<u32>;
     fn name(&self, key: &NameKey) -> Option<NameAnswer>;
+    /// [`Tables::name`] into the caller's memory. The kernel's stack has room for only one copy.
+    #[inline(always)]
+    fn name_into(&self, key: &NameKey, to: &mut NameAnswer) -> Option<()> {
+        self.name(key).map(|answer| *to = answer)
+    }
     fn zone(&self) -> Option<Zone>;
     /// Any number.
     fn random(&self) -> u32;

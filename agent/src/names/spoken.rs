@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use remuda_abi::dns::{NAME_DEFERRED, NAME_V4_ONLY, NAME_V6_INSIDE, NameKey};
+use remuda_abi::dns::{NAME_DEFERRED, NAME_V4_ONLY, NAME_V6_INSIDE, NameKey, PLAIN_RESPONSE_BYTES, response_bytes};
 use remuda_api::assignment::Service;
 use remuda_dns::View;
 use remuda_dns::prepared::{Scopes, zone};
@@ -61,12 +61,14 @@ impl Spoken {
         self.maps.set_zone(zone(view))
     }
 
-    /// Does the kernel answer this question of `asker`? As its programs decide it (`ebpf/src/dns.rs`).
+    /// Whether the kernel answers this query, if it has no EDNS. This mirrors `ebpf/src/dns`.
     pub fn answers(&self, view: &View, asker: IpAddr, name: &str, kind: &str) -> bool {
-        let answer = self.scopes.key(view, asker, name).and_then(|key| self.maps.answer(&key));
-        answer.is_some_and(|answer| match kind {
-            "A" => answer.flags & NAME_DEFERRED == 0,
-            "AAAA" => answer.flags & (NAME_V4_ONLY | NAME_V6_INSIDE) != 0,
+        let Some(key) = self.scopes.key(view, asker, name) else { return false };
+        let fits = |count: u16, is_v6: bool| response_bytes(key.bytes as u16, count, is_v6) <= PLAIN_RESPONSE_BYTES;
+        self.maps.answer(&key).is_some_and(|answer| match kind {
+            "A" => answer.flags & NAME_DEFERRED == 0 && fits(answer.total(), false),
+            "AAAA" if answer.flags & NAME_V6_INSIDE != 0 => fits(answer.total(), true),
+            "AAAA" => answer.flags & NAME_V4_ONLY != 0,
             _ => false,
         })
     }

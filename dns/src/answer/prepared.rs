@@ -8,8 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use remuda_abi::addr::ip_be;
 use remuda_abi::dns::{
-    ADDRESSES_MAX, NAME_DEFERRED, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, SCOPE_BARE_ONLY,
-    Zone,
+    NAME_DEFERRED, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey, SCOPE_BARE_ONLY, Zone,
 };
 use remuda_api::assignment::Service;
 
@@ -166,28 +165,23 @@ fn answered(view: &View, asker: &Asker, v4: &[u8], v6: &[u8]) -> Option<NameAnsw
     };
     let found = ours(in_order(view, asker, &v4))?;
     let wide = ours(in_order(view, asker, &v6))?;
-    // The kernel begins anywhere, gives all there are, and says "for a second".
+    // The kernel shuffles all addresses, and gives them the default TTL.
     if found.manner != Manner::default() {
         return None;
     }
     // One of the two may have an SOA record; it is owned by the same name.
     let zone_at = found.soa_labels.or(wide.soa_labels).map_or(0, |labels| HEADER_BYTES + v4.name.suffix_at(labels));
-    let mut answer = NameAnswer {
+    let answer = NameAnswer {
         zone_at: zone_at as u16,
-        count: u32::try_from(found.records.len()).ok()?,
         flags: flags(view, &found.records, &wide.records)
             | if is_unserved(view, asker, &v4) { NAME_UNSERVED } else { 0 },
         ..NameAnswer::default()
     };
-    if found.records.len() > ADDRESSES_MAX {
-        return None;
-    }
-    let twice = found.records.iter().chain(&found.records);
-    for (place, record) in answer.ips_be.iter_mut().zip(twice) {
-        let Record::A(ip) = record else { return None };
-        *place = ip_be(ip.octets());
-    }
-    Some(answer)
+    let ips_be = found.records.iter().map(|record| match record {
+        Record::A(ip) => Some(ip_be(ip.octets())),
+        _ => None,
+    });
+    answer.with_addresses(&ips_be.collect::<Option<Vec<u32>>>()?)
 }
 
 /// What may be said about AAAA to those who hear `found` about A.

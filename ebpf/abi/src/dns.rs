@@ -9,8 +9,12 @@ use crate::plain::plain;
 pub const NAME_BYTES_MAX: usize = 64;
 /// Size of map DNS_NAMES.
 pub const NAMES_MAX: usize = 1 << 16;
-/// Most addresses of one answer.
+/// Most addresses that [`NameAnswer::count`] counts.
 pub const ADDRESSES_MAX: usize = 8;
+/// Most addresses of one answer. With these, an entry still fits the kernel's 256-byte allocation.
+pub const LONG_ADDRESSES_MAX: usize = 29;
+/// The size limit of a response to a client without EDNS (RFC 1035, section 4.2.1).
+pub const PLAIN_RESPONSE_BYTES: u16 = 512;
 
 /// Added to a client's scope in map DNS_ASKERS: network policy hides most of everybody's names from it, so only its bare
 /// names are answered here.
@@ -50,16 +54,53 @@ impl NameKey {
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NameAnswer {
-    /// The first `count` of them, and the same again: an answer begins anywhere and goes on without a look at the end.
+    /// The first addresses. A shorter list repeats, because programs before map ABI 12 read `count` of them from any start.
     pub ips_be: [u32; 2 * ADDRESSES_MAX],
-    /// 0 = the name exists and has no address now.
+    /// At most [`ADDRESSES_MAX`]. 0 = the name exists and has no address now.
     pub count: u32,
     /// Where in the message the name of the zone begins that says so.
     pub zone_at: u16,
     /// [`NAME_V4_ONLY`], [`NAME_V6_INSIDE`]. With neither, AAAA is for the name server. [`NAME_UNSERVED`].
     pub flags: u16,
+    /// The addresses that follow `ips_be`.
+    pub more_ips_be: [u32; LONG_ADDRESSES_MAX - 2 * ADDRESSES_MAX],
+    /// The number of addresses if it exceeds [`ADDRESSES_MAX`], and otherwise 0.
+    pub long_count: u32,
 }
-plain!(NameAnswer = 72 / 4);
+plain!(NameAnswer = 128 / 4);
+
+impl NameAnswer {
+    /// Returns `None` for more than [`LONG_ADDRESSES_MAX`] addresses.
+    pub fn with_addresses(mut self, ips_be: &[u32]) -> Option<NameAnswer> {
+        let places = self.ips_be.iter_mut().chain(&mut self.more_ips_be);
+        places.zip(ips_be.iter().cycle()).for_each(|(place, ip_be)| *place = *ip_be);
+        self.count = ips_be.len().min(ADDRESSES_MAX) as u32;
+        self.long_count = if ips_be.len() > ADDRESSES_MAX { ips_be.len() as u32 } else { 0 };
+        (ips_be.len() <= LONG_ADDRESSES_MAX).then_some(self)
+    }
+
+    /// The number of addresses.
+    #[inline(always)]
+    pub fn total(&self) -> u16 {
+        self.count.max(self.long_count).min(LONG_ADDRESSES_MAX as u32) as u16
+    }
+
+    /// The address at `index`, which must be less than [`LONG_ADDRESSES_MAX`] to mean one.
+    #[inline(always)]
+    pub fn address_mut(&mut self, index: u32) -> &mut u32 {
+        // VERIFIER: arithmetic skips the two words between the arrays, where a branch would double the paths.
+        let word = index.wrapping_add((index >> 4).wrapping_mul(2)) as usize & 31;
+        // SAFETY: the struct is 32 aligned words without padding, and any bits are valid in them.
+        unsafe { &mut *core::ptr::from_mut(self).cast::<u32>().add(word) }
+    }
+}
+
+/// The size of a response without an OPT record, for a name of `name_bytes` with `count` addresses of one family.
+#[inline(always)]
+pub const fn response_bytes(name_bytes: u16, count: u16, is_v6: bool) -> u16 {
+    const HEADER_AND_KIND_BYTES: u16 = 12 + 4;
+    HEADER_AND_KIND_BYTES + name_bytes + count * if is_v6 { 28 } else { 16 }
+}
 
 /// It has no IPv6 address, and that is an answer, too.
 pub const NAME_V4_ONLY: u16 = 1;
@@ -111,5 +152,27 @@ impl Zone {
             *word = u64::from_ne_bytes(bytes);
         }
         (soa.len() == SOA_BYTES).then_some(zone)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_holds_its_addresses_for_this_build_and_for_earlier_ones() {
+        let all: [u32; LONG_ADDRESSES_MAX + 1] = core::array::from_fn(|index| 100 + index as u32);
+        for total in 0..=LONG_ADDRESSES_MAX {
+            let ips_be = all.split_at(total).0;
+            let mut answer = NameAnswer::default().with_addresses(ips_be).unwrap();
+            assert_eq!(usize::from(answer.total()), total);
+            assert!((0..).zip(ips_be).all(|(index, ip_be)| answer.address_mut(index) == ip_be));
+            assert_eq!(answer.count as usize, total.min(ADDRESSES_MAX));
+            for read in answer.ips_be.windows(answer.count.max(1) as usize).filter(|_| total > 0) {
+                let times = |ip_be: &u32| read.iter().filter(|other| *other == ip_be).count();
+                assert!(read.iter().all(|ip_be| ips_be.contains(ip_be) && times(ip_be) == 1), "{total}: {read:?}");
+            }
+        }
+        assert_eq!(NameAnswer::default().with_addresses(&all), None);
     }
 }

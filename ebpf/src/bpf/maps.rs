@@ -322,6 +322,16 @@ impl Tables for Maps {
         unsafe { DNS_NAMES.get(key) }.copied()
     }
     #[inline(always)]
+    fn name_into(&self, key: &NameKey, to: &mut NameAnswer) -> Option<()> {
+        let (from, to) = (DNS_NAMES.get_ptr(key)?.cast::<u32>(), core::ptr::from_mut(to).cast::<u32>());
+        // VERIFIER: volatile, or LLVM would load all words first and spill them.
+        for word in 0..size_of::<NameAnswer>() / 4 {
+            // SAFETY: both point to a `NameAnswer`, which consists of aligned words.
+            unsafe { to.add(word).write_volatile(from.add(word).read_volatile()) };
+        }
+        Some(())
+    }
+    #[inline(always)]
     fn zone(&self) -> Option<Zone> {
         DNS_ZONE.get(0).copied()
     }

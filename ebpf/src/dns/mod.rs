@@ -24,8 +24,8 @@ use remuda_abi::{
     checksum::fold,
     counter::{Counter, DropReason},
     dns::{
-        ADDRESSES_MAX, NAME_BYTES_MAX, NAME_DEFERRED, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey,
-        SCOPE_BARE_ONLY, SOA_BYTES, UNSERVED_OPTION, Zone,
+        NAME_BYTES_MAX, NAME_DEFERRED, NAME_UNSERVED, NAME_V4_ONLY, NAME_V6_INSIDE, NameAnswer, NameKey,
+        PLAIN_RESPONSE_BYTES, SCOPE_BARE_ONLY, SOA_BYTES, UNSERVED_OPTION, Zone, response_bytes,
     },
     host::Host,
     route::{Route, RouteKind},
@@ -63,8 +63,8 @@ struct Asked {
     /// Of the name.
     bytes: u16,
     is_for_v6: bool,
-    /// The name exists, and has no address of that family.
-    has_none: bool,
+    /// The name's addresses of that family.
+    count: u16,
     has_opt: bool,
     /// The client's bit of that name, where it is in the record.
     dnssec_ok: u8,
@@ -74,9 +74,11 @@ struct Asked {
 pub(crate) fn asked<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     p.pull(MOST_BYTES);
-    if let Some((asked, answer, zone)) = read(p, t, host) {
+    // VERIFIER: LLVM would write known zeroes, here and in the key, with a byte-wise `memset`.
+    let mut answer = NameAnswer { ips_be: [black_box(0); _], more_ips_be: [black_box(0); _], ..NameAnswer::default() };
+    if let Some((asked, zone)) = read(p, t, host, &mut answer) {
         let flow = parse::flow::<V4, H>(p, ETH_BYTES)?;
-        write(p, t, host, &flow, &asked, &answer, &zone)?;
+        write(p, t, host, &flow, &asked, &mut answer, &zone)?;
         t.count(Counter::NamesAnswered);
         if asked.is_for_v6 {
             t.count(Counter::NamesAnswered6);
@@ -88,7 +90,7 @@ pub(crate) fn asked<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Sto
 
 /// `None`: this one is for the name server, and nothing has changed.
 #[inline(always)]
-fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Option<(Asked, NameAnswer, Zone)> {
+fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, answer: &mut NameAnswer) -> Option<(Asked, Zone)> {
     let h = p.at::<Query>(0).ok()?;
     let (ip_bytes, udp_bytes) = (h.ip.len.get(), h.udp.len.get());
     // Not a response, opcode 0; one question and nothing else but an OPT record.
@@ -106,15 +108,15 @@ fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Option<(Asked, Nam
     if kind != A_IN && kind != AAAA_IN {
         return None;
     }
-    let mut dnssec_ok = 0;
+    let (mut dnssec_ok, mut room_bytes) = (0, PLAIN_RESPONSE_BYTES);
     if has_opt {
         let opt = p.at::<Opt>(QUESTION_AT + bytes + KIND_BYTES).ok()?;
         if opt.root != 0 || opt.kind.get() != OPT || opt.version != 0 || opt.len.get() != 0 {
             return None;
         }
         dnssec_ok = opt.flags & 0x80;
+        room_bytes = opt.payload.get().max(PLAIN_RESPONSE_BYTES) - OPT_BYTES;
     }
-    // Zeroes that LLVM knows of are written by a call of `memset`, byte by byte.
     let mut key = NameKey { scope: t.asker(src_be)?, bytes: u32::from(bytes), wire: [black_box(0); 8] };
     p.copy(QUESTION_AT, u32::from(bytes), &mut key.wire).ok()?;
     key.wire.iter_mut().for_each(|word| *word = lower(*word));
@@ -122,20 +124,28 @@ fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Option<(Asked, Nam
     // No name has the scope SCOPE_BARE_ONLY, so the look-up of a qualified name then fails.
     key.scope &= if is_one_label { !SCOPE_BARE_ONLY } else { SCOPE_BARE_ONLY };
     let zone = t.zone()?;
-    let answer = match t.name(&key) {
-        Some(answer) => answer,
-        None => denial(p, t, &mut key, zone.complete_suffix_bytes())?,
-    };
+    if t.name_into(&key, answer).is_none() {
+        denial(p, t, &mut key, zone.complete_suffix_bytes(), answer)?;
+    }
     let is_for_v6 = kind == AAAA_IN;
     let has_v6 = answer.flags & NAME_V6_INSIDE != 0 && host.has_ipv6();
     let is_known = !is_for_v6 || has_v6 || answer.flags & NAME_V4_ONLY != 0;
-    let asked = Asked { bytes, is_for_v6, has_none: is_for_v6 && !has_v6, has_opt, dnssec_ok };
-    (is_known && answer.flags & NAME_DEFERRED == 0 && zone.soa[0] != 0).then_some((asked, answer, zone))
+    let count = if is_for_v6 && !has_v6 { 0 } else { answer.total() };
+    // The DNS server truncates a response that is too long for the client.
+    let fits = response_bytes(bytes, count, is_for_v6) <= room_bytes;
+    let asked = Asked { bytes, is_for_v6, count, has_opt, dnssec_ok };
+    (is_known && fits && answer.flags & NAME_DEFERRED == 0 && zone.soa[0] != 0).then_some((asked, zone))
 }
 
 /// NXDOMAIN, if the name in `key`, which has no entry, is in the complete zone ([`Zone::complete_suffix_bytes`]).
 #[inline(always)]
-fn denial<H: Hook, T: Tables>(p: &mut H, t: &T, key: &mut NameKey, suffix_bytes: u8) -> Option<NameAnswer> {
+fn denial<H: Hook, T: Tables>(
+    p: &mut H,
+    t: &T,
+    key: &mut NameKey,
+    suffix_bytes: u8,
+    apex: &mut NameAnswer,
+) -> Option<()> {
     let suffix_bytes = u32::from(suffix_bytes);
     if suffix_bytes == 0 || key.bytes <= suffix_bytes || key.wire[0].to_ne_bytes()[1] == b'_' {
         return None;
@@ -146,11 +156,11 @@ fn denial<H: Hook, T: Tables>(p: &mut H, t: &T, key: &mut NameKey, suffix_bytes:
     (key.bytes, key.wire) = (suffix_bytes, [black_box(0); 8]);
     p.copy(QUESTION_AT + prefix_bytes, suffix_bytes, &mut key.wire).ok()?;
     key.wire.iter_mut().for_each(|word| *word = lower(*word));
-    let mut apex = t.name(key)?;
+    t.name_into(key, apex)?;
     // VERIFIER: the result has the same shape as an entry, so the code that writes the response is verified only once.
     apex.zone_at = apex.zone_at.wrapping_add(prefix_bytes);
     apex.flags |= FLAGS_NXDOMAIN;
-    (lower(u64::from(child)) as u32 != apex.ips_be[0]).then_some(apex)
+    (lower(u64::from(child)) as u32 != apex.ips_be[0]).then_some(())
 }
 
 /// Eight bytes with the letters among them in lower case. A label's length is below every letter.
@@ -180,10 +190,10 @@ fn write<H: Hook, T: Tables>(
     host: &Host,
     flow: &Flow<V4>,
     asked: &Asked,
-    answer: &NameAnswer,
+    answer: &mut NameAnswer,
     zone: &Zone,
 ) -> Result<(), DropReason> {
-    let count = if asked.has_none { 0 } else { answer.count as u16 & 15 };
+    let count = black_box(asked.count) & 31;
     let at = QUESTION_AT + asked.bytes + KIND_BYTES;
     let data_bytes = match (count, asked.is_for_v6) {
         (0, _) => SOA_BYTES as u16,
@@ -258,51 +268,49 @@ fn header<H: Hook>(
     Ok(Difference { old: old + u64::from(was), new: new + u64::from(is) })
 }
 
-/// Every address once, from any of them on, in either direction; their sum. With `IS_V6` as they are in the fleet's prefix.
+/// Writes the addresses in a random order (Fisher-Yates), and returns their sum. With `IS_V6`, they are in the fleet's prefix.
 #[inline(always)]
 fn addresses<const IS_V6: bool, H: Hook>(
     p: &mut H,
-    at: u16,
-    answer: &NameAnswer,
+    first_at: u16,
+    answer: &mut NameAnswer,
     count: u16,
     random: u32,
     host: &Host,
 ) -> Result<u64, DropReason> {
-    let (count, is_backwards) = (u32::from(count), random >> 31);
-    let start = ((u64::from(random & 0x7fff_ffff) * u64::from(count)) >> 31) as u32;
-    // VERIFIER: arithmetic in the place of branches: the list is there twice, so nobody asks where it ends.
-    let first = start + count * is_backwards;
-    let step = 1u32.wrapping_sub(2 * is_backwards);
     let [a, b, c] = if IS_V6 { host.prefix6_be } else { [0; 3] };
     let (kind, data_bytes) = if IS_V6 { (AAAA_IN >> 16, 16) } else { (A_IN >> 16, 4) };
     // A pointer to the question, type, IN, 1 s, length.
     let same = 0xc00c + u64::from(kind) + 1 + 1 + u64::from(data_bytes) + word_sum(a) + word_sum(b) + word_sum(c);
     let mut sum = 0;
-    let mut place = 0;
-    // VERIFIER: a fixed count, so that LLVM unrolls it.
-    while place < ADDRESSES_MAX as u32 {
-        if place < count {
-            let number = first.wrapping_add(place.wrapping_mul(step)) as usize & (2 * ADDRESSES_MAX - 1);
-            // SAFETY: masked to the array's length.
-            let ip_be = unsafe { *answer.ips_be.get_unchecked(number) };
-            let record = if IS_V6 {
-                let address = p.at_mut::<Address6>(at + place as u16 * size_of::<Address6>() as u16)?;
-                address.prefix[0].set_raw(a);
-                address.prefix[1].set_raw(b);
-                address.prefix[2].set_raw(c);
-                address.ip.set_raw(ip_be);
-                &mut address.record
-            } else {
-                let address = p.at_mut::<Address>(at + place as u16 * size_of::<Address>() as u16)?;
-                address.ip.set_raw(ip_be);
-                &mut address.record
-            };
-            record.owner_and_kind.set(0xc00c_0000 | kind);
-            record.class_and_ttl.set(0x0001_0000);
-            record.ttl_and_len.set(0x0001_0000 | data_bytes);
-            sum += same + word_sum(ip_be);
-        }
-        place += 1;
+    let mut state = u64::from(random);
+    // VERIFIER: it must not learn the count from the loop's end, or it would check the rest once for each count.
+    let count = u32::from(black_box(count) & 31);
+    for place in 0..count {
+        // Knuth's 64-bit linear congruential generator, whose high bits are the good ones.
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        let chosen = place + (((state >> 32) * u64::from(count - place)) >> 32) as u32;
+        let displaced_be = *answer.address_mut(place);
+        let ip_be = core::mem::replace(answer.address_mut(black_box(chosen)), displaced_be);
+        let record_bytes = if IS_V6 { size_of::<Address6>() } else { size_of::<Address>() } as u16;
+        // BOUNDS: no response is this long. Linux 6.1 loses the offset's range in the loop without the mask.
+        let at = black_box(first_at + place as u16 * record_bytes) & 2047;
+        let record = if IS_V6 {
+            let address = p.at_mut::<Address6>(at)?;
+            address.prefix[0].set_raw(a);
+            address.prefix[1].set_raw(b);
+            address.prefix[2].set_raw(c);
+            address.ip.set_raw(ip_be);
+            &mut address.record
+        } else {
+            let address = p.at_mut::<Address>(at)?;
+            address.ip.set_raw(ip_be);
+            &mut address.record
+        };
+        record.owner_and_kind.set(0xc00c_0000 | kind);
+        record.class_and_ttl.set(0x0001_0000);
+        record.ttl_and_len.set(0x0001_0000 | data_bytes);
+        sum += same + word_sum(ip_be);
     }
     Ok(sum)
 }

@@ -233,7 +233,8 @@ impl Datapath {
         ctx[8..12].copy_from_slice(&entry.mark.to_ne_bytes());
         ctx[40..44].copy_from_slice(&entry.ifindex.to_ne_bytes());
         let mut ctx_out = [0u8; SK_BUFF_BYTES];
-        let mut out = vec![0u8; packet.len() + 256];
+        // The longest DNS response fits.
+        let mut out = vec![0u8; packet.len() + 1024];
         let p: &mut SchedClassifier = self.ebpf.program_mut(name).context("program")?.try_into()?;
         let r = p.test_run(TestRunOptions {
             data_in: Some(packet),

@@ -1,7 +1,11 @@
 //! A small fleet whose names are in the loaded programs and in a name server's view alike. Fuzz target `dns_kernel` uses it, too.
 
-use crate::{datapath::*, frame::*, frame6::inside, world::*};
-use remuda_abi::{addr::*, counter::Counter, names::program};
+use crate::{datapath::*, frame::*, frame6::inside, raw, world::*};
+use remuda_abi::{
+    addr::*,
+    counter::Counter,
+    names::{map, program},
+};
 use remuda_api::assignment::{Assignment, Attachment, Container, Endpoint, Environment, Fleet, Service};
 use remuda_dns::{
     Local, View,
@@ -77,17 +81,32 @@ fn fleet() -> Assignment {
 }
 
 pub fn told() -> (Datapath, View) {
-    let (mut d, fleet) = (Datapath::load(), fleet());
-    let view = View::build(&fleet, &Local::default());
+    let mut d = Datapath::load();
+    let view = publish(&mut d, &fleet());
+    (d, view)
+}
+
+/// Gives `many` this many members, which are 10.42.9.0 and the following addresses.
+pub fn scale(d: &mut Datapath, count: u8) -> View {
+    let mut fleet = fleet();
+    let first = fleet.endpoints[0].clone();
+    let member = |n: u8| Endpoint { id: 100 + u32::from(n), ip: format!("10.42.9.{n}"), ..first.clone() };
+    fleet.endpoints = (0..count).map(member).collect();
+    publish(d, &fleet)
+}
+
+fn publish(d: &mut Datapath, fleet: &Assignment) -> View {
+    let view = View::build(fleet, &Local::default());
     let mut scopes = Scopes::default();
     let asking = scopes.follow(&view);
     let names = scopes.prepare(&view, &fleet.services, None);
+    raw::clear(d.ebpf.map(map::DNS_NAMES).expect("the object has it"));
     d.change(|m| {
         m.askers = asking.askers.iter().map(|(ip, scope)| (ip_be(ip.octets()), *scope)).collect();
         m.names = names.iter().filter_map(|(key, answer)| Some((*key, (*answer)?))).collect();
         m.zone = zone(&view).expect("a zone");
     });
-    (d, view)
+    view
 }
 
 pub fn asks(from: Ip, query: &[u8]) -> Frame {

@@ -158,15 +158,15 @@ fn names(m: &mut Model) {
     m.zone = zone(&View::default()).expect("every view has one");
     for (scope, name, count, flags) in [
         (C1_SCOPE, "web", 1, NAME_V6_INSIDE),
-        (C1_SCOPE, "many", ADDRESSES_MAX, NAME_V6_INSIDE),
+        (C1_SCOPE, "many", LONG_ADDRESSES_MAX, NAME_V6_INSIDE),
         (C1_SCOPE, "idle", 0, NAME_V4_ONLY | NAME_UNSERVED),
         (C2_SCOPE, "web", 2, NAME_V4_ONLY),
         (C2_SCOPE, "many", 3, 0),
         (EVERYBODY, "web.shop", 3, NAME_V6_INSIDE),
     ] {
         let key = Name::wire(name).and_then(|wire| NameKey::new(scope, &wire)).expect("a short name");
-        let (ips_be, zone_at) = ([ip_be(ON_H2); 2 * ADDRESSES_MAX], HEADER_BYTES as u16);
-        m.names.insert(key, NameAnswer { ips_be, count: count as u32, zone_at, flags });
+        let answer = NameAnswer { zone_at: HEADER_BYTES as u16, flags, ..NameAnswer::default() };
+        m.names.insert(key, answer.with_addresses(&vec![ip_be(ON_H2); count]).expect("few enough"));
     }
 }
 

@@ -11,6 +11,7 @@ mod ip;
 mod lb;
 mod load;
 mod log;
+mod long_names;
 mod names;
 mod netpolicy;
 mod network;

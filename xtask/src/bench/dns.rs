@@ -13,6 +13,7 @@ mod program;
 use anyhow::Result;
 use remuda_lab::process;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 
 use super::figure::figure;
 use super::report::{Report, median};
@@ -28,6 +29,9 @@ const ONE_BY_ONE: usize = 50_000;
 const SERVICES: u32 = 1000;
 /// Of each service: A records in an answer.
 const MEMBERS: u32 = 5;
+/// The numbers of further services, which only the latency of long responses is measured with.
+const LARGE: Range<u32> = SERVICES..SERVICES + 200;
+const LARGE_MEMBERS: u32 = 25;
 
 const LOADS: [Load; 3] = [load::PLAIN, load::UNINTERRUPTED, load::SCATTERED];
 
@@ -71,10 +75,13 @@ pub fn run() -> Result<()> {
         report.sample(PROGRAM, "us", took.answer_us);
         report.sample("program run time, single run, remuda eBPF", "us", took.single_us);
         for server in &servers {
-            let (took, cost) = machine.cost_of(server.pid, || client::one_by_one(server, ONE_BY_ONE))?;
+            let (took, cost) = machine.cost_of(server.pid, || client::one_by_one(server, 0..SERVICES, ONE_BY_ONE))?;
             report.sample(&cost_one_by_one(server.name), "us CPU", cost.all_us / took.len() as f64);
             report.sample(&one_in_flight(server.name), "us", median(&took));
             report.sample(&format!("{}, p99", one_in_flight(server.name)), "us", p99(took));
+        }
+        for server in servers.iter().filter(|server| server.name != FLOOR) {
+            report.sample(&long_response(server.name), "us", median(&client::one_by_one(server, LARGE, ONE_BY_ONE)?));
         }
         for server in &servers {
             report.sample(&at_rate(server.name), "ms", p99(client::at_rate(server)?) / 1e3);
@@ -113,6 +120,10 @@ fn one_in_flight(server: &str) -> String {
     format!("latency, {server}")
 }
 
+fn long_response(server: &str) -> String {
+    format!("latency with {LARGE_MEMBERS} addresses, {server}")
+}
+
 fn at_rate(server: &str) -> String {
     format!("p99 latency at {} queries/s, {server}", client::RATE)
 }
@@ -145,6 +156,7 @@ fn compare(report: &mut Report) {
     };
     for peer in [UNBOUND, DNSMASQ, KNOT] {
         ratio(&one_in_flight, peer, KERNEL);
+        ratio(&long_response, peer, KERNEL);
         ratio(&one_in_flight, peer, NAME_SERVER);
         ratio(&cost_one_by_one, peer, KERNEL);
     }
@@ -178,8 +190,8 @@ const ZONE: &str = "app";
 
 /// Who serves it.
 fn members(n: u32) -> impl Iterator<Item = Ipv4Addr> {
-    let first = u32::from(fleet::MEMBERS_FROM) + n * MEMBERS;
-    (first..first + MEMBERS).map(Ipv4Addr::from)
+    let first_of = |n: u32| n.min(SERVICES) * MEMBERS + n.saturating_sub(SERVICES) * LARGE_MEMBERS;
+    (first_of(n)..first_of(n + 1)).map(|nth| Ipv4Addr::from(u32::from(fleet::MEMBERS_FROM) + nth))
 }
 
 #[cfg(test)]
@@ -194,7 +206,7 @@ mod tests {
 
     #[test]
     fn no_two_services_share_a_member() {
-        let all: std::collections::BTreeSet<_> = (0..SERVICES).flat_map(members).collect();
-        assert_eq!(all.len() as u32, SERVICES * MEMBERS);
+        let all: std::collections::BTreeSet<_> = (0..LARGE.end).flat_map(members).collect();
+        assert_eq!(all.len() as u32, SERVICES * MEMBERS + LARGE.len() as u32 * LARGE_MEMBERS);
     }
 }

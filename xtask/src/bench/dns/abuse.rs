@@ -32,7 +32,10 @@ pub fn beside(server: &Server, greedy: &str) -> Result<Vec<f64>> {
             Ok(())
         });
         // Nobody tells if it could not be done; then the thread says why.
-        let took = hoarded.recv_timeout(client::SECOND * 60).ok().map(|()| client::one_by_one(server, QUESTIONS));
+        let took = hoarded
+            .recv_timeout(client::SECOND * 60)
+            .ok()
+            .map(|()| client::one_by_one(server, 0..super::SERVICES, QUESTIONS));
         is_over.store(true, Ordering::Relaxed);
         abuse.join().map_err(|_| anyhow!("the flood panicked"))??;
         took.context("the flood did not start")?

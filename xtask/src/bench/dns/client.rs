@@ -5,22 +5,24 @@ use nix::unistd::Pid;
 use remuda_lab::netns;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use super::cost::{CLIENT_CORE, pin};
-use super::{MEMBERS, SERVICES, Server, name};
+use super::{SERVICES, Server, members, name};
 
 /// Questions a second of [`at_rate`], which asks for one second: as many as message ids can tell apart.
 pub const RATE: u16 = 50_000;
 pub const SECOND: Duration = Duration::from_secs(1);
 /// An answer that takes longer is lost.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// Five addresses and what comes with them take a fifth of it.
+/// The limit that queries with EDNS announce.
 const ANSWER_BYTES_MAX: usize = 1232;
 
 /// Asks again when the answer is there; how long each took, in microseconds.
-pub fn one_by_one(server: &Server, count: usize) -> Result<Vec<f64>> {
-    asking(server, |socket, questions| {
+pub fn one_by_one(server: &Server, services: Range<u32>, count: usize) -> Result<Vec<f64>> {
+    let records = members(services.start).count() as u16;
+    asking(server, services, |socket, questions| {
         socket.set_read_timeout(Some(PATIENCE))?;
         let mut answer = [0; ANSWER_BYTES_MAX];
         let ask = |question: &Vec<u8>| {
@@ -30,7 +32,7 @@ pub fn one_by_one(server: &Server, count: usize) -> Result<Vec<f64>> {
                 socket.recv(&mut answer).with_context(|| format!("reading the response from {}", server.name))?;
             let took = begin.elapsed();
             ensure!(
-                is_whole(&answer[..bytes], question),
+                is_whole(&answer[..bytes], question, records),
                 "unexpected response from {}: {:?}",
                 server.name,
                 &answer[..bytes]
@@ -44,7 +46,7 @@ pub fn one_by_one(server: &Server, count: usize) -> Result<Vec<f64>> {
 /// Asks [`RATE`] times in a second, whether answers come or not; how long after its time each was answered, in
 /// microseconds. A lost one took [`PATIENCE`].
 pub fn at_rate(server: &Server) -> Result<Vec<f64>> {
-    asking(server, |socket, questions| {
+    asking(server, 0..SERVICES, |socket, questions| {
         socket.set_nonblocking(true)?;
         let mut answer = [0; ANSWER_BYTES_MAX];
         let mut took = vec![PATIENCE.as_secs_f64() * 1e6; RATE.into()];
@@ -74,13 +76,17 @@ pub fn at_rate(server: &Server) -> Result<Vec<f64>> {
     })
 }
 
-/// From the client's namespace and core, with a question for every service.
-fn asking<T: Send>(server: &Server, ask: impl FnOnce(&UdpSocket, &mut [Vec<u8>]) -> Result<T> + Send) -> Result<T> {
+/// From the client's namespace and core, with a question for each of `services`.
+fn asking<T: Send>(
+    server: &Server,
+    services: Range<u32>,
+    ask: impl FnOnce(&UdpSocket, &mut [Vec<u8>]) -> Result<T> + Send,
+) -> Result<T> {
     netns::inside(&server.client, || {
         pin(Pid::from_raw(0), CLIENT_CORE)?;
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect(server.address).with_context(|| format!("connecting to {}", server.name))?;
-        let mut questions: Vec<Vec<u8>> = (0..SERVICES).map(|n| question(&name(n), server.has_option)).collect();
+        let mut questions: Vec<Vec<u8>> = services.map(|n| question(&name(n), server.has_option)).collect();
         ask(&socket, &mut questions)
     })?
 }
@@ -103,7 +109,7 @@ pub fn question(name: &str, has_option: bool) -> Vec<u8> {
 }
 
 /// NOERROR to this question, with all members.
-fn is_whole(answer: &[u8], question: &[u8]) -> bool {
+fn is_whole(answer: &[u8], question: &[u8], records: u16) -> bool {
     let is_answer = answer.get(..2) == question.get(..2) && answer.get(3).is_some_and(|flags| flags & 15 == 0);
-    is_answer && answer.get(6..8) == Some(&(MEMBERS as u16).to_be_bytes())
+    is_answer && answer.get(6..8) == Some(&records.to_be_bytes())
 }

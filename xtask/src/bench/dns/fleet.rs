@@ -6,7 +6,7 @@ use remuda_lab::Lab;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use super::{KERNEL, MEMBERS, NAME_SERVER, SERVICES, Server, ZONE, client, cost, members};
+use super::{KERNEL, LARGE, NAME_SERVER, SERVICES, Server, ZONE, client, cost, members};
 use crate::bench::fleet::{Place, START_LIMIT, lab, place, with_client, with_containers};
 
 const HOST: &str = "h1";
@@ -49,11 +49,13 @@ impl Fleet {
         cost::give_core(pid)?;
         let server = |name, has_option| Server { name, address, client: self.container.netns.clone(), has_option, pid };
         let servers = [server(KERNEL, false), server(NAME_SERVER, true)];
-        for (server, by_kernel) in servers.iter().zip([SERVICES, 0]) {
+        for (server, by_kernel) in servers.iter().zip([LARGE.end, 0]) {
             let before = self.answered_by_kernel()?;
-            client::one_by_one(server, SERVICES as usize)?;
+            for services in [0..SERVICES, LARGE] {
+                client::one_by_one(server, services.clone(), services.len())?;
+            }
             let counted = self.answered_by_kernel()? - before;
-            ensure!(counted == u64::from(by_kernel), "{}: the kernel answered {counted} of {SERVICES}", server.name);
+            ensure!(counted == u64::from(by_kernel), "{}: the kernel answered {counted}, not {by_kernel}", server.name);
         }
         Ok(servers)
     }
@@ -89,7 +91,7 @@ fn with_services(mut told: Assignment) -> Assignment {
         frontend_ips: vec![ELSEWHERE.into()],
         ..Default::default()
     });
-    for n in 0..SERVICES {
+    for n in 0..LARGE.end {
         let id = FIRST_SERVICE + n;
         told.services.push(Service {
             id,
@@ -99,8 +101,8 @@ fn with_services(mut told: Assignment) -> Assignment {
             endpoint_mode: "list".into(),
             ..Service::default()
         });
-        told.endpoints.extend((0..).zip(members(n)).map(|(nth, ip)| Endpoint {
-            id: FIRST_ENDPOINT + n * MEMBERS + nth,
+        told.endpoints.extend(members(n).enumerate().map(|(nth, ip)| Endpoint {
+            id: FIRST_ENDPOINT + (u32::from(ip) - u32::from(MEMBERS_FROM)),
             name: format!("{ZONE}-s{n}-{}", nth + 1),
             service_id: id,
             node_id: elsewhere,

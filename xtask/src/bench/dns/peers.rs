@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Stdio};
 
-use super::{DNSMASQ, KNOT, SERVICES, Server, UNBOUND, ZONE, client, cost, members, name};
+use super::{DNSMASQ, KNOT, LARGE, SERVICES, Server, UNBOUND, ZONE, client, cost, members, name};
 use crate::bench::listening::wait_listening;
 
 /// Both ends of the cable.
@@ -47,7 +47,7 @@ impl Peers {
             cost::give_core(pid)?;
             let address = format!("{SERVERS_IP}:{port}").parse().context("a peer's address")?;
             let server = Server { name, address, client: container.to_owned(), has_option: false, pid };
-            client::one_by_one(&server, SERVICES as usize)?;
+            client::one_by_one(&server, 0..SERVICES, SERVICES as usize)?;
             peers.servers.push(server);
         }
         Ok(peers)
@@ -75,7 +75,7 @@ fn plug(outside: &str, container: &str) -> Result<()> {
 
 /// One line per member of each service.
 fn lines(line: impl Fn(&str, &str) -> String) -> String {
-    let all = (0..SERVICES).flat_map(|n| members(n).map(move |ip| (name(n), ip.to_string())));
+    let all = (0..LARGE.end).flat_map(|n| members(n).map(move |ip| (name(n), ip.to_string())));
     all.fold(String::new(), |mut text, (name, ip)| {
         let _ = writeln!(text, "{}", line(&name, &ip));
         text
