@@ -119,6 +119,8 @@ numbered! {
         NdAnswered = 47, "nd_answered";
         /// Non-first fragments that were translated like the first fragment of their datagram.
         FragmentsFollowed = 34, "fragments_followed";
+        /// IPv4 fragments that were split because they did not fit the tunnel.
+        FragmentsSplit = 40, "fragments_split";
         /// Echo requests to a VIP that were answered on the client's interface.
         PingAnswered = 35, "ping_answered";
         /// Dropped packets for which a TCP reset or an ICMP error was sent.

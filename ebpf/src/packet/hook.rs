@@ -54,16 +54,10 @@ pub trait Hook: Bytes {
     fn copy(&self, off: u16, bytes: u32, to: &mut [u64; 8]) -> Result<(), DropReason>;
     /// Makes so much room between Ethernet header and IP header, for another IP header and ICMP's.
     fn icmp_room(&mut self, bytes: u16) -> Result<(), DropReason>;
-    /// Sends a copy of the packet through the egress or ingress hook of its interface. The default cannot.
-    #[inline(always)]
-    fn send_copy(&mut self, _is_leaving: bool) -> Result<(), DropReason> {
-        Err(DropReason::TooBig)
-    }
-    /// Removes `bytes` (at most 4,095) that follow an IPv4 header without options. The default cannot.
-    #[inline(always)]
-    fn remove_payload(&mut self, _bytes: u16) -> Result<(), DropReason> {
-        Err(DropReason::TooBig)
-    }
+    /// Sends a copy of the packet through the egress or ingress hook of its interface.
+    fn send_copy(&mut self, is_leaving: bool) -> Result<(), DropReason>;
+    /// Removes `bytes` (at most 4,095) that follow an IPv4 header without options.
+    fn remove_payload(&mut self, bytes: u16) -> Result<(), DropReason>;
     /// Tells the IPv4 header checksum that a word it covers changes.
     fn fix_l3(&mut self, old_be: u32, new_be: u32) -> Result<(), DropReason>;
     /// Tells the transport checksum at `off` that something it covers changes.

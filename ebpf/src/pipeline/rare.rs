@@ -92,7 +92,7 @@ pub(crate) fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, 
         && !guard::is_closed_to::<W>(&frontend)
     {
         if split::is_needed(p, host, &flow) {
-            return split::run(p, host, false);
+            return split::run(p, t, host, false);
         }
         if W::ETHER_TYPE == ETH_IPV4 && frontend.flags & FRONTEND_GUARDED != 0 {
             return Err(Stop::Stage(Stage::UplinkGuarded));
@@ -139,7 +139,7 @@ pub(crate) fn leaves<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Res
     }
     fragment::follow(t, host.vni, &mut flow).map_err(|_| Stop::Pass)?;
     if split::is_needed(p, host, &flow) && uplink::is_tunnelled_reply(t, host, &flow) {
-        return split::run(p, host, true);
+        return split::run(p, t, host, true);
     }
     uplink::from_host_backend(p, t, host, &mut flow)
 }

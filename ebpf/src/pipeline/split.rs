@@ -13,8 +13,14 @@ use crate::{
         verdict::{Stop, Verdict},
         width::{V4, Width},
     },
+    tables::Tables,
 };
-use remuda_abi::{counter::DropReason, host::Host, stage::Stage, tunnel::TUNNEL_BYTES};
+use remuda_abi::{
+    counter::{Counter, DropReason},
+    host::Host,
+    stage::Stage,
+    tunnel::TUNNEL_BYTES,
+};
 
 /// The kernel removes at most 4,095 bytes in one call, and offsets count in units of 8.
 const FRONT_MAX_BYTES: u16 = 4088;
@@ -41,7 +47,7 @@ pub(crate) fn is_needed<W: Width, H: Hook>(p: &H, host: &Host, flow: &Flow<W>) -
 
 /// Makes the packet shorter, and hands it to the stage that called this.
 #[inline(always)]
-pub(crate) fn run<H: Hook>(p: &mut H, host: &Host, is_leaving: bool) -> Result<Verdict, Stop> {
+pub(crate) fn run<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, is_leaving: bool) -> Result<Verdict, Stop> {
     let again = Ok(Verdict::Stage(if is_leaving { Stage::UplinkEgressRare } else { Stage::UplinkRare }));
     let header = p.at::<Ipv4>(ETH_BYTES)?;
     let (len_bytes, fragment) = (header.len.get(), header.frag.get());
@@ -61,6 +67,7 @@ pub(crate) fn run<H: Hook>(p: &mut H, host: &Host, is_leaving: bool) -> Result<V
         decrement_ttl(p)?;
         p.set_mark(COPY_MARK);
         p.send_copy(is_leaving)?;
+        t.count(Counter::FragmentsSplit);
     }
     p.set_mark(if is_copy { 0 } else { mark });
     // ORDER: the front part can have the ports, so it goes first. A copy passes the egress hook at once, and the ingress

@@ -125,8 +125,10 @@ fn a_fragment_that_is_too_big_for_the_tunnel_is_split_at_the_ingress() {
     };
     let front = first(63, 1424);
     let padded = [&front[..], &[0; 56]].concat();
-    for packet in [first(64, 1480), padded] {
-        assert_eq!(hex(&d.arrives(packet).verdict(REDIRECTED).bytes()[64..]), hex(&front[14..]));
+    for (packet, splits) in [(first(64, 1480), Some(&1)), (padded, None)] {
+        let case = d.arrives(packet).verdict(REDIRECTED);
+        assert_eq!(hex(&case.bytes()[64..]), hex(&front[14..]));
+        assert_eq!(case.outcome.counters.get(Counter::FragmentsSplit.name()), splits);
     }
     d.arrives(first(1, 1480)).dropped(DropReason::TooBig);
 }
