@@ -21,9 +21,10 @@ use super::tls;
 
 /// How long one connection attempt may take, handshakes included.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the server may take to answer a SYN. The kernel repeats a lost one after 1 s and then 2 s; trying anew
-/// instead keeps a host whose link is back from waiting for that.
-const SYN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the server may take to answer a SYN. The kernel repeats a lost one after 1 s and then 2 s; a new attempt
+/// after the first repetition keeps a host whose link is back from waiting for the second. The repetition is awaited
+/// because the kernel does not report an ICMP error that arrives while `connect()` is still running.
+const SYN_TIMEOUT: Duration = Duration::from_millis(1200);
 /// A connection over which nothing comes back for interval + timeout is given up and made anew.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,7 +81,19 @@ pub(super) fn channel(endpoint: &Endpoint, servers: Arc<Servers>, is_back: Arc<N
 
 async fn dial(server: &str) -> io::Result<TcpStream> {
     let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, format!("cannot reach {server}"));
-    tokio::time::timeout(SYN_TIMEOUT, TcpStream::connect(server)).await.map_err(timed_out)?
+    tokio::time::timeout(SYN_TIMEOUT, TcpStream::connect(server)).await.map_err(timed_out)?.map_err(explain)
+}
+
+pub(super) const ADDRESS_IN_POOL: &str = "this host's address lies in one of the fleet's pools, so the server cannot reply to it: \
+    give the host an address outside the pools that `remuda env ls -o wide` lists";
+
+/// Returns the cause of a failed connection to a server, if that is the error which its dataplane sends for an address in a pool.
+pub fn address_in_pool(error: &io::Error) -> Option<&'static str> {
+    (error.raw_os_error() == Some(nix::errno::Errno::ENONET as i32)).then_some(ADDRESS_IN_POOL)
+}
+
+fn explain(error: io::Error) -> io::Error {
+    address_in_pool(&error).map_or(error, io::Error::other)
 }
 
 fn leader_changed() -> io::Error {

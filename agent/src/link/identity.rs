@@ -113,7 +113,8 @@ async fn ask_to_join(
 fn is_passing(status: &tonic::Status) -> bool {
     // A status from the server has no source. One that has a source describes a failed connection.
     let is_transport = status.code() == tonic::Code::Unavailable || std::error::Error::source(status).is_some();
-    is_transport && !words(status).contains(remuda_tls::WRONG_FLEET)
+    is_transport
+        && ![remuda_tls::WRONG_FLEET, connection::ADDRESS_IN_POOL].iter().any(|cause| words(status).contains(cause))
 }
 
 impl Identity {

@@ -28,6 +28,7 @@ use remuda_throttle::Backoff;
 use self::keys::Trust;
 use crate::facts::Host;
 
+pub use connection::address_in_pool;
 pub use identity::Identity;
 pub use token::{Token, TokenError};
 

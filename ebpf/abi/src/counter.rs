@@ -257,7 +257,8 @@ numbered! {
         OutsideToOverlay = 60, "outside_to_overlay";
         /// A packet from outside the fleet is addressed to a VIP.
         OutsideToVip = 61, "outside_to_vip";
-        /// A packet from outside the fleet has a source address that is valid only inside it.
+        /// A packet from outside the fleet has a source address that is valid only inside it. If its port is 8443, a
+        /// machine with an address in a pool is trying to join.
         OutsideForgedSource = 62, "outside_forged_source";
         /// A local process or container sent a packet to the tunnel port of another host.
         UnmarkedTunnel = 63, "unmarked_tunnel";

@@ -12,6 +12,7 @@ use crate::{
     conntrack,
     icmp::turn,
     lb,
+    overlay::route,
     packet::{
         hook::Hook,
         nat::{self, Tuple},
@@ -40,7 +41,7 @@ pub(crate) const LEAVING: u32 = 1 << 16;
 /// Does the sender of a packet dropped for this get an answer?
 #[inline(always)]
 pub(crate) fn is_answered(r: DropReason) -> bool {
-    matches!(r, DropReason::NoBackend | DropReason::NoSuchVip | DropReason::TooBig)
+    matches!(r, DropReason::NoBackend | DropReason::NoSuchVip | DropReason::TooBig | DropReason::OutsideForgedSource)
 }
 
 /// What the packet was dropped for.
@@ -49,6 +50,7 @@ pub(crate) fn reason<H: Hook>(p: &H) -> DropReason {
     match p.note() & !LEAVING {
         n if n == DropReason::TooBig as u32 => DropReason::TooBig,
         n if n == DropReason::NoSuchVip as u32 => DropReason::NoSuchVip,
+        n if n == DropReason::OutsideForgedSource as u32 => DropReason::OutsideForgedSource,
         _ => DropReason::NoBackend,
     }
 }
@@ -57,10 +59,9 @@ pub(crate) fn reason<H: Hook>(p: &H) -> DropReason {
 #[inline(always)]
 pub(crate) fn answer<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Verdict {
     let (note, reason) = (p.note(), reason(p));
-    let is_too_big = reason == DropReason::TooBig;
     let silent = Verdict::Drop(reason);
     let Some(host) = t.host() else { return silent };
-    match make::<W, H, T>(p, t, host, is_too_big) {
+    match make::<W, H, T>(p, t, host, reason) {
         Ok(true) => (),
         _ => return silent,
     }
@@ -81,12 +82,16 @@ fn make<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
     host: &Host,
-    is_too_big: bool,
+    reason: DropReason,
 ) -> Result<bool, DropReason> {
+    let (is_too_big, is_in_pool) = (reason == DropReason::TooBig, reason == DropReason::OutsideForgedSource);
     p.pull(MOST_HEADERS);
     let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
     let is_folded = parse::unfold(p, ETH_BYTES, &mut flow)?;
-    let is_reset = flow.ip.proto == PROTO_TCP && !is_too_big;
+    if is_in_pool && !is_for_control_plane(p, t, host, &flow) {
+        return Ok(false);
+    }
+    let is_reset = flow.ip.proto == PROTO_TCP && !is_too_big && !is_in_pool;
     let is_heard = is_too_big && W::MESSAGES.only_senders_cut && !flow.ip.is_later_fragment;
     if flow.ip.is_fragment && !is_heard || !may_be_answered(p, &flow, is_too_big) {
         return Ok(false);
@@ -111,9 +116,24 @@ fn make<W: Width, H: Hook, T: TablesOf<W>>(
     match is_too_big {
         // And how little is enough.
         true => unreachable(p, &flow, W::MESSAGES.too_big, mtu)?,
-        false => unreachable(p, &flow, W::MESSAGES.port_unreachable, 0)?,
+        false => unreachable(p, &flow, if is_in_pool { SOURCE_ISOLATED } else { W::MESSAGES.port_unreachable }, 0)?,
     }
     Ok(true)
+}
+
+/// ICMP's "source host isolated". Routers do not send it (RFC 1812, section 5.2.7.1), and Linux reports nothing else as
+/// `ENONET`, so a machine that tries to join can tell that its address lies in a pool.
+const SOURCE_ISOLATED: u16 = 0x0308;
+
+/// Whether this is an IPv4 SYN from a unicast address to one of Remuda's own ports on this host.
+#[inline(always)]
+fn is_for_control_plane<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, host: &Host, flow: &Flow<W>) -> bool {
+    W::ETHER_TYPE == ETH_IPV4
+        && flow.ip.proto == PROTO_TCP
+        && !W::is_martian(flow.ip.src_be)
+        && parse::segment(p, flow).is_ok_and(|segment| segment.flags & (TCP_SYN | TCP_ACK) == TCP_SYN)
+        && route::is_closed(host, flow)
+        && lb::is_own_address(host, Addresses::<W>::route(t, host.vni, flow.ip.dst_be))
 }
 
 /// A connection that nobody serves has begun and failed; whoever drops its first packet leaves it to us to count.

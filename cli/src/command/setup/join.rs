@@ -127,6 +127,9 @@ fn parse_token(text: &str) -> Result<Token, Failure> {
 async fn check_reachable(address: &str) -> Result<(), Failure> {
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    if let Some(cause) = connected.as_ref().err().and_then(remuda_agent::link::address_in_pool) {
+        return Err(Failure::new(format!("cannot join the fleet at {address}: {cause}")));
+    }
     connected.map(drop).cannot(format!("reach the server at {address}")).map_err(|failure| {
         failure.advice("check the address, that the server is running, and that no firewall blocks the port")
     })

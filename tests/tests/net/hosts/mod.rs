@@ -4,6 +4,7 @@ mod addresses;
 mod nat;
 mod native_routing;
 mod one_host;
+mod pools;
 mod site;
 mod snat;
 mod vpn;

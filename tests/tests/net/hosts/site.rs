@@ -79,15 +79,24 @@ impl Site {
 
     /// Joins `host` through the server's address `server` and waits until it is ready.
     pub fn agent(&mut self, host: &str, server: &str, flags: &str) -> Result<()> {
+        self.start(host, self.dir.join(host), &format!("{} {flags}", self.join_command(host, server)?))
+    }
+
+    /// Runs an agent whose join is expected to fail.
+    pub fn try_join(&self, host: &str, server: &str) -> Result<Output> {
+        let (join, dir) = (self.join_command(host, server)?, self.dir.join(host));
+        let line = format!("{} {join} --name {host} --data-dir {} {SMALL}", built("remuda").display(), dir.display());
+        let mut command = netns::command(&self.ns(host), "timeout")?;
+        command.arg(limit().as_secs().to_string()).args(line.split_whitespace());
+        Ok(command.env("REMUDA_BPF_ROOT", self.bpf_root()).stdin(Stdio::null()).output()?)
+    }
+
+    fn join_command(&self, host: &str, server: &str) -> Result<String> {
         let created = self.remuda("token create")?;
         let token = created.split_whitespace().find(|word| word.starts_with("remuda1.")).context("no token")?;
         let file = self.dir.join(format!("{host}.token"));
         std::fs::write(&file, token)?;
-        self.start(
-            host,
-            self.dir.join(host),
-            &format!("agent --server {server} --token-file {} {flags}", file.display()),
-        )
+        Ok(format!("agent --server {server} --token-file {}", file.display()))
     }
 
     fn start(&mut self, host: &str, agent_dir: PathBuf, words: &str) -> Result<()> {

@@ -103,6 +103,27 @@ fn outside_clients_are_refused_where_they_came_in() {
 }
 
 #[test]
+fn only_a_connection_to_the_control_plane_learns_that_its_source_lies_in_a_pool() {
+    let mut d = Datapath::load();
+    for src in [NOBODYS, ON_H2, NO_VIP] {
+        let asked = tcp(src, PORT, H1, API_PORT).flags(SYN);
+        let answer = d.arrives(asked.clone()).refused(DropReason::OutsideForgedSource);
+        answers(&answer, &asked.bytes(), H1, src);
+        assert_eq!(answer[34..36], [3, 8], "source host isolated");
+    }
+    for silent in [
+        tcp(NOBODYS, PORT, H1, API_PORT).flags(ACK),
+        tcp(NOBODYS, PORT, H1, 22).flags(SYN),
+        tcp(NOBODYS, PORT, H1, AT_C1).flags(SYN),
+        tcp(NOBODYS, PORT, OUTSIDE, API_PORT).flags(SYN),
+        tcp(DNS_OCTETS, PORT, H1, API_PORT).flags(SYN),
+        udp(NOBODYS, PORT, H1, GOSSIP_PORT),
+    ] {
+        d.arrives(silent).dropped(DropReason::OutsideForgedSource);
+    }
+}
+
+#[test]
 fn what_is_too_big_for_the_tunnel_is_told_what_is_not() {
     let mut d = Datapath::load();
     let c1 = d.at.c1;
