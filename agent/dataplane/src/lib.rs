@@ -32,7 +32,9 @@ pub mod netlink;
 mod netpolicy;
 mod observe;
 mod overlay;
+mod packet_socket;
 mod repair;
+pub mod replay;
 
 mod settings;
 mod watching;

@@ -1,4 +1,4 @@
-//! Finds the services for which clients are waiting.
+//! Finds the services for which clients are waiting, and delivers their SYNs when there is a backend.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
@@ -7,18 +7,23 @@ use std::time::{Duration, Instant};
 
 use remuda_abi::counter::DropReason;
 use remuda_abi::event::{Event, EventKind};
+use remuda_agent_dataplane::replay::{Arrival, replay};
 use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::{Service, ServicePort};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
+use crate::Findings;
+use crate::backlog::Backlog;
+use crate::syn::Syn;
 use crate::watched::Watched;
-use crate::{Findings, syn};
 
 /// A client's first retransmission comes after one second (RFC 6298). The rest is a margin.
 const GAP_MIN: Duration = Duration::from_secs(2);
 /// The longest gap between two SYNs of a Linux client, with the same margin.
 const GAP_MAX: Duration = Duration::from_secs(66);
+/// SYNs are sent at most this long after a change or a drop. That usually gives the maps time to follow, and collects SYNs into batches.
+const RELEASE_DELAY: Duration = Duration::from_millis(20);
 
 /// The dropped SYNs for one service.
 #[derive(Clone, Copy)]
@@ -62,17 +67,13 @@ async fn listen(
     mut events: broadcast::Receiver<Event>,
     findings: &watch::Sender<Findings>,
 ) {
-    let mut waiting: BTreeMap<u32, Waiting> = BTreeMap::new();
+    let (mut waiting, mut backlog) = (BTreeMap::<u32, Waiting>::new(), Backlog::default());
+    let mut release_at = None;
     while watched.waking().next().is_some() {
         let expiry = waiting.values().map(|one| one.until()).min();
         tokio::select! {
             event = events.recv() => match event {
-                Ok(event) => {
-                    let now = Instant::now();
-                    for id in awaited(watched, &event).unwrap_or_default() {
-                        waiting.entry(id).or_insert(Waiting { first: now, last: now }).last = now;
-                    }
-                }
+                Ok(event) => record(watched, &event, &mut waiting, &mut backlog),
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             },
@@ -81,19 +82,48 @@ async fn listen(
                 Err(_) => return,
             },
             () = tokio::time::sleep_until(expiry.unwrap_or_else(Instant::now).into()), if expiry.is_some() => {}
+            () = tokio::time::sleep_until(release_at.unwrap_or_else(Instant::now).into()), if release_at.is_some() => {
+                deliver(backlog.release(Instant::now(), |id| watched.is_served(id))).await;
+                release_at = backlog.is_sending().then(|| Instant::now() + RELEASE_DELAY);
+                continue;
+            }
+        }
+        if !backlog.is_empty() {
+            release_at.get_or_insert_with(|| Instant::now() + RELEASE_DELAY);
         }
         waiting.retain(|_, one| one.until() > Instant::now());
         let ids: Vec<u32> = waiting.keys().copied().collect();
-        findings.send_if_modified(|held| std::mem::replace(&mut held.awaited_services, ids.clone()) != ids);
+        if findings.send_if_modified(|held| std::mem::replace(&mut held.awaited_services, ids.clone()) != ids) {
+            backlog.retain(&ids);
+        }
+    }
+}
+
+/// Records the event, if it is a SYN for a sleeping service.
+fn record(watched: &Watched, event: &Event, waiting: &mut BTreeMap<u32, Waiting>, backlog: &mut Backlog) {
+    let is_asleep = event.kind == EventKind::Drop as u32 && event.reason == DropReason::ServiceAsleep as u32;
+    let head = event.head.get(..event.head_bytes as usize).filter(|_| is_asleep);
+    let Some(syn) = head.and_then(Syn::read) else { return };
+    let Some(services) = syn.destination().and_then(|to| awaited(watched, to)) else { return };
+    let (now, flow) = (Instant::now(), syn.flow());
+    for id in services.iter().filter(|_| !backlog.has_sent(&flow)) {
+        waiting.entry(*id).or_insert(Waiting { first: now, last: now }).last = now;
+    }
+    if let Some(frame) = syn.whole() {
+        backlog.keep(flow, Arrival { ifindex: event.ifindex, frame }, services, now);
+    }
+}
+
+async fn deliver(syns: Vec<Arrival>) {
+    if !syns.is_empty()
+        && let Ok(Err(error)) = tokio::task::spawn_blocking(move || replay(&syns)).await
+    {
+        tracing::warn!(%error, "cannot deliver the SYNs of waiting clients, which must retransmit them");
     }
 }
 
 /// The services behind the frontend that a dropped SYN was addressed to.
-fn awaited(watched: &Watched, event: &Event) -> Option<Vec<u32>> {
-    if event.kind != EventKind::Drop as u32 || event.reason != DropReason::ServiceAsleep as u32 {
-        return None;
-    }
-    let to: SocketAddrV4 = syn::destination(event.head.get(..event.head_bytes as usize)?)?;
+fn awaited(watched: &Watched, to: SocketAddrV4) -> Option<Vec<u32>> {
     let (vip, port) = (to.ip().to_string(), u32::from(to.port()));
     let behind = |service: &Service, number: fn(&ServicePort) -> u32| {
         let rule = service.ports.iter().find(|one| one.protocol == "tcp" && number(one) == port)?;

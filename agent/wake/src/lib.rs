@@ -1,10 +1,11 @@
 //! The agent's part of wake on connect.
 //!
 //! The dataplane drops a SYN for a service that sleeps, and copies it to the event buffer. [`hold`] reports the service to
-//! the server, and the client connects with its first retransmission after there is a backend.
+//! the server, and delivers the SYN when there is a backend.
 //! [`measure`] keeps a new container out of service until it listens, and counts the open connections of containers.
 //! Both only wait for the next assignment while no service uses the feature.
 
+mod backlog;
 mod held;
 mod sockets;
 mod syn;

@@ -1,6 +1,6 @@
 //! The services of an assignment that wake on connect or whose connections are counted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_agent_model::shown::Shown;
 use remuda_agent_model::told::Told;
@@ -10,6 +10,8 @@ use remuda_api::assignment::Service;
 pub(crate) struct Watched {
     pub(crate) assignment: Told,
     pub(crate) services: BTreeMap<u32, Service>,
+    /// Those of `services` that have a serving endpoint.
+    served: BTreeSet<u32>,
 }
 
 impl Watched {
@@ -21,7 +23,17 @@ impl Watched {
         let changed = touched.iter().filter_map(|id| assignment.service(*id));
         let watched = changed.filter(|service| service.wakes || service.counts_connections);
         self.services.extend(watched.map(|service| (service.id, service.clone())));
+        self.served.retain(|id| !touched.contains(id));
+        let watched: BTreeSet<u32> = touched.into_iter().filter(|id| self.services.contains_key(id)).collect();
+        if !watched.is_empty() {
+            let endpoints = assignment.alone(&watched).endpoints.into_iter();
+            self.served.extend(endpoints.filter(|one| one.serving).map(|one| one.service_id));
+        }
         self.assignment = assignment.clone();
+    }
+
+    pub(crate) fn is_served(&self, service_id: u32) -> bool {
+        self.served.contains(&service_id)
     }
 
     pub(crate) fn waking(&self) -> impl Iterator<Item = &Service> {

@@ -121,6 +121,8 @@ numbered! {
         FragmentsFollowed = 34, "fragments_followed";
         /// IPv4 fragments that were split because they did not fit the tunnel.
         FragmentsSplit = 40, "fragments_split";
+        /// SYNs from containers and outside clients that the agent kept while their service slept, and then delivered.
+        SynsReplayed = 41, "syns_replayed";
         /// Echo requests to a VIP that were answered on the client's interface.
         PingAnswered = 35, "ping_answered";
         /// Dropped packets for which a TCP reset or an ICMP error was sent.

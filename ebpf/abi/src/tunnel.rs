@@ -22,6 +22,10 @@ pub const TUNNEL_MARK: u32 = 0x5245_4d55;
 /// skb mark of a reply to a container's outbound flow that netfilter translated before the uplink's program saw it, as
 /// br_netfilter does on a bridge: "REMR". The agent's nftables table sets it.
 pub const NAT_REPLY_MARK: u32 = 0x5245_4d52;
+
+/// The mark of a dropped frame that the agent sends again through `remuda0`. The frame is followed by the index of the
+/// interface at which it had arrived, as four bytes in network order.
+pub const REPLAY_MARK: u32 = 0x5245_4d57;
 /// Longest way of a packet that looks for its owner.
 pub const HOPS_MAX: u8 = 4;
 

@@ -15,7 +15,7 @@ pub enum Verdict {
     Endpoint {
         ifindex: u32,
     },
-    /// Up the host stack, entering by this interface (`remuda0`).
+    /// Up the host stack, entering by this interface (usually `remuda0`) and its ingress hook.
     HostStack {
         ifindex: u32,
     },

@@ -8,6 +8,7 @@ pub(crate) mod l3;
 pub(crate) mod native_stages;
 pub(crate) mod published;
 pub(crate) mod rare;
+mod replay;
 mod split;
 pub mod stages;
 pub(crate) mod uplink;
@@ -101,7 +102,7 @@ fn from_endpoint<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> 
     let eth = p.at::<Eth>(0)?;
     let (src, kind) = (eth.src.get(), eth.kind.get());
     if !src.same(from.mac) {
-        return Err(DropReason::SpoofedMac.into());
+        return replay::redirect(p, t, &from);
     }
     if p.is_tagged() {
         return Err(DropReason::OtherEtherType.into());

@@ -5,9 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV6};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 use nix::sys::socket::sockopt::{BindToDevice, Ipv6MulticastHops};
-use nix::sys::socket::{LinkAddr, MsgFlags, SockaddrIn6, SockaddrLike, bind, recv, sendto, setsockopt};
+use nix::sys::socket::{LinkAddr, MsgFlags, SockaddrIn6, bind, recv, sendto, setsockopt};
 
 use super::Link;
+use crate::packet_socket;
 
 /// Hardware type Ethernet, protocol IPv4, and the lengths of their addresses.
 const ARP_HEADER: [u8; 6] = [0, 1, 8, 0, 6, 4];
@@ -110,16 +111,5 @@ fn claimant(packet: &[u8], ip: IpAddr) -> Option<[u8; 6]> {
 }
 
 fn arp_broadcast(interface: u32) -> io::Result<LinkAddr> {
-    let address = libc::sockaddr_ll {
-        sll_family: libc::AF_PACKET as u16,
-        sll_protocol: (libc::ETH_P_ARP as u16).to_be(),
-        sll_ifindex: interface.cast_signed(),
-        sll_hatype: 0,
-        sll_pkttype: 0,
-        sll_halen: 6,
-        sll_addr: [0xff; 8],
-    };
-    // SAFETY: the pointer is to a complete `sockaddr_ll`.
-    let address = unsafe { LinkAddr::from_raw((&raw const address).cast(), None) };
-    address.ok_or_else(|| io::ErrorKind::InvalidInput.into())
+    packet_socket::broadcast(interface, libc::ETH_P_ARP as u16)
 }

@@ -7,7 +7,9 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use remuda_abi::counter::Counter;
 use remuda_lab::{HollowFleet, image, netns, wait_for, wait_until};
+use remuda_tests::counters::counted;
 use remuda_tests::figure;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
@@ -63,6 +65,10 @@ fn ask(mut stream: &TcpStream) -> Result<()> {
     Ok(())
 }
 
+fn replayed(fleet: &Fleet) -> u64 {
+    ["h1", "h2"].iter().map(|host| counted(&fleet.lab, host, Counter::SynsReplayed).unwrap()).sum()
+}
+
 /// Runs the clients at the same time, prints how long each took, and fails if any of them did.
 fn wake(clients: &[(&str, &(dyn Fn() -> Result<()> + Sync))]) {
     let errors: Vec<String> = std::thread::scope(|scope| {
@@ -102,6 +108,12 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
     assert!(fleet.remuda(&["why", "s/web"]).unwrap().contains("no connection for 1s"));
     assert_eq!(service(fleet, "web")["desired"], 0, "a trace wakes nothing");
 
+    // Only a SYN that the agent has kept can now open a connection to these two.
+    for (from, chain) in [("client", "tcp dport 8081"), ("h1", "tcp dport 8000 oifname remuda0")] {
+        let rule = format!("{chain} tcp flags == syn meta mark 0 ct status confirmed drop");
+        let table = format!("table ip once {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}");
+        fleet.lab.output(from, &["nft", &table]).unwrap();
+    }
     let by_name = ["exec", "s-app-1", "--", "curl", "-fsS", "-m", "20", "--noproxy", "*", "http://named.s:8000/"];
     wake(&[
         ("to a published port", &|| open(fleet, "client", &format!("{h1}:8081")).map(drop)),
@@ -109,6 +121,8 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
         ("to a VIP from a host", &|| open(fleet, "h1", &format!("{}:8000", text(&vip, "vip"))).map(drop)),
         ("to a name from a container", &|| fleet.remuda(&by_name).map(drop)),
     ]);
+    wait_until("the SYNs of the outside client and of the container are counted", LIMIT, || replayed(fleet) >= 2)
+        .unwrap();
     ask(&kept).unwrap();
     // A measurement expires if a host's report is late.
     let is_counted = || fleet.remuda(&["why", "s/busy"]).unwrap().contains("1 open connection");
@@ -121,8 +135,8 @@ fn a_request_through_the_ingress_waits_for_a_slow_start() {
     let diagnosis = Diagnosis(Fleet::up("wake-http", 2).unwrap());
     let fleet = &diagnosis.0;
     fleet.remuda(&["ingress", "enable"]).unwrap();
-    let web = sleeper("web", "7.5", "expose: [8000]", ", http: [{host: web.test, tls: false}]");
-    let slow = sleeper("slow", "7.5", "ports: ['8081:8000']", "");
+    let web = sleeper("web", "12", "expose: [8000]", ", http: [{host: web.test, tls: false}]");
+    let slow = sleeper("slow", "12", "ports: ['8081:8000']", "");
     fleet.deploy("s", &format!("services:\n{web}{slow}")).unwrap();
     wait_asleep(fleet, &["web", "slow"]);
     assert!(fleet.remuda(&["trace", "http://web.test/"]).unwrap().contains("s/web is sleeping"));
@@ -130,8 +144,8 @@ fn a_request_through_the_ingress_waits_for_a_slow_start() {
     let url = format!("http://{h2}/");
     let post = ["curl", "-fsS", "-m", "30", "--noproxy", "*", "-H", "Host: web.test", "-d", "body", &url];
     wake(&[
-        ("through the ingress with a start of 7.5 s", &|| fleet.lab.output("client", &post).map(drop)),
-        ("with a start of 7.5 s", &|| open(fleet, "client", &format!("{h2}:8081")).map(drop)),
+        ("through the ingress with a start of 12 s", &|| fleet.lab.output("client", &post).map(drop)),
+        ("with a start of 12 s", &|| open(fleet, "client", &format!("{h2}:8081")).map(drop)),
     ]);
 }
 
@@ -254,7 +268,9 @@ fn an_ipv6_connection_wakes_a_service_with_a_network_policy() {
     fleet.deploy("s", file).unwrap();
     for family in ["-6", "-4"] {
         wait_asleep(fleet, &["web"]);
+        let before = replayed(fleet);
         let curl = ["exec", "s-app-1", "--", "curl", family, "-fsSI", "-m", "20", "--noproxy", "*", "http://web:8000/"];
         wake(&[(&format!("to Python with curl {family}"), &|| fleet.remuda(&curl).map(drop))]);
+        wait_until("the SYN is counted", LIMIT, || replayed(fleet) > before).unwrap();
     }
 }
