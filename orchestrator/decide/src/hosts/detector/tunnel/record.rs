@@ -61,15 +61,15 @@ pub(super) fn verdict(state: &mut State, node_id: u32, verdict: Option<&Verdict>
     let Some(live) = state.live.get_mut(&node_id) else { return };
     let kind = |condition: &Option<Condition>| condition.as_ref().map(|condition| condition.kind.clone());
     let is_held = verdict.is_some_and(|verdict| verdict.role == Role::Held);
-    let has_other_checkers = live.is_tunnel_held != is_held || (live.tunnel_fault.is_some() && fault.is_none());
+    let voids_failed_checks = live.is_tunnel_held != is_held || (live.tunnel_fault.is_some() && fault.is_none());
     let is_news =
-        has_other_checkers || kind(&live.tunnel_fault) != kind(&fault) || kind(&live.tunnel_warning) != kind(&warning);
+        voids_failed_checks || kind(&live.tunnel_fault) != kind(&fault) || kind(&live.tunnel_warning) != kind(&warning);
     let (kind, message) = match fault.as_ref().or(warning.as_ref()) {
         Some(condition) => (EventKind::HostTunnelFailed, condition.message.clone()),
         None => (EventKind::HostTunnelCleared, "the host no longer has a tunnel fault".to_owned()),
     };
     (live.tunnel_fault, live.tunnel_warning, live.is_tunnel_held) = (fault, warning, is_held);
-    if has_other_checkers {
+    if voids_failed_checks {
         // Health checks that failed across the broken tunnel must not count now.
         live.reachable_since_ms = now_ms.max(1);
     }
