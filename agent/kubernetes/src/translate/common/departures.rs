@@ -67,9 +67,15 @@ impl Departures {
                 }
                 !slice.endpoints.is_empty()
             });
-            !slices.is_empty() && services.contains_key(service)
+            !slices.is_empty() && services.get(service).is_some_and(|service| has_outside_clients(service))
         });
     }
+}
+
+/// Only connections from outside need a backend that drains. Every translation scans the records, so no others are kept.
+fn has_outside_clients(service: &Service) -> bool {
+    !(service.external_ips.is_empty() && service.balancer_ips.is_empty())
+        || service.ports.iter().any(|port| port.node_port != 0)
 }
 
 /// Returns whether an endpoint was removed.
