@@ -33,7 +33,7 @@ use remuda_ebpf::{
     verdict::Verdict,
     xdp::Fate,
 };
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock};
 
 /// What the kernel program returned.
 pub const NEXT: i32 = -1;
@@ -210,13 +210,13 @@ impl Datapath {
     pub fn in_kernel(&mut self, name: &str, packet: &[u8], entry: Entry) -> Result<Outcome> {
         // Programs read the clock; the library is told.
         self.model.tick = tick(world::nanoseconds(libc::CLOCK_BOOTTIME));
-        let (before, traffic_before, failures_before) = (self.counters()?, self.traffic()?, self.failures()?);
+        let (before, traffic_before, failures_before) = (self.counts()?, self.traffic()?, self.failures()?);
         let (code, bytes, mark) = match name {
             program::UPLINK_XDP => self.in_xdp(packet)?,
             _ => self.in_tc(name, packet, entry)?,
         };
-        let (after, traffic_after) = (self.counters()?, self.traffic()?);
-        let moved = after.into_iter().map(|(k, v)| (k, v - before.get(k).copied().unwrap_or(0)));
+        let (after, traffic_after) = (self.counts()?, self.traffic()?);
+        let moved = COUNTED.iter().map(|&(name, index)| (name, after[index][0] - before[index][0]));
         let carried = traffic_after.into_iter().map(|(cell, t)| (cell, since(&t, &traffic_before[&cell])));
         Ok(Outcome {
             code,
@@ -294,12 +294,12 @@ impl Datapath {
     }
 
     pub fn counters(&self) -> Result<BTreeMap<&'static str, u64>> {
-        let map = self.ebpf.map(map::COUNTERS).and_then(raw::entries).context("COUNTERS")?;
-        let values = raw::sums::<1>(map, COUNTERS);
-        // Only the kernel tells events, and here nobody drains them.
-        let counters = Counter::ALL.iter().filter(|c| **c != Counter::EventsLost).map(|c| (c.name(), c.index()));
-        let drops = DropReason::ALL.iter().map(|r| (r.name(), r.index()));
-        Ok(counters.chain(drops).map(|(name, i)| (name, values[i as usize][0])).collect())
+        let values = self.counts()?;
+        Ok(COUNTED.iter().map(|&(name, index)| (name, values[index][0])).collect())
+    }
+
+    fn counts(&self) -> Result<Vec<[u64; 1]>> {
+        Ok(raw::sums(self.ebpf.map(map::COUNTERS).and_then(raw::entries).context("COUNTERS")?, COUNTERS))
     }
 
     /// The socket hooks too; nothing is attached.
@@ -335,6 +335,13 @@ impl Datapath {
 }
 
 const SK_BUFF_BYTES: usize = 192;
+
+/// The names and indexes of the counters. `events_lost` is left out, because the tests do not read the events.
+static COUNTED: LazyLock<Vec<(&str, usize)>> = LazyLock::new(|| {
+    let counters = Counter::ALL.iter().filter(|c| **c != Counter::EventsLost).map(|c| (c.name(), c.index()));
+    let drops = DropReason::ALL.iter().map(|r| (r.name(), r.index()));
+    counters.chain(drops).map(|(name, index)| (name, index as usize)).collect()
+});
 
 fn of_tc(v: Verdict, f: &mut Frame, model: &Model) -> i32 {
     match finish(v, f, model) {
@@ -440,5 +447,11 @@ impl Case {
 }
 
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect::<Vec<_>>().join(" ")
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = vec![b' '; bytes.len() * 3];
+    for (at, byte) in bytes.iter().enumerate() {
+        (text[at * 3], text[at * 3 + 1]) = (DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]);
+    }
+    text.pop();
+    String::from_utf8(text).expect("ASCII")
 }

@@ -3,12 +3,15 @@
 use aya::maps::{Map, MapData, MapInfo};
 use remuda_abi::names::map;
 use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::sync::LazyLock;
 
 const LOOKUP: libc::c_long = 1;
-const UPDATE: libc::c_long = 2;
 const DELETE: libc::c_long = 3;
 const NEXT_KEY: libc::c_long = 4;
 const LOOKUP_BATCH: libc::c_long = 24;
+const UPDATE_BATCH: libc::c_long = 26;
+
+static CPUS: LazyLock<usize> = LazyLock::new(|| aya::util::nr_cpus().expect("a machine has CPUs"));
 
 /// A map of entries; `None` for one of programs, events or sockets.
 pub fn entries(map: &Map) -> Option<&MapData> {
@@ -30,10 +33,11 @@ pub fn clear(map: &Map) {
     let info = data.info().expect("the kernel describes its maps");
     match map {
         Map::Array(_) | Map::PerCpuArray(_) => {
-            let mut zero = vec![0u8; value_bytes(map, &info)];
             let is_hashed = info.name() == map::CLIENTS.as_bytes();
             let touched = if is_hashed { info.max_entries() } else { info.max_entries().min(TOUCHED) };
-            (0..touched).for_each(|i| assert!(one(UPDATE, data, &i.to_ne_bytes(), zero.as_mut_ptr())));
+            let mut zeroes = vec![0u8; value_bytes(map, &info) * touched as usize];
+            // SAFETY: there is a value of the map's size for each key.
+            unsafe { batch(UPDATE_BATCH, data, &mut Vec::from_iter(0..touched), zeroes.as_mut_ptr()) };
         }
         _ => {
             let mut key = vec![0u8; info.key_size() as usize];
@@ -48,13 +52,24 @@ const TOUCHED: u32 = 4096;
 
 /// The first `count` values of an array that has one for each CPU, all in one call: the sum of their words.
 pub fn sums<const WORDS: usize>(map: &MapData, count: u32) -> Vec<[u64; WORDS]> {
-    let cpus = aya::util::nr_cpus().expect("a machine has CPUs");
+    let cpus = *CPUS;
     let sum = |of: &[[u64; WORDS]]| std::array::from_fn(|word| of.iter().map(|value| value[word]).sum());
     first::<WORDS>(map, count, cpus).chunks(cpus).map(sum).collect()
 }
 
 /// The first `count` values of an array, each so many times, all in one call.
 pub fn first<const WORDS: usize>(map: &MapData, count: u32, times: usize) -> Vec<[u64; WORDS]> {
+    let (mut keys, mut values) = (vec![0u32; count as usize], vec![[0u64; WORDS]; count as usize * times]);
+    // SAFETY: there is room for each value as often as the map has it.
+    unsafe { batch(LOOKUP_BATCH, map, &mut keys, values.as_mut_ptr().cast()) };
+    values
+}
+
+/// Reads or writes as many entries of an array as there are keys.
+///
+/// # Safety
+/// `values` has room for that many values.
+unsafe fn batch(command: libc::c_long, map: &MapData, keys: &mut [u32], values: *mut u8) {
     #[repr(C)]
     struct Attr {
         in_batch: u64,
@@ -66,28 +81,26 @@ pub fn first<const WORDS: usize>(map: &MapData, count: u32, times: usize) -> Vec
         elem_flags: u64,
         flags: u64,
     }
-    let (mut keys, mut next) = (vec![0u32; count as usize], 0u32);
-    let mut values = vec![[0u64; WORDS]; count as usize * times];
-    let attr = Attr {
+    let mut next = 0u32;
+    let mut attr = Attr {
         in_batch: 0,
         out_batch: (&raw mut next) as u64,
         keys: keys.as_mut_ptr() as u64,
-        values: values.as_mut_ptr() as u64,
-        count,
+        values: values as u64,
+        count: keys.len() as u32,
         map_fd: map.fd().as_fd().as_raw_fd() as u32,
         elem_flags: 0,
         flags: 0,
     };
     // SAFETY: room for `count` keys, and for as many values, each as often as the map has it.
-    let code = unsafe { libc::syscall(libc::SYS_bpf, LOOKUP_BATCH, &raw const attr, size_of::<Attr>()) };
-    assert_eq!(code, 0, "reading a map: {}", std::io::Error::last_os_error());
-    values
+    let code = unsafe { libc::syscall(libc::SYS_bpf, command, &raw mut attr, size_of::<Attr>()) };
+    assert_eq!(code, 0, "reading or writing a map: {}", std::io::Error::last_os_error());
 }
 
 fn value_bytes(map: &Map, info: &MapInfo) -> usize {
     let bytes = info.value_size() as usize;
     match map {
-        Map::PerCpuArray(_) => bytes.next_multiple_of(8) * aya::util::nr_cpus().expect("a machine has CPUs"),
+        Map::PerCpuArray(_) => bytes.next_multiple_of(8) * *CPUS,
         _ => bytes,
     }
 }
