@@ -57,7 +57,8 @@ fn pages_stay_small_in_a_large_fleet() {
     fleet.wait_in_sync(hosts.into(), 0, CONVERGE_LIMIT).unwrap();
     for stack in 0..stacks {
         fleet.declare(&format!("app{stack}"), usize::from(hosts) / stacks, 30).unwrap();
+        // The unoptimised server shares its cores with all hosts, and stops responding if deployments pile up.
+        fleet.wait_running((usize::from(hosts) / stacks * 30 * (stack + 1)) as u64, CONVERGE_LIMIT).unwrap();
     }
-    fleet.wait_running(u64::from(hosts) * 30, CONVERGE_LIMIT).unwrap();
     browse("large-fleet.js", &fleet.remuda(&["ui", "--print-url"]).unwrap(), &hosts.to_string());
 }
