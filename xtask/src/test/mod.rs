@@ -71,9 +71,9 @@ fn run_all(args: &Args, report: &mut Report) -> Result<()> {
     let has_guests = args.full || args.groups.contains(&Group::Vm);
     let is_selected = |series: &str| args.kernel.is_empty() || args.kernel.iter().any(|named| named == series);
     let kernels = vm::KERNELS.into_iter().filter(|series| has_guests && is_selected(series)).collect();
-    let selection = Selection { groups, filter: args.filter.clone(), is_full: args.full, kernels };
-    let mut jobs = plan::jobs(&selection, &prepare::build_and_install(&selection)?)?;
-    jobs.retain(|job| !args.skip.iter().any(|text| job.name.contains(text)));
+    let selection =
+        Selection { groups, filter: args.filter.clone(), skip: args.skip.clone(), is_full: args.full, kernels };
+    let jobs = plan::jobs(&selection, &prepare::build_and_install(&selection)?)?;
     report.start(jobs.len());
     pool::run(jobs, args.jobs.get(), |finished| report.record(&finished));
     Ok(())
@@ -81,6 +81,7 @@ fn run_all(args: &Args, report: &mut Report) -> Result<()> {
 
 /// Installs what the group needs, and builds its test program.
 pub fn build_suite(group: Group) -> Result<PathBuf> {
-    let selection = Selection { groups: vec![group], filter: Vec::new(), is_full: false, kernels: Vec::new() };
+    let selection =
+        Selection { groups: vec![group], filter: Vec::new(), skip: Vec::new(), is_full: false, kernels: Vec::new() };
     Ok(plan::suite(&prepare::build_and_install(&selection)?.programs, group)?.path.clone())
 }

@@ -56,6 +56,7 @@ const FULL_SIMULATION_LIMIT: Duration = Duration::from_hours(2);
 pub struct Selection {
     pub groups: Vec<Group>,
     pub filter: Vec<String>,
+    pub skip: Vec<String>,
     pub is_full: bool,
     /// The guests of the group `vm`. Without any, it only loads the programs on the oldest kernel.
     pub kernels: Vec<&'static str>,
@@ -82,7 +83,8 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
             }
             Net | Faults | Scenarios | Package | Kubernetes => {
                 let program = suite(programs, group)?;
-                for name in list(program, selection)? {
+                // A skipped test must not cause the build of an earlier release.
+                for name in list(program, selection)?.into_iter().filter(|name| !selection.skips(name)) {
                     let release = if selection.is_full { released::for_test(&name)? } else { None };
                     let env = env.iter().cloned().chain(release).collect();
                     let args = selection.libtest_flags().chain(["--exact".to_owned(), name.clone()]).collect();
@@ -94,6 +96,7 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
     if selection.is_full {
         jobs.extend(on_engine_26(selection, programs)?);
     }
+    jobs.retain(|job| !selection.skips(&job.name));
     Ok(jobs)
 }
 
@@ -117,6 +120,10 @@ fn on_engine_26(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<J
 }
 
 impl Selection {
+    fn skips(&self, job: &str) -> bool {
+        self.skip.iter().any(|text| job.contains(text))
+    }
+
     /// Tests that only `--full` runs are marked `#[ignore = "needs --full"]`.
     fn libtest_flags(&self) -> impl Iterator<Item = String> {
         self.is_full.then(|| "--include-ignored".to_owned()).into_iter()
