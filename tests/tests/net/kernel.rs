@@ -237,6 +237,9 @@ fn outside_clients_of_a_backend_that_is_gone_are_reset_when_they_speak_and_their
     for (n, left) in [(1, &[backend_id(2, 2)][..]), (2, &[])] {
         // Who took over remembers those that it has reset.
         let before = remembered(&pair, 2, n)?;
+        // A client with the port of one that was reset would take over its entry.
+        let ports = format!("{0}0000 {0}9999", n + 2);
+        netns::inside(&pair.client(), || std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", ports))??;
         let mut clients = Silent::open(&pair.client(), (underlay(1), 8080).into(), CLIENTS)?;
         assert_eq!(remembered(&pair, 2, n)?, before + CLIENTS);
         let ends =
