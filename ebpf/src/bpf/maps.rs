@@ -1,6 +1,6 @@
 //! The maps, and the pipeline's questions answered from them. Layouts: crate `remuda-abi`.
 
-use crate::bpf::{lru::remember, open, remembered, tell};
+use crate::bpf::{lru::remember, names, open, remembered, tell};
 use aya_ebpf::{
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf, SkStorage, lpm_trie::Key},
@@ -11,7 +11,7 @@ use remuda_abi::{
     admission::{ADMISSION as ADMISSION_LEN, Budget, admits, cell},
     clients::ClientKey,
     counter::{COUNTERS as COUNTERS_LEN, Counter, DropReason},
-    dns::{NAMES_MAX, NameAnswer, NameKey, Zone},
+    dns::{NameAnswer, NameKey, Zone},
     endpoint::{Endpoint, Local, LocalKey},
     event::{EVENTS_BYTES, Event, EventKind, SHARES as SHARES_LEN, Share},
     flow::{Conntrack, FlowKey, Fragment, FragmentKey, Original, VIP_USERS, VipFlow, tick},
@@ -132,15 +132,6 @@ pub static OPEN_FLOWS: HashMap<u32, i64, 16384, LAZY> = HashMap::new();
 /// Socket -> the backend it is counted for. Written by the programs, freed with the socket.
 #[btf_map]
 pub static COUNTED: SkStorage<u32> = SkStorage::new();
-/// Endpoint's address -> whose bare names it sees. Written by the agent.
-#[btf_map]
-static DNS_ASKERS: HashMap<u32, u32, 4096, LAZY> = HashMap::new();
-/// Name -> its addresses. Written by the agent; full: the name server answers.
-#[btf_map]
-static DNS_NAMES: HashMap<NameKey, NameAnswer, { NAMES_MAX }, LAZY> = HashMap::new();
-/// 0 -> what "no such data" says. Written by the agent.
-#[btf_map]
-static DNS_ZONE: Array<Zone, 1> = Array::new();
 /// Budget and id -> when its next new flow is due, per CPU. Written by the programs; ids share cells.
 #[btf_map]
 static ADMISSION: PerCpuArray<u64, { ADMISSION_LEN as usize }> = PerCpuArray::new();
@@ -314,26 +305,20 @@ impl Tables for Maps {
     #[inline(always)]
     fn asker(&self, ip_be: u32) -> Option<u32> {
         // SAFETY: copied at once.
-        unsafe { DNS_ASKERS.get(ip_be) }.copied()
+        unsafe { names::DNS_ASKERS.get(ip_be) }.copied()
     }
     #[inline(always)]
     fn name(&self, key: &NameKey) -> Option<NameAnswer> {
         // SAFETY: copied at once.
-        unsafe { DNS_NAMES.get(key) }.copied()
+        unsafe { names::DNS_NAMES.get(key) }.copied()
     }
     #[inline(always)]
     fn name_into(&self, key: &NameKey, to: &mut NameAnswer) -> Option<()> {
-        let (from, to) = (DNS_NAMES.get_ptr(key)?.cast::<u32>(), core::ptr::from_mut(to).cast::<u32>());
-        // VERIFIER: volatile, or LLVM would load all words first and spill them.
-        for word in 0..size_of::<NameAnswer>() / 4 {
-            // SAFETY: both point to a `NameAnswer`, which consists of aligned words.
-            unsafe { to.add(word).write_volatile(from.add(word).read_volatile()) };
-        }
-        Some(())
+        names::copy(key, to)
     }
     #[inline(always)]
     fn zone(&self) -> Option<Zone> {
-        DNS_ZONE.get(0).copied()
+        names::DNS_ZONE.get(0).copied()
     }
     #[inline(always)]
     fn random(&self) -> u32 {

@@ -8,6 +8,7 @@ pub mod log;
 pub mod lru;
 pub mod maps;
 pub mod maps6;
+pub mod names;
 pub mod native;
 pub mod netpolicy;
 pub mod open;

@@ -5,6 +5,7 @@
 //! Loading the programs needs root. `REMUDA_EBPF_OBJECT` selects an object other than the one built from `ebpf/`.
 
 mod again;
+mod case;
 pub mod datapath;
 pub mod frame;
 pub mod frame6;
