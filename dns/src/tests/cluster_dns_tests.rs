@@ -90,7 +90,7 @@ fn a_change_removes_the_old_names_on_both_paths() {
     let whole = cluster();
     let mut view = View::build(&whole, &Local::default());
     let only = |services| Assignment { services, ..Assignment::default() };
-    let many: Vec<String> = (1..=9).map(|n| format!("10.244.3.{n}")).collect();
+    let many: Vec<String> = (1..=30).map(|n| format!("10.244.3.{n}")).collect();
     let many: Vec<(&str, &str)> = many.iter().map(|ip| ("all", ip.as_str())).collect();
     let (was, is) = (only(vec![whole.services[1].clone()]), only(vec![service(2, "db", &many, "")]));
     view.change(&was, &is, &Local::default());
