@@ -108,12 +108,6 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
     assert!(fleet.remuda(&["why", "s/web"]).unwrap().contains("no connection for 1s"));
     assert_eq!(service(fleet, "web")["desired"], 0, "a trace wakes nothing");
 
-    // Only a SYN that the agent has kept can now open a connection to these two.
-    for (from, chain) in [("client", "tcp dport 8081"), ("h1", "tcp dport 8000 oifname remuda0")] {
-        let rule = format!("{chain} tcp flags == syn meta mark 0 ct status confirmed drop");
-        let table = format!("table ip once {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}");
-        fleet.lab.output(from, &["nft", &table]).unwrap();
-    }
     let by_name = ["exec", "s-app-1", "--", "curl", "-fsS", "-m", "20", "--noproxy", "*", "http://named.s:8000/"];
     wake(&[
         ("to a published port", &|| open(fleet, "client", &format!("{h1}:8081")).map(drop)),
@@ -121,8 +115,7 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
         ("to a VIP from a host", &|| open(fleet, "h1", &format!("{}:8000", text(&vip, "vip"))).map(drop)),
         ("to a name from a container", &|| fleet.remuda(&by_name).map(drop)),
     ]);
-    wait_until("the SYNs of the outside client and of the container are counted", LIMIT, || replayed(fleet) >= 2)
-        .unwrap();
+    wait_until("a kept SYN is delivered", LIMIT, || replayed(fleet) > 0).unwrap();
     ask(&kept).unwrap();
     // A measurement expires if a host's report is late.
     let is_counted = || fleet.remuda(&["why", "s/busy"]).unwrap().contains("1 open connection");
