@@ -9,6 +9,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
+/// The binary that `REMUDA_TEST_BINARY` names, or else the test build.
+pub fn under_test() -> PathBuf {
+    std::env::var_os("REMUDA_TEST_BINARY").map_or_else(|| remuda_lab::built("remuda"), PathBuf::from)
+}
+
 /// A program file of a lab's own; removed when dropped.
 pub struct Program {
     path: PathBuf,
@@ -24,8 +29,7 @@ impl Program {
 
     /// The same, with the program at `other` as the other build.
     pub fn with_other(name: &str, other: Option<PathBuf>) -> Result<Program> {
-        let packaged = std::env::var_os("REMUDA_TEST_BINARY").map(PathBuf::from);
-        let own = read(&packaged.unwrap_or_else(|| remuda_lab::built("remuda")))?;
+        let own = read(&under_test())?;
         let other = match other {
             Some(path) => read(&path)?,
             None => with_other_maps(&own)?,

@@ -56,7 +56,22 @@ impl HollowFleet {
         servers: usize,
         server_program: PathBuf,
     ) -> Result<HollowFleet> {
-        let (remuda, dir) = (built("remuda"), labs_dir().join(name));
+        HollowFleet::start(name, players, servers, server_program, built("remuda"))
+    }
+
+    /// The same as [`HollowFleet::up`], with `program` as the server, the hosts and the CLI.
+    pub fn up_entirely_with(name: &str, players: &[u16], program: PathBuf) -> Result<HollowFleet> {
+        HollowFleet::start(name, players, 1, program.clone(), program)
+    }
+
+    fn start(
+        name: &str,
+        players: &[u16],
+        servers: usize,
+        server_program: PathBuf,
+        remuda: PathBuf,
+    ) -> Result<HollowFleet> {
+        let dir = labs_dir().join(name);
         // What an interrupted one left.
         Lab::down(name)?;
         fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;

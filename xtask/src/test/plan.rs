@@ -29,8 +29,10 @@ pub const DEB_ENV: &str = "REMUDA_TEST_DEB";
 pub const RPM_ENV: &str = "REMUDA_TEST_RPM";
 /// The image archive that goes with it, for `--full`.
 pub const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
-/// Names the binary that the upgrade tests upgrade to, and that the chaos test runs.
+/// Names the binary that the upgrade tests upgrade to, and that the chaos test and [`LARGE_FLEET_TEST`] run.
 pub const BINARY_ENV: &str = "REMUDA_TEST_BINARY";
+/// It runs the release build by default, because 1,000 hosts of the test build overload a machine with two cores.
+const LARGE_FLEET_TEST: &str = "web_ui::pages_stay_small_in_a_large_fleet";
 /// The packet test that loads every eBPF program.
 const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
@@ -45,7 +47,7 @@ const QUIET: [(Group, &str); 11] = [
     (Group::Faults, "updates::"),
     (Group::Faults, "upgrade::"),
     (Group::Scenarios, "scale::"),
-    (Group::Scenarios, "web_ui::pages_stay_small"),
+    (Group::Scenarios, LARGE_FLEET_TEST),
 ];
 /// Long unit test programs that only compute. In the compute lane they use the core that the quiet tests leave idle.
 const COMPUTING: [&str; 4] = ["remuda_decide", "compose", "chance", "kubernetes_source"];
@@ -85,8 +87,8 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
                 let program = suite(programs, group)?;
                 // A skipped test must not cause the build of an earlier release.
                 for name in list(program, selection)?.into_iter().filter(|name| !selection.skips(name)) {
-                    let release = if selection.is_full { released::for_test(&name)? } else { None };
-                    let env = env.iter().cloned().chain(release).collect();
+                    let build = if selection.is_full { other_build(&name)? } else { None };
+                    let env = env.iter().cloned().chain(build).collect();
                     let args = selection.libtest_flags().chain(["--exact".to_owned(), name.clone()]).collect();
                     jobs.push(sandboxed(group, &name, program, args, &env));
                 }
@@ -98,6 +100,14 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
     }
     jobs.retain(|job| !selection.skips(&job.name));
     Ok(jobs)
+}
+
+/// Builds the binary that a test of `--full` needs besides the test build, and returns the variable that names it.
+fn other_build(test: &str) -> Result<Option<(&'static str, PathBuf)>> {
+    if test == LARGE_FLEET_TEST && std::env::var_os(BINARY_ENV).is_none() {
+        return Ok(Some((BINARY_ENV, dist::Arch::NATIVE.release_binary()?)));
+    }
+    released::for_test(test)
 }
 
 /// The selected Docker tests once more, with Engine 26 in place of the installed one.

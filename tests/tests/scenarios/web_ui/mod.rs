@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use remuda_lab::HollowFleet;
+use remuda_tests::build::under_test;
 use remuda_tests::size::short_or_full;
 use remuda_tests::stack::Fleet;
 
@@ -53,12 +54,12 @@ fn an_operator_installs_scales_inspects_upgrades_rolls_back_and_drains() {
 #[ignore = "needs --full"]
 fn pages_stay_small_in_a_large_fleet() {
     let (hosts, stacks): (u16, usize) = short_or_full((40, 2), (1000, 50));
-    let fleet = HollowFleet::up(&format!("web-ui-large-{}", std::process::id()), &[hosts / 2, hosts / 2]).unwrap();
+    let name = format!("web-ui-large-{}", std::process::id());
+    let fleet = HollowFleet::up_entirely_with(&name, &[hosts / 2, hosts / 2], under_test()).unwrap();
     fleet.wait_in_sync(hosts.into(), 0, CONVERGE_LIMIT).unwrap();
     for stack in 0..stacks {
         fleet.declare(&format!("app{stack}"), usize::from(hosts) / stacks, 30).unwrap();
-        // The unoptimised server shares its cores with all hosts, and stops responding if deployments pile up.
-        fleet.wait_running((usize::from(hosts) / stacks * 30 * (stack + 1)) as u64, CONVERGE_LIMIT).unwrap();
     }
+    fleet.wait_running(u64::from(hosts) * 30, CONVERGE_LIMIT).unwrap();
     browse("large-fleet.js", &fleet.remuda(&["ui", "--print-url"]).unwrap(), &hosts.to_string());
 }
