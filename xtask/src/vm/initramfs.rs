@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Directories of modules: how the guest reaches our files, and what the product and its tests use.
-const MODULES: [&str; 17] = [
+const MODULES: [&str; 18] = [
     "arch/arm64/crypto",
     "arch/x86/crypto",
     "drivers/net/wireguard",
     "drivers/virtio",
+    "drivers/net/tun.ko",
     "drivers/net/veth.ko",
     "drivers/net/virtio_net.ko",
     "drivers/net/net_failover.ko",
@@ -37,7 +38,7 @@ ln -sf /bin/busybox /sbin/modprobe
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
-for module in virtio_pci 9pnet_virtio 9p overlay virtio_net; do modprobe $module 2>/dev/null; done
+for module in virtio_pci 9pnet_virtio 9p overlay virtio_net tun; do modprobe $module 2>/dev/null; done
 mount -t 9p -o trans=virtio,version=9p2000.L,ro,cache=loose,msize=262144 host /host || echo REMUDA-VM no files
 mount -t tmpfs -o size=80% over /over
 mkdir /over/upper /over/work
