@@ -31,7 +31,7 @@ pub const RPM_ENV: &str = "REMUDA_TEST_RPM";
 pub const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
 /// Names the binary that the upgrade tests upgrade to, and that the chaos test and [`LARGE_FLEET_TEST`] run.
 pub const BINARY_ENV: &str = "REMUDA_TEST_BINARY";
-/// It runs the release build by default, because 1,000 hosts of the test build overload a machine with two cores.
+/// The web UI test with 1,000 hosts. It runs the release build by default, because the test build overloads two cores.
 const LARGE_FLEET_TEST: &str = "web_ui::pages_stay_small_in_a_large_fleet";
 /// The packet test that loads every eBPF program.
 const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
@@ -87,7 +87,7 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
                 let program = suite(programs, group)?;
                 // A skipped test must not cause the build of an earlier release.
                 for name in list(program, selection)?.into_iter().filter(|name| !selection.skips(name)) {
-                    let build = if selection.is_full { other_build(&name)? } else { None };
+                    let build = if selection.is_full { extra_binary(&name)? } else { None };
                     let env = env.iter().cloned().chain(build).collect();
                     let args = selection.libtest_flags().chain(["--exact".to_owned(), name.clone()]).collect();
                     jobs.push(sandboxed(group, &name, program, args, &env));
@@ -103,7 +103,7 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
 }
 
 /// Builds the binary that a test of `--full` needs besides the test build, and returns the variable that names it.
-fn other_build(test: &str) -> Result<Option<(&'static str, PathBuf)>> {
+fn extra_binary(test: &str) -> Result<Option<(&'static str, PathBuf)>> {
     if test == LARGE_FLEET_TEST && std::env::var_os(BINARY_ENV).is_none() {
         return Ok(Some((BINARY_ENV, dist::Arch::NATIVE.release_binary()?)));
     }
