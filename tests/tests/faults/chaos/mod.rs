@@ -29,6 +29,7 @@ use self::site::{CLIENT_IPV6, Site, server_on};
 /// After this, an operation or a recovery is stuck.
 const LIMIT: Duration = Duration::from_secs(180);
 const WAIT: &str = "--timeout=3m";
+const INGRESS: &str = "remuda-ingress/proxy";
 /// The fleet has converged when it has had no problem and no failed request for this long.
 const CALM_S: f64 = 3.0;
 const VIOLATIONS_SHOWN: usize = 10;
@@ -79,7 +80,7 @@ impl Run {
         let psql = Psql::new(&self.site)?;
         wait_for("PostgreSQL accepts connections", LIMIT, || psql.run("SELECT 1").map(Some))?;
         let clients = Clients::start(&self.site, &self.recorder)?;
-        self.converge()?;
+        self.converge(false)?;
 
         let end_s = self.recorder.now_s() + duration_s;
         for episode in episodes {
@@ -134,7 +135,8 @@ impl Run {
         drop(guards);
         let healed_s = self.recorder.now_s();
         let restarted = if is_planned { Ok(()) } else { faults::restart_services(&mut self.site.fleet.lab) };
-        let convergence_error = restarted.and_then(|()| self.converge()).err().map(|error| format!("{error:#}"));
+        let may_pause = !is_planned && matches!(episode.operation, Some((Operation::RestartIngress, _)));
+        let convergence_error = restarted.and_then(|()| self.converge(may_pause)).err().map(|e| format!("{e:#}"));
         let (end_s, has_converged) = (self.recorder.now_s(), convergence_error.is_none());
         self.recorder.history().episodes.push(EpisodeRecord {
             name,
@@ -149,16 +151,29 @@ impl Run {
         Ok(has_converged)
     }
 
-    fn converge(&self) -> Result<()> {
+    /// With `may_pause`, a fault may have failed a new container of the ingress. Its update then waits for the operator,
+    /// and is resumed once.
+    fn converge(&self, mut may_pause: bool) -> Result<()> {
         let since_s = self.recorder.now_s();
         wait_for("the fleet converges", LIMIT, || {
             sleep(Duration::from_millis(200));
+            if may_pause && self.has_problem(&format!("update-paused:{INGRESS}")) {
+                self.site.cli.run(&["rollout", "resume", INGRESS])?;
+                println!("{:5.0} s  resumed the paused update of {INGRESS}", self.recorder.now_s());
+                may_pause = false;
+            }
             self.is_calm(since_s)?;
             let page = Page::new(&self.site, 8080).get()?;
             let version: u32 = page.split_whitespace().last().unwrap_or_default().parse()?;
             ensure!(version >= self.web_version_min, "web has version {version}, not {}", self.web_version_min);
             Ok(Some(()))
         })
+    }
+
+    /// Whether the latest `status` has reported this problem.
+    fn has_problem(&self, id: &str) -> bool {
+        let history = self.recorder.history();
+        history.statuses.last().is_some_and(|status| status.problems.iter().any(|problem| problem.id == id))
     }
 
     /// Whether `status` and the clients have been fine for a while, counted from `since_s` at the earliest.

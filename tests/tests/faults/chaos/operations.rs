@@ -12,7 +12,7 @@ use super::faults::processes;
 use super::history::Recorder;
 use super::schedule::{HOSTS, Operation};
 use super::site::{Site, server_on};
-use super::{LIMIT, WAIT};
+use super::{INGRESS, LIMIT, WAIT};
 
 /// How long a host stays drained, or a process stopped.
 const MAINTENANCE: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &st
             site.deploy_shop(wait)
         }
         Operation::ScaleApi => ["shop/api=4", "shop/api=2"].iter().try_for_each(|to| remuda(&["scale", to, wait])),
-        Operation::RestartIngress => remuda(&["restart", "remuda-ingress/proxy", wait]),
+        Operation::RestartIngress => remuda(&["restart", INGRESS, wait]),
         Operation::RotateKeys if is_planned => remuda(&["encryption", "rotate"]),
         Operation::RotateKeys => remuda(&["encryption", "rotate", "--detach"]),
         Operation::Drain => {
