@@ -18,6 +18,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use remuda_lab::wait_for;
+use remuda_tests::build::under_test;
 use remuda_tests::capture::Capture;
 use remuda_tests::stack::text;
 
@@ -49,7 +50,7 @@ fn a_fleet_with_every_feature_passes_all_checks() -> Result<()> {
     let count = if minutes.is_some() { usize::MAX } else { kinds.len() };
 
     println!("seed {seed}: starting three hosts with Docker and a server each");
-    let site = Site::up(env::var_os("REMUDA_TEST_BINARY").map(PathBuf::from))?;
+    let site = Site::up(under_test())?;
     let mut run = Run { site, recorder: Arc::new(Recorder::start()), web_version_min: 1 };
     let outcome = run.all(schedule::episodes(seed, kinds).take(count), minutes.map_or(f64::MAX, |m| m as f64 * 60.0));
     let saved = run.save(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("../chaos/seed-{seed}")));

@@ -70,9 +70,9 @@ impl Cli {
 
 impl Site {
     /// Three hosts with a server each, and no stacks yet.
-    pub fn up(remuda: Option<PathBuf>) -> Result<Site> {
+    pub fn up(remuda: PathBuf) -> Result<Site> {
         let mut options = Options::new("chaos", HOSTS.len()).with_servers(HOSTS.len()).with_docker();
-        options.remuda = remuda.unwrap_or(options.remuda);
+        options.remuda = remuda;
         options.server_args = vec!["--ipv6-prefix".into(), format!("{OVERLAY_PREFIX}/96")];
         options.disk_bytes = Some(DISK_BYTES);
         let lab = Lab::up(&options)?;
