@@ -5,7 +5,7 @@ use std::net::{SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use remuda_agent::action::{Action, Backend, FrontendKey, FrontendSettings, HostConfig};
+use remuda_agent::action::{Action, Backend, FrontendKey, FrontendSettings, HOST_PORT_ID, HostConfig};
 use remuda_lab::netns;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
@@ -105,6 +105,22 @@ fn udp_sockets_that_connect_to_an_empty_service_reach_its_first_backend() -> Res
     for ((socket, way), (_, (ip, port))) in sockets.iter().zip(ways) {
         assert_eq!(server_of(socket)?, "h2c1", "{way}");
         assert_eq!(socket.peer_addr()?, SocketAddr::new(ip.parse()?, port));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_port_keeps_answering_when_it_changes_to_or_from_host_mode() -> Result<()> {
+    let pair = Pair::new(130)?;
+    pair.up()?;
+    let _mirrors = [mirror(&pair, 1, 1)?, mirror(&pair, 1, 2)?];
+    let everywhere = (FrontendKey::Published { protocol: 6, port: 8090 }, 70, 1);
+    let here = (FrontendKey::HostPort { protocol: 6, port: 8090 }, HOST_PORT_ID | 70, 2);
+    let put = |(key, id, n)| frontend(key, id, TARGET, &[backend_id(1, n)]);
+    pair.apply(1, &[put(everywhere)])?;
+    for (old, new) in [(everywhere, here), (here, everywhere)] {
+        pair.apply(1, &[put(new), Action::RemoveFrontend(old.0)])?;
+        assert_eq!(ask_tcp(&pair.client(), "192.0.2.1:8090")?.server, format!("h1c{}", new.2));
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ use remuda_ring::Ring;
 use super::arena::Arena;
 use super::cells::Cells;
 use super::held::Held;
-use super::keys::key_value;
+use super::keys::{key_value, twin};
 use super::locals::{self, Locals};
 use super::refusals::Refusals;
 use super::rings::{self, Rings};
@@ -265,8 +265,15 @@ fn conclude(
 pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Result<Results, KernelError> {
     let vni = kernel.maps.vni()?;
     ports::remove(kernel, keys)?;
-    let values: Vec<_> = keys.iter().map(|key| Raw(key_value(vni, *key))).collect();
+    let (mut positions, mut values) = (Vec::new(), Vec::new());
+    for (position, key) in keys.iter().enumerate() {
+        if !twin(*key).filter(|twin| !keys.contains(twin)).map_or(Ok(false), |twin| rewrite(kernel, vni, twin))? {
+            positions.push(position);
+            values.push(Raw(key_value(vni, *key)));
+        }
+    }
     let refused = batch::remove(kernel.maps.frontends4.map().fd(), &values);
+    let refused = refused.into_iter().map(|(at, error)| (positions[at], error)).collect();
     let what = |at: usize| format!("remove frontend {}", keys[at]);
     let results = kernel.balance.refusals.results(map::FRONTENDS4, keys.len(), refused, what);
     let (now, mut outside) = (Instant::now(), BTreeSet::new());
@@ -274,6 +281,10 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
         let former = clients::Former::of(&kernel.balance.held, *key, None);
         let Some(old) = kernel.balance.held.remove_frontend(*key) else { continue };
         release(kernel.balance, &old, now);
+        // What is stored under its id now belongs to the frontend at the new key.
+        if is_served_outside(*key) && kernel.balance.held.frontend_of_id(old.id).is_some() {
+            continue;
+        }
         clients::forget(kernel, former, None)?;
         if is_served_outside(*key) {
             kernel.balance.rings.forget(old.id);
@@ -283,6 +294,17 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
     }
     drop_former_owners(kernel, &outside)?;
     Ok(results)
+}
+
+/// Writes the value of a frontend once more. Returns false if there is no such frontend.
+pub(super) fn rewrite(kernel: &mut LbState, vni: u32, key: FrontendKey) -> Result<bool, KernelError> {
+    let held = &kernel.balance.held;
+    let (Some(frontend), Some(value)) = (held.frontends().get(&key).cloned(), held.value(key)) else {
+        return Ok(false);
+    };
+    let written = kernel.maps.frontends4.insert(Raw(key_value(vni, key)), Raw(value), 0);
+    written.attempt(|| format!("write frontend {key}"))?;
+    ports::put(kernel, &frontend, &value).map(|()| true)
 }
 
 /// A list and, for what is served from outside, a ring, in regions of their own; those that are right already stay

@@ -96,6 +96,10 @@ impl Former {
 /// After a frontend was written or removed: nobody is let in or remembered but as it says `now`.
 pub(super) fn forget(kernel: &mut LbState, was: Option<Former>, now: Option<&Frontend>) -> Result<(), KernelError> {
     if let Some(now) = now {
+        // If it has moved to another key, its successor at the old one has just removed its ranges.
+        if !are_those(&kernel.balance.ranges, now) {
+            allow(kernel, now.id, &now.settings.ranges)?;
+        }
         allow_only(kernel, now.id, &now.settings.ranges)?;
     }
     let Some(was) = was else { return Ok(()) };

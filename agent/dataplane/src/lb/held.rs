@@ -109,7 +109,7 @@ impl Held {
         if held == Some(frontend) {
             return;
         }
-        if let Some(old) = held.filter(|old| old.id != frontend.id) {
+        if let Some(old) = held.filter(|old| old.id != frontend.id && self.keys.get(&old.id) == Some(&old.key)) {
             self.keys.remove(&old.id);
         }
         self.frontends.insert(frontend.key, frontend.clone());

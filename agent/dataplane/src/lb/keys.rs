@@ -17,6 +17,15 @@ pub(super) fn key_value(vni: u32, key: FrontendKey) -> KeyValue {
     }
 }
 
+/// The other key that has the same entry in the map. A port has both while it changes to or from `mode: host`.
+pub(super) fn twin(key: FrontendKey) -> Option<FrontendKey> {
+    match key {
+        FrontendKey::Published { protocol, port } => Some(FrontendKey::HostPort { protocol, port }),
+        FrontendKey::HostPort { protocol, port } => Some(FrontendKey::Published { protocol, port }),
+        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } | FrontendKey::External { .. } => None,
+    }
+}
+
 pub(super) fn key_of(key: &KeyValue, value: &FrontendValue) -> FrontendKey {
     let (protocol, port) = (key.proto, u16::from_be(key.port_be));
     match key.addr_be {

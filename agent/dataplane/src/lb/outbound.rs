@@ -11,8 +11,8 @@ use remuda_abi::flow::{FlowKey, KEY_ORIGINAL};
 use remuda_abi::frontend::FRONTEND_OUTBOUND;
 use remuda_agent_model::action::{Frontend, FrontendKey};
 
-use super::keys::key_value;
-use super::ports::{self, port_of};
+use super::balance;
+use super::ports::port_of;
 use super::state::LbState;
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::Raw;
@@ -62,13 +62,8 @@ fn clear_flag(kernel: &mut LbState, vni: u32, key: FrontendKey) -> Result<(), Ke
         return Ok(());
     };
     value.flags &= !FRONTEND_OUTBOUND;
-    kernel
-        .maps
-        .frontends4
-        .insert(Raw(key_value(vni, key)), Raw(value), 0)
-        .attempt(|| format!("write frontend {key}"))?;
     kernel.balance.held.put_frontend(&frontend, value);
-    ports::put(kernel, &frontend, &value)
+    balance::rewrite(kernel, vni, key).map(drop)
 }
 
 /// The masqueraded flows whose source port is that of one of `frontends`, each with its frontend.
