@@ -8,6 +8,7 @@ mod host6;
 mod mss;
 pub(crate) mod namespaces;
 mod protection;
+mod sources;
 pub(crate) mod state;
 mod uplinks;
 
@@ -116,7 +117,7 @@ fn wire(netlink: &mut Netlink, config: &HostConfig) -> Result<(Device, Device), 
     }
     let device = existing(netlink, HOST_DEVICE)?;
     let peer = existing(netlink, HOST_PEER)?;
-    address(netlink, device.index, config).attempt(|| "assign addresses to remuda0")?;
+    sources::assign(netlink, device.index, config).attempt(|| "assign addresses to remuda0")?;
     route(netlink, device.index, config).attempt(|| "route the overlay through remuda0")?;
     host6::wire(netlink, device.index, config).attempt(|| "add the IPv6 address and route of remuda0")?;
     Ok((device, peer))
@@ -157,16 +158,6 @@ pub(crate) fn with_ipv6(device: &str) {
     set("disable_ipv6", "0");
 }
 
-fn address(netlink: &mut Netlink, device: u32, config: &HostConfig) -> std::io::Result<()> {
-    let wanted = [config.overlay_ip, config.dns_ip];
-    for (ip, prefix) in netlink.addresses(device)? {
-        if !wanted.contains(&ip) {
-            netlink.delete_address(device, ip, prefix)?;
-        }
-    }
-    wanted.into_iter().try_for_each(|ip| netlink.add_address(device, ip))
-}
-
 fn route(netlink: &mut Netlink, device: u32, config: &HostConfig) -> std::io::Result<()> {
     netlink.add_permanent_neighbour(device, GATEWAY, GATEWAY_MAC.bytes())?;
     let wanted = pools(config);
@@ -194,7 +185,9 @@ fn put_maps(
     let what = || "write this host's entries to the eBPF maps";
     let key = LocalKey { vni: config.vni, ip_be: be(config.overlay_ip) };
     let mac = endpoint_mac(key.ip_be);
-    forget_old_host(kernel, config, &key, peer.index)?;
+    let keys = sources::addresses(config).into_iter().map(|ip| LocalKey { vni: config.vni, ip_be: be(ip) });
+    let keys: Vec<LocalKey> = keys.collect();
+    forget_old_host(kernel, config, &keys, peer.index)?;
     let endpoint = Endpoint {
         ip_be: key.ip_be,
         id: config.endpoint_id,
@@ -208,7 +201,7 @@ fn put_maps(
     let host = encode(kernel, config, hooks, device)?;
     kernel.maps.host.set(0, Raw(host), 0).attempt(what)?;
     let local = Local { ifindex: device.index, mac, id: config.endpoint_id, flags: ENDPOINT_HOST, netns_id: 0 };
-    kernel.maps.local4.insert(Raw(key), Raw(local), 0).attempt(what)?;
+    keys.iter().try_for_each(|key| kernel.maps.local4.insert(Raw(*key), Raw(local), 0)).attempt(what)?;
     kernel.maps.local_ids.insert(config.endpoint_id, Raw(key), 0).attempt(what)?;
     let cookie = netns_cookie().attempt(|| "read the cookie of the host's network namespace")?;
     let socket = socket_endpoint(config, config.endpoint_id, SOCKET_HOST);
@@ -216,11 +209,16 @@ fn put_maps(
 }
 
 /// Entries of the host endpoint under another address, id or interface, from before.
-fn forget_old_host(kernel: &mut HostState, config: &HostConfig, key: &LocalKey, peer: u32) -> Result<(), KernelError> {
+fn forget_old_host(
+    kernel: &mut HostState,
+    config: &HostConfig,
+    keys: &[LocalKey],
+    peer: u32,
+) -> Result<(), KernelError> {
     let what = || "remove this host's old entries from the eBPF maps";
     let is_host = |flags: u32| flags & ENDPOINT_HOST != 0;
     let old_keys: Vec<_> =
-        kernel.maps.local4.iter().flatten().filter(|(k, v)| is_host(v.0.flags) && k.0 != *key).collect();
+        kernel.maps.local4.iter().flatten().filter(|(k, v)| is_host(v.0.flags) && !keys.contains(&k.0)).collect();
     for (old, local) in old_keys {
         super::bpf::entries::gone(kernel.maps.local4.remove(&old)).attempt(what)?;
         if local.0.id != config.endpoint_id {
@@ -357,7 +355,8 @@ pub(crate) fn defect(kernel: &mut HostState, config: &HostConfig) -> Result<Opti
 
 fn wiring_defect(kernel: &mut HostState, config: &HostConfig, device: u32) -> Result<Option<String>, KernelError> {
     let addresses = kernel.netlink.addresses(device).attempt(|| "list addresses of remuda0")?;
-    if ![config.overlay_ip, config.dns_ip].iter().all(|ip| addresses.contains(&(*ip, 32))) {
+    let mut wanted = [config.overlay_ip, config.dns_ip].into_iter().chain(config.masquerade_ip());
+    if !wanted.all(|ip| addresses.contains(&(ip, 32))) {
         return Ok(Some("remuda0 is missing an address".into()));
     }
     let routes = kernel.netlink.our_routes().attempt(|| "list routes")?;

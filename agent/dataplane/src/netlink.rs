@@ -2,6 +2,7 @@
 //!
 //! Blocking on purpose: an answer takes microseconds, and the same code serves the threads that enter containers.
 
+mod addresses;
 mod floating;
 pub mod inbound;
 pub mod inventory;
@@ -16,7 +17,6 @@ use std::collections::HashMap;
 use std::io;
 use std::net::Ipv4Addr;
 
-use netlink_packet_route::address::AddressAttribute;
 use netlink_packet_route::link::{
     InfoData, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage, LinkXdp, XdpAttached,
 };
@@ -29,7 +29,7 @@ use rtnetlink::packet_core::{
     NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
 };
 use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
-use rtnetlink::{AddressMessageBuilder, LinkUnspec, RouteMessageBuilder};
+use rtnetlink::{LinkUnspec, RouteMessageBuilder};
 
 use crate::error::{Attempt, KernelError};
 
@@ -138,36 +138,6 @@ impl Netlink {
     pub(crate) fn delete(&mut self, name: &str) -> io::Result<()> {
         let message = LinkUnspec::new_with_name(name).build();
         ignoring(&[libc::ENODEV], self.order(RouteNetlinkMessage::DelLink(message), 0))
-    }
-
-    /// v4 addresses of a device, with their prefix lengths.
-    pub(crate) fn addresses(&mut self, interface: u32) -> io::Result<Vec<(Ipv4Addr, u8)>> {
-        let mut query = netlink_packet_route::address::AddressMessage::default();
-        query.header.family = AddressFamily::Inet;
-        let answer = self.request(RouteNetlinkMessage::GetAddress(query), NLM_F_DUMP)?;
-        let mut found = Vec::new();
-        for message in answer {
-            let RouteNetlinkMessage::NewAddress(address) = message else { continue };
-            if address.header.index != interface {
-                continue;
-            }
-            for attribute in &address.attributes {
-                if let AddressAttribute::Local(std::net::IpAddr::V4(ip)) = attribute {
-                    found.push((*ip, address.header.prefix_len));
-                }
-            }
-        }
-        Ok(found)
-    }
-
-    pub(crate) fn add_address(&mut self, interface: u32, ip: Ipv4Addr) -> io::Result<()> {
-        let message = AddressMessageBuilder::<Ipv4Addr>::new().index(interface).address(ip, 32).build();
-        self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
-    }
-
-    pub(crate) fn delete_address(&mut self, interface: u32, ip: Ipv4Addr, prefix: u8) -> io::Result<()> {
-        let message = AddressMessageBuilder::<Ipv4Addr>::new().index(interface).address(ip, prefix).build();
-        ignoring(&[libc::EADDRNOTAVAIL], self.order(RouteNetlinkMessage::DelAddress(message), 0))
     }
 
     /// A route to `destination`/`prefix` through `gateway` on a device, without asking whether the gateway is there.

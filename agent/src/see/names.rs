@@ -10,7 +10,7 @@ use remuda_agent_model::attachment;
 use remuda_api::assignment::{Assignment, Service};
 
 use super::resolve::container_name;
-use crate::action::in_prefix;
+use crate::action::{in_prefix, masquerade_address};
 
 /// How many near addresses are named.
 const NEAR_MAX: usize = 3;
@@ -45,6 +45,9 @@ impl Names {
             names.containers_by_id.insert(node.host_endpoint_id, format!("host {}", node.name));
             if let Some(ip) = first_address(&node.blocks) {
                 names.containers.insert(ip, format!("host {}", node.name));
+            }
+            if let Some(block) = node.blocks.first().and_then(|block| block.parse().ok()) {
+                names.hosts_by_ip.insert(masquerade_address(&block).into(), format!("masqueraded by {}", node.name));
             }
         }
         names.host = names.hosts.get(&assignment.node_id).cloned().unwrap_or_default();

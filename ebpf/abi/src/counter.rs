@@ -182,7 +182,7 @@ numbered! {
         ClosedPort = 15, "closed_port";
         /// The host routed a packet to its overlay interface, but the destination is not in the overlay.
         HostLoop = 16, "host_loop";
-        /// The host sent a packet to an endpoint on another host with a source address that is not its overlay address.
+        /// The host sent a packet to an endpoint on another host with a source address outside the overlay, so it was forwarded without masquerading.
         HostSourceRemote = 17, "host_source_remote";
         /// With the tunnel header, the packet exceeds the MTU of the uplink.
         TooBig = 18, "too_big";

@@ -163,7 +163,13 @@ impl Addresses<V4> for Maps {
     }
     #[inline(always)]
     fn route(&self, vni: u32, ip_be: u32) -> Option<Route> {
-        ROUTES4.get(&Key::new(64, RouteKey { vni, ip_be })).copied()
+        // VERIFIER: LLVM saves the fields of `None` to the stack too, so they must have been written.
+        let found = ROUTES4.get(&Key::new(64, RouteKey { vni, ip_be }));
+        let mut route = Some(found.copied().unwrap_or_default());
+        if found.is_none() {
+            route = None;
+        }
+        route
     }
     #[inline(always)]
     fn conntrack(&self, key: &FlowKey) -> Option<Conntrack> {

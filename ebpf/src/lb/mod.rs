@@ -101,6 +101,11 @@ pub(crate) fn is_own_address(host: &Host, r: Option<Route>) -> bool {
         _ => false,
     })
 }
+/// Whether the address belongs to this host alone. The kernel forwards no packet with a local source.
+#[inline(always)]
+pub(crate) fn is_this_host(host: &Host, r: Option<Route>) -> bool {
+    r.is_some_and(|r| matches!(r.kind(), RouteKind::HostAddress) && r.node_id == host.node_id)
+}
 /// Does the port at this host address lead to what is published here?
 #[inline(always)]
 pub(crate) fn is_meant(host: &Host, f: &Frontend, dst: Option<Route>) -> bool {
@@ -161,14 +166,13 @@ pub(crate) fn dialled<W: Width, T: TablesOf<W>>(
     vni: u32,
     flow: &Flow<W>,
     dst: Option<Route>,
+    is_from_host: bool,
 ) -> Option<Frontend> {
     if dst.is_some_and(|r| matches!(r.kind(), RouteKind::Vip)) {
         return vip(t, vni, W::inside(host, flow.ip.dst_be)?, flow.dst_port_be(), flow.ip.proto);
     }
     // Only the host's own stack may use the relay address: it also leads to ports that are bound to loopback.
-    let is_relayed = W::ETHER_TYPE == ETH_IPV4
-        && W::fold(flow.ip.dst_be) == RELAY_IP_BE
-        && W::fold(flow.ip.src_be) == host.endpoint_ip_be;
+    let is_relayed = W::ETHER_TYPE == ETH_IPV4 && W::fold(flow.ip.dst_be) == RELAY_IP_BE && is_from_host;
     let frontend = published_at(t, vni, flow.ip.proto, flow.dst_port_be(), dst, is_relayed || is_host_address(dst))?;
     let is_served = is_relayed || (is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be));
     is_served.then_some(frontend)

@@ -8,7 +8,7 @@ use crate::{
     tables::{Addresses, PolicyFlows, TablesOf},
 };
 use remuda_abi::{
-    addr::{Ip6, PROTO_ICMP},
+    addr::{Ip6, PROTO_ICMP, RELAY_IP_BE},
     connection::{CONNECTION_INGRESS, CONNECTION_V6, ConnectionKey},
     counter::DropReason,
     flow::{FlowKey, KEY_REPLY},
@@ -62,6 +62,8 @@ impl Outcome {
 
 /// In [`Identity::flags`], never stored: the address is outside the overlay.
 const OUTSIDE: u32 = 1 << 16;
+/// Likewise: it is an address of this host.
+const THIS_HOST: u32 = 1 << 17;
 
 /// `is_ping`: the server is a VIP, for which this host answers.
 #[inline(always)]
@@ -87,7 +89,8 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     if client.endpoint_id != 0
         && t.has_vip_flows(client.endpoint_id)
         && let Some(shown) = Addresses::<W>::vip_flow(t, &reply_key(host, c))
-        && lb::is_host_address(Addresses::<W>::route(t, host.vni, shown.ip_be))
+        && (W::ETHER_TYPE == ETH_IPV4 && W::fold(shown.ip_be) == RELAY_IP_BE
+            || lb::is_host_address(Addresses::<W>::route(t, host.vni, shown.ip_be)))
     {
         (dialled_be, dialled_port_be, outcome.is_published) = (shown.ip_be, shown.port_be, true);
     }
@@ -97,8 +100,8 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
         outcome.ruling = look_up::<W, T>(t, client.egress_table, server.id, is_outside, dialled_be, port);
     }
     let table = if is_ping { client.hidden_table } else { server.ingress_table };
-    // Except at a published port, only the host's own stack can send with a source outside the overlay.
-    let is_from_host = (client.flags & IDENTITY_HOST != 0) | (outcome.is_client_outside & !outcome.is_published);
+    // Except at a published port, any other outside source was forwarded by the host, and is a peer that no rule names.
+    let is_from_host = (client.flags & IDENTITY_HOST != 0) | ((client.flags & THIS_HOST != 0) & !outcome.is_published);
     if table != TABLE_OPEN && !is_from_host && outcome.ruling.is_allowed() {
         let peer_id = if is_ping { server.id } else { client.id };
         let port = port_number(c.proto, u16::from_be(c.server_port_be));
@@ -139,7 +142,11 @@ fn identity<W: Width, T: TablesOf<W>>(t: &T, host: &Host, ip_be: W::Addr) -> Ide
         return found;
     }
     let (mut flags, mut table) = (OUTSIDE, TABLE_OPEN);
-    if let Some(route) = Addresses::<W>::route(t, host.vni, ip_be)
+    let route = Addresses::<W>::route(t, host.vni, ip_be);
+    if lb::is_this_host(host, route) {
+        flags |= THIS_HOST;
+    }
+    if let Some(route) = route
         && matches!(route.kind(), RouteKind::Block | RouteKind::Pool | RouteKind::Vip)
     {
         flags = 0;

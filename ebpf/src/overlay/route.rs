@@ -133,13 +133,20 @@ pub fn is_closed<W: Width>(host: &Host, flow: &Flow<W>) -> bool {
 
 /// May `from` send with this source address? Its own always; the host's endpoint also whatever is
 /// neither overlay nor VIP, because it carries what the host answers and forwards. `Ok(is_own)`.
+///
+/// The addresses that netfilter gives to forwarded connections are the host endpoint's own, too.
 #[inline(always)]
 pub fn source_of<W: Width>(t: &impl Addresses<W>, host: &Host, from: &Endpoint, src_be: W::Addr) -> Result<bool, Stop> {
     if W::inside(host, src_be) == Some(from.ip_be) {
         return Ok(true);
     }
-    if from.flags & ENDPOINT_HOST != 0 && is_outside_or_host::<W>(t, from.vni, src_be) {
-        return Ok(false);
+    if from.flags & ENDPOINT_HOST != 0 {
+        if is_outside_or_host::<W>(t, from.vni, src_be) {
+            return Ok(false);
+        }
+        if t.local(from.vni, src_be).is_some_and(|local| local.flags & ENDPOINT_HOST != 0) {
+            return Ok(true);
+        }
     }
     Err(DropReason::SpoofedSource.into())
 }

@@ -93,7 +93,7 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
     if let Some(with) = with {
         if source_is_own {
             // It is about a packet the sender got: nobody meddles with the flows of others.
-            if with.ip.src_be != W::of_overlay(host, from.ip_be) {
+            if with.ip.src_be != flow.ip.src_be {
                 return Err(DropReason::IcmpForged.into());
             }
             icmp::floor(p, &flow)?;

@@ -186,7 +186,9 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
                 if let Some(entry) = Addresses::<W>::conntrack(t, &key) {
                     return reply(p, t, host, flow, &entry);
                 }
-                if flow.ip.dst_be != W::of_overlay(host, HAIRPIN_IP_BE) && is_orphan(p, t, from, flow)? {
+                // Connections from the endpoint itself and from its host have no entry.
+                let is_tracked = flow.ip.dst_be != W::of_overlay(host, HAIRPIN_IP_BE) && !lb::is_this_host(host, route);
+                if is_tracked && is_orphan(p, t, from, flow)? {
                     return Err(DropReason::ReplyOfNoFlow.into());
                 }
             }
@@ -194,7 +196,8 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
                 if let Some(new) = vip::shown(t, host, from.id, flow) {
                     return to_itself(p, t, from, flow, &new);
                 }
-            } else if let Some(frontend) = lb::dialled(t, host, from.vni, flow, route) {
+            } else if let Some(frontend) = lb::dialled(t, host, from.vni, flow, route, from.flags & ENDPOINT_HOST != 0)
+            {
                 vip::translate(p, t, host, from, &frontend, flow)?;
                 local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
                 route = Addresses::<W>::route(t, from.vni, flow.ip.dst_be);

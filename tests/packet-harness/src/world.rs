@@ -26,6 +26,8 @@ pub const HOST: Ip = [10, 42, 1, 1];
 pub const C1: Ip = [10, 42, 1, 2];
 pub const C2: Ip = [10, 42, 1, 3];
 pub const INTERNAL: Ip = [10, 42, 1, 4];
+/// The source of the connections that this host masquerades into the overlay.
+pub const MASQUERADED: Ip = [10, 42, 1, 0];
 /// Containers of the peers.
 pub const ON_H2: Ip = [10, 42, 2, 2];
 pub const ON_H3: Ip = [10, 42, 3, 2];
@@ -103,6 +105,8 @@ pub fn model(i: &Interfaces) -> Model {
         m.local.insert(LocalKey { vni: VNI, ip_be }, Local { ifindex: deliver_to, mac, id, flags, netns_id });
         m.local_ids.insert(id, LocalKey { vni: VNI, ip_be });
     }
+    let of_host = m.local[&LocalKey { vni: VNI, ip_be: ip_be(HOST) }];
+    m.local.insert(LocalKey { vni: VNI, ip_be: ip_be(MASQUERADED) }, of_host);
     let hosts = [(1, H1), (2, H2), (3, H3), (4, UNREACHABLE)];
     let mut route = |net: Ip, len, kind, node_id, underlay: Ip| {
         let key = RouteKey { vni: VNI, ip_be: ip_be(net) };

@@ -10,6 +10,7 @@ mod dns;
 mod drain;
 mod flood;
 mod flows;
+mod forwarded;
 mod health;
 mod hosts;
 mod ipv6;

@@ -245,6 +245,7 @@ impl Pair {
             underlay_ip: underlay(host),
             overlay_ip: [10, 42, host, 1].into(),
             endpoint_id: 100 * u32::from(host),
+            blocks: vec![format!("10.42.{host}.0/26").parse().expect("a network")],
             dns_ip: [169, 254, 169, 250].into(),
             tunnel_port: 4789,
             endpoint_mtu: MTU,

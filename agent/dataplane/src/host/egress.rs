@@ -9,6 +9,7 @@ use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::devices::HOST_DEVICE;
 
 use super::host6::PREFIX6_BITS;
+use super::sources;
 use crate::firewall::tables::{self, Tables};
 use crate::lb::nft;
 
@@ -40,11 +41,11 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
     };
     Tables {
         name: tables::name(host.node_id),
-        ipv4: chains("ip", &pools) + &nft::chains(host) + &untracked(host.dns_ip),
+        ipv4: chains("ip", &pools) + &nft::chains(host) + &sources::chain4(host) + &untracked(host.dns_ip),
         // The prefix contains the VIPs too.
         ipv6: host.prefix6.map(|prefix| {
             let prefix = format!("{prefix}/{PREFIX6_BITS}");
-            chains("ip6", &prefix) + &nft::snat_guard6(host, &prefix)
+            chains("ip6", &prefix) + &nft::snat_guard6(host, &prefix) + &sources::chain6(host)
         }),
     }
 }
@@ -89,6 +90,7 @@ mod tests {
             underlay_ip: [192, 0, 2, 1].into(),
             overlay_ip: [10, 42, 0, 1].into(),
             endpoint_id: 1,
+            blocks: vec!["10.42.0.0/26".parse().unwrap()],
             dns_ip: [169, 254, 169, 250].into(),
             tunnel_port: 4789,
             endpoint_mtu: 1450,

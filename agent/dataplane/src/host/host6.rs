@@ -59,8 +59,9 @@ pub(crate) fn forward<'a>(
 /// `remuda0`'s address and the route through it, or neither.
 pub(crate) fn wire(netlink: &mut Netlink, device: u32, config: &HostConfig) -> std::io::Result<()> {
     let own = config.prefix6.map(|prefix| in_prefix(prefix, config.overlay_ip));
+    let masquerade = masquerade_ip(config);
     for (ip, prefix) in netlink.addresses6(device)? {
-        if own != Some(ip) {
+        if own != Some(ip) && masquerade != Some(ip) {
             netlink.delete_address6(device, ip, prefix)?;
         }
     }
@@ -71,9 +72,15 @@ pub(crate) fn wire(netlink: &mut Netlink, device: u32, config: &HostConfig) -> s
         }
     }
     let (Some(own), Some(destination)) = (own, wanted) else { return Ok(()) };
-    netlink.add_address6(device, own)?;
+    // Masquerading avoids a deprecated address (RFC 6724, section 5, rule 3).
+    masquerade.map_or(Ok(()), |ip| netlink.add_address6(device, ip))?;
+    netlink.add_deprecated_address6(device, own)?;
     netlink.add_permanent_neighbour6(device, GATEWAY6, GATEWAY_MAC.bytes())?;
     netlink.add_route6(destination, GATEWAY6, device, Some(own))
+}
+
+fn masquerade_ip(config: &HostConfig) -> Option<Ipv6Addr> {
+    Some(in_prefix(config.prefix6?, config.masquerade_ip()?))
 }
 
 /// Writes what changed of the addresses at which published ports answer.
@@ -118,8 +125,9 @@ pub(crate) fn defect(
         return Ok(Some("the eBPF programs have different host or external IPv6 addresses"));
     }
     let Some(prefix) = config.prefix6 else { return Ok(None) };
-    let own = (in_prefix(prefix, config.overlay_ip), 128);
-    if !kernel.netlink.addresses6(device).attempt(|| "list addresses of remuda0")?.contains(&own) {
+    let present = kernel.netlink.addresses6(device).attempt(|| "list addresses of remuda0")?;
+    let mut wanted = [in_prefix(prefix, config.overlay_ip)].into_iter().chain(masquerade_ip(config));
+    if !wanted.all(|ip| present.contains(&(ip, 128))) {
         return Ok(Some("remuda0 is missing its IPv6 address"));
     }
     let routes = kernel.netlink.our_routes6().attempt(|| "list IPv6 routes")?;

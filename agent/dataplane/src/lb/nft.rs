@@ -68,8 +68,9 @@ fn relay(host: &HostConfig) -> String {
             format!("iifname {bridge:?} {protocol} dport {ports} fib daddr type local dnat to {RELAY}")
         });
     }
-    // The programs translate only packets from the host's overlay address. This precedes Docker's own masquerading.
-    let snat = format!("  ip daddr {RELAY} ct status dnat snat to {}\n", host.overlay_ip);
+    // The programs translate only packets from the host endpoint's addresses. This precedes Docker's own masquerading.
+    let source = host.masquerade_ip().unwrap_or(host.overlay_ip);
+    let snat = format!("  ip daddr {RELAY} ct status dnat snat to {source}\n");
     chain("ports_dnat", "nat hook prerouting priority -99", &dnat)
         + &chain("ports_relay", "nat hook postrouting priority 99", &snat)
 }
@@ -104,7 +105,8 @@ fn rules(ports: &[(u8, u16)], rule: impl Fn(&str, &str) -> String) -> String {
     [(PROTO_TCP, "tcp"), (PROTO_UDP, "udp")].into_iter().filter_map(line).collect()
 }
 
-fn chain(name: &str, hook: &str, rules: &str) -> String {
+/// A base chain that accepts by default. Each of its `rules` ends with a line break.
+pub(crate) fn chain(name: &str, hook: &str, rules: &str) -> String {
     format!(" chain {name} {{\n  type {hook}; policy accept;\n{rules} }}\n")
 }
 
@@ -112,6 +114,7 @@ fn interfaces(names: &[String]) -> String {
     set(&names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>())
 }
 
-fn set(members: &[impl ToString]) -> String {
+/// An anonymous set. It must not be empty.
+pub(crate) fn set(members: &[impl ToString]) -> String {
     format!("{{ {} }}", members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 
-use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
+use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, CacheInfo};
 use netlink_packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
@@ -37,6 +37,16 @@ impl Netlink {
     pub(crate) fn add_address6(&mut self, interface: u32, ip: Ipv6Addr) -> io::Result<()> {
         let mut message = AddressMessageBuilder::<Ipv6Addr>::new().index(interface).address(ip, 128).build();
         message.header.flags |= AddressHeaderFlags::Nodad;
+        self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
+    }
+
+    /// Like [`Netlink::add_address6`], but the kernel selects it as a source only for a route that names it.
+    pub(crate) fn add_deprecated_address6(&mut self, interface: u32, ip: Ipv6Addr) -> io::Result<()> {
+        let mut message = AddressMessageBuilder::<Ipv6Addr>::new().index(interface).address(ip, 128).build();
+        message.header.flags |= AddressHeaderFlags::Nodad;
+        let mut lifetimes = CacheInfo::default();
+        (lifetimes.ifa_preferred, lifetimes.ifa_valid) = (0, u32::MAX);
+        message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
         self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
     }
 

@@ -14,6 +14,9 @@ pub struct HostConfig {
     /// Address and endpoint id of `remuda0`.
     pub overlay_ip: Ipv4Addr,
     pub endpoint_id: u32,
+    /// The address blocks of this host's endpoints. The first contains `overlay_ip`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocks: Vec<Ipv4Network>,
     pub dns_ip: Ipv4Addr,
     pub tunnel_port: u16,
     pub endpoint_mtu: u16,
@@ -52,6 +55,19 @@ pub struct HostConfig {
     /// See [`remuda_api::assignment::Fleet::is_serverless`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_serverless: bool,
+}
+
+impl HostConfig {
+    /// See [`masquerade_address`].
+    pub fn masquerade_ip(&self) -> Option<Ipv4Addr> {
+        self.blocks.first().map(masquerade_address)
+    }
+}
+
+/// The source address of the connections that a host masquerades into the overlay, such as those of plain Docker
+/// containers. It differs from the host's overlay address, to which no ingress rule applies. No container gets it.
+pub fn masquerade_address(first_block: &Ipv4Network) -> Ipv4Addr {
+    first_block.network()
 }
 
 /// How the dataplane protects tunnel packets.

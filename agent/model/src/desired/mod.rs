@@ -276,6 +276,7 @@ fn host(
         underlay_ip: own.map_or(Ipv4Addr::UNSPECIFIED, |own| own.node.underlay_ip),
         overlay_ip: own.and_then(|own| own.blocks.first()).map_or(Ipv4Addr::UNSPECIFIED, first_address),
         endpoint_id: own.map_or(0, |own| own.host_endpoint_id),
+        blocks: own.map_or_else(Vec::new, |own| own.blocks.clone()),
         dns_ip: Ipv4Addr::UNSPECIFIED,
         tunnel_port: 0,
         endpoint_mtu: 0,

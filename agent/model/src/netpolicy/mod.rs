@@ -3,6 +3,7 @@
 //! A table is named by a digest of its contents. A changed policy therefore gets a new table, and writing an endpoint's
 //! identity switches the endpoint to it at once. Tables do not depend on endpoints, so scaling a service changes none.
 
+mod forwarded;
 mod nodes;
 mod outside;
 mod ports;
@@ -85,6 +86,7 @@ impl HostPolicy {
         next.add_subjects(rest, local);
         let mut identities = next.identities_of(assignment.services(), assignment.endpoints(), rest.node_id);
         identities.extend(infrastructure(rest, &next.nodes));
+        identities.extend(forwarded::identities(rest));
         next.identities = identities.into_iter().collect();
         next
     }

@@ -2,6 +2,7 @@
 
 mod cost;
 mod flows;
+mod forwarded;
 mod random;
 mod rules;
 
@@ -35,9 +36,10 @@ fn assignment(policies: Vec<Policy>) -> Assignment {
         |(service_id, id, node_id, ip)| Endpoint { id, service_id, node_id, ip: text(ip), ..Endpoint::default() };
     let service = |(id, vip)| Service { id, vip: text(vip), ..Service::default() };
     let identity = |id: u32| Identity { id, sets: vec![format!("parity:{}", id % 2)] };
+    let node = |id| Node { id, blocks: vec![format!("10.42.{id}.0/26")], host_endpoint_id: id, ..Node::default() };
     Assignment {
         node_id: 1,
-        nodes: (1..=3).map(|id| Node { id, blocks: vec![format!("10.42.{id}.0/26")], ..Node::default() }).collect(),
+        nodes: (1..=3).map(node).collect(),
         services: [(ONE, VIP_C1), (TWO, VIP_C2), (REMOTE, VIP_H2)].map(service).into(),
         endpoints: all.map(endpoint).into(),
         identities: (ONE..=OTHER).map(identity).collect(),

@@ -1,0 +1,66 @@
+//! The source addresses of connections that enter the overlay through the host's stack.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use anyhow::Result;
+use remuda_agent::action::in_prefix;
+use remuda_lab::netns;
+use remuda_tests::talk::{Mirror, ask_tcp};
+
+use crate::pair::{Pair, address, address6, underlay, underlay6};
+
+const OVERLAY: Ipv4Addr = Ipv4Addr::new(10, 42, 1, 1);
+const MASQUERADED: Ipv4Addr = Ipv4Addr::new(10, 42, 1, 0);
+
+/// An address of either family for an overlay address.
+fn in_family(pair: &Pair, is_v6: bool, ip: Ipv4Addr) -> IpAddr {
+    pair.config(1).prefix6.filter(|_| is_v6).map_or(ip.into(), |prefix| in_prefix(prefix, ip).into())
+}
+
+#[test]
+fn a_bound_process_of_the_host_reaches_all_containers() -> Result<()> {
+    let pair = Pair::with_ipv6(131)?;
+    pair.up()?;
+    for (host, is_v6) in [(1, false), (2, false), (1, true), (2, true)] {
+        let (own, to): (IpAddr, IpAddr) = match is_v6 {
+            true => (underlay6(1).into(), address6(host, 1).into()),
+            false => (underlay(1).into(), address(host, 1).into()),
+        };
+        let server = netns::inside(&pair.container(host, 1), || UdpSocket::bind((to, 80)))??;
+        let client = netns::inside(&pair.host(1), || UdpSocket::bind((own, 0)))??;
+        [&server, &client].iter().try_for_each(|socket| socket.set_read_timeout(Some(Duration::from_secs(60))))?;
+        client.send_to(b"?", (to, 80))?;
+        let from = server.recv_from(&mut [0])?.1;
+        assert_eq!(from.ip(), if host == 1 { own } else { in_family(&pair, is_v6, OVERLAY) });
+        server.send_to(b"!", from)?;
+        assert_eq!(client.recv_from(&mut [0])?.1, (to, 80).into());
+    }
+    Ok(())
+}
+
+#[test]
+fn masquerading_gives_the_hosts_overlay_address_only_to_its_own_processes() -> Result<()> {
+    let pair = Pair::with_ipv6(132)?;
+    pair.up()?;
+    let _mirror = Mirror::start(&pair.container(2, 1), "h2c1", (Ipv6Addr::UNSPECIFIED, 80).into())?;
+    let (host, guest) = (pair.host(1), format!("{}guest", pair.host(1)));
+    netns::add(&guest)?;
+    let on_host = format!(
+        "ip link add virbr0 up type veth peer name eth0 netns {guest}
+         ip addr add 172.29.0.1/24 dev virbr0; ip addr add fd29::1/64 dev virbr0 nodad
+         nft 'table inet theirs {{ chain out {{ type nat hook postrouting priority 100; oifname remuda0 masquerade; }}; }}'"
+    );
+    netns::output(&host, &["sh", "-ec", &on_host])?;
+    let on_guest = "ip link set eth0 up; ip addr add 172.29.0.2/24 dev eth0; ip addr add fd29::2/64 dev eth0 nodad
+         ip route add default via 172.29.0.1; ip route add default via fd29::1";
+    netns::output(&guest, &["sh", "-ec", on_guest])?;
+    for is_v6 in [false, true] {
+        let to = SocketAddr::new(in_family(&pair, is_v6, address(2, 1)), 80).to_string();
+        for (from, source) in [(&host, OVERLAY), (&guest, MASQUERADED)] {
+            let answer = remuda_lab::wait_for("an answer", Duration::from_secs(60), || ask_tcp(from, &to).map(Some))?;
+            assert_eq!(answer.client.ip().to_canonical(), in_family(&pair, is_v6, source), "from {from}");
+        }
+    }
+    Ok(())
+}
