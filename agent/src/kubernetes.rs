@@ -112,6 +112,7 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         endpoint_mtu: tunnel_mtu.saturating_sub(OVERHEAD_BYTES),
         tunnel_port: host.options.tunnel_port.unwrap_or(TUNNEL_PORT),
         wireguard: cluster.wireguard,
+        routed_clients: cluster.routed_clients.clone(),
         ..Options::default()
     }
 }

@@ -15,7 +15,7 @@ mod uplinks;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use ipnetwork::Ipv4Network;
+use ipnetwork::{IpNetwork, Ipv4Network};
 use netlink_packet_route::link::{InfoData, InfoVeth};
 use remuda_abi::addr::{GATEWAY_MAC, GATEWAY_OCTETS, RELAY_OCTETS, endpoint_mac};
 use remuda_abi::admission::cost_ns;
@@ -36,6 +36,7 @@ use crate::bpf::entries::be;
 use crate::bpf::maps::Raw;
 use crate::error::{Attempt, KernelError};
 use crate::firewall::{iptables, tables};
+use crate::lb::clients;
 use crate::netlink::namespace::netns_cookie;
 use crate::netlink::{Device, Netlink, NextHop, existing};
 use crate::overlay::xdp;
@@ -64,8 +65,14 @@ pub(crate) fn apply(kernel: &mut HostState, config: &HostConfig) -> Result<(), K
     xdp::apply(&mut kernel.overlay(), &hooks.config)?;
     kernel.programs.attach_sockets(cgroup::v2_root()?)?;
     kernel.record.firewall.apply(&hooks.tables())?;
+    // After the rules, because netfilter translates a connection only at its first packet.
+    clients::set_routed(kernel.maps, &routed_clients(config))?;
     kernel.record.host = Some(config.clone());
     kernel.record.save()
+}
+
+fn routed_clients(config: &HostConfig) -> Vec<IpNetwork> {
+    config.routed_clients.iter().copied().map(IpNetwork::V4).collect()
 }
 
 /// The packet filter's part of [`apply`].
@@ -337,6 +344,9 @@ pub(crate) fn defect(kernel: &mut HostState, config: &HostConfig) -> Result<Opti
     let hooks = Hooks::select(kernel, config, &devices)?;
     if encode(kernel, config, &hooks, &device)? != kernel.maps.host.get(&0, 0).attempt(|| "read map HOST")?.0 {
         return Ok(Some("the eBPF programs have different settings".into()));
+    }
+    if clients::routed(kernel.maps) != routed_clients(config) {
+        return Ok(Some("the eBPF programs have different routed clients".into()));
     }
     if let Some(end) = [&device, &peer].into_iter().find(|end| end.mtu != u32::from(config.endpoint_mtu)) {
         return Ok(Some(format!("{} has MTU {}", end.name, end.mtu)));

@@ -25,6 +25,8 @@ pub struct Options {
     pub endpoint_mtu: u32,
     pub tunnel_port: u16,
     pub wireguard: bool,
+    /// The clients that may route to pods and cluster IPs through any node.
+    pub routed_clients: Vec<Ipv4Network>,
     /// The address on which the health checks of load balancers are answered.
     pub health_address: Ipv4Addr,
 }
@@ -41,6 +43,7 @@ impl Default for Options {
             endpoint_mtu: 1450,
             tunnel_port: 4789,
             wireguard: false,
+            routed_clients: Vec::new(),
             health_address: Ipv4Addr::UNSPECIFIED,
         }
     }
@@ -62,7 +65,7 @@ impl Options {
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         anyhow::ensure!(!self.node_name.is_empty(), "the node name is empty; set it to the name of this host's Node");
         let services = self.service_pool();
-        for pool in self.pod_pools().iter().chain([&services]) {
+        for pool in self.pod_pools().iter().chain([&services]).chain(&self.routed_clients) {
             let (network, prefix) = (pool.network(), pool.prefix());
             anyhow::ensure!(pool.ip() == network, "the range {pool} has host bits set; use {network}/{prefix}");
         }

@@ -13,7 +13,7 @@ use remuda_api::assignment::{File, Ring};
 use remuda_api::engine::EngineSpec;
 use remuda_ring::Member;
 
-pub use host::{HostConfig, Protection, in_prefix, masquerade_address};
+pub use host::{HostConfig, Protection, in_prefix, masquerade_address, routed_address};
 pub use rescue::Rescue;
 
 /// A step of the plan, done by the module its variant is grouped under.

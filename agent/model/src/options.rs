@@ -76,6 +76,8 @@ pub struct KubernetesOptions {
     pub cluster_domain: String,
     pub cluster_dns: Ipv4Addr,
     pub wireguard: bool,
+    /// See [`remuda_api::assignment::Environment::routed_clients`].
+    pub routed_clients: Vec<Ipv4Network>,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.

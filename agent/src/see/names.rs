@@ -10,7 +10,7 @@ use remuda_agent_model::attachment;
 use remuda_api::assignment::{Assignment, Service};
 
 use super::resolve::container_name;
-use crate::action::{in_prefix, masquerade_address};
+use crate::action::{in_prefix, masquerade_address, routed_address};
 
 /// How many near addresses are named.
 const NEAR_MAX: usize = 3;
@@ -48,6 +48,7 @@ impl Names {
             }
             if let Some(block) = node.blocks.first().and_then(|block| block.parse().ok()) {
                 names.hosts_by_ip.insert(masquerade_address(&block).into(), format!("masqueraded by {}", node.name));
+                names.hosts_by_ip.insert(routed_address(&block).into(), format!("routed by {}", node.name));
             }
         }
         names.host = names.hosts.get(&assignment.node_id).cloned().unwrap_or_default();

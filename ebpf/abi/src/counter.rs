@@ -255,9 +255,9 @@ numbered! {
         /// A new flow to a VIP or published port exceeded the container's connection rate limit on this CPU.
         EndpointFloods = 101, "endpoint_floods";
 
-        /// A packet from outside the fleet is addressed to an overlay address or to the DNS server.
+        /// A packet from outside the fleet is addressed to the DNS server, or to an overlay address although its sender is not in `routed-clients`.
         OutsideToOverlay = 60, "outside_to_overlay";
-        /// A packet from outside the fleet is addressed to a VIP.
+        /// A packet from outside the fleet is addressed to a VIP, and its sender is not in `routed-clients`.
         OutsideToVip = 61, "outside_to_vip";
         /// A packet from outside the fleet has a source address that is valid only inside it. If its port is 8443, a
         /// machine with an address in a pool is trying to join.

@@ -4,7 +4,9 @@ use crate::{
     packet::{ETH_IPV4, parse::Flow, verdict::Stop, width::*},
     tables::Addresses,
 };
-use remuda_abi::{addr::DNS_PORT, counter::DropReason, endpoint::*, host::Host, route::*, stage::Stage};
+use remuda_abi::{
+    addr::DNS_PORT, counter::DropReason, endpoint::*, host::Host, policy::ROUTED_CLIENTS_ID, route::*, stage::Stage,
+};
 
 /// Where a packet from an endpoint goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,10 +163,11 @@ fn is_outside_or_host<W: Width>(t: &impl Addresses<W>, vni: u32, ip_be: W::Addr)
 }
 
 /// What comes in from outside and is no tunnel packet may neither claim an inside source nor ask for an
-/// inside destination. All else is the kernel's.
+/// inside destination, unless it comes from a routed client. All else is the kernel's.
 #[inline(always)]
 pub fn from_outside<W: Width>(t: &impl Addresses<W>, vni: u32, flow: &Flow<W>, dst: Option<Route>) -> Result<(), Stop> {
     match dst.map(|r| r.kind()) {
+        Some(RouteKind::Block | RouteKind::Vip) if is_routed_client(t, flow) => (),
         Some(RouteKind::Block | RouteKind::Pool | RouteKind::Dns) => return Err(DropReason::OutsideToOverlay.into()),
         Some(RouteKind::Vip) => return Err(DropReason::OutsideToVip.into()),
         Some(RouteKind::HostAddress | RouteKind::External) | None => (),
@@ -173,6 +176,12 @@ pub fn from_outside<W: Width>(t: &impl Addresses<W>, vni: u32, flow: &Flow<W>, d
         return Err(DropReason::OutsideForgedSource.into());
     }
     Ok(())
+}
+
+/// Whether the sender may route into the overlay through this host.
+#[inline(always)]
+fn is_routed_client<W: Width>(t: &impl Addresses<W>, flow: &Flow<W>) -> bool {
+    W::ETHER_TYPE == ETH_IPV4 && t.is_in_range(ROUTED_CLIENTS_ID, flow.ip.src_be)
 }
 
 /// An address that only exists inside the fleet.

@@ -75,7 +75,11 @@ pub(crate) fn receive<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Re
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
     let source = Addresses::<W>::route(t, host.vni, flow.ip.src_be).unwrap_or_default();
-    if !matches!(source.kind(), RouteKind::Block) || !(flow.is_plain() || is_ping(p, &flow)) {
+    if !matches!(source.kind(), RouteKind::Block) {
+        route::from_outside::<W>(t, host.vni, &flow, Addresses::<W>::route(t, host.vni, flow.ip.dst_be))?;
+        return Err(Stop::Pass);
+    }
+    if !(flow.is_plain() || is_ping(p, &flow)) {
         return Err(DropReason::OutsideToOverlay.into());
     }
     if host.flags & HOST_REQUIRES_ENCRYPTION != 0 {

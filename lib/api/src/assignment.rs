@@ -164,6 +164,10 @@ pub struct Environment {
     #[prost(message, optional, tag = "8")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_volumes: Option<crate::link::KeptVolumes>,
+    /// The IPv4 ranges, in CIDR notation, whose clients may route to containers and VIPs through any host.
+    #[prost(string, repeated, tag = "9")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routed_clients: Vec<String>,
 }
 
 /// A host of the environment.

@@ -43,7 +43,7 @@ pub struct EnvironmentCreate {
 }
 
 /// Defaults for all services of an environment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct EnvironmentSettings {
     /// Direct server return: containers reply directly to external clients.
@@ -69,6 +69,9 @@ pub struct EnvironmentSettings {
     /// Whether containers can read Rancher's metadata API. A new environment has it on. Omitted if false.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub metadata: bool,
+    /// The IPv4 ranges, in CIDR notation, whose clients may route to containers and VIPs through any host. Omitted if empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub routed_clients: Vec<String>,
 }
 
 impl Default for EnvironmentSettings {
@@ -83,6 +86,7 @@ impl Default for EnvironmentSettings {
             policy_mode: PolicyMode::Enforce,
             docker_socket: DockerSocket::Engine,
             metadata: false,
+            routed_clients: Vec::new(),
         }
     }
 }
@@ -94,6 +98,9 @@ impl fmt::Display for EnvironmentSettings {
         }
         if self.metadata {
             f.write_str("metadata is true, ")?;
+        }
+        if !self.routed_clients.is_empty() {
+            write!(f, "routed-clients is {}, ", self.routed_clients.join(","))?;
         }
         if self.routing != Routing::Vxlan {
             write!(f, "routing is {}, ", self.routing.name())?;
@@ -110,7 +117,7 @@ impl fmt::Display for EnvironmentSettings {
 }
 
 /// Request body of `PATCH /v1/environment`. Omitted fields are unchanged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct EnvironmentChange {
     pub dsr: Option<bool>,
@@ -133,4 +140,7 @@ pub struct EnvironmentChange {
     pub docker_socket: Option<DockerSocket>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metadata: Option<bool>,
+    /// Replaces the list. Only an administrator key can set one that is not empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routed_clients: Option<Vec<String>>,
 }

@@ -8,6 +8,9 @@ use utoipa::ToSchema;
 /// In [`crate::link::HostFacts::features`]: the agent publishes a port that has a `host_ip` at that address only.
 pub const HOST_IP_FEATURE: &str = "host-ip";
 
+/// In [`crate::link::HostFacts::features`]: the agent forwards the connections of routed clients.
+pub const ROUTED_CLIENTS_FEATURE: &str = "routed-clients";
+
 /// In [`crate::link::HostFacts::features`]: the agent serves the CNI plugin, and needs an address block for that.
 pub const CNI_FEATURE: &str = "cni";
 

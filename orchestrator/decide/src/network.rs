@@ -8,6 +8,7 @@ pub mod floating;
 pub(crate) mod heir;
 pub mod native;
 pub mod pools;
+pub mod routed;
 
 #[cfg(test)]
 pub(crate) mod tests {

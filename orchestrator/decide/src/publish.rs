@@ -125,6 +125,7 @@ fn environment(state: &State) -> Environment {
         external_ips: state.fleet.external_ips.iter().map(ToString::to_string).collect(),
         floating: crate::network::floating::assigned(state),
         kept_volumes: None,
+        routed_clients: state.fleet.settings.routed_clients.clone(),
     }
 }
 

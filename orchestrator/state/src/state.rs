@@ -190,6 +190,12 @@ impl State {
         self.nodes.values().find(|node| node.name.eq_ignore_ascii_case(name))
     }
 
+    /// The name of a host whose agent lacks `feature`.
+    pub fn host_without(&self, feature: &str) -> Option<&str> {
+        let lacking = self.nodes.values().find(|node| !node.facts.features.iter().any(|own| own == feature));
+        lacking.map(|node| node.name.as_str())
+    }
+
     pub fn service(&self, stack: &str, name: &str) -> Option<&Arc<Service>> {
         self.services.values().find(|service| service.stack == stack && service.name == name)
     }

@@ -255,6 +255,7 @@ impl Pair {
             frontend_ips: vec![underlay(host)],
             uplinks: vec!["up0".into()],
             no_egress: false,
+            routed_clients: Vec::new(),
             published: vec![(6, 8080)],
             firewalled: Vec::new(),
             relayed: Vec::new(),

@@ -100,6 +100,7 @@ mod tests {
             frontend_ips: vec![],
             uplinks: vec!["eth0".into()],
             no_egress: false,
+            routed_clients: vec![],
             published: vec![],
             firewalled: vec![],
             relayed: vec![],

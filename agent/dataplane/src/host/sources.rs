@@ -15,7 +15,7 @@ use crate::netlink::Netlink;
 
 /// The addresses with which the host endpoint sends, and at which it receives.
 pub(super) fn addresses(host: &HostConfig) -> Vec<Ipv4Addr> {
-    [host.overlay_ip].into_iter().chain(host.masquerade_ip()).collect()
+    [host.overlay_ip].into_iter().chain(host.masquerade_ip()).chain(host.routed_ip()).collect()
 }
 
 /// Gives `remuda0` its IPv4 addresses, and removes all others.
@@ -35,7 +35,15 @@ pub(super) fn assign(netlink: &mut Netlink, device: u32, config: &HostConfig) ->
 pub(super) fn chain4(host: &HostConfig) -> String {
     let own: Vec<IpAddr> = host.frontend_ips.iter().chain([&host.underlay_ip]).map(|ip| (*ip).into()).collect();
     let blocks: Vec<String> = host.blocks.iter().map(ToString::to_string).collect();
-    source_chain(&own_rules("ip", &own, &blocks, host.overlay_ip.into()))
+    let mut rules = own_rules("ip", &own, &blocks, host.overlay_ip.into());
+    let pools: Vec<_> = host.overlay_pools.iter().chain(&host.vip_pools).collect();
+    if let Some(routed_ip) = host.routed_ip().filter(|_| !pools.is_empty()) {
+        // One rule for each, because the members of a set may not overlap.
+        for range in &host.routed_clients {
+            rules += &format!("  ip saddr {range} ip daddr {} snat to {routed_ip}\n", set(&pools));
+        }
+    }
+    source_chain(&rules)
 }
 
 /// The chain for the IPv6 table. It is empty if the fleet has no IPv6.

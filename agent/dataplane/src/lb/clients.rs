@@ -11,7 +11,7 @@ use remuda_abi::addr::Ip6;
 use remuda_abi::clients::{CLIENT_SETS, ClientKey, ClientSet, Place};
 use remuda_abi::frontend::Policy;
 use remuda_abi::plain::Plain;
-use remuda_abi::policy::{Affinity, AffinityKey, RangeKey, range_prefix_len};
+use remuda_abi::policy::{Affinity, AffinityKey, ROUTED_CLIENTS_ID, RangeKey, range_prefix_len};
 use remuda_agent_model::action::{Frontend, FrontendKey};
 
 use super::held::Held;
@@ -25,6 +25,25 @@ use crate::error::{Attempt, KernelError};
 pub(super) type Ranges = BTreeMap<u32, Vec<IpNetwork>>;
 
 pub(crate) fn observed_ranges(maps: &Maps) -> Ranges {
+    let mut found = all_ranges(maps);
+    found.remove(&ROUTED_CLIENTS_ID);
+    found
+}
+
+/// The clients that the uplinks let into the overlay, sorted.
+pub(crate) fn routed(maps: &Maps) -> Vec<IpNetwork> {
+    all_ranges(maps).remove(&ROUTED_CLIENTS_ID).unwrap_or_default()
+}
+
+/// Lets these clients into the overlay, and no others.
+pub(crate) fn set_routed(maps: &mut Maps, wanted: &[IpNetwork]) -> Result<(), KernelError> {
+    let (what, before) = (|| "write the ranges of routed clients", routed(maps));
+    wanted.iter().try_for_each(|range| put(maps, ROUTED_CLIENTS_ID, *range)).attempt(what)?;
+    let mut former = before.into_iter().filter(|range| !wanted.contains(range));
+    former.try_for_each(|range| gone(remove(maps, ROUTED_CLIENTS_ID, range))).attempt(what)
+}
+
+fn all_ranges(maps: &Maps) -> Ranges {
     let of4 = maps.ranges4.keys().flatten().map(|key| {
         let RangeKey { frontend_id, client_ip_be } = key.data().0;
         (frontend_id, IpAddr::from(ip_of(client_ip_be)), key.prefix_len())

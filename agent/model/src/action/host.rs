@@ -28,6 +28,9 @@ pub struct HostConfig {
     /// Uplink interface names.
     pub uplinks: Vec<String>,
     pub no_egress: bool,
+    /// The clients that may route into the overlay through this host, sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routed_clients: Vec<Ipv4Network>,
     /// Published ports (protocol number, port): reserved from local port choice.
     pub published: Vec<(u8, u16)>,
     /// The published ports whose new connections must pass the host's firewall.
@@ -62,12 +65,22 @@ impl HostConfig {
     pub fn masquerade_ip(&self) -> Option<Ipv4Addr> {
         self.blocks.first().map(masquerade_address)
     }
+
+    /// See [`routed_address`]. `None` if there are no routed clients.
+    pub fn routed_ip(&self) -> Option<Ipv4Addr> {
+        self.blocks.first().filter(|_| !self.routed_clients.is_empty()).map(routed_address)
+    }
 }
 
 /// The source address of the connections that a host masquerades into the overlay, such as those of plain Docker
 /// containers. It differs from the host's overlay address, to which no ingress rule applies. No container gets it.
 pub fn masquerade_address(first_block: &Ipv4Network) -> Ipv4Addr {
     first_block.network()
+}
+
+/// The source address of the connections that a host forwards for routed clients. No container gets it.
+pub fn routed_address(first_block: &Ipv4Network) -> Ipv4Addr {
+    first_block.broadcast()
 }
 
 /// How the dataplane protects tunnel packets.

@@ -286,6 +286,7 @@ fn host(
         frontend_ips: own.map_or_else(Vec::new, |own| own.frontend_ips.clone()),
         uplinks: uplinks.to_vec(),
         no_egress: environment.no_egress,
+        routed_clients: Vec::new(),
         published: Vec::new(),
         firewalled: Vec::new(),
         relayed: Vec::new(),
@@ -300,6 +301,8 @@ fn host(
         let mut at = check.record(Name::Of("environment", &environment.name));
         at.range("id", environment.id, 1..=VNI_MAX);
         at.label("name", &environment.name);
+        let ranges = environment.routed_clients.iter().map(|range| at.network("routed_clients", range));
+        config.routed_clients = ranges.collect::<BTreeSet<_>>().into_iter().collect();
     }
     if told_fleet {
         let mut at = check.record("fleet");

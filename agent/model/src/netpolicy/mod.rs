@@ -22,6 +22,7 @@ use remuda_policy::Index;
 pub use remuda_policy::dns_name_matches;
 
 use self::nodes::{OtherNodes, overlay_address};
+use self::outside::Range;
 pub use self::table::{Entry, Table};
 use crate::shelf::Shelf;
 use crate::told::Told;
@@ -37,6 +38,7 @@ pub struct HostPolicy {
     /// Every identity that the policies know.
     known: Arc<BTreeSet<u32>>,
     nodes: Arc<OtherNodes>,
+    routed: Arc<[Range]>,
     /// The assignment that it was made from. Absent without policy.
     source: Option<Told>,
 }
@@ -73,7 +75,9 @@ impl HostPolicy {
         let is_same =
             |before: &Told| before.rest().policies == rest.policies && before.rest().identities == rest.identities;
         next.nodes = Arc::new(OtherNodes::of(rest));
+        next.routed = forwarded::routed_ranges(rest).into();
         if source.is_some_and(is_same)
+            && next.routed == self.routed
             && next.nodes.groups == self.nodes.groups
             && next.closed_identities().next().is_none()
         {
@@ -86,7 +90,7 @@ impl HostPolicy {
         next.add_subjects(rest, local);
         let mut identities = next.identities_of(assignment.services(), assignment.endpoints(), rest.node_id);
         identities.extend(infrastructure(rest, &next.nodes));
-        identities.extend(forwarded::identities(rest));
+        identities.extend(forwarded::identities(rest, !next.routed.is_empty()));
         next.identities = identities.into_iter().collect();
         next
     }
@@ -125,12 +129,12 @@ impl HostPolicy {
             return;
         }
         let (index, known) = (Index::new(&rest.identities, &rest.policies), self.known.clone());
-        let nodes = self.nodes.clone();
+        let (nodes, routed) = (self.nodes.clone(), self.routed.clone());
         let mut room = TABLE_ENTRIES_MAX.saturating_sub(self.tables.values().map(|table| table.entry_count()).sum());
         for id in ids {
             let [ingress, egress] = [false, true].map(|is_egress| match index.chain(id, is_egress) {
                 chain if chain.is_empty() => TABLE_OPEN,
-                chain => self.add_table(Table::of_chain(&index, id, &chain, &known, &nodes.groups), &mut room),
+                chain => self.add_table(Table::of_chain(&index, id, &chain, &known, &nodes.groups, &routed), &mut room),
             });
             let hidden: BTreeSet<u32> = known.iter().copied().filter(|other| !index.can_resolve(id, *other)).collect();
             let pings = if hidden.is_empty() {

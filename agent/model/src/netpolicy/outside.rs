@@ -22,7 +22,7 @@ impl Range {
         }
     }
 
-    fn parse(cidr: &str) -> Option<Range> {
+    pub(super) fn parse(cidr: &str) -> Option<Range> {
         let network: IpNetwork = cidr.parse().ok()?;
         Some(Range::of(network.ip()).widened(network.prefix().into()))
     }
@@ -76,6 +76,16 @@ impl OutsidePeers {
         self.rules_of(&self.uses(range).collect())
     }
 
+    /// Divides `range` into the parts that rules treat differently, and returns the rules whose CIDRs match each, sorted.
+    pub(super) fn by_cidr_within(&self, range: Range) -> impl Iterator<Item = Vec<u32>> {
+        let is_part = move |part: &Range| part.len_bits > range.len_bits && part.widened(range.len_bits) == range;
+        self.ranges.keys().copied().filter(is_part).chain([range]).map(move |part| {
+            let mut rules: Vec<u32> = cidr_rules(&self.uses(part).collect()).collect();
+            rules.dedup();
+            rules
+        })
+    }
+
     /// The rules that match a node, sorted. A CIDR matches if it contains any of the node's addresses and excepts none.
     /// An exception for the overlay address is meant for pods, so it does not count against the node's own addresses.
     pub(super) fn matching_node(&self, own: &[Range], overlay: Range) -> Vec<u32> {
@@ -95,7 +105,11 @@ impl OutsidePeers {
     }
 
     fn rules_of(&self, uses: &BTreeSet<Use>) -> Vec<u32> {
-        let is_match = |(rule, cidr, _): &&Use| !uses.contains(&(*rule, *cidr, true));
-        uses.iter().filter(is_match).map(|(rule, ..)| *rule).chain(self.any.iter().copied()).collect()
+        cidr_rules(uses).chain(self.any.iter().copied()).collect()
     }
+}
+
+/// The rules of the CIDRs that have no exception among `uses`.
+fn cidr_rules(uses: &BTreeSet<Use>) -> impl Iterator<Item = u32> {
+    uses.iter().filter(|(rule, cidr, _)| !uses.contains(&(*rule, *cidr, true))).map(|(rule, ..)| *rule)
 }

@@ -78,6 +78,16 @@ pub(super) fn evaluate<'r>(rules: impl Iterator<Item = &'r Rule>) -> Rulings {
     decided
 }
 
+/// For every port, the stricter of two rulings.
+pub(super) fn stricter(one: Rulings, other: Rulings) -> Rulings {
+    let at = |all: &Rulings, port: u32| all[all.partition_point(|(first, _)| *first <= port) - 1].1;
+    let strictest = |port: u32| std::cmp::min_by_key(at(&one, port), at(&other, port), |ruling| ruling.action());
+    let mut merged: Rulings = one.iter().chain(&other).map(|(first, _)| (*first, strictest(*first))).collect();
+    merged.sort_unstable_by_key(|(first, _)| *first);
+    merged.dedup_by_key(|(_, ruling)| *ruling);
+    merged
+}
+
 /// Removes the parts of `open` that lie in a range, and returns them.
 fn cut(open: &mut Open, (first, last): (u32, u32)) -> Vec<(u32, u32, u32)> {
     let overlapping = open.range(..=last).rev().take_while(|(_, (end, _))| *end >= first);

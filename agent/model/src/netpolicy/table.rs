@@ -14,6 +14,7 @@ use remuda_abi::netpolicy::{
 use remuda_api::assignment::Policy;
 use remuda_policy::Index;
 
+use super::forwarded::ROUTED_IDENTITY;
 use super::nodes::Addresses;
 use super::outside::{OutsidePeers, Range};
 use super::ports::{self, Rule, Rulings};
@@ -36,13 +37,14 @@ pub struct Table {
 }
 
 impl Table {
-    /// `known` and `nodes`: every identity that a peer can have, apart from 0.
+    /// `known` and `nodes`: every identity that a peer can have, apart from 0 and that of the `routed` ranges.
     pub(super) fn of_chain(
         index: &Index,
         subject: u32,
         chain: &[&Policy],
         known: &BTreeSet<u32>,
         nodes: &BTreeMap<u32, Addresses>,
+        routed: &[Range],
     ) -> Table {
         let (mut rules, mut outside) = (Vec::new(), OutsidePeers::default());
         let (mut for_all, mut by_peer) = (Vec::new(), BTreeMap::<u32, Vec<u32>>::new());
@@ -75,6 +77,9 @@ impl Table {
         for (id, addresses) in nodes {
             let positions = if is_egress { for_all.clone() } else { addresses.matching(&outside) };
             peers.push((*id, builder.class(&evaluate(&rules, positions))));
+        }
+        if let Some(rulings) = of_routed_clients(&rules, &for_all, &outside, routed, is_egress) {
+            peers.push((ROUTED_IDENTITY, builder.class(&rulings)));
         }
         builder.identities(&peers);
         let mut restricts_outside = false;
@@ -124,6 +129,21 @@ impl Table {
         builder.address(range, [KIND_NAMED4, KIND_NAMED6], &evaluate(rules, positions));
         builder.entries.into_iter().map(|entry| numbered(entry, number)).collect()
     }
+}
+
+/// A routed client is a peer that no rule names, except that ingress rules for its address come first. The address is not
+/// known here, so a port is open only if it is open to all routed clients. `None` if there are none.
+fn of_routed_clients(
+    rules: &[Rule],
+    for_all: &[u32],
+    outside: &OutsidePeers,
+    routed: &[Range],
+    is_egress: bool,
+) -> Option<Rulings> {
+    let parts = routed.iter().flat_map(|range| outside.by_cidr_within(*range));
+    let distinct: BTreeSet<Vec<u32>> = parts.map(|by_cidr| if is_egress { Vec::new() } else { by_cidr }).collect();
+    let rulings = |by_cidr: &Vec<u32>| ports::evaluate(by_cidr.iter().chain(for_all).map(|at| &rules[*at as usize]));
+    distinct.iter().map(rulings).reduce(ports::stricter)
 }
 
 fn numbered((mut prefix, value): Entry, number: u32) -> Entry {

@@ -66,6 +66,7 @@ pub enum Command {
   remuda env set dsr=false
   remuda env set placement=binpack
   remuda env set isolation=stack
+  remuda env set routed-clients=10.8.0.0/24
 
 Settings:
   dsr=true|false                 direct server return; requirements: docs/guides/ingress/publish-ports.md
@@ -78,6 +79,8 @@ Settings:
                                  every host has switched
   routing=native|vxlan           if native, hosts on one subnet exchange container traffic without encapsulation, and
                                  fall back to the tunnel where the network drops it; not with encryption
+  routed-clients=CIDR,...|none   let clients in these IPv4 ranges, such as a VPN, route to containers and VIPs through
+                                 any host; network policy applies to them
   docker_socket=engine|read-only
                                  what a mount of /var/run/docker.sock gives to services deployed from now on: the
                                  host's engine, or this environment's Swarm API, read-only (for Traefik or Prometheus)
@@ -120,6 +123,9 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             if change.routing == Some(remuda_api::tunnel::native::Routing::Native) {
                 errln!("Hosts now probe each other. See the result with `remuda hosts -o wide` or `remuda doctor`.");
             }
+            if change.routed_clients.as_ref().is_some_and(|ranges| !ranges.is_empty()) {
+                errln!("Clients need a route to the pools that `remuda env ls` shows, with any host as the gateway.");
+            }
             if let Some(setting) = change.encryption {
                 super::encryption::wait(client, setting).await?;
             }
@@ -132,6 +138,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 }
 
 fn show(settings: &EnvironmentSettings, format: Format) -> Result<(), Failure> {
+    let routed_clients = settings.routed_clients.join(",");
     let lines = [
         ("dsr", settings.dsr.to_string()),
         ("placement", settings.placement.name().into()),
@@ -140,6 +147,7 @@ fn show(settings: &EnvironmentSettings, format: Format) -> Result<(), Failure> {
         ("policy_mode", settings.policy_mode.name().into()),
         ("encryption", settings.encryption.name().into()),
         ("routing", settings.routing.name().into()),
+        ("routed-clients", if routed_clients.is_empty() { "none".into() } else { routed_clients }),
         ("docker_socket", settings.docker_socket.name().into()),
         ("metadata", settings.metadata.to_string()),
     ];
@@ -162,6 +170,10 @@ fn change(settings: &[String]) -> Result<EnvironmentChange, Failure> {
             }
             Some(("routing", value)) => {
                 change.routing.replace(value.parse().map_err(|why: String| Failure::usage(why))?).is_some()
+            }
+            Some(("routed-clients" | "routed_clients", value)) => {
+                let ranges = value.split(',').filter(|_| !["", "none"].contains(&value));
+                change.routed_clients.replace(ranges.map(|range| range.trim().to_owned()).collect()).is_some()
             }
             Some(("placement", "spread")) => change.placement.replace(Placement::Spread).is_some(),
             Some(("placement", "binpack")) => change.placement.replace(Placement::Binpack).is_some(),

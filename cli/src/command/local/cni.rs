@@ -92,6 +92,9 @@ pub struct KubernetesArgs {
     /// Encryption of pod traffic between Kubernetes nodes [default: off]
     #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["off", "wireguard"])]
     encryption: Option<String>,
+    /// Range of clients that may route to pods and cluster IPs through any node; repeatable
+    #[arg(long, value_name = "CIDR", requires = "kubernetes", value_delimiter = ',')]
+    routed_clients: Vec<Ipv4Network>,
 }
 
 impl KubernetesArgs {
@@ -104,6 +107,7 @@ impl KubernetesArgs {
             cluster_domain: self.cluster_domain.clone().unwrap_or_else(|| "cluster.local".to_owned()),
             cluster_dns: self.cluster_dns.unwrap_or(Ipv4Addr::new(10, 96, 0, 10)),
             wireguard: self.encryption.as_deref() == Some("wireguard"),
+            routed_clients: self.routed_clients.clone(),
         })
     }
 

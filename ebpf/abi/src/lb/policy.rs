@@ -49,6 +49,9 @@ pub struct RangeKey<A = u32> {
 }
 plain!(RangeKey = 8 / 4, RangeKey<Ip6> = 20 / 4);
 
+/// The [`RangeKey::frontend_id`] of the clients that may route into the overlay through this host. No frontend has it.
+pub const ROUTED_CLIENTS_ID: u32 = 0;
+
 /// `prefix_len` for a range of either width.
 #[inline(always)]
 pub const fn range_prefix_len(ip_prefix_len: u32) -> u32 {

@@ -6,7 +6,8 @@ use axum::Extension;
 use axum::response::Response;
 use remuda_api::environment::{EnvironmentChange, EnvironmentSettings};
 use remuda_api::event::EventKind;
-use remuda_api::resource::Problem;
+use remuda_api::resource::{FieldError, Problem};
+use remuda_decide::network::routed;
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -18,7 +19,7 @@ use crate::http::request::tag::{IfMatch, Known, Tag};
 #[utoipa::path(get, path = "/v1/environment", tag = "environment", operation_id = "show_environment",
     responses((status = 200, body = EnvironmentSettings)))]
 pub async fn show(Extension(fleet): Extension<Arc<Fleet>>) -> Response {
-    let settings = fleet.state().fleet.settings;
+    let settings = fleet.state().fleet.settings.clone();
     Tag::environment(&settings).on(settings)
 }
 
@@ -41,11 +42,19 @@ pub async fn change(
     if wish.encryption == Some(remuda_api::encryption::Encryption::Off) {
         caller.require_admin("turning encryption off")?;
     }
+    if wish.routed_clients.as_ref().is_some_and(|ranges| !ranges.is_empty()) {
+        caller.require_admin("setting routed-clients")?;
+    }
     let outcome = fleet.change(move |state, now_ms| {
-        let held = state.fleet.settings;
+        let held = state.fleet.settings.clone();
         known.check(&Tag::environment(&held))?;
         super::encryption::check_switch(state, wish.encryption)?;
+        let routed_clients = match &wish.routed_clients {
+            Some(ranges) => routed::accept(state, ranges).map_err(|message| invalid("routed_clients", message))?,
+            None => held.routed_clients.clone(),
+        };
         let next = EnvironmentSettings {
+            routed_clients,
             encryption: wish.encryption.unwrap_or(held.encryption),
             routing: wish.routing.unwrap_or(held.routing),
             docker_socket: wish.docker_socket.unwrap_or(held.docker_socket),
@@ -58,7 +67,7 @@ pub async fn change(
         };
         super::encryption::check_routing(&next, wish.routing.is_some())?;
         if next != held {
-            Arc::make_mut(&mut state.fleet).settings = next;
+            Arc::make_mut(&mut state.fleet).settings = next.clone();
             let environment = state.fleet.environment.clone();
             state.record(now_ms, EventKind::EnvironmentChanged, environment, next.to_string());
         }
@@ -66,4 +75,8 @@ pub async fn change(
     });
     let (settings, _) = outcome.await?;
     Ok(Tag::environment(&settings).on(settings))
+}
+
+fn invalid(field: &str, message: String) -> Refusal {
+    Refusal::invalid(vec![FieldError { field: field.into(), message }])
 }

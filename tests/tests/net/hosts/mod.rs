@@ -5,6 +5,7 @@ mod nat;
 mod native_routing;
 mod one_host;
 mod pools;
+mod routed;
 mod site;
 mod snat;
 mod vpn;

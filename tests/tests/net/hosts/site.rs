@@ -181,17 +181,24 @@ impl Site {
             let placement = format!("deploy: {{placement: {{constraints: ['node.hostname == h{n}']}}}}");
             format!("  w{n}: {{command: [sleep, '86400'], ports: ['808{n}:80'{}], {placement}}}\n", more_ports(n))
         };
+        self.up(&format!("services:\n{}", numbers.clone().map(service).collect::<String>()))?;
+        numbers.map(|n| self.serve_in(&format!("w{n}"))).collect()
+    }
+
+    /// Deploys a Compose file as the stack `s`.
+    pub fn up(&self, compose: &str) -> Result<()> {
         let file = self.dir.join("compose.yaml");
-        std::fs::write(&file, format!("services:\n{}", numbers.clone().map(service).collect::<String>()))?;
-        self.remuda(&format!("up -f {} -s s", file.display()))?;
-        let container = |n| {
-            let found = self.find("ps", &format!("s-w{n}-1"))?;
-            let ip = found["ip"].as_str().context("no address")?.to_owned();
-            let container = Container { ns: format!("/proc/{}/ns/net", found["pid"]), ip };
-            self.serve(&container.ns, &format!("w{n}"))?;
-            Ok(container)
-        };
-        numbers.map(container).collect()
+        std::fs::write(&file, compose)?;
+        self.remuda(&format!("up -f {} -s s", file.display())).map(drop)
+    }
+
+    /// Serves port 80 in the first container of a service of that stack.
+    pub fn serve_in(&mut self, service: &str) -> Result<Container> {
+        let found = self.find("ps", &format!("s-{service}-1"))?;
+        let ip = found["ip"].as_str().context("no address")?.to_owned();
+        let container = Container { ns: format!("/proc/{}/ns/net", found["pid"]), ip };
+        self.serve(&container.ns, service)?;
+        Ok(container)
     }
 
     /// Stops the server and makes every host leave.

@@ -34,6 +34,26 @@ fn the_outside_does_not_reach_containers_vips_or_the_name_server() {
 }
 
 #[test]
+fn a_routed_client_reaches_the_hosts_stack_with_packets_for_containers_and_vips() {
+    use remuda_abi::policy::{ROUTED_CLIENTS_ID, RangeKey};
+    for flags in [0, remuda_abi::native::HOST_NATIVE] {
+        let mut d = Datapath::load();
+        d.model.host.flags |= flags;
+        for (prefix, range) in [(32, OUTSIDE), (8, [10, 0, 0, 0])] {
+            let key = RangeKey { frontend_id: ROUTED_CLIENTS_ID, client_ip_be: u32::from_ne_bytes(range) };
+            d.model.ranges.push((prefix, key));
+        }
+        d.write_tables().unwrap();
+        for dst in [C1, ON_H2, VIP_H2] {
+            d.arrives(tcp(OUTSIDE, 1, dst, 80)).passed();
+        }
+        d.arrives(tcp(OUTSIDE, 1, DNS_OCTETS, 53)).dropped(DropReason::OutsideToOverlay);
+        d.arrives(tcp(STRANGER, 1, C1, 80)).dropped(DropReason::OutsideToOverlay);
+        d.arrives(tcp(NOBODYS, 1, C1, 80)).dropped(DropReason::OutsideForgedSource);
+    }
+}
+
+#[test]
 fn the_outside_may_not_claim_an_inside_source() {
     let mut d = Datapath::load();
     for src in [C1, ON_H2, NOBODYS, NO_VIP, DNS_OCTETS] {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
-use remuda_api::link::HostFacts;
 use remuda_api::network::HOST_IP_FEATURE;
 use remuda_api::resource::FieldError;
 use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, ReservedPorts};
@@ -93,8 +92,7 @@ pub(crate) fn has_address(state: &State, node: &Node, ip: IpAddr) -> bool {
 
 /// A host whose agent ignores `host_ip` and `host_firewall`.
 pub(crate) fn outdated_host(state: &State) -> Option<&str> {
-    let is_outdated = |facts: &HostFacts| !facts.features.iter().any(|feature| feature == HOST_IP_FEATURE);
-    state.nodes.values().find(|node| is_outdated(&node.facts)).map(|node| node.name.as_str())
+    state.host_without(HOST_IP_FEATURE)
 }
 
 fn field(service: &str, index: usize) -> String {
