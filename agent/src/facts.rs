@@ -87,6 +87,7 @@ const FEATURES: &[&str] = &[
     remuda_api::encryption::FEATURE,
     remuda_api::tunnel::native::FEATURE,
     remuda_api::policy::FEATURE,
+    remuda_api::policy::PUBLISHED_IDENTITY_FEATURE,
     remuda_api::scaling::WAKE_FEATURE,
     remuda_api::ingress::FEATURE,
     remuda_api::link::docker_api::FEATURE,

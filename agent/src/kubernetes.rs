@@ -113,6 +113,7 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         tunnel_port: host.options.tunnel_port.unwrap_or(TUNNEL_PORT),
         wireguard: cluster.wireguard,
         routed_clients: cluster.routed_clients.clone(),
+        is_published_by_identity: cluster.is_published_by_identity,
         ..Options::default()
     }
 }

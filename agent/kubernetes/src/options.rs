@@ -27,6 +27,8 @@ pub struct Options {
     pub wireguard: bool,
     /// The clients that may route to pods and cluster IPs through any node.
     pub routed_clients: Vec<Ipv4Network>,
+    /// See [`remuda_api::policy::PublishedPolicy::Identity`].
+    pub is_published_by_identity: bool,
     /// The address on which the health checks of load balancers are answered.
     pub health_address: Ipv4Addr,
 }
@@ -44,6 +46,7 @@ impl Default for Options {
             tunnel_port: 4789,
             wireguard: false,
             routed_clients: Vec::new(),
+            is_published_by_identity: false,
             health_address: Ipv4Addr::UNSPECIFIED,
         }
     }

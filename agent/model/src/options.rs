@@ -78,6 +78,8 @@ pub struct KubernetesOptions {
     pub wireguard: bool,
     /// See [`remuda_api::assignment::Environment::routed_clients`].
     pub routed_clients: Vec<Ipv4Network>,
+    /// See [`remuda_api::policy::PublishedPolicy::Identity`].
+    pub is_published_by_identity: bool,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.

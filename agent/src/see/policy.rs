@@ -5,8 +5,9 @@ use std::net::Ipv4Addr;
 use remuda_abi::addr::{Ip6, PROTO_ICMP, ip_be};
 use remuda_abi::names::map;
 use remuda_abi::netpolicy::{
-    ACTION_ALLOW, ACTION_AUDIT, ACTION_DENY, IDENTITY_DNS, IDENTITY_HOST, Identity, IdentityPrefix, KIND_NAMED4,
-    KIND_NAMED6, KIND_PORT, KIND_RANGE4, RuleKey, RulePrefix, Ruling, TABLE_CLOSED, TABLE_OPEN, port_number,
+    ACTION_ALLOW, ACTION_AUDIT, ACTION_DENY, IDENTITY_DNS, IDENTITY_FORWARDED, IDENTITY_HOST, Identity, IdentityPrefix,
+    KIND_IDENTITY, KIND_NAMED4, KIND_NAMED6, KIND_PORT, KIND_RANGE4, RuleKey, RulePrefix, Ruling, TABLE_CLOSED,
+    TABLE_OPEN, port_number,
 };
 use remuda_ebpf::live::{Live, Note, value_of};
 use remuda_ebpf::tables::PolicyTables as _;
@@ -57,6 +58,7 @@ fn identity(identity: Identity) -> &'static str {
     match (identity.flags, tables) {
         (IDENTITY_HOST, _) => "is a host, whose connections no ingress rule restricts",
         (IDENTITY_DNS, _) => "is the DNS server, to which no rule applies",
+        (IDENTITY_FORWARDED, _) => "stands for clients that a host forwards",
         _ if identity.endpoint_id == 0 => "has a policy identity; its own rules are not enforced here",
         _ if tables.contains(&TABLE_CLOSED) => "has rules that do not fit into the policy map",
         (_, [TABLE_OPEN, TABLE_OPEN]) => "has no rules",
@@ -78,10 +80,24 @@ pub(super) fn describe(ruling: Ruling, names: &Names) -> String {
 
 /// The strictest ruling that names a rule. Of equal ones, the last counts.
 pub(super) fn deciding(notes: &[Note]) -> Option<Ruling> {
-    let ruling = |note: &Note| {
-        let Note::Asked { map: map::POLICY_RULES, key, value: Some(value) } = note else { return None };
-        value_of::<RulePrefix>(key).filter(|prefix| prefix.key.kind == KIND_PORT)?;
-        value_of(value).map(Ruling).filter(|ruling| ruling.rule_id() != 0)
-    };
-    notes.iter().rev().filter_map(ruling).min_by_key(|ruling| ruling.action())
+    let (mut rulings, mut flags) = (Vec::new(), 0);
+    // Whether the last class was found by an identity, and whether the one before was found by an address.
+    let (mut is_by_identity, mut follows_address) = (true, false);
+    for note in notes {
+        let Note::Asked { map, key, value } = note else { continue };
+        if *map == map::POLICY_IDS {
+            flags |= value.as_deref().and_then(value_of).map_or(0, |identity: Identity| identity.flags);
+        }
+        let Some(prefix) = value_of::<RulePrefix>(key).filter(|_| *map == map::POLICY_RULES) else { continue };
+        if prefix.key.kind != KIND_PORT {
+            is_by_identity = prefix.key.kind == KIND_IDENTITY;
+            continue;
+        }
+        let ruling = Ruling(value.as_deref().and_then(value_of).unwrap_or(0));
+        // At a published port, a table is consulted by address and then by identity.
+        let by_address = rulings.pop_if(|_| follows_address && is_by_identity);
+        rulings.push(by_address.map_or(ruling, |by_address| Ruling::at_published_port(by_address, ruling, flags)));
+        follows_address = !is_by_identity;
+    }
+    rulings.into_iter().rev().filter(|ruling| ruling.rule_id() != 0).min_by_key(|ruling| ruling.action())
 }

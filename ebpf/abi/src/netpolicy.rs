@@ -27,7 +27,7 @@ pub const RULES_MAX: usize = 4 * TABLE_ENTRIES_MAX;
 pub struct Identity {
     /// What rules know the address as. 0 is a peer that no rule names.
     pub id: u32,
-    /// [`IDENTITY_HOST`], [`IDENTITY_DNS`].
+    /// [`IDENTITY_HOST`], [`IDENTITY_DNS`], [`IDENTITY_FORWARDED`], [`IDENTITY_STRICT`].
     pub flags: u32,
     /// Set only for an endpoint of this host, like the tables.
     pub endpoint_id: u32,
@@ -42,6 +42,10 @@ plain!(Identity = 24 / 4);
 pub const IDENTITY_HOST: u32 = 1;
 /// The fleet's DNS server, to which no rule applies.
 pub const IDENTITY_DNS: u32 = 2;
+/// The source of the connections that a host forwards. At a published port, it is an outside client.
+pub const IDENTITY_FORWARDED: u32 = 4;
+/// Of a local endpoint: in a connection between containers through a published port, only the identities count.
+pub const IDENTITY_STRICT: u32 = 8;
 
 /// The table of a direction without policy.
 pub const TABLE_OPEN: u32 = 0;
@@ -152,6 +156,13 @@ impl Ruling {
     #[inline(always)]
     pub const fn is_allowed(self) -> bool {
         self.action() >= ACTION_AUDIT
+    }
+    /// Combines the two rulings about a container that dialled a published port. Unless the local endpoint has
+    /// [`IDENTITY_STRICT`] in `flags`, what only the rules for addresses allow is audited.
+    #[inline(always)]
+    pub const fn at_published_port(by_address: Ruling, by_identity: Ruling, flags: u32) -> Ruling {
+        let is_tolerated = (flags & IDENTITY_STRICT == 0) & by_address.is_allowed() & !by_identity.is_allowed();
+        if is_tolerated { Ruling::new(ACTION_AUDIT, by_identity.rule_id()) } else { by_identity }
     }
 }
 

@@ -44,6 +44,8 @@ pub(super) struct Outcome {
     endpoint_id: u32,
     is_ingress: bool,
     pub(super) is_client_outside: bool,
+    /// The client is neither a container nor a host, so the connection record omits its address.
+    is_client_unnamed: bool,
     pub(super) is_published: bool,
     /// One end is the DNS server. Its flows are too many and too short to store.
     pub(super) is_dns: bool,
@@ -79,6 +81,7 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
         endpoint_id: client.endpoint_id,
         is_ingress: false,
         is_client_outside: client.flags & OUTSIDE != 0,
+        is_client_unnamed: client.flags & (OUTSIDE | IDENTITY_FORWARDED) != 0,
         is_published: c.is_published,
         is_dns: (client.flags | server.flags) & IDENTITY_DNS != 0,
     };
@@ -98,6 +101,10 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
         let is_outside = outcome.is_published | (server.flags & OUTSIDE != 0);
         let port = port_number(c.proto, u16::from_be(dialled_port_be));
         outcome.ruling = look_up::<W, T>(t, client.egress_table, server.id, is_outside, dialled_be, port);
+        if outcome.is_published & (server.flags & OUTSIDE == 0) {
+            let by_identity = ruling_by_identity(t, client.egress_table, server.id, c);
+            outcome.ruling = Ruling::at_published_port(outcome.ruling, by_identity, client.flags);
+        }
     }
     let table = if is_ping { client.hidden_table } else { server.ingress_table };
     // Except at a published port, any other outside source was forwarded by the host, and is a peer that no rule names.
@@ -105,12 +112,22 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     if table != TABLE_OPEN && !is_from_host && outcome.ruling.is_allowed() {
         let peer_id = if is_ping { server.id } else { client.id };
         let port = port_number(c.proto, u16::from_be(c.server_port_be));
-        let ruling = look_up::<W, T>(t, table, peer_id, outcome.is_published, c.client_be, port);
+        let mut ruling = look_up::<W, T>(t, table, peer_id, outcome.is_published, c.client_be, port);
+        if outcome.is_published & !outcome.is_client_unnamed {
+            ruling = Ruling::at_published_port(ruling, ruling_by_identity(t, table, peer_id, c), server.flags);
+        }
         if ruling.action() <= outcome.ruling.action() {
             (outcome.ruling, outcome.endpoint_id, outcome.is_ingress) = (ruling, server.endpoint_id, true);
         }
     }
     outcome
+}
+
+/// The ruling that the connection would get if the client had dialled the server directly.
+#[inline(always)]
+fn ruling_by_identity<W: Width, T: TablesOf<W>>(t: &T, table: u32, peer_id: u32, c: &Connection<W>) -> Ruling {
+    let class = t.rule(&RuleKey::identity(table, peer_id));
+    Ruling(t.rule(&RuleKey::port(table, class, port_number(c.proto, u16::from_be(c.server_port_be)))))
 }
 
 /// Counts a denied or audited connection for the endpoint whose rule decided.
@@ -119,7 +136,7 @@ pub(super) fn record<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, c: &Conne
     if outcome.endpoint_id == 0 {
         return;
     }
-    let peer_be = match (outcome.is_ingress, outcome.is_client_outside) {
+    let peer_be = match (outcome.is_ingress, outcome.is_client_unnamed) {
         (false, _) => c.server_be,
         (true, false) => c.client_be,
         (true, true) => W::NONE,

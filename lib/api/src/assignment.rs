@@ -168,6 +168,10 @@ pub struct Environment {
     #[prost(string, repeated, tag = "9")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routed_clients: Vec<String>,
+    /// See [`crate::policy::PublishedPolicy::Identity`].
+    #[prost(bool, tag = "10")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_published_by_identity: bool,
 }
 
 /// A host of the environment.

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use crate::encryption::Encryption;
 use crate::placement::Placement;
-use crate::policy::{Isolation, PolicyMode};
+use crate::policy::{Isolation, PolicyMode, PublishedPolicy};
 use crate::spec::DockerSocket;
 use crate::tunnel::native::Routing;
 
@@ -63,6 +63,9 @@ pub struct EnvironmentSettings {
     /// If `audit`, networks and policies count what they would deny and drop nothing. Omitted if `enforce`.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub policy_mode: PolicyMode,
+    /// How policy treats a container that connects to a published port. Omitted if `either`.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub published_policy: PublishedPolicy,
     /// What a mount of `/var/run/docker.sock` gives to services that are deployed from now on. Omitted if `engine`.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub docker_socket: DockerSocket,
@@ -84,6 +87,7 @@ impl Default for EnvironmentSettings {
             routing: Routing::Vxlan,
             isolation: Isolation::Flat,
             policy_mode: PolicyMode::Enforce,
+            published_policy: PublishedPolicy::Either,
             docker_socket: DockerSocket::Engine,
             metadata: false,
             routed_clients: Vec::new(),
@@ -95,6 +99,9 @@ impl fmt::Display for EnvironmentSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.isolation != Isolation::Flat || self.policy_mode != PolicyMode::Enforce {
             write!(f, "isolation is {}, policy_mode is {}, ", self.isolation.name(), self.policy_mode.name())?;
+        }
+        if self.published_policy != PublishedPolicy::Either {
+            write!(f, "published_policy is {}, ", self.published_policy.name())?;
         }
         if self.metadata {
             f.write_str("metadata is true, ")?;
@@ -136,6 +143,8 @@ pub struct EnvironmentChange {
     pub isolation: Option<Isolation>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy_mode: Option<PolicyMode>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub published_policy: Option<PublishedPolicy>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker_socket: Option<DockerSocket>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -35,6 +35,29 @@ impl PolicyMode {
     }
 }
 
+/// In [`crate::link::HostFacts::features`]: the agent enforces [`PublishedPolicy::Identity`].
+pub const PUBLISHED_IDENTITY_FEATURE: &str = "published-identity";
+
+/// How policy treats a container that connects to another through a published port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PublishedPolicy {
+    /// The rules for services or those for outside addresses can allow it. If only the latter do, it is audited.
+    #[default]
+    Either,
+    /// It is treated like a direct connection.
+    Identity,
+}
+
+impl PublishedPolicy {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Either => "either",
+            Self::Identity => "identity",
+        }
+    }
+}
+
 /// Response of `GET /v1/policy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyOverview {

@@ -126,6 +126,8 @@ fn environment(state: &State) -> Environment {
         floating: crate::network::floating::assigned(state),
         kept_volumes: None,
         routed_clients: state.fleet.settings.routed_clients.clone(),
+        is_published_by_identity: state.fleet.settings.published_policy
+            == remuda_api::policy::PublishedPolicy::Identity,
     }
 }
 

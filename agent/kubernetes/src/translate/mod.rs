@@ -154,6 +154,7 @@ impl Translator {
             name: "kubernetes".into(),
             hash_seed: ids::shared_digest(uid),
             endpoint_mode: "vip".into(),
+            is_published_by_identity: self.options.is_published_by_identity,
             routed_clients: self.options.routed_clients.iter().map(ToString::to_string).collect(),
             ..Default::default()
         }

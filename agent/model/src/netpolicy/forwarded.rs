@@ -4,7 +4,7 @@
 
 use ipnetwork::Ipv4Network;
 use remuda_abi::addr::ip_be;
-use remuda_abi::netpolicy::Identity;
+use remuda_abi::netpolicy::{IDENTITY_FORWARDED, Identity};
 use remuda_api::assignment::Assignment;
 
 use super::outside::Range;
@@ -26,7 +26,7 @@ pub(super) fn identities(rest: &Assignment, has_routed_clients: bool) -> Vec<(u3
         let Some(block) = node.blocks.first().and_then(|block| block.parse::<Ipv4Network>().ok()) else { continue };
         // With the id of the local endpoint, the programs can find out whether a client dialled a published port.
         let endpoint_id = if node.id == rest.node_id { node.host_endpoint_id } else { 0 };
-        let identity = Identity { endpoint_id, ..Identity::default() };
+        let identity = Identity { endpoint_id, flags: IDENTITY_FORWARDED, ..Identity::default() };
         found.push((ip_be(masquerade_address(&block).octets()), identity));
         if has_routed_clients {
             found.push((ip_be(routed_address(&block).octets()), Identity { id: ROUTED_IDENTITY, ..identity }));

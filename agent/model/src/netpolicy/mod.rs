@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use remuda_abi::addr::{DNS_IP_BE, HAIRPIN_IP_BE, ip_be};
 use remuda_abi::netpolicy::{
-    IDENTITY_DNS, IDENTITY_HOST, Identity, TABLE_CLOSED, TABLE_ENTRIES_MAX, TABLE_FIRST, TABLE_OPEN,
+    IDENTITY_DNS, IDENTITY_HOST, IDENTITY_STRICT, Identity, TABLE_CLOSED, TABLE_ENTRIES_MAX, TABLE_FIRST, TABLE_OPEN,
 };
 use remuda_api::assignment::{Assignment, Endpoint, Node, Service};
 use remuda_policy::Index;
@@ -67,7 +67,7 @@ impl HostPolicy {
                 next.identities.remove(&ip_be);
             }
             next.add_subjects(rest, local_identities(is.endpoints.iter(), rest.node_id));
-            let added = next.identities_of(is.services.iter(), is.endpoints.iter(), rest.node_id);
+            let added = next.identities_of(is.services.iter(), is.endpoints.iter(), rest);
             next.identities.extend(added);
             return next;
         }
@@ -88,7 +88,7 @@ impl HostPolicy {
         let used: BTreeSet<u32> = next.subjects.values().flat_map(|subject| subject.tables).collect();
         next.tables.retain(|number, _| used.contains(number));
         next.add_subjects(rest, local);
-        let mut identities = next.identities_of(assignment.services(), assignment.endpoints(), rest.node_id);
+        let mut identities = next.identities_of(assignment.services(), assignment.endpoints(), rest);
         identities.extend(infrastructure(rest, &next.nodes));
         identities.extend(forwarded::identities(rest, !next.routed.is_empty()));
         next.identities = identities.into_iter().collect();
@@ -165,17 +165,19 @@ impl HostPolicy {
         &self,
         services: impl Iterator<Item = &'a Service>,
         endpoints: impl Iterator<Item = &'a Endpoint>,
-        node_id: u32,
+        rest: &Assignment,
     ) -> BTreeMap<u32, Identity> {
+        let is_strict = rest.environment.as_ref().is_some_and(|environment| environment.is_published_by_identity);
+        let flags = if is_strict { IDENTITY_STRICT } else { 0 };
         let peer = |id: u32| Identity { id: if self.known.contains(&id) { id } else { 0 }, ..Identity::default() };
         let of_endpoint = |endpoint: &Endpoint| {
             let id = endpoint.policy_identity();
-            if endpoint.node_id != node_id {
+            if endpoint.node_id != rest.node_id {
                 return peer(id);
             }
             let [ingress_table, egress_table, hidden_table] =
                 self.subjects.get(&id).map_or([TABLE_CLOSED; 3], |subject| subject.tables);
-            Identity { endpoint_id: endpoint.id, ingress_table, egress_table, hidden_table, ..peer(id) }
+            Identity { endpoint_id: endpoint.id, flags, ingress_table, egress_table, hidden_table, ..peer(id) }
         };
         let vips = services.filter_map(|service| Some((vip(service)?, peer(service.id))));
         vips.chain(endpoints.filter_map(|endpoint| Some((address(endpoint)?, of_endpoint(endpoint))))).collect()

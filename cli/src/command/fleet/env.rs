@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use remuda_api::environment::{Environment, EnvironmentChange, EnvironmentCreate, EnvironmentSettings};
 use remuda_api::placement::Placement;
-use remuda_api::policy::{Isolation, PolicyMode};
+use remuda_api::policy::{Isolation, PolicyMode, PublishedPolicy};
 use remuda_api::spec::DockerSocket;
 use reqwest::Method;
 
@@ -75,6 +75,9 @@ Settings:
   isolation=flat|stack           whether the default networks of all stacks form one network, or are separate as in
                                  Docker
   policy_mode=enforce|audit      if audit, networks and policies count what they would deny and drop nothing
+  published_policy=either|identity
+                                 if identity, policy treats a container that connects to a published port as if it had
+                                 connected directly; `remuda policy connections --denied` shows what that would block
   encryption=wireguard|off       encrypt traffic between hosts; open connections continue, and the command waits until
                                  every host has switched
   routing=native|vxlan           if native, hosts on one subnet exchange container traffic without encapsulation, and
@@ -145,6 +148,7 @@ fn show(settings: &EnvironmentSettings, format: Format) -> Result<(), Failure> {
         ("host_access", settings.host_access.to_string()),
         ("isolation", settings.isolation.name().into()),
         ("policy_mode", settings.policy_mode.name().into()),
+        ("published_policy", settings.published_policy.name().into()),
         ("encryption", settings.encryption.name().into()),
         ("routing", settings.routing.name().into()),
         ("routed-clients", if routed_clients.is_empty() { "none".into() } else { routed_clients }),
@@ -191,6 +195,13 @@ fn change(settings: &[String]) -> Result<EnvironmentChange, Failure> {
             Some(("policy_mode", "audit")) => change.policy_mode.replace(PolicyMode::Audit).is_some(),
             Some(("policy_mode", value)) => {
                 return Err(Failure::usage(format!("policy_mode must be enforce or audit, not `{value}`")));
+            }
+            Some(("published_policy", "either")) => change.published_policy.replace(PublishedPolicy::Either).is_some(),
+            Some(("published_policy", "identity")) => {
+                change.published_policy.replace(PublishedPolicy::Identity).is_some()
+            }
+            Some(("published_policy", value)) => {
+                return Err(Failure::usage(format!("published_policy must be either or identity, not `{value}`")));
             }
             Some(("placement", value)) => {
                 return Err(Failure::usage(format!("placement must be spread or binpack, not `{value}`")));

@@ -95,6 +95,9 @@ pub struct KubernetesArgs {
     /// Range of clients that may route to pods and cluster IPs through any node; repeatable
     #[arg(long, value_name = "CIDR", requires = "kubernetes", value_delimiter = ',')]
     routed_clients: Vec<Ipv4Network>,
+    /// If identity, NetworkPolicy treats a pod that connects to a node port as if it had connected directly [default: either]
+    #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["either", "identity"])]
+    published_policy: Option<String>,
 }
 
 impl KubernetesArgs {
@@ -108,6 +111,7 @@ impl KubernetesArgs {
             cluster_dns: self.cluster_dns.unwrap_or(Ipv4Addr::new(10, 96, 0, 10)),
             wireguard: self.encryption.as_deref() == Some("wireguard"),
             routed_clients: self.routed_clients.clone(),
+            is_published_by_identity: self.published_policy.as_deref() == Some("identity"),
         })
     }
 

@@ -11,6 +11,9 @@
 //!    `is_audit` is counted and then treated as `pass`.
 //! 4. After the last policy, the connection is allowed.
 //!
+//! A connection between containers through a published port is evaluated twice, with the peer's identity and as if the
+//! peer were outside. [`crate::policy::PublishedPolicy`] says which result counts.
+//!
 //! No policy applies to replies, to an endpoint's connections to itself or to the fleet's DNS server, or to connections
 //! that a host opens to an endpoint, such as health checks. On Kubernetes, that holds only for the endpoint's own host.
 

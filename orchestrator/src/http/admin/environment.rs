@@ -6,6 +6,7 @@ use axum::Extension;
 use axum::response::Response;
 use remuda_api::environment::{EnvironmentChange, EnvironmentSettings};
 use remuda_api::event::EventKind;
+use remuda_api::policy::{PUBLISHED_IDENTITY_FEATURE, PublishedPolicy};
 use remuda_api::resource::{FieldError, Problem};
 use remuda_decide::network::routed;
 
@@ -49,6 +50,12 @@ pub async fn change(
         let held = state.fleet.settings.clone();
         known.check(&Tag::environment(&held))?;
         super::encryption::check_switch(state, wish.encryption)?;
+        if wish.published_policy == Some(PublishedPolicy::Identity)
+            && let Some(host) = state.host_without(PUBLISHED_IDENTITY_FEATURE)
+        {
+            let message = format!("the agent on host {host} would not enforce it: upgrade it first");
+            return Err(invalid("published_policy", message));
+        }
         let routed_clients = match &wish.routed_clients {
             Some(ranges) => routed::accept(state, ranges).map_err(|message| invalid("routed_clients", message))?,
             None => held.routed_clients.clone(),
@@ -64,6 +71,7 @@ pub async fn change(
             host_access: wish.host_access.unwrap_or(held.host_access),
             isolation: wish.isolation.unwrap_or(held.isolation),
             policy_mode: wish.policy_mode.unwrap_or(held.policy_mode),
+            published_policy: wish.published_policy.unwrap_or(held.published_policy),
         };
         super::encryption::check_routing(&next, wish.routing.is_some())?;
         if next != held {

@@ -1,4 +1,4 @@
-//! A laptop behind a host's VPN interface, with network policy on.
+//! Network policy for a laptop behind a host's VPN interface, and for a container that dials a published port.
 
 use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
@@ -15,7 +15,7 @@ const STACK: &str = "x-on-h2: &on-h2
   deploy: {placement: {constraints: ['node.hostname == h2']}}
 services:
   web: *on-h2
-  db: {<<: *on-h2, networks: [back]}
+  db: {<<: *on-h2, networks: [back], ports: ['80:80']}
   admin: {<<: *on-h2, networks: [back], x-remuda: {policy: {ingress: [{cidr: 10.8.0.0/24, ports: [80]}]}}}
 networks: {back: {}}
 ";
@@ -73,6 +73,19 @@ fn routed_clients_reach_what_policy_allows_while_the_setting_is_on() -> Result<(
         server.send_to(&[7; 1400], from)?;
         Ok((client.recv(&mut [0; 2000])? == 1400).then_some(()))
     })?;
+
+    // The published port leads around the networks, which is reported until the setting closes it.
+    reach(&web.ns, "192.168.1.2:80", "db")?;
+    wait_for("the report", limit(), || {
+        let report = site.remuda("policy connections s --denied")?;
+        Ok(report.lines().any(|line| line.contains("web") && line.contains("db")).then_some(()))
+    })?;
+    let trace = site.remuda("trace --from s-web-1 --to 192.168.1.2:80 -o json")?;
+    ensure!(trace.contains("would deny the connection, but is in audit mode)"), "{trace}");
+    site.remuda("env set published_policy=identity")?;
+    wait_for_drop(&site, &web.ns, "192.168.1.2", ("h2", "policy_ingress"))?;
+    reach(&admin.ns, "192.168.1.2:80", "db")?;
+    reach(&laptop, "192.168.1.2:80", "db")?;
 
     site.remuda("env set routed-clients=none")?;
     wait_for_drop(&site, &laptop, &web.ip, ("h1", "outside_to_overlay"))?;

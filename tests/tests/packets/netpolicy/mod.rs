@@ -3,6 +3,7 @@
 mod cost;
 mod flows;
 mod forwarded;
+mod published;
 mod random;
 mod rules;
 
