@@ -44,7 +44,7 @@ fn is_hex(text: &str) -> bool {
     text.chars().all(|c| c.is_ascii_hexdigit())
 }
 
-fn host_port(mapping: &PortMapping) -> HostPort {
+pub(crate) fn host_port(mapping: &PortMapping) -> HostPort {
     let PortMapping { protocol, host_port, container_port, host_ip } = *mapping;
     HostPort { protocol, port: host_port, target_port: container_port, host_ip }
 }

@@ -239,7 +239,7 @@ pub enum FrontendKey {
     Published { protocol: u8, port: u16 },
     /// A port of one container, on this host's addresses only (`mode: host`).
     HostPort { protocol: u8, port: u16 },
-    /// A port of a dedicated external address, on every host.
+    /// A port of one address. Without [`FrontendSettings::host_ip`], that is a dedicated external address.
     External { ip: Ipv4Addr, protocol: u8, port: u16 },
 }
 
@@ -253,7 +253,7 @@ impl FrontendKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frontend {
     pub key: FrontendKey,
-    /// Of a VIP: ports of it are frontends of their own, which go first.
+    /// Of a VIP: ports of it are frontends of their own, which go first. Of a port: so are addresses.
     pub by_port: bool,
     /// Unique in the fleet; ports of a VIP have their VIP's.
     pub id: u32,

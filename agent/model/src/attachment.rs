@@ -10,7 +10,7 @@ use remuda_api::assignment::{Delta, Endpoint};
 
 use crate::action::{Backend, Frontend, FrontendKey, FrontendSettings, HOST_PORT_ID, Plug, in_prefix};
 pub use crate::attached_names::{endpoint_id, is_attached};
-use crate::desired::Desired;
+use crate::desired::{Desired, addresses};
 use crate::observed::ObservedKernel;
 use crate::plan::plugged;
 use crate::told::Told;
@@ -54,10 +54,29 @@ impl HostPort {
         FrontendKey::HostPort { protocol: self.protocol, port: self.port }
     }
 
-    /// Whether `desired` already publishes this port.
+    /// Whether `desired` already publishes this port. A port on all addresses can coexist with those of single addresses.
     pub fn is_taken(&self, desired: &Desired) -> bool {
-        let published = FrontendKey::Published { protocol: self.protocol, port: self.port };
-        desired.frontends.contains_key(&published) || desired.frontends.contains_key(&self.key())
+        let (protocol, port) = (self.protocol, self.port);
+        let own = self.host_ip.map(|ip| FrontendKey::External { ip, protocol, port });
+        let keys = [FrontendKey::Published { protocol, port }, self.key()].into_iter().chain(own);
+        keys.filter_map(|key| desired.frontends.get(&key)).any(|other| self.shares_address(other.settings.host_ip))
+    }
+
+    /// Whether two ports have the same number and protocol, and an address in common.
+    pub fn overlaps(&self, other: &HostPort) -> bool {
+        self.key() == other.key() && self.shares_address(other.host_ip)
+    }
+
+    fn shares_address(&self, other: Option<Ipv4Addr>) -> bool {
+        self.host_ip.zip(other).is_none_or(|(own, other)| own == other)
+    }
+
+    /// Whether a frontend has this number at a single address, where it goes first.
+    fn has_exceptions(&self, desired: &Desired) -> bool {
+        let first = FrontendKey::External { ip: Ipv4Addr::UNSPECIFIED, protocol: 0, port: 0 };
+        desired.frontends.keys_from(&first).any(|key| {
+            matches!(*key, FrontendKey::External { protocol, port, .. } if (protocol, port) == (self.protocol, self.port))
+        })
     }
 }
 
@@ -149,7 +168,7 @@ fn add_host_ports(desired: &mut Desired, attached: &Attached) {
         }
         let frontend = Frontend {
             key: port.key(),
-            by_port: false,
+            by_port: port.host_ip.is_none() && port.has_exceptions(desired),
             id: HOST_PORT_ID | u32::from(port.protocol) << 16 | u32::from(port.port),
             target_port: port.target_port,
             backends: vec![id],
@@ -158,6 +177,7 @@ fn add_host_ports(desired: &mut Desired, attached: &Attached) {
             ring: None,
             settings: FrontendSettings { host_ip: port.host_ip, ..FrontendSettings::default() },
         };
+        let frontend = addresses::beside_others(frontend, |key| desired.frontends.get(&key));
         desired.frontends.insert(frontend.key, frontend);
     }
 }
@@ -209,5 +229,21 @@ mod tests {
         assert_eq!((desired.backends[&frontend.backends[0]].ip, frontend.target_port), (IP, 80));
         assert!(desired.host.published.contains(&(6, 9000)));
         assert!(!desired.frontends.contains_key(&port(8080).key()));
+    }
+
+    #[test]
+    fn host_ports_share_a_number_at_different_addresses() {
+        let port = |last, target_port| HostPort {
+            protocol: 6,
+            port: 9000,
+            target_port,
+            host_ip: Some([127, 0, 0, last].into()),
+        };
+        let (_, desired) = attach(Attached { ports: vec![port(1, 81), port(2, 82), port(2, 83)], ..pod("") });
+        let second = FrontendKey::External { ip: [127, 0, 0, 2].into(), protocol: 6, port: 9000 };
+        let [first, second] = [port(1, 0).key(), second].map(|key| &desired.frontends[&key]);
+        assert_eq!((first.target_port, second.target_port), (81, 82));
+        assert!(first.id != second.id && second.settings.is_local);
+        assert!(HostPort { host_ip: None, ..port(1, 0) }.is_taken(&desired) && !port(3, 0).is_taken(&desired));
     }
 }

@@ -1,13 +1,12 @@
 //! The agent's side of the CNI verbs, and the repair of attachments.
 
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ipnetwork::Ipv4Network;
 use remuda_abi::addr::{GATEWAY_MAC, GATEWAY_OCTETS, GATEWAY6_OCTETS, PROTO_UDP, endpoint_mac, ip_be};
-use remuda_agent_model::attachment::{Attached, IdentitySource, endpoint_id};
+use remuda_agent_model::attachment::{Attached, HostPort, IdentitySource, endpoint_id};
 use remuda_agent_model::observed::ObservedKernel;
 use remuda_agent_model::shown::Shown;
 use remuda_cni::error::{Code, Error};
@@ -112,14 +111,18 @@ impl Attachments {
     fn check_ports(&self, container: &Container, store: &Store) -> Result<(), Error> {
         let held = current(&self.source)?;
         let others = store.attachments().iter().flat_map(|other| &other.container.ports);
-        let mut taken: BTreeSet<_> = others.map(|port| (port.protocol, port.host_port)).collect();
-        taken.insert((PROTO_UDP, held.desired.host.tunnel_port));
+        let mut taken: Vec<HostPort> = others.map(crate::attached::host_port).collect();
+        taken.push(HostPort {
+            protocol: PROTO_UDP,
+            port: held.desired.host.tunnel_port,
+            target_port: 0,
+            host_ip: None,
+        });
         for port in self.model(container, Ipv4Addr::UNSPECIFIED).ports {
-            if port.is_taken(&held.desired) || !taken.insert((port.protocol, port.port)) {
-                let message =
-                    format!("{} is in use; a host publishes each port once, whatever its address", port.key());
-                return Err(Code::Conflict.error(message));
+            if port.is_taken(&held.desired) || taken.iter().any(|other| port.overlaps(other)) {
+                return Err(Code::Conflict.error(format!("{} is in use at that address", port.key())));
             }
+            taken.push(port);
         }
         Ok(())
     }

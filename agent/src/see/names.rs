@@ -7,7 +7,7 @@ use remuda_abi::addr::Ip6;
 use remuda_abi::frontend::FrontendKey;
 use remuda_abi::plain::Plain;
 use remuda_agent_model::attachment;
-use remuda_api::assignment::{Assignment, Service};
+use remuda_api::assignment::{Assignment, Service, ServicePort};
 
 use super::resolve::container_name;
 use crate::action::{in_prefix, masquerade_address, routed_address};
@@ -28,7 +28,7 @@ pub(crate) struct Names {
     services_by_container: HashMap<String, (String, String)>,
     vips: HashMap<Ipv4Addr, (String, String)>,
     published: HashMap<(u8, u16), (String, String)>,
-    /// The ports of dedicated external addresses.
+    /// The ports of single addresses.
     external: HashMap<(Ipv4Addr, u8, u16), (String, String)>,
     rules: HashMap<u32, String>,
 }
@@ -57,28 +57,35 @@ impl Names {
             if let Ok(vip) = service.vip.parse() {
                 names.vips.insert(vip, named(service));
             }
-            for port in &service.ports {
-                if let (Ok(ip), Some(protocol)) = (port.external_ip.parse(), proto(&port.protocol)) {
-                    names.external.insert((ip, protocol, port.published as u16), named(service));
-                }
+            // A service lists its `mode: host` ports too. This host's containers decide whose they are here.
+            for port in service.ports.iter().filter(|port| port.mode != "host") {
+                names.add_port(port, named(service));
             }
-            let published = service.ports.iter().filter(|port| port.published != 0 && port.external_ip.is_empty());
-            names.published.extend(
-                published.filter_map(|port| {
-                    Some(((proto(&port.protocol)?, port.published.try_into().ok()?), named(service)))
-                }),
-            );
         }
         for container in &assignment.containers {
-            let ports = container.host_ports.iter().filter(|port| port.published != 0);
-            let whose = (container.stack.clone(), container.service.clone());
-            names.published.extend(
-                ports.filter_map(|port| {
-                    Some(((proto(&port.protocol)?, port.published.try_into().ok()?), whose.clone()))
-                }),
-            );
+            for port in &container.host_ports {
+                names.add_port(port, (container.stack.clone(), container.service.clone()));
+            }
+        }
+        for service in &assignment.services {
+            service
+                .ports
+                .iter()
+                .filter(|port| port.mode == "host")
+                .for_each(|port| names.add_port(port, named(service)));
         }
         names
+    }
+
+    /// As in the maps, the first port with a number has the entry that all addresses share.
+    fn add_port(&mut self, port: &ServicePort, owner: (String, String)) {
+        let (Some(protocol), Ok(number @ 1..)) = (proto(&port.protocol), u16::try_from(port.published)) else { return };
+        if let Ok(ip) = port.external_ip.parse().or_else(|_| port.host_ip.parse()) {
+            self.external.entry((ip, protocol, number)).or_insert_with(|| owner.clone());
+        }
+        if port.external_ip.is_empty() {
+            self.published.entry((protocol, number)).or_insert(owner);
+        }
     }
 
     fn add_endpoints(&mut self, assignment: &Assignment) {

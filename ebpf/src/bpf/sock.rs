@@ -25,7 +25,7 @@ use remuda_abi::{
     traffic::Failure,
 };
 use remuda_ebpf::{
-    socket::{Choice, To, datagram_peer, dial, dial6, meant, per_packet_peer},
+    socket::{Choice, To, datagram_peer, dial, dial6, leads_to_dialled, meant, per_packet_peer},
     tables::Tables,
 };
 
@@ -64,6 +64,7 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
         To::Unserved { traffic } => {
             if proto == PROTO_UDP
                 && let Some(real_ip_be) = per_packet_peer(&Maps, e, meant_be, bound_ip_be(c))
+                && leads_to_dialled(&Maps, e, real_ip_be, meant_be, port_be)
             {
                 // The `endpoint` program rejects each datagram until the service has a backend.
                 let note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be: port_be };
@@ -83,6 +84,7 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
             let mut note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be };
             if proto == PROTO_UDP
                 && let Some(frontend_ip_be) = datagram_peer(&Maps, e, meant_be, real_ip_be, bound_ip_be(c))
+                && leads_to_dialled(&Maps, e, frontend_ip_be, meant_be, port_be)
             {
                 // The `endpoint` program chooses the backend and counts the flow.
                 (note.real_ip_be, note.real_port_be) = (frontend_ip_be, port_be);

@@ -25,7 +25,7 @@ use remuda_abi::{
 /// The frontend of a published port, if the destination is one of the fleet's host addresses.
 #[inline(always)]
 pub fn published<W: Width, T: Tables>(t: &T, vni: u32, flow: &Flow<W>, dst: Option<Route>) -> Option<Frontend> {
-    published_at(t, vni, flow.ip.proto, flow.dst_port_be(), dst, is_host_address(dst))
+    dialled_at::<W, T>(t, vni, flow, dst, is_host_address(dst))
 }
 /// ... if it is one of this host's.
 #[inline(always)]
@@ -33,7 +33,7 @@ pub fn published_here<W: Width, T: Tables>(t: &T, host: &Host, flow: &Flow<W>, d
     let is_closed =
         W::ETHER_TYPE == ETH_IPV4 && host.flags & HOST_TUNNEL_ADDRESS_CLOSED != 0 && flow.ip.dst_be == W::of_host(host);
     let is_here = is_own_address(host, dst) && !is_closed;
-    published_at(t, host.vni, flow.ip.proto, flow.dst_port_be(), dst, is_here)
+    dialled_at::<W, T>(t, host.vni, flow, dst, is_here)
 }
 /// ... if the source is: replies leave with a frontend's address.
 #[inline(always)]
@@ -43,7 +43,10 @@ pub fn published_source<W: Width, T: Tables>(
     flow: &Flow<W>,
     src: Option<Route>,
 ) -> Option<Frontend> {
-    published_at(t, host.vni, flow.ip.proto, flow.src_port_be(), src, is_own_address(host, src))
+    if !is_own_address(host, src) || !t.is_published(flow.ip.proto, u16::from_be(flow.src_port_be())) {
+        return None;
+    }
+    at_address::<W, T>(t, published_key(host.vni, flow.ip.proto, flow.src_port_be(), src), flow.ip.src_be)
 }
 
 /// The frontend of a VIP: one look-up, and a second one for those whose ports lead to different places.
@@ -56,7 +59,42 @@ pub fn vip<T: Tables>(t: &T, vni: u32, vip_be: u32, port_be: u16, proto: u8) -> 
     Some(t.frontend(&FrontendKey::vip_port(vni, vip_be, port_be, proto)).unwrap_or(any))
 }
 
-/// The bitmap first: it is the cheapest no.
+/// The frontend at a packet's destination, whose route is `at`. The bitmap comes first, because it is the cheapest test.
+#[inline(always)]
+fn dialled_at<W: Width, T: Tables>(
+    t: &T,
+    vni: u32,
+    flow: &Flow<W>,
+    at: Option<Route>,
+    is_address: bool,
+) -> Option<Frontend> {
+    if !is_address || !t.is_published(flow.ip.proto, u16::from_be(flow.dst_port_be())) {
+        return None;
+    }
+    at_address::<W, T>(t, published_key(vni, flow.ip.proto, flow.dst_port_be(), at), flow.ip.dst_be)
+}
+
+/// The frontend of a port at one address. Most ports take one look-up, under the key that the addresses share. If that
+/// entry is missing, is bound to another address or has [`FRONTEND_BY_PORT`], the address may have an entry of its own.
+///
+/// The result can be bound to another address; see [`guard::answers_at`].
+#[inline(always)]
+pub(crate) fn at_address<W: Width, T: Tables>(t: &T, shared: FrontendKey, ip_be: W::Addr) -> Option<Frontend> {
+    if W::ETHER_TYPE == ETH_IPV4 {
+        if let Some(f) = t.frontend(&shared)
+            && f.flags & FRONTEND_BY_PORT == 0
+            && guard::answers_at::<W>(&f, ip_be)
+        {
+            return Some(f);
+        }
+        if let Some(f) = t.frontend(&FrontendKey { addr_be: W::fold(ip_be), ..shared }) {
+            return Some(f);
+        }
+    }
+    t.frontend(&shared)
+}
+
+/// The entry that all addresses share for a port. It does not find a port that has an entry at one address.
 #[inline(always)]
 pub fn published_at<T: Tables>(
     t: &T,
@@ -80,7 +118,7 @@ pub(crate) fn of_entry<W: Width, T: TablesOf<W>>(
     entry: &Conntrack<W::Addr>,
 ) -> Option<Frontend> {
     let at = Addresses::<W>::route(t, key.vni, entry.dialled_ip_be);
-    t.frontend(&published_key(key.vni, key.proto, entry.dialled_port_be, at))
+    at_address::<W, T>(t, published_key(key.vni, key.proto, entry.dialled_port_be, at), entry.dialled_ip_be)
 }
 
 /// The key of a port at the address whose route is `at`.
@@ -173,7 +211,7 @@ pub(crate) fn dialled<W: Width, T: TablesOf<W>>(
     }
     // Only the host's own stack may use the relay address: it also leads to ports that are bound to loopback.
     let is_relayed = W::ETHER_TYPE == ETH_IPV4 && W::fold(flow.ip.dst_be) == RELAY_IP_BE && is_from_host;
-    let frontend = published_at(t, vni, flow.ip.proto, flow.dst_port_be(), dst, is_relayed || is_host_address(dst))?;
+    let frontend = dialled_at::<W, T>(t, vni, flow, dst, is_relayed || is_host_address(dst))?;
     let is_served = is_relayed || (is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be));
     is_served.then_some(frontend)
 }

@@ -10,10 +10,12 @@ use crate::{
     tables::{Addresses, Tables},
 };
 use remuda_abi::{
-    addr::{DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, METADATA_LISTEN_PORT, METADATA_PORT, PROTO_TCP, RELAY_IP_BE},
+    addr::{
+        DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, METADATA_LISTEN_PORT, METADATA_PORT, PROTO_TCP, PROTO_UDP, RELAY_IP_BE,
+    },
     admission::Budget,
     counter::DropReason,
-    frontend::{Backend, Frontend, Policy, backend_port_be},
+    frontend::{Backend, FRONTEND_DEDICATED, Frontend, Policy, backend_port_be},
     host::HOST_RESCUES,
     netpolicy::HOST_POLICY,
     route::RouteKind,
@@ -101,17 +103,30 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
         return To::Leave;
     }
     let key = lb::published_key(e.vni, proto, port_be, route);
-    match t.frontend(&key).filter(|f| guard::answers_at::<V4>(f, ip_be)) {
+    match lb::at_address::<V4, T>(t, key, ip_be).filter(|f| guard::answers_at::<V4>(f, ip_be)) {
         Some(f) if is_loopback || t.host().is_some_and(|host| lb::is_meant(host, &f, route)) => {
             // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
             let is_asleep = f.list_count == 0 && f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0;
-            if is_asleep && e.flags & SOCKET_HOST != 0 && proto == remuda_abi::addr::PROTO_TCP {
+            if is_asleep && is_at_relay(&f) && e.flags & SOCKET_HOST != 0 && proto == remuda_abi::addr::PROTO_TCP {
                 return To::Backend { ip_be: RELAY_IP_BE, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0 };
             }
             backend(t, e, &f, port_be, proto, choice)
         }
         _ => To::Leave,
     }
+}
+
+/// The relay address stands only for the entry that all addresses share.
+#[inline(always)]
+fn is_at_relay(frontend: &Frontend) -> bool {
+    frontend.flags & FRONTEND_DEDICATED == 0
+}
+
+/// Whether `peer_ip_be`, a result of [`per_packet_peer`], leads to the UDP port that a socket has dialled.
+#[inline(always)]
+pub fn leads_to_dialled<T: Tables>(t: &T, e: &SocketEndpoint, peer_ip_be: u32, ip_be: u32, port_be: u16) -> bool {
+    let shared = lb::published_key(e.vni, PROTO_UDP, port_be, None);
+    peer_ip_be != RELAY_IP_BE || lb::at_address::<V4, T>(t, shared, ip_be).is_some_and(|f| is_at_relay(&f))
 }
 
 /// The cell of a connection that belongs to no frontend. It is beyond the end of map TRAFFIC, so nothing is counted.

@@ -8,6 +8,9 @@ use utoipa::ToSchema;
 /// In [`crate::link::HostFacts::features`]: the agent publishes a port that has a `host_ip` at that address only.
 pub const HOST_IP_FEATURE: &str = "host-ip";
 
+/// In [`crate::link::HostFacts::features`]: the agent can publish one port number at several addresses.
+pub const PORT_PER_ADDRESS_FEATURE: &str = "port-per-address";
+
 /// In [`crate::link::HostFacts::features`]: the agent forwards the connections of routed clients.
 pub const ROUTED_CLIENTS_FEATURE: &str = "routed-clients";
 

@@ -228,7 +228,7 @@ fn kind(spec: &ServiceSpec) -> &'static str {
 }
 
 fn has_successor(state: &State, port: &PortSpec) -> bool {
-    let same = |other: &PortSpec| other.published == port.published && other.protocol == port.protocol;
+    let same = |other: &PortSpec| crate::stack::declare::ports::overlap(state, port, other);
     let living = state.services.values().filter(|service| !service.removing);
     port.published.is_some() && living.flat_map(|service| &service.spec.ports).any(same)
 }

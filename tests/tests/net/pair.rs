@@ -258,6 +258,7 @@ impl Pair {
             routed_clients: Vec::new(),
             published: vec![(6, 8080)],
             firewalled: Vec::new(),
+            firewalled_at: Vec::new(),
             relayed: Vec::new(),
             prefix6: self.prefix6,
             hosts6: match self.prefix6 {

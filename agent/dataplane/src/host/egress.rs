@@ -103,6 +103,7 @@ mod tests {
             routed_clients: vec![],
             published: vec![],
             firewalled: vec![],
+            firewalled_at: vec![],
             relayed: vec![],
             prefix6: None,
             hosts6: vec![],

@@ -267,7 +267,10 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
     ports::remove(kernel, keys)?;
     let (mut positions, mut values) = (Vec::new(), Vec::new());
     for (position, key) in keys.iter().enumerate() {
-        if !twin(*key).filter(|twin| !keys.contains(twin)).map_or(Ok(false), |twin| rewrite(kernel, vni, twin))? {
+        if !twin(*key)
+            .filter(|twin| !keys.contains(twin))
+            .map_or(Ok(false), |twin| ports::rewrite(kernel, vni, twin))?
+        {
             positions.push(position);
             values.push(Raw(key_value(vni, *key)));
         }
@@ -294,17 +297,6 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
     }
     drop_former_owners(kernel, &outside)?;
     Ok(results)
-}
-
-/// Writes the value of a frontend once more. Returns false if there is no such frontend.
-pub(super) fn rewrite(kernel: &mut LbState, vni: u32, key: FrontendKey) -> Result<bool, KernelError> {
-    let held = &kernel.balance.held;
-    let (Some(frontend), Some(value)) = (held.frontends().get(&key).cloned(), held.value(key)) else {
-        return Ok(false);
-    };
-    let written = kernel.maps.frontends4.insert(Raw(key_value(vni, key)), Raw(value), 0);
-    written.attempt(|| format!("write frontend {key}"))?;
-    ports::put(kernel, &frontend, &value).map(|()| true)
 }
 
 /// A list and, for what is served from outside, a ring, in regions of their own; those that are right already stay

@@ -122,7 +122,7 @@ pub(super) fn forget(kernel: &mut LbState, was: Option<Former>, now: Option<&Fro
         allow_only(kernel, now.id, &now.settings.ranges)?;
     }
     let Some(was) = was else { return Ok(()) };
-    if now.is_none_or(|now| now.id != was.id) {
+    if now.is_none_or(|now| now.id != was.id) && kernel.balance.held.frontend_of_id(was.id).is_none() {
         allow_only(kernel, was.id, &[])?;
     }
     was.forget_clients(kernel, now)

@@ -77,15 +77,21 @@ fn relay(host: &HostConfig) -> String {
 
 /// Hands the packets that every input chain has accepted back to the programs, through `remuda0`.
 fn firewall(host: &HostConfig) -> String {
-    if host.firewalled.is_empty() || host.uplinks.is_empty() {
+    if (host.firewalled.is_empty() && host.firewalled_at.is_empty()) || host.uplinks.is_empty() {
         return String::new();
     }
     let uplinks = interfaces(&host.uplinks);
-    let handed_back = rules(&host.firewalled, |protocol, ports| {
-        // Replies belong to a connection of the host itself that was open before the port was published.
-        let matches = format!("iifname {uplinks} {protocol} dport {ports}");
-        format!("{matches} ct direction reply accept\n  {matches} dup to {RELAY} device {HOST_DEVICE:?} drop")
-    });
+    let hand_back = |address: &str, ports: &[(u8, u16)]| {
+        rules(ports, |protocol, ports| {
+            // Replies belong to a connection of the host itself that was open before the port was published.
+            let matches = format!("iifname {uplinks}{address} {protocol} dport {ports}");
+            format!("{matches} ct direction reply accept\n  {matches} dup to {RELAY} device {HOST_DEVICE:?} drop")
+        })
+    };
+    let mut handed_back = hand_back("", &host.firewalled);
+    for (ip, protocol, port) in &host.firewalled_at {
+        handed_back += &hand_back(&format!(" ip daddr {ip}"), &[(*protocol, *port)]);
+    }
     chain("ports_firewall", "filter hook input priority 2147483000", &handed_back)
 }
 

@@ -11,8 +11,7 @@ use remuda_abi::flow::{FlowKey, KEY_ORIGINAL};
 use remuda_abi::frontend::FRONTEND_OUTBOUND;
 use remuda_agent_model::action::{Frontend, FrontendKey};
 
-use super::balance;
-use super::ports::port_of;
+use super::ports::{self, bit_of};
 use super::state::LbState;
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::Raw;
@@ -63,7 +62,7 @@ fn clear_flag(kernel: &mut LbState, vni: u32, key: FrontendKey) -> Result<(), Ke
     };
     value.flags &= !FRONTEND_OUTBOUND;
     kernel.balance.held.put_frontend(&frontend, value);
-    balance::rewrite(kernel, vni, key).map(drop)
+    ports::rewrite(kernel, vni, key).map(drop)
 }
 
 /// The masqueraded flows whose source port is that of one of `frontends`, each with its frontend.
@@ -71,11 +70,15 @@ fn flows_using(
     frontends: impl Iterator<Item = FrontendKey>,
     vni: u32,
 ) -> Result<Vec<(FrontendKey, FlowKey)>, KernelError> {
-    let by_port: BTreeMap<_, _> = frontends.filter_map(|key| Some((port_of(key)?, key))).collect();
+    let address = |key| if let FrontendKey::External { ip, .. } = key { Some(ip) } else { None };
+    let by_port: BTreeMap<_, _> = frontends.filter_map(|key| Some(((bit_of(key)?, address(key)), key))).collect();
     if by_port.is_empty() {
         return Ok(Vec::new());
     }
-    let frontend = |reply: &Reply| by_port.get(&(reply.protocol, reply.local.port())).copied();
+    let frontend = |reply: &Reply| {
+        let at = |ip| by_port.get(&((reply.protocol, reply.local.port()), ip)).copied();
+        at(Some(*reply.local.ip())).or_else(|| at(None))
+    };
     let replies =
         netfilter::masqueraded(|reply| frontend(reply).is_some()).attempt(|| "read netfilter's conntrack table")?;
     Ok(replies.iter().filter_map(|reply| Some((frontend(reply)?, flow_key(vni, reply)))).collect())

@@ -13,17 +13,29 @@ use remuda_ebpf::live::{bytes_of, value_of};
 
 use super::adopt::capacity;
 use super::held::Held;
+use super::keys::key_value;
 use super::state::LbState;
 use crate::bpf;
 use crate::bpf::entries::be;
 use crate::bpf::mapped::Mapped;
-use crate::bpf::maps::Maps;
+use crate::bpf::maps::{Maps, Raw};
 use crate::error::{Attempt, KernelError};
 
 /// After its frontend was written.
 pub(super) fn put(kernel: &mut LbState, frontend: &Frontend, value: &FrontendValue) -> Result<(), KernelError> {
     Told::of(frontend, value).inspect(|told| kernel.balance.xdp_ports.write(told));
     set_bit(kernel, frontend.key, true)
+}
+
+/// Writes the value of a published port once more. Returns false if there is no such frontend.
+pub(super) fn rewrite(kernel: &mut LbState, vni: u32, key: FrontendKey) -> Result<bool, KernelError> {
+    let held = &kernel.balance.held;
+    let (Some(frontend), Some(value)) = (held.frontends().get(&key).cloned(), held.value(key)) else {
+        return Ok(false);
+    };
+    let written = kernel.maps.frontends4.insert(Raw(key_value(vni, key)), Raw(value), 0);
+    written.attempt(|| format!("write frontend {key}"))?;
+    put(kernel, &frontend, &value).map(|()| true)
 }
 
 /// Before these frontends are removed. A port keeps its bit while it is published at another address.
@@ -67,7 +79,7 @@ pub(super) fn is_published(kernel: &LbState, key: FrontendKey) -> bool {
 }
 
 /// Protocol and port on the host's own addresses. XDP serves only these.
-pub(super) fn port_of(key: FrontendKey) -> Option<(u8, u16)> {
+fn port_of(key: FrontendKey) -> Option<(u8, u16)> {
     match key {
         FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
         FrontendKey::Vip(_) | FrontendKey::VipPort { .. } | FrontendKey::External { .. } => None,

@@ -36,6 +36,9 @@ pub struct HostConfig {
     /// The published ports whose new connections must pass the host's firewall.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub firewalled: Vec<(u8, u16)>,
+    /// The same for ports that have their address in the key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub firewalled_at: Vec<(Ipv4Addr, u8, u16)>,
     /// The published ports that plain Docker containers may reach.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub relayed: Vec<(u8, u16)>,

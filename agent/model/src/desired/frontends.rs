@@ -7,8 +7,8 @@ use std::sync::Arc;
 use ipnetwork::IpNetwork;
 use remuda_api::assignment::{Assignment, Container, Endpoint, Service, ServicePort};
 
-use super::CheckedNode;
 use super::check::{Checker, Name};
+use super::{CheckedNode, addresses};
 use crate::action::{Backend, FleetRing, Frontend, FrontendKey, FrontendSettings, HOST_PORT_ID, Members, Policy};
 use crate::attached_names;
 
@@ -313,7 +313,15 @@ impl Frontends {
         if container.network_mode != "managed" {
             return; // its own sockets answer on the host
         }
-        for port in container.host_ports.iter().filter(|port| port.published != 0) {
+        // A container keeps the ports of its revision. One that the service now publishes on every host is the service's.
+        let is_replaced = |port: &ServicePort| {
+            let overlaps = |new: &&ServicePort| {
+                (&new.protocol, new.published) == (&port.protocol, port.published)
+                    && (new.host_ip == port.host_ip || new.host_ip.is_empty() || port.host_ip.is_empty())
+            };
+            service.iter().flat_map(|service| &service.ports).filter(overlaps).any(|new| new.mode != "host")
+        };
+        for port in container.host_ports.iter().filter(|port| port.published != 0 && !is_replaced(port)) {
             let (protocol, published, target_port) = self.port(port, name, check);
             let id = HOST_PORT_ID | u32::from(protocol) << 16 | u32::from(published);
             let own = backends.get(&container.endpoint_id).map(|backend| backend.draining);
@@ -340,7 +348,14 @@ impl Frontends {
         )
     }
 
-    fn add(&mut self, mut frontend: Frontend, name: Name, check: &mut Checker) {
+    fn add(&mut self, frontend: Frontend, name: Name, check: &mut Checker) {
+        let mut frontend = addresses::beside_others(frontend, |key| self.frontends.get(&key));
+        // The server does not check the ports of a container that is about to be replaced.
+        let is_derived = matches!(frontend.key, FrontendKey::External { .. }) && frontend.id & HOST_PORT_ID != 0;
+        if is_derived && self.frontends.contains_key(&frontend.key) {
+            return;
+        }
+        frontend.id = addresses::free_id(frontend.id, |id| self.ids.contains(&id));
         super::weights::repeat(&mut frontend.backends, &self.weights);
         let (key, id) = (frontend.key, frontend.id);
         let has_own_id = !matches!(key, FrontendKey::VipPort { .. });

@@ -3,6 +3,7 @@
 //! Everything is checked before anything is used. A bad assignment is refused as a whole, with every problem found,
 //! and the caller keeps the last good one.
 
+pub(crate) mod addresses;
 mod check;
 mod checks;
 #[doc(hidden)]
@@ -289,6 +290,7 @@ fn host(
         routed_clients: Vec::new(),
         published: Vec::new(),
         firewalled: Vec::new(),
+        firewalled_at: Vec::new(),
         relayed: Vec::new(),
         prefix6: None,
         hosts6: Vec::new(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use remuda_api::assignment::Assignment;
 
-use super::{Desired, Problem, desired, ports};
+use super::{Desired, Problem, addresses, desired, ports};
 use crate::shelf::Shelf;
 use crate::told::Told;
 
@@ -42,6 +42,9 @@ fn changed(held: &Desired, before: &Told, told: &Told, uplinks: &[String]) -> Op
     let with_endpoints = &told.with_targets(&touched) | &before.with_targets(&touched);
     let part = |told| desired(&part(told, &touched, &with_endpoints, !is_same_rest), uplinks).ok();
     let (was, is) = (part(before)?, part(told)?);
+    if addresses::depend_on_others(&held.frontends, &was.frontends, &is.frontends) {
+        return None;
+    }
     let mut next = held.clone();
     next.generation = told.generation;
     replace(&mut next.backends, &was.backends, &is.backends)?;
@@ -144,7 +147,9 @@ mod tests {
                     published: if published == 0 { 0 } else { 9000 + published },
                     target: 80,
                     mode: "ingress".into(),
-                    frontend_id: 600 + published,
+                    // The higher numbers are bound to one of three addresses.
+                    frontend_id: 600 + published + if published > 3 { 10 * (n % 3) } else { 0 },
+                    host_ip: if published > 3 { format!("127.0.0.{}", 1 + n % 3) } else { String::new() },
                     source: if leads_to.is_some() { 80 } else { 0 },
                     backend_services: leads_to.map(|to| 100 + to).into_iter().collect(),
                     ..ServicePort::default()

@@ -4,23 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnetwork::Ipv4Network;
 
-use crate::action::{Frontend, FrontendKey, FrontendSettings, HostConfig, Route};
+use crate::action::{Frontend, FrontendKey, HostConfig, Route};
 use crate::shelf::Shelf;
 
 /// Frontends on host addresses come last in the order of keys.
-const FIRST: FrontendKey = FrontendKey::Published { protocol: 0, port: 0 };
+pub(super) const FIRST: FrontendKey = FrontendKey::Published { protocol: 0, port: 0 };
 
 /// Returns `host` with the port lists that follow from `frontends`.
 pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Frontend>) -> HostConfig {
-    let ports = |is_listed: fn(&FrontendSettings) -> bool| {
-        let listed =
-            frontends.keys_from(&FIRST).filter(|key| frontends.get(key).is_some_and(|f| is_listed(&f.settings)));
-        listed.filter_map(port).collect::<BTreeSet<_>>().into_iter().collect()
+    let all = || frontends.keys_from(&FIRST).filter_map(|key| frontends.get(key));
+    let ports = |is_listed: &dyn Fn(&Frontend) -> bool| {
+        all().filter(|one| is_listed(one)).filter_map(port).collect::<BTreeSet<_>>().into_iter().collect()
+    };
+    let at_address = |frontend: &Frontend| match frontend.key {
+        FrontendKey::External { ip, protocol, port } => Some((ip, protocol, port)),
+        _ => None,
     };
     HostConfig {
-        published: ports(|_| true),
-        firewalled: ports(|settings| settings.host_firewall),
-        relayed: ports(|settings| !settings.host_firewall && settings.host_ip.is_none()),
+        published: ports(&|_| true),
+        firewalled: ports(&|one| one.settings.host_firewall && at_address(one).is_none()),
+        firewalled_at: all().filter(|one| one.settings.host_firewall).filter_map(at_address).collect(),
+        relayed: ports(&|one| !one.settings.host_firewall && one.settings.host_ip.is_none()),
         ..host
     }
 }
@@ -32,7 +36,9 @@ pub(super) fn with_dedicated(
 ) -> BTreeMap<Ipv4Network, Route> {
     routes.retain(|_, route| *route != Route::Dedicated);
     for key in frontends.keys_from(&FIRST) {
-        if let FrontendKey::External { ip, .. } = key {
+        if let FrontendKey::External { ip, .. } = key
+            && frontends.get(key).is_some_and(|frontend| frontend.settings.host_ip.is_none())
+        {
             routes.entry(Ipv4Network::from(*ip)).or_insert(Route::Dedicated);
         }
     }
@@ -48,9 +54,11 @@ pub(super) fn differ(one: &Shelf<FrontendKey, Frontend>, other: &Shelf<FrontendK
     summary(one) != summary(other)
 }
 
-fn port(key: &FrontendKey) -> Option<(u8, u16)> {
-    match *key {
-        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } | FrontendKey::External { .. } => None,
+/// The protocol and number, if the port is on addresses of the hosts.
+pub(super) fn port(frontend: &Frontend) -> Option<(u8, u16)> {
+    match frontend.key {
+        FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => None,
+        FrontendKey::External { protocol, port, .. } => frontend.settings.host_ip.map(|_| (protocol, port)),
         FrontendKey::Published { protocol, port } | FrontendKey::HostPort { protocol, port } => Some((protocol, port)),
     }
 }

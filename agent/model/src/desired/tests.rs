@@ -105,6 +105,14 @@ fn a_host_port_leads_to_its_own_container_only() {
 }
 
 #[test]
+fn a_port_that_has_left_host_mode_belongs_to_the_service_while_an_old_container_still_has_it() {
+    let mut assignment = two_hosts();
+    let port = Port { protocol: "tcp".into(), published: 8080, target: 80, mode: "host".into(), ..Port::default() };
+    assignment.containers[0].host_ports.push(port);
+    assert_eq!(ok(&assignment).frontends, ok(&two_hosts()).frontends);
+}
+
+#[test]
 fn a_local_container_that_does_not_run_is_no_backend_however_the_fleet_lists_it() {
     let desired = ok(&two_hosts());
     for units in [BTreeMap::new(), web_1(UnitState::Created, 1)] {

@@ -61,7 +61,7 @@ fn a_port_is_published_at_one_ipv4_address() {
     assert!(both.out.contains("web: publishes 8080->80/tcp on 127.0.0.1 only"), "{}{}", both.out, both.err);
     assert!(both.err.contains("does not publish 80/tcp at ::1"), "{}", both.err);
     assert_eq!(ports(&fleet, "shop"), "127.0.0.1:8080->80/tcp");
-    for taken in ["ports: ['8080:80']", "ports: ['127.0.0.2:8080:80']"] {
+    for taken in ["ports: ['8080:80']", "ports: ['127.0.0.1:8080:81']"] {
         let said = up(&fleet, "blog", taken, &["-d"]);
         assert!(
             said.code == 1 && said.err.contains("already published by service `web` of stack `shop`"),

@@ -10,7 +10,8 @@ use crate::plain::plain;
 /// A VIP answers on any port: `addr_be` = VIP, `port_be` and `proto` 0. A port of a VIP that leads elsewhere has all
 /// three; the VIP's own entry then says [`FRONTEND_BY_PORT`]. A published port answers on every host and external
 /// address: `addr_be` 0, port and protocol given. A port of a dedicated external address has all three
-/// ([`crate::route::Route::frontend_address_be`]).
+/// ([`crate::route::Route::frontend_address_be`]). So has a port at one address whose shared entry belongs to another
+/// frontend.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct FrontendKey<A = u32> {
@@ -104,7 +105,7 @@ impl Policy {
 }
 
 /// Of a VIP: the dialled port may have an entry of its own, which then counts; this one is for all other ports. Without
-/// it nobody looks a second time.
+/// it nobody looks a second time. Of a published port: the same holds for the dialled address.
 pub const FRONTEND_BY_PORT: u16 = 1;
 /// Backends answer outside clients directly, not by the ingress host.
 pub const FRONTEND_DSR: u16 = 2;
@@ -118,7 +119,7 @@ pub const FRONTEND_BOUND: u16 = 16;
 pub const FRONTEND_FIREWALL: u16 = 32;
 /// Outbound flows were using the port as their source when it was published. Map OUTBOUND4 lists them.
 pub const FRONTEND_OUTBOUND: u16 = 64;
-/// The key's address is a dedicated external address, not a VIP. Read by the agent alone.
+/// The key's address is that of a published port, not a VIP.
 pub const FRONTEND_DEDICATED: u16 = 128;
 /// Only other hosts have backends. Clients that get none here are dropped and not rejected, so that a retransmission
 /// can reach another host.

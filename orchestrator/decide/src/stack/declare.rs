@@ -13,7 +13,7 @@ use std::sync::Arc;
 use remuda_api::assignment::Container;
 use remuda_api::health::request_line;
 use remuda_api::resource::FieldError;
-use remuda_api::spec::{AttachmentSpec, PublishMode, RuntimeKind, ServiceMode, ServiceSpec, StackSpec};
+use remuda_api::spec::{AttachmentSpec, PortSpec, PublishMode, RuntimeKind, ServiceMode, ServiceSpec, StackSpec};
 
 use crate::network::alloc;
 use crate::placement::runtime;
@@ -254,10 +254,14 @@ fn frontend_ids(state: &mut State, held: &Service, spec: &ServiceSpec) -> Result
     used.insert(held.id);
     let mut ids = Vec::with_capacity(spec.ports.len());
     for port in &spec.ports {
-        let same = |old: &remuda_api::spec::PortSpec| {
-            (old.published, old.protocol, old.mode) == (port.published, port.protocol, port.mode)
-        };
-        let kept = held.spec.ports.iter().position(same).and_then(|at| held.frontend_ids.get(at)).copied();
+        let same =
+            |old: &PortSpec| (old.published, old.protocol, old.mode) == (port.published, port.protocol, port.mode);
+        // A number can be in use at several addresses. A port whose address changes takes an id that no other keeps.
+        let is_kept = |old: &PortSpec| spec.ports.iter().any(|new| new.host_ip == old.host_ip && same(new));
+        let before =
+            || held.spec.ports.iter().zip(&held.frontend_ids).filter(|(old, id)| same(old) && !ids.contains(*id));
+        let kept = before().find(|(old, _)| old.host_ip == port.host_ip);
+        let kept = kept.or_else(|| before().find(|(old, _)| !is_kept(old))).map(|(_, id)| *id);
         let id = match (port.published, port.mode) {
             (Some(_), PublishMode::Ingress) => match kept.filter(|id| *id != 0) {
                 Some(id) => id,

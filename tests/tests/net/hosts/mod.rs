@@ -6,6 +6,7 @@ mod native_routing;
 mod one_host;
 mod pools;
 mod routed;
+mod shared_ports;
 mod site;
 mod snat;
 mod vpn;

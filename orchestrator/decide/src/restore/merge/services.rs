@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
-use remuda_api::spec::{PublishMode, ServiceSpec};
+use remuda_api::spec::{PortSpec, PublishMode, ServiceSpec};
 
 use super::Merge;
 use crate::restore::records::Key;
+use crate::stack::declare::ports::overlap;
 use crate::state::{HostPort, Rest, Revision, Rollout, Service, State};
 
 impl Merge<'_> {
@@ -118,14 +119,20 @@ pub fn resolve_ports(state: &mut State, now_ms: u64) {
             restore.version(&Key::Service(service.id).to_string()),
         ))
     });
-    let mut owners: BTreeMap<HostPort, (Arc<Service>, PublishMode)> = BTreeMap::new();
+    let mut owners: BTreeMap<HostPort, Vec<(Arc<Service>, PortSpec)>> = BTreeMap::new();
     for service in services {
         for (index, port) in service.spec.ports.iter().enumerate() {
             let Some(published) = HostPort::of(port) else { continue };
-            let (owner, mode) = owners.entry(published).or_insert_with(|| (service.clone(), port.mode));
-            if owner.id == service.id || (*mode, port.mode) == (PublishMode::Host, PublishMode::Host) {
+            let earlier = owners.entry(published).or_default();
+            let excludes = |(owner, other): &&(Arc<Service>, PortSpec)| {
+                owner.id != service.id
+                    && (other.mode, port.mode) != (PublishMode::Host, PublishMode::Host)
+                    && overlap(state, port, other)
+            };
+            let Some((owner, _)) = earlier.iter().find(excludes) else {
+                earlier.push((service.clone(), port.clone()));
                 continue;
-            }
+            };
             if let Some(loser) = state.services.get_mut(&service.id).map(Arc::make_mut) {
                 (loser.spec.ports[index].published, loser.spec.ports[index].auto_publish) = (None, false);
                 loser.frontend_ids.get_mut(index).into_iter().for_each(|id| *id = 0);

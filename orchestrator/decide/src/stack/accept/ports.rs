@@ -4,17 +4,21 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use remuda_api::names;
+use remuda_api::network::PORT_PER_ADDRESS_FEATURE;
 use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, ServiceSpec, StackSpec};
 
 use super::{Faults, shown};
 use crate::placement::place;
-use crate::stack::declare::ports::{address, has_address, outdated_host, reserved};
+use crate::stack::declare::ports::{address, has_address, outdated_host, overlap, reserved, share_address};
 use crate::state::{HostPort, Node, Service, State};
+
+/// The ports that use each number, with their services.
+type Holders<'a> = BTreeMap<HostPort, Vec<(String, &'a PortSpec)>>;
 
 pub(super) fn check(state: &State, stack: &str, spec: &StackSpec, prune: bool, faults: &mut Faults) {
     let foreign = published_elsewhere(state, stack, spec, prune);
     let held = held_by_hosts(state);
-    let mut seen: BTreeMap<HostPort, (String, PublishMode)> = BTreeMap::new();
+    let mut seen = Holders::new();
     for (name, service) in &spec.services {
         let before = state.service(stack, name);
         if let Some(why) = ignored_firewall(state, service) {
@@ -30,20 +34,23 @@ pub(super) fn check(state: &State, stack: &str, spec: &StackSpec, prune: bool, f
                 faults.add(format!("{base}.host_ip"), why);
             }
             let Some(published) = HostPort::of(port) else { continue };
-            let note = if port.host_ip.is_some() { "; a port can be published only once, at any address" } else { "" };
             let field = format!("{base}.published");
             if let Some(why) = reserved(state, port) {
                 faults.add(&field, why);
             }
-            if let Some((holder, mode)) = seen.insert(published, (name.clone(), port.mode))
-                && (holder == *name || mode == PublishMode::Ingress || port.mode == PublishMode::Ingress)
-            {
+            // The scheduler keeps services with the same `mode: host` port apart.
+            let has_ingress = |other: &PortSpec| [other.mode, port.mode].contains(&PublishMode::Ingress);
+            let earlier = seen.entry(published).or_default();
+            let mut overlapping = earlier.iter().filter(|(_, other)| overlap(state, port, other));
+            if let Some((holder, other)) = overlapping.find(|(holder, other)| holder == name || has_ingress(other)) {
+                let note = upgrade_note(state, port, other);
                 faults
                     .add(&field, format!("{published} is already published by service `{holder}` of this stack{note}"));
             }
-            if let Some((holder, mode)) = foreign.get(&published)
-                && (*mode == PublishMode::Ingress || port.mode == PublishMode::Ingress)
-            {
+            earlier.push((name.clone(), port));
+            let mut others = foreign.get(&published).into_iter().flatten();
+            if let Some((holder, other)) = others.find(|(_, other)| overlap(state, port, other) && has_ingress(other)) {
+                let note = upgrade_note(state, port, other);
                 faults.add(&field, format!("{published} is already published by {holder}{note}"));
             }
             let is_ours = before.is_some_and(|service| publishes(&service.spec.ports, port));
@@ -105,14 +112,9 @@ fn ignored_firewall(state: &State, service: &ServiceSpec) -> Option<String> {
 }
 
 /// Published by services that stay beside `spec`: those of other stacks, and those of its own that it does not name
-/// and does not prune. The ingress-published one where a port has several.
-fn published_elsewhere(
-    state: &State,
-    stack: &str,
-    spec: &StackSpec,
-    prune: bool,
-) -> BTreeMap<HostPort, (String, PublishMode)> {
-    let mut found: BTreeMap<HostPort, (String, PublishMode)> = BTreeMap::new();
+/// and does not prune.
+fn published_elsewhere<'a>(state: &'a State, stack: &str, spec: &StackSpec, prune: bool) -> Holders<'a> {
+    let mut found = Holders::new();
     let stays = |service: &Service| match service.stack == stack {
         true => !prune && !service.removing && !spec.services.contains_key(&service.name),
         false => true,
@@ -120,14 +122,17 @@ fn published_elsewhere(
     for service in state.services.values().filter(|service| stays(service)) {
         for port in &service.spec.ports {
             let Some(published) = HostPort::of(port) else { continue };
-            let holder = (format!("service `{}` of stack `{}`", service.name, service.stack), port.mode);
-            match port.mode {
-                PublishMode::Ingress => drop(found.insert(published, holder)),
-                PublishMode::Host => drop(found.entry(published).or_insert(holder)),
-            }
+            let holder = format!("service `{}` of stack `{}`", service.name, service.stack);
+            found.entry(published).or_default().push((holder, port));
         }
     }
     found
+}
+
+/// The end of the error about two ports that overlap, if they do so only because of an older agent.
+fn upgrade_note(state: &State, one: &PortSpec, other: &PortSpec) -> String {
+    let host = state.host_without(PORT_PER_ADDRESS_FEATURE).filter(|_| !share_address(one, other));
+    host.map(|host| format!("; to use it at another address, upgrade the agent on host {host}")).unwrap_or_default()
 }
 
 /// Ports with a listener of a host's own, with each such host and process.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use remuda_api::link::HostFacts;
-use remuda_api::network::HOST_IP_FEATURE;
+use remuda_api::network::{HOST_IP_FEATURE, PORT_PER_ADDRESS_FEATURE};
 use remuda_api::resource::HostState;
 use remuda_api::spec::reserved::METRICS_MOVED_FEATURE;
 use remuda_api::spec::{PortSpec, PublishMode, ServiceSpec, StackSpec};
@@ -70,6 +70,28 @@ fn a_listener_conflicts_only_on_the_hosts_that_have_the_address() {
     assert!(errors(&state, port(22, Some("127.0.0.1"))).contains("in use by sshd on host h1"));
     assert_eq!(errors(&state, port(22, Some("192.0.2.2"))), "");
     assert!(errors(&state, port(80, Some("localhost"))).contains("is not an IPv4 address"));
+}
+
+#[test]
+fn a_number_is_free_at_another_address_once_all_agents_support_that() {
+    let mut state = fleet(&[&[]]);
+    let at = |addresses: &[&str]| stack(addresses.iter().map(|ip| port(8080, Some(ip))).collect());
+    let both = at(&["127.0.0.1", "192.0.2.1"]);
+    assert!(accept::stack(&state, "s", &both, false)[0].message.contains("upgrade the agent on host h1"));
+    Arc::make_mut(state.nodes.get_mut(&1).expect("h1")).facts.features.push(PORT_PER_ADDRESS_FEATURE.into());
+    assert_eq!(accept::stack(&state, "s", &both, false), []);
+    let mut ids = |spec: &StackSpec| {
+        state.revision += 1;
+        declare::stack(&mut state, spec, false).expect("room");
+        state.service("s", "web").expect("web").frontend_ids.clone()
+    };
+    let before = ids(&both);
+    assert_ne!(before[0], before[1]);
+    assert_eq!(ids(&at(&["192.0.2.9", "127.0.0.1"])), [before[1], before[0]]);
+    for (address, is_free) in [(Some("127.0.0.2"), true), (Some("127.0.0.1"), false), (None, false)] {
+        let other = StackSpec { name: "t".into(), ..stack(vec![port(8080, address)]) };
+        assert_eq!(accept::stack(&state, "t", &other, false).is_empty(), is_free, "{address:?}");
+    }
 }
 
 #[test]

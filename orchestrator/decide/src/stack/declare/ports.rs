@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
-use remuda_api::network::HOST_IP_FEATURE;
+use remuda_api::network::{HOST_IP_FEATURE, PORT_PER_ADDRESS_FEATURE};
 use remuda_api::resource::FieldError;
 use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, ReservedPorts};
 use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
@@ -82,6 +82,18 @@ pub(crate) fn reserved(state: &State, port: &PortSpec) -> Option<String> {
 /// The only address at which `port` is published. `None` means all addresses.
 pub(crate) fn address(port: &PortSpec) -> Option<IpAddr> {
     port.host_ip.as_deref()?.parse().ok()
+}
+
+/// Whether two published ports exclude each other. They need different numbers, protocols or addresses, and older agents
+/// cannot tell addresses apart.
+pub(crate) fn overlap(state: &State, one: &PortSpec, other: &PortSpec) -> bool {
+    HostPort::of(one).is_some_and(|port| HostPort::of(other) == Some(port))
+        && (share_address(one, other) || state.host_without(PORT_PER_ADDRESS_FEATURE).is_some())
+}
+
+/// Whether there is an address at which both ports answer.
+pub(crate) fn share_address(one: &PortSpec, other: &PortSpec) -> bool {
+    address(one).zip(address(other)).is_none_or(|(one, other)| one == other)
 }
 
 /// Whether `node` has the address `ip`. Every host has the loopback addresses and the fleet's external ones.
