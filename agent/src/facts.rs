@@ -83,6 +83,7 @@ pub(crate) fn describe_network(options: &AgentOptions, network: &Network, facts:
 const FEATURES: &[&str] = &[
     remuda_api::link::PACKED_FEATURE,
     remuda_api::assignment::floating::FEATURE,
+    remuda_api::assignment::floating::HOST_PORTS_FEATURE,
     remuda_api::servers::PROMOTE_FEATURE,
     remuda_api::encryption::FEATURE,
     remuda_api::tunnel::native::FEATURE,

@@ -141,7 +141,9 @@ impl Names {
             0 => self.published.get(&(key.proto, u16::from_be(key.port_be))),
             ip_be => {
                 let external = || self.external.get(&(ip_of(ip_be), key.proto, u16::from_be(key.port_be)));
-                self.vips.get(&ip_of(ip_be)).or_else(external)
+                // A `mode: host` port has entries at the floating addresses.
+                let floating = || self.published.get(&(key.proto, u16::from_be(key.port_be)));
+                self.vips.get(&ip_of(ip_be)).or_else(external).or_else(floating)
             }
         }
     }

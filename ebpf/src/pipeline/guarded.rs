@@ -42,7 +42,7 @@ pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
         return Err(DropReason::HostLoop.into());
     }
     if is_firewalled && !is_accepted && published::begins(&flow, parse::segment(p, &flow)?) {
-        return uplink::to_host(p, t, host, &flow, dst);
+        return uplink::to_firewall(p, t, host, &flow, dst);
     }
     let sockets = if flow.is_plain() { Sockets::Unasked } else { Sockets::Unasking };
     published::from_client(p, t, host, &mut flow, &frontend, sockets, frontend.policy == Policy::Source as u8)

@@ -165,11 +165,23 @@ pub(crate) fn to_host<W: Width, H: Hook, T: TablesOf<W>>(
     flow: &Flow<W>,
     dst: Option<Route>,
 ) -> Result<Verdict, Stop> {
-    route::from_outside::<W>(t, host.vni, flow, dst)?;
     // The holder of a floating address must not expose its own ports there. ICMP includes neighbour discovery.
     if dst.is_some_and(|r| r.is_floating()) && flow.ip.proto != W::ICMP {
         return Err(DropReason::ExternalClosed.into());
     }
+    to_firewall(p, t, host, flow, dst)
+}
+
+/// The same for a published port behind the host's firewall, which is open at a floating address too.
+#[inline(always)]
+pub(crate) fn to_firewall<W: Width, H: Hook, T: TablesOf<W>>(
+    p: &mut H,
+    t: &T,
+    host: &Host,
+    flow: &Flow<W>,
+    dst: Option<Route>,
+) -> Result<Verdict, Stop> {
+    route::from_outside::<W>(t, host.vni, flow, dst)?;
     // Sent on, it would come back by the router that brought it: unless the host has the address, it ends here.
     if dst.is_some_and(|r| matches!(r.kind(), RouteKind::External))
         && W::next_hop(p, flow.ip.src_be, flow.ip.dst_be).is_ok()

@@ -136,7 +136,10 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
     // A port that passed on to another service is that one's; hosts refuse an assignment with two.
     let is_own = |port: &PortSpec| !service.removing || !has_successor(state, port);
     let ports = service.spec.ports.iter().zip(service.frontend_ids.iter().copied().chain(std::iter::repeat(0)));
-    let ports = ports.filter(|(port, _)| is_own(port)).map(|(port, id)| self::port(port, id));
+    let ports = ports.filter(|(port, _)| is_own(port)).map(|(port, id)| ServicePort {
+        is_floating: crate::network::floating::is_forwarded(state, service, port),
+        ..self::port(port, id)
+    });
     let external = service.spec.external.clone().filter(|_| service.rest.is_none()).unwrap_or_default();
     let sidekick = |name: &String| Link { name: name.clone(), stack: service.stack.clone(), service: name.clone() };
     let sidekicks = service.spec.sidekicks.iter().map(sidekick);

@@ -73,7 +73,9 @@ pub(super) fn frontends(
     backends: &BTreeMap<u32, Backend>,
     check: &mut Checker,
 ) -> BTreeMap<FrontendKey, Frontend> {
-    let mut found = Frontends { rings: rings(assignment), ..Frontends::default() };
+    let floating = assignment.environment.iter().flat_map(|environment| &environment.floating);
+    let floating = floating.filter_map(|floating| floating.address.parse().ok()).collect();
+    let mut found = Frontends { rings: rings(assignment), floating, ..Frontends::default() };
     for endpoint in &assignment.endpoints {
         let Some(backend) = backends.get(&endpoint.id) else { continue };
         let members = if backend.draining { &mut found.draining } else { &mut found.members };
@@ -95,6 +97,7 @@ pub(super) fn frontends(
     }
     for service in &assignment.services {
         found.of_service(service, check);
+        found.at_floating_addresses(service, check);
     }
     let with_ports: BTreeSet<_> = assignment
         .containers
@@ -192,6 +195,8 @@ struct Frontends {
     /// This host's backends, and whether each runs.
     local: BTreeMap<u32, bool>,
     rings: BTreeMap<u32, FleetRing>,
+    /// The environment's floating IPv4 addresses.
+    floating: Vec<Ipv4Addr>,
     frontends: BTreeMap<FrontendKey, Frontend>,
     ids: BTreeSet<u32>,
 }
@@ -256,6 +261,27 @@ impl Frontends {
                 name,
                 check,
             );
+        }
+    }
+
+    /// A host serves a `mode: host` port at a floating address with its own containers, or else with those of other hosts.
+    fn at_floating_addresses(&mut self, service: &Service, check: &mut Checker) {
+        let name = Name::Service(&service.name, &service.stack);
+        for record in service.ports.iter().filter(|port| port.is_floating) {
+            let (protocol, port, target_port) = self.port(record, name, check);
+            for ip in self.floating.clone() {
+                let [backends, draining, silent] =
+                    [&self.members, &self.draining, &self.silent].map(|all| of(all, &[service.id]));
+                let (key, id) = (FrontendKey::External { ip, protocol, port }, addresses::local_id(ip, protocol, port));
+                let settings = FrontendSettings {
+                    host_ip: Some(ip),
+                    policy: Policy::PreferLocal,
+                    ..host_port_settings(Some(service))
+                };
+                let frontend =
+                    Frontend { key, by_port: false, id, target_port, backends, draining, silent, ring: None, settings };
+                self.add(frontend, name, check);
+            }
         }
     }
 
@@ -330,8 +356,12 @@ impl Frontends {
             let key = FrontendKey::HostPort { protocol, port: published };
             let ring = None;
             let settings = FrontendSettings { host_ip: host_ip(port, name, check), ..host_port_settings(service) };
+            let is_floating = |own: &ServicePort| {
+                own.is_floating && (&own.protocol, own.published) == (&port.protocol, port.published)
+            };
+            let by_port = service.is_some_and(|service| service.ports.iter().any(is_floating));
             self.add(
-                Frontend { key, by_port: false, id, target_port, backends, draining, silent, ring, settings },
+                Frontend { key, by_port, id, target_port, backends, draining, silent, ring, settings },
                 name,
                 check,
             );

@@ -6,6 +6,9 @@ use utoipa::ToSchema;
 /// In [`crate::link::HostFacts::features`]: the agent can announce a floating address.
 pub const FEATURE: &str = "announce";
 
+/// The feature of an agent that serves the ports with [`super::ServicePort::is_floating`].
+pub const HOST_PORTS_FEATURE: &str = "floating-host-ports";
+
 /// Floating addresses per environment. The claims for all of them fit into one gossip datagram.
 pub const ADDRESSES_MAX: usize = 32;
 

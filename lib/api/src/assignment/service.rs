@@ -140,6 +140,10 @@ pub struct ServicePort {
     #[prost(string, repeated, tag = "102")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub source_ranges: Vec<String>,
+    /// Of a port with `mode: host`: at the floating IPv4 addresses, a host without a serving container forwards to the others.
+    #[prost(bool, tag = "11")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_floating: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]

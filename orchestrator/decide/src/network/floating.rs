@@ -6,9 +6,10 @@ use ipnetwork::IpNetwork;
 use remuda_api::assignment::floating::{AnnounceStatus, Announcement, FEATURE, FloatingAddress};
 use remuda_api::resource::{Availability, HostState};
 use remuda_api::see::{Dial, Hop, Step, Trace, TraceVerdict};
-use remuda_api::spec::{PortSpec, PublishMode};
+use remuda_api::spec::{NetworkMode, PortSpec, PublishMode};
 use sha2::{Digest, Sha256};
 
+use crate::stack::declare::ports::address;
 use crate::state::{Node, Service, State};
 
 /// Candidates exchange heartbeats with each other, so there are few. Four of them may fail while no server is up.
@@ -108,6 +109,29 @@ pub fn host_ports(service: &Service) -> impl Iterator<Item = &PortSpec> {
     let is_local =
         |port: &&PortSpec| port.mode == PublishMode::Host && port.published.is_some() && port.host_ip.is_none();
     service.spec.ports.iter().filter(is_local)
+}
+
+/// Whether the holder of a floating IPv4 address forwards this port to the hosts of the service's containers.
+///
+/// It does not if another service has the same port on other hosts, nor for the host's network, whose ports must pass
+/// the firewall of their host.
+pub fn is_forwarded(state: &State, service: &Service, port: &PortSpec) -> bool {
+    let has_it =
+        |one: &Service| host_ports(one).any(|own| (own.published, own.protocol) == (port.published, port.protocol));
+    let is_at_floating = |own: &PortSpec| {
+        (own.published, own.protocol) == (port.published, port.protocol)
+            && address(own).is_some_and(|ip| state.fleet.floating_ips.contains(&ip))
+    };
+    let is_rival = |other: &Service| {
+        other.id != service.id && !other.removing && (has_it(other) || other.spec.ports.iter().any(is_at_floating))
+    };
+    port.mode == PublishMode::Host
+        && state.fleet.floating_ips.iter().any(IpAddr::is_ipv4)
+        && service.spec.network_mode == NetworkMode::Managed
+        && !service.removing
+        && port.host_ip.is_none()
+        && has_it(service)
+        && !state.services.values().any(|other| is_rival(other))
 }
 
 /// Corrects the trace of a packet that was dropped at an external address. A host does not know the host ports of others.

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use remuda_api::assignment::floating::HOST_PORTS_FEATURE;
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_decide::floating;
@@ -53,9 +54,12 @@ fn check_host_ports(
     is_visible: &dyn Fn(&str) -> bool,
     findings: &mut Findings,
 ) {
+    let can_forward = ip.is_ipv4() && holder.facts.features.iter().any(|feature| feature == HOST_PORTS_FEATURE);
     let (holder_id, holder) = (holder.id, &holder.name);
     for service in state.services.values().filter(|service| is_visible(&service.stack)) {
-        let Some(port) = floating::host_ports(service).find_map(|port| port.published) else { continue };
+        let mut local =
+            floating::host_ports(service).filter(|port| !(can_forward && floating::is_forwarded(state, service, port)));
+        let Some(port) = local.find_map(|port| port.published) else { continue };
         // A container that is not serving has a problem of its own.
         let hosts: Vec<u32> = state.containers_of(service.id).filter(|c| c.is_wanted()).map(|c| c.node_id).collect();
         if hosts.iter().any(|id| *id != 0) && !hosts.contains(&holder_id) {

@@ -67,7 +67,7 @@ fn a_waking_service_is_starting_until_it_has_taken_too_long() {
 
 #[test]
 fn a_host_port_is_reported_while_the_holder_of_a_floating_address_has_no_container() {
-    use remuda_api::assignment::floating::{Announcement, FEATURE};
+    use remuda_api::assignment::floating::{Announcement, FEATURE, HOST_PORTS_FEATURE};
     use remuda_api::spec::{PortSpec, PublishMode};
     let mut state = fleet(2, 1);
     Arc::make_mut(&mut state.fleet).floating_ips.insert("192.0.2.50".parse().unwrap());
@@ -79,6 +79,8 @@ fn a_host_port_is_reported_while_the_holder_of_a_floating_address_has_no_contain
     assert_eq!(status(&state, healthy()).problems, []);
     edit_containers(&mut state, |container| container.node_id = 2);
     assert_eq!(groups(&status(&state, healthy())), [["port-not-at-address:stack0/web1:192.0.2.50"]]);
+    Arc::make_mut(state.nodes.get_mut(&1).unwrap()).facts.features.push(HOST_PORTS_FEATURE.into());
+    assert_eq!(status(&state, healthy()).problems, [], "this holder forwards the port");
 }
 
 #[test]

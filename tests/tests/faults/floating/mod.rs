@@ -2,6 +2,7 @@
 
 mod bird;
 mod ipv6;
+mod ports;
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
