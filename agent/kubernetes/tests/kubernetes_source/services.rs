@@ -169,12 +169,23 @@ fn source_ranges_apply_only_to_the_addresses_of_the_load_balancer() {
 }
 
 #[test]
-fn a_load_balancer_on_the_addresses_of_the_nodes_is_bound_to_the_own_one() {
-    let mut cluster = Cluster::new();
-    cluster.put([balancer(json!({}), json!([{ "ip": "192.0.2.1" }, { "ip": "192.0.2.2" }]))]);
-    let bound = |cluster: &Cluster| cluster.frontend(node_port(80)).settings.host_ip.unwrap().to_string();
-    assert_eq!([bound(&cluster), bound(&cluster.restarted("n2", &[]))], ["192.0.2.1", "192.0.2.2"]);
+fn services_share_a_port_number_on_different_nodes_until_a_node_port_takes_it() {
+    let mut cluster = web(json!({ "externalIPs": ["192.0.2.1"] }), vec![ready(HERE)]);
+    cluster.put([
+        service("api", "10.96.0.21", json!({ "externalIPs": ["192.0.2.2"] })),
+        slice("api-a", 8080, vec![ready(THERE)]),
+    ]);
+    let keys = ["192.0.2.1", "192.0.2.2"].map(|ip| external(ip, 80));
+    assert_eq!(keys.map(|key| cluster.targets(key)), [at_8080(&[HERE]), at_8080(&[THERE])]);
     assert_eq!(cluster.take_warnings(), []);
+    assert!(cluster.desired().host.published.contains(&(TCP, 80)), "outbound connections avoid the number");
+
+    let spec = json!({ "type": "NodePort", "ports": [{ "port": 81, "nodePort": 80 }] });
+    cluster.put([service("low", "10.96.0.22", spec)]);
+    assert!(cluster.has(node_port(80)) && !keys.iter().any(|key| cluster.has(*key)));
+    assert_eq!(cluster.take_warnings().len(), 2);
+    cluster.delete(Kind::Service, "default/low");
+    assert!(keys.iter().all(|key| cluster.has(*key)));
 }
 
 #[test]

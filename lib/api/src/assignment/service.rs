@@ -128,7 +128,8 @@ pub struct ServicePort {
     #[prost(string, tag = "10")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub host_ip: String,
-    /// An address that no host owns. The port is published only there, and other addresses can use the same number.
+    /// The port is published only at this address, and other addresses can use the same number. If a host owns the
+    /// address, it is also the `host_ip`.
     #[prost(string, tag = "100")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub external_ip: String,

@@ -20,6 +20,9 @@ pub(crate) enum Address {
 /// An address and a rank. The lowest rank wins, and then the lowest key, so all nodes decide alike.
 pub(crate) type Claim = (Address, i64);
 
+/// The rank of an object that does not want the address, but must be translated again when its owner changes.
+pub(crate) const NEVER_WINS: i64 = i64::MAX;
+
 #[derive(Default)]
 pub(crate) struct Claims(BTreeSet<(Claim, Key)>);
 
@@ -34,16 +37,16 @@ impl Claims {
         }
         self.0.extend(new.iter().map(|claim| (*claim, owner.clone())));
         for (address, _) in old.iter().chain(new) {
-            rivals.extend(self.claimants(*address).filter(|key| *key != owner).cloned());
+            rivals.extend(self.claimants(*address).map(|(_, key)| key).filter(|key| *key != owner).cloned());
         }
     }
 
     pub(crate) fn winner(&self, address: Address) -> Option<&Key> {
-        self.claimants(address).next()
+        self.claimants(address).next().filter(|(rank, _)| *rank != NEVER_WINS).map(|(_, key)| key)
     }
 
-    fn claimants(&self, address: Address) -> impl Iterator<Item = &Key> {
+    fn claimants(&self, address: Address) -> impl Iterator<Item = (i64, &Key)> {
         let claims = self.0.range(((address, i64::MIN), Key::default())..);
-        claims.take_while(move |((claimed, _), _)| *claimed == address).map(|(_, key)| key)
+        claims.take_while(move |((claimed, _), _)| *claimed == address).map(|((_, rank), key)| (*rank, key))
     }
 }

@@ -55,7 +55,7 @@ impl<'a> Builder<'a, '_> {
         let Frontends { cluster_ip, mut outside, findings } = Frontends::of(service, self.at);
         self.built.findings = findings;
         let cluster_ip = cluster_ip.filter(|ip| self.has_won(Address::Ip(*ip)));
-        outside.retain(|one| self.has_won(one.claim.0));
+        outside.retain(|one| one.yields_to.is_none_or(|port| self.has_won(port)) && self.has_won(one.claim.0));
         // Connections of pods are not translated per packet, so they continue without a backend.
         let departed = self.at.store.departures.of(self.key).filter(|_| !outside.is_empty());
         let with_departed: Vec<&Slice> = slices.iter().copied().chain(departed).collect();
@@ -128,13 +128,12 @@ impl<'a> Builder<'a, '_> {
         let mut ports = Vec::new();
         for one in outside {
             let ip = one.ip.map(|ip| ip.to_string()).unwrap_or_default();
-            let is_dedicated = matches!(one.claim.0, Address::External(..));
-            let (external_ip, host_ip) = if is_dedicated { (ip, String::new()) } else { (String::new(), ip) };
+            let host_ip = if one.yields_to.is_some() { ip.clone() } else { String::new() };
             ports.push(assignment::ServicePort {
                 published: one.number.into(),
                 mode: "ingress".into(),
                 frontend_id: self.id(digest(&(self.key, one.claim.0))),
-                external_ip,
+                external_ip: ip,
                 host_ip,
                 source_ranges: if one.is_balancer { ranges.clone() } else { Vec::new() },
                 ..common.clone()

@@ -7,7 +7,7 @@ use ipnetwork::IpNetwork;
 
 use crate::objects::Service;
 use crate::translate::common::Context;
-use crate::translate::common::claims::{Address, Claim};
+use crate::translate::common::claims::{Address, Claim, NEVER_WINS};
 use crate::translate::common::output::{Findings, Reason};
 
 /// A range that contains no client.
@@ -23,6 +23,8 @@ pub(super) struct Outside {
     pub(super) ip: Option<Ipv4Addr>,
     /// The address is a load balancer's, so the source ranges apply.
     pub(super) is_balancer: bool,
+    /// If the address is a node's: the node port with the same number, which would hide this port.
+    pub(super) yields_to: Option<Address>,
 }
 
 #[derive(Default)]
@@ -63,19 +65,15 @@ impl Frontends {
             // The API server allocates node ports, so the newest claim is right. Any Service can name an external IP, so
             // the oldest claim keeps it.
             let claim = (Address::NodePort(port.protocol, port.node_port), -service.created_s);
-            let node_port = Outside { port_index, claim, number: port.node_port, ip: None, is_balancer: false };
-            let external = external_ips.iter().map(|&(ip, is_balancer)| {
-                let address = match at.topology.of_address(ip) {
-                    Some(_) => Address::NodePort(port.protocol, port.port),
-                    None => Address::External(ip, port.protocol, port.port),
-                };
-                Outside {
-                    port_index,
-                    claim: (address, service.created_s),
-                    number: port.port,
-                    ip: Some(ip),
-                    is_balancer,
-                }
+            let node_port =
+                Outside { port_index, claim, number: port.node_port, ip: None, is_balancer: false, yields_to: None };
+            let external = external_ips.iter().map(|&(ip, is_balancer)| Outside {
+                port_index,
+                claim: (Address::External(ip, port.protocol, port.port), service.created_s),
+                number: port.port,
+                ip: Some(ip),
+                is_balancer,
+                yields_to: at.topology.of_address(ip).map(|_| Address::NodePort(port.protocol, port.port)),
             });
             let all = [node_port].into_iter().chain(external);
             found.outside.extend(all.filter(|one| one.number != 0 && seen.insert(one.claim.0)));
@@ -85,11 +83,11 @@ impl Frontends {
 
     pub(super) fn claims(&self, service: &Service) -> Box<[Claim]> {
         let cluster_ip = self.cluster_ip.map(|ip| (Address::Ip(ip), -service.created_s));
-        cluster_ip.into_iter().chain(self.outside.iter().map(|one| one.claim)).collect()
+        let watched = self.outside.iter().filter_map(|one| Some((one.yields_to?, NEVER_WINS)));
+        cluster_ip.into_iter().chain(self.outside.iter().map(|one| one.claim)).chain(watched).collect()
     }
 
-    /// Each with whether it is a load balancer's. A port can be bound to only one address of a node, so this node's
-    /// come first. Outside clients do not send packets for the other nodes' addresses here.
+    /// Each with whether it is a load balancer's.
     fn external_ips(&mut self, service: &Service, at: Context) -> Vec<(Ipv4Addr, bool)> {
         let mut usable = Vec::new();
         for (what, ips, is_balancer) in
@@ -104,15 +102,6 @@ impl Frontends {
                     usable.push((ip, is_balancer));
                 }
             }
-        }
-        usable.sort_by_key(|(ip, _)| at.topology.of_address(*ip) != Some(at.topology.own_id));
-        let mut own = usable.iter().filter(|(ip, _)| at.topology.of_address(*ip) == Some(at.topology.own_id));
-        if let Some((first, _)) = own.next()
-            && let Some((second, _)) = own.find(|(ip, _)| ip != first)
-        {
-            let message =
-                format!("{second} is not served: a port can use only one address of a node, which is {first}");
-            self.findings.push((Reason::UnsupportedAddress, message));
         }
         usable
     }
