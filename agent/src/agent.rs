@@ -146,7 +146,8 @@ async fn serve(
     };
     tasks.spawn(ingress);
     cni::spawn(&mut tasks, cni, &agent);
-    kubernetes::spawn(&mut tasks, cluster, &options.data_dir, &agent.parts, agent.shown.clone());
+    let network = watch::Sender::new(network);
+    kubernetes::spawn(&mut tasks, cluster, &options.data_dir, &agent.parts, agent.shown.clone(), network.subscribe());
     tasks.spawn(checks::run(agent.shown.clone(), results));
     tasks.spawn(ways::keep(agent.parts.kernel.clone(), agent.parts.problems.clone()));
     tasks.spawn(pins::keep(agent.parts.kernel.clone(), node_id, agent.parts.problems.clone()));
@@ -220,7 +221,7 @@ async fn first_node_id(assignments: &mut Assignments) -> anyhow::Result<u16> {
 /// Ends when the loop does: it has left the fleet. All other tasks end with it.
 async fn watch_and_work(
     host: &Host,
-    network: Network,
+    network: watch::Sender<Network>,
     agent: Agent,
     reconciler: Reconciler,
     admin: UnixListener,
@@ -237,7 +238,7 @@ async fn watch_and_work(
             .run(),
     );
     tasks.spawn(heap::trim_after_changes(agent.shown.clone()));
-    let network = follow_network(&mut tasks, network, &agent);
+    follow_network(&mut tasks, &network, &agent);
     let handles = (agent.parts.kernel.clone(), agent.parts.runtimes.clone(), agent.parts.problems.clone());
     let connections =
         crate::connections::spawn(&mut tasks, handles, agent.shown.clone(), host.options.data_dir.clone());
@@ -259,12 +260,11 @@ async fn watch_and_work(
 }
 
 /// Starts the tasks that follow the host's interfaces and firewall.
-fn follow_network(tasks: &mut JoinSet<()>, network: Network, agent: &Agent) -> watch::Sender<Network> {
-    let (network, options, shown) = (watch::Sender::new(network), agent.options.clone(), agent.shown.clone());
+fn follow_network(tasks: &mut JoinSet<()>, network: &watch::Sender<Network>, agent: &Agent) {
+    let (options, shown) = (agent.options.clone(), agent.shown.clone());
     let (kernel, problems) = (agent.parts.kernel.clone(), agent.parts.problems.clone());
     tasks.spawn(network::keep_firewall(kernel.clone(), problems.clone()));
     tasks.spawn(network::Follower { options, kernel, shown, network: network.clone(), problems }.run());
-    network
 }
 
 /// Starts what needs the running agent: reports, orders, renewal.

@@ -1,7 +1,7 @@
 //! The agent on a Kubernetes node: assignments from the API server, probes before the first one, and uninstalling.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::desired::{desired, desired_after};
 use crate::encryption::Encryptor;
-use crate::facts::Host;
+use crate::facts::{Host, Network};
 use crate::options::{AgentOptions, KubernetesOptions};
 use crate::problems::Problems;
 use crate::reconcile::Parts;
@@ -36,6 +36,7 @@ const STORE_PROBLEM: &str = "stored assignment";
 
 /// What the source needs from the running agent.
 pub(crate) struct Feedback {
+    addresses: watch::Sender<Vec<Ipv4Addr>>,
     encryption: watch::Sender<Option<HostReport>>,
     is_ready: Arc<AtomicBool>,
 }
@@ -59,10 +60,14 @@ pub(crate) async fn run<F: Future<Output = anyhow::Result<()>>>(
     let latest = held.as_ref().map(|held| held.told.clone()).unwrap_or_default();
     let (sender, mut assignments) = watch::channel(held.map(Arc::new));
     let (encryption, reports) = watch::channel(None);
-    let feedback = Feedback { encryption, is_ready: Arc::default() };
+    // The first assignment must have them, or it would remove their routes from the maps.
+    let network = crate::facts::network(&host.options).map_err(anyhow::Error::msg)?;
+    let (addresses, own_addresses) = watch::channel(published_ipv4(&network));
+    let feedback = Feedback { addresses, encryption, is_ready: Arc::default() };
     let is_ready = feedback.is_ready.clone();
     let node = remuda_agent_kubernetes::Host {
         backends,
+        addresses: own_addresses,
         encryption: reports,
         is_ready: Arc::new(move || is_ready.load(Ordering::Relaxed)),
         problems: problems.clone(),
@@ -125,8 +130,15 @@ pub(crate) fn spawn(
     data_dir: &Path,
     parts: &Parts,
     mut shown: watch::Receiver<Arc<Shown>>,
+    mut network: watch::Receiver<Network>,
 ) {
-    let Some(Feedback { encryption, is_ready }) = feedback else { return };
+    let Some(Feedback { addresses, encryption, is_ready }) = feedback else { return };
+    tasks.spawn(async move {
+        network.mark_changed();
+        while network.changed().await.is_ok() {
+            addresses.send_replace(published_ipv4(&network.borrow_and_update()));
+        }
+    });
     let (encryptor, mut reports) = Encryptor::new(data_dir.to_owned(), parts.kernel.clone(), parts.problems.clone());
     tasks.spawn(encryptor.run(shown.clone()));
     tasks.spawn(async move {
@@ -137,6 +149,10 @@ pub(crate) fn spawn(
     tasks.spawn(async move {
         is_ready.store(shown.wait_for(|shown| shown.is_applied).await.is_ok(), Ordering::Relaxed);
     });
+}
+
+fn published_ipv4(network: &Network) -> Vec<Ipv4Addr> {
+    network.published_ips.iter().filter_map(|ip| if let IpAddr::V4(ip) = ip { Some(*ip) } else { None }).collect()
 }
 
 /// Stores, validates and publishes the source's updates.

@@ -21,7 +21,8 @@ use remuda_abi::addr::{GATEWAY_MAC, GATEWAY_OCTETS, RELAY_OCTETS, endpoint_mac};
 use remuda_abi::admission::cost_ns;
 use remuda_abi::endpoint::{ENDPOINT_HOST, Endpoint, Local, LocalKey};
 use remuda_abi::host::{
-    ANSWERS_PER_TICK, HOST_MORE_POOLS, HOST_TUNNEL_ADDRESS_CLOSED, HOST_XDP_REDIRECTS, Host, POOLS, Pool,
+    ANSWERS_PER_TICK, HOST_MORE_POOLS, HOST_TUNNEL_ADDRESS_CLOSED, HOST_UNLISTED_ADDRESSES, HOST_XDP_REDIRECTS, Host,
+    POOLS, Pool,
 };
 use remuda_abi::names::program;
 use remuda_abi::socket::{SOCKET_HOST, SocketEndpoint};
@@ -273,6 +274,7 @@ fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &D
     let mtu_bytes = hooks.mtu_bytes.map_or(0, |mtu| mtu.min(u32::from(config.endpoint_mtu) + u32::from(TUNNEL_BYTES)));
     let is_closed = kernel.interfaces.is_some_and(|interfaces| interfaces.is_tunnel_address_closed);
     let closed = if is_closed { HOST_TUNNEL_ADDRESS_CLOSED } else { 0 };
+    let unlisted = if config.is_serverless { HOST_UNLISTED_ADDRESSES } else { 0 };
     let (pools, more) = inside(config);
     let host = Host {
         abi_version: remuda_abi::ABI_VERSION,
@@ -286,7 +288,9 @@ fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &D
         tunnel_port_be: config.tunnel_port.to_be(),
         node_id: config.node_id,
         uplink_mtu_bytes: mtu_bytes.min(u16::MAX.into()) as u16,
-        flags: now.flags & !(HOST_MORE_POOLS | HOST_XDP_REDIRECTS | HOST_TUNNEL_ADDRESS_CLOSED)
+        flags: now.flags
+            & !(HOST_MORE_POOLS | HOST_XDP_REDIRECTS | HOST_TUNNEL_ADDRESS_CLOSED | HOST_UNLISTED_ADDRESSES)
+            | unlisted
             | more
             | redirects
             | closed,

@@ -27,6 +27,8 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 pub struct Host {
     /// The ID, address and port of each backend that a previous agent left in the maps.
     pub backends: Vec<(u32, Ipv4Addr, u16)>,
+    /// The addresses of the interfaces that serve node ports.
+    pub addresses: watch::Receiver<Vec<Ipv4Addr>>,
     /// The source of this node's WireGuard public key.
     pub encryption: watch::Receiver<Option<HostReport>>,
     /// Whether the dataplane works. If not, health checks fail.
@@ -49,7 +51,7 @@ pub async fn run_with(
     updates: mpsc::Sender<Update>,
 ) -> anyhow::Result<()> {
     options.check()?;
-    let Host { backends, mut encryption, is_ready, problems } = host;
+    let Host { backends, mut addresses, mut encryption, is_ready, problems } = host;
     let client = client::connect(config)?;
     let mut tasks = JoinSet::new();
     let (send_change, mut changes) = mpsc::channel(CHANGES_MAX);
@@ -70,6 +72,7 @@ pub async fn run_with(
     loop {
         tokio::select! {
             _ = changes.recv_many(&mut batch, CHANGES_MAX) => {}
+            Ok(()) = addresses.changed() => {}
             Ok(()) = encryption.changed(), if has_wireguard => {}
             () = tokio::time::sleep(IDLE_MAX) => {}
             () = updates.closed() => return Ok(()),
@@ -78,6 +81,7 @@ pub async fn run_with(
         let Ok(permit) = updates.reserve().await else { return Ok(()) };
         let arrived = std::iter::from_fn(|| changes.try_recv().ok()).take(CHANGES_MAX);
         translator.set_time(began.elapsed());
+        translator.set_own_addresses(&addresses.borrow_and_update());
         batch.drain(..).chain(arrived).for_each(|change| translator.apply(change));
         let translation = translator.translate();
         if let Some(update) = translation.update {

@@ -69,6 +69,9 @@ pub const HOST_TELLS_FLOWS: u16 = 1 << 8;
 /// Some addresses in map RESCUES4 are of dead members. Without it, nobody looks there.
 pub const HOST_RESCUES: u16 = 1 << 9;
 
+/// Hosts have addresses that the others do not know, so a tunnelled client may have dialled any outside address.
+pub const HOST_UNLISTED_ADDRESSES: u16 = 1 << 5;
+
 /// The tunnel address belongs to an interface that carries only the tunnel, so published ports do not answer at it.
 pub const HOST_TUNNEL_ADDRESS_CLOSED: u16 = 1 << 13;
 

@@ -18,8 +18,8 @@ use remuda_abi::{
     checksum,
     counter::{Counter, DropReason},
     endpoint::{Local, LocalKey},
-    frontend::{Frontend, OwnerKey},
-    host::{HOST_ENCRYPTS, HOST_REQUIRES_ENCRYPTION, Host},
+    frontend::{FRONTEND_DSR, Frontend, OwnerKey},
+    host::{HOST_ENCRYPTS, HOST_REQUIRES_ENCRYPTION, HOST_UNLISTED_ADDRESSES, Host},
     route::*,
     stage::Stage,
     tunnel::*,
@@ -217,7 +217,13 @@ pub fn ingress<W: Width, T: TablesOf<W>>(t: &T, host: &Host, inner: &Flow<W>) ->
         return Err(no_ports(inner));
     }
     let dst = Addresses::<W>::route(t, host.vni, inner.ip.dst_be);
-    Ok(lb::published(t, host.vni, inner, dst).ok_or(DropReason::TunnelNoFrontend)?)
+    if let Some(frontend) = lb::published(t, host.vni, inner, dst) {
+        return Ok(frontend);
+    }
+    // The reply returns through the ingress host, which sends it only from an address of its own.
+    let is_unlisted = host.flags & HOST_UNLISTED_ADDRESSES != 0 && !route::is_inside(dst);
+    let shared = lb::published_at(t, host.vni, inner.ip.proto, inner.dst_port_be(), None, is_unlisted);
+    Ok(shared.filter(|frontend| frontend.flags & FRONTEND_DSR == 0).ok_or(DropReason::TunnelNoFrontend)?)
 }
 
 #[inline(always)]

@@ -49,6 +49,17 @@ pub fn client_addresses(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Node ports answer at an address that keepalived or kube-vip adds to a node, with the backends of both nodes.
+pub fn added_address(cluster: &Cluster) -> Result<()> {
+    cluster.shell("n1", "ip address add 192.168.211.50/32 dev eth0")?;
+    eventually("the node port at the added address", &|| {
+        let found = outcome(&ask(cluster, "client", TRIES, &["tcp/192.168.211.50:30001"])?[0]);
+        ensure!(found == "a,b", "{found}");
+        Ok(())
+    })?;
+    cluster.shell("n1", "ip address del 192.168.211.50/32 dev eth0").map(drop)
+}
+
 /// The health-check node port, and the API server's own service.
 pub fn http_endpoints(cluster: &Cluster) -> Result<()> {
     let curl = "curl -s -m 5 --noproxy '*' -o /dev/null -w '%{http_code}'";

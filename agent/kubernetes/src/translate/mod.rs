@@ -70,6 +70,13 @@ impl Translator {
         self.store.departures.set_time(now);
     }
 
+    /// Sets the addresses on this node's interfaces. Node ports answer there, even if the Node does not list them.
+    pub fn set_own_addresses(&mut self, addresses: &[Ipv4Addr]) {
+        if self.nodes.own_addresses != addresses {
+            (self.nodes.own_addresses, self.dirty.has_nodes) = (addresses.to_vec(), true);
+        }
+    }
+
     /// Why this node's own object cannot be used. The assignment then keeps the nodes that it has.
     pub fn problem(&self) -> Option<&str> {
         self.nodes.problem.as_deref()

@@ -105,6 +105,7 @@ async fn start(objects: Vec<Value>, is_down: bool, wireguard: bool) -> Setup {
     let flag = is_ready.clone();
     let host = Host {
         backends: Vec::new(),
+        addresses: watch::channel(Vec::new()).1,
         encryption: encryption.subscribe(),
         is_ready: Arc::new(move || flag.load(Ordering::Relaxed)),
         problems: problems.clone(),
@@ -224,8 +225,13 @@ async fn invalid_options_are_rejected() {
         [("", "10.244.0.0/16", "node name"), ("n1", "10.0.0.0/8", "overlaps"), ("n1", "10.244.0.1/16", "host bits")]
     {
         let encryption = watch::channel(None).1;
-        let host =
-            Host { backends: Vec::new(), encryption, is_ready: Arc::new(|| true), problems: Problems::default() };
+        let host = Host {
+            backends: Vec::new(),
+            addresses: watch::channel(Vec::new()).1,
+            encryption,
+            is_ready: Arc::new(|| true),
+            problems: Problems::default(),
+        };
         let options = Options { cluster_cidr: vec![cidr.parse().unwrap()], ..options(node) };
         let (updates, _) = mpsc::channel(1);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();

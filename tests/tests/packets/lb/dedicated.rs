@@ -36,6 +36,22 @@ fn a_dedicated_address_serves_its_own_ports_and_not_the_shared_ones() {
 }
 
 #[test]
+fn a_tunnelled_client_may_have_dialled_an_unknown_address_only_where_hosts_have_such_addresses() {
+    let handed = |dialled, port| {
+        let label = Label::new(Kind::Ingress, C1_ID);
+        Tunnel { ingress: 2, label, ..tunnel(H2, H1, Kind::Ingress, syn(dialled, port).ip()) }
+    };
+    let mut d = Datapath::load();
+    d.arrives(handed(STRANGER, AT_C1)).dropped(DropReason::TunnelNoFrontend);
+    d.model.host.flags |= remuda_abi::host::HOST_UNLISTED_ADDRESSES;
+    d.write_tables().unwrap();
+    d.arrives(handed(STRANGER, AT_C1)).packet(at_c1(80));
+    for (dialled, port) in [(C2, AT_C1), (STRANGER, AT_DSR), (STRANGER, 22)] {
+        d.arrives(handed(dialled, port)).dropped(DropReason::TunnelNoFrontend);
+    }
+}
+
+#[test]
 fn a_frontend_without_a_target_port_uses_the_port_of_the_backend_that_the_tunnel_names() {
     let mut d = Datapath::load();
     let frontend = d.model.frontends.get_mut(&shared(AT_C1)).unwrap();

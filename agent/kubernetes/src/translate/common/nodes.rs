@@ -76,6 +76,8 @@ pub(crate) struct Nodes {
     records: Vec<assignment::Node>,
     sent: Sent<u32>,
     reported: BTreeMap<Key, Box<[u64]>>,
+    /// The addresses on this node's interfaces, such as those that keepalived adds. Other nodes do not know them.
+    pub(crate) own_addresses: Vec<Ipv4Addr>,
     /// Why this node's own object cannot be used.
     pub(crate) problem: Option<String>,
 }
@@ -117,6 +119,14 @@ impl Nodes {
         self.problem = problem;
         if self.problem.is_some() {
             return false;
+        }
+        let is_unlisted = |ip: &&Ipv4Addr| {
+            topology.of_address(**ip).is_none()
+                && !options.is_pod_address(**ip)
+                && !options.service_pool().contains(**ip)
+        };
+        for own in records.iter_mut().filter(|record| record.id == topology.own_id) {
+            own.frontend_ips.extend(self.own_addresses.iter().filter(is_unlisted).map(ToString::to_string));
         }
         self.records = records;
         std::mem::replace(&mut self.topology, topology) != self.topology
