@@ -2,6 +2,7 @@
 //! them Unbound, dnsmasq and Knot with the same names, round by round. Whoever answers has one core, who asks the other.
 
 mod abuse;
+mod baseline;
 mod client;
 mod cost;
 mod fleet;
@@ -100,6 +101,9 @@ pub fn run() -> Result<()> {
         }
     }
     compare(&mut report);
+    if let Some(program) = std::env::var_os(super::BASELINE_ENV) {
+        baseline::compare(&ours, program.into(), &questions, &mut report)?;
+    }
     report.print();
     report.save()
 }

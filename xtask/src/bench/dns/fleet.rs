@@ -2,16 +2,21 @@
 
 use anyhow::{Context, Result, ensure};
 use remuda_api::assignment::{Assignment, Endpoint, Node, Service};
-use remuda_lab::Lab;
+use remuda_lab::{Lab, Options, Xdp};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use super::{KERNEL, LARGE, NAME_SERVER, SERVICES, Server, ZONE, client, cost, members};
 use crate::bench::fleet::{Place, START_LIMIT, lab, place, with_client, with_containers};
 
 const HOST: &str = "h1";
+const SMALL: Range<u32> = 0..SERVICES;
 /// Its number among containers; the second one is on another host.
 const GREEDY: usize = 2;
+/// The number of the only container of a [`Baseline`].
+const BASELINE_CLIENT: usize = 3;
+const BASELINE_LAB: &str = "bench-baseline";
 /// Where the members are said to run; no packet is sent there.
 const ELSEWHERE: &str = "192.0.2.2";
 /// Addresses of members, in the block of that host; its first ones are the host's own.
@@ -30,6 +35,27 @@ pub struct Fleet {
     lab: Lab,
 }
 
+/// A host with the same services that runs another release.
+pub struct Baseline {
+    pub servers: [Server; 2],
+    _lab: Lab,
+}
+
+impl Baseline {
+    pub fn up(program: PathBuf) -> Result<Baseline> {
+        Lab::down(BASELINE_LAB)?;
+        let lab =
+            Lab::up(&Options { remuda: program, ..Options::new(BASELINE_LAB, 1).from_files().with_xdp(Xdp::Off) })?;
+        let empty = Assignment { containers: Vec::new(), ..with_containers(lab.assignment(HOST)?, 0, &[]) };
+        let assignment = with_services(with_client(empty, BASELINE_CLIENT));
+        lab.assign(HOST, &assignment)?;
+        let client = place(BASELINE_CLIENT)?;
+        lab.wait_synced(HOST, assignment.generation, START_LIMIT)?;
+        // An older kernel program may leave the long responses to the agent.
+        Ok(Baseline { servers: servers(&lab, &client, &[SMALL])?, _lab: lab })
+    }
+}
+
 impl Fleet {
     pub fn up() -> Result<Fleet> {
         let lab = lab(1)?;
@@ -42,27 +68,11 @@ impl Fleet {
 
     /// The kernel's programs and the agent's name server, each proven to be who answers.
     pub fn servers(&self) -> Result<[Server; 2]> {
-        let told = self.lab.assignment(HOST)?;
-        let dns_ip = &told.fleet.as_ref().context("the assignment has no fleet settings")?.dns_ip;
-        let address = format!("{dns_ip}:53").parse().context("the DNS server's address")?;
-        let pid = self.lab.pid(HOST)?;
-        cost::give_core(pid)?;
-        let server = |name, has_option| Server { name, address, client: self.container.netns.clone(), has_option, pid };
-        let servers = [server(KERNEL, false), server(NAME_SERVER, true)];
-        for (server, by_kernel) in servers.iter().zip([LARGE.end, 0]) {
-            let before = self.answered_by_kernel()?;
-            for services in [0..SERVICES, LARGE] {
-                client::one_by_one(server, services.clone(), services.len())?;
-            }
-            let counted = self.answered_by_kernel()? - before;
-            ensure!(counted == u64::from(by_kernel), "{}: the kernel answered {counted}, not {by_kernel}", server.name);
-        }
-        Ok(servers)
+        servers(&self.lab, &self.container, &[SMALL, LARGE])
     }
 
     pub fn answered_by_kernel(&self) -> Result<u64> {
-        let said = self.lab.ask(HOST, "counters")?;
-        said["counters"]["names_answered"].as_u64().with_context(|| format!("no names_answered counter in {said}"))
+        answered_by_kernel(&self.lab)
     }
 
     /// Namespace of the client outside, which is idle here.
@@ -78,6 +88,31 @@ impl Fleet {
     pub fn dir(&self) -> PathBuf {
         self.lab.dir()
     }
+}
+
+/// `in_kernel`: the services for which the kernel must answer.
+fn servers(lab: &Lab, client: &Place, in_kernel: &[Range<u32>]) -> Result<[Server; 2]> {
+    let told = lab.assignment(HOST)?;
+    let dns_ip = &told.fleet.as_ref().context("the assignment has no fleet settings")?.dns_ip;
+    let address = format!("{dns_ip}:53").parse().context("the DNS server's address")?;
+    let pid = lab.pid(HOST)?;
+    cost::give_core(pid)?;
+    let server = |name, has_option| Server { name, address, client: client.netns.clone(), has_option, pid };
+    let servers = [server(KERNEL, false), server(NAME_SERVER, true)];
+    for (server, by_kernel) in servers.iter().zip([in_kernel.iter().map(|services| services.len() as u64).sum(), 0]) {
+        let before = answered_by_kernel(lab)?;
+        for services in in_kernel {
+            client::one_by_one(server, services.clone(), services.len())?;
+        }
+        let counted = answered_by_kernel(lab)? - before;
+        ensure!(counted == by_kernel, "{}: the kernel answered {counted}, not {by_kernel}", server.name);
+    }
+    Ok(servers)
+}
+
+fn answered_by_kernel(lab: &Lab) -> Result<u64> {
+    let said = lab.ask(HOST, "counters")?;
+    said["counters"]["names_answered"].as_u64().with_context(|| format!("no names_answered counter in {said}"))
 }
 
 fn with_services(mut told: Assignment) -> Assignment {
