@@ -21,10 +21,12 @@ on() {
     nsenter --net="/run/netns/$host" "$@"
 }
 
+# Under emulation, an agent needs minutes to load its programs, and a guest that prints nothing counts as hung.
 retry() {
-    for _ in $(seq 300); do
+    for _ in $(seq 150); do
         "$@" >/dev/null 2>&1 && return
-        sleep 1
+        echo "waiting for: $*"
+        sleep 8
     done
     "$@"
 }
