@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 /// Emulation is some twenty times slower than the machine; a guest that says nothing for so long hangs.
 const SILENCE_LIMIT: Duration = Duration::from_secs(8 * 60);
-const LIMIT: Duration = Duration::from_secs(45 * 60);
+/// Linux 6.18 has the slowest verifier, and takes 45 minutes on a busy machine.
+const LIMIT: Duration = Duration::from_secs(90 * 60);
 /// End to end: two hosts, a client outside, a published port on both, the client's own address kept; and by uplinks that
 /// the kernel here may not have. Also outbound NAT, whose choice of ports differs between kernels.
 const END_TO_END: &str = "a_published_port_answers_on_both_hosts uplinks:: snat::";
