@@ -267,10 +267,8 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
     ports::remove(kernel, keys)?;
     let (mut positions, mut values) = (Vec::new(), Vec::new());
     for (position, key) in keys.iter().enumerate() {
-        if !twin(*key)
-            .filter(|twin| !keys.contains(twin))
-            .map_or(Ok(false), |twin| ports::rewrite(kernel, vni, twin))?
-        {
+        let staying = twin(*key).filter(|twin| !keys.contains(twin));
+        if !staying.map_or(Ok(false), |twin| ports::rewrite(kernel, vni, twin))? {
             positions.push(position);
             values.push(Raw(key_value(vni, *key)));
         }
