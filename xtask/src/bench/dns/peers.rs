@@ -47,7 +47,9 @@ impl Peers {
             cost::give_core(pid)?;
             let address = format!("{SERVERS_IP}:{port}").parse().context("a peer's address")?;
             let server = Server { name, address, client: container.to_owned(), has_option: false, pid };
-            client::one_by_one(&server, 0..SERVICES, SERVICES as usize)?;
+            // Unbound listens before it has read its records.
+            let answers = || client::one_by_one(&server, 0..SERVICES, SERVICES as usize).map(Some);
+            remuda_lab::wait_for(&format!("{name} answers"), crate::bench::fleet::START_LIMIT, answers)?;
             peers.servers.push(server);
         }
         Ok(peers)
