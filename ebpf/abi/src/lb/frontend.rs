@@ -104,8 +104,8 @@ impl Policy {
     }
 }
 
-/// Of a VIP: the dialled port may have an entry of its own, which then counts; this one is for all other ports. Without
-/// it nobody looks a second time. Of a published port: the same holds for the dialled address.
+/// The destination port of a VIP, or the destination address of a published port, may have its own entry, which takes
+/// precedence over this one. The flag makes the programs look for that entry.
 pub const FRONTEND_BY_PORT: u16 = 1;
 /// Backends answer outside clients directly, not by the ingress host.
 pub const FRONTEND_DSR: u16 = 2;
