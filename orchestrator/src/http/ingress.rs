@@ -9,7 +9,7 @@ use remuda_api::event::EventKind;
 use remuda_api::ingress::{Certificate, CertificateUpload, IngressEnable, IngressStatus, RouteTrace};
 use remuda_api::moment::rfc3339;
 use remuda_api::names;
-use remuda_api::resource::{FieldError, Problem};
+use remuda_api::resource::Problem;
 use remuda_decide::state::State;
 use remuda_ingress::certificates::{self, CERTIFICATES_MAX, SELF_SIGNED};
 use remuda_ingress::service::{self, Context};
@@ -88,7 +88,9 @@ pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
     let query = query.only(&["url"])?;
     let (state, table) = crate::ingress::table(&fleet).await;
     let view = View::new(&state, &table, &fleet.vault, fleet.now_ms());
-    remuda_ingress::trace::url(&view, query.required("url")?).map(Json).map_err(|error| invalid("url", error))
+    remuda_ingress::trace::url(&view, query.required("url")?)
+        .map(Json)
+        .map_err(|error| Refusal::invalid_field("url", error))
 }
 
 /// List the certificates of the ingress
@@ -110,14 +112,17 @@ pub async fn store_certificate(
     Path(name): Path<String>,
     Body(upload): Body<CertificateUpload>,
 ) -> Result<Json<Certificate>, Refusal> {
-    names::check_dotted(&name).map_err(|error| invalid("name", format!("{name:?} {error}")))?;
+    names::check_dotted(&name).map_err(|error| Refusal::invalid_field("name", format!("{name:?} {error}")))?;
     let record = certificates::record(&name, &upload.chain_pem, &upload.key_pem.0, &fleet.vault);
-    let record = record.map_err(|error| invalid("certificate", error))?;
+    let record = record.map_err(|error| Refusal::invalid_field("certificate", error))?;
     if record.hosts.is_empty() {
-        return Err(invalid("certificate", "it has no DNS name in its subjectAltName, which clients require".into()));
+        return Err(Refusal::invalid_field(
+            "certificate",
+            "it has no DNS name in its subjectAltName, which clients require".into(),
+        ));
     }
     if record.not_after_ms <= fleet.now_ms() {
-        return Err(invalid("certificate", format!("it expired at {}", rfc3339(record.not_after_ms))));
+        return Err(Refusal::invalid_field("certificate", format!("it expired at {}", rfc3339(record.not_after_ms))));
     }
     let key = name.clone();
     let stored = fleet.change(move |state, now_ms| {
@@ -168,8 +173,4 @@ pub(super) fn require_user_stack(stack: &str) -> Result<(), Refusal> {
 pub(super) fn admit(fleet: &Fleet, before: &State, state: &mut State, stack: &str) -> Result<Vec<String>, Refusal> {
     let context = Context { api_address: &fleet.address, now_ms: fleet.now_ms() };
     admit::stack(&fleet.memory.routes, before, state, stack, context).map_err(Refusal::invalid)
-}
-
-fn invalid(field: &str, message: String) -> Refusal {
-    Refusal::invalid(vec![FieldError { field: field.into(), message }])
 }

@@ -7,7 +7,7 @@ use axum::response::Response;
 use remuda_api::environment::{EnvironmentChange, EnvironmentSettings};
 use remuda_api::event::EventKind;
 use remuda_api::policy::{PUBLISHED_IDENTITY_FEATURE, PublishedPolicy};
-use remuda_api::resource::{FieldError, Problem};
+use remuda_api::resource::Problem;
 use remuda_decide::network::routed;
 
 use crate::fleet::Fleet;
@@ -54,10 +54,12 @@ pub async fn change(
             && let Some(host) = state.host_without(PUBLISHED_IDENTITY_FEATURE)
         {
             let message = format!("the agent on host {host} would not enforce it: upgrade it first");
-            return Err(invalid("published_policy", message));
+            return Err(Refusal::invalid_field("published_policy", message));
         }
         let routed_clients = match &wish.routed_clients {
-            Some(ranges) => routed::accept(state, ranges).map_err(|message| invalid("routed_clients", message))?,
+            Some(ranges) => {
+                routed::accept(state, ranges).map_err(|message| Refusal::invalid_field("routed_clients", message))?
+            }
             None => held.routed_clients.clone(),
         };
         let next = EnvironmentSettings {
@@ -83,8 +85,4 @@ pub async fn change(
     });
     let (settings, _) = outcome.await?;
     Ok(Tag::environment(&settings).on(settings))
-}
-
-fn invalid(field: &str, message: String) -> Refusal {
-    Refusal::invalid(vec![FieldError { field: field.into(), message }])
 }

@@ -55,6 +55,10 @@ impl Refusal {
         };
         Refusal { errors, ..Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, detail) }
     }
+    /// The same with a single error.
+    pub fn invalid_field(field: &str, message: String) -> Refusal {
+        Refusal::invalid(vec![FieldError { field: field.into(), message }])
+    }
     /// The errors of a body that failed validation. Any other refusal is returned as it is.
     pub fn into_field_errors(self) -> Result<Vec<FieldError>, Refusal> {
         if self.errors.is_empty() { Err(self) } else { Ok(self.errors) }
