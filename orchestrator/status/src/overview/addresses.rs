@@ -54,7 +54,7 @@ fn check_host_ports(
     is_visible: &dyn Fn(&str) -> bool,
     findings: &mut Findings,
 ) {
-    let can_forward = ip.is_ipv4() && holder.facts.features.iter().any(|feature| feature == HOST_PORTS_FEATURE);
+    let can_forward = ip.is_ipv4() && state.has_feature(holder.id, HOST_PORTS_FEATURE);
     let (holder_id, holder) = (holder.id, &holder.name);
     for service in state.services.values().filter(|service| is_visible(&service.stack)) {
         let mut local =
