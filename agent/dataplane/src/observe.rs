@@ -62,7 +62,7 @@ fn routes(kernel: &Kernel, vni: u32) -> BTreeMap<Ipv4Network, Route> {
 
 fn nodes(kernel: &Kernel) -> BTreeMap<u16, Node> {
     let entries = kernel.maps.nodes.iter().flatten();
-    entries.map(|(ip, node)| (node.0.node_id, Node { id: node.0.node_id, underlay_ip: ip_of(ip) })).collect()
+    entries.map(|(ip, node)| (node.0.node_id, Node::ipv4(node.0.node_id, ip_of(ip)))).collect()
 }
 
 /// Endpoints that work: device, entries, hook and namespace are all there.

@@ -1,6 +1,7 @@
 //! One step towards what should be. Every action is idempotent, atomic for its object, and prints as one line.
 
 mod host;
+mod node;
 mod rescue;
 
 use std::fmt;
@@ -14,6 +15,7 @@ use remuda_api::engine::EngineSpec;
 use remuda_ring::Member;
 
 pub use host::{HostConfig, Protection, in_prefix, masquerade_address, routed_address};
+pub use node::{Node, is_placeholder, placeholder_address};
 pub use rescue::Rescue;
 
 /// A step of the plan, done by the module its variant is grouped under.
@@ -119,12 +121,6 @@ pub enum Route {
     Floating,
     /// An external address at which only its own ports ([`FrontendKey::External`]) answer.
     Dedicated,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Node {
-    pub id: u16,
-    pub underlay_ip: Ipv4Addr,
 }
 
 /// How a unit is wired.
@@ -330,8 +326,8 @@ impl fmt::Display for Action {
             }
             Self::PutRoute(prefix, route) => write!(f, "route {prefix} -> {route}"),
             Self::RemoveRoute(prefix) => write!(f, "remove route {prefix}"),
-            Self::PutNode(n) => write!(f, "peer node {} at {}", n.id, n.underlay_ip),
-            Self::RemoveNode(n) => write!(f, "remove peer node {} at {}", n.id, n.underlay_ip),
+            Self::PutNode(n) => write!(f, "peer {n}"),
+            Self::RemoveNode(n) => write!(f, "remove peer {n}"),
             Self::CreateUnit(u) => write!(f, "create container {} (revision {})", u.name, u.spec_revision),
             Self::StartUnit(name) => write!(f, "start {name}"),
             Self::StopUnit { name, signal, grace_ms } if signal.is_empty() => {

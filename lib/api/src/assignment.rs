@@ -183,7 +183,7 @@ pub struct Node {
     pub id: u32,
     #[prost(string, tag = "2")]
     pub name: String,
-    /// The tunnel address.
+    /// The tunnel address: IPv4, or IPv6 if the host has only that.
     #[prost(string, tag = "3")]
     pub underlay_ip: String,
     /// Address blocks of its endpoints, CIDR; the first address of the first block is the host endpoint's.
@@ -215,6 +215,14 @@ pub struct Node {
     #[prost(bool, tag = "130")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub routes_natively: bool,
+    /// The IPv6 tunnel address of a dual-stack host. Empty unless some pair of hosts in the environment uses IPv6.
+    #[prost(string, tag = "180")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub underlay_ip6: String,
+    /// The dual-stack peers with which it uses IPv6 instead of IPv4. One of the two records lists a pair.
+    #[prost(uint32, repeated, tag = "181")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ipv6_peers: Vec<u32>,
 }
 
 /// A container of the environment as others see it.

@@ -58,7 +58,7 @@ pub const REPORT_INTERVAL_MS: u64 = 500;
 pub struct HostFacts {
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Tunnel address, IPv4 text.
+    /// The tunnel address: IPv4, or IPv6 if the host has only that.
     #[prost(string, tag = "2")]
     pub underlay_ip: String,
     /// All global addresses on its uplinks.
@@ -131,6 +131,10 @@ pub struct HostFacts {
     #[prost(message, repeated, tag = "136")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub announcements: Vec<crate::assignment::floating::Announcement>,
+    /// The IPv6 address at which a dual-stack host can also carry the tunnel. Empty on other hosts.
+    #[prost(string, tag = "180")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub underlay_ip6: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

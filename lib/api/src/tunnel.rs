@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub mod family;
 pub mod native;
 
 /// What the tunnel adds to a packet: outer IPv4, UDP and VXLAN headers, and the inner Ethernet header.

@@ -193,7 +193,7 @@ impl Pair {
     pub fn everything(&self, host: u8) -> Vec<Action> {
         let mut actions = vec![Action::SetHost(self.config(host))];
         let other = 3 - host;
-        actions.push(Action::PutNode(Node { id: self.node_id(other), underlay_ip: underlay(other) }));
+        actions.push(Action::PutNode(Node::ipv4(self.node_id(other), underlay(other))));
         let network = |text: &str| text.parse().expect("a network");
         for of in [1, 2] {
             let block = Route::Block { node_id: self.node_id(of), underlay_ip: underlay(of) };
@@ -243,6 +243,7 @@ impl Pair {
             node_id: self.node_id(host),
             vni: 5,
             underlay_ip: underlay(host),
+            underlay_ip6: None,
             overlay_ip: [10, 42, host, 1].into(),
             endpoint_id: 100 * u32::from(host),
             blocks: vec![format!("10.42.{host}.0/26").parse().expect("a network")],

@@ -88,6 +88,7 @@ mod tests {
             node_id: 7,
             vni: 1,
             underlay_ip: [192, 0, 2, 1].into(),
+            underlay_ip6: None,
             overlay_ip: [10, 42, 0, 1].into(),
             endpoint_id: 1,
             blocks: vec!["10.42.0.0/26".parse().unwrap()],

@@ -22,7 +22,7 @@ pub(crate) fn put_node(kernel: &mut OverlayState, node: Node) -> Result<(), Kern
         && old != key
     {
         // A node that moved: nobody else may speak from its old address.
-        remove_node(kernel, Node { id: node.id, underlay_ip: ip_of(old) })?;
+        remove_node(kernel, Node::ipv4(node.id, ip_of(old)))?;
     }
     kernel.maps.node_addresses.insert(u32::from(node.id), key, 0).attempt(what)?;
     kernel.maps.nodes.insert(key, Raw(NodeValue { node_id: node.id, pad: 0 }), 0).attempt(what)?;
@@ -107,7 +107,7 @@ pub(crate) fn as_route(value: RouteValue) -> Option<Route> {
 pub(crate) fn remove_all(kernel: &mut OverlayState) -> Result<(), KernelError> {
     let peers: Vec<(u32, NodeValue)> = kernel.maps.nodes.iter().flatten().map(|(ip, n)| (ip, n.0)).collect();
     for (ip, node) in peers {
-        remove_node(kernel, Node { id: node.node_id, underlay_ip: ip_of(ip) })?;
+        remove_node(kernel, Node::ipv4(node.node_id, ip_of(ip)))?;
     }
     Ok(())
 }

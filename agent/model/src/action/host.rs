@@ -9,8 +9,12 @@ use ipnetwork::Ipv4Network;
 pub struct HostConfig {
     pub node_id: u16,
     pub vni: u32,
-    /// The local address of the tunnel. Behind 1:1 NAT, this is the private address.
+    /// The local address of the tunnel. Behind 1:1 NAT, this is the private address. On a host without IPv4, it is
+    /// [`super::placeholder_address`].
     pub underlay_ip: Ipv4Addr,
+    /// The local address of the tunnel to peers that are reached over IPv6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub underlay_ip6: Option<Ipv6Addr>,
     /// Address and endpoint id of `remuda0`.
     pub overlay_ip: Ipv4Addr,
     pub endpoint_id: u32,

@@ -5,10 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
 use remuda_api::assignment::{self, Assignment};
+use remuda_api::tunnel::family::{self, Family};
 
 use super::check::Checker;
 use super::checks::Check;
-use crate::action::{HostConfig, Node, Route};
+use crate::action::{HostConfig, Node, Route, placeholder_address};
 
 /// The owner in the route to an address that this host cannot reach, because it is in another private network. The
 /// route exists because packets for published ports carry that address through the tunnel.
@@ -56,13 +57,23 @@ pub(super) fn nodes(assignment: &Assignment, check: &mut Checker) -> BTreeMap<u1
     for record in &assignment.nodes {
         let name = format!("node {} ({})", record.id, record.name);
         let mut at = check.record(name.as_str());
-        let (id, advertised_ip) = (at.node_id("id", record.id), at.ip("underlay_ip", &record.underlay_ip));
+        let id = at.node_id("id", record.id);
+        let advertised_ip = match at.address("underlay_ip", &record.underlay_ip) {
+            IpAddr::V4(ip) => ip,
+            IpAddr::V6(_) => placeholder_address(id),
+        };
+        if !record.underlay_ip6.is_empty() && record.underlay_ip6.parse::<Ipv6Addr>().is_err() {
+            let text = &record.underlay_ip6;
+            at.problem("underlay_ip6", format!("is {text:?}: expected an IPv6 address such as 2001:db8::5"));
+        }
+        let underlay_ip6 = own.and_then(family::address6).and(family::address6(record));
+        let family = own.map_or(Some(Family::Ipv4), |own| family::between(own, record));
         let private_ip = (!record.private_ip.is_empty()).then(|| at.ip("private_ip", &record.private_ip));
         let underlay_ip = own.and_then(|own| tunnel_address(own, record).parse().ok()).unwrap_or(advertised_ip);
         let addresses: Vec<IpAddr> = record.frontend_ips.iter().map(|ip| at.address("frontend_ips", ip)).collect();
         let (frontend_ips, frontend_ips6) = by_family(&addresses);
         let checked = CheckedNode {
-            node: Node { id, underlay_ip },
+            node: Node { id, underlay_ip, underlay_ip6, family },
             advertised_ip,
             private_ip,
             blocks: record.blocks.iter().map(|block| at.network("blocks", block)).collect(),

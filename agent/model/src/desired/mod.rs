@@ -275,6 +275,7 @@ fn host(
         node_id: own.map_or(0, |own| own.node.id),
         vni: environment.id,
         underlay_ip: own.map_or(Ipv4Addr::UNSPECIFIED, |own| own.node.underlay_ip),
+        underlay_ip6: own.and_then(|own| own.node.underlay_ip6),
         overlay_ip: own.and_then(|own| own.blocks.first()).map_or(Ipv4Addr::UNSPECIFIED, first_address),
         endpoint_id: own.map_or(0, |own| own.host_endpoint_id),
         blocks: own.map_or_else(Vec::new, |own| own.blocks.clone()),

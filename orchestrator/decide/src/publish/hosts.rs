@@ -56,5 +56,6 @@ fn node(state: &State, node: &state::Node) -> Node {
         private_network: node.facts.private_network,
         public_keys: node.public_keys.clone(),
         routes_natively: crate::network::native::is_enabled(state, node),
+        ..Node::default()
     }
 }
