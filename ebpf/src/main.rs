@@ -88,13 +88,6 @@ mod entry {
     }
     #[classifier]
     #[inline(always)]
-    pub fn uplink_guarded(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_guarded(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
     pub fn endpoint_rare(c: TcContext) -> i32 {
         let mut p = Skb::new(&c);
         let v = stages::endpoint_rare(&mut p, &Maps);
@@ -266,20 +259,6 @@ mod entry {
     }
     #[classifier]
     #[inline(always)]
-    pub fn policy_check(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::policy_check(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn policy_check_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::policy_check_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
     pub fn policy_decide(c: TcContext) -> i32 {
         let mut p = Skb::new(&c);
         let v = stages::policy_decide(&mut p, &Maps);
@@ -292,34 +271,20 @@ mod entry {
         let v = stages::policy_decide_v6(&mut p, &Maps);
         crate::bpf::netpolicy::conclude(&mut p, v)
     }
-    #[classifier]
-    #[inline(always)]
-    pub fn native_send(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::native_send(&mut p, &Maps);
-        p.conclude(v)
+    /// Defines a program for each stage that only runs the function of the same name in [`stages`].
+    macro_rules! plain_stages {
+        ($($name:ident),*) => { $(
+            #[classifier]
+            #[inline(always)]
+            pub fn $name(c: TcContext) -> i32 {
+                let mut p = Skb::new(&c);
+                let v = stages::$name(&mut p, &Maps);
+                p.conclude(v)
+            }
+        )* };
     }
-    #[classifier]
-    #[inline(always)]
-    pub fn native_receive(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::native_receive(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn native_send_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::native_send_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn native_receive_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::native_receive_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
+    plain_stages!(uplink_guarded, policy_check, policy_check_v6);
+    plain_stages!(native_send, native_receive, native_send_v6, native_receive_v6, send_over_v6, receive_over_v6);
     #[classifier]
     #[inline(always)]
     pub fn log_tc(c: TcContext) -> i32 {

@@ -24,6 +24,7 @@ use remuda_abi::{
     rescue::Rescue,
     route::{Node, Route, RouteKind},
     traffic::Failure,
+    tunnel6::{Peer6, SEND_IPV4},
 };
 
 /// Look-ups whose key holds an address: one map per width.
@@ -91,6 +92,18 @@ pub trait NativeTables {
     fn native_tick(&self) -> u32;
 }
 
+/// The maps of the tunnel over IPv6.
+pub trait Tunnel6Tables {
+    fn peer6(&self, node_underlay_ip_be: u32) -> Option<Peer6>;
+    /// [`Peer6::send`] of any peer.
+    #[inline(always)]
+    fn send_family(&self, node_underlay_ip_be: u32) -> u32 {
+        self.peer6(node_underlay_ip_be).map_or(SEND_IPV4, |peer| peer.send)
+    }
+    /// The `node_underlay_ip_be` of the peer with this IPv6 tunnel address.
+    fn node6(&self, ip_be: Ip6) -> Option<u32>;
+}
+
 /// The outcomes of TCP connections, per backend.
 pub trait OutcomeTables {
     fn is_avoided(&self, key: &remuda_abi::outcome::OutcomeKey) -> bool;
@@ -98,7 +111,7 @@ pub trait OutcomeTables {
     fn note_outcome(&self, key: &remuda_abi::outcome::OutcomeKey, outcome: remuda_abi::outcome::Outcome);
 }
 
-pub trait Tables: OutcomeTables + NativeTables + Addresses<V4> + Addresses<V6> + PolicyTables {
+pub trait Tables: OutcomeTables + NativeTables + Tunnel6Tables + Addresses<V4> + Addresses<V6> + PolicyTables {
     /// `None` until the agent has described this host. A reference into the live value: fields may
     /// change between two reads, each field is written whole.
     fn host(&self) -> Option<&Host>;

@@ -10,6 +10,7 @@ pub(crate) mod namespaces;
 mod protection;
 mod sources;
 pub(crate) mod state;
+mod tunnel_port;
 mod uplinks;
 
 use std::collections::BTreeSet;
@@ -27,11 +28,13 @@ use remuda_abi::host::{
 use remuda_abi::names::program;
 use remuda_abi::socket::{SOCKET_HOST, SocketEndpoint};
 use remuda_abi::tunnel::TUNNEL_BYTES;
+use remuda_abi::tunnel6::HOST_TUNNEL6;
 use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::devices::HOST_DEVICE;
-use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan};
+use rtnetlink::{LinkUnspec, LinkVeth};
 
 use self::state::HostState;
+use self::tunnel_port::claim_tunnel_port;
 use self::uplinks::Hooks;
 use crate::bpf::entries::be;
 use crate::bpf::maps::Raw;
@@ -275,6 +278,8 @@ fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &D
     let is_closed = kernel.interfaces.is_some_and(|interfaces| interfaces.is_tunnel_address_closed);
     let closed = if is_closed { HOST_TUNNEL_ADDRESS_CLOSED } else { 0 };
     let unlisted = if config.is_serverless { HOST_UNLISTED_ADDRESSES } else { 0 };
+    // An older agent removes the map and keeps the flag.
+    let tunnel6 = if kernel.maps.peers6.keys().next().is_some() { HOST_TUNNEL6 } else { 0 };
     let (pools, more) = inside(config);
     let host = Host {
         abi_version: remuda_abi::ABI_VERSION,
@@ -289,7 +294,12 @@ fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &D
         node_id: config.node_id,
         uplink_mtu_bytes: mtu_bytes.min(u16::MAX.into()) as u16,
         flags: now.flags
-            & !(HOST_MORE_POOLS | HOST_XDP_REDIRECTS | HOST_TUNNEL_ADDRESS_CLOSED | HOST_UNLISTED_ADDRESSES)
+            & !(HOST_MORE_POOLS
+                | HOST_XDP_REDIRECTS
+                | HOST_TUNNEL_ADDRESS_CLOSED
+                | HOST_UNLISTED_ADDRESSES
+                | HOST_TUNNEL6)
+            | tunnel6
             | unlisted
             | more
             | redirects
@@ -297,6 +307,7 @@ fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &D
         ring_generation: now.ring_generation,
         prefix6_be: host6::prefix_be(config),
         node_ip6_be: host6::own_address(config),
+        tunnel_ip6_be: host6::tunnel_address(config),
         answers_per_tick: ANSWERS_PER_TICK,
         closed_ports: protection::closed_ports(config),
         frontend_flow_cost_ns: cost_ns(kernel.flow_rates.port),
@@ -305,31 +316,6 @@ fn encode(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks, device: &D
         ..now
     };
     Ok(protection::with(config.protection, &now, host))
-}
-
-fn claim_tunnel_port(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelError> {
-    let what = || {
-        format!(
-            "create {GRO_DEVICE} on UDP port {} (another VXLAN device or program may be using the port)",
-            config.tunnel_port
-        )
-    };
-    if kernel.netlink.device(GRO_DEVICE).attempt(what)?.is_some_and(|device| device.vxlan_port != config.tunnel_port) {
-        kernel.netlink.delete(GRO_DEVICE).attempt(what)?;
-    }
-    if kernel.netlink.device(GRO_DEVICE).attempt(what)?.is_none() {
-        let vxlan = LinkMessageBuilder::<LinkVxlan>::new(GRO_DEVICE)
-            .collect_metadata(true)
-            .learning(false)
-            .port(config.tunnel_port);
-        kernel.netlink.create(vxlan.build()).attempt(what)?;
-    }
-    without_ipv6(GRO_DEVICE);
-    // Tunnel packets to another address of this host, or over IPv6, are not our hook's on the uplink: the kernel would
-    // let them out here, into the host's stack. No endpoint has this interface, so the program drops all of it.
-    let device = existing(kernel.netlink, GRO_DEVICE)?;
-    kernel.programs.attach(program::ENDPOINT, &device)?;
-    kernel.netlink.set(LinkUnspec::new_with_name(GRO_DEVICE).up().build()).attempt(what)
 }
 
 /// What is wrong with the host, as one line; `None` when everything is as `config` says.

@@ -19,6 +19,7 @@ use crate::host::endpoint;
 use crate::lb::rescues;
 use crate::netlink::Device;
 use crate::overlay::peers::as_route;
+use crate::overlay::peers6;
 
 /// Reads everything. Entries whose device died are removed on the way: they describe nothing any more.
 pub(crate) fn observe(kernel: &mut Kernel) -> Result<ObservedKernel, KernelError> {
@@ -62,7 +63,7 @@ fn routes(kernel: &Kernel, vni: u32) -> BTreeMap<Ipv4Network, Route> {
 
 fn nodes(kernel: &Kernel) -> BTreeMap<u16, Node> {
     let entries = kernel.maps.nodes.iter().flatten();
-    entries.map(|(ip, node)| (node.0.node_id, Node::ipv4(node.0.node_id, ip_of(ip)))).collect()
+    entries.map(|(ip, node)| (node.0.node_id, peers6::observe(&kernel.maps, node.0.node_id, ip_of(ip)))).collect()
 }
 
 /// Endpoints that work: device, entries, hook and namespace are all there.

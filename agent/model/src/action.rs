@@ -12,6 +12,7 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 pub use remuda_abi::frontend::Policy;
 use remuda_api::assignment::{File, Ring};
 use remuda_api::engine::EngineSpec;
+pub use remuda_api::tunnel::family::Family;
 use remuda_ring::Member;
 
 pub use host::{HostConfig, Protection, in_prefix, masquerade_address, routed_address};
@@ -322,7 +323,9 @@ impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SetHost(h) => {
-                write!(f, "configure host: node {} at {}, remuda0 {}", h.node_id, h.underlay_ip, h.overlay_ip)
+                let ip6 = h.underlay_ip6.filter(|_| is_placeholder(h.underlay_ip));
+                let ip = ip6.map_or(h.underlay_ip.into(), std::net::IpAddr::V6);
+                write!(f, "configure host: node {} at {ip}, remuda0 {}", h.node_id, h.overlay_ip)
             }
             Self::PutRoute(prefix, route) => write!(f, "route {prefix} -> {route}"),
             Self::RemoveRoute(prefix) => write!(f, "remove route {prefix}"),
@@ -363,6 +366,7 @@ impl fmt::Display for Action {
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Block { node_id, underlay_ip } if is_placeholder(*underlay_ip) => write!(f, "node {node_id}"),
             Self::Block { node_id, underlay_ip } => write!(f, "node {node_id} at {underlay_ip}"),
             Self::Pool => f.write_str("unassigned"),
             Self::Vip => f.write_str("VIPs"),

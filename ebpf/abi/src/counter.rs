@@ -329,6 +329,10 @@ numbered! {
         /// A local process sent a packet for an overlay address directly through an uplink, where a peer could take it for
         /// native container traffic.
         UnmarkedNative = 132, "unmarked_native";
+
+        /// The packet is for a host with which this host has no address family in common: one has only IPv4, and the other
+        /// only IPv6.
+        NoCommonFamily = 135, "no_common_family";
     }
 }
 

@@ -54,8 +54,11 @@ pub struct Host {
     pub wireguard_send_ifindex: u32,
     /// The WireGuard devices on which decrypted tunnel packets arrive; 0 = none.
     pub wireguard_ifindexes: [u32; 2],
+    /// The source of tunnel packets with an outer IPv6 header, and the destination at which they are accepted; all zero =
+    /// none.
+    pub tunnel_ip6_be: Ip6,
 }
-plain!(Host = 164 / 4);
+plain!(Host = 180 / 4);
 
 /// Tunnel packets leave through [`Host::wireguard_send_ifindex`], and XDP forwards none.
 pub const HOST_ENCRYPTS: u16 = 1 << 1;

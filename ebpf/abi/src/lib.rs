@@ -11,6 +11,7 @@
 //! - [`counter`]: what is counted, and the named reason of every drop
 //! - [`admission`]: how many new flows are let in
 //! - [`tunnel`]: wire format 1
+//! - [`tunnel6`]: peers that are reached over IPv6
 //! - [`native`]: peers that are reached without the tunnel
 //! - [`frontend`]: frontends, backends, lists, rings, owners
 //! - [`port_ring`], [`port_rules`], [`own`]: what XDP knows of a published port, its clients and its addresses
@@ -53,6 +54,7 @@ pub mod route;
 pub mod socket;
 pub mod stage;
 pub mod tunnel;
+pub mod tunnel6;
 
 pub use lb::{admission, clients, frontend, outcome, own, policy, port_ring, port_rules, rescue, traffic};
 
@@ -61,7 +63,7 @@ pub use lb::{admission, clients, frontend, outcome, own, policy, port_ring, port
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 13;
+pub const ABI_VERSION: u32 = 14;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;

@@ -26,6 +26,10 @@ pub mod map {
     pub const NEXT_HOPS: &str = "NEXT_HOPS";
     /// Hash: node_underlay_ip_be (u32) -> [`crate::native::NativePeer`].
     pub const NATIVE_PEERS: &str = "NATIVE_PEERS";
+    /// Hash: node_underlay_ip_be (u32) -> [`crate::tunnel6::Peer6`].
+    pub const PEERS6: &str = "PEERS6";
+    /// Hash: a peer's IPv6 tunnel address ([`crate::addr::Ip6`]) -> node_underlay_ip_be (u32).
+    pub const NODES6: &str = "NODES6";
     /// Hash: one of this host's frontend addresses, `_be` (u32) -> u32 (1).
     pub const OWN4: &str = "OWN4";
     /// Array: [`crate::own::own_near`], u32.
@@ -166,6 +170,8 @@ pub mod map {
         NODE_ADDRESSES,
         NEXT_HOPS,
         NATIVE_PEERS,
+        PEERS6,
+        NODES6,
         OWN4,
         OWN_NEAR,
         COUNTERS,
@@ -292,6 +298,8 @@ pub mod program {
     pub const NATIVE_RECEIVE: &str = "native_receive";
     pub const NATIVE_SEND_V6: &str = "native_send_v6";
     pub const NATIVE_RECEIVE_V6: &str = "native_receive_v6";
+    pub const SEND_OVER_V6: &str = "send_over_v6";
+    pub const RECEIVE_OVER_V6: &str = "receive_over_v6";
     /// tc and XDP, never attached: they write the decision log and are loaded only if it is on.
     pub const LOG_TC: &str = "log_tc";
     pub const LOG_XDP: &str = "log_xdp";

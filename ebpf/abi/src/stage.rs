@@ -65,13 +65,17 @@ pub enum Stage {
     NativeReceive = 30,
     NativeSendV6 = 31,
     NativeReceiveV6 = 32,
+    /// Gives a tunnel packet an outer IPv6 header, whatever the family of the packet inside.
+    SendOverV6 = 33,
+    /// IPv6 from the underlay, on a host with IPv6 tunnels: gives a tunnel packet an outer IPv4 header.
+    ReceiveOverV6 = 34,
 }
 
 /// Size of map STAGES.
 pub const STAGES: u32 = 48;
 
 impl Stage {
-    pub const ALL: [Stage; 33] = [
+    pub const ALL: [Stage; 35] = [
         Stage::EndpointRare,
         Stage::UplinkRare,
         Stage::EndpointV6,
@@ -105,6 +109,8 @@ impl Stage {
         Stage::NativeReceive,
         Stage::NativeSendV6,
         Stage::NativeReceiveV6,
+        Stage::SendOverV6,
+        Stage::ReceiveOverV6,
     ];
 
     #[inline(always)]
@@ -147,6 +153,8 @@ impl Stage {
             Stage::NativeReceive => program::NATIVE_RECEIVE,
             Stage::NativeSendV6 => program::NATIVE_SEND_V6,
             Stage::NativeReceiveV6 => program::NATIVE_RECEIVE_V6,
+            Stage::SendOverV6 => program::SEND_OVER_V6,
+            Stage::ReceiveOverV6 => program::RECEIVE_OVER_V6,
         }
     }
     pub const fn is_needed(self, has_v6: bool, has_policy: bool) -> bool {
@@ -181,6 +189,7 @@ impl Stage {
         matches!(self, Stage::EndpointRare | Stage::EndpointIcmp | Stage::EndpointDns | Stage::Refuse)
             || self.is_policy()
             || self.is_native()
+            || matches!(self, Stage::SendOverV6)
             || matches!(self, Stage::EndpointV6 | Stage::EndpointRareV6 | Stage::EndpointIcmpV6 | Stage::RefuseV6)
     }
 }

@@ -20,5 +20,6 @@ pub mod sock;
 pub mod sock_tuple;
 pub mod tell;
 pub mod told;
+pub mod tunnel6;
 pub mod ways;
 pub mod xdp_md;

@@ -8,9 +8,9 @@ use crate::bpf::{
 };
 use aya_ebpf::{
     bindings::{
-        __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L2_ETH, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4, BPF_F_ADJ_ROOM_ENCAP_L4_UDP,
-        BPF_F_ADJ_ROOM_FIXED_GSO, BPF_F_INGRESS, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM,
-        BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH,
+        __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L2_ETH, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4, BPF_F_ADJ_ROOM_ENCAP_L3_IPV6,
+        BPF_F_ADJ_ROOM_ENCAP_L4_UDP, BPF_F_ADJ_ROOM_FIXED_GSO, BPF_F_INGRESS, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR,
+        BPF_F_RECOMPUTE_CSUM, BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH,
         bpf_adj_room_mode::{BPF_ADJ_ROOM_MAC, BPF_ADJ_ROOM_NET},
         bpf_fib_lookup as FibParams,
     },
@@ -22,7 +22,9 @@ use aya_ebpf::{
     programs::TcContext,
 };
 use core::arch::asm;
-use remuda_abi::{addr::Ip6, counter::DropReason, log::Action, stage::Stage, tunnel::TUNNEL_BYTES};
+use remuda_abi::{
+    addr::Ip6, counter::DropReason, log::Action, stage::Stage, tunnel::TUNNEL_BYTES, tunnel6::IPV6_EXTRA_BYTES,
+};
 use remuda_ebpf::{
     hook::{Bytes, Changed, Hook, L4Change, NextHop, SocketTuple, TcpSocket},
     packet::ETH_IPV6,
@@ -34,7 +36,7 @@ pub const TC_ACT_UNSPEC: i32 = -1;
 const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 /// The inner header is IPv6 (BPF_F_ADJ_ROOM_DECAP_L3_IPV6, Linux 6.3).
-const DECAP_L3_IPV6: u64 = 1 << 8;
+pub const DECAP_L3_IPV6: u64 = 1 << 8;
 const VLAN_ID_MASK: u32 = 0x0fff;
 const PACKET_HOST: u32 = 0;
 /// Where the IPv4 header checksum is.
@@ -42,7 +44,6 @@ const L3_CHECK: u32 = 14 + 10;
 /// An Ethernet header of 14 bytes is pushed along (BPF_F_ADJ_ROOM_ENCAP_L2(14)).
 const ENCAP_L2_14: u64 = 14 << 56;
 const PUSH_FLAGS: u64 = ENCAP_L2_14
-    | BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 as u64
     | BPF_F_ADJ_ROOM_ENCAP_L4_UDP as u64
     | BPF_F_ADJ_ROOM_ENCAP_L2_ETH as u64
     | BPF_F_ADJ_ROOM_FIXED_GSO as u64;
@@ -67,7 +68,13 @@ impl Skb {
             Verdict::HostStack { ifindex } => {
                 log::redirected(skb, Action::ToHost, unsafe { bpf_redirect(ifindex, u64::from(BPF_F_INGRESS)) as i32 })
             }
-            Verdict::Leave(n) => log::redirected(skb, Action::Forward, leave(&n)),
+            Verdict::Leave(n) => {
+                // If the stage is missing, the kernel finds no such interface and drops the packet.
+                if n.is_over_ipv6() {
+                    self.jump::<{ Stage::SendOverV6.index() }>();
+                }
+                log::redirected(skb, Action::Forward, leave(&n))
+            }
             Verdict::Transmit { ifindex } => {
                 log::redirected(skb, Action::Forward, unsafe { bpf_redirect(ifindex, 0) as i32 })
             }
@@ -249,7 +256,20 @@ impl Hook for Skb {
     }
     #[inline(always)]
     fn push_room(&mut self) -> Result<(), DropReason> {
-        self.adjust(i32::from(TUNNEL_BYTES), PUSH_FLAGS, DropReason::PushFailed)
+        self.adjust(i32::from(TUNNEL_BYTES), PUSH_FLAGS | BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 as u64, DropReason::PushFailed)
+    }
+    #[inline(always)]
+    fn push_room6(&mut self) -> Result<(), DropReason> {
+        let flags = PUSH_FLAGS | BPF_F_ADJ_ROOM_ENCAP_L3_IPV6 as u64;
+        self.adjust(i32::from(TUNNEL_BYTES + IPV6_EXTRA_BYTES), flags, DropReason::PushFailed)
+    }
+    #[inline(always)]
+    fn widen_outer(&mut self) -> Result<(), DropReason> {
+        self.widen_to_ipv6()
+    }
+    #[inline(always)]
+    fn narrow_outer(&mut self, header: &[u32; 5]) -> Result<(), DropReason> {
+        self.narrow_to_ipv4(header)
     }
     #[inline(always)]
     fn pop_room(&mut self) -> Result<(), DropReason> {

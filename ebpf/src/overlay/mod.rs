@@ -6,3 +6,4 @@ pub(crate) mod native;
 pub mod nd;
 pub mod route;
 pub mod tunnel;
+pub(crate) mod tunnel6;

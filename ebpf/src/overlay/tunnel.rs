@@ -3,7 +3,7 @@
 use crate::{
     conntrack::client::Ingress,
     lb,
-    overlay::route,
+    overlay::{route, tunnel6},
     packet::{
         hook::{Hook, NextHop},
         parse::{self, Flow},
@@ -23,6 +23,7 @@ use remuda_abi::{
     route::*,
     stage::Stage,
     tunnel::*,
+    tunnel6::{IPV6_EXTRA_BYTES, SEND_IPV4, SEND_IPV6},
 };
 
 /// Where the inner IP header begins.
@@ -46,10 +47,17 @@ pub struct Outer {
 #[inline(always)]
 pub fn push<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &Outer) -> Result<NextHop, Stop> {
     let len = fits(p, host)?;
-    let next_hop = path(p, host, o.dst_underlay_ip_be)?;
-    p.push_room()?;
+    let next_hop = path(p, t, host, o.dst_underlay_ip_be)?;
+    let mut at = 0;
+    if next_hop.is_over_ipv6() {
+        p.push_room6()?;
+        p.set_note(tunnel6::HAS_ROOM);
+        at = IPV6_EXTRA_BYTES;
+    } else {
+        p.push_room()?;
+    }
     // VERIFIER: push_room() moved the head; every view taken before it is refused.
-    write::<W>(p.at_mut(0)?, host, o, len as u16);
+    write::<W>(p.at_mut(at)?, host, o, len as u16);
     p.set_mark(TUNNEL_MARK);
     t.count(Counter::Pushed);
     Ok(next_hop)
@@ -57,8 +65,15 @@ pub fn push<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &Out
 
 /// Where a tunnel packet leaves. A host that must encrypt has no other path than its WireGuard device.
 #[inline(always)]
-fn path<H: Hook>(p: &mut H, host: &Host, dst_be: u32) -> Result<NextHop, DropReason> {
+fn path<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, dst_be: u32) -> Result<NextHop, DropReason> {
     let mut via_ifindex = 0;
+    if tunnel6::is_on(host) {
+        match t.send_family(dst_be) {
+            SEND_IPV4 => (),
+            SEND_IPV6 => via_ifindex = NextHop::OVER_IPV6,
+            _ => return Err(DropReason::NoCommonFamily),
+        }
+    }
     if host.flags & HOST_ENCRYPTS != 0 {
         via_ifindex = host.wireguard_send_ifindex;
         if via_ifindex == 0 {
@@ -91,8 +106,9 @@ pub fn fits<H: Hook>(p: &H, host: &Host) -> Result<u32, DropReason> {
 /// Sends a tunnel packet on to another host: a new outer header in the old one's place, from us, with the ingress it
 /// came in by. Popping and pushing again would fail: the kernel refuses to encapsulate what was encapsulated.
 #[inline(always)]
-pub fn send_on<W: Width, H: Hook>(p: &mut H, host: &Host, o: &Outer) -> Result<NextHop, Stop> {
-    let next_hop = path(p, host, o.dst_underlay_ip_be)?;
+pub fn send_on<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &Outer) -> Result<NextHop, Stop> {
+    let next_hop = path(p, t, host, o.dst_underlay_ip_be)?;
+    p.set_note(tunnel6::NEEDS_ROOM);
     let len = p.at::<Head>(0)?.ip.len.get();
     write::<W>(p.at_mut(0)?, host, o, len);
     p.set_mark(TUNNEL_MARK);
@@ -101,14 +117,7 @@ pub fn send_on<W: Width, H: Hook>(p: &mut H, host: &Host, o: &Outer) -> Result<N
 
 #[inline(always)]
 pub(crate) fn write<W: Width>(h: &mut Head, host: &Host, o: &Outer, len: u16) {
-    // ORDER: addresses are network order already; constants and lengths are turned here.
-    let check = checksum::ipv4_header([
-        (0x4500_0000 | u32::from(len)).to_be(),
-        DONT_FRAGMENT.to_be(),
-        TTL_64_UDP.to_be(),
-        host.node_underlay_ip_be,
-        o.dst_underlay_ip_be,
-    ]);
+    let check = checksum::ipv4_header(ipv4_words(len, host.node_underlay_ip_be, o.dst_underlay_ip_be));
     h.eth.kind.set(ETH_IPV4);
     h.ip.version_ihl = 0x45;
     h.ip.tos = 0;
@@ -130,6 +139,22 @@ pub(crate) fn write<W: Width>(h: &mut Head, host: &Host, o: &Outer, len: u16) {
     h.inner.dst.set(o.label.mac());
     h.inner.src.set(o.previous);
     h.inner.kind.set(W::ETHER_TYPE);
+}
+
+/// An outer IPv4 header as it lies in the packet.
+#[inline(always)]
+pub(crate) fn ipv4_header(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
+    let words = ipv4_words(len, src_be, dst_be);
+    let [first, second, third, ..] = words;
+    let check = u32::from(u16::from_be(checksum::ipv4_header(words)));
+    [first, second, third | check.to_be(), src_be, dst_be]
+}
+
+/// The same without its checksum.
+#[inline(always)]
+fn ipv4_words(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
+    // ORDER: addresses are network order already; constants and lengths are turned here.
+    [(0x4500_0000 | u32::from(len)).to_be(), DONT_FRAGMENT.to_be(), TTL_64_UDP.to_be(), src_be, dst_be]
 }
 /// Identification 0, DF set: the outer packet is never fragmented.
 const DONT_FRAGMENT: u32 = 0x4000;

@@ -42,6 +42,12 @@ pub trait Hook: Bytes {
     fn ethernet_room(&mut self) -> Result<(), DropReason>;
     /// Makes 50 zeroed bytes of room between Ethernet header and IP header.
     fn push_room(&mut self) -> Result<(), DropReason>;
+    /// Makes 70 such bytes, for an outer IPv6 header.
+    fn push_room6(&mut self) -> Result<(), DropReason>;
+    /// Makes 20 zeroed bytes of room in front of an outer IPv4 header. The kernel treats the packet as IPv6 from here on.
+    fn widen_outer(&mut self) -> Result<(), DropReason>;
+    /// Replaces an outer IPv6 header with this IPv4 header. The frame is IPv4 from here on.
+    fn narrow_outer(&mut self, header: &[u32; 5]) -> Result<(), DropReason>;
     /// Takes the 50 bytes after the Ethernet header away.
     fn pop_room(&mut self) -> Result<(), DropReason>;
     /// ... in front of an IPv6 header: the frame is IPv6 from here on.
@@ -138,4 +144,15 @@ pub struct NextHop {
     /// AF_INET or AF_INET6: a v4 route may have a v6 gateway.
     pub family: u32,
     pub address: [u32; 4],
+}
+
+impl NextHop {
+    /// In place of an interface: the packet continues in the stage `send_over_v6`, which finds the real next hop.
+    pub(crate) const OVER_IPV6: u32 = u32::MAX;
+
+    /// Whether this stands for that stage.
+    #[inline(always)]
+    pub fn is_over_ipv6(&self) -> bool {
+        self.ifindex == NextHop::OVER_IPV6
+    }
 }

@@ -5,7 +5,7 @@
 
 use crate::{
     conntrack,
-    overlay::tunnel,
+    overlay::{tunnel, tunnel6},
     packet::{
         ETH_IPV4, ETH_IPV6, Eth, Ipv4, Packet,
         hook::Hook,
@@ -43,11 +43,16 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
     }
     if ether_type(p)? == ETH_IPV6 {
         let flow = parse::flow::<V6, H>(p, 0).map_err(|_| Stop::Pass)?;
-        if !host.has_ipv6() || !may_be_reply(t, host, &flow) {
+        let is_forged = tunnel6::is_for_peer(t, host, &flow);
+        if !(is_forged || (host.has_ipv6() && may_be_reply(t, host, &flow))) {
             return Err(Stop::Pass);
         }
         add_header(p, ETH_IPV6)?;
-        return Ok(Verdict::Stage(Stage::UplinkEgressV6));
+        return if is_forged {
+            Err(DropReason::UnmarkedTunnel.into())
+        } else {
+            Ok(Verdict::Stage(Stage::UplinkEgressV6))
+        };
     }
     let flow = parse::flow::<V4, H>(p, 0).map_err(|_| Stop::Pass)?;
     let is_forged = tunnel::is_for_tunnel(&flow, host) && t.node(flow.ip.dst_be).is_some();

@@ -51,6 +51,7 @@ use remuda_abi::{
     route::Route,
     stage::Stage,
     tunnel::{Kind, Label},
+    tunnel6::is_placeholder,
 };
 
 /// Ingress of an endpoint's host-side veth, and of `remuda0`'s peer: everything an endpoint sends.
@@ -327,7 +328,9 @@ pub(crate) fn undo<W: Width, H: Hook, T: TablesOf<W>>(
 /// Back by another host, unless the frontend says that this one answers in its own right.
 #[inline(always)]
 pub(crate) fn goes_by_ingress<W: Width>(host: &Host, entry: &Conntrack<W::Addr>) -> bool {
-    entry.ingress_node_id != host.node_id && entry.flags & CONNTRACK_DSR == 0
+    // A host without IPv4 has no route to an IPv4 client.
+    let has_no_route = || W::ETHER_TYPE == ETH_IPV4 && is_placeholder(host.node_underlay_ip_be);
+    entry.ingress_node_id != host.node_id && (entry.flags & CONNTRACK_DSR == 0 || has_no_route())
 }
 
 /// What a reply that leaves here for the client counts as.

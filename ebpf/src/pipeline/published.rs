@@ -227,7 +227,7 @@ fn hand_on<W: Width, H: Hook, T: TablesOf<W>>(
     } else {
         hand_to(&mut outer, host, next, previous);
     }
-    let next_hop = tunnel::send_on::<W, H>(p, host, &outer)?;
+    let next_hop = tunnel::send_on::<W, H, T>(p, t, host, &outer)?;
     t.count(if is_back { Counter::HandedBack } else { Counter::HandedOn });
     Ok(Verdict::Leave(next_hop))
 }

@@ -4,6 +4,7 @@ use crate::{
     dns,
     icmp::refuse,
     netpolicy::{check, decide},
+    overlay::tunnel6,
     packet::{
         hook::Hook,
         ipv6::V6,
@@ -52,7 +53,23 @@ pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
         Stage::NativeReceive => native_receive(p, t),
         Stage::NativeSendV6 => native_send_v6(p, t),
         Stage::NativeReceiveV6 => native_receive_v6(p, t),
+        Stage::SendOverV6 => send_over_v6(p, t),
+        Stage::ReceiveOverV6 => receive_over_v6(p, t),
     }
+}
+
+/// Gives a tunnel packet an outer IPv6 header.
+#[inline(always)]
+pub fn send_over_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = tunnel6::send(p, t);
+    conclude6(p, t, outcome)
+}
+
+/// Gives a tunnel packet that arrived over IPv6 an outer IPv4 header.
+#[inline(always)]
+pub fn receive_over_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = tunnel6::receive(p, t);
+    conclude6(p, t, outcome)
 }
 
 /// Forwards a packet whose flow network policy has allowed.

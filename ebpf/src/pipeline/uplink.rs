@@ -6,6 +6,7 @@ use crate::{
     overlay::{
         native, route,
         tunnel::{self, Arrived},
+        tunnel6,
     },
     packet::{
         hook::Hook,
@@ -40,6 +41,7 @@ pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
     p.pull(V4::HEADERS_BYTES);
     match p.at::<Eth>(0).map_err(|_| Stop::Pass)?.kind.get() {
         ETH_IPV4 => (),
+        ETH_IPV6 if tunnel6::is_on(host) => return Err(Stop::Stage(Stage::ReceiveOverV6)),
         ETH_IPV6 if host.has_ipv6() => return Err(Stop::Stage(Stage::UplinkIngressV6)),
         _ => return Err(Stop::Pass),
     }
@@ -284,6 +286,7 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
     let has_host_backends = host.flags & HOST_HAS_HOST_BACKENDS != 0;
     match p.at::<Eth>(0).map_err(|_| Stop::Pass)?.kind.get() {
         ETH_IPV4 => (),
+        ETH_IPV6 if tunnel6::is_on(host) && is_forged6(p, t, host) => return Err(DropReason::UnmarkedTunnel.into()),
         ETH_IPV6 if native::is_on(host) && host.has_ipv6() && native::is_for_fleet6(p, host) => {
             return Err(DropReason::UnmarkedNative.into());
         }
@@ -305,6 +308,13 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
         return Err(Stop::Stage(Stage::UplinkEgressRare));
     }
     from_host_backend(p, t, host, &mut flow)
+}
+
+/// Whether an unmarked frame is an IPv6 tunnel packet. A tagged one has passed the hook of its VLAN interface.
+#[inline(always)]
+fn is_forged6<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> bool {
+    p.pull(V6::HEADERS_BYTES);
+    !p.has_vlan_id() && parse::flow::<V6, H>(p, ETH_BYTES).is_ok_and(|flow| tunnel6::is_for_peer(t, host, &flow))
 }
 
 #[inline(always)]

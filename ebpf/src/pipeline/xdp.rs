@@ -14,7 +14,10 @@ use crate::{
         self,
         source::{self, Caller},
     },
-    overlay::tunnel::{self, Outer},
+    overlay::{
+        tunnel::{self, Outer},
+        tunnel6,
+    },
     packet::{
         hook::Bytes,
         ipv6::V6,
@@ -290,6 +293,8 @@ fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
     let looked_up;
     let way = match t.next_hop_in(backend.node_id, &mut copy) {
         Some(way) if way.holds(backend.node_id, now_tick) => way,
+        // The agent leases next hops only for peers that are reached over IPv4.
+        _ if tunnel6::is_on(host) => return no_way(t),
         _ => {
             // VERIFIER: not kept as an Option, whose empty case LLVM fills from registers that were never written.
             let Some(way) = p.way(host.node_underlay_ip_be, backend.node_underlay_ip_be) else { return no_way(t) };

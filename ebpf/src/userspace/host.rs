@@ -2,7 +2,7 @@
 
 use crate::{
     packet::{
-        ETH_IPV6,
+        ETH_IPV4, ETH_IPV6,
         hook::{Bytes, Changed, Hook, L4Change, NextHop, SocketTuple, TcpSocket},
         verdict::Verdict,
     },
@@ -13,6 +13,7 @@ use remuda_abi::{addr::Ip6, checksum, counter::DropReason, next_hop};
 use std::{boxed::Box, vec::Vec};
 
 const ROOM: usize = remuda_abi::tunnel::TUNNEL_BYTES as usize;
+const EXTRA_ROOM6: usize = remuda_abi::tunnel6::IPV6_EXTRA_BYTES as usize;
 
 /// A frame with headroom, addressed by raw pointers exactly as the kernel's is.
 pub struct Frame {
@@ -167,6 +168,20 @@ impl Hook for Frame {
     fn push_room(&mut self) -> Result<(), DropReason> {
         self.make_room(ROOM)
     }
+    fn push_room6(&mut self) -> Result<(), DropReason> {
+        self.make_room(ROOM + EXTRA_ROOM6)
+    }
+    fn widen_outer(&mut self) -> Result<(), DropReason> {
+        self.make_room(EXTRA_ROOM6)
+    }
+    fn narrow_outer(&mut self, header: &[u32; 5]) -> Result<(), DropReason> {
+        self.bytes_at(14, 40).ok_or(DropReason::PopFailed)?;
+        let (eth, start) = (self.start..self.start + 14, self.start + EXTRA_ROOM6);
+        self.all().copy_within(eth, start);
+        self.start = start;
+        (14..).step_by(4).zip(header).try_for_each(|(at, word)| self.store32(at, *word))?;
+        self.store16(12, ETH_IPV4.to_be())
+    }
     fn cut(&mut self, bytes: u32) -> Result<(), DropReason> {
         self.end = self.end.min(self.start + bytes as usize);
         self.is_gso = false;
@@ -279,10 +294,13 @@ impl Hook for Frame {
 
 /// Goes on to the stages a verdict names, as the kernel does by tail call.
 pub fn finish<T: Tables>(mut v: Verdict, p: &mut Frame, t: &T) -> Verdict {
-    while let Verdict::Stage(stage) = v {
-        v = stages::stage(stage, p, t);
+    loop {
+        v = match v {
+            Verdict::Stage(stage) => stages::stage(stage, p, t),
+            Verdict::Leave(next_hop) if next_hop.is_over_ipv6() => stages::send_over_v6(p, t),
+            last => return last,
+        };
     }
-    v
 }
 
 impl Express for Frame {

@@ -8,3 +8,4 @@ mod model6;
 mod native;
 pub mod netpolicy;
 mod outcomes;
+mod tunnel6;

@@ -55,6 +55,8 @@ pub struct Model {
     pub nodes: HashMap<u32, Node>,
     pub node_addresses: HashMap<u32, u32>,
     pub native_peers: HashMap<u32, remuda_abi::native::NativePeer>,
+    pub peers6: HashMap<u32, remuda_abi::tunnel6::Peer6>,
+    pub nodes6: HashMap<Ip6, u32>,
     pub local_ids: HashMap<u32, LocalKey>,
     pub frontends: HashMap<FrontendKey, Frontend>,
     /// (protocol, port).

@@ -28,6 +28,8 @@ impl Datapath {
         fill(&mut self.ebpf, map::HOSTS6, &m.hosts6)?;
         fill(&mut self.ebpf, map::NODES, &m.nodes)?;
         fill(&mut self.ebpf, map::NATIVE_PEERS, &m.native_peers)?;
+        fill(&mut self.ebpf, map::PEERS6, &m.peers6)?;
+        fill(&mut self.ebpf, map::NODES6, &m.nodes6)?;
         fill(&mut self.ebpf, map::NODE_ADDRESSES, &m.node_addresses)?;
         fill(&mut self.ebpf, map::LOCAL_IDS, &m.local_ids)?;
         fill(&mut self.ebpf, map::OWN4, &m.own_addresses.iter().map(|ip| (*ip, 1u32)).collect())?;

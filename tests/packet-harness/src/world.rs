@@ -328,6 +328,7 @@ fn host(i: &Interfaces) -> Host {
         endpoint_flow_cost_ns: 0,
         wireguard_send_ifindex: 0,
         wireguard_ifindexes: [0; 2],
+        tunnel_ip6_be: Ip6::NONE,
         pools: [
             Pool { net_be: ip_be([10, 42, 0, 0]), mask_be: ip_be([255, 255, 0, 0]) },
             Pool { net_be: ip_be([10, 43, 0, 0]), mask_be: ip_be([255, 255, 0, 0]) },

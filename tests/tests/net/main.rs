@@ -25,6 +25,7 @@ mod publish;
 mod refuse;
 mod rules;
 mod runtime;
+mod tunnel6;
 mod updates;
 mod uplinks;
 mod xdp;

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use remuda_agent::action::{
-    Action, Backend, Frontend, FrontendKey, FrontendSettings, HostConfig, Node, Plug, Route, in_prefix,
+    Action, Backend, Family, Frontend, FrontendKey, FrontendSettings, HostConfig, Node, Plug, Route, in_prefix,
+    placeholder_address,
 };
 use remuda_agent::kernel::{Kernel, KernelOptions};
 use remuda_agent::observed::ObservedKernel;
@@ -27,6 +28,9 @@ pub struct Pair {
     pub prefix6: Option<Ipv6Addr>,
     /// The mode of the agents that start from now on.
     pub xdp: Xdp,
+    /// The family of the tunnel, if the hosts have IPv6 tunnel addresses.
+    pub family: Option<Family>,
+    has_ipv4: bool,
     wire: Wire,
 }
 
@@ -57,7 +61,16 @@ impl Pair {
     pub fn over(slot: u16, xdp: Xdp, wire: Wire) -> Result<Pair> {
         let prefix = format!("pair{}-{slot}-", std::process::id());
         let dir = std::env::temp_dir().join(prefix.trim_end_matches('-'));
-        let pair = Pair { prefix, first_node_id: 30_000 + 2 * slot, dir, prefix6: None, xdp, wire };
+        let pair = Pair {
+            prefix,
+            first_node_id: 30_000 + 2 * slot,
+            dir,
+            prefix6: None,
+            xdp,
+            family: None,
+            has_ipv4: true,
+            wire,
+        };
         std::fs::create_dir_all(&pair.dir)?;
         pair.lay()?;
         Ok(pair)
@@ -73,6 +86,42 @@ impl Pair {
             netns::ip(&["-n", &namespace, "addr", "add", &address, "dev", device, "nodad"])?;
         }
         Ok(pair)
+    }
+
+    /// The same with hosts that have no IPv4 address.
+    pub fn ipv6_only(slot: u16) -> Result<Pair> {
+        let mut pair = Pair::with_ipv6(slot)?;
+        (pair.family, pair.has_ipv4) = (Some(Family::Ipv6), false);
+        for host in [1, 2] {
+            netns::ip(&["-n", &pair.host(host), "-4", "addr", "flush", "dev", "up0"])?;
+        }
+        Ok(pair)
+    }
+
+    /// Makes the uplinks segment what they send and merge what they receive, as a network card does.
+    pub fn use_mtu_sized_frames(&self) -> Result<()> {
+        let off = ["tso", "off", "tx-udp_tnl-segmentation", "off", "tx-udp_tnl-csum-segmentation", "off"];
+        for host in [1, 2] {
+            netns::output(&self.host(host), &[&["ethtool", "-K", "up0", "gro", "on"], &off[..]].concat())?;
+            netns::output(&self.client(), &[&["ethtool", "-K", &format!("port{host}")], &off[..]].concat())?;
+        }
+        Ok(())
+    }
+
+    /// A host as its peer knows it.
+    pub fn node(&self, host: u8) -> Node {
+        let id = self.node_id(host);
+        Node {
+            id,
+            underlay_ip: if self.has_ipv4 { underlay(host) } else { placeholder_address(id) },
+            underlay_ip6: self.family.map(|_| underlay6(host)),
+            family: self.family.or(Some(Family::Ipv4)),
+        }
+    }
+
+    /// The fleet's MTU leaves room for the longer outer header.
+    fn mtu(&self) -> u16 {
+        if self.family.is_some() { MTU - 20 } else { MTU }
     }
 
     fn lay(&self) -> Result<()> {
@@ -193,10 +242,10 @@ impl Pair {
     pub fn everything(&self, host: u8) -> Vec<Action> {
         let mut actions = vec![Action::SetHost(self.config(host))];
         let other = 3 - host;
-        actions.push(Action::PutNode(Node::ipv4(self.node_id(other), underlay(other))));
+        actions.push(Action::PutNode(self.node(other)));
         let network = |text: &str| text.parse().expect("a network");
         for of in [1, 2] {
-            let block = Route::Block { node_id: self.node_id(of), underlay_ip: underlay(of) };
+            let block = Route::Block { node_id: self.node_id(of), underlay_ip: self.node(of).underlay_ip };
             actions.push(Action::PutRoute(network(&format!("10.42.{of}.0/26")), block));
             let address = Route::HostAddress { node_id: self.node_id(of) };
             actions.push(Action::PutRoute(network(&format!("{}/32", underlay(of))), address));
@@ -218,7 +267,7 @@ impl Pair {
             endpoint_id: backend_id(host, n),
             ip: address(host, n),
             ip6: self.prefix6.map(|_| address6(host, n)),
-            mtu: MTU,
+            mtu: self.mtu(),
             no_egress: false,
             link_local: false,
             reaches_api: false,
@@ -232,7 +281,7 @@ impl Pair {
             ip: address(host, n),
             port: 0,
             node_id: self.node_id(host),
-            node_underlay_ip: underlay(host),
+            node_underlay_ip: self.node(host).underlay_ip,
             host_network: false,
             draining: false,
         }
@@ -242,18 +291,18 @@ impl Pair {
         HostConfig {
             node_id: self.node_id(host),
             vni: 5,
-            underlay_ip: underlay(host),
-            underlay_ip6: None,
+            underlay_ip: self.node(host).underlay_ip,
+            underlay_ip6: self.node(host).underlay_ip6,
             overlay_ip: [10, 42, host, 1].into(),
             endpoint_id: 100 * u32::from(host),
             blocks: vec![format!("10.42.{host}.0/26").parse().expect("a network")],
             dns_ip: [169, 254, 169, 250].into(),
             tunnel_port: 4789,
-            endpoint_mtu: MTU,
+            endpoint_mtu: self.mtu(),
             hash_seed: 0x1234_5678_9abc,
             overlay_pools: vec!["10.42.0.0/16".parse().expect("a network")],
             vip_pools: vec!["10.43.0.0/16".parse().expect("a network")],
-            frontend_ips: vec![underlay(host)],
+            frontend_ips: Vec::from_iter(self.has_ipv4.then(|| underlay(host))),
             uplinks: vec!["up0".into()],
             no_egress: false,
             routed_clients: Vec::new(),

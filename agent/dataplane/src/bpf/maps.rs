@@ -17,6 +17,7 @@ use remuda_abi::rescue::Rescue;
 use remuda_abi::route::{Node, Route, RouteKey};
 use remuda_abi::socket::SocketEndpoint;
 use remuda_abi::traffic::Traffic;
+use remuda_abi::tunnel6::Peer6;
 
 use crate::error::{Attempt, KernelError};
 
@@ -29,6 +30,8 @@ pub(crate) struct Maps {
     pub(crate) routes4: LpmTrie<MapData, Raw<RouteKey>, Raw<Route>>,
     pub(crate) nodes: HashMap<MapData, u32, Raw<Node>>,
     pub(crate) node_addresses: HashMap<MapData, u32, u32>,
+    pub(crate) peers6: HashMap<MapData, u32, Raw<Peer6>>,
+    pub(crate) nodes6: HashMap<MapData, Raw<Ip6>, u32>,
     pub(crate) next_hops: Array<MapData, Raw<NextHop>>,
     pub(crate) own4: HashMap<MapData, u32, u32>,
     pub(crate) own_near: Array<MapData, u32>,
@@ -73,6 +76,8 @@ impl Maps {
             routes4: open(ebpf, map::ROUTES4)?,
             nodes: open(ebpf, map::NODES)?,
             node_addresses: open(ebpf, map::NODE_ADDRESSES)?,
+            peers6: open(ebpf, map::PEERS6)?,
+            nodes6: open(ebpf, map::NODES6)?,
             next_hops: open(ebpf, map::NEXT_HOPS)?,
             own4: open(ebpf, map::OWN4)?,
             own_near: open(ebpf, map::OWN_NEAR)?,

@@ -35,6 +35,16 @@ pub(crate) fn own_address(config: &HostConfig) -> Ip6 {
     own.map_or(Ip6::NONE, |(ip, _)| Ip6::new(ip.octets()))
 }
 
+/// The local address of the tunnel over IPv6, as the programs have it.
+pub(crate) fn tunnel_address(config: &HostConfig) -> Ip6 {
+    config.underlay_ip6.map_or(Ip6::NONE, |ip| Ip6::new(ip.octets()))
+}
+
+/// The kernel looks up IPv6 routes for the programs only if it forwards, so a tunnel over IPv6 needs that too.
+fn needs_forwarding(config: &HostConfig) -> bool {
+    config.prefix6.is_some() || config.underlay_ip6.is_some()
+}
+
 /// Before devices are made, so that they inherit it, and before the programs are told. A host that forwards takes no more router advertisements, unless it
 /// is told to: those of the uplinks it took before it takes still.
 pub(crate) fn forward<'a>(
@@ -42,10 +52,12 @@ pub(crate) fn forward<'a>(
     config: &HostConfig,
     uplinks: impl Iterator<Item = &'a str>,
 ) -> Result<(), KernelError> {
-    if config.prefix6.is_none() {
+    if !needs_forwarding(config) {
         return Ok(());
     }
-    kernel.programs.serve_ipv6(kernel.maps)?;
+    if config.prefix6.is_some() {
+        kernel.programs.serve_ipv6(kernel.maps)?;
+    }
     for uplink in uplinks {
         let name = format!("net/ipv6/conf/{uplink}/accept_ra");
         // An interface with an MTU below 1280 has no IPv6 settings.
@@ -124,6 +136,9 @@ pub(crate) fn defect(
     if present_routes(kernel) != wanted_routes(config) {
         return Ok(Some("the eBPF programs have different host or external IPv6 addresses"));
     }
+    if needs_forwarding(config) && settings::read(FORWARDING)? != "1" {
+        return Ok(Some("IPv6 forwarding is off"));
+    }
     let Some(prefix) = config.prefix6 else { return Ok(None) };
     let present = kernel.netlink.addresses6(device).attempt(|| "list addresses of remuda0")?;
     let mut wanted = [in_prefix(prefix, config.overlay_ip)].into_iter().chain(masquerade_ip(config));
@@ -133,9 +148,6 @@ pub(crate) fn defect(
     let routes = kernel.netlink.our_routes6().attempt(|| "list IPv6 routes")?;
     if !routes.iter().any(|(destination, _)| *destination == (prefix, PREFIX6_BITS)) {
         return Ok(Some("the IPv6 route through remuda0 is missing"));
-    }
-    if settings::read(FORWARDING)? != "1" {
-        return Ok(Some("IPv6 forwarding is off"));
     }
     Ok(None)
 }

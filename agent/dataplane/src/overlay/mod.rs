@@ -2,6 +2,7 @@
 
 pub(crate) mod own;
 pub(crate) mod peers;
+pub(crate) mod peers6;
 pub(crate) mod state;
 pub mod ways;
 pub mod xdp;

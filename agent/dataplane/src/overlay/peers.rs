@@ -6,10 +6,10 @@ use remuda_abi::route::{Node as NodeValue, Route as RouteValue, RouteKey, RouteK
 
 use aya::maps::lpm_trie;
 use ipnetwork::Ipv4Network;
-use remuda_agent_model::action::{Node, Route};
+use remuda_agent_model::action::{Node, Route, is_placeholder};
 
 use super::state::OverlayState;
-use super::{own, ways};
+use super::{own, peers6, ways};
 use crate::bpf::entries::{be, gone, ip_of};
 use crate::bpf::maps::Raw;
 use crate::error::{Attempt, KernelError};
@@ -17,15 +17,20 @@ use crate::error::{Attempt, KernelError};
 /// Accepts tunnel packets of this node and keeps the way to it resolved.
 pub(crate) fn put_node(kernel: &mut OverlayState, node: Node) -> Result<(), KernelError> {
     let key = be(node.underlay_ip);
-    let what = || format!("add peer {} at {}", node.id, node.underlay_ip);
+    let what = || format!("add peer {node}");
     if let Ok(old) = kernel.maps.node_addresses.get(&u32::from(node.id), 0)
         && old != key
     {
         // A node that moved: nobody else may speak from its old address.
         remove_node(kernel, Node::ipv4(node.id, ip_of(old)))?;
     }
+    peers6::put(kernel.maps, node)?;
     kernel.maps.node_addresses.insert(u32::from(node.id), key, 0).attempt(what)?;
     kernel.maps.nodes.insert(key, Raw(NodeValue { node_id: node.id, pad: 0 }), 0).attempt(what)?;
+    if !peers6::uses_ipv4(kernel.maps, key) {
+        // Only XDP needs a neighbour in advance, and it forwards over IPv4 alone.
+        return ways::forget(kernel, node.id);
+    }
     keep_resolved(kernel, node.underlay_ip);
     Ok(())
 }
@@ -34,10 +39,14 @@ pub(crate) fn put_node(kernel: &mut OverlayState, node: Node) -> Result<(), Kern
 pub(crate) fn remove_node(kernel: &mut OverlayState, node: Node) -> Result<(), KernelError> {
     let what = || format!("remove peer {} at {}", node.id, node.underlay_ip);
     ways::forget(kernel, node.id)?;
+    peers6::remove(kernel.maps, node.underlay_ip)?;
     gone(kernel.maps.nodes.remove(&be(node.underlay_ip))).attempt(what)?;
     gone(kernel.maps.node_addresses.remove(&u32::from(node.id))).attempt(what)?;
+    if is_placeholder(node.underlay_ip) {
+        return Ok(());
+    }
     let Ok(hop) = kernel.netlink.next_hop(node.underlay_ip) else { return Ok(()) };
-    let others: Vec<u32> = kernel.maps.nodes.keys().flatten().collect();
+    let others: Vec<u32> = kernel.maps.nodes.keys().flatten().filter(|ip| !is_placeholder(ip_of(*ip))).collect();
     // A gateway serves many peers: it stays while one of them does.
     if others.into_iter().any(|ip| kernel.netlink.next_hop(ip_of(ip)).is_ok_and(|h| h == hop)) {
         return Ok(());

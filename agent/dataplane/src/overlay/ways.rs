@@ -31,6 +31,9 @@ pub(crate) fn refresh(kernel: &mut OverlayState) -> Result<(), KernelError> {
     let lease_until_tick = now_tick().wrapping_add(LEASE_TICKS);
     let mut ways = vec![NextHop::default(); NEXT_HOPS as usize];
     for (ip, node_id) in nodes {
+        if !super::peers6::uses_ipv4(kernel.maps, ip) {
+            continue;
+        }
         let Ok(hop) = kernel.netlink.next_hop(ip_of(ip)) else { continue };
         let Some(device) = devices.iter().find(|device| device.index == hop.interface) else { continue };
         let may_redirect = may_redirect(kernel, device);

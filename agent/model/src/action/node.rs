@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use remuda_abi::tunnel6;
 use remuda_api::tunnel::family::Family;
 
 /// Another host of the environment.
@@ -43,10 +44,10 @@ impl fmt::Display for Node {
 
 /// The address that stands for a host without IPv4 in the maps: its node id in 240.0.0.0/16. It is never on the network.
 pub const fn placeholder_address(node_id: u16) -> Ipv4Addr {
-    Ipv4Addr::from_bits(0xf000_0000 | node_id as u32)
+    Ipv4Addr::from_bits(u32::from_be(tunnel6::placeholder_be(node_id)))
 }
 
 /// Whether this is a [`placeholder_address`].
 pub const fn is_placeholder(ip: Ipv4Addr) -> bool {
-    ip.to_bits() >> 16 == 0xf000
+    tunnel6::is_placeholder(ip.to_bits().to_be())
 }

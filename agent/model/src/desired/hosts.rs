@@ -9,7 +9,7 @@ use remuda_api::tunnel::family::{self, Family};
 
 use super::check::Checker;
 use super::checks::Check;
-use crate::action::{HostConfig, Node, Route, placeholder_address};
+use crate::action::{HostConfig, Node, Route, is_placeholder, placeholder_address};
 
 /// The owner in the route to an address that this host cannot reach, because it is in another private network. The
 /// route exists because packets for published ports carry that address through the tunnel.
@@ -120,7 +120,7 @@ pub(super) fn routes(
     let foreign = nodes.values().filter(is_foreign).flat_map(local_ips).map(|ip| (ip, NO_NODE));
     let reachable = nodes.values().chain(nodes.get(&host.node_id)).flat_map(|node| {
         let ips = if is_foreign(&node) { Vec::new() } else { local_ips(node) };
-        ips.into_iter().chain([node.advertised_ip]).map(|ip| (ip, node.node.id))
+        ips.into_iter().chain([node.advertised_ip]).filter(|ip| !is_placeholder(*ip)).map(|ip| (ip, node.node.id))
     });
     routes
         .extend(foreign.chain(reachable).map(|(ip, node_id)| (Ipv4Network::from(ip), Route::HostAddress { node_id })));

@@ -9,5 +9,6 @@ mod overlay;
 mod setups;
 mod spoof;
 mod tunnel;
+mod tunnel6;
 mod uplink;
 mod wireguard;
