@@ -283,7 +283,7 @@ mod entry {
             }
         )* };
     }
-    plain_stages!(uplink_guarded, policy_check, policy_check_v6);
+    plain_stages!(uplink_guarded, uplink_guarded_v6, policy_check, policy_check_v6);
     plain_stages!(native_send, native_receive, native_send_v6, native_receive_v6, send_over_v6, receive_over_v6);
     #[classifier]
     #[inline(always)]

@@ -15,7 +15,7 @@ use remuda_api::engine::EngineSpec;
 pub use remuda_api::tunnel::family::Family;
 use remuda_ring::Member;
 
-pub use host::{HostConfig, Protection, in_prefix, masquerade_address, routed_address};
+pub use host::{HostConfig, Protection, frontend_address, in_prefix, masquerade_address, routed_address};
 pub use node::{Node, is_placeholder, placeholder_address};
 pub use rescue::Rescue;
 
@@ -295,7 +295,7 @@ pub struct FrontendSettings {
     pub dsr: bool,
     /// Only these clients are served from outside, sorted; empty = all.
     pub ranges: Vec<IpNetwork>,
-    /// The only host address at which the port answers; None = all.
+    /// The only host address at which the port answers, as a [`frontend_address`]; None = all.
     pub host_ip: Option<Ipv4Addr>,
     /// New connections must pass the host's firewall.
     pub host_firewall: bool,

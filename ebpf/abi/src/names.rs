@@ -288,6 +288,7 @@ pub mod program {
     pub const REFUSE_V6: &str = "refuse_v6";
     pub const UPLINK_SOURCE: &str = "uplink_source";
     pub const UPLINK_GUARDED: &str = "uplink_guarded";
+    pub const UPLINK_GUARDED_V6: &str = "uplink_guarded_v6";
     pub const OUTSIDE_RARE_V6: &str = "outside_rare_v6";
     pub const ENDPOINT_DNS: &str = "endpoint_dns";
     pub const POLICY_CHECK: &str = "policy_check";

@@ -69,13 +69,15 @@ pub enum Stage {
     SendOverV6 = 33,
     /// IPv6 from the underlay, on a host with IPv6 tunnels: gives a tunnel packet an outer IPv4 header.
     ReceiveOverV6 = 34,
+    /// As [`Stage::UplinkGuarded`], for IPv6.
+    UplinkGuardedV6 = 35,
 }
 
 /// Size of map STAGES.
 pub const STAGES: u32 = 48;
 
 impl Stage {
-    pub const ALL: [Stage; 35] = [
+    pub const ALL: [Stage; 36] = [
         Stage::EndpointRare,
         Stage::UplinkRare,
         Stage::EndpointV6,
@@ -111,6 +113,7 @@ impl Stage {
         Stage::NativeReceiveV6,
         Stage::SendOverV6,
         Stage::ReceiveOverV6,
+        Stage::UplinkGuardedV6,
     ];
 
     #[inline(always)]
@@ -155,6 +158,7 @@ impl Stage {
             Stage::NativeReceiveV6 => program::NATIVE_RECEIVE_V6,
             Stage::SendOverV6 => program::SEND_OVER_V6,
             Stage::ReceiveOverV6 => program::RECEIVE_OVER_V6,
+            Stage::UplinkGuardedV6 => program::UPLINK_GUARDED_V6,
         }
     }
     pub const fn is_needed(self, has_v6: bool, has_policy: bool) -> bool {
@@ -181,7 +185,7 @@ impl Stage {
             || matches!(self, Stage::UplinkEgressV6 | Stage::TunnelV6 | Stage::HandedV6)
             || matches!(self, Stage::UplinkChanceV6 | Stage::HandedRareV6 | Stage::OutsideRareV6)
             || matches!(self, Stage::PolicyCheckV6 | Stage::PolicyDecideV6)
-            || matches!(self, Stage::NativeSendV6 | Stage::NativeReceiveV6)
+            || matches!(self, Stage::NativeSendV6 | Stage::NativeReceiveV6 | Stage::UplinkGuardedV6)
     }
     /// Is it an endpoint's, or for what is dropped anyway? Where such a stage is missing its packets are dropped; at an uplink they pass.
     #[inline(always)]

@@ -7,31 +7,24 @@ use crate::{
 };
 use remuda_abi::{
     flow::{FlowKey, KEY_ORIGINAL},
-    frontend::{FRONTEND_BOUND, FRONTEND_FIREWALL, FRONTEND_OUTBOUND, Frontend},
+    frontend::{FRONTEND_BOUND, FRONTEND_OUTBOUND, Frontend},
 };
 
 /// Does the port answer at this address?
 #[inline(always)]
 pub(crate) fn answers_at<W: Width>(frontend: &Frontend, ip_be: W::Addr) -> bool {
-    frontend.flags & FRONTEND_BOUND == 0 || (W::ETHER_TYPE == ETH_IPV4 && W::fold(ip_be) == frontend.host_ip_be)
-}
-
-/// Is the port closed to outside clients of this address family? Bound and firewalled ports serve IPv4 only.
-#[inline(always)]
-pub(crate) fn is_closed_to<W: Width>(frontend: &Frontend) -> bool {
-    W::ETHER_TYPE != ETH_IPV4 && frontend.flags & (FRONTEND_BOUND | FRONTEND_FIREWALL) != 0
+    frontend.flags & FRONTEND_BOUND == 0 || W::frontend_address(ip_be) == frontend.host_ip_be
 }
 
 /// Does a packet from outside belong to the host's stack, although it has the frontend's port number?
 #[inline(always)]
 pub(crate) fn is_for_host<W: Width, T: Tables>(t: &T, vni: u32, frontend: &Frontend, flow: &Flow<W>) -> bool {
-    if W::ETHER_TYPE != ETH_IPV4 {
-        return is_closed_to::<W>(frontend);
-    }
     if !answers_at::<W>(frontend, flow.ip.dst_be) {
         return true;
     }
-    frontend.flags & FRONTEND_OUTBOUND != 0
+    // Outbound IPv6 flows use ports that cannot be published.
+    W::ETHER_TYPE == ETH_IPV4
+        && frontend.flags & FRONTEND_OUTBOUND != 0
         && t.is_outbound(&FlowKey {
             vni,
             src_be: W::fold(flow.ip.src_be),

@@ -80,16 +80,14 @@ fn dialled_at<W: Width, T: Tables>(
 /// The result can be bound to another address; see [`guard::answers_at`].
 #[inline(always)]
 pub(crate) fn at_address<W: Width, T: Tables>(t: &T, shared: FrontendKey, ip_be: W::Addr) -> Option<Frontend> {
-    if W::ETHER_TYPE == ETH_IPV4 {
-        if let Some(f) = t.frontend(&shared)
-            && f.flags & FRONTEND_BY_PORT == 0
-            && guard::answers_at::<W>(&f, ip_be)
-        {
-            return Some(f);
-        }
-        if let Some(f) = t.frontend(&FrontendKey { addr_be: W::fold(ip_be), ..shared }) {
-            return Some(f);
-        }
+    if let Some(f) = t.frontend(&shared)
+        && f.flags & FRONTEND_BY_PORT == 0
+        && guard::answers_at::<W>(&f, ip_be)
+    {
+        return Some(f);
+    }
+    if let Some(f) = t.frontend(&FrontendKey { addr_be: W::frontend_address(ip_be), ..shared }) {
+        return Some(f);
     }
     t.frontend(&shared)
 }

@@ -4,9 +4,7 @@ use crate::{
     packet::{ETH_IPV4, parse::Flow, verdict::Stop, width::*},
     tables::Addresses,
 };
-use remuda_abi::{
-    addr::DNS_PORT, counter::DropReason, endpoint::*, host::Host, policy::ROUTED_CLIENTS_ID, route::*, stage::Stage,
-};
+use remuda_abi::{addr::DNS_PORT, counter::DropReason, endpoint::*, host::Host, policy::ROUTED_CLIENTS_ID, route::*};
 
 /// Where a packet from an endpoint goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,10 +54,8 @@ pub fn from_endpoint<W: Width>(
         RouteKind::Vip if !flow.is_translatable() => Err(DropReason::OtherProtocol.into()),
         RouteKind::Vip => Err(DropReason::NoSuchVip.into()),
         // The host's firewall has accepted a packet for a published port and handed it back.
-        RouteKind::HostAddress | RouteKind::External
-            if W::ETHER_TYPE == ETH_IPV4 && !source_is_own && flow.has_ports =>
-        {
-            Err(Stop::Stage(Stage::UplinkGuarded))
+        RouteKind::HostAddress | RouteKind::External if !source_is_own && flow.has_ports => {
+            Err(Stop::Stage(W::STAGES.guarded))
         }
         RouteKind::HostAddress if route.node_id == host.node_id => to_this_host(host, from, flow),
         // This host may be the holder.

@@ -12,7 +12,7 @@ use remuda_abi::{
     addr::{Ip6, PROTO_ICMP6},
     checksum::fold,
     counter::DropReason,
-    frontend::{BACKEND_HOST_NETWORK, Backend},
+    frontend::{BACKEND_HOST_NETWORK, Backend, address_id_be},
     host::Host,
     stage::Stage,
 };
@@ -50,6 +50,7 @@ impl Width for V6 {
         uplink_rare: Stage::UplinkRareV6,
         uplink_icmp: Stage::UplinkIcmpV6,
         refuse: Stage::RefuseV6,
+        guarded: Stage::UplinkGuardedV6,
         chance: Stage::UplinkChanceV6,
         asked: [Stage::UplinkIngressV6, Stage::HandedV6],
         handed: Some([Stage::HandedV6, Stage::HandedRareV6]),
@@ -120,6 +121,10 @@ impl Width for V6 {
     #[inline(always)]
     fn of_overlay(host: &Host, ip_be: u32) -> Ip6 {
         Ip6::in_prefix(host.prefix6_be, ip_be)
+    }
+    #[inline(always)]
+    fn frontend_address(a: Ip6) -> u32 {
+        address_id_be(a)
     }
     #[inline(always)]
     fn of_host(host: &Host) -> Ip6 {

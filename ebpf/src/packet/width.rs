@@ -41,6 +41,7 @@ pub struct Stages {
     pub uplink_rare: Stage,
     pub uplink_icmp: Stage,
     pub refuse: Stage,
+    pub guarded: Stage,
     /// Asks the backends' sockets whose a flow is.
     pub chance: Stage,
     /// ... and who then has the packet: from its client, and handed on by another host.
@@ -108,6 +109,8 @@ pub trait Width: Copy + Sized + 'static {
     fn quoted<H: Hook>(p: &mut H, off: u16) -> Result<Ip<Self>, DropReason>;
     /// The address as one word, for the flow hash.
     fn fold(a: Self::Addr) -> u32;
+    /// The address as the keys and values of frontends hold it.
+    fn frontend_address(a: Self::Addr) -> u32;
     /// The IPv4 form of an address that is known to be in the overlay.
     fn last_word(a: Self::Addr) -> u32;
     /// Loopback, link-local, multicast, broadcast, "this network": never routed.
@@ -180,6 +183,7 @@ impl Width for V4 {
         uplink_rare: Stage::UplinkRare,
         uplink_icmp: Stage::UplinkIcmp,
         refuse: Stage::Refuse,
+        guarded: Stage::UplinkGuarded,
         chance: Stage::UplinkChance,
         asked: [Stage::UplinkAsked; 2],
         handed: None,
@@ -254,6 +258,10 @@ impl Width for V4 {
     #[inline(always)]
     fn of_overlay(_: &Host, ip_be: u32) -> u32 {
         ip_be
+    }
+    #[inline(always)]
+    fn frontend_address(a: u32) -> u32 {
+        a
     }
     #[inline(always)]
     fn of_host(host: &Host) -> u32 {

@@ -3,8 +3,7 @@
 
 use crate::{
     conntrack::{client::Sockets, fragment},
-    icmp,
-    lb::{self, guard},
+    icmp, lb,
     overlay::{route, tunnel},
     packet::{
         ETH_BYTES, ETH_IPV4,
@@ -13,12 +12,12 @@ use crate::{
         verdict::{Stop, Verdict},
         width::Width,
     },
-    pipeline::{self, control, published, split, uplink},
+    pipeline::{self, control, guarded, published, split, uplink},
     tables::{Addresses, TablesOf},
 };
 use remuda_abi::{
     counter::DropReason,
-    frontend::{FRONTEND_GUARDED, Policy},
+    frontend::Policy,
     host::{HOST_HAS_HOST_BACKENDS, Host},
     stage::Stage,
     tunnel::Kind,
@@ -89,13 +88,12 @@ pub(crate) fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, 
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
     if flow.has_ports
         && let Some(frontend) = lb::published_here(t, host, &flow, dst)
-        && !guard::is_closed_to::<W>(&frontend)
     {
         if split::is_needed(p, host, &flow) {
             return split::run(p, t, host, false);
         }
-        if W::ETHER_TYPE == ETH_IPV4 && frontend.flags & FRONTEND_GUARDED != 0 {
-            return Err(Stop::Stage(Stage::UplinkGuarded));
+        if guarded::is_needed::<W, H>(p, &frontend) {
+            return Err(Stop::Stage(W::STAGES.guarded));
         }
         let by_source = frontend.policy == Policy::Source as u8;
         return published::from_client(p, t, host, &mut flow, &frontend, Sockets::Unasking, by_source);

@@ -45,6 +45,7 @@ pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
         Stage::UplinkIngress => pipeline::uplink_ingress(p, t),
         Stage::OutsideRareV6 => outside_rare_v6(p, t),
         Stage::UplinkGuarded => uplink_guarded(p, t),
+        Stage::UplinkGuardedV6 => uplink_guarded_v6(p, t),
         Stage::PolicyCheck => policy_check(p, t),
         Stage::PolicyDecide => policy_decide(p, t),
         Stage::PolicyCheckV6 => policy_check_v6(p, t),
@@ -234,8 +235,13 @@ pub fn uplink_source<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
 /// To a published port that does not take every packet addressed to it.
 #[inline(always)]
 pub fn uplink_guarded<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
-    let outcome = guarded::arrives(p, t);
+    let outcome = guarded::arrives::<V4, H, T>(p, t);
     conclude(p, t, outcome)
+}
+#[inline(always)]
+pub fn uplink_guarded_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = guarded::arrives::<V6, H, T>(p, t);
+    conclude6(p, t, outcome)
 }
 
 /// A query to the name server.

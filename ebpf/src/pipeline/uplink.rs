@@ -2,7 +2,7 @@
 
 use crate::{
     conntrack::{self, client::Sockets, fragment},
-    lb::{self, guard},
+    lb,
     overlay::{
         native, route,
         tunnel::{self, Arrived},
@@ -16,14 +16,14 @@ use crate::{
         width::{V4, Width},
         *,
     },
-    pipeline::{deliver, goes_by_ingress, published, push_reply, reply_counter, undo},
+    pipeline::{deliver, goes_by_ingress, guarded, published, push_reply, reply_counter, undo},
     tables::{Addresses, Tables, TablesOf},
 };
 use remuda_abi::{
     counter::{Counter, DropReason},
     endpoint::ENDPOINT_HOST,
     flow::KEY_REPLY,
-    frontend::{FRONTEND_GUARDED, Policy},
+    frontend::Policy,
     host::{HOST_HAS_HOST_BACKENDS, HOST_MORE_POOLS, HOST_REQUIRES_ENCRYPTION, Host},
     route::{Route, RouteKind},
     stage::Stage,
@@ -41,8 +41,10 @@ pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
     p.pull(V4::HEADERS_BYTES);
     match p.at::<Eth>(0).map_err(|_| Stop::Pass)?.kind.get() {
         ETH_IPV4 => (),
-        ETH_IPV6 if tunnel6::is_on(host) => return Err(Stop::Stage(Stage::ReceiveOverV6)),
-        ETH_IPV6 if host.has_ipv6() => return Err(Stop::Stage(Stage::UplinkIngressV6)),
+        ETH_IPV6 if tunnel6::is_on(host) || host.has_ipv6() => {
+            p.set_target(0);
+            return Err(Stop::Stage(if tunnel6::is_on(host) { Stage::ReceiveOverV6 } else { Stage::UplinkIngressV6 }));
+        }
         _ => return Err(Stop::Pass),
     }
     let flow = parse::flow::<V4, H>(p, ETH_BYTES).map_err(|_| Stop::Pass)?;
@@ -142,10 +144,9 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
     }
     if flow.has_ports
         && let Some(frontend) = lb::published_here(t, host, &flow, dst)
-        && !guard::is_closed_to::<W>(&frontend)
     {
-        if W::ETHER_TYPE == ETH_IPV4 && frontend.flags & FRONTEND_GUARDED != 0 {
-            return Err(Stop::Stage(Stage::UplinkGuarded));
+        if guarded::is_needed::<W, H>(p, &frontend) {
+            return Err(Stop::Stage(W::STAGES.guarded));
         }
         // IPv4's way has a program of its own; IPv6 is in one already.
         let (is_by_source, has_stage) = (frontend.policy == Policy::Source as u8, W::ETHER_TYPE == ETH_IPV4);

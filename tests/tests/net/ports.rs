@@ -1,7 +1,7 @@
 //! Published ports together with the host's own stack: its firewall, its sockets, Docker's bridges and outbound NAT.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -9,7 +9,7 @@ use remuda_agent::action::{Action, Backend, FrontendKey, FrontendSettings, HOST_
 use remuda_lab::netns;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
-use crate::pair::{Pair, VIP, address, backend_id, frontend, underlay};
+use crate::pair::{Pair, VIP, address, backend_id, frontend, underlay, underlay6};
 
 const TARGET: u16 = 80;
 const LIMIT: Duration = Duration::from_secs(60);
@@ -177,18 +177,19 @@ fn a_container_on_a_docker_bridge_reaches_the_published_ports_of_its_host() -> R
 
 #[test]
 fn the_hosts_input_chain_decides_who_reaches_a_firewalled_port() -> Result<()> {
-    let pair = Pair::new(122)?;
+    let pair = Pair::with_ipv6(122)?;
     pair.up()?;
-    let _mirror = mirror(&pair, 2, 1)?;
+    let _mirror = Mirror::start(&pair.container(2, 1), "h2c1", (Ipv6Addr::UNSPECIFIED, TARGET).into())?;
     publish(&pair, 8080, &FrontendSettings { host_firewall: true, ..FrontendSettings::default() })?;
-    for host in [1, 2] {
-        let (namespace, to) = (pair.host(host), format!("{}:8080", underlay(host)));
+    let families: [fn(u8) -> IpAddr; 2] = [|host| underlay(host).into(), |host| underlay6(host).into()];
+    for (host, of) in [1, 2].into_iter().flat_map(|host| families.map(|of| (host, of))) {
+        let (namespace, to) = (pair.host(host), SocketAddr::new(of(host), 8080).to_string());
         let chain = "chain input { type filter hook input priority 0; tcp dport 8080 reject with tcp reset; }";
         run(&namespace, &format!("nft 'table inet wall {{ {chain}; }}'"))?;
         ensure!(ask_tcp(&pair.client(), &to).is_err(), "the firewall of host {host} was bypassed");
         run(&namespace, "nft flush chain inet wall input")?;
         for answer in [ask_tcp(&pair.client(), &to)?, ask_udp(&pair.client(), &to)?] {
-            assert_eq!((answer.server.as_str(), answer.client.ip()), ("h2c1", OUTSIDE.into()));
+            assert_eq!((answer.server.as_str(), answer.client.ip().to_canonical()), ("h2c1", of(100)));
         }
     }
     Ok(())

@@ -44,8 +44,8 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
         ipv4: chains("ip", &pools) + &nft::chains(host) + &sources::chain4(host) + &untracked(host.dns_ip),
         // The prefix contains the VIPs too.
         ipv6: host.prefix6.map(|prefix| {
-            let prefix = format!("{prefix}/{PREFIX6_BITS}");
-            chains("ip6", &prefix) + &nft::snat_guard6(host, &prefix) + &sources::chain6(host)
+            let (firewall, prefix) = (nft::firewall6(host, prefix), format!("{prefix}/{PREFIX6_BITS}"));
+            chains("ip6", &prefix) + &nft::snat_guard6(host, &prefix) + &sources::chain6(host) + &firewall
         }),
     }
 }

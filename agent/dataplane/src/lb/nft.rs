@@ -1,9 +1,9 @@
-//! The nftables rules that depend on the published ports, as text for the agent's IPv4 table.
+//! The nftables rules that depend on the published ports, as text for the agent's tables.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use remuda_abi::addr::{PROTO_TCP, PROTO_UDP, RELAY_OCTETS};
-use remuda_agent_model::action::HostConfig;
+use remuda_agent_model::action::{HostConfig, frontend_address};
 use remuda_agent_model::devices::HOST_DEVICE;
 
 /// The first source port above Linux's ephemeral range.
@@ -77,7 +77,23 @@ fn relay(host: &HostConfig) -> String {
 
 /// Hands the packets that every input chain has accepted back to the programs, through `remuda0`.
 fn firewall(host: &HostConfig) -> String {
-    if (host.firewalled.is_empty() && host.firewalled_at.is_empty()) || host.uplinks.is_empty() {
+    let at = host.firewalled_at.iter().map(|(ip, protocol, port)| (format!(" ip daddr {ip}"), (*protocol, *port)));
+    firewall_chain(host, RELAY.into(), at.collect())
+}
+
+/// The IPv6 form of [`firewall`]. Any address in the fleet's `prefix` is routed through `remuda0`.
+pub(crate) fn firewall6(host: &HostConfig, prefix: Ipv6Addr) -> String {
+    let addresses = || host.hosts6.iter().map(|(ip, _)| ip).chain(&host.external6);
+    let at = host.firewalled_at.iter().filter_map(|(id, protocol, port)| {
+        let ip = addresses().find(|ip| frontend_address((**ip).into()) == *id)?;
+        Some((format!(" ip6 daddr {ip}"), (*protocol, *port)))
+    });
+    firewall_chain(host, prefix.into(), at.collect())
+}
+
+/// `at_addresses` has the ports that have their address in the key, each with a match for that address.
+fn firewall_chain(host: &HostConfig, gateway: IpAddr, at_addresses: Vec<(String, (u8, u16))>) -> String {
+    if (host.firewalled.is_empty() && at_addresses.is_empty()) || host.uplinks.is_empty() {
         return String::new();
     }
     let uplinks = interfaces(&host.uplinks);
@@ -85,12 +101,12 @@ fn firewall(host: &HostConfig) -> String {
         rules(ports, |protocol, ports| {
             // Replies belong to a connection of the host itself that was open before the port was published.
             let matches = format!("iifname {uplinks}{address} {protocol} dport {ports}");
-            format!("{matches} ct direction reply accept\n  {matches} dup to {RELAY} device {HOST_DEVICE:?} drop")
+            format!("{matches} ct direction reply accept\n  {matches} dup to {gateway} device {HOST_DEVICE:?} drop")
         })
     };
     let mut handed_back = hand_back("", &host.firewalled);
-    for (ip, protocol, port) in &host.firewalled_at {
-        handed_back += &hand_back(&format!(" ip daddr {ip}"), &[(*protocol, *port)]);
+    for (address, port) in at_addresses {
+        handed_back += &hand_back(&address, &[port]);
     }
     chain("ports_firewall", "filter hook input priority 2147483000", &handed_back)
 }

@@ -1,8 +1,10 @@
 //! The host-wide settings of the dataplane.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
+use remuda_abi::addr::Ip6;
+use remuda_abi::frontend::address_id_be;
 
 /// What every program on this host must know.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -121,4 +123,12 @@ impl Protection {
 /// The address in a fleet's IPv6 prefix that stands for an overlay address or VIP.
 pub fn in_prefix(prefix: Ipv6Addr, ip: Ipv4Addr) -> Ipv6Addr {
     Ipv6Addr::from_bits(prefix.to_bits() | u128::from(ip.to_bits()))
+}
+
+/// What stands for an address in a frontend's key and in its `host_ip`. An IPv4 address stands for itself.
+pub fn frontend_address(ip: IpAddr) -> Ipv4Addr {
+    match ip {
+        IpAddr::V4(ip) => ip,
+        IpAddr::V6(ip) => Ipv4Addr::from_bits(u32::from_be(address_id_be(Ip6::new(ip.octets())))),
+    }
 }

@@ -157,7 +157,8 @@ fn target_port(port: &ServicePort, name: Name, check: &mut Checker) -> u16 {
 
 /// The only address at which a port answers, if it names one.
 fn host_ip(port: &ServicePort, name: Name, check: &mut Checker) -> Option<Ipv4Addr> {
-    (!port.host_ip.is_empty()).then(|| check.record(name).ip("ports.host_ip", &port.host_ip))
+    (!port.host_ip.is_empty())
+        .then(|| crate::action::frontend_address(check.record(name).address("ports.host_ip", &port.host_ip)))
 }
 
 /// A port of one container leaves nothing to choose; who may use it is said by its service, which has been checked.

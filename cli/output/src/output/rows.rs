@@ -77,10 +77,15 @@ impl Row for Revision {
     }
 }
 
+/// An address as it is written before a port: IPv6 has brackets.
+pub(super) fn before_port(address: &str) -> String {
+    if address.contains(':') { format!("[{address}]") } else { address.to_owned() }
+}
+
 /// `8080->80/tcp`; `80/tcp` when not published; `8080->80/tcp (host)` where only the container's host answers.
 /// A port at one address begins with it: `127.0.0.1:8080->80/tcp`.
 fn port(port: &Port) -> String {
-    let address = port.host_ip.as_ref().map(|ip| format!("{ip}:")).unwrap_or_default();
+    let address = port.host_ip.as_deref().map(|ip| format!("{}:", before_port(ip))).unwrap_or_default();
     let published = port.published.map(|published| format!("{address}{published}->")).unwrap_or_default();
     let mode = if port.mode == PublishMode::Host { " (host)" } else { "" };
     format!("{published}{}/{}{mode}", port.target, port.protocol.name())

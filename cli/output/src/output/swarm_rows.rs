@@ -123,7 +123,7 @@ impl Row for NodeRow<'_> {
 fn published(ports: &[Port], mode: PublishMode) -> String {
     let own = ports.iter().filter(|port| port.mode == mode);
     let words = own.filter_map(|port| {
-        let address = port.host_ip.as_deref().unwrap_or("*");
+        let address = super::rows::before_port(port.host_ip.as_deref().unwrap_or("*"));
         Some(format!("{address}:{}->{}/{}", port.published?, port.target, port.protocol.name()))
     });
     words.collect::<Vec<_>>().join(", ")

@@ -3,7 +3,17 @@
 //! Adding writes backends, list and ring first and the frontend last; removing goes in reverse. A
 //! frontend's value is replaced by one write; the old list and ring regions are reused after a grace time.
 
-use crate::plain::plain;
+use crate::{addr::Ip6, plain::plain};
+
+/// What stands for an IPv6 address in [`FrontendKey::addr_be`] and [`Frontend::host_ip_be`]: a hash of it in 248.0.0.0/5,
+/// where no host has an address. It only has to tell the fleet's own addresses apart.
+#[inline(always)]
+pub const fn address_id_be(ip_be: Ip6) -> u32 {
+    const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+    let high = u64::from_be(ip_be.high).wrapping_mul(ODD);
+    let hash = (high ^ high >> 32 ^ u64::from_be(ip_be.low)).wrapping_mul(ODD);
+    (0xf800_0000 | (hash >> 37) as u32).to_be()
+}
 
 /// Key of map FRONTENDS4.
 ///

@@ -1,7 +1,7 @@
 //! Published ports that are bound to one address, are behind the host's firewall, or are in use by outbound flows; and
 //! the relay address.
 
-use crate::{datapath::*, frame::*, frame6::tcp6, world::*};
+use crate::{datapath::*, frame::*, frame6::*, world::*};
 use remuda_abi::{
     addr::*,
     counter::{Counter, DropReason},
@@ -42,6 +42,45 @@ fn a_bound_port_answers_at_its_address_only() {
     d.meets_xdp(syn(H1, AT_H2)).verdict(XDP_PASSED).untouched();
 }
 
+fn syn6(dialled: Addr, port: u16) -> Frame6 {
+    tcp6(OUTSIDE6, 50_000, dialled, port).flags(SYN)
+}
+
+fn id_of(ip: Addr) -> Ip {
+    address_id_be(Ip6::new(ip)).to_ne_bytes()
+}
+
+#[test]
+fn a_port_bound_to_an_ipv6_address_answers_only_there() {
+    let mut d = guarded(FRONTEND_BOUND, id_of(H1_6));
+    d.arrives(syn6(H1_6, AT_C1)).counters(NEW_LOCAL_FLOW);
+    d.arrives(syn6(H1_6, AT_H2)).counters([Counter::Pushed, Counter::PublishedPushed]);
+    d.arrives(syn(H1, AT_C1)).passed();
+    d.meets_xdp(syn6(H1_6, AT_H2)).verdict(XDP_PASSED).untouched();
+
+    let mut d = guarded(FRONTEND_BOUND, id_of(H2_6));
+    d.arrives(syn6(H1_6, AT_C1)).passed();
+    d.arrives(syn6(H1_6, AT_C1).extension(60, [0, 1, 4, 0, 0, 0, 0])).passed();
+    // A second service has the same number at this host's address.
+    let remote = d.model.frontends[&FrontendKey::vip_port(VNI, 0, AT_H2.to_be(), PROTO_TCP)];
+    let key = FrontendKey::vip_port(VNI, ip_be(id_of(H1_6)), AT_C1.to_be(), PROTO_TCP);
+    d.model.frontends.insert(key, Frontend { host_ip_be: key.addr_be, ..remote });
+    d.write_tables().unwrap();
+    d.arrives(syn6(H1_6, AT_C1)).counters([Counter::Pushed, Counter::PublishedPushed]);
+}
+
+#[test]
+fn a_firewalled_port_serves_a_new_ipv6_flow_only_when_the_host_hands_it_back() {
+    let mut d = guarded(FRONTEND_FIREWALL, [0; 4]);
+    d.arrives(syn6(H1_6, AT_C1)).passed();
+    d.arrives(syn6(H1_6, AT_C1).extension(60, [0, 1, 4, 0, 0, 0, 0])).passed();
+    d.arrives(udp6(OUTSIDE6, 50_000, H1_6, AT_C1)).passed();
+    let handed_back = |port| syn6(H1_6, port).source_mac(endpoint_mac(ip_be(HOST)));
+    d.from(d.at.remuda0_peer, handed_back(AT_C1)).verdict(REDIRECTED).counters(NEW_LOCAL_FLOW);
+    d.arrives(tcp6(OUTSIDE6, 50_000, H1_6, AT_C1).flags(0x10)).counters([Counter::PublishedLocal, Counter::Delivered]);
+    d.from(d.at.remuda0_peer, handed_back(AT_DSR)).dropped(DropReason::HostLoop);
+}
+
 #[test]
 fn a_port_bound_to_loopback_is_closed_to_the_outside_and_to_containers() {
     let mut d = guarded(FRONTEND_BOUND, [127, 0, 0, 1]);
@@ -67,7 +106,6 @@ fn a_firewalled_port_serves_a_new_flow_only_when_the_host_hands_it_back() {
     let mut d = guarded(FRONTEND_FIREWALL, [0; 4]);
     d.arrives(syn(H1, AT_C1)).passed();
     d.arrives(udp(OUTSIDE, 50_000, H1, AT_C1)).passed();
-    d.arrives(tcp6(OUTSIDE6, 50_000, H1_6, AT_C1)).passed();
     d.meets_xdp(syn(H1, AT_H2)).verdict(XDP_PASSED).untouched();
     from_host(&mut d, syn(H1, AT_C1)).verdict(REDIRECTED).counters(NEW_LOCAL_FLOW);
     d.arrives(tcp(OUTSIDE, 50_000, H1, AT_C1)).counters([Counter::PublishedLocal, Counter::Delivered]);

@@ -1,7 +1,7 @@
 //! Which ports may be published: none twice in the fleet, none of ours, none of a host's own.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 use remuda_api::names;
 use remuda_api::network::PORT_PER_ADDRESS_FEATURE;
@@ -9,7 +9,9 @@ use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, ServiceSpec, StackSpe
 
 use super::{Faults, shown};
 use crate::placement::place;
-use crate::stack::declare::ports::{address, has_address, outdated_host, overlap, reserved, share_address};
+use crate::stack::declare::ports::{
+    address, has_address, outdated_host, overlap, reserved, share_address, unbindable6,
+};
 use crate::state::{HostPort, Node, Service, State};
 
 /// The ports that use each number, with their services.
@@ -89,13 +91,17 @@ fn publishes(ports: &[PortSpec], wanted: &PortSpec) -> bool {
 /// The error for a `host_ip` that hosts cannot bind.
 fn unbindable(state: &State, port: &PortSpec) -> Option<String> {
     let text = port.host_ip.as_deref()?;
-    match text.parse::<Ipv4Addr>() {
+    match text.parse::<IpAddr>() {
         _ if port.published.is_none() => Some("has no effect, because the port is not published: remove it".into()),
-        Ok(ip) if !ip.is_unspecified() && !ip.is_multicast() && !ip.is_broadcast() => {
+        Ok(IpAddr::V6(ip)) if !ip.is_unspecified() => {
+            unbindable6(state, ip).map(|why| format!("the port cannot be published at {ip}, because {why}"))
+        }
+        // Multicast and reserved addresses begin at 224.0.0.0.
+        Ok(IpAddr::V4(ip)) if !ip.is_unspecified() && ip.octets()[0] < 224 => {
             let host = outdated_host(state)?;
             Some(format!("the agent on host {host} would publish the port at all addresses: upgrade it first"))
         }
-        _ => Some(format!("`{}` is not an IPv4 address of a host: omit it to use all addresses", shown(text))),
+        _ => Some(format!("`{}` is not an address of a host: omit it to use all addresses", shown(text))),
     }
 }
 

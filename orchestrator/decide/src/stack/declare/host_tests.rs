@@ -69,7 +69,29 @@ fn a_listener_conflicts_only_on_the_hosts_that_have_the_address() {
     assert!(errors(&state, port(22, None)).contains("in use by sshd on host h1"));
     assert!(errors(&state, port(22, Some("127.0.0.1"))).contains("in use by sshd on host h1"));
     assert_eq!(errors(&state, port(22, Some("192.0.2.2"))), "");
-    assert!(errors(&state, port(80, Some("localhost"))).contains("is not an IPv4 address"));
+    assert!(errors(&state, port(80, Some("localhost"))).contains("is not an address of a host"));
+    assert!(errors(&state, port(80, Some("250.1.2.3"))).contains("is not an address of a host"));
+}
+
+#[test]
+fn a_port_can_be_limited_to_an_ipv6_address_of_the_fleet() {
+    let mut state = fleet(&[&[]]);
+    let error = |state: &State, ip| accept::stack(state, "s", &stack(vec![port(8080, Some(ip))]), false).pop();
+    let is_rejected = |state: &State, ip, why| error(state, ip).is_some_and(|error| error.message.contains(why));
+    assert!(is_rejected(&state, "2001:db8::1", "no IPv6 prefix"));
+    Arc::make_mut(&mut state.fleet).prefix6 = Some("fd00:1::/96".parse().expect("a prefix"));
+    assert!(is_rejected(&state, "2001:db8::1", "host h1 must be upgraded"));
+    let facts = &mut Arc::make_mut(state.nodes.get_mut(&1).expect("h1")).facts;
+    facts.features.push(remuda_api::tunnel::family::FEATURE.into());
+    facts.frontend_ips.push("2001:db8::1".into());
+    assert_eq!(error(&state, "2001:db8::1"), None);
+    assert!(is_rejected(&state, "2001:db8::2", "no host has that address"));
+    assert!(is_rejected(&state, "::1", "loopback"));
+
+    let mut spec = stack(vec![port(8080, Some("2001:db8::1")), port(8081, Some("2001:db8::2"))]);
+    let warnings = prepare(&state, &mut spec, false, API).warnings;
+    assert!(matches!(&warnings[..], [only] if only.contains("2001:db8::2, because no host has")), "{warnings:?}");
+    assert_eq!(spec.services["web"].ports, [port(8080, Some("2001:db8::1"))]);
 }
 
 #[test]

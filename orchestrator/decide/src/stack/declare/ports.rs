@@ -1,7 +1,7 @@
 //! Published ports before a declaration: the reserved ones, and the choice of a port for `ports: ["80"]`.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
 use remuda_api::network::{HOST_IP_FEATURE, PORT_PER_ADDRESS_FEATURE};
@@ -30,9 +30,9 @@ pub struct Prepared {
 /// because release 0.1.0 exported `expose` as a `ports` item.
 pub fn prepare(state: &State, spec: &mut StackSpec, publish_private: bool, api_address: &str) -> Prepared {
     let api: Option<SocketAddr> = api_address.parse().ok();
-    let (mut prepared, outdated) = (Prepared::default(), outdated_host(state));
+    let mut prepared = Prepared::default();
     for (name, service) in &mut spec.services {
-        let unbound = unpublish_unbindable(&mut service.ports, outdated);
+        let unbound = unpublish_unbindable(state, &mut service.ports);
         prepared.warnings.extend(unbound.iter().map(|port| format!("service {name} does not publish {port}")));
         let Some(stored) = state.service(&spec.name, name) else { continue };
         let private = keep_stored(&stored.spec.ports, &mut service.ports, publish_private);
@@ -107,6 +107,23 @@ pub(crate) fn outdated_host(state: &State) -> Option<&str> {
     state.host_without(HOST_IP_FEATURE)
 }
 
+/// Why hosts cannot limit a port to this IPv6 address, as a clause.
+///
+/// Agents identify the address by a hash, so an address that is not the fleet's could stand for one that is.
+pub(crate) fn unbindable6(state: &State, ip: Ipv6Addr) -> Option<String> {
+    if ip.is_loopback() {
+        return Some("a port can be published on the loopback interface only for IPv4".into());
+    }
+    if state.fleet.prefix6.is_none() {
+        return Some("the fleet has no IPv6 prefix".into());
+    }
+    if let Some(host) = state.host_without(remuda_api::tunnel::family::FEATURE) {
+        return Some(format!("the agent on host {host} must be upgraded first"));
+    }
+    let is_known = state.nodes.values().any(|node| has_address(state, node, ip.into()));
+    (!is_known).then(|| "no host has that address".into())
+}
+
 fn field(service: &str, index: usize) -> String {
     format!("services.{service}.ports[{index}].published")
 }
@@ -119,10 +136,12 @@ fn needs_number(port: &PortSpec) -> bool {
 ///
 /// Neither case is an error: files often list a port at both `127.0.0.1` and `[::1]`, and a file that worked before must
 /// keep working while agents are upgraded.
-fn unpublish_unbindable(ports: &mut Vec<PortSpec>, outdated_host: Option<&str>) -> Vec<String> {
+fn unpublish_unbindable(state: &State, ports: &mut Vec<PortSpec>) -> Vec<String> {
     let reason = |port: &PortSpec| match address(port).filter(|ip| !ip.is_unspecified())? {
-        IpAddr::V6(ip) => Some(format!("{ip}, because a port can be limited only to an IPv4 address")),
-        IpAddr::V4(ip) => Some(format!("{ip}, because the agent on host {} must be upgraded first", outdated_host?)),
+        IpAddr::V6(ip) => Some(format!("{ip}, because {}", unbindable6(state, ip)?)),
+        IpAddr::V4(ip) => {
+            Some(format!("{ip}, because the agent on host {} must be upgraded first", outdated_host(state)?))
+        }
     };
     let removed: Vec<PortSpec> = ports.extract_if(.., |port| reason(port).is_some()).collect();
     let mut lines = Vec::new();
