@@ -4,6 +4,7 @@
 pub(crate) mod cgroup;
 mod egress;
 pub(crate) mod endpoint;
+pub(crate) mod full_mtu;
 mod host6;
 mod mss;
 pub(crate) mod namespaces;

@@ -10,6 +10,7 @@ pub(crate) mod namespace;
 pub(crate) mod netfilter;
 mod netlink6;
 pub(crate) mod outbound;
+pub(crate) mod rules;
 pub(crate) mod sockets;
 pub(crate) mod watch;
 

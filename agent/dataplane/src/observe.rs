@@ -5,7 +5,9 @@ use std::net::Ipv4Addr;
 
 use ipnetwork::Ipv4Network;
 use remuda_abi::addr::GATEWAY_MAC;
-use remuda_abi::endpoint::{ENDPOINT_HOST, ENDPOINT_LINK_LOCAL, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Local, LocalKey};
+use remuda_abi::endpoint::{
+    ENDPOINT_FULL_MTU, ENDPOINT_HOST, ENDPOINT_LINK_LOCAL, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Local, LocalKey,
+};
 use remuda_abi::names::program;
 use remuda_agent_model::action::{Node, Route};
 use remuda_agent_model::observed::{ObservedKernel, Plugged};
@@ -15,7 +17,7 @@ use crate::bpf::entries::ip_of;
 use crate::bpf::maps::Raw;
 use crate::error::{Attempt, KernelError};
 use crate::host::defect;
-use crate::host::endpoint;
+use crate::host::{endpoint, full_mtu};
 use crate::lb::rescues;
 use crate::netlink::Device;
 use crate::overlay::peers::as_route;
@@ -74,6 +76,7 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
         let entry = kernel.maps.endpoints.get(&device.index, 0).ok()?.0;
         let key = LocalKey { vni, ip_be: entry.ip_be };
         let local: Local = kernel.maps.local4.get(&Raw(key), 0).ok()?.0;
+        let (mtu, has_full_mtu) = (entry.mtu_bytes.try_into().ok()?, entry.flags & ENDPOINT_FULL_MTU != 0);
         let fits = entry.id == id
             && entry.vni == vni
             && entry.flags & ENDPOINT_HOST == 0
@@ -81,14 +84,15 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
             && local.netns_id == device.peer_netns_id
             && device.is_up
             && device.mac == GATEWAY_MAC.bytes()
-            && device.mtu == entry.mtu_bytes
+            && device.mtu == u32::from(full_mtu::device_mtu(mtu, has_full_mtu))
             && socket_ids.contains(&id)
             && kernel.programs.is_attached(program::ENDPOINT, device);
         let plugged = Plugged {
             name: device.alias.clone(),
             endpoint_id: id,
             has_ipv6: entry.flags & ENDPOINT_V6 != 0,
-            mtu: device.mtu.try_into().ok()?,
+            mtu,
+            has_full_mtu,
             no_egress: entry.flags & ENDPOINT_NO_EGRESS != 0,
             link_local: entry.flags & ENDPOINT_LINK_LOCAL != 0,
             reaches_api: entry.flags & remuda_abi::endpoint::ENDPOINT_API != 0,

@@ -139,6 +139,8 @@ pub struct Plug {
     pub link_local: bool,
     /// May reach the API port of its own host, because it has a service identity.
     pub reaches_api: bool,
+    /// Its TCP connections within the fleet may exceed `mtu` by the tunnel's header, because hosts route natively.
+    pub has_full_mtu: bool,
 }
 
 /// What a runtime needs to hold and start a unit.

@@ -93,6 +93,7 @@ impl Attached {
             no_egress: host.no_egress,
             link_local: host.is_serverless,
             reaches_api: false,
+            has_full_mtu: false,
         }
     }
 

@@ -47,6 +47,7 @@ pub struct Plugged {
     pub no_egress: bool,
     pub link_local: bool,
     pub reaches_api: bool,
+    pub has_full_mtu: bool,
 }
 
 /// A unit as its holder tells it.

@@ -54,6 +54,7 @@ impl Played {
                     no_egress: plug.no_egress,
                     link_local: plug.link_local,
                     reaches_api: plug.reaches_api,
+                    has_full_mtu: plug.has_full_mtu,
                 };
                 kernel.endpoints.insert(plug.ip, plugged);
                 self.units.get_mut(&plug.name).into_iter().for_each(|actor| actor.unit.plugged = true);

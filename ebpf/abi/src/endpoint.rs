@@ -37,6 +37,8 @@ pub const ENDPOINT_V6: u32 = 16;
 pub const ENDPOINT_LINK_LOCAL: u32 = 32;
 /// Has a service identity, so it may reach the API port of its own host.
 pub const ENDPOINT_API: u32 = 128;
+/// Its interface's MTU exceeds [`Endpoint::mtu_bytes`] by the tunnel's header, for native routing. Only the agent reads this.
+pub const ENDPOINT_FULL_MTU: u32 = 256;
 
 /// Key of map LOCAL4, and value of map LOCAL_IDS. With an IPv6 address: key of map HOSTS6.
 #[repr(C)]

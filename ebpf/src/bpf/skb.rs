@@ -150,8 +150,12 @@ unsafe impl Bytes for Skb {
 impl Hook for Skb {
     #[inline(always)]
     fn is_gso(&self) -> bool {
+        self.segment_bytes() != 0
+    }
+    #[inline(always)]
+    fn segment_bytes(&self) -> u32 {
         // SAFETY: as in data().
-        unsafe { (*self.0).gso_size != 0 }
+        unsafe { (*self.0).gso_size }
     }
     #[inline(always)]
     fn is_tagged(&self) -> bool {

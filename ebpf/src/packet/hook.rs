@@ -20,6 +20,11 @@ pub unsafe trait Bytes {
 pub trait Hook: Bytes {
     /// Will be cut into segments later, so its length says nothing about the MTU.
     fn is_gso(&self) -> bool;
+    /// The payload of each of those segments, in bytes; 0 if it is not known.
+    #[inline(always)]
+    fn segment_bytes(&self) -> u32 {
+        0
+    }
     /// Carries a VLAN tag beside the data.
     fn is_tagged(&self) -> bool;
     /// Belongs to a VLAN. A priority tag (VLAN id 0) does not count.

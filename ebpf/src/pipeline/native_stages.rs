@@ -9,7 +9,7 @@ use crate::{
         tunnel::{self, Outer},
     },
     packet::{
-        ETH_BYTES, ETH_IPV4, Eth, Icmp, Packet,
+        ETH_BYTES, ETH_IPV4, Eth, Icmp, Packet, Tcp,
         hook::Hook,
         parse::{self, Flow},
         verdict::{Stop, Verdict},
@@ -19,12 +19,13 @@ use crate::{
     tables::{Addresses, TablesOf},
 };
 use remuda_abi::{
+    addr::PROTO_TCP,
     counter::{Counter, DropReason},
     endpoint::ENDPOINT_HOST,
-    host::{HOST_ENCRYPTS, HOST_REQUIRES_ENCRYPTION},
+    host::{HOST_ENCRYPTS, HOST_REQUIRES_ENCRYPTION, Host},
     native::{NATIVE_PROBE_MARK, NATIVE_SENDS_4, NATIVE_SENDS_6},
     route::RouteKind,
-    tunnel::{Kind, Label, TUNNEL_MARK},
+    tunnel::{Kind, Label, TUNNEL_BYTES, TUNNEL_MARK},
 };
 
 /// Sends an endpoint's packet, whose source has been checked, to the host at [`Hook::target`].
@@ -42,8 +43,10 @@ pub(crate) fn send<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Resul
         && let Some(peer) = t.native_peer(p.target())
         && (is_probe || peer.sends(family, t.native_tick()))
     {
-        // The size limit is the tunnel's, so that a connection survives the fallback.
-        tunnel::fits(p, host)?;
+        // Only TCP resends what the tunnel rejects after a fallback, so everything else has the tunnel's limit here too.
+        if flow.ip.proto != PROTO_TCP || is_over_mtu(p, host, &flow, 0) {
+            tunnel::fits(p, host)?;
+        }
         let eth = p.at_mut::<Eth>(0)?;
         eth.dst.set(peer.mac);
         eth.src.set(peer.own_mac);
@@ -53,6 +56,9 @@ pub(crate) fn send<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Resul
     }
     if is_probe {
         return Err(DropReason::NoNextHop.into());
+    }
+    if flow.ip.proto == PROTO_TCP && flow.is_plain() && is_over_mtu(p, host, &flow, TUNNEL_BYTES) {
+        return Err(DropReason::TooBig.into());
     }
     let outer = Outer {
         dst_underlay_ip_be: p.target(),
@@ -66,6 +72,19 @@ pub(crate) fn send<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Resul
         t.count(Counter::NativeFallback);
     }
     Ok(Verdict::Leave(next_hop))
+}
+
+/// Whether a TCP packet, or each segment of it if it will be cut up, exceeds the uplink's MTU with `extra_bytes` more.
+#[inline(always)]
+fn is_over_mtu<W: Width, H: Hook>(p: &H, host: &Host, flow: &Flow<W>, extra_bytes: u16) -> bool {
+    let tcp_bytes = p.at::<Tcp>(ETH_BYTES + W::HEADER_BYTES).map_or(0, |tcp| u32::from(tcp.data_offset >> 4) * 4);
+    let whole_bytes = u32::from(flow.ip.len_bytes);
+    let bytes = if p.is_gso() {
+        whole_bytes.min(u32::from(W::HEADER_BYTES) + tcp_bytes + p.segment_bytes())
+    } else {
+        whole_bytes
+    };
+    host.uplink_mtu_bytes != 0 && bytes + u32::from(extra_bytes) > u32::from(host.uplink_mtu_bytes)
 }
 
 /// Delivers a packet that arrived at an uplink for an overlay address. It must come from the MAC address and the link of

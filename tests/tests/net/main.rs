@@ -17,6 +17,7 @@ mod ipv6;
 mod kernel;
 mod layout;
 mod matrix;
+mod native_mtu;
 mod netpolicy;
 mod pair;
 mod peers;

@@ -271,6 +271,7 @@ impl Pair {
             no_egress: false,
             link_local: false,
             reaches_api: false,
+            has_full_mtu: false,
         })
     }
 
@@ -318,6 +319,7 @@ impl Pair {
             external6: Vec::new(),
             floating6: Vec::new(),
             is_serverless: false,
+            routes_natively: false,
             protection: Default::default(),
         }
     }

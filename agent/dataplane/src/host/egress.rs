@@ -112,6 +112,7 @@ mod tests {
             floating6: vec![],
             protection: Default::default(),
             is_serverless: false,
+            routes_natively: false,
         }
     }
 

@@ -5,19 +5,19 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
+use ipnetwork::IpNetwork;
 use netlink_packet_route::link::{InfoData, InfoVeth, LinkAttribute};
 use remuda_abi::addr::{GATEWAY_MAC, endpoint_mac};
 use remuda_abi::endpoint::{
-    ENDPOINT_HOST, ENDPOINT_LINK_LOCAL, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Endpoint, Local, LocalKey,
+    ENDPOINT_FULL_MTU, ENDPOINT_HOST, ENDPOINT_LINK_LOCAL, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Endpoint, Local, LocalKey,
 };
 use remuda_abi::names::program;
 use remuda_agent_model::action::Plug;
 use rtnetlink::{LinkUnspec, LinkVeth};
 
 use super::host6::GATEWAY6;
-use super::mss;
 use super::state::HostState;
-use super::{GATEWAY, raise, socket_endpoint, with_ipv6, without_ipv6};
+use super::{GATEWAY, full_mtu, mss, raise, socket_endpoint, with_ipv6, without_ipv6};
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::Raw;
 use crate::conntrack::flows;
@@ -77,14 +77,15 @@ fn wire(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelE
     let what = || format!("connect {} to {}", plug.name, netns.display());
     let config = kernel.record.host.clone().ok_or(KernelError::HostNotSet)?;
     let device = pair(kernel.netlink, plug, netns)?;
-    let (ip, ip6, mtu) = (plug.ip, plug.ip6, plug.mtu);
-    let cookie = inside(netns, move || configure_inside(ip, ip6, mtu)).attempt(what)?;
+    let (owned, full_size) = (plug.clone(), full_mtu::destinations(&config, plug));
+    let cookie = inside(netns, move || configure_inside(&owned, &full_size)).attempt(what)?;
 
     let key = LocalKey { vni: config.vni, ip_be: be(plug.ip) };
     let mac = endpoint_mac(key.ip_be);
     let flags = if plug.no_egress { ENDPOINT_NO_EGRESS } else { 0 }
         | if plug.ip6.is_some() { ENDPOINT_V6 } else { 0 }
         | if plug.reaches_api { remuda_abi::endpoint::ENDPOINT_API } else { 0 }
+        | if plug.has_full_mtu { ENDPOINT_FULL_MTU } else { 0 }
         | if plug.link_local { ENDPOINT_LINK_LOCAL } else { 0 };
     let endpoint =
         Endpoint { ip_be: key.ip_be, id: plug.endpoint_id, vni: config.vni, mac, flags, mtu_bytes: plug.mtu.into() };
@@ -122,7 +123,7 @@ fn pair(netlink: &mut Netlink, plug: &Plug, netns: &Path) -> Result<Device, Kern
         clear_inside(netns).attempt(what)?;
         create_pair(netlink, plug, netns, &name).attempt(what)?;
     }
-    raise(netlink, &name, GATEWAY_MAC.bytes(), plug.mtu, false)?;
+    raise(netlink, &name, GATEWAY_MAC.bytes(), device_mtu(plug), false)?;
     let alias = LinkUnspec::new_with_name(&name).alias(plug.name.as_str());
     netlink.set(alias.build()).attempt(what)?;
     existing(netlink, &name)
@@ -133,11 +134,11 @@ fn create_pair(netlink: &mut Netlink, plug: &Plug, netns: &Path, name: &str) -> 
     let mac = endpoint_mac(be(plug.ip)).bytes();
     let mut inner = LinkUnspec::new_with_name(INSIDE)
         .address(mac.to_vec())
-        .mtu(plug.mtu.into())
+        .mtu(device_mtu(plug).into())
         .setns_by_fd(namespace.as_raw_fd())
         .build();
     inner.attributes.retain(|a| !matches!(a, LinkAttribute::IfAlias(_)));
-    let pair = LinkVeth::new(name, INSIDE).address(GATEWAY_MAC.bytes().to_vec()).mtu(plug.mtu.into());
+    let pair = LinkVeth::new(name, INSIDE).address(GATEWAY_MAC.bytes().to_vec()).mtu(device_mtu(plug).into());
     netlink.create(pair.set_info_data(InfoData::Veth(InfoVeth::Peer(inner))).build())
 }
 
@@ -147,7 +148,8 @@ fn clear_inside(netns: &Path) -> io::Result<()> {
 }
 
 /// Addresses, routes and the gateway inside; returns the namespace's cookie.
-fn configure_inside(ip: Ipv4Addr, ip6: Option<Ipv6Addr>, mtu: u16) -> io::Result<u64> {
+fn configure_inside(plug: &Plug, full_size: &[IpNetwork]) -> io::Result<u64> {
+    let Plug { ip, ip6, mtu, .. } = *plug;
     let mut netlink = Netlink::open()?;
     if ip6.is_some() {
         with_ipv6(INSIDE)
@@ -159,7 +161,7 @@ fn configure_inside(ip: Ipv4Addr, ip6: Option<Ipv6Addr>, mtu: u16) -> io::Result
     let up = |name: &str| LinkUnspec::new_with_name(name).up();
     netlink.set(up("lo").build())?;
     let mac = endpoint_mac(be(ip)).bytes();
-    netlink.set(up(INSIDE).address(mac.to_vec()).mtu(mtu.into()).build())?;
+    netlink.set(up(INSIDE).address(mac.to_vec()).mtu(device_mtu(plug).into()).build())?;
     let device = netlink.device(INSIDE)?.ok_or_else(|| io::Error::other("eth0 is missing"))?;
     for (old, prefix) in netlink.addresses(device.index)? {
         if old != ip {
@@ -172,7 +174,12 @@ fn configure_inside(ip: Ipv4Addr, ip6: Option<Ipv6Addr>, mtu: u16) -> io::Result
     if let Some(ip6) = ip6 {
         configure_inside6(&mut netlink, device.index, ip6)?;
     }
+    full_mtu::route(&mut netlink, device.index, mtu, full_size)?;
     netns_cookie()
+}
+
+fn device_mtu(plug: &Plug) -> u16 {
+    full_mtu::device_mtu(plug.mtu, plug.has_full_mtu)
 }
 
 fn configure_inside6(netlink: &mut Netlink, device: u32, ip: Ipv6Addr) -> io::Result<()> {

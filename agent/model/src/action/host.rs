@@ -67,6 +67,9 @@ pub struct HostConfig {
     /// See [`remuda_api::assignment::Fleet::is_serverless`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_serverless: bool,
+    /// See [`remuda_api::assignment::Node::routes_natively`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub routes_natively: bool,
 }
 
 impl HostConfig {

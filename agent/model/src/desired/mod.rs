@@ -252,12 +252,12 @@ fn without(
     rest
 }
 
-fn host(
+/// This host's record. Reports each part that its settings need and the assignment lacks.
+fn own_node<'a>(
     assignment: &Assignment,
-    uplinks: &[String],
-    nodes: &BTreeMap<u16, CheckedNode>,
+    nodes: &'a BTreeMap<u16, CheckedNode>,
     check: &mut Checker,
-) -> HostConfig {
+) -> Option<&'a CheckedNode> {
     let own = u16::try_from(assignment.node_id).ok().and_then(|id| nodes.get(&id));
     let mut at = check.record("assignment");
     if own.is_none() {
@@ -268,6 +268,16 @@ fn host(
             at.problem(field, "is missing");
         }
     }
+    own
+}
+
+fn host(
+    assignment: &Assignment,
+    uplinks: &[String],
+    nodes: &BTreeMap<u16, CheckedNode>,
+    check: &mut Checker,
+) -> HostConfig {
+    let own = own_node(assignment, nodes, check);
     let (fleet, environment) = (assignment.fleet.clone(), assignment.environment.clone());
     let (told_fleet, told_environment) = (fleet.is_some(), environment.is_some());
     let (fleet, environment) = (fleet.unwrap_or_default(), environment.unwrap_or_default());
@@ -299,6 +309,7 @@ fn host(
         floating6: Vec::new(),
         protection: fleet.encryption.as_ref().map(crate::action::Protection::of).unwrap_or_default(),
         is_serverless: fleet.is_serverless,
+        routes_natively: assignment.own_node().is_some_and(|own| own.routes_natively),
     };
     if told_environment {
         let mut at = check.record(Name::Of("environment", &environment.name));

@@ -26,21 +26,26 @@ pub(super) fn units(assignment: &Assignment, host: &HostConfig, check: &mut Chec
     units.collect()
 }
 
-fn unit(container: &Container, host: &HostConfig, at: &mut Record) -> DesiredUnit {
-    at.label("name", &container.name);
-    let modes = [("managed", true), ("host", false), ("none", false), ("shared", false)];
-    let is_managed = at.word("network_mode", &container.network_mode, &modes, false);
-    let ip = is_managed.then(|| at.ip("ip", &container.ip));
-    let plug = ip.map(|ip| Plug {
+fn plug(container: &Container, ip: std::net::Ipv4Addr, host: &HostConfig, at: &mut Record) -> Plug {
+    Plug {
         name: container.name.clone(),
         endpoint_id: at.endpoint_id("endpoint_id", container.endpoint_id),
         ip,
         ip6: host.prefix6.map(|prefix| in_prefix(prefix, ip)),
         mtu: host.endpoint_mtu,
+        has_full_mtu: host.routes_natively,
         no_egress: container.internal || host.no_egress,
         link_local: container.link_local,
         reaches_api: container.files.iter().any(|file| file.blob.starts_with(remuda_api::login::identity::BLOB_PREFIX)),
-    });
+    }
+}
+
+fn unit(container: &Container, host: &HostConfig, at: &mut Record) -> DesiredUnit {
+    at.label("name", &container.name);
+    let modes = [("managed", true), ("host", false), ("none", false), ("shared", false)];
+    let is_managed = at.word("network_mode", &container.network_mode, &modes, false);
+    let ip = is_managed.then(|| at.ip("ip", &container.ip));
+    let plug = ip.map(|ip| plug(container, ip, host, at));
     if container.network_mode == "shared" {
         at.label("beside", &container.beside);
     }

@@ -157,6 +157,7 @@ pub(crate) fn plugged(plug: &Plug) -> Plugged {
         no_egress: plug.no_egress,
         link_local: plug.link_local,
         reaches_api: plug.reaches_api,
+        has_full_mtu: plug.has_full_mtu,
     }
 }
 

@@ -48,6 +48,18 @@ fn a_verified_peer_gets_the_packet_unchanged_but_for_its_mac_addresses() {
 }
 
 #[test]
+fn only_tcp_may_fill_the_mtu_and_learns_the_tunnels_size_after_a_fallback() {
+    let mut d = native();
+    let full = || tcp(C1, 1, ON_H2, 2).payload([0; 1460]);
+    d.from(d.at.c1, full()).counters([Counter::NativeSent]);
+    d.from(d.at.c1, tcp(C1, 1, ON_H2, 2).payload([0; 1461])).refused(DropReason::TooBig);
+    set_peer(&mut d, 0, 0);
+    let answer = d.from(d.at.c1, full()).refused(DropReason::TooBig);
+    assert_eq!(answer[40..42], 1450_u16.to_be_bytes());
+    d.from(d.at.c1, tcp(C1, 1, ON_H2, 2).payload([0; 1410])).counters(FALLBACK);
+}
+
+#[test]
 fn everything_that_is_not_verified_takes_the_tunnel() {
     let mut d = Datapath::load();
     let tunnelled = d.from(d.at.c1, udp(C1, 1, ON_H2, 2)).bytes();
