@@ -248,7 +248,7 @@ async fn watch_and_work(
         peers::spawn(&mut tasks, agent.shown.clone(), agent.peers.clone(), agent.parts.problems.clone());
     }
     let (node_id, name) = (agent.node_id, &host.options.name);
-    tracing::info!("agent of host {name} (node {node_id}) at {}", host.uplinks.underlay_ip);
+    tracing::info!("agent of host {name} (node {node_id}) at {}", host.uplinks.underlay_address());
     let answered = agent.answered.clone();
     drop(agent);
     // On the thread that waits for the agent, and in no task: its calls of the kernel block, and tasks that it woke (the report
@@ -317,6 +317,7 @@ fn forget(options: &AgentOptions, identity: Option<&Identity>) {
         .and_then(|()| crate::connections::forget(&options.data_dir))
         .and_then(|()| crate::encryption::forget(&options.data_dir))
         .and_then(|()| facts::membership::forget(&options.data_dir))
+        .and_then(|()| facts::underlay::forget(&options.data_dir))
         .and_then(|()| identity.map_or(Ok(()), Identity::forget))
         .and_then(|()| cni::forget(options));
     if let Err(error) = forgotten {

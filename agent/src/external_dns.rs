@@ -17,9 +17,10 @@ pub(crate) async fn listen(host: &Host, zone: &Zone) -> Result<Option<Listener>>
     let uplinks = &host.uplinks;
     // Behind NAT, the advertised address is on no interface.
     let private_ip = crate::facts::network(&host.options).ok().and_then(|network| network.private_ip);
-    let local_ip = private_ip.unwrap_or(uplinks.underlay_ip);
-    let own_v4 = uplinks.frontend_ips.iter().chain([&local_ip]).map(|ip| IpAddr::V4(*ip));
-    let own: Vec<IpAddr> = own_v4.chain(uplinks.frontend_ips6.iter().map(|ip| IpAddr::V6(*ip))).collect();
+    let local_ip = private_ip.map_or(uplinks.underlay_address(), IpAddr::V4);
+    let own_v4 = uplinks.frontend_ips.iter().map(|ip| IpAddr::V4(*ip));
+    let own_v6 = uplinks.frontend_ips6.iter().map(|ip| IpAddr::V6(*ip));
+    let own: Vec<IpAddr> = own_v4.chain(own_v6).chain([local_ip]).collect();
     let addresses = specific_addresses(wanted, &own)?;
     let listener = Listener::bind(&addresses, allowed, zone).await.context("--dns-listen")?;
     let shown: Vec<String> = listener.addresses().iter().map(ToString::to_string).collect();

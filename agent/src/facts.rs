@@ -1,6 +1,7 @@
 //! What this host is and can, told at joining and whenever it changes.
 
 pub(crate) mod membership;
+pub(crate) mod underlay;
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
@@ -68,7 +69,7 @@ impl Host {
 /// Writes the host's addresses, MTU and routes into `facts`.
 pub(crate) fn describe_network(options: &AgentOptions, network: &Network, facts: &mut HostFacts) {
     let Uplinks { underlay_ip, mtu, .. } = network.uplinks;
-    facts.underlay_ip = underlay_ip.to_string();
+    (facts.underlay_ip, facts.underlay_ip6) = underlay_texts(&network.uplinks);
     facts.private_ip = network.private_ip.map(|ip| ip.to_string()).unwrap_or_default();
     facts.private_network = membership::load(&options.data_dir, network.private_ip.unwrap_or(underlay_ip));
     facts.frontend_ips = network.published_ips.iter().map(ToString::to_string).collect();
@@ -79,6 +80,13 @@ pub(crate) fn describe_network(options: &AgentOptions, network: &Network, facts:
     facts.routes = network.routes.iter().take(ROUTES_MAX).map(ToString::to_string).collect();
 }
 
+/// The values of `underlay_ip` and `underlay_ip6`. Only a dual-stack host has the second.
+fn underlay_texts(uplinks: &Uplinks) -> (String, String) {
+    let address = uplinks.underlay_address();
+    let second = uplinks.underlay_ip6.filter(|_| address.is_ipv4());
+    (address.to_string(), second.map(|ip| ip.to_string()).unwrap_or_default())
+}
+
 /// The optional parts of the protocol that every agent of this version implements.
 const FEATURES: &[&str] = &[
     remuda_api::link::PACKED_FEATURE,
@@ -87,6 +95,7 @@ const FEATURES: &[&str] = &[
     remuda_api::servers::PROMOTE_FEATURE,
     remuda_api::encryption::FEATURE,
     remuda_api::tunnel::native::FEATURE,
+    remuda_api::tunnel::family::FEATURE,
     remuda_api::policy::FEATURE,
     remuda_api::policy::PUBLISHED_IDENTITY_FEATURE,
     remuda_api::scaling::WAKE_FEATURE,
@@ -127,9 +136,11 @@ fn is_manager(options: &AgentOptions) -> bool {
 }
 
 fn facts(options: &AgentOptions, uplinks: &Uplinks) -> HostFacts {
+    let (underlay_ip, underlay_ip6) = underlay_texts(uplinks);
     HostFacts {
         name: options.name.clone(),
-        underlay_ip: uplinks.underlay_ip.to_string(),
+        underlay_ip,
+        underlay_ip6,
         frontend_ips: {
             let ips = uplinks.frontend_ips.iter().map(ToString::to_string);
             ips.chain(uplinks.frontend_ips6.iter().map(ToString::to_string)).collect()

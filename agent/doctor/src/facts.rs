@@ -9,6 +9,7 @@ use remuda_agent_model::options::AgentOptions;
 
 mod listening;
 mod network;
+pub mod previous;
 
 pub use listening::{Listener, listeners, listening};
 pub use network::{Network, Uplinks};
@@ -28,7 +29,8 @@ pub fn network(options: &AgentOptions) -> Result<Network, String> {
 /// Like [`network()`], for a host that was already read.
 pub fn network_in(options: &AgentOptions, host: &Inventory) -> Result<Network, String> {
     let AgentOptions { advertise, private_ip, mtu_bytes, ref uplinks, .. } = *options;
-    network::choose(network::Flags { advertise, private_ip, uplinks, mtu_bytes }, host)
+    let (is_kubernetes, previous) = (options.is_kubernetes(), previous::load(&options.data_dir));
+    network::choose(network::Flags { advertise, private_ip, uplinks, mtu_bytes, is_kubernetes, previous }, host)
 }
 
 /// Reads the host's interfaces, addresses and routes.

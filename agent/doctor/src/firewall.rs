@@ -9,7 +9,7 @@ pub mod published;
 pub mod sources;
 mod walk;
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 use remuda_abi::addr::{API_PORT, DNS_PORT, GOSSIP_PORT, METADATA_LISTEN_PORT};
 use remuda_agent_model::devices::WIREGUARD_PORTS;
@@ -27,7 +27,7 @@ const HOST_DEVICE: &str = "remuda0";
 const DOCKER_CHAIN: &str = "DOCKER-USER";
 /// What containers do outside, as an example.
 const HTTPS_PORT: u16 = 443;
-/// The only check that follows an IPv6 packet.
+/// The only check that follows an IPv6 packet from a container.
 const FORWARD6: &str = "firewall-forward6";
 /// The only check whose packets come from the other servers instead of all hosts.
 const ETCD: &str = "firewall-etcd";
@@ -46,15 +46,15 @@ pub struct Facts {
     /// The fleet has WireGuard devices. Unlike the plain tunnel, their packets pass the firewall.
     pub has_wireguard: bool,
     /// The peer port of the etcd member that this host's server runs, and the addresses of the other servers.
-    pub etcd: Option<(u16, Vec<Ipv4Addr>)>,
+    pub etcd: Option<(u16, Vec<IpAddr>)>,
     /// The environment serves the metadata API.
     pub has_metadata: bool,
     /// The published ports that bypass the firewall: protocol and number.
     pub bypassing_ports: Vec<(String, u16)>,
     /// The addresses that the other hosts send from.
-    pub peers: Vec<Ipv4Addr>,
+    pub peers: Vec<IpAddr>,
     /// This host's address.
-    pub own_ip: Option<Ipv4Addr>,
+    pub own_ip: Option<IpAddr>,
 }
 
 impl Facts {
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn the_peer_port_of_a_managed_etcd_must_be_open() {
         let etcd = |port| {
-            let findings = of(&Facts { etcd: Some((port, vec![Ipv4Addr::new(192, 0, 2, 2)])), ..facts(CLOSED) });
+            let findings = of(&Facts { etcd: Some((port, vec![[192, 0, 2, 2].into()])), ..facts(CLOSED) });
             findings.into_iter().find(|found| found.check == ETCD).map(|found| (found.verdict, found.cure))
         };
         let fix = "nft insert rule inet filter input tcp dport 8446 accept";
@@ -368,7 +368,7 @@ mod tests {
         let rules = "-P INPUT DROP\n-A INPUT -s 192.0.2.0/24 -p tcp -m tcp --dport 8443 -j ACCEPT\n\
                      -A INPUT -s 192.0.2.0/24 -p udp -m multiport --dports 4789,8445 -j ACCEPT";
         let findings = |own: [u8; 4], peers: &[[u8; 4]]| {
-            let (own_ip, peers) = (Some(own.into()), peers.iter().map(|ip| Ipv4Addr::from(*ip)).collect());
+            let (own_ip, peers) = (Some(own.into()), peers.iter().map(|ip| IpAddr::from(*ip)).collect());
             of(&Facts { ruleset: Some(legacy::parse(rules)), is_server_here: true, own_ip, peers, ..Facts::default() })
         };
         let (inside, outside) = ([192, 0, 2, 1], [198, 51, 100, 7]);

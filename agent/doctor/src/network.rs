@@ -1,9 +1,10 @@
 //! The network of this host: uplinks, routes, settings, and what else sits on the interfaces.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
+use remuda_api::tunnel::family::IPV6_EXTRA_BYTES;
 
 use super::{Finding, Section};
 
@@ -20,7 +21,11 @@ const SNAT_FIRST_PORT: u32 = 61_000;
 pub struct Facts {
     /// Errors say which option helps.
     pub uplinks: Option<Result<Vec<Uplink>, String>>,
-    pub underlay_ip: Option<Ipv4Addr>,
+    pub underlay_ip: Option<IpAddr>,
+    /// The second tunnel address of a dual-stack host.
+    pub underlay_ip6: Option<Ipv6Addr>,
+    /// Some pair of hosts uses IPv6, so the tunnel's overhead is larger for the whole fleet.
+    pub has_ipv6_pair: bool,
     /// The local address, if NAT translates it to `underlay_ip`.
     pub private_ip: Option<Ipv4Addr>,
     /// The interfaces that serve published ports.
@@ -78,6 +83,11 @@ impl Facts {
         }
     }
 
+    fn tunnel_bytes(&self) -> u32 {
+        let uses_ipv6 = self.has_ipv6_pair || self.underlay_ip.is_some_and(|ip| ip.is_ipv6());
+        TUNNEL_BYTES + if uses_ipv6 { IPV6_EXTRA_BYTES } else { 0 }
+    }
+
     fn setting(&self, name: &str) -> Option<&str> {
         self.settings.get(name).map(String::as_str)
     }
@@ -85,7 +95,7 @@ impl Facts {
 
 pub fn judge(facts: &Facts, is_agent_here: bool) -> Vec<Finding> {
     let mut findings = vec![uplinks(facts)];
-    findings.extend(facts.uplinks().iter().flat_map(|uplink| one(uplink, facts.endpoint_mtu)));
+    findings.extend(facts.uplinks().iter().flat_map(|uplink| one(uplink, facts)));
     findings.push(pools(facts));
     findings.extend(forwarding(facts, is_agent_here));
     findings.extend(rp_filter(facts));
@@ -101,8 +111,9 @@ fn uplinks(facts: &Facts) -> Finding {
             let names: Vec<&str> = uplinks.iter().map(|uplink| uplink.name.as_str()).collect();
             let ip = facts.underlay_ip.map(|ip| ip.to_string()).unwrap_or_default();
             let nat = facts.private_ip.map(|local| format!(" (through NAT from {local})")).unwrap_or_default();
+            let ip6 = facts.underlay_ip6.map(|ip| format!(" and {ip}")).unwrap_or_default();
             let (names, published) = (names.join(", "), facts.published_on.join(", "));
-            SECTION.ok("uplinks", format!("{names} with {ip}{nat}; published ports answer on {published}"))
+            SECTION.ok("uplinks", format!("{names} with {ip}{nat}{ip6}; published ports answer on {published}"))
         }
         Some(Err(why)) => {
             SECTION.fail("uplinks", why, "pass --uplink INTERFACE and --advertise IP to both doctor and the agent")
@@ -111,8 +122,8 @@ fn uplinks(facts: &Facts) -> Finding {
     }
 }
 
-fn one(uplink: &Uplink, endpoint_mtu: Option<u32>) -> Vec<Finding> {
-    let mut findings = vec![mtu(uplink, endpoint_mtu)];
+fn one(uplink: &Uplink, facts: &Facts) -> Vec<Finding> {
+    let mut findings = vec![mtu(uplink, facts.endpoint_mtu, facts.tunnel_bytes())];
     let name = &uplink.name;
     if uplink.has_gro == Some(false) {
         findings.push(SECTION.warn(
@@ -158,26 +169,26 @@ fn xdp(uplink: &Uplink) -> Option<Finding> {
     })
 }
 
-fn mtu(uplink: &Uplink, endpoint_mtu: Option<u32>) -> Finding {
+fn mtu(uplink: &Uplink, endpoint_mtu: Option<u32>, tunnel_bytes: u32) -> Finding {
     let Uplink { name, mtu, .. } = uplink;
-    let own = mtu.saturating_sub(TUNNEL_BYTES);
+    let own = mtu.saturating_sub(tunnel_bytes);
     match endpoint_mtu {
         Some(fleet) if fleet > own => SECTION.fail(
             "mtu",
             format!(
-                "{name}: MTU {mtu} is too small: containers send {fleet} bytes plus {TUNNEL_BYTES} \
+                "{name}: MTU {mtu} is too small: containers send {fleet} bytes plus {tunnel_bytes} \
                  bytes of tunnel overhead"
             ),
             format!(
                 "ip link set dev {name} mtu {}; or restart the agent to lower the fleet's MTU",
-                fleet + TUNNEL_BYTES
+                fleet + tunnel_bytes
             ),
         ),
         Some(fleet) if fleet < own => SECTION.warn(
             "mtu",
             format!(
                 "{name}: MTU {mtu}, but containers get {fleet} because another host or a path between hosts has MTU {}",
-                fleet + TUNNEL_BYTES
+                fleet + tunnel_bytes
             ),
             format!("raise the MTU of the other hosts to {mtu} if their network supports it"),
         ),
@@ -292,9 +303,10 @@ fn trust(facts: &Facts) -> Finding {
     if facts.is_encrypted {
         return SECTION.ok("trust", "WireGuard encrypts and authenticates the tunnel, and clear text is dropped");
     }
-    let place = match facts.underlay_ip {
-        Some(ip) if !is_private(ip) => format!("{ip} is a public address, and the tunnel"),
-        _ => "the tunnel".to_owned(),
+    let in_use = facts.underlay_ip6.filter(|_| facts.has_ipv6_pair).map(IpAddr::V6);
+    let place = match facts.underlay_ip.into_iter().chain(in_use).find(|ip| !is_private(*ip)) {
+        Some(ip) => format!("{ip} is a public address, and the tunnel"),
+        None => "the tunnel".to_owned(),
     };
     let port = facts.tunnel_port.unwrap_or(remuda_abi::addr::TUNNEL_PORT);
     SECTION.warn(
@@ -307,7 +319,11 @@ fn trust(facts: &Facts) -> Finding {
     )
 }
 
-fn is_private(ip: Ipv4Addr) -> bool {
+fn is_private(ip: IpAddr) -> bool {
+    let ip = match ip {
+        IpAddr::V4(ip) => ip,
+        IpAddr::V6(ip) => return ip.is_unique_local() || ip.is_loopback() || ip.segments()[..2] == [0x2001, 0xdb8],
+    };
     let is_shared = ip.octets()[0] == 100 && (64..128).contains(&ip.octets()[1]);
     ip.is_private() || ip.is_link_local() || ip.is_loopback() || ip.is_documentation() || is_shared
 }

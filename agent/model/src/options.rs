@@ -1,6 +1,6 @@
 //! What `remuda agent` was told.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use ipnetwork::{IpNetwork, Ipv4Network};
@@ -14,8 +14,9 @@ pub struct AgentOptions {
     pub name: String,
     /// Everything the agent remembers; made if missing, 0700.
     pub data_dir: PathBuf,
-    /// The tunnel address; None = the first address of the interface with the default route.
-    pub advertise: Option<Ipv4Addr>,
+    /// The tunnel address; None = the first address of the interface with the default route. With an IPv6 address,
+    /// the host uses only IPv6 on the underlay.
+    pub advertise: Option<IpAddr>,
     /// The local address that 1:1 NAT translates to `advertise`; None = that of the first uplink, if there is NAT.
     pub private_ip: Option<Ipv4Addr>,
     /// An upper limit for the MTU of the underlay, in bytes.

@@ -29,8 +29,12 @@ const JOINS_AT_ONCE: usize = 8;
 /// Of what they say of their uplinks.
 const UPLINK_MTU_BYTES: u32 = 1500;
 /// The features that affect what the server sends to every host.
-const FEATURES: [&str; 3] =
-    [remuda_api::rotation::FEATURE, remuda_api::link::PACKED_FEATURE, remuda_api::assignment::COPIES_FEATURE];
+const FEATURES: [&str; 4] = [
+    remuda_api::rotation::FEATURE,
+    remuda_api::link::PACKED_FEATURE,
+    remuda_api::assignment::COPIES_FEATURE,
+    remuda_api::tunnel::family::FEATURE,
+];
 
 /// Runs `count` hosts until SIGTERM or SIGINT. They are called `<name>-1`, `<name>-2`, … and have the addresses from
 /// `first_ip` on, which nobody ever dials. Their containers end with this process; their identities stay.
@@ -107,6 +111,7 @@ fn host(options: &AgentOptions, nth: u16, first_ip: Ipv4Addr) -> (Host, HostFact
     let uplinks = Uplinks {
         names: Vec::new(),
         underlay_ip: ip,
+        underlay_ip6: None,
         frontend_ips: vec![ip],
         frontend_ips6: Vec::new(),
         mtu: UPLINK_MTU_BYTES,

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::facts::describe_network;
+use crate::facts::{describe_network, underlay};
 use crate::kernel::netlink::inventory::Inventory;
 use crate::kernel::{Kernel, KernelError, Watch, firewalld};
 use crate::options::AgentOptions;
@@ -43,7 +43,8 @@ impl Follower {
             let peers = self.shown.borrow().observed.kernel.nodes.clone();
             if is_notified || applied.as_ref().is_none_or(|(_, before)| *before != peers) {
                 let now = self.read().await.map(|host| (host, peers));
-                let pause = PAUSE_PER_ROUTE * now.as_ref().map_or(0, |(host, _)| host.routes.len() as u32);
+                let pause = PAUSE_PER_ROUTE
+                    * now.as_ref().map_or(0, |(host, _)| (host.routes.len() + host.routes6.len()) as u32);
                 if now != applied {
                     applied = if self.apply().await { now } else { None };
                 }
@@ -69,6 +70,9 @@ impl Follower {
         match network {
             Ok(network) => {
                 self.problems.clear("interfaces");
+                if let Err(error) = underlay::store(&self.options.data_dir, &network.uplinks) {
+                    tracing::warn!(%error, "cannot store the underlay addresses; a restart may choose others");
+                }
                 self.network.send_if_modified(|held| std::mem::replace(held, network.clone()) != network);
             }
             Err(why) => self.problems.set("interfaces", why),

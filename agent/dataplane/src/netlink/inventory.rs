@@ -1,12 +1,12 @@
 //! A snapshot of the host's interfaces, addresses and routes.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
-use ipnetwork::Ipv4Network;
-use netlink_packet_route::RouteNetlinkMessage;
-use netlink_packet_route::address::{AddressAttribute, AddressMessage};
-use netlink_packet_route::route::{RouteAttribute, RouteHeader, RouteMessage, RouteType};
+use ipnetwork::{Ipv4Network, Ipv6Network};
+use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
+use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteType};
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_core::NLM_F_DUMP;
 
@@ -18,6 +18,8 @@ pub struct Inventory {
     pub interfaces: Vec<Interface>,
     /// IPv4 unicast routes of all tables, one entry per next hop.
     pub routes: Vec<HostRoute>,
+    /// The same for IPv6.
+    pub routes6: Vec<HostRoute<Ipv6Network>>,
 }
 
 /// An interface with its addresses.
@@ -32,12 +34,23 @@ pub struct Interface {
     pub is_up: bool,
     /// Primary, secondary and labelled addresses, in the kernel's order.
     pub addresses: Vec<IpAddr>,
+    /// The IPv6 addresses among them that are not temporary, tentative or deprecated.
+    pub stable_addresses6: Vec<StableAddress>,
+}
+
+/// An IPv6 address that other hosts can rely on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StableAddress {
+    pub ip: Ipv6Addr,
+    pub prefix_len: u8,
+    /// It has no lifetime, unlike an address from a router advertisement or DHCPv6.
+    pub is_permanent: bool,
 }
 
 /// A route through one interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HostRoute {
-    pub destination: Ipv4Network,
+pub struct HostRoute<Network = Ipv4Network> {
+    pub destination: Network,
     pub interface: u32,
     /// It is in the main table, and not in one for policy routing.
     pub is_main: bool,
@@ -48,9 +61,11 @@ impl Netlink {
     pub fn inventory(&mut self) -> io::Result<Inventory> {
         let devices = self.devices()?.into_iter().filter(|device| !is_container_device(device));
         let addresses = self.request(RouteNetlinkMessage::GetAddress(AddressMessage::default()), NLM_F_DUMP)?;
+        let stable: Vec<(u32, StableAddress)> = addresses.iter().filter_map(stable_address).collect();
         let addresses: Vec<(u32, IpAddr)> = addresses.iter().filter_map(address).collect();
         let interface = |device: Device| Interface {
             addresses: addresses.iter().filter(|(index, _)| *index == device.index).map(|(_, ip)| *ip).collect(),
+            stable_addresses6: stable.iter().filter(|(index, _)| *index == device.index).map(|(_, it)| *it).collect(),
             name: device.name,
             kind: device.kind,
             index: device.index,
@@ -59,13 +74,26 @@ impl Netlink {
             is_up: device.is_up,
         };
         let query = RouteMessageBuilder::<std::net::Ipv4Addr>::new().build();
+        let routes = self.host_routes(query, destination4)?;
+        let routes6 = self.host_routes(RouteMessageBuilder::<Ipv6Addr>::new().build(), destination6)?;
+        Ok(Inventory { interfaces: devices.map(interface).collect(), routes, routes6 })
+    }
+
+    fn host_routes<Network: Copy>(
+        &mut self,
+        query: RouteMessage,
+        destination: fn(&RouteMessage) -> Option<Network>,
+    ) -> io::Result<Vec<HostRoute<Network>>> {
         let mut routes = Vec::new();
         for message in self.request(RouteNetlinkMessage::GetRoute(query), NLM_F_DUMP)? {
-            if let RouteNetlinkMessage::NewRoute(route) = message {
-                routes.extend(next_hops(&route));
+            if let RouteNetlinkMessage::NewRoute(route) = message
+                && route.header.kind == RouteType::Unicast
+                && let Some(destination) = destination(&route)
+            {
+                routes.extend(next_hops(&route, destination));
             }
         }
-        Ok(Inventory { interfaces: devices.map(interface).collect(), routes })
+        Ok(routes)
     }
 }
 
@@ -93,11 +121,37 @@ fn address(message: &RouteNetlinkMessage) -> Option<(u32, IpAddr)> {
     Some((address.header.index, found?))
 }
 
-fn next_hops(route: &RouteMessage) -> Vec<HostRoute> {
-    let (ip, prefix) = destination_of(route);
-    let (RouteType::Unicast, Ok(destination)) = (route.header.kind, Ipv4Network::new(ip, prefix)) else {
-        return Vec::new();
+fn stable_address(message: &RouteNetlinkMessage) -> Option<(u32, StableAddress)> {
+    // For IPv6, `Secondary` is `IFA_F_TEMPORARY`. An address that failed duplicate detection stays tentative.
+    let unstable = AddressHeaderFlags::Secondary | AddressHeaderFlags::Tentative | AddressHeaderFlags::Deprecated;
+    let (RouteNetlinkMessage::NewAddress(AddressMessage { header, .. }), (index, IpAddr::V6(ip))) =
+        (message, address(message)?)
+    else {
+        return None;
     };
+    let is_permanent = header.flags.contains(AddressHeaderFlags::Permanent);
+    let found = StableAddress { ip, prefix_len: header.prefix_len, is_permanent };
+    (!header.flags.intersects(unstable)).then_some((index, found))
+}
+
+fn destination4(route: &RouteMessage) -> Option<Ipv4Network> {
+    let (ip, prefix) = destination_of(route);
+    Ipv4Network::new(ip, prefix).ok()
+}
+
+/// A kernel without IPv6 answers with the routes of other families. Cloned routes are cached path MTUs and redirects.
+fn destination6(route: &RouteMessage) -> Option<Ipv6Network> {
+    if route.header.address_family != AddressFamily::Inet6 || route.header.flags.contains(RouteFlags::Cloned) {
+        return None;
+    }
+    let ip = route.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::Destination(RouteAddress::Inet6(ip)) => Some(*ip),
+        _ => None,
+    });
+    Ipv6Network::new(ip.unwrap_or(Ipv6Addr::UNSPECIFIED), route.header.destination_prefix_length).ok()
+}
+
+fn next_hops<Network: Copy>(route: &RouteMessage, destination: Network) -> Vec<HostRoute<Network>> {
     let interfaces = route.attributes.iter().flat_map(|attribute| match attribute {
         RouteAttribute::Oif(index) => vec![*index],
         RouteAttribute::MultiPath(hops) => hops.iter().map(|hop| hop.interface_index).collect(),
@@ -105,4 +159,32 @@ fn next_hops(route: &RouteMessage) -> Vec<HostRoute> {
     });
     let is_main = route.header.table == RouteHeader::RT_TABLE_MAIN;
     interfaces.map(|interface| HostRoute { destination, interface, is_main }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rtnetlink::AddressMessageBuilder;
+
+    use super::*;
+
+    #[test]
+    fn temporary_tentative_and_deprecated_addresses_are_not_stable() {
+        let is_permanent = |flags| {
+            let mut message =
+                AddressMessageBuilder::<Ipv6Addr>::new().address("2001:db8::1".parse().unwrap(), 64).build();
+            message.header.flags = flags;
+            stable_address(&RouteNetlinkMessage::NewAddress(message)).map(|(_, found)| found.is_permanent)
+        };
+        assert_eq!(is_permanent(AddressHeaderFlags::empty()), Some(false));
+        assert_eq!(is_permanent(AddressHeaderFlags::Permanent), Some(true));
+        for flag in [AddressHeaderFlags::Secondary, AddressHeaderFlags::Tentative, AddressHeaderFlags::Deprecated] {
+            assert_eq!(is_permanent(flag | AddressHeaderFlags::Permanent), None, "{flag:?}");
+        }
+    }
+
+    #[test]
+    fn an_ipv4_default_route_is_not_read_as_an_ipv6_one() {
+        assert_eq!(destination6(&RouteMessageBuilder::<std::net::Ipv4Addr>::new().build()), None);
+        assert_eq!(destination6(&RouteMessageBuilder::<Ipv6Addr>::new().build()), "::/0".parse().ok());
+    }
 }

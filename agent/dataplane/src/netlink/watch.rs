@@ -13,6 +13,7 @@ const NEIGHBOUR_GROUP: u32 = 4;
 const ADDRESS4_GROUP: u32 = 0x10;
 const ADDRESS6_GROUP: u32 = 0x100;
 const ROUTE4_GROUP: u32 = 0x40;
+const ROUTE6_GROUP: u32 = 0x400;
 const RTM_DELLINK: u16 = 17;
 /// More notifications than fit the socket's buffer.
 const DISCARD_MAX: usize = 4096;
@@ -37,7 +38,7 @@ impl Watch {
 
     /// Watches devices, addresses and routes.
     pub fn interfaces() -> io::Result<Watch> {
-        Self::open(LINK_GROUP | ADDRESS4_GROUP | ADDRESS6_GROUP | ROUTE4_GROUP, None)
+        Self::open(LINK_GROUP | ADDRESS4_GROUP | ADDRESS6_GROUP | ROUTE4_GROUP | ROUTE6_GROUP, None)
     }
 
     /// Discards the queued notifications, for a caller that is about to read the whole state.

@@ -7,6 +7,8 @@ use ipnetwork::Ipv4Network;
 use remuda_agent_dataplane::Interfaces;
 use remuda_agent_dataplane::netlink::inventory::{Interface, Inventory};
 
+use super::previous::Previous;
+
 /// Where nothing else is known.
 const MTU_ETHERNET_BYTES: u32 = 1500;
 /// Wider routes stand in for the default route, as 0.0.0.0/1 and 128.0.0.0/1 do in many VPNs.
@@ -17,14 +19,23 @@ const NETWORK_PREFIX_MIN: u8 = 8;
 pub struct Uplinks {
     /// Interface names.
     pub names: Vec<String>,
-    /// The tunnel address.
+    /// The IPv4 tunnel address. It is unspecified on a host that uses only IPv6.
     pub underlay_ip: Ipv4Addr,
+    /// The IPv6 tunnel address.
+    pub underlay_ip6: Option<Ipv6Addr>,
     /// Every global address on the uplinks.
     pub frontend_ips: Vec<Ipv4Addr>,
     /// ... of IPv6.
     pub frontend_ips6: Vec<Ipv6Addr>,
     /// The smallest of theirs, bytes.
     pub mtu: u32,
+}
+
+impl Uplinks {
+    /// The address that this host advertises: IPv4, or IPv6 if it has only that.
+    pub fn underlay_address(&self) -> IpAddr {
+        self.underlay_ip6.filter(|_| self.underlay_ip.is_unspecified()).map_or(self.underlay_ip.into(), IpAddr::V6)
+    }
 }
 
 /// How Remuda uses the host's networks.
@@ -43,10 +54,12 @@ pub struct Network {
 /// The flags that affect the choice.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flags<'a> {
-    pub(super) advertise: Option<Ipv4Addr>,
+    pub(super) advertise: Option<IpAddr>,
     pub(super) private_ip: Option<Ipv4Addr>,
     pub(super) uplinks: &'a [String],
     pub(super) mtu_bytes: Option<u32>,
+    pub(super) is_kubernetes: bool,
+    pub(super) previous: Previous,
 }
 
 /// An error names what is missing and the flag that supplies it.
@@ -61,14 +74,16 @@ pub(super) fn choose(flags: Flags, host: &Inventory) -> Result<Network, String> 
     if let Some(missing) = flags.uplinks.iter().find(|name| up.iter().all(|interface| interface.name != **name)) {
         return Err(format!("--uplink {missing}: this host has no such interface"));
     }
-    let is_default = |interface: &Interface| {
-        host.routes
-            .iter()
-            .any(|route| route.is_main && route.destination.prefix() == 0 && route.interface == interface.index)
-    };
+    let defaults4 = host.routes.iter().filter(|route| route.is_main && route.destination.prefix() == 0);
+    let defaults6 = host.routes6.iter().filter(|route| route.is_main && route.destination.prefix() == 0);
+    let is_default4 = |interface: &Interface| defaults4.clone().any(|route| route.interface == interface.index);
+    let is_default6 = |interface: &Interface| defaults6.clone().any(|route| route.interface == interface.index);
     let is_listed = |interface: &Interface| flags.uplinks.contains(&interface.name);
     let named: Vec<_> = flags.uplinks.iter().flat_map(|name| select(&|interface| interface.name == *name)).collect();
-    let local_ip = local_ip(flags, host, &if named.is_empty() { select(&is_default) } else { named })?;
+    let [uplinks4, uplinks6] =
+        if named.is_empty() { [select(&is_default4), select(&is_default6)] } else { [named.clone(), named] };
+    let local_ip = local_address(flags, host, &uplinks4, &uplinks6)?;
+    let is_default = |interface: &Interface| is_default4(interface) || (local_ip.is_ipv6() && is_default6(interface));
     // An address on `lo` is reached through the interfaces that have the routes.
     let holders = select(&|interface| has(interface, local_ip) && carries_packets(interface));
     let tunnel = if holders.is_empty() { select(&is_default) } else { holders.clone() };
@@ -84,16 +99,22 @@ pub(super) fn choose(flags: Flags, host: &Inventory) -> Result<Network, String> 
     let mtu = primary.iter().chain(&tunnel).map(|interface| interface.mtu).min().unwrap_or(MTU_ETHERNET_BYTES);
     let mtu = flags.mtu_bytes.map_or(mtu, |limit| limit.min(mtu));
     let underlay_ip = flags.advertise.unwrap_or(local_ip);
+    let underlay_ip6 = match local_ip {
+        IpAddr::V4(_) => stable_ip6(&select(&|interface| has(interface, local_ip)), flags.previous)
+            .or_else(|| stable_ip6(&tunnel, flags.previous)),
+        IpAddr::V6(ip) => Some(ip),
+    };
     let of6 = |ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None };
     Ok(Network {
         uplinks: Uplinks {
             names: primary.iter().map(|interface| interface.name.clone()).collect(),
-            underlay_ip,
+            underlay_ip: ipv4(underlay_ip).unwrap_or(Ipv4Addr::UNSPECIFIED),
+            underlay_ip6,
             frontend_ips: addresses(&primary).filter_map(ipv4).collect(),
             frontend_ips6: addresses(&primary).filter_map(of6).collect(),
             mtu,
         },
-        private_ip: (local_ip != underlay_ip).then_some(local_ip),
+        private_ip: ipv4(local_ip).filter(|_| local_ip != underlay_ip),
         interfaces: Interfaces {
             tunnel: names(&tunnel),
             published: names(&published),
@@ -106,31 +127,83 @@ pub(super) fn choose(flags: Flags, host: &Inventory) -> Result<Network, String> 
     })
 }
 
-/// The address on this host from which the tunnel is sent. `uplinks` supply the default.
-fn local_ip(flags: Flags, host: &Inventory, uplinks: &[&Interface]) -> Result<Ipv4Addr, String> {
+/// The address on this host from which the tunnel is sent. The uplinks of each family supply the default.
+fn local_address(
+    flags: Flags,
+    host: &Inventory,
+    uplinks4: &[&Interface],
+    uplinks6: &[&Interface],
+) -> Result<IpAddr, String> {
     let holder = |ip| host.interfaces.iter().filter(|interface| has(interface, ip)).max_by_key(|i| i.is_up);
-    let existing = |flag: &str, ip: Ipv4Addr, advice: &str| match holder(ip) {
+    let existing = |flag: &str, ip: IpAddr, advice: &str| match holder(ip) {
         Some(interface) if interface.is_up => Ok(ip),
         Some(interface) => Err(format!("{flag} {ip}: its interface {} is down", interface.name)),
         None => Err(format!("{flag} {ip}: no interface of this host has that address{advice}")),
     };
-    match (flags.advertise, flags.private_ip) {
+    let found = match (flags.advertise, flags.private_ip.map(IpAddr::V4)) {
+        (Some(IpAddr::V6(ip)), Some(_)) => {
+            Err(format!("--advertise {ip} is an IPv6 address, and NAT is supported only for IPv4: remove --private-ip"))
+        }
+        (Some(IpAddr::V6(ip)), None) if ip.is_unicast_link_local() => {
+            Err(format!("--advertise {ip} is a link-local address: give a global or unique local one"))
+        }
+        (Some(ip @ IpAddr::V6(_)), None) => existing("--advertise", ip, ""),
         (Some(ip), Some(private_ip)) if ip != private_ip && holder(ip).is_some() => Err(format!(
             "--advertise {ip} is on an interface of this host, so no NAT translates it: remove --private-ip"
         )),
         (_, Some(ip)) => existing("--private-ip", ip, ""),
         // A missing private address is more likely a mistake, or a VPN that is not up yet, than NAT.
-        (Some(ip), None) if holder(ip).is_some() || !is_public(ip) => {
+        (Some(ip), None) if holder(ip).is_some() || !ipv4(ip).is_some_and(is_public) => {
             existing("--advertise", ip, "; if NAT translates it, give the local address with --private-ip")
         }
-        (_, None) => addresses(uplinks).find_map(ipv4).ok_or_else(|| {
-            let advice = if flags.advertise.is_some() { "--private-ip" } else { "--advertise" };
-            format!(
-                "no interface has both a default route and an IPv4 address: set the uplink with --uplink and its \
-                 address with {advice}"
-            )
-        }),
+        (Some(_), None) => addresses(uplinks4).find(IpAddr::is_ipv4).ok_or_else(|| no_uplink("IPv4", "--private-ip")),
+        (None, None) => default_address(flags.previous, uplinks4, uplinks6),
+    }?;
+    if flags.is_kubernetes && found.is_ipv6() {
+        return Err(format!(
+            "this node's address is {found}, but Kubernetes nodes need IPv4: give the node an IPv4 address and default \
+             route, or name an IPv4 address with --advertise"
+        ));
     }
+    Ok(found)
+}
+
+/// IPv4 if the host has it. A host that had IPv4 does not fall back to IPv6, because a late or expired DHCP lease would
+/// then cut it off from every peer that has only IPv4.
+fn default_address(previous: Previous, uplinks4: &[&Interface], uplinks6: &[&Interface]) -> Result<IpAddr, String> {
+    let ip6 = stable_ip6(uplinks6, previous);
+    let ip4 = addresses(uplinks4).filter_map(ipv4).find(|ip| ip6.is_none() || !is_translated_to_ipv6(*ip));
+    match (ip4, ip6) {
+        (Some(ip), _) => Ok(ip.into()),
+        (None, Some(ip)) if previous.has_ipv4 => Err(format!(
+            "this host used IPv4 before, but no interface has both a default route and an IPv4 address: restore them, \
+             or use only IPv6 with --advertise {ip}"
+        )),
+        (None, Some(ip)) => Ok(ip.into()),
+        (None, None) => Err(no_uplink("IPv4 or stable IPv6", "--advertise")),
+    }
+}
+
+fn no_uplink(kind: &str, flag: &str) -> String {
+    format!(
+        "no interface has both a default route and an {kind} address: set the uplink with --uplink and its address \
+         with {flag}"
+    )
+}
+
+/// The previous address while it is usable, and otherwise the best one. The kernel's order changes between boots, so it
+/// is not used. A /128 ranks low, because programs such as keepalived move those between hosts.
+fn stable_ip6(interfaces: &[&Interface], previous: Previous) -> Option<Ipv6Addr> {
+    let all = interfaces.iter().flat_map(|interface| &interface.stable_addresses6);
+    let best = all.filter(|it| is_global(&it.ip.into())).min_by_key(|it| {
+        (Some(it.ip) != previous.ip6, it.prefix_len == 128, !it.is_permanent, it.ip.is_unique_local(), it.ip)
+    });
+    best.map(|it| it.ip)
+}
+
+/// The addresses of 464XLAT and DS-Lite (RFC 7335), which no other host can reach.
+fn is_translated_to_ipv6(ip: Ipv4Addr) -> bool {
+    matches!(ip.octets(), [192, 0, 0, 0..8])
 }
 
 /// The networks that no pool may overlap: the routes of all tables, and addresses that lie in none of them.
@@ -155,8 +228,8 @@ fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {
     if let IpAddr::V4(ip) = ip { Some(ip) } else { None }
 }
 
-fn has(interface: &Interface, ip: Ipv4Addr) -> bool {
-    interface.addresses.contains(&ip.into())
+fn has(interface: &Interface, ip: IpAddr) -> bool {
+    interface.addresses.contains(&ip)
 }
 
 fn carries_packets(interface: &Interface) -> bool {

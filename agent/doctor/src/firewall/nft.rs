@@ -1,6 +1,6 @@
 //! `nft -j list ruleset` (libnftables-json(5)) as rules to walk.
 
-use ipnetwork::Ipv4Network;
+use ipnetwork::IpNetwork;
 use serde_json::Value;
 
 use super::walk::{Action, Base, Chain, Rule, Ruleset, Test};
@@ -144,8 +144,8 @@ fn ranges(value: &Value) -> Option<Vec<(u16, u16)>> {
     list(value).into_iter().map(one).collect()
 }
 
-/// None for named sets, ranges and addresses other than IPv4.
-fn networks(value: &Value) -> Option<Vec<Ipv4Network>> {
+/// None for named sets and ranges.
+fn networks(value: &Value) -> Option<Vec<IpNetwork>> {
     let one = |value: &Value| match value.get("prefix") {
         Some(prefix) => format!("{}/{}", prefix["addr"].as_str()?, prefix["len"]).parse().ok(),
         None => value.as_str()?.parse().ok(),

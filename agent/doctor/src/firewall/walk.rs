@@ -1,8 +1,8 @@
 //! One packet's way through the rules. What a rule asks that is not known here makes the answer unsure, never wrong.
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
-use ipnetwork::Ipv4Network;
+use ipnetwork::IpNetwork;
 
 /// Chains that call each other deeper than this are a mistake of somebody's (the kernel allows 16).
 const DEPTH_MAX: u32 = 16;
@@ -53,7 +53,7 @@ pub enum Test {
     },
     /// Source networks.
     Source {
-        networks: Vec<Ipv4Network>,
+        networks: Vec<IpNetwork>,
         is_negated: bool,
     },
     /// Only what belongs to a connection that exists.
@@ -82,7 +82,7 @@ pub struct Packet {
     pub protocol: String,
     pub port: Option<u16>,
     /// None = not known.
-    pub source: Option<Ipv4Addr>,
+    pub source: Option<IpAddr>,
 }
 
 impl Packet {
@@ -129,7 +129,7 @@ pub fn walk_family(ruleset: &Ruleset, packet: &Packet, family: &str) -> Fate {
         [family, "inet"].contains(&chain.family.as_str())
             && chain.base.as_ref().is_some_and(|base| packet.hooks.contains(&base.hook.as_str()))
     };
-    let fates = ruleset.chains.iter().filter(of_hook).map(|chain| base(ruleset, chain, packet));
+    let fates = ruleset.chains.iter().filter(of_hook).map(|chain| base(ruleset, chain, packet, family == "ip6"));
     let mut unsure = None;
     for fate in fates {
         match fate {
@@ -141,8 +141,8 @@ pub fn walk_family(ruleset: &Ruleset, packet: &Packet, family: &str) -> Fate {
     unsure.unwrap_or(Fate::Passes)
 }
 
-fn base(ruleset: &Ruleset, chain: &Chain, packet: &Packet) -> Fate {
-    let mut way = Way { ruleset, packet, may_be_accepted: false };
+fn base(ruleset: &Ruleset, chain: &Chain, packet: &Packet, is_ipv6: bool) -> Fate {
+    let mut way = Way { ruleset, packet, is_ipv6, may_be_accepted: false };
     let end = way.through(chain, 0);
     let by = match end {
         Some(End::Accepted) => return Fate::Passes,
@@ -165,6 +165,7 @@ enum End {
 struct Way<'a> {
     ruleset: &'a Ruleset,
     packet: &'a Packet,
+    is_ipv6: bool,
     /// A rule that asks something unknown would have let it pass.
     may_be_accepted: bool,
 }
@@ -173,7 +174,7 @@ impl Way<'_> {
     /// None = it fell through, or returned.
     fn through(&mut self, chain: &Chain, depth: u32) -> Option<End> {
         for rule in &chain.rules {
-            let Some(is_certain) = fits(rule, self.packet) else { continue };
+            let Some(is_certain) = fits(rule, self.packet, self.is_ipv6) else { continue };
             let (end, is_left) = match &rule.action {
                 Action::Accept => (Some(End::Accepted), false),
                 Action::Drop => (Some(End::Dropped(format!("a rule of {}", name(chain)))), false),
@@ -205,7 +206,7 @@ impl Way<'_> {
 }
 
 /// None = not this packet; Some(false) = it depends on what is not known.
-fn fits(rule: &Rule, packet: &Packet) -> Option<bool> {
+fn fits(rule: &Rule, packet: &Packet, is_ipv6: bool) -> Option<bool> {
     let mut is_certain = true;
     for test in &rule.tests {
         let answer = match test {
@@ -217,7 +218,11 @@ fn fits(rule: &Rule, packet: &Packet) -> Option<bool> {
                 Some(packet.oif.as_ref().is_some_and(|oif| is_named(names, oif)) != *is_negated)
             }
             Test::Source { networks, is_negated } => {
-                packet.source.map(|ip| networks.iter().any(|network| network.contains(ip)) != *is_negated)
+                // A rule about addresses of one family matches no packet of the other, even if it is negated.
+                match networks.iter().all(|network| network.is_ipv6() != is_ipv6) {
+                    true => Some(false),
+                    false => packet.source.map(|ip| networks.iter().any(|network| network.contains(ip)) != *is_negated),
+                }
             }
             Test::Established => Some(false),
             Test::Unknown => None,

@@ -1,6 +1,6 @@
 //! Reads the rules with the programs that own them; both only list.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -8,10 +8,11 @@ use serde_json::Value;
 
 use crate::firewall::{Chain, Facts, Ruleset, legacy, nft, published, sources};
 
-/// Holds the older iptables' tables that are in use (in this network namespace).
-const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
+/// For each family: the file that lists the legacy tables in use in this network namespace, and their program.
+const LEGACY_TABLES: [(&str, &str, &str); 2] =
+    [("ip", "/proc/net/ip_tables_names", "iptables-legacy"), ("ip6", "/proc/net/ip6_tables_names", "ip6tables-legacy")];
 
-pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, own_ip: Option<Ipv4Addr>) -> Facts {
+pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, own_ip: Option<IpAddr>) -> Facts {
     let read = run("nft", &["-j", "list", "ruleset"]).and_then(|text| nft::parse(&text));
     let (mut ruleset, unread) = match read {
         Ok(ruleset) => (Some(ruleset), String::new()),
@@ -20,9 +21,7 @@ pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, o
     if let Some(ruleset) = &mut ruleset {
         reread(ruleset, "ip", "iptables-nft");
         reread(ruleset, "ip6", "ip6tables-nft");
-    }
-    if let (Some(ruleset), Some(older)) = (&mut ruleset, older()) {
-        ruleset.chains.extend(older.chains);
+        ruleset.chains.extend(LEGACY_TABLES.into_iter().filter_map(older).flatten());
     }
     let manager = ruleset.as_ref().map(manager).unwrap_or_default();
     let has_ipv6 = assignment["fleet"]["overlay_prefix6"].as_str().is_some_and(|prefix| !prefix.is_empty());
@@ -45,12 +44,12 @@ pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, o
 }
 
 /// The server's data directory contains that of its agent.
-fn etcd(agent_dir: &Path) -> Option<(u16, Vec<Ipv4Addr>)> {
+fn etcd(agent_dir: &Path) -> Option<(u16, Vec<IpAddr>)> {
     let dir = agent_dir.parent()?.join("cluster");
     let read = |name: &str| serde_json::from_slice::<Value>(&std::fs::read(dir.join(name)).ok()?).ok();
     let port = read("member.json")?["backend"]["managed"]["peer_port"].as_u64()?.try_into().ok()?;
-    let servers: Vec<SocketAddrV4> = read("peers.json").and_then(|peers| serde_json::from_value(peers).ok())?;
-    Some((port, servers.iter().map(|server| *server.ip()).collect()))
+    let servers: Vec<SocketAddr> = read("peers.json").and_then(|peers| serde_json::from_value(peers).ok())?;
+    Some((port, servers.iter().map(SocketAddr::ip).collect()))
 }
 
 /// Replaces the `filter` table of `family` with what `program` lists, if that program manages it. `nft` shows only the
@@ -71,10 +70,10 @@ fn reread(ruleset: &mut Ruleset, family: &str, program: &str) {
 }
 
 /// Tables of the older iptables, only if there are any: to ask otherwise would make them.
-fn older() -> Option<Ruleset> {
-    let tables = std::fs::read_to_string(LEGACY_TABLES).ok()?;
-    let text = tables.lines().any(|table| table == "filter").then(|| run("iptables-legacy", &["-S"]).ok())??;
-    Some(legacy::parse(&text))
+fn older((family, list, program): (&str, &str, &str)) -> Option<Vec<Chain>> {
+    let tables = std::fs::read_to_string(list).ok()?;
+    let text = tables.lines().any(|table| table == "filter").then(|| run(program, &["-S"]).ok())??;
+    Some(legacy::parse(&text).chains.into_iter().map(|chain| Chain { family: family.to_owned(), ..chain }).collect())
 }
 
 fn manager(ruleset: &Ruleset) -> String {

@@ -31,8 +31,8 @@ pub async fn look(options: &AgentOptions, pools: &[Ipv4Network]) -> Facts {
         .iter()
         .any(|held| held.port == remuda_abi::addr::API_PORT && held.program.as_deref() == Some("remuda"));
     let network = network::look(options, pools, &assignment, xdp);
-    let firewall =
-        firewall::look(&options.data_dir, is_server_here, &assignment, network.private_ip.or(network.underlay_ip));
+    let own_ip = network.private_ip.map(Into::into).or(network.underlay_ip);
+    let firewall = firewall::look(&options.data_dir, is_server_here, &assignment, own_ip);
     Facts {
         kernel: kernel::look(),
         limits: limits::look(&options.data_dir),

@@ -13,6 +13,7 @@ use remuda_agent_model::options::AgentOptions;
 use serde_json::Value;
 
 use crate::facts;
+use crate::firewall::sources;
 use crate::network::{Facts, Uplink, Xdp};
 
 const SETTINGS: [&str; 3] = ["net/ipv4/ip_forward", "net/ipv4/ip_local_port_range", "net/ipv4/conf/all/rp_filter"];
@@ -28,12 +29,16 @@ pub(super) fn look(options: &AgentOptions, pools: &[Ipv4Network], assignment: &V
         network.uplinks.names.extend(interfaces.tunnel.difference(&interfaces.primary).cloned());
         network.uplinks
     });
-    let underlay_ip = found.as_ref().ok().map(|uplinks| uplinks.underlay_ip);
+    let underlay_ip = found.as_ref().ok().map(|uplinks| uplinks.underlay_address());
+    let dual_stack = found.as_ref().ok().filter(|uplinks| uplinks.underlay_address().is_ipv4());
+    let underlay_ip6 = dual_stack.and_then(|uplinks| uplinks.underlay_ip6);
     let names = found.as_ref().map(|uplinks| uplinks.names.clone()).unwrap_or_default();
     let of_fleet = fleet_pools(assignment);
     Facts {
         uplinks: Some(found.map(|uplinks| uplinks.names.iter().map(|name| uplink(name, &modes)).collect())),
         underlay_ip,
+        underlay_ip6,
+        has_ipv6_pair: sources::has_ipv6_pair(assignment),
         private_ip,
         published_on: interfaces.published.into_iter().collect(),
         tunnel_port: options.tunnel_port,

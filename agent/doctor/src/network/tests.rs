@@ -17,7 +17,7 @@ fn good() -> Facts {
     ];
     Facts {
         uplinks: Some(Ok(vec![uplink()])),
-        underlay_ip: Some(Ipv4Addr::new(192, 168, 1, 5)),
+        underlay_ip: Some([192, 168, 1, 5].into()),
         pools: vec!["10.42.0.0/16".parse().expect("a pool")],
         routes: vec!["192.168.1.0/24".parse().expect("a route")],
         settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
@@ -85,4 +85,19 @@ fn a_public_address_is_said_to_be_one() {
     let said = |ip: [u8; 4]| trust(&Facts { underlay_ip: Some(ip.into()), ..good() }).message;
     assert!(said([198, 51, 7, 7]).contains("public"));
     assert!(!said([10, 0, 0, 7]).contains("public") && !said([100, 64, 0, 1]).contains("public"));
+}
+
+#[test]
+fn an_ipv6_tunnel_costs_20_more_bytes() {
+    let verdict = |facts: Facts| judge(&facts, true).into_iter().find(|found| found.check == "mtu").unwrap().verdict;
+    let with = |endpoint_mtu| Facts { has_ipv6_pair: true, endpoint_mtu: Some(endpoint_mtu), ..good() };
+    assert_eq!([1430, 1450].map(|mtu| verdict(with(mtu))), [Verdict::Ok, Verdict::Fail]);
+}
+
+#[test]
+fn a_public_ipv6_address_counts_only_while_the_fleet_uses_ipv6() {
+    let is_public = |ip: &str, has_ipv6_pair| {
+        trust(&Facts { underlay_ip6: ip.parse().ok(), has_ipv6_pair, ..good() }).message.contains("public")
+    };
+    assert!(is_public("2001:2::7", true) && !is_public("2001:2::7", false) && !is_public("fd00::7", true));
 }

@@ -1,6 +1,6 @@
 //! `remuda agent`: this host's part of the fleet.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -41,9 +41,10 @@ pub struct HostArgs {
     #[arg(long, value_name = "NAME", value_parser = host_name)]
     pub name: Option<String>,
     /// Address at which other hosts reach this one, for the tunnel and the API. Behind 1:1 NAT, give the public
-    /// address [default: the address of the interface with the default route]
+    /// address. With an IPv6 address, the host uses only IPv6 to reach other hosts [default: the address of the
+    /// interface with the default route, IPv4 if there is one]
     #[arg(long, value_name = "IP")]
-    pub advertise: Option<Ipv4Addr>,
+    pub advertise: Option<IpAddr>,
     /// Local address that 1:1 NAT translates to --advertise [default: if --advertise is a public address on no
     /// interface, the address of the interface with the default route]
     #[arg(long, value_name = "IP", requires = "advertise")]
@@ -178,11 +179,18 @@ pub fn run(args: Args) -> Outcome {
     logging::start(args.service.log.as_deref());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().cannot("start")?;
     let ended = match args.hollow {
-        Some(count) => runtime.block_on(hollow::run(options, count, args.service.host.advertise.unwrap_or(HOLLOW_IP))),
+        Some(count) => runtime.block_on(hollow::run(options, count, first_hollow_ip(args.service.host.advertise)?)),
         None => runtime.block_on(remuda_agent::run(options)),
     };
     runtime.shutdown_background();
     ended.map(|()| ExitCode::SUCCESS).map_err(|error| Failure::multiline(&format!("{error:#}")))
+}
+
+fn first_hollow_ip(advertise: Option<IpAddr>) -> Result<Ipv4Addr, Failure> {
+    match advertise.unwrap_or(HOLLOW_IP.into()) {
+        IpAddr::V4(ip) => Ok(ip),
+        IpAddr::V6(ip) => Err(Failure::usage(format!("--advertise {ip}: simulated hosts need IPv4 addresses"))),
+    }
 }
 
 impl Args {

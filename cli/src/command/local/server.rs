@@ -199,6 +199,13 @@ pub fn local_address(listen: SocketAddr) -> SocketAddr {
 impl Args {
     /// The address the others reach this host at: as told, else that of the default route.
     pub fn advertise(&self) -> Result<Ipv4Addr, Failure> {
+        match self.underlay_address()? {
+            IpAddr::V4(ip) => Ok(ip),
+            IpAddr::V6(ip) => Err(Failure::usage(format!("a server needs an IPv4 address, but this host has {ip}"))),
+        }
+    }
+
+    fn underlay_address(&self) -> Result<IpAddr, Failure> {
         if let Some(ip) = self.host.advertise {
             return Ok(ip);
         }
@@ -206,7 +213,7 @@ impl Args {
         let source = AssignmentSource::File(PathBuf::new());
         let options = self.host.options(self.data_dir.clone(), source)?;
         let uplinks = facts::uplinks(&options).map_err(Failure::new)?;
-        Ok(uplinks.underlay_ip)
+        Ok(uplinks.underlay_address())
     }
 
     pub fn snapshots(&self) -> Schedule {

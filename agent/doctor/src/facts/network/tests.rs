@@ -1,4 +1,4 @@
-use remuda_agent_dataplane::netlink::inventory::HostRoute;
+use remuda_agent_dataplane::netlink::inventory::{HostRoute, StableAddress};
 
 use super::*;
 
@@ -35,7 +35,11 @@ fn host() -> Inventory {
         interface,
         is_main,
     };
-    Inventory { interfaces: (1..).zip(interfaces).map(interface).collect(), routes: routes.map(route).into() }
+    Inventory {
+        interfaces: (1..).zip(interfaces).map(interface).collect(),
+        routes: routes.map(route).into(),
+        routes6: Vec::new(),
+    }
 }
 
 fn advertising(ip: &str) -> Flags<'static> {
@@ -88,4 +92,84 @@ fn a_public_address_on_no_interface_means_nat_and_a_private_one_needs_a_flag() {
 fn the_hosts_networks_include_lone_addresses_and_other_tables_but_not_our_own_routes() {
     let networks: Vec<_> = host_networks(&host()).iter().map(ToString::to_string).collect();
     assert_eq!(networks.join(" "), "172.20.0.2/32 10.0.0.2/32 100.64.0.0/10 172.17.0.0/16 192.168.77.0/24");
+}
+
+/// [`host`] with an IPv6 default route and these stable addresses on `eth0`. Those without `/` have a lifetime.
+fn dual_stack(addresses: &[&str]) -> Inventory {
+    let mut host = host();
+    for text in addresses {
+        let (ip, prefix_len) = text.split_once('/').unwrap_or((text, "64"));
+        let (ip, prefix_len, is_permanent) = (ip.parse().unwrap(), prefix_len.parse().unwrap(), text.contains('/'));
+        host.interfaces[1].addresses.push(IpAddr::V6(ip));
+        host.interfaces[1].stable_addresses6.push(StableAddress { ip, prefix_len, is_permanent });
+    }
+    host.routes6.push(HostRoute { destination: "::/0".parse().unwrap(), interface: 2, is_main: true });
+    host
+}
+
+fn ipv6_only(addresses: &[&str]) -> Inventory {
+    let mut host = dual_stack(addresses);
+    host.interfaces[1].addresses.retain(IpAddr::is_ipv6);
+    host.routes.retain(|route| route.interface != 2);
+    host
+}
+
+/// The advertised address and the IPv6 tunnel address.
+fn underlay(flags: Flags, host: &Inventory) -> Result<String, String> {
+    let uplinks = choose(flags, host)?.uplinks;
+    let ip6 = uplinks.underlay_ip6.map_or("none".into(), |ip| ip.to_string());
+    Ok(format!("{} {ip6}", uplinks.underlay_address()))
+}
+
+#[test]
+fn a_host_with_only_ipv6_needs_no_flags() {
+    let mut host = ipv6_only(&["fe80::5/64", "2001:db8::5"]);
+    assert_eq!(underlay(Flags::default(), &host).unwrap(), "2001:db8::5 2001:db8::5");
+    let network = choose(Flags::default(), &host).unwrap();
+    assert_eq!((network.uplinks.names, network.private_ip), (vec!["eth0".to_owned()], None));
+    assert_eq!(Vec::from_iter(network.interfaces.tunnel), ["eth0"]);
+    assert!(underlay(Flags::default(), &ipv6_only(&["fe80::5/64"])).unwrap_err().contains("stable IPv6"));
+    host.interfaces[2].addresses = vec![[192, 0, 0, 4].into()];
+    host.routes.push(HostRoute { destination: "0.0.0.0/0".parse().unwrap(), interface: 3, is_main: true });
+    assert_eq!(underlay(Flags::default(), &host).unwrap(), "2001:db8::5 2001:db8::5", "464XLAT");
+}
+
+#[test]
+fn a_dual_stack_host_adds_the_best_stable_address_of_its_tunnel_interface() {
+    let ranked = ["2001:db8::9/64", "fd00::8/64", "2001:db8::6", "2001:db8::7", "2001:db8::1/128"];
+    for first in 0..ranked.len() {
+        let mut addresses = ranked[first..].to_vec();
+        addresses.reverse();
+        let expected = format!("192.168.77.2 {}", ranked[first].split('/').next().unwrap());
+        assert_eq!(underlay(Flags::default(), &dual_stack(&addresses)).unwrap(), expected);
+    }
+    let host = dual_stack(&ranked);
+    let after = |ip: &str| Flags { previous: Previous { has_ipv4: true, ip6: ip.parse().ok() }, ..Flags::default() };
+    assert_eq!(underlay(after("2001:db8::7"), &host).unwrap(), "192.168.77.2 2001:db8::7");
+    assert_eq!(underlay(after("2001:db8::dead"), &host).unwrap(), "192.168.77.2 2001:db8::9");
+    assert_eq!(underlay(advertising("10.0.0.2"), &host).unwrap(), "10.0.0.2 none");
+    assert_eq!(underlay(advertising("203.0.113.2"), &host).unwrap(), "203.0.113.2 2001:db8::9");
+    assert_eq!(underlay(Flags::default(), &dual_stack(&[])).unwrap(), "192.168.77.2 none");
+}
+
+#[test]
+fn an_advertised_ipv6_address_makes_the_host_ipv6_only() {
+    let host = dual_stack(&["2001:db8::5", "2001:db8::6"]);
+    assert_eq!(underlay(advertising("2001:db8::6"), &host).unwrap(), "2001:db8::6 2001:db8::6");
+    let error = |flags| underlay(flags, &host).unwrap_err();
+    assert!(error(advertising("2001:db8::7")).contains("no interface of this host has that address"));
+    assert!(error(advertising("fe80::1")).contains("link-local"));
+    let behind_nat = Flags { private_ip: "10.0.0.2".parse().ok(), ..advertising("2001:db8::6") };
+    assert!(error(behind_nat).contains("remove --private-ip"));
+}
+
+#[test]
+fn a_host_that_lost_ipv4_and_a_kubernetes_node_do_not_fall_back_to_ipv6() {
+    let host = ipv6_only(&["2001:db8::5"]);
+    let previous = Previous { has_ipv4: true, ip6: None };
+    assert!(underlay(Flags { previous, ..Flags::default() }, &host).unwrap_err().ends_with("--advertise 2001:db8::5"));
+    assert!(underlay(Flags { previous, ..advertising("2001:db8::5") }, &host).is_ok());
+    let node = Flags { is_kubernetes: true, ..Flags::default() };
+    assert!(underlay(node, &host).unwrap_err().contains("Kubernetes nodes need IPv4"));
+    assert!(underlay(node, &dual_stack(&["2001:db8::5"])).is_ok());
 }
