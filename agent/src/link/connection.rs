@@ -81,7 +81,7 @@ pub(super) fn channel(endpoint: &Endpoint, servers: Arc<Servers>, is_back: Arc<N
 
 async fn dial(server: &str) -> io::Result<TcpStream> {
     let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, format!("cannot reach {server}"));
-    tokio::time::timeout(SYN_TIMEOUT, TcpStream::connect(server)).await.map_err(timed_out)?.map_err(explain)
+    tokio::time::timeout(SYN_TIMEOUT, super::dial::connect(server)).await.map_err(timed_out)?.map_err(explain)
 }
 
 pub(super) const ADDRESS_IN_POOL: &str = "this host's address lies in one of the fleet's pools, so the server cannot reply to it: \

@@ -6,6 +6,7 @@
 
 mod address;
 mod connection;
+mod dial;
 pub(crate) mod docker_api;
 pub(crate) mod failover;
 mod identity;
@@ -97,7 +98,7 @@ async fn verify(server: &str, trust: &Trust) -> anyhow::Result<()> {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let connector = tokio_rustls::TlsConnector::from(Arc::new(tls::config(trust.ca_digest, None)?));
     let name = tls::server_name()?;
-    let handshake = async { connector.connect(name, tokio::net::TcpStream::connect(server).await?).await };
+    let handshake = async { connector.connect(name, dial::connect(server).await?).await };
     let connected = tokio::time::timeout(TIMEOUT, handshake).await;
     let connected = connected.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
     connected.map(drop).map_err(|error| anyhow::anyhow!("use the server at {server}: {}", plain(&error.to_string())))

@@ -195,3 +195,17 @@ async fn of_an_answer_that_is_too_large_a_client_hears_a_part_also_behind_a_name
         assert_eq!(server.resolve(ip(WEB), name, "A").await.expect("an answer").answers.len(), all);
     }
 }
+
+#[tokio::test]
+async fn an_upstream_with_an_ipv6_address_is_queried() {
+    let Ok(socket) = tokio::net::UdpSocket::bind("[::1]:0").await else {
+        return eprintln!("skipped: this machine has no IPv6 loopback address");
+    };
+    let server = start(vec![socket.local_addr().unwrap()]);
+    tokio::spawn(async move {
+        let mut packet = [0; 512];
+        let (len, from) = socket.recv_from(&mut packet).await.unwrap();
+        socket.send_to(&honest(&packet[..len])[0], from).await.unwrap();
+    });
+    assert_eq!(asked(&server, WEB, "example.org").await.1, [FORWARDED]);
+}

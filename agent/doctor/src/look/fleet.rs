@@ -82,7 +82,15 @@ fn server_among(words: &[String]) -> Option<String> {
     let after = words.iter().position(|word| word == "--server").and_then(|at| words.get(at + 1));
     let joined = words.iter().find_map(|word| word.strip_prefix("--server="));
     let address = after.map(String::as_str).or(joined)?;
-    Some(if address.contains(':') { address.to_owned() } else { format!("{address}:8443") })
+    Some(address.split(',').map(with_port).collect::<Vec<_>>().join(","))
+}
+
+fn with_port(address: &str) -> String {
+    match address.trim_matches(['[', ']']).parse::<std::net::Ipv6Addr>() {
+        Ok(ip) => format!("[{ip}]:8443"),
+        Err(_) if address.contains(':') => address.to_owned(),
+        Err(_) => format!("{address}:8443"),
+    }
 }
 
 /// The first server that accepts a connection, or else the error of the first configured one.
@@ -90,7 +98,7 @@ async fn reach_any(configured: &str, data_dir: &Path) -> Option<(String, Result<
     let learned = std::fs::read_to_string(data_dir.join("agent.servers")).unwrap_or_default();
     let mut first_failure = None;
     for address in configured.split(',').chain(learned.lines()).filter(|address| !address.is_empty()) {
-        let address = if address.contains(':') { address.to_owned() } else { format!("{address}:8443") };
+        let address = with_port(address);
         match reach(&address).await {
             Ok(()) => return Some((address, Ok(()))),
             failure => first_failure = first_failure.or(Some((address, failure))),
@@ -119,6 +127,8 @@ mod tests {
             Some("192.0.2.1:8443")
         );
         assert_eq!(server_among(&words("remuda agent --server=h1")).as_deref(), Some("h1:8443"));
+        let ipv6 = server_among(&words("remuda agent --server ::1,[::2],[::3]:9"));
+        assert_eq!(ipv6.as_deref(), Some("[::1]:8443,[::2]:8443,[::3]:9"));
         assert_eq!(server_among(&words("remuda agent --assignment f")), None);
     }
 

@@ -1,6 +1,6 @@
 //! `remuda agent`: this host's part of the fleet.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -308,12 +308,17 @@ fn machine_name() -> Result<String, Failure> {
 
 /// `192.0.2.1` means `192.0.2.1:8443`.
 pub fn server_address(text: &str) -> Result<String, Failure> {
+    let in_brackets = |host: &str| host.strip_prefix('[')?.strip_suffix(']')?.parse::<Ipv6Addr>().ok();
+    if let Some(ip) = text.parse().ok().or_else(|| in_brackets(text)) {
+        return Ok(format!("[{ip}]:8443"));
+    }
     let (host, port) = text.rsplit_once(':').unwrap_or((text, "8443"));
-    let is_host = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
+    let is_name = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
+    let is_host = is_name || in_brackets(host).is_some();
     match port.parse::<u16>() {
         Ok(port) if port > 0 && is_host => Ok(format!("{host}:{port}")),
         _ => Err(Failure::usage(format!("{text:?} is not a valid server address"))
-            .advice("use ADDRESS:PORT, for example 192.0.2.1:8443")),
+            .advice("use ADDRESS:PORT, for example 192.0.2.1:8443 or [2001:db8::1]:8443")),
     }
 }
 
@@ -331,7 +336,10 @@ mod tests {
     fn a_server_without_a_port_is_at_8443() {
         assert_eq!(server_address("192.0.2.1").unwrap(), "192.0.2.1:8443");
         assert_eq!(server_address("h1.example:9000").unwrap(), "h1.example:9000");
-        for text in ["", ":8443", "h1:0", "h1:http", "h1:8443/x", "https://h1:8443"] {
+        for text in ["2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:8443"] {
+            assert_eq!(server_address(text).unwrap(), "[2001:db8::1]:8443");
+        }
+        for text in ["", "[h1]:8443", "[2001:db8::1", ":8443", "h1:0", "h1:http", "h1:8443/x", "https://h1:8443"] {
             assert!(server_address(text).is_err(), "{text}");
         }
     }
