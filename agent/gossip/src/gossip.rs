@@ -1,6 +1,8 @@
-//! Sealed pings between agents over UDP 8445: the doing part, one task, one socket.
+//! Sealed pings between agents over UDP 8445: the doing part, one task, one socket for each address family.
 
-use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use remuda_abi::addr::GOSSIP_PORT;
@@ -14,6 +16,7 @@ use super::talks::Talks;
 use super::{Counts, Peers, Rosters};
 
 const ABOUT: &str = "gossip";
+const ABOUT_SECOND: &str = "gossip over IPv6";
 /// A port that is taken is tried again this often.
 const RETRY: Duration = Duration::from_secs(1);
 /// With so many peers and not one word from any for so long, it is the way that is closed.
@@ -27,9 +30,10 @@ pub async fn run(mut rosters: Rosters, peers: Peers, problems: Problems) {
     loop {
         let roster = rosters.borrow_and_update().clone();
         let sealed = roster.and_then(|roster| Some((roster.own.key.clone()?, roster)));
+        problems.clear(ABOUT_SECOND);
         let goes_on = match sealed {
             None => rosters.changed().await.is_ok(),
-            Some((key, roster)) => match bind(&roster.own).await {
+            Some((key, roster)) => match bind(roster.own.underlay.first) {
                 Ok(socket) => Gossip::new(socket, key, &roster, &peers, &problems).run(&mut rosters).await,
                 Err(what) => {
                     problems.set(ABOUT, what);
@@ -43,9 +47,10 @@ pub async fn run(mut rosters: Rosters, peers: Peers, problems: Problems) {
     }
 }
 
-async fn bind(own: &Place) -> Result<UdpSocket, String> {
-    let address = SocketAddrV4::new(own.underlay_ip, GOSSIP_PORT);
-    UdpSocket::bind(address).await.map_err(|error| {
+fn bind(ip: IpAddr) -> Result<UdpSocket, String> {
+    let address = SocketAddr::new(ip, GOSSIP_PORT);
+    let socket = std::net::UdpSocket::bind(address);
+    socket.and_then(|socket| socket.set_nonblocking(true).and_then(|()| UdpSocket::from_std(socket))).map_err(|error| {
         format!(
             "cannot listen on {address}/udp: {error}; other hosts cannot tell whether this agent is alive (find \
              the port's user with `ss -lunp`)"
@@ -55,6 +60,8 @@ async fn bind(own: &Place) -> Result<UdpSocket, String> {
 
 struct Gossip<'a> {
     socket: UdpSocket,
+    /// The IPv6 socket of a dual-stack host. Gossip over IPv4 continues while it is missing or changes.
+    second: Option<UdpSocket>,
     own: Place,
     talks: Talks,
     swim: Swim,
@@ -77,6 +84,7 @@ impl<'a> Gossip<'a> {
         let (listening_since, silence_checked) = (begin, begin);
         let mut gossip = Gossip {
             socket,
+            second: None,
             own,
             talks,
             swim,
@@ -99,10 +107,10 @@ impl<'a> Gossip<'a> {
         loop {
             let due = self.swim.due().map(|due| tokio::time::Instant::from_std(self.begin + due));
             tokio::select! {
-                received = self.socket.recv_from(&mut buffer) => match received {
+                received = receive_any(&self.socket, self.second.as_ref(), &mut buffer) => match received {
                     Ok((len, from)) => self.receive(from, &buffer[..len]),
                     Err(error) => {
-                        self.problems.set(ABOUT, format!("receive on {}/udp: {error}", self.own.underlay_ip));
+                        self.problems.set(ABOUT, format!("receive on {}/udp: {error}", self.own.underlay.first));
                         tokio::time::sleep(RETRY).await;
                         return true;
                     }
@@ -111,6 +119,7 @@ impl<'a> Gossip<'a> {
                 () = until(due) => {
                     self.swim.work(self.begin.elapsed());
                     self.judge_silence();
+                    self.bind_second();
                 }
                 changed = rosters.changed() => {
                     let roster = rosters.borrow_and_update().clone();
@@ -126,16 +135,33 @@ impl<'a> Gossip<'a> {
 
     /// A new key interrupts no conversation.
     fn continues_with(&self, own: &Place) -> bool {
-        (own.node_id, own.underlay_ip) == (self.own.node_id, self.own.underlay_ip) && own.key.is_some()
+        (own.node_id, own.underlay.first) == (self.own.node_id, self.own.underlay.first) && own.key.is_some()
+    }
+
+    fn bind_second(&mut self) {
+        if self.second.is_some() {
+            return;
+        }
+        match self.own.underlay.second.map(bind).transpose() {
+            Ok(socket) => {
+                self.second = socket;
+                self.problems.clear(ABOUT_SECOND);
+            }
+            Err(what) => self.problems.set(ABOUT_SECOND, what),
+        }
     }
 
     fn set_peers(&mut self, roster: &Roster) {
+        if self.own.underlay.second != roster.own.underlay.second {
+            self.second = None;
+        }
         self.own = roster.own.clone();
+        self.bind_second();
         if let Some(key) = &roster.own.key {
             self.talks.set_keys(key, roster.other_key.as_ref());
         }
         self.swim.set_peers(&roster.peers.keys().copied().collect(), self.begin.elapsed());
-        self.talks.set_peers(&roster.peers.iter().map(|(id, peer)| (*id, peer.underlay_ip)).collect());
+        self.talks.set_peers(&roster.peers.iter().map(|(id, peer)| (*id, peer.underlay)).collect::<BTreeMap<_, _>>());
         self.peer_count = roster.peers.len();
         // Whose silence was a problem may be gone, and with few left nobody expects a word.
         if self.peer_count < PEERS_EXPECTED {
@@ -150,8 +176,8 @@ impl<'a> Gossip<'a> {
             }
             return;
         }
-        let (IpAddr::V4(ip), now) = (from.ip(), self.begin.elapsed()) else { return };
-        match self.talks.receive(ip, datagram, now) {
+        let now = self.begin.elapsed();
+        match self.talks.receive(from.ip(), datagram, now) {
             Ok(heard) => {
                 Counts::add(&self.peers.counts().received);
                 if let Some(lived_after) = heard.lived_after {
@@ -205,7 +231,9 @@ impl<'a> Gossip<'a> {
     /// A datagram that cannot be sent is a lost one: pings are repeated.
     fn send(&self, to: u16, datagram: &[u8]) {
         let Some(ip) = self.talks.underlay_ip(to) else { return };
-        if self.socket.try_send_to(datagram, SocketAddrV4::new(ip, GOSSIP_PORT).into()).is_ok() {
+        let is_first = ip.is_ipv6() == self.own.underlay.first.is_ipv6();
+        let socket = if is_first { Some(&self.socket) } else { self.second.as_ref() };
+        if socket.is_some_and(|socket| socket.try_send_to(datagram, SocketAddr::new(ip, GOSSIP_PORT)).is_ok()) {
             Counts::add(&self.peers.counts().sent);
         }
     }
@@ -225,6 +253,22 @@ impl<'a> Gossip<'a> {
             self.problems.set(ABOUT, what);
         }
     }
+}
+
+/// The next datagram on either socket. It is safe to cancel.
+async fn receive_any(
+    first: &UdpSocket,
+    second: Option<&UdpSocket>,
+    buffer: &mut [u8; DATAGRAM_MAX_BYTES + 1],
+) -> io::Result<(usize, SocketAddr)> {
+    let Some(second) = second else { return first.recv_from(buffer).await };
+    let mut other = [0; DATAGRAM_MAX_BYTES + 1];
+    let (len, from) = tokio::select! {
+        received = first.recv_from(buffer) => return received,
+        received = second.recv_from(&mut other) => received?,
+    };
+    buffer[..len].copy_from_slice(&other[..len]);
+    Ok((len, from))
 }
 
 async fn until(due: Option<tokio::time::Instant>) {

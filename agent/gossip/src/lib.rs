@@ -5,6 +5,7 @@
 //! 8445; [`probe`] asks the host endpoints of the next three hosts through the overlay, which their kernel answers
 //! without their agent. [`tunnel`] tests whether the overlay carries full-size packets.
 
+pub mod addresses;
 pub mod floating;
 pub mod gossip;
 pub mod private;

@@ -12,13 +12,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use rand::seq::{IndexedRandom, IteratorRandom};
 use remuda_abi::addr::GOSSIP_PORT;
 use remuda_agent_model::desired::{local_address, private_network};
 use remuda_api::assignment::Node;
+use remuda_api::tunnel::family::is_ipv6_only;
 use ring::hmac;
 use tokio::net::UdpSocket;
 
@@ -44,8 +45,12 @@ pub struct Candidate {
     ip: Ipv4Addr,
 }
 
-/// The hosts in networks with a smaller number. Two hosts without NAT have nothing to find out.
+/// The hosts in networks with a smaller number. Two hosts without NAT have nothing to find out, and a host with
+/// only IPv6 takes no part.
 pub fn candidates(own: &Node, nodes: &[Node]) -> Vec<Candidate> {
+    if is_ipv6_only(&own.underlay_ip) {
+        return Vec::new();
+    }
     let with_nat = nodes.iter().filter(|node| !own.private_ip.is_empty() || !node.private_ip.is_empty());
     let all = with_nat.filter_map(|node| {
         let (node_id, ip) = (node.id.try_into().ok()?, local_address(node).parse().ok()?);
@@ -95,11 +100,13 @@ pub fn is_challenge(datagram: &[u8]) -> bool {
 
 /// The answer to a challenge, if it is authentic, is meant for this host and passed no NAT.
 pub fn answer(own: &Place, from: SocketAddr, datagram: &[u8]) -> Option<Vec<u8>> {
-    let (SocketAddr::V4(from), true) = (from, is_challenge(datagram)) else { return None };
+    let (SocketAddr::V4(from), IpAddr::V4(own_ip), true) = (from, own.underlay.first, is_challenge(datagram)) else {
+        return None;
+    };
     let key = own.key.as_ref()?.derive(LABEL);
     let (received, tag) = datagram.split_at(BODY_BYTES);
     let nonce = *received.last_chunk()?;
-    let body = |kind| body(kind, own.node_id, *from.ip(), own.underlay_ip, nonce);
+    let body = |kind| body(kind, own.node_id, *from.ip(), own_ip, nonce);
     hmac::verify(&key, &body(CHALLENGE), tag).ok()?;
     Some(signed(&key, body(ANSWER)))
 }
@@ -122,7 +129,7 @@ mod tests {
         let (source, destination) = (Ipv4Addr::new(172, 31, 0, 3), Ipv4Addr::new(172, 31, 0, 2));
         let datagram = |kind| signed(&key("1").derive(LABEL), body(kind, 7, source, destination, [9; 16]));
         let (own, from) =
-            (Place { node_id: 7, underlay_ip: destination, key: Some(key("1")) }, (source, 40_000).into());
+            (Place { node_id: 7, underlay: destination.into(), key: Some(key("1")) }, (source, 40_000).into());
         let challenge = datagram(CHALLENGE);
         assert_eq!(answer(&own, from, &challenge), Some(datagram(ANSWER)));
         assert_eq!(answer(&own, from, &datagram(ANSWER)), None);
@@ -143,5 +150,7 @@ mod tests {
         let nodes = [node(1, ""), node(2, "10.0.0.2"), node(3, ""), node(4, "10.0.0.4")];
         let of = |at: usize| candidates(&nodes[at], &nodes).iter().map(|found| found.node_id).collect::<Vec<_>>();
         assert_eq!([0, 1, 2, 3].map(of), [vec![], vec![1], vec![2], vec![1, 2, 3]]);
+        let ipv6_only = |id| Node { underlay_ip: "2001:db8::1".into(), ..node(id, "") };
+        assert!(candidates(&ipv6_only(9), &nodes).is_empty() && candidates(&nodes[3], &[ipv6_only(1)]).is_empty());
     }
 }

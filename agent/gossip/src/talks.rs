@@ -8,9 +8,10 @@
 //! numbers are arguments.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::time::Duration;
 
+use super::addresses::Addresses;
 use super::seal::{self, BootKey, Content, Echo, FleetKey, Header, Refusal};
 use super::window::Window;
 
@@ -37,7 +38,7 @@ pub struct Talks {
 
 /// The conversation with one peer.
 struct Talk {
-    underlay_ip: Ipv4Addr,
+    underlay: Addresses,
     believed: Option<Believed>,
     /// Newest last.
     retired: VecDeque<u64>,
@@ -104,19 +105,19 @@ impl Talks {
     }
 
     /// These are the peers from now on; whoever stays keeps what was said.
-    pub fn set_peers(&mut self, peers: &BTreeMap<u16, Ipv4Addr>) {
+    pub fn set_peers(&mut self, peers: &BTreeMap<u16, impl Into<Addresses> + Copy>) {
         self.peers.retain(|node_id, _| peers.contains_key(node_id));
-        for (node_id, underlay_ip) in peers {
-            let talk = self.peers.entry(*node_id).or_insert_with(|| Talk::new(*underlay_ip));
-            talk.underlay_ip = *underlay_ip;
+        for (node_id, addresses) in peers {
+            let underlay: Addresses = (*addresses).into();
+            self.peers.entry(*node_id).or_insert_with(|| Talk::new(underlay)).underlay = underlay;
         }
     }
 
     /// Judges a datagram that came from this address. Nothing changes when it is dropped, but for what an answer uses.
-    pub fn receive(&mut self, from: Ipv4Addr, datagram: &[u8], now: Duration) -> Result<Heard, Dropped> {
+    pub fn receive(&mut self, from: impl Into<IpAddr>, datagram: &[u8], now: Duration) -> Result<Heard, Dropped> {
         let header = seal::header(datagram)?;
         let talk = self.peers.get_mut(&header.sender).ok_or(Refusal::UnknownNode)?;
-        if talk.underlay_ip != from {
+        if !talk.underlay.contains(from.into()) {
             return Err(Refusal::SourceAddress.into());
         }
         if talk.retired.contains(&header.boot) {
@@ -161,8 +162,8 @@ impl Talks {
     }
 
     /// Where datagrams to this peer go.
-    pub fn underlay_ip(&self, peer: u16) -> Option<Ipv4Addr> {
-        self.peers.get(&peer).map(|talk| talk.underlay_ip)
+    pub fn underlay_ip(&self, peer: u16) -> Option<IpAddr> {
+        self.peers.get(&peer).map(|talk| talk.underlay.first)
     }
 
     /// For a boot that is not believed: its own counter back, so that it believes us.
@@ -194,8 +195,8 @@ fn open(keys: &[BootKey], header: &Header, receiver: u16, datagram: &[u8]) -> Re
 }
 
 impl Talk {
-    fn new(underlay_ip: Ipv4Addr) -> Talk {
-        Talk { underlay_ip, believed: None, retired: VecDeque::new(), sent: VecDeque::new(), last_answer: None }
+    fn new(underlay: Addresses) -> Talk {
+        Talk { underlay, believed: None, retired: VecDeque::new(), sent: VecDeque::new(), last_answer: None }
     }
 
     fn echo(&self, now: Duration) -> Echo {

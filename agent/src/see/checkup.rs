@@ -8,7 +8,9 @@ use remuda_agent_gossip::{Peers, tunnel};
 use remuda_agent_model::options::{AgentOptions, AssignmentSource};
 use remuda_agent_model::shown::Shown;
 use remuda_agent_runtime::Runtimes;
+use remuda_api::assignment::Assignment;
 use remuda_api::see::doctor::{Check, CheckVerdict, Checkup, CheckupOptions, Link};
+use remuda_api::tunnel::family;
 
 use super::reach::{self, Client};
 
@@ -52,6 +54,7 @@ pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &Checkup
         checks.push(failed.with_fix("see this host's other findings and the agent's log"));
         Vec::new()
     });
+    checks.extend(shown.told.as_ref().and_then(|told| common_family(told.rest())));
     checks.extend(host.peers.native().as_deref().map(tunnel::native::status::checks).unwrap_or_default());
     Ok(Checkup { host: host.options.name.clone(), checks, links })
 }
@@ -72,7 +75,10 @@ pub(super) async fn links(
     let (roster, config) = Roster::of(assignment).zip(shown.observed.kernel.host.as_ref()).ok_or(NOT_SET_UP)?;
     let each_side = (peers_max.min(PEERS_MAX) / 2).max(tunnel::EACH_SIDE);
     let mut targets = tunnel::targets::nearest(&roster, &shown.observed.kernel, each_side);
-    targets.retain(|target| peer_ip.is_none_or(|ip| target.underlay_ip.to_string() == ip));
+    if let Some(ip) = peer_ip {
+        let named = assignment.nodes.iter().find(|node| node.underlay_ip == ip).map(|node| node.id);
+        targets.retain(|target| target.underlay_ip.to_string() == ip || named == Some(target.node_id.into()));
+    }
     let paths = tunnel::measure(&targets, &host.peers).await;
     let paths = paths.map_err(|error| format!("this host cannot send probes through the tunnel: {error}"))?;
     let port = match assignment.fleet.as_ref().and_then(|fleet| fleet.encryption.as_ref()).map(|plan| plan.send_epoch) {
@@ -85,6 +91,19 @@ pub(super) async fn links(
         Some(Link::of(path, &node.name, target.underlay_ip.to_string(), port.into()))
     });
     Ok(links.collect())
+}
+
+/// Fails if there are peers that this host cannot reach in any family. They are not probed, so no link shows them.
+fn common_family(assignment: &Assignment) -> Option<Check> {
+    let own = assignment.own_node()?;
+    let mut apart = assignment.nodes.iter().filter(|node| family::between(own, node).is_none());
+    let peers = match (&apart.next()?.name, apart.count()) {
+        (name, 0) => name.clone(),
+        (name, more) => format!("{name} and {more} more"),
+    };
+    let message = format!("there is no tunnel to {peers}: one end has only IPv4, and the other only IPv6");
+    let check = Check::new("fleet", "tunnel", CheckVerdict::Fail, message);
+    Some(check.with_fix("give one host of each such pair an address of the other family"))
 }
 
 /// Any connected container that may reach the outside.
@@ -103,4 +122,20 @@ fn check(finding: Finding) -> Check {
         Verdict::Fail => CheckVerdict::Fail,
     };
     Check { cure: finding.cure, ..Check::new(finding.section, finding.check, verdict, finding.message) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_without_a_common_family_fails_the_tunnel_check() {
+        let mut assignment = crate::desired::fixtures::two_hosts();
+        assert!(common_family(&assignment).is_none());
+        assignment.nodes[1].underlay_ip = "2001:db8::2".into();
+        let check = common_family(&assignment).expect("a check");
+        assert!(check.verdict == CheckVerdict::Fail && check.message.contains(&assignment.nodes[1].name));
+        assignment.nodes[0].underlay_ip6 = "2001:db8::1".into();
+        assert!(common_family(&assignment).is_none());
+    }
 }

@@ -8,15 +8,18 @@ use remuda_agent_gossip::tunnel::native::status::{Status, Statuses};
 use remuda_agent_gossip::tunnel::native::{Prober, TICK};
 use remuda_agent_model::desired::first_address;
 use remuda_agent_model::shown::Shown;
+use remuda_api::assignment::Assignment;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::action::in_prefix;
+use crate::action::{in_prefix, is_placeholder};
+use crate::desired::Desired;
 use crate::kernel::{Kernel, KernelError, NativeTarget};
 use crate::peers::Peers;
 use crate::problems::Problems;
 
 const PROBLEM: &str = "native routing";
+const NEEDS_IPV4: &str = "the hosts reach each other over IPv6, and native routing needs IPv4";
 /// How often peers, routes and neighbours are read and the dataplane's lease is renewed.
 const REFRESH: Duration = Duration::from_secs(1);
 /// Each refresh looks up the route to every peer. The sum stays below half of the lease.
@@ -80,7 +83,12 @@ impl Router {
     }
 
     async fn refresh(&self, shown: &Shown, prober: &mut Prober) -> Statuses {
-        let (candidates, mut statuses) = candidates(shown).unwrap_or_default();
+        let Some((told, desired)) = shown.told.as_ref().zip(shown.desired.as_ref()) else { return Statuses::new() };
+        let (candidates, mut statuses) = candidates(told.rest(), desired);
+        if is_placeholder(desired.host.underlay_ip) {
+            prober.set_targets(&[]);
+            return statuses;
+        }
         let target = |peer: &Candidate| NativeTarget {
             underlay_ip: peer.underlay_ip,
             sends_ipv4: prober.works(peer.ip),
@@ -115,15 +123,18 @@ fn is_wanted(shown: &Shown) -> bool {
     assignment.nodes.iter().any(|node| node.id == assignment.node_id && node.routes_natively)
 }
 
-/// The peers that use native routing, and the status of the others.
-fn candidates(shown: &Shown) -> Option<(Vec<Candidate>, Statuses)> {
-    let (assignment, desired) = (shown.told.as_ref()?.rest(), shown.desired.as_ref()?);
+/// The peers that use native routing, and the status of the others. A peer without a common family has no path.
+fn candidates(assignment: &Assignment, desired: &Desired) -> (Vec<Candidate>, Statuses) {
     let (mut candidates, mut statuses) = (Vec::new(), Statuses::new());
     for node in assignment.nodes.iter().filter(|node| node.id != assignment.node_id) {
         let name = node.name.clone();
-        let underlay_ip = desired.nodes.get(&(node.id as u16)).map(|node| node.underlay_ip);
+        let underlay_ip = desired.nodes.get(&(node.id as u16)).and_then(|node| node.address());
         let ip = node.blocks.first().and_then(|block| block.parse().ok()).map(|block| first_address(&block));
         let Some((underlay_ip, ip)) = underlay_ip.zip(ip) else { continue };
+        let IpAddr::V4(underlay_ip) = underlay_ip else {
+            statuses.insert(name, Status::Unreachable(NEEDS_IPV4));
+            continue;
+        };
         if node.routes_natively {
             let ip6 = desired.host.prefix6.map(|prefix| in_prefix(prefix, ip).into());
             candidates.push(Candidate { name, underlay_ip, ip: ip.into(), ip6 });
@@ -131,5 +142,30 @@ fn candidates(shown: &Shown) -> Option<(Vec<Candidate>, Statuses)> {
             statuses.insert(name, Status::OldAgent);
         }
     }
-    Some((candidates, statuses))
+    (candidates, statuses)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::desired::desired;
+    use crate::desired::fixtures::two_hosts;
+
+    #[test]
+    fn only_a_pair_that_uses_ipv4_routes_natively() {
+        let mut assignment = two_hosts();
+        let of = |assignment: &Assignment| {
+            let (candidates, statuses) = candidates(assignment, &desired(assignment, &[]).unwrap());
+            (candidates.len(), statuses.into_values().next())
+        };
+        for node in &mut assignment.nodes {
+            (node.routes_natively, node.underlay_ip6) = (true, format!("2001:db8::{}", node.id));
+        }
+        assert_eq!(of(&assignment), (1, None));
+        assignment.nodes[0].ipv6_peers = vec![2];
+        assert_eq!(of(&assignment), (0, Some(Status::Unreachable(NEEDS_IPV4))));
+        assignment.nodes[0].underlay_ip6.clear();
+        assignment.nodes[1].underlay_ip = std::mem::take(&mut assignment.nodes[1].underlay_ip6);
+        assert_eq!(of(&assignment), (0, None));
+    }
 }

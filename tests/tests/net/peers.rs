@@ -52,10 +52,13 @@ impl Wire {
     /// The task runs on a thread inside the host's namespace, for as long as the runtime lives.
     fn start(&mut self, id: u16) -> Result<()> {
         let key = FleetKey::parse(&"a0".repeat(32)).context("64 hex digits")?;
-        let own = Place { node_id: id, underlay_ip: ip(id), key: Some(key) };
+        let own = Place { node_id: id, underlay: ip(id).into(), key: Some(key) };
         let other = 3 - id;
-        let roster =
-            Roster { own, peers: [(other, Peer { underlay_ip: ip(other), host_ip: None })].into(), other_key: None };
+        let roster = Roster {
+            own,
+            peers: [(other, Peer { underlay: ip(other).into(), host_ip: None })].into(),
+            other_key: None,
+        };
         let (peers, host, handle) = (Peers::default(), self.host(id), self.runtime.handle().clone());
         let (rosters, follow) = watch::channel(Some(Arc::new(roster)));
         // The socket is made by the task's first step, which is done in the namespace; later steps only use it.

@@ -41,9 +41,9 @@ impl Fleet {
     }
 
     fn roster(&self, node_id: u16) -> Roster {
-        let own = Place { node_id, underlay_ip: self.ip(node_id), key: Some(self.key.clone()) };
+        let own = Place { node_id, underlay: self.ip(node_id).into(), key: Some(self.key.clone()) };
         let others = (1..=self.hosts).filter(|id| *id != node_id);
-        let peers = others.map(|id| (id, Peer { underlay_ip: self.ip(id), host_ip: None }));
+        let peers = others.map(|id| (id, Peer { underlay: self.ip(id).into(), host_ip: None }));
         Roster { own, peers: peers.collect(), other_key: None }
     }
 
@@ -242,4 +242,18 @@ async fn a_flood_of_forged_datagrams_changes_nothing() {
     }
     assert!(h1.peers.counts().received.load(Ordering::Relaxed) > 0);
     assert!(h1.peers.take_seen().iter().all(|seen| seen.node_id == 2), "the attacker is not heard");
+}
+
+#[tokio::test]
+async fn an_ipv6_address_that_cannot_be_bound_is_reported_and_ipv4_goes_on() {
+    let fleet = Fleet::new(2);
+    let hosts = [1, 2].map(|id| fleet.start(id));
+    let mut roster = fleet.roster(1);
+    roster.own.underlay.second = "2001:db8::1".parse().ok();
+    hosts[0].rosters.send_replace(Some(Arc::new(roster)));
+    hosts[0].hears(&[2]).await;
+    assert!(hosts[0].problems.lines()[0].contains("cannot listen on [2001:db8::1]:8445/udp"));
+    hosts[0].rosters.send_replace(Some(Arc::new(fleet.roster(1))));
+    hosts[0].hears(&[2]).await;
+    assert!(hosts[0].problems.lines().is_empty());
 }

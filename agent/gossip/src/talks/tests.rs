@@ -1,5 +1,7 @@
 //! Two hosts that talk, and an attacker between them who has every datagram but not the key.
 
+use std::net::Ipv4Addr;
+
 use super::super::seal::{DATAGRAM_MAX_BYTES, EMPTY_BYTES, HEADER_BYTES};
 use super::*;
 
@@ -49,7 +51,7 @@ fn met() -> (Talks, Talks) {
 fn state(talks: &Talks) -> String {
     let talk = |(id, talk): (&u16, &Talk)| {
         let believed = talk.believed.as_ref().map(|b| (b.boot, b.window.clone(), b.heard));
-        format!("{id} {} {believed:?} {:?} {:?}", talk.underlay_ip, talk.retired, talk.sent)
+        format!("{id} {} {believed:?} {:?} {:?}", talk.underlay.first, talk.retired, talk.sent)
     };
     format!("{} {:?}", talks.counter, talks.peers.iter().map(talk).collect::<Vec<_>>())
 }
@@ -238,4 +240,17 @@ fn key_rotation_loses_no_datagram_and_ends_the_old_key() {
     a.set_keys(&old, None);
     let outdated = a.write(B, b"ping", ms(2)).expect("a peer");
     assert_dropped(&mut b, A, &outdated, ms(2), Refusal::Forged);
+}
+
+#[test]
+fn a_peer_is_accepted_from_both_of_its_addresses_and_a_datagram_only_once() {
+    let (mut a, mut b) = met();
+    let [ip6, stranger] = ["2001:db8::2", "2001:db8::9"].map(|text| text.parse::<IpAddr>().expect("an address"));
+    a.set_peers(&BTreeMap::from([(B, Addresses { first: ip6, second: Some(ip(B).into()) })]));
+    assert_eq!(a.underlay_ip(B), Some(ip6));
+    let [first, second] = [b"1", b"2"].map(|payload| b.write(A, payload, ms(1)).expect("a peer"));
+    assert_eq!(a.receive(stranger, &first, ms(1)), Err(Refusal::SourceAddress.into()));
+    assert_eq!(a.receive(ip6, &first, ms(1)).expect("accepted").payload, b"1");
+    assert_eq!(a.receive(ip(B), &first, ms(1)), Err(Refusal::Replayed.into()));
+    assert_eq!(a.receive(ip(B), &second, ms(1)).expect("accepted").payload, b"2");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::time::{Duration, Instant};
 
 use remuda_api::tunnel::{OVERHEAD_BYTES, PathState, PeerPath};
@@ -33,6 +33,8 @@ struct Entry {
 struct Diagnosis {
     tap: UdpSocket,
     underlay: UdpSocket,
+    /// Open only if a failing path uses IPv6.
+    underlay6: Option<UdpSocket>,
 }
 
 pub(super) struct Prober {
@@ -77,6 +79,10 @@ impl Prober {
             echo = receive(diagnosis.map(|open| &open.tap), self.token) => echo,
             // The underlay socket is bound to no device, so it also gets a copy of each overlay reply.
             echo = receive(diagnosis.map(|open| &open.underlay), !self.token) => echo,
+            source = receive6(diagnosis.and_then(|open| open.underlay6.as_ref()), !self.token) => {
+                source.into_iter().for_each(|source| self.on_underlay_reply(source));
+                None
+            }
         };
         match echo {
             Some(Echo::Request { source }) => self.entries.get_mut(&source).into_iter().for_each(Entry::on_request),
@@ -92,7 +98,13 @@ impl Prober {
             if size_bytes == SMALL_BYTES || entry.rtt.is_none() {
                 entry.rtt = Some(self.began.elapsed().saturating_sub(sent));
             }
-        } else if let Some(entry) = self.entries.values_mut().find(|entry| entry.target.underlay_ip == source) {
+        } else {
+            self.on_underlay_reply(source.into());
+        }
+    }
+
+    fn on_underlay_reply(&mut self, source: IpAddr) {
+        if let Some(entry) = self.entries.values_mut().find(|entry| entry.target.underlay_ip == source) {
             entry.reached = Some(Instant::now());
         }
     }
@@ -133,11 +145,19 @@ impl Prober {
             entry.failing_since.get_or_insert(now);
             let diagnosis = match &mut self.diagnosis {
                 Some(open) => open,
-                empty => empty.insert(Diagnosis { tap: sockets::tap()?, underlay: sockets::underlay()? }),
+                empty => {
+                    empty.insert(Diagnosis { tap: sockets::tap()?, underlay: sockets::underlay()?, underlay6: None })
+                }
             };
             // Having no route to the peer is a result too: it stays unreached.
-            let probe = sockets::request(!self.token, self.began.elapsed(), SMALL_BYTES);
-            let _ = diagnosis.underlay.send_to(&probe, SocketAddrV4::new(entry.target.underlay_ip, 0)).await;
+            let (socket, probe) = match (entry.target.underlay_ip, &mut diagnosis.underlay6) {
+                (IpAddr::V4(_), _) => {
+                    (&diagnosis.underlay, sockets::request(!self.token, self.began.elapsed(), SMALL_BYTES))
+                }
+                (IpAddr::V6(_), Some(socket)) => (&*socket, sockets::request6(!self.token)),
+                (IpAddr::V6(_), empty) => (&*empty.insert(sockets::underlay6()?), sockets::request6(!self.token)),
+            };
+            let _ = socket.send_to(&probe, (entry.target.underlay_ip, 0)).await;
         }
         Ok(())
     }
@@ -162,7 +182,8 @@ impl Entry {
     fn result(&self, peers: &Peers) -> PeerPath {
         let Target { node_id, host_ip, underlay_ip, full_bytes } = self.target;
         let explains = |at: Instant| self.failing_since.is_some_and(|since| at >= since) && at.elapsed() < EVIDENCE_MAX;
-        let translated = peers.stranger(host_ip).filter(|(source, at)| *source != underlay_ip && explains(*at));
+        let stranger = peers.stranger(host_ip).filter(|_| underlay_ip.is_ipv4());
+        let translated = stranger.filter(|(source, at)| *source != underlay_ip && explains(*at));
         let mtu_bytes = self.path.mtu_bytes();
         PeerPath {
             node_id: node_id.into(),
@@ -182,4 +203,37 @@ async fn receive(socket: Option<&UdpSocket>, token: u64) -> Option<Echo> {
     let mut head = [0; HEAD_BYTES];
     let len = socket.recv(&mut head).await.ok()?;
     sockets::parse(token, &head[..len])
+}
+
+/// Like [`receive`] for ICMPv6. Returns the source of a reply.
+async fn receive6(socket: Option<&UdpSocket>, token: u64) -> Option<IpAddr> {
+    let Some(socket) = socket else { return std::future::pending().await };
+    let mut head = [0; HEAD_BYTES];
+    let (len, from) = socket.recv_from(&mut head).await.ok()?;
+    sockets::is_reply6(token, &head[..len]).then_some(from.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_starts_again_when_its_family_changes() {
+        let (host_ip, ip6) = (Ipv4Addr::new(10, 42, 2, 1), "2001:db8::2".parse().unwrap());
+        let target = Target { node_id: 2, host_ip, underlay_ip: [192, 0, 2, 2].into(), full_bytes: 1430 };
+        let mut prober = Prober::new(Duration::from_secs(5));
+        prober.set_targets(&[target]);
+        prober.on_reply(Ipv4Addr::new(192, 0, 2, 2), SMALL_BYTES, Duration::ZERO);
+        prober.on_reply(host_ip, SMALL_BYTES, Duration::ZERO);
+        let evidence =
+            |prober: &Prober| prober.entries.values().map(|it| (it.rtt.is_some(), it.reached.is_some())).next();
+        prober.set_targets(&[target]);
+        assert_eq!(evidence(&prober), Some((true, true)));
+        prober.set_targets(&[Target { underlay_ip: ip6, ..target }]);
+        prober.on_underlay_reply(target.underlay_ip);
+        assert_eq!(evidence(&prober), Some((false, false)));
+        prober.on_underlay_reply(ip6);
+        assert_eq!(evidence(&prober), Some((false, true)));
+        assert_eq!(prober.results(&Peers::default())[0].probed_mtu, 1480);
+    }
 }

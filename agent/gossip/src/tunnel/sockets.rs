@@ -51,6 +51,13 @@ pub fn native_request(token: u64, is_ipv6: bool, size_bytes: u16) -> Vec<u8> {
     message
 }
 
+/// A small ICMPv6 echo request. The kernel computes its checksum.
+pub fn request6(token: u64) -> Vec<u8> {
+    let mut message = request(token, Duration::ZERO, 0);
+    message[..4].copy_from_slice(&[ECHO_REQUEST6, 0, 0, 0]);
+    message
+}
+
 /// Whether this ICMPv6 message is the reply to a request with our token.
 pub fn is_reply6(token: u64, message: &[u8]) -> bool {
     message.first() == Some(&ECHO_REPLY6) && message.get(8..16) == Some(&token.to_be_bytes()[..])
@@ -110,6 +117,11 @@ pub fn native(is_ipv6: bool) -> io::Result<std::net::UdpSocket> {
 /// A raw socket for echo requests on the host's own network.
 pub fn underlay() -> io::Result<UdpSocket> {
     UdpSocket::from_std(raw_icmp()?.into())
+}
+
+/// The same as [`underlay`] for IPv6. It receives messages without their IP header.
+pub fn underlay6() -> io::Result<UdpSocket> {
+    UdpSocket::from_std(socket(AddressFamily::Inet6, SockType::Raw, flags(), SockProtocol::IcmpV6)?.into())
 }
 
 /// A packet socket that sees the echo requests that arrive at `remuda0`, even if the host's firewall drops them.
