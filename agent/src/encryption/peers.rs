@@ -1,11 +1,12 @@
 //! Plans the peers of one device, and evaluates their sessions. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use remuda_abi::tunnel::wireguard_address_be;
 use remuda_api::assignment::{Assignment, Node};
 use remuda_api::encryption::{HostReport, PORTS, slot};
+use remuda_api::tunnel::family::{self, Family};
 
 use crate::desired::tunnel_address;
 use crate::kernel::wireguard::{Change, Key, Peer};
@@ -19,13 +20,16 @@ const RETRY_MS: u64 = 1_000;
 /// The peers that a device must have, by public key, with their node ids.
 pub(super) type Wanted = BTreeMap<Key, (u32, Peer)>;
 
-/// Every other host that has published a key for `epoch`.
+/// Every other host that has published a key for `epoch` and has an address family in common with this one.
 pub(super) fn wanted(assignment: &Assignment, epoch: u32) -> Wanted {
     let Some(own) = assignment.own_node() else { return Wanted::new() };
     let peer = |node: &Node| {
         let text = &node.public_keys.iter().find(|key| key.epoch == epoch)?.key;
         let public_key = Key::try_from(hex::decode(text).ok()?).ok()?;
-        let ip: Ipv4Addr = tunnel_address(own, node).parse().ok()?;
+        let ip = match family::between(own, node)? {
+            Family::Ipv4 => IpAddr::V4(tunnel_address(own, node).parse().ok()?),
+            Family::Ipv6 => IpAddr::V6(family::address6(node)?),
+        };
         let address = Ipv4Addr::from(wireguard_address_be(node.id.try_into().ok()?).to_ne_bytes());
         let endpoint = Some(SocketAddr::from((ip, PORTS[slot(epoch)])));
         Some((public_key, (node.id, Peer { public_key, endpoint, address: Some(address), last_handshake_ms: 0 })))
@@ -35,6 +39,11 @@ pub(super) fn wanted(assignment: &Assignment, epoch: u32) -> Wanted {
 
 fn has_session(peer: &Peer, now_ms: u64) -> bool {
     peer.last_handshake_ms != 0 && now_ms.saturating_sub(peer.last_handshake_ms) < SESSION_MS
+}
+
+/// After a change of family, a late packet in the old family makes WireGuard return to it, and both hosts would stay there.
+fn is_in_other_family(now: &Peer, wanted: &Peer) -> bool {
+    now.endpoint.zip(wanted.endpoint).is_some_and(|(now, wanted)| now.is_ipv6() != wanted.is_ipv6())
 }
 
 /// What the agent knows about each peer beyond the device's configuration.
@@ -52,7 +61,8 @@ struct Known {
 }
 
 impl PeerHistory {
-    /// The peers to remove and to write. An endpoint that WireGuard has learned stays while its session lasts.
+    /// The peers to remove and to write. An endpoint that WireGuard has learned stays while its session lasts, if it
+    /// is in the family of the pair.
     pub(super) fn plan(&mut self, own_id: u32, wanted: &Wanted, current: &[Peer], now_ms: u64) -> Change {
         self.0.retain(|key, _| wanted.contains_key(key));
         let current: BTreeMap<Key, &Peer> = current.iter().map(|peer| (peer.public_key, peer)).collect();
@@ -71,7 +81,9 @@ impl PeerHistory {
                     known.retry_at_ms = Some(now_ms + RETRY_MS * if own_id < *node_id { 1 } else { 2 });
                     change.put.push(again);
                 }
-                Some(now) if has_moved || now.address != peer.address => change.put.push(peer.clone()),
+                Some(now) if has_moved || now.address != peer.address || is_in_other_family(now, peer) => {
+                    change.put.push(peer.clone())
+                }
                 Some(now) if has_session(now, now_ms) => (known.learned, known.retry_at_ms) = (now.endpoint, None),
                 Some(_) if known.retry_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() => {
                     change.remove.push(*key);
@@ -97,7 +109,8 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// A host that has not published a key counts as unconnected.
+    /// A host that has not published a key counts as unconnected. One without a common family can never connect, so it
+    /// is left out and does not hold up a change of keys.
     pub(super) fn of(
         implementation: &'static str,
         assignment: &Assignment,
@@ -110,9 +123,14 @@ impl Sessions {
         for now in current.iter().filter(|peer| has_session(peer, now_ms)) {
             let Some((node_id, peer)) = wanted.get(&now.public_key) else { continue };
             connected.insert(*node_id);
-            moved.extend(ip(now).filter(|_| ip(now) != ip(peer)).map(|ip| (*node_id, ip.to_string())));
+            // With IPv6, another source is a temporary or second address, and not a sign of NAT.
+            let source = ip(now).filter(|source| source.is_ipv4() && Some(*source) != ip(peer));
+            moved.extend(source.map(|ip| (*node_id, ip.to_string())));
         }
-        let others = || assignment.nodes.iter().filter(|node| node.id != assignment.node_id);
+        let own = assignment.own_node();
+        let is_peer =
+            |node: &&Node| node.id != assignment.node_id && own.is_none_or(|own| family::between(own, node).is_some());
+        let others = || assignment.nodes.iter().filter(is_peer);
         let is_translated = |node: &&Node| {
             let mut own = node.frontend_ips.iter().chain([&node.underlay_ip, &node.private_ip]);
             moved.get(&node.id).is_some_and(|source| own.all(|ip| ip != source))
@@ -174,5 +192,32 @@ mod tests {
         assert_eq!(removals, [0, 1, 0]);
         assert_eq!(Sessions::of("kernel", &assignment, &wanted, &current, NOW_MS).unconnected, [2]);
         assert_eq!(history.plan(1, &Wanted::new(), &current, NOW_MS).remove, [[2; 32]]);
+    }
+
+    #[test]
+    fn an_endpoint_follows_the_family_of_the_pair_and_roams_only_within_it() {
+        let (mut assignment, mut history) = (assignment(), PeerHistory::default());
+        assignment.nodes.iter_mut().for_each(|node| node.underlay_ip6 = format!("2001:db8::{}", node.id));
+        let added = history.plan(1, &wanted(&assignment, 1), &[], NOW_MS).put;
+        let over_ipv4 = [Peer { last_handshake_ms: NOW_MS, ..added[0].clone() }];
+        assert!(over_ipv4[0].endpoint.unwrap().is_ipv4());
+        assignment.nodes[1].ipv6_peers = vec![1];
+        let wanted = wanted(&assignment, 1);
+        let at = |ip: &str| Some(SocketAddr::new(ip.parse().unwrap(), PORTS[slot(1)]));
+        for when in ["after the change", "after a late IPv4 packet"] {
+            let change = history.plan(1, &wanted, &over_ipv4, NOW_MS);
+            assert_eq!((change.put[0].endpoint, change.remove.len()), (at("2001:db8::2"), 0), "{when}");
+        }
+        let roamed = [Peer { endpoint: at("2001:db8::abcd"), ..over_ipv4[0].clone() }];
+        assert!(history.plan(1, &wanted, &roamed, NOW_MS) == Change::default());
+        assert!(Sessions::of("kernel", &assignment, &wanted, &roamed, NOW_MS).translated.is_empty());
+    }
+
+    #[test]
+    fn a_host_without_a_common_family_is_no_peer_and_is_not_awaited() {
+        let mut assignment = assignment();
+        assignment.nodes[1].underlay_ip = "2001:db8::2".into();
+        let wanted = wanted(&assignment, 1);
+        assert!(wanted.is_empty() && Sessions::of("kernel", &assignment, &wanted, &[], NOW_MS).unconnected.is_empty());
     }
 }

@@ -7,7 +7,7 @@ mod kernel;
 mod userspace;
 
 use std::io;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 
 use rtnetlink::{LinkUnspec, LinkWireguard};
 
@@ -76,6 +76,10 @@ impl Device {
             // wireguard-go may bind later, and then reports no error.
             let probe = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port));
             probe.map(drop).attempt(|| format!("open UDP port {port} for WireGuard"))?;
+            // Any other error means that the host has no IPv6, and WireGuard then uses only IPv4.
+            let taken = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port)).err();
+            let taken = taken.filter(|error| error.kind() == io::ErrorKind::AddrInUse);
+            taken.map_or(Ok(()), Err).attempt(|| format!("open UDP port {port} of IPv6 for WireGuard"))?;
         }
         let written: io::Result<()> =
             if self.is_in_kernel() { kernel::write(name, change).await } else { userspace::write(name, change).await };

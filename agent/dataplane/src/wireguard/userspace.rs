@@ -127,3 +127,16 @@ fn format(change: &Change) -> String {
     }
     lines.join("\n") + "\n\n"
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv6_endpoint_is_written_in_brackets_and_read_back() {
+        let peer = Peer { public_key: [2; 32], endpoint: "[2001:db8::2]:51871".parse().ok(), ..Peer::default() };
+        let text = format(&Change { put: vec![peer.clone()], ..Change::default() });
+        assert!(text.contains("\nendpoint=[2001:db8::2]:51871\n"), "{text}");
+        assert_eq!(parse(&text.lines().map(str::to_owned).collect::<Vec<_>>()).peers, [peer]);
+    }
+}
