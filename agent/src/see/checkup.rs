@@ -76,8 +76,9 @@ pub(super) async fn links(
     let each_side = (peers_max.min(PEERS_MAX) / 2).max(tunnel::EACH_SIDE);
     let mut targets = tunnel::targets::nearest(&roster, &shown.observed.kernel, each_side);
     if let Some(ip) = peer_ip {
-        let named = assignment.nodes.iter().find(|node| node.underlay_ip == ip).map(|node| node.id);
-        targets.retain(|target| target.underlay_ip.to_string() == ip || named == Some(target.node_id.into()));
+        // A trace names a dual-stack peer by its IPv4 address, also if the pair uses IPv6.
+        let has_ipv4 = |id| shown.observed.kernel.nodes.get(&id).is_some_and(|node| node.underlay_ip.to_string() == ip);
+        targets.retain(|target| target.underlay_ip.to_string() == ip || has_ipv4(target.node_id));
     }
     let paths = tunnel::measure(&targets, &host.peers).await;
     let paths = paths.map_err(|error| format!("this host cannot send probes through the tunnel: {error}"))?;

@@ -167,7 +167,7 @@ pub(crate) fn packet(maps: &LiveMaps, names: &Names, event: &Event) -> DroppedPa
         time: rfc3339(now_ms().saturating_sub(age_ms)),
         reason: DropReason::of(event.reason)
             .map_or_else(|| event.reason.to_string(), |reason| reason.name().to_owned()),
-        packet: packet::describe(head, port),
+        packet: packet::describe(head, port, &names.underlay),
         interface: interface.unwrap_or_default(),
         from: whose.and_then(|ip| names.container(ip)).cloned(),
         rule: names.rule(event.rule_id),

@@ -12,7 +12,7 @@ use remuda_ebpf::host::Frame;
 use remuda_ebpf::live::{Live, Note, Source};
 use remuda_ebpf::xdp::Fate;
 
-use super::hop::{HEADROOM_BYTES, difference, peer};
+use super::hop::{HEADROOM_BYTES, Peer, difference, peer};
 use super::names::ip_of;
 use super::packet::{self, hex};
 use super::scene::{Scene, host};
@@ -31,22 +31,24 @@ pub(super) fn through(scene: &Scene, bytes: &[u8], uplink: &Device) -> Result<Ho
     let next = destination.filter(|_| explained.fate != Fate::Pass).and_then(|ip| peer(scene, ip));
     let (verdict, says) = match &next {
         None => (TraceVerdict::Passed, format!("passed to tc: {}", why(&explained.notes))),
-        Some((host, ip)) => (TraceVerdict::Pushed, format!("through the tunnel to {host} at {ip}, bypassing tc")),
+        Some(Peer { name, ip, .. }) => {
+            (TraceVerdict::Pushed, format!("through the tunnel to {name} at {ip}, bypassing tc"))
+        }
     };
     Ok(Hop {
         host: scene.names.host.clone(),
         program: name.to_owned(),
         interface: uplink.name.clone(),
-        packet: packet::describe(bytes, port),
+        packet: packet::describe(bytes, port, &scene.names.underlay),
         steps: words::steps(&explained.notes, scene.names, &packet::tuples_of(bytes, port)),
         verdict,
         reason: None,
         rule: None,
         says,
-        differs: difference((code_of(explained.fate), &explained.bytes), (done.code, &done.packet), port),
+        differs: difference(scene, (code_of(explained.fate), &explained.bytes), (done.code, &done.packet), port),
         bytes_in: hex(bytes),
         bytes_out: hex(&done.packet),
-        next_underlay_ip: next.map(|(_, ip)| ip.to_string()),
+        next_underlay_ip: next.map(|peer| peer.underlay_ip.to_string()),
     })
 }
 

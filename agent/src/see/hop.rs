@@ -6,6 +6,7 @@
 
 use std::net::IpAddr;
 
+use remuda_abi::addr::Ip6;
 use remuda_abi::names::map;
 use remuda_api::see::{Hop, TraceVerdict};
 use remuda_ebpf::explain;
@@ -14,10 +15,11 @@ use remuda_ebpf::host::Frame;
 use remuda_ebpf::live::{Live, Note, Source};
 use remuda_ebpf::verdict::Verdict;
 
-use super::names::Held;
+use super::names::{Held, ip_of};
 use super::packet::{self, hex};
 use super::scene::{Scene, be, devices, host};
 use super::words;
+use crate::action::is_placeholder;
 use crate::kernel::live::LiveMaps;
 use crate::kernel::netlink::Netlink;
 
@@ -41,12 +43,12 @@ pub(super) fn through(scene: &Scene, name: &str, bytes: Vec<u8>, ifindex: u32) -
         host: scene.names.host.clone(),
         program: name.to_owned(),
         interface: interface.unwrap_or_default(),
-        packet: packet::describe(&bytes, port),
+        packet: packet::describe(&bytes, port, &scene.names.underlay),
         steps: words::steps(&explained.notes, scene.names, &tuples),
         verdict,
         reason,
         says,
-        differs: difference((code_of(&explained.verdict), &explained.bytes), (done.code, &done.packet), port),
+        differs: difference(scene, (code_of(&explained.verdict), &explained.bytes), (done.code, &done.packet), port),
         bytes_in: hex(&bytes),
         bytes_out: hex(&done.packet),
         next_underlay_ip: next_underlay_ip.map(|ip| ip.to_string()),
@@ -102,9 +104,9 @@ fn code_of(verdict: &Verdict) -> i32 {
 }
 
 /// Of what the library and the loaded program return and make of a packet; None while they agree.
-pub(super) fn difference(explained: (i32, &[u8]), done: (i32, &[u8]), port: u16) -> Option<String> {
+pub(super) fn difference(scene: &Scene, explained: (i32, &[u8]), done: (i32, &[u8]), port: u16) -> Option<String> {
     let ((expected, expected_bytes), (code, bytes)) = (explained, done);
-    let became = || packet::describe(bytes, port);
+    let became = || packet::describe(bytes, port, &scene.names.underlay);
     if code != expected {
         return Some(format!(
             "the loaded program returned {code} instead of {expected}; the packet became {}",
@@ -128,9 +130,9 @@ fn fate(scene: &Scene, explained: &Explained) -> Fate {
         Verdict::Leave(_) => leaves(scene, explained, destination),
         Verdict::Transmit { .. } => {
             let to = native_peer(scene, explained.bytes.get(..6)).and_then(|(ip, _)| peer(scene, ip));
-            let host = to.as_ref().map_or("its host", |(host, _)| host);
+            let host = to.as_ref().map_or("its host", |peer| peer.name.as_str());
             let says = format!("routed natively to {host}, without encapsulation");
-            (TraceVerdict::Pushed, None, says, to.map(|(_, ip)| ip))
+            (TraceVerdict::Pushed, None, says, to.map(|peer| peer.underlay_ip))
         }
         Verdict::Answer => (TraceVerdict::Left, None, "answered directly by the eBPF program".to_owned(), None),
         Verdict::Drop(reason) => {
@@ -147,10 +149,15 @@ fn fate(scene: &Scene, explained: &Explained) -> Fate {
 
 /// To a host of the fleet, or out to where it came from.
 fn leaves(scene: &Scene, explained: &Explained, destination: Option<IpAddr>) -> Fate {
-    if let Some((host, ip)) = destination.and_then(|ip| peer(scene, ip)) {
-        let is_encrypted = super::scene::host(scene).is_ok_and(|own| own.flags & remuda_abi::host::HOST_ENCRYPTS != 0);
+    let own = host(scene).ok();
+    // A reply to a peer that is the client of a published port also goes to its IPv6 address.
+    let is_tunnel =
+        own.is_some_and(|own| packet::tuples_of(&explained.bytes, u16::from_be(own.tunnel_port_be)).len() > 1);
+    let next = destination.filter(|ip| ip.is_ipv4() || is_tunnel).and_then(|ip| peer(scene, ip));
+    if let Some(Peer { name, ip, underlay_ip }) = next {
+        let is_encrypted = own.is_some_and(|own| own.flags & remuda_abi::host::HOST_ENCRYPTS != 0);
         let how = if is_encrypted { ", encrypted with WireGuard" } else { "" };
-        return (TraceVerdict::Pushed, None, format!("through the tunnel to {host} at {ip}{how}"), Some(ip));
+        return (TraceVerdict::Pushed, None, format!("through the tunnel to {name} at {ip}{how}"), Some(underlay_ip));
     }
     let to = explained.towards.map_or_else(String::new, |ip| format!(" to {ip}"));
     (TraceVerdict::Left, None, format!("sent through an uplink{to}"), None)
@@ -163,9 +170,23 @@ pub(super) fn native_peer(scene: &Scene, mac: Option<&[u8]>) -> Option<(IpAddr, 
     Some((ip_be.ip(), peer.ifindex))
 }
 
+/// A host that a packet is sent to.
+pub(super) struct Peer {
+    pub(super) name: String,
+    /// Its address in the family that the pair uses.
+    pub(super) ip: IpAddr,
+    /// The address by which the server finds it: IPv4, or IPv6 if it has only that.
+    pub(super) underlay_ip: IpAddr,
+}
+
 /// The host of the fleet with this tunnel address, if it is one.
-pub(super) fn peer(scene: &Scene, ip: IpAddr) -> Option<(String, IpAddr)> {
-    let IpAddr::V4(underlay_ip) = ip else { return None };
-    let node: remuda_abi::route::Node = scene.maps.value(map::NODES, &be(underlay_ip))?;
-    Some((scene.names.host(node.node_id), ip))
+pub(super) fn peer(scene: &Scene, ip: IpAddr) -> Option<Peer> {
+    let key = match ip {
+        IpAddr::V4(ip) => ip,
+        IpAddr::V6(ip) => ip_of(scene.maps.value(map::NODES6, &Ip6::new(ip.octets()))?),
+    };
+    let node: remuda_abi::route::Node = scene.maps.value(map::NODES, &be(key))?;
+    let ip = if ip.is_ipv6() { ip } else { scene.names.underlay.address(key) };
+    let underlay_ip = if is_placeholder(key) { ip } else { key.into() };
+    Some(Peer { name: scene.names.host(node.node_id), ip, underlay_ip })
 }

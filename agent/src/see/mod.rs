@@ -23,6 +23,7 @@ mod resolve;
 mod scene;
 mod trace;
 pub(crate) mod traffic;
+mod underlay;
 mod words;
 
 use std::sync::Arc;

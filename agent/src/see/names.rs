@@ -10,6 +10,7 @@ use remuda_agent_model::attachment;
 use remuda_api::assignment::{Assignment, Service, ServicePort};
 
 use super::resolve::container_name;
+use super::underlay::Underlay;
 use crate::action::{in_prefix, masquerade_address, routed_address};
 
 /// How many near addresses are named.
@@ -21,6 +22,7 @@ pub(crate) struct Names {
     pub(crate) host: String,
     /// The fleet's, in which addresses end with the IPv4 address they stand for.
     pub(crate) prefix6: Option<Ipv6Addr>,
+    pub(super) underlay: Underlay,
     hosts: HashMap<u32, String>,
     hosts_by_ip: HashMap<IpAddr, String>,
     containers: HashMap<Ipv4Addr, String>,
@@ -38,9 +40,10 @@ impl Names {
         let prefix6 = assignment.fleet.as_ref().and_then(|fleet| fleet.overlay_prefix6.split('/').next()?.parse().ok());
         let mut names =
             Names { prefix6, rules: crate::connections::rule_names(&assignment.policies), ..Names::default() };
+        names.underlay = Underlay::of(assignment);
         for node in &assignment.nodes {
             names.hosts.insert(node.id, node.name.clone());
-            let ips = node.frontend_ips.iter().chain([&node.underlay_ip]);
+            let ips = node.frontend_ips.iter().chain([&node.underlay_ip, &node.underlay_ip6]);
             names.hosts_by_ip.extend(ips.filter_map(|ip| Some((ip.parse().ok()?, node.name.clone()))));
             names.containers_by_id.insert(node.host_endpoint_id, format!("host {}", node.name));
             if let Some(ip) = first_address(&node.blocks) {

@@ -6,6 +6,7 @@ use remuda_abi::addr::{GATEWAY_MAC, Mac, PROTO_ICMP, PROTO_ICMP6, PROTO_TCP, PRO
 use remuda_abi::tunnel::{Label, TUNNEL_BYTES};
 
 use super::names::proto_name;
+use super::underlay::Underlay;
 
 const ETHERNET_BYTES: usize = 14;
 const IPV4_BYTES: usize = 20;
@@ -96,28 +97,31 @@ fn checksum(bytes: &[u8], start: u32) -> u16 {
 }
 
 /// A packet from its Ethernet header on, in words: `10.42.0.5:40000 -> 10.43.0.3:80/tcp`. As much as can be read of it.
-pub(crate) fn describe(packet: &[u8], tunnel_port: u16) -> String {
+pub(crate) fn describe(packet: &[u8], tunnel_port: u16, underlay: &Underlay) -> String {
     let Some(kind) = packet.get(12..14) else { return "no packet".to_owned() };
     let rest = &packet[ETHERNET_BYTES..];
     match kind {
-        [0x08, 0x00] | [0x86, 0xdd] => ip(rest, tunnel_port),
+        [0x08, 0x00] | [0x86, 0xdd] => ip(rest, tunnel_port, underlay),
         [0x08, 0x06] => "an ARP packet".to_owned(),
         _ => format!("a packet of type 0x{:02x}{:02x}", kind[0], kind[1]),
     }
 }
 
-fn ip(packet: &[u8], tunnel_port: u16) -> String {
+fn ip(packet: &[u8], tunnel_port: u16, underlay: &Underlay) -> String {
     let Some(tuple) = tuple_of(packet) else { return "a truncated IP packet".to_owned() };
     match vxlan_of(packet, &tuple, tunnel_port).and_then(inner) {
-        Some((kind, inner)) => format!("tunnel {} -> {} ({kind}): {}", tuple.src, tuple.dst, describe(inner, 0)),
+        Some((kind, inner)) => {
+            let [src, dst] = underlay.ends([tuple.src, tuple.dst]);
+            format!("tunnel {src} -> {dst} ({kind}): {}", describe(inner, 0, underlay))
+        }
         None => words(&tuple),
     }
 }
 
-/// Of a tunnel packet, which is IPv4 whatever it carries: what follows its UDP header.
+/// Of a tunnel packet of either family: what follows its UDP header.
 fn vxlan_of<'a>(packet: &'a [u8], tuple: &Tuple, tunnel_port: u16) -> Option<&'a [u8]> {
-    let is_tunnel = tuple.src.is_ipv4() && tuple.protocol == PROTO_UDP && tuple.dst_port == tunnel_port;
-    let header_bytes = usize::from(*packet.first()? & 15) * 4;
+    let is_tunnel = tuple.protocol == PROTO_UDP && tuple.dst_port == tunnel_port;
+    let header_bytes = if tuple.src.is_ipv6() { IPV6_BYTES } else { usize::from(*packet.first()? & 15) * 4 };
     packet.get(header_bytes + 8..).filter(|_| is_tunnel)
 }
 
@@ -218,7 +222,7 @@ mod tests {
                 assert_eq!(tuple_of(&from_endpoint(CLIENT, &tuple)[14..]), Some(tuple));
             }
         }
-        let said = |tuple: Tuple| describe(&from_endpoint(CLIENT, &tuple), 4789);
+        let said = |tuple: Tuple| describe(&from_endpoint(CLIENT, &tuple), 4789, &Underlay::default());
         assert_eq!(said(Tuple { protocol: PROTO_ICMP, ..TUPLE }), "10.42.0.5 -> 10.43.0.3 icmp");
         assert_eq!(said(TUPLE), "10.42.0.5:40000 -> 10.43.0.3:80/tcp");
         assert_eq!(said(Tuple { protocol: PROTO_ICMP6, ..WIDE }), "fd52::a2a:5 -> fd52::a2b:3 icmpv6");
@@ -242,7 +246,7 @@ mod tests {
         for tuple in [TUPLE, WIDE] {
             let packet = from_outside(&Tuple { protocol: PROTO_UDP, dst_port: 4789, ..tuple });
             for len in 0..packet.len() {
-                assert!(!describe(&packet[..len], 4789).is_empty(), "{len}");
+                assert!(!describe(&packet[..len], 4789, &Underlay::default()).is_empty(), "{len}");
             }
         }
     }
@@ -251,5 +255,16 @@ mod tests {
     fn hexadecimal_text_goes_there_and_back() {
         assert_eq!(unhex(&hex(&[0, 0x7f, 0xff])), Some(vec![0, 0x7f, 0xff]));
         assert_eq!((unhex("0"), unhex("zz"), unhex("é")), (None, None, None));
+    }
+
+    #[test]
+    fn a_tunnel_packet_is_read_behind_an_outer_ipv6_header() {
+        let outer = Tuple { protocol: PROTO_UDP, dst_port: 4789, ..WIDE };
+        let mut inner = from_endpoint(CLIENT, &TUPLE);
+        inner[..6].copy_from_slice(&Label::new(remuda_abi::tunnel::Kind::Overlay, 1).mac().bytes());
+        let packet = [from_outside(&outer), vec![0; 8], inner].concat();
+        assert_eq!(tuples_of(&packet, 4789), [outer, TUPLE]);
+        let expected = "tunnel fd52::a2a:5 -> fd52::a2b:3 (overlay): 10.42.0.5:40000 -> 10.43.0.3:80/tcp";
+        assert_eq!(describe(&packet, 4789, &Underlay::default()), expected);
     }
 }

@@ -17,6 +17,7 @@ use remuda_abi::port_ring::PortRing;
 use remuda_abi::port_rules::PortRules;
 use remuda_abi::rescue::Rescue;
 use remuda_abi::route::{Node, Route, RouteKey, RouteKind};
+use remuda_abi::tunnel6::{Peer6, SEND_IPV4, SEND_IPV6};
 use remuda_api::see::Step;
 use remuda_ebpf::live::{Note, value_of};
 
@@ -99,8 +100,10 @@ fn found(name: &str, key: &[u8], value: &[u8], names: &Names, tuples: &[Tuple]) 
         map::OUTBOUND4 => "this is a reply to an outbound connection that used the port first".to_owned(),
         map::RESCUES4 => rescue(read(key)?, &read(value)?),
         map::OUTCOMES => outcomes(key, Some(value), names)?,
-        map::NODES => format!("{} is a peer: {}", ip_of(read(key)?), names.host(read::<Node>(value)?.node_id)),
-        map::NODE_ADDRESSES => format!("{} is at {}", host_of(key, names)?, ip_of(read(value)?)),
+        map::NODES => format!("{} is a peer: {}", tunnel_ip(key, names)?, names.host(read::<Node>(value)?.node_id)),
+        map::NODE_ADDRESSES => format!("{} is at {}", host_of(key, names)?, tunnel_ip(value, names)?),
+        map::NODES6 => format!("{} is a peer", names.address(read::<Ip6>(key)?.ip())),
+        map::PEERS6 => family(tunnel_ip(key, names)?, read::<Peer6>(value)?.send, names),
         map::LOCAL_IDS => {
             let LocalKey { ip_be, .. } = read(value)?;
             format!("{} is an endpoint of this host, {}", names.container_by_id(read(key)?), ip_of(ip_be))
@@ -132,8 +135,10 @@ fn missing(name: &str, key: &[u8], names: &Names) -> Option<String> {
         map::OUTBOUND4 => "this is not a reply to an outbound connection".to_owned(),
         map::RESCUES4 => "the address has no failover entry".to_owned(),
         map::OUTCOMES => outcomes(key, None, names)?,
-        map::NATIVE_PEERS => format!("{} cannot be reached natively", ip_of(read(key)?)),
-        map::NODES => format!("{} is not a host of the fleet", ip_of(read(key)?)),
+        map::NATIVE_PEERS => format!("{} cannot be reached natively", tunnel_ip(key, names)?),
+        map::NODES => format!("{} is not a host of the fleet", tunnel_ip(key, names)?),
+        map::NODES6 => format!("{} is not a host of the fleet", read::<Ip6>(key)?.ip()),
+        map::PEERS6 => family(tunnel_ip(key, names)?, SEND_IPV4, names),
         map::NODE_ADDRESSES => format!("{} is unknown to this host", host_of(key, names)?),
         map::LOCAL_IDS => format!("{} is not an endpoint of this host", names.container_by_id(read(key)?)),
         map::OWNERS => {
@@ -176,6 +181,20 @@ fn read<T: Plain>(bytes: &[u8]) -> Option<T> {
     value_of(bytes)
 }
 
+/// The address to show for a host's address in the maps.
+fn tunnel_ip(bytes: &[u8], names: &Names) -> Option<IpAddr> {
+    Some(names.underlay.address(ip_of(read(bytes)?)))
+}
+
+fn family(peer: IpAddr, send: u32, names: &Names) -> String {
+    let how = match send {
+        SEND_IPV4 => "is reached over IPv4",
+        SEND_IPV6 => "is reached over IPv6",
+        _ => "has no address family in common with this host",
+    };
+    format!("{} {how}", names.address(peer))
+}
+
 fn host_of(key: &[u8], names: &Names) -> Option<String> {
     Some(names.host(u16::try_from(read::<u32>(key)?).ok()?))
 }
@@ -196,7 +215,10 @@ fn route(ip: IpAddr, value: &Route, names: &Names) -> String {
     let host = names.host(value.node_id);
     match value.kind() {
         RouteKind::Block => {
-            format!("{address} is in a block of {host}, tunnel address {}", ip_of(value.node_underlay_ip_be))
+            format!(
+                "{address} is in a block of {host}, tunnel address {}",
+                names.underlay.address(ip_of(value.node_underlay_ip_be))
+            )
         }
         RouteKind::Pool => format!("{address} is an overlay address outside every host's block"),
         RouteKind::Vip => format!("{address} is a VIP"),
@@ -333,52 +355,4 @@ fn vip_flow<A: Held>(key: &FlowKey<A>, value: &VipFlow<A>, names: &Names) -> Str
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use remuda_abi::counter::{Counter, DropReason};
-    use remuda_ebpf::live::bytes_of;
-
-    fn said(map: &'static str, key: Vec<u8>, value: Option<Vec<u8>>) -> String {
-        let tuple =
-            Tuple { protocol: 6, src: [9, 9, 9, 9].into(), src_port: 1, dst: [10, 0, 0, 1].into(), dst_port: 8080 };
-        step(&Note::Asked { map, key, value }, &Names::default(), &[tuple]).says
-    }
-
-    #[test]
-    fn a_look_up_says_what_its_entry_means() {
-        let key = bytes_of(&FrontendKey::published(1, 8080u16.to_be(), 6)).to_vec();
-        assert_eq!(said(map::FRONTENDS4, key.clone(), None), "there is no frontend at published port 8080/tcp");
-        let value =
-            Frontend { id: 5, list_count: 2, ring_slots: 4093, target_port_be: 80u16.to_be(), ..Frontend::default() };
-        assert_eq!(
-            said(map::FRONTENDS4, key, Some(bytes_of(&value).to_vec())),
-            "published port 8080/tcp (frontend 5): 2 backends, target port 80, a ring of 4093 slots"
-        );
-        let word = published_word(6, 8080).unwrap_or(0);
-        let bits = published_bit(8080).to_ne_bytes().to_vec();
-        assert_eq!(said(map::PUBLISHED, word.to_ne_bytes().to_vec(), Some(bits)), "port 8080/tcp is published");
-    }
-
-    #[test]
-    fn what_is_asked_twice_in_a_row_is_told_once() {
-        let asked = Note::Asked { map: map::NODES, key: vec![0; 4], value: None };
-        let counted = Note::Counted(Counter::Popped);
-        let notes = [asked.clone(), asked.clone(), counted.clone(), counted, asked];
-        assert_eq!(steps(&notes, &Names::default(), &[]).len(), 4);
-    }
-
-    #[test]
-    fn maps_nobody_wrote_words_for_are_named_all_the_same() {
-        assert_eq!(said("SOMETHING", vec![1], Some(vec![2])), "SOMETHING has an entry");
-        let step = step(&Note::Asked { map: "SOMETHING", key: vec![1], value: None }, &Names::default(), &[]);
-        assert_eq!(step.entry.as_deref(), Some("SOMETHING[01] = none"));
-    }
-
-    #[test]
-    fn every_reason_and_counter_has_a_meaning_of_one_line() {
-        let counters = Counter::ALL.iter().map(|counter| (counter.name(), counter.meaning()));
-        for (name, meaning) in counters.chain(DropReason::ALL.iter().map(|reason| (reason.name(), reason.meaning()))) {
-            assert!(meaning.ends_with('.') && !meaning.contains('\n'), "{name}: {meaning}");
-        }
-    }
-}
+mod tests;
