@@ -87,11 +87,13 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
 }
 
 /// Joins the fleet and stores this host's identity in the data directory. Starts nothing and does not touch the kernel.
-pub async fn enroll(options: AgentOptions, server: &str, token: link::Token) -> anyhow::Result<()> {
+/// Returns the server's warnings about this host.
+pub async fn enroll(options: AgentOptions, server: &str, token: link::Token) -> anyhow::Result<Vec<String>> {
     let uplinks = facts::uplinks(&options).map_err(anyhow::Error::msg)?;
     let _lock = preflight::data_dir(&options.data_dir)?;
     let host = Host { options, uplinks, engine: None };
-    link::identity_with(&host.options.data_dir, || host.facts(), server, || Ok(Some(token))).await.map(drop)
+    let identity = link::identity_with(&host.options.data_dir, || host.facts(), server, || Ok(Some(token))).await?;
+    Ok(identity.join_warnings.clone())
 }
 
 /// What hosts that follow a file call their fleet: there is nothing else they share.

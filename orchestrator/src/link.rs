@@ -23,6 +23,7 @@ use remuda_api::link::{
 };
 use remuda_api::resource::HostState;
 use remuda_decide::health;
+use remuda_decide::hosts::underlay;
 use remuda_decide::join::{self, JoinError};
 use remuda_decide::state::State;
 use tokio_stream::StreamExt;
@@ -284,13 +285,17 @@ async fn let_in(
         }
         token::spend(state, &secret, now_ms)?;
         let is_taken = |id| states.iter().any(|other| other.nodes.contains_key(&id));
+        crate::prefix6::enable_for_first_host(state, &facts);
         let node_id = join::join_beside(state, &facts, is_taken, now_ms)?;
         let certificate = ca.node(node_id, &csr_pem)?;
         set_keys(state, node_id, vec![certificate.key.clone()]);
         Ok::<_, Refusal>((node_id, certificate))
     });
     match outcome.await {
-        Ok(((node_id, certificate), _)) => Ok(credentials(&fleet, node_id, certificate)),
+        Ok(((node_id, certificate), _)) => {
+            let warnings = underlay::warnings(&fleet.state(), node_id);
+            Ok(Credentials { warnings, ..credentials(&fleet, node_id, certificate) })
+        }
         Err(error) => Err(refused(&fleet, format!("join of {}", shorten(&name)), error).await),
     }
 }
@@ -301,6 +306,7 @@ fn credentials(fleet: &Fleet, node_id: u32, certificate: NodeCertificate) -> Cre
         certificate_pem: certificate.pem,
         ca_pem: fleet.ca.keys().signing_pem().to_owned(),
         not_after: rfc3339(certificate.not_after_ms),
+        warnings: Vec::new(),
     }
 }
 

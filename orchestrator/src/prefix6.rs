@@ -2,9 +2,13 @@
 
 use std::net::Ipv6Addr;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use ipnetwork::Ipv6Network;
 use rand::RngCore;
+use remuda_api::link::HostFacts;
+use remuda_api::tunnel::family;
+use remuda_decide::state::State;
 
 /// An IPv4 address fits behind it.
 const BITS: u8 = 96;
@@ -56,6 +60,15 @@ pub(crate) fn settle(asked: Option<Ipv6Prefix>, stored: Option<Ipv6Network>) -> 
     }
 }
 
+/// Gives a fleet without hosts a prefix if the host that is about to join has only IPv6. Further environments copy the
+/// prefix when they are opened, so a fleet that already has some is left alone.
+pub(crate) fn enable_for_first_host(state: &mut State, facts: &HostFacts) {
+    let is_new = state.nodes.is_empty() && state.fleet.is_default() && state.environments.is_empty();
+    if is_new && state.fleet.prefix6.is_none() && family::is_ipv6_only(&facts.underlay_ip) {
+        Arc::make_mut(&mut state.fleet).prefix6 = random();
+    }
+}
+
 fn random() -> Option<Ipv6Network> {
     let bits = 0xfd << 120 | u128::from(rand::rng().next_u64() >> 24) << 80;
     Ipv6Network::new(Ipv6Addr::from_bits(bits), BITS).ok()
@@ -78,6 +91,15 @@ mod tests {
         ] {
             let error = wrong.parse::<Ipv6Prefix>().expect_err(wrong);
             assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_first_host_with_only_ipv6_enables_a_prefix() {
+        for (ip, is_enabled) in [("192.0.2.1", false), ("2001:db8::1", true)] {
+            let mut state = State::default();
+            enable_for_first_host(&mut state, &HostFacts { underlay_ip: ip.into(), ..HostFacts::default() });
+            assert_eq!(state.fleet.prefix6.is_some(), is_enabled, "{ip}");
         }
     }
 

@@ -54,6 +54,8 @@ pub struct Identity {
     /// The hex digest of the CA that the leader wants hosts to have. Empty if it has no such demand.
     announced_ca: watch::Sender<String>,
     pub(super) renewed: Notify,
+    /// The server's warnings about this host, if it has just joined.
+    pub(crate) join_warnings: Vec<String>,
 }
 
 /// Sends the token's secret to a server that has proved to own the token's CA, and stores what comes back.
@@ -69,7 +71,9 @@ pub(super) async fn join(data_dir: &Path, facts: HostFacts, server: &str, token:
     Servers::in_directory(data_dir, server).learn(&known, true);
     store(data_dir, &key, &trust, credentials.node_id).context("store this host's identity")?;
     tracing::info!("joined the fleet as node {}", credentials.node_id);
-    Identity::load(data_dir, server)?.context("cannot find the identity that was just stored")
+    credentials.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let identity = Identity::load(data_dir, server)?.context("cannot find the identity that was just stored")?;
+    Ok(Identity { join_warnings: credentials.warnings, ..identity })
 }
 
 /// Tries the `configured` servers in turn, and follows a follower's answer to the leader. Also returns the servers that
@@ -128,7 +132,17 @@ impl Identity {
         let (servers, is_back) = (Arc::new(Servers::in_directory(data_dir, server)), Arc::new(Notify::new()));
         let channel = Mutex::new(channel(&pinging_endpoint(servers.configured())?, &servers, &keys, &is_back));
         let (data_dir, announced_ca, renewed) = (data_dir.to_owned(), watch::Sender::default(), Notify::new());
-        Ok(Some(Identity { data_dir, servers, node_id, keys, channel, is_back, announced_ca, renewed }))
+        Ok(Some(Identity {
+            data_dir,
+            servers,
+            node_id,
+            keys,
+            channel,
+            is_back,
+            announced_ca,
+            renewed,
+            join_warnings: Vec::new(),
+        }))
     }
 
     /// This host left: nothing of its identity stays.

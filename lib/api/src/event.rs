@@ -47,6 +47,8 @@ kinds! {
         HostTunnelCleared = "host-tunnel-cleared";
         /// The fleet's MTU was lowered to the path MTU between two hosts, or was reset.
         PathMtuChanged = "path-mtu-changed";
+        /// The tunnel between dual-stack hosts changed from IPv4 to IPv6, or back.
+        TunnelFamilyChanged = "tunnel-family-changed";
         /// A host left the fleet or was removed.
         HostRemoved = "host-removed";
         /// A host reconnected after a restore. The event states whether it receives assignments again.

@@ -13,6 +13,7 @@
 pub mod access;
 pub mod apply;
 pub mod assignment;
+pub mod authority;
 pub mod blob;
 pub mod catalog;
 pub mod commit;

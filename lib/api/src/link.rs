@@ -165,6 +165,9 @@ pub struct Credentials {
     /// RFC 3339.
     #[prost(string, tag = "4")]
     pub not_after: String,
+    /// What will not work on the host that has just joined, each with its fix.
+    #[prost(string, repeated, tag = "180")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

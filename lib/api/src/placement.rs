@@ -28,11 +28,12 @@ impl Constraint {
     pub fn fault(&self) -> Option<String> {
         let is_network = |text: &str| {
             let (ip, prefix) = text.split_once('/').unwrap_or((text, "32"));
-            ip.parse::<std::net::Ipv4Addr>().is_ok() && prefix.parse::<u8>().is_ok_and(|bits| bits <= 32)
+            let Ok(ip) = ip.parse::<std::net::IpAddr>() else { return false };
+            prefix.parse::<u8>().is_ok_and(|bits| bits <= if ip.is_ipv4() { 32 } else { 128 })
         };
         match self.key.as_str() {
             "node.ip" if !is_network(&self.value) => {
-                Some("must be compared with an IPv4 address or a network such as 10.0.0.0/8".to_owned())
+                Some("must be compared with an IP address or a network such as 10.0.0.0/8".to_owned())
             }
             // Whoever asks for another one would wait for ever.
             "node.platform.os" if self.equal != self.value.eq_ignore_ascii_case("linux") => {
@@ -268,5 +269,6 @@ mod tests {
         assert!(!fault("node.platform.os", true, "Linux") && !fault("node.platform.os", false, "windows"));
         assert!(fault("node.ip", true, "h1") && fault("node.ip", true, "10.0.0.0/33") && fault("node.role", true, "x"));
         assert!(!fault("node.ip", false, "10.0.0.0/8") && !fault("node.ip", true, "10.0.0.1"));
+        assert!(!fault("node.ip", true, "2001:db8::/64") && fault("node.ip", true, "2001:db8::/129"));
     }
 }

@@ -37,6 +37,10 @@ kinds! {
         DiskUnknown = "disk-unknown";
         /// Critical: most peers cannot reach a host through the tunnel, or most hosts are affected. A warning for one path.
         TunnelFault = "tunnel-fault";
+        /// Critical: some hosts have only IPv4 and others only IPv6, so there is no tunnel between them.
+        NoCommonFamily = "no-common-family";
+        /// Warning: a host has only IPv6, but the fleet has no IPv6 prefix, so published ports do not answer on that host.
+        Ipv6PrefixMissing = "ipv6-prefix-missing";
         /// Critical: a host cannot encrypt. A warning before the switch to encrypted traffic.
         EncryptionFailed = "encryption-failed";
         /// Critical: two hosts have no encrypted path. A warning before the switch to encrypted traffic.

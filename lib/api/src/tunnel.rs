@@ -16,7 +16,7 @@ pub struct PeerPath {
     pub node_id: u32,
     #[prost(enumeration = "PathState", tag = "2")]
     pub state: i32,
-    /// Size of a full probe on the underlay, in bytes.
+    /// Size of a full probe on the underlay, in bytes. Sizes count an outer IPv4 header, even on an IPv6 path.
     #[prost(uint32, tag = "3")]
     pub probed_mtu: u32,
     /// The largest probe that passed, in bytes on the underlay. 0 if unknown.
@@ -59,6 +59,12 @@ impl PeerPath {
             PathState::Silent => Some(Cause::Unreachable),
             PathState::Pending | PathState::Works | PathState::Unanswered => None,
         }
+    }
+
+    /// The same result with the sizes that its packets have in `family`.
+    pub fn on_underlay(&self, family: family::Family) -> PeerPath {
+        let size = |bytes: u32| if bytes == 0 { 0 } else { bytes.saturating_add(family.extra_bytes()) };
+        PeerPath { probed_mtu: size(self.probed_mtu), path_mtu: size(self.path_mtu), ..self.clone() }
     }
 
     /// Explains [`PeerPath::cause`] for the peer with this name.

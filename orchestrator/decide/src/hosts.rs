@@ -8,9 +8,11 @@ pub mod gossip;
 pub mod join;
 pub mod permits;
 pub mod report;
+pub mod underlay;
 
 #[cfg(test)]
 pub(crate) mod tests {
     pub(crate) mod avoided;
     pub(crate) mod held;
+    pub(crate) mod underlay;
 }

@@ -24,6 +24,7 @@ use remuda_api::traffic::Balance;
 
 use crate::blobs;
 use crate::health::Checks;
+use crate::hosts::underlay;
 use crate::network::balancer;
 use crate::placement::runtime;
 use crate::state::{self, State};
@@ -291,7 +292,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
     }
     let ip = match container.ip {
         Some(ip) => ip.to_string(),
-        None => state.nodes.get(&container.node_id)?.facts.underlay_ip.clone(),
+        None => underlay::endpoint_address(state.nodes.get(&container.node_id)?)?,
     };
     let Standing { serving, draining } = standing(state, container, reachable);
     Some(Endpoint {

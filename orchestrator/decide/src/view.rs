@@ -337,7 +337,7 @@ fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
         version: node.facts.product_version.clone(),
         engine: Some(node.facts.engine.clone()).filter(|engine| !engine.is_empty()),
         reason: Some(live.reason).filter(|reason| !reason.is_empty()),
-        problems: live.problems.into_iter().chain(penalties).collect(),
+        problems: live.problems.into_iter().chain(live.rejected_address).chain(penalties).collect(),
         is_manager: node.facts.is_manager,
         manager_status: None,
         disks: Vec::new(),

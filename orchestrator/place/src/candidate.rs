@@ -1,7 +1,7 @@
 //! A host as placement sees it, with all that is placed there already.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use remuda_api::link::HostFacts;
@@ -23,6 +23,7 @@ pub struct Candidate {
     /// As the kernel names it; empty = not known.
     pub arch: String,
     pub underlay_ip: Option<Ipv4Addr>,
+    pub underlay_ip6: Option<Ipv6Addr>,
     /// It runs a server.
     pub is_manager: bool,
     /// Its agent can receive images from the server.
@@ -62,6 +63,7 @@ impl Candidate {
             engine_labels: facts.engine_labels.iter().map(pair).collect(),
             arch: facts.arch.clone(),
             underlay_ip: facts.underlay_ip.parse().ok(),
+            underlay_ip6: facts.address6(),
             is_manager: facts.is_manager,
             receives_images: facts.features.iter().any(|feature| feature == remuda_api::image::FEATURE),
             serves_docker_api: facts.features.iter().any(|feature| feature == remuda_api::link::docker_api::FEATURE),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipnetwork::Ipv4Network;
+use ipnetwork::IpNetwork;
 use remuda_api::placement::{Affinity, Beside, Constraint};
 
 use crate::Candidate;
@@ -51,7 +51,10 @@ pub(crate) fn meets(host: &Candidate, constraint: &Constraint) -> bool {
     let has = match constraint.key.as_str() {
         "node.hostname" => host.name.eq_ignore_ascii_case(wanted),
         "node.id" => wanted.parse() == Ok(host.node_id),
-        "node.ip" => wanted.parse().is_ok_and(|net: Ipv4Network| host.underlay_ip.is_some_and(|ip| net.contains(ip))),
+        "node.ip" => wanted.parse().is_ok_and(|network| match network {
+            IpNetwork::V4(network) => host.underlay_ip.is_some_and(|ip| network.contains(ip)),
+            IpNetwork::V6(network) => host.underlay_ip6.is_some_and(|ip| network.contains(ip)),
+        }),
         "node.role" => wanted.eq_ignore_ascii_case(if host.is_manager { "manager" } else { "worker" }),
         "node.platform.os" => wanted.eq_ignore_ascii_case("linux"),
         "node.platform.arch" => arch(&host.arch).eq_ignore_ascii_case(arch(wanted)),

@@ -16,6 +16,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use prost::Message;
 use remuda_api::link::AssignRequest;
+use remuda_decide::hosts::underlay;
 use remuda_decide::publish::Encoded;
 use remuda_decide::{report, restore};
 use tonic::Status;
@@ -53,6 +54,7 @@ pub(super) async fn answer(fleet: Arc<Fleet>, node_id: u32, request: Body) -> Re
     let state = fleet.state();
     if let Some(node) = state.nodes.get(&node_id) {
         remuda_decide::encryption::may_connect(&state, &node.facts, true).map_err(Status::failed_precondition)?;
+        underlay::may_connect(&state, &node.facts, true).map_err(|why| Status::failed_precondition(why.to_string()))?;
     }
     resync::resumed(&fleet).await?;
     if fleet.state().restore.awaited.contains_key(&node_id) {

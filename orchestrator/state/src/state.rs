@@ -12,6 +12,7 @@ mod container;
 mod encryption;
 mod environment;
 mod failure;
+mod family;
 mod fleet;
 mod health;
 mod history;
@@ -55,6 +56,7 @@ pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
 pub use encryption::EncryptionRecord;
 pub use environment::Environment;
 pub use failure::{Crashes, Failing, Penalty};
+pub use family::FamilyChoice;
 pub use fleet::{Cursors, FleetRecord};
 pub use health::Asked;
 pub use health::{Checkers, Recreation};
@@ -77,7 +79,7 @@ pub use scaling::{ActiveRun, CONCURRENT_RUNS_MAX, CronRecord, ScalingRecord, Sle
 pub use server::ServerRecord;
 pub use service::{Rest, Service};
 pub use stack::Stack;
-pub use tunnel::TUNNEL_PORT;
+pub use tunnel::{TUNNEL_MTU_MIN_IPV6_BYTES, TUNNEL_PORT};
 pub use volume::{Declaration, Volume};
 
 /// Events kept, oldest forgotten first: a day of a busy small fleet.

@@ -26,6 +26,7 @@ pub const EXAMPLES: &str = "Examples:
   echo TOKEN | sudo remuda join 192.0.2.1:8443 --token-file -
                                             the line that `remuda init` and `remuda token create` print
   sudo remuda join 192.0.2.1 --token-file token --name h2 --label zone=a
+  sudo remuda join 2001:db8::1 --token-file token
 
 The command checks the host, redeems the token, stores the flags in /etc/remuda/agent.env, enables and starts
 remuda-agent.service, and waits until the host is ready. If it is interrupted, run it again.
@@ -72,7 +73,7 @@ pub async fn run(args: Args) -> Outcome {
     let start = decide::join(&host::installation(None, &data_dir)?, &record)?;
     let env = args.env(&address, &options)?;
     // The server compares its pools with this host's routes when the host joins.
-    let warnings = args.setup.check(&options, &[]).await?;
+    let mut warnings = args.setup.check(&options, &[]).await?;
     check_reachable(&address).await?;
 
     match start {
@@ -89,6 +90,7 @@ pub async fn run(args: Args) -> Outcome {
         changes.may_create(&data_dir.join(supervisor::LOCK_FILE));
         remuda_agent::enroll(options, &address, token)
             .await
+            .map(|more| warnings.extend(more))
             .map_err(|error| Failure::multiline(&format!("cannot {error:#}")))
     };
     if let Err(failure) = prepared.await {

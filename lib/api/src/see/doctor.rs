@@ -1,10 +1,11 @@
 //! The checks that `remuda doctor --fleet` runs on each host.
 
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::tunnel::family::Family;
 use crate::tunnel::{Cause, PathState, PeerPath};
 
 /// What an agent should check.
@@ -80,6 +81,7 @@ pub struct Link {
 
 impl Link {
     pub fn of(path: &PeerPath, peer: &str, peer_ip: String, tunnel_port: u32) -> Link {
+        let path = path.on_underlay(if peer_ip.parse::<Ipv6Addr>().is_ok() { Family::Ipv6 } else { Family::Ipv4 });
         let link = Link {
             peer: peer.to_owned(),
             peer_ip,
@@ -119,6 +121,13 @@ impl Link {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_path_mtu_includes_the_outer_header_of_the_peers_family() {
+        let path = PeerPath { state: PathState::Works.into(), path_mtu: 1480, ..PeerPath::default() };
+        let sizes = ["192.0.2.2", "2001:db8::2"].map(|ip| Link::of(&path, "h2", ip.into(), 4789).path_mtu);
+        assert_eq!(sizes, [Some(1480), Some(1500)]);
+    }
 
     #[test]
     fn only_a_path_that_carries_full_size_packets_is_ok() {

@@ -1,8 +1,9 @@
 //! The address family in which two hosts exchange tunnel packets, gossip and WireGuard traffic.
 
-use std::net::Ipv6Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::assignment::Node;
+use crate::link::HostFacts;
 
 /// In [`crate::link::HostFacts::features`]: the agent accepts hosts with IPv6 addresses, and follows [`between`].
 pub const FEATURE: &str = "ipv6-underlay";
@@ -16,6 +17,21 @@ pub enum Family {
     Ipv6,
 }
 
+impl Family {
+    /// How much longer its outer header is than that of IPv4. Probe results and the MTU arithmetic assume IPv4.
+    pub const fn extra_bytes(self) -> u32 {
+        match self {
+            Family::Ipv4 => 0,
+            Family::Ipv6 => IPV6_EXTRA_BYTES,
+        }
+    }
+}
+
+/// The node id in an address of 240.0.0.0/16. Agents use these addresses as placeholders for hosts without IPv4.
+pub fn placeholder_node(ip: Ipv4Addr) -> Option<u32> {
+    (ip.to_bits() >> 16 == 0xf000).then_some(ip.to_bits() & 0xffff)
+}
+
 /// Whether a host with this `underlay_ip` has no IPv4 address on the underlay.
 pub fn is_ipv6_only(underlay_ip: &str) -> bool {
     underlay_ip.parse::<Ipv6Addr>().is_ok()
@@ -24,6 +40,21 @@ pub fn is_ipv6_only(underlay_ip: &str) -> bool {
 /// The IPv6 address of a host's tunnel.
 pub fn address6(node: &Node) -> Option<Ipv6Addr> {
     node.underlay_ip.parse().or_else(|_| node.underlay_ip6.parse()).ok()
+}
+
+impl HostFacts {
+    /// The IPv6 address at which the host can carry the tunnel.
+    pub fn address6(&self) -> Option<Ipv6Addr> {
+        self.underlay_ip.parse().or_else(|_| self.underlay_ip6.parse()).ok()
+    }
+
+    /// The only family in which the host can carry the tunnel. `None` for a dual-stack host.
+    pub fn only_family(&self) -> Option<Family> {
+        if is_ipv6_only(&self.underlay_ip) {
+            return Some(Family::Ipv6);
+        }
+        self.underlay_ip6.is_empty().then_some(Family::Ipv4)
+    }
 }
 
 /// The family of a pair of hosts, or `None` if they have none in common. The order of the two does not matter.

@@ -4,6 +4,7 @@ use remuda_api::encryption::{ENABLE_COMMAND, Encryption, FEATURE, PORTS, Phase, 
 use remuda_api::link::HostFacts;
 use remuda_api::spec::{PortSpec, Protocol, StackSpec};
 use remuda_api::tunnel::OVERHEAD_BYTES;
+use remuda_api::tunnel::family::Family;
 
 use super::phase;
 use crate::state::State;
@@ -15,8 +16,11 @@ const MTU_MIN_IPV6_BYTES: u32 = 1280;
 
 /// Why encryption cannot be switched on, one sentence each.
 pub fn obstacles(state: &State) -> Vec<String> {
-    let hosts =
-        state.nodes.values().filter_map(|node| Some(format!("host {} {}", node.name, unfit(state, &node.facts)?)));
+    let extra = state.underlay_extra_bytes();
+    let hosts = state
+        .nodes
+        .values()
+        .filter_map(|node| Some(format!("host {} {}", node.name, unfit(state, &node.facts, extra)?)));
     let ports = state.services.values().flat_map(|service| {
         service.spec.ports.iter().filter_map(wireguard_port).map(move |port| {
             format!("service {} publishes {port}/udp, which WireGuard needs: publish another port", service.path())
@@ -25,12 +29,15 @@ pub fn obstacles(state: &State) -> Vec<String> {
     hosts.chain(ports).collect()
 }
 
-fn unfit(state: &State, facts: &HostFacts) -> Option<String> {
+/// `extra` is [`State::underlay_extra_bytes`].
+fn unfit(state: &State, facts: &HostFacts, extra: u32) -> Option<String> {
     if !facts.features.iter().any(|feature| feature == FEATURE) {
         return Some("runs an agent that cannot encrypt: upgrade it, or remove the host".to_owned());
     }
     let least = if state.fleet.prefix6.is_some() { MTU_MIN_IPV6_BYTES } else { MTU_MIN_BYTES };
-    let (mtu, left) = (facts.uplink_mtu, inner_mtu(facts.uplink_mtu).saturating_sub(OVERHEAD_BYTES));
+    let extra = facts.only_family().map_or(0, Family::extra_bytes).max(extra);
+    let (mtu, left) =
+        (facts.uplink_mtu, inner_mtu(facts.uplink_mtu.saturating_sub(extra)).saturating_sub(OVERHEAD_BYTES));
     (mtu != 0 && left < least).then(|| {
         format!("has an MTU of {mtu}, which leaves containers {left} bytes after encryption; they need {least}")
     })
@@ -41,7 +48,7 @@ fn unfit(state: &State, facts: &HostFacts) -> Option<String> {
 pub fn may_connect(state: &State, facts: &HostFacts, is_member: bool) -> Result<(), String> {
     let is_sending = state.fleet.encryption.plan.send_epoch != 0;
     let is_wanted = state.fleet.settings.encryption != Encryption::Off;
-    match unfit(state, facts).filter(|_| is_sending || (is_wanted && !is_member)) {
+    match unfit(state, facts, state.underlay_extra_bytes()).filter(|_| is_sending || (is_wanted && !is_member)) {
         Some(why) => Err(format!("environment {} is encrypted, and this host {why}", state.fleet.environment)),
         None => Ok(()),
     }

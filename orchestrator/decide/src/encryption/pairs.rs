@@ -53,5 +53,7 @@ fn of_host<'a>(
     let ids = report(state, node.id).filter(|_| has_device(state, node.id)).into_iter().flat_map(list);
     let ids =
         ids.filter(move |id| **id != node.id && state.host_state(**id) != HostState::Dead && has_device(state, **id));
+    // Hosts without a common address family have no traffic in clear text either, and are reported on their own.
     ids.filter_map(move |id| Some((node, &**state.nodes.get(id)?)))
+        .filter(|(one, other)| !one.lacks_common_family(other))
 }

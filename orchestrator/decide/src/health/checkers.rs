@@ -8,7 +8,7 @@
 //! after a restart of the server all are suspect at first: to take the checks away from it would make it begin anew.
 //!
 //! A host whose tunnel is down checks no other host's containers. If it stays in service, because the tunnel fails on
-//! most hosts, it checks its own.
+//! most hosts, it checks its own. Hosts without a common address family do not check each other's containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use remuda_api::assignment::Check;
 use remuda_api::health::HealthCheck;
 use remuda_api::resource::HostState;
 
+use crate::hosts::underlay;
 use crate::replicas::select::scoped;
 pub use crate::state::Checkers;
 use crate::state::{Container, State};
@@ -27,8 +28,9 @@ pub fn ask(state: &mut State) {
     let (mut local, hosts): (Vec<u32>, Vec<u32>) =
         state.nodes.keys().copied().filter(is_there).partition(|id| state.live[id].is_tunnel_down());
     local.retain(|id| !state.has_tunnel_fault(*id));
-    if local != state.checkers.local {
-        state.checkers = Arc::new(Checkers { local, ..Checkers::default() });
+    let apart = state.hosts_without_common_family();
+    if local != state.checkers.local || apart != state.checkers.apart {
+        state.checkers = Arc::new(Checkers { local, apart, ..Checkers::default() });
     }
     let checked: Vec<(u32, u32)> = checked(state).map(|(c, _)| (c.endpoint_id, c.node_id)).collect();
     if state.checkers.is_for(&hosts, &checked) {
@@ -82,7 +84,7 @@ impl Checks {
 fn told(state: &State, container: &Container, check: &HealthCheck) -> Option<Check> {
     let ip = match container.ip {
         Some(ip) => ip.to_string(),
-        None => state.nodes.get(&container.node_id)?.facts.underlay_ip.clone(),
+        None => underlay::endpoint_address(state.nodes.get(&container.node_id)?)?,
     };
     Some(Check {
         endpoint_id: container.endpoint_id,

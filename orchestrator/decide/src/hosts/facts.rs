@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnetwork::Ipv4Network;
 use remuda_api::assignment::floating;
 use remuda_api::link::{AnonymousVolume, HostFacts, VolumeInventory};
+use remuda_api::tunnel::family::placeholder_node;
 
 /// More of anything than a machine has.
 const LIST_MAX: usize = 1_000;
@@ -20,17 +21,21 @@ const MEMORY_MAX_BYTES: u64 = 1 << 50;
 pub fn clean(facts: &HostFacts, pools: &[Ipv4Network]) -> HostFacts {
     let is_frontend = |text: &&String| {
         if let Ok(ip) = text.parse::<Ipv6Addr>() {
-            return is_frontend6(&ip);
+            return is_reachable6(&ip);
         }
         let foreign = |ip: &Ipv4Addr| ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || ip.is_broadcast();
         let ip = text.parse::<Ipv4Addr>();
-        ip.is_ok_and(|ip| !foreign(&ip) && !pools.iter().any(|pool| pool.contains(ip)))
+        ip.is_ok_and(|ip| {
+            !foreign(&ip) && placeholder_node(ip).is_none() && !pools.iter().any(|pool| pool.contains(ip))
+        })
     };
+    let only6 = facts.underlay_ip.parse::<Ipv6Addr>().ok();
     HostFacts {
         name: shorten(&facts.name),
-        underlay_ip: shorten(&facts.underlay_ip),
+        underlay_ip: only6.map_or_else(|| shorten(&facts.underlay_ip), |ip| ip.to_string()),
+        underlay_ip6: shorten(&facts.underlay_ip6),
         private_ip: Some(&facts.private_ip)
-            .filter(|ip| ip.parse::<Ipv4Addr>().is_ok() && is_frontend(ip))
+            .filter(|ip| only6.is_none() && ip.parse::<Ipv4Addr>().is_ok() && is_frontend(ip))
             .cloned()
             .unwrap_or_default(),
         features: list(&facts.features),
@@ -58,8 +63,8 @@ fn announcement(view: &floating::Announcement) -> floating::Announcement {
     floating::Announcement { address, holder: view.holder, interface, problem }
 }
 
-/// One whose packets come in by an uplink; a v4-mapped one is none.
-fn is_frontend6(ip: &Ipv6Addr) -> bool {
+/// Whether other machines can send to a host at this address. An IPv4-mapped address is not on any network.
+pub fn is_reachable6(ip: &Ipv6Addr) -> bool {
     let foreign = ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || ip.is_unicast_link_local();
     !foreign && ip.to_ipv4_mapped().is_none()
 }

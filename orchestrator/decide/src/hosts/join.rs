@@ -1,15 +1,15 @@
 //! Letting a host in: what it must be, and the record it gets. Pure but for the certificate.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use ipnetwork::Ipv4Network;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 use remuda_api::event::EventKind;
 use remuda_api::link::{HostFacts, PROTOCOL_VERSION};
 use remuda_api::names;
 use remuda_api::resource::HostState;
 
-use crate::hosts::facts;
+use crate::hosts::{facts, underlay};
 use crate::network::{addresses, alloc};
 use crate::state::{Live, Node, State};
 
@@ -25,13 +25,24 @@ pub enum JoinError {
     NameTaken(String),
     #[error("{0}")]
     CannotEncrypt(String),
-    #[error("`{0}` is not an IPv4 address that other hosts can reach: set one with --advertise")]
+    #[error("`{0}` is not an IP address that other hosts can reach: set one with --advertise")]
     Address(String),
     #[error(
         "{0} is already the address of host `{1}`: set another with --advertise, or remove that host with `remuda \
          host rm {1}` (containers with a local volume on it then wait for a host that has the data)"
     )]
-    AddressTaken(Ipv4Addr, String),
+    AddressTaken(IpAddr, String),
+    #[error("{0} lies in 240.0.0.0/16, which Remuda reserves: set another address with --advertise")]
+    AddressReserved(Ipv4Addr),
+    #[error("this host's address {ip} lies in the fleet's IPv6 prefix {prefix}: set another address with --advertise")]
+    AddressInPrefix { prefix: Ipv6Network, ip: Ipv6Addr },
+    #[error(
+        "this host has only IPv6, which the agent on host `{0}` does not support: upgrade every agent of the \
+         environment first, or set an IPv4 address with --advertise"
+    )]
+    PeerLacksIpv6(String),
+    #[error("hosts of environment {0} reach each other over IPv6, which this agent does not support: upgrade it")]
+    LacksIpv6(String),
     #[error(
         "the fleet's pool {pool} overlaps this host's route {route}, so containers could not reach that network: \
          remove the route, or join an environment with other pools (`remuda env create --overlay-pool CIDR --vip-pool \
@@ -66,7 +77,8 @@ pub fn join_beside(
     now_ms: u64,
 ) -> Result<u32, JoinError> {
     check_addresses(&state.fleet.pools(), facts)?;
-    let facts = &HostFacts { is_manager: state.fleet.is_manager(facts), ..facts::clean(facts, &state.fleet.pools()) };
+    let (is_manager, underlay_ip6) = (state.fleet.is_manager(facts), underlay::second_address(state, facts));
+    let facts = &HostFacts { is_manager, underlay_ip6, ..facts::clean(facts, &state.fleet.pools()) };
     let ip = check(state, facts)?;
     let stale = state.node_by_name(&facts.name).map(|node| node.id);
     if let Some(id) = stale {
@@ -100,6 +112,9 @@ pub fn join_beside(
     state.nodes.insert(id, Arc::new(node));
     state.live.insert(id, Live::default());
     state.record(now_ms, EventKind::HostJoined, facts.name.clone(), format!("underlay address {ip}, block {block}"));
+    for warning in underlay::warnings(state, id) {
+        state.record(now_ms, EventKind::HostProblem, facts.name.clone(), warning);
+    }
     Ok(id)
 }
 
@@ -113,7 +128,7 @@ fn check_addresses(pools: &[Ipv4Network], facts: &HostFacts) -> Result<(), JoinE
     clashes.next().map_or(Ok(()), Err)
 }
 
-fn check(state: &State, facts: &HostFacts) -> Result<Ipv4Addr, JoinError> {
+fn check(state: &State, facts: &HostFacts) -> Result<IpAddr, JoinError> {
     if facts.protocol_version.abs_diff(PROTOCOL_VERSION) > 1 {
         return Err(JoinError::Protocol { theirs: facts.protocol_version });
     }
@@ -122,18 +137,12 @@ fn check(state: &State, facts: &HostFacts) -> Result<Ipv4Addr, JoinError> {
         let shown = facts.name.chars().filter(|c| !c.is_control()).take(names::LABEL_MAX_BYTES).collect();
         JoinError::Name(shown, why)
     })?;
-    let ip: Ipv4Addr = facts.underlay_ip.parse().map_err(|_| JoinError::Address(facts.underlay_ip.clone()))?;
-    if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || ip.is_broadcast() {
-        return Err(JoinError::Address(facts.underlay_ip.clone()));
-    }
     let has_reported = |node: &Node| state.host_state(node.id) != HostState::Joining;
     if state.node_by_name(&facts.name).is_some_and(|node| has_reported(node)) {
         return Err(JoinError::NameTaken(facts.name.clone()));
     }
-    let others = state.nodes.values().filter(|node| !node.name.eq_ignore_ascii_case(&facts.name));
-    if let Some(twin) = others.into_iter().find(|node| node.facts.underlay_ip == ip.to_string()) {
-        return Err(JoinError::AddressTaken(ip, twin.name.clone()));
-    }
+    let ip = underlay::check_address(state, facts)?;
+    underlay::may_connect(state, facts, false)?;
     let pools = state.fleet.pools();
     let routes: Vec<Ipv4Network> = facts.routes.iter().filter_map(|route| route.parse().ok()).collect();
     match alloc::overlaps(&pools, &routes).first() {

@@ -9,7 +9,7 @@ use remuda_api::link::{ContainerStatus, HostFacts, Report};
 use remuda_api::resource::{ContainerState, HostState};
 
 use crate::health;
-use crate::hosts::facts;
+use crate::hosts::{facts, underlay};
 use crate::replicas::select::scoped;
 use crate::state::{Container, Copies, Crashes, Live, Loss, Node, Stage, State};
 
@@ -117,6 +117,7 @@ fn event(standing: Standing) -> (EventKind, String) {
 
 /// Facts as the agent says them now; labels stay what operators made of them.
 pub fn update_facts(state: &mut State, node_id: u32, facts: &HostFacts, now_ms: u64) {
+    note_rejected_address(state, node_id, facts, now_ms);
     let Some((node, facts)) = state.nodes.get(&node_id).zip(news(state, node_id, facts)) else { return };
     let moved = node.facts.underlay_ip != facts.underlay_ip;
     let message = format!("underlay address {} -> {}", node.facts.underlay_ip, facts.underlay_ip);
@@ -127,14 +128,30 @@ pub fn update_facts(state: &mut State, node_id: u32, facts: &HostFacts, now_ms: 
     }
 }
 
+/// Why the host cannot move to the address in `facts`. `None` if it can, or has not moved.
+fn rejected_address(state: &State, node_id: u32, facts: &HostFacts) -> Option<String> {
+    let node = state.nodes.get(&node_id).filter(|node| node.facts.underlay_ip != facts.underlay_ip)?;
+    let facts = HostFacts { name: node.name.clone(), ..facts::clean(facts, &[]) };
+    let error = underlay::check_address(state, &facts).err()?;
+    Some(format!("address change rejected: other hosts still use {}; {error}", node.facts.underlay_ip))
+}
+
+fn note_rejected_address(state: &mut State, node_id: u32, facts: &HostFacts, now_ms: u64) {
+    let rejected = rejected_address(state, node_id, facts);
+    let Some(name) = state.nodes.get(&node_id).map(|node| node.name.clone()) else { return };
+    let before = std::mem::replace(&mut state.live.entry(node_id).or_default().rejected_address, rejected.clone());
+    if let Some(why) = rejected.filter(|why| before.as_ref() != Some(why)) {
+        state.record(now_ms, EventKind::HostProblem, name, why);
+    }
+}
+
 /// What is kept of a host's facts, if it is other than what is held.
 fn news(state: &State, node_id: u32, facts: &HostFacts) -> Option<HostFacts> {
     let facts = &facts::clean(facts, &state.fleet.pools());
     // The address must be one that others can send to, and nobody else's: hosts refuse an assignment with two.
-    let is_taken = state.nodes.values().any(|node| node.id != node_id && node.facts.underlay_ip == facts.underlay_ip);
-    let valid = !is_taken && facts.underlay_ip.parse::<std::net::Ipv4Addr>().is_ok();
+    let valid = rejected_address(state, node_id, facts).is_none();
     let node = state.nodes.get(&node_id)?;
-    let facts = HostFacts {
+    let mut facts = HostFacts {
         name: node.name.clone(),
         is_manager: state.fleet.is_manager(facts),
         underlay_ip: if valid { facts.underlay_ip.clone() } else { node.facts.underlay_ip.clone() },
@@ -143,6 +160,7 @@ fn news(state: &State, node_id: u32, facts: &HostFacts) -> Option<HostFacts> {
         anonymous_volumes: if facts.volumes.is_none() { &node.facts } else { facts }.anonymous_volumes.clone(),
         ..facts.clone()
     };
+    facts.underlay_ip6 = if valid { underlay::second_address(state, &facts) } else { node.facts.underlay_ip6.clone() };
     (node.facts != facts).then_some(facts)
 }
 
@@ -301,7 +319,10 @@ pub fn rolled_back(state: &mut State, node_id: u32, held_generation: u64, now_ms
 
 /// Whether [`connected`] would change anything: a fleet that comes back after a restart of the server has nothing new to say.
 pub fn is_connection_news(state: &State, node_id: u32, facts: Option<&HostFacts>, held_generation: u64) -> bool {
-    let is_told = facts.is_none_or(|facts| news(state, node_id, facts).is_none());
+    let rejected = state.live.get(&node_id).and_then(|live| live.rejected_address.clone());
+    let is_told = facts.is_none_or(|facts| {
+        news(state, node_id, facts).is_none() && rejected_address(state, node_id, facts) == rejected
+    });
     let is_ahead = held_generation > state.revision;
     is_ahead || !is_told || !state.live.contains_key(&node_id)
 }

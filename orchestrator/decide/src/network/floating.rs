@@ -33,6 +33,10 @@ fn assign(state: &State, ip: IpAddr) -> FloatingAddress {
     let mut nodes: Vec<&Node> = state.nodes.values().map(|node| &**node).collect();
     let is_on_link = nodes.iter().any(|node| subnet_of(node, ip).is_some());
     nodes.retain(|node| state.has_feature(node.id, FEATURE) && (!is_on_link || subnet_of(node, ip).is_some()));
+    // Candidates need a common family for their heartbeats, and IPv4 to announce an IPv4 address.
+    if nodes.iter().any(|node| node.is_ipv6_only()) {
+        nodes.retain(|node| if ip.is_ipv4() { !node.is_ipv6_only() } else { node.facts.address6().is_some() });
+    }
     let is_fit = |node: &Node| node.availability != Availability::Drain && !state.has_tunnel_fault(node.id);
     if nodes.iter().any(|node| is_fit(node) && !state.is_down(node.id)) {
         nodes.retain(|node| is_fit(node));

@@ -6,9 +6,9 @@ use remuda_api::tunnel::native::{FEATURE, PeerCounts, Routing};
 use crate::state::{Node, State};
 
 /// Whether the host may exchange container traffic without the tunnel. An older agent does not guard its uplinks against
-/// forged native packets, so its peers must not accept any from it.
+/// forged native packets, so its peers must not accept any from it. Native routing needs IPv4 on the underlay.
 pub fn is_enabled(state: &State, node: &Node) -> bool {
-    is_in_effect(state) && node.facts.features.iter().any(|feature| feature == FEATURE)
+    is_in_effect(state) && !node.is_ipv6_only() && node.facts.features.iter().any(|feature| feature == FEATURE)
 }
 
 /// Native routing waits until encryption is completely off.

@@ -31,6 +31,12 @@ pub(super) fn fleet(state: &State) -> Fleet {
 
 pub(super) fn nodes(state: &State) -> Vec<Node> {
     let mut nodes: BTreeMap<u32, Node> = state.nodes.iter().map(|(id, node)| (*id, self::node(state, node))).collect();
+    if state.uses_ipv6_underlay() {
+        for (record, node) in nodes.values_mut().zip(state.nodes.values()) {
+            record.underlay_ip6.clone_from(&node.facts.underlay_ip6);
+            record.ipv6_peers = state.ipv6_peers(node).collect();
+        }
+    }
     // An address that came along from another host is a block of its own: the longest prefix wins.
     for container in state.containers.values() {
         let (Some(ip), Some(held)) = (container.ip, state.nodes.get(&container.node_id)) else { continue };

@@ -16,12 +16,15 @@ fn a_host_is_judged_by_each_of_its_properties() {
     let mut h1 = labelled(1, &[("zone", "A")]);
     h1.engine_labels = BTreeMap::from([("disk".into(), "ssd".into())]);
     (h1.arch, h1.underlay_ip) = ("x86_64".into(), Some([10, 1, 2, 3].into()));
+    h1.underlay_ip6 = "2001:db8::3".parse().ok();
     let claim = Claim::default();
     for (key, value) in [
         ("node.hostname", "H1"),
         ("node.id", "1"),
         ("node.ip", "10.1.0.0/16"),
         ("node.ip", "10.1.2.3"),
+        ("node.ip", "2001:db8::/64"),
+        ("node.ip", "2001:db8::3"),
         ("node.platform.os", "linux"),
         ("node.platform.arch", "amd64"),
         ("node.platform.arch", "X86_64"),

@@ -6,6 +6,7 @@ use axum::{Extension, Json};
 use remuda_api::resource::{HostState, Problem};
 use remuda_api::see::doctor::{Check, CheckVerdict, Checkup, CheckupOptions, Link};
 use remuda_api::see::{Answers, Question};
+use remuda_decide::hosts::underlay;
 use remuda_decide::state::State;
 
 use super::see;
@@ -40,22 +41,29 @@ pub async fn check(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
     let peers_max = if query.text("host").is_some() { HOST_PEERS_MAX } else { FLEET_PEERS_MAX };
     let question = Question::Checkup(CheckupOptions { peers_max, egress, resolve });
     let hosts = see::hosts(&fleet, &query)?;
+    let state = fleet.state();
+    let apart = underlay::no_common_family(&state, &state.hosts_without_common_family());
     let mut answers = Answers { rows: Vec::new(), unanswered: Vec::new() };
     let asked =
         hosts.into_iter().map(|host| async { (host.clone(), see::ask_all(&fleet, vec![host], &question).await) });
     for ((node_id, host), answer) in futures::future::join_all(asked).await {
-        let complete = |checkup| complete(&fleet, node_id, Checkup { host: host.clone(), ..checkup });
+        let complete = |checkup| complete(&fleet, node_id, apart.as_deref(), Checkup { host: host.clone(), ..checkup });
         answers.rows.extend(answer.rows.into_iter().map(complete));
         answers.unanswered.extend(answer.unanswered);
     }
     Ok(Json(answers))
 }
 
-fn complete(fleet: &Fleet, node_id: u32, mut checkup: Checkup) -> Checkup {
+/// `apart` describes the hosts without a common address family.
+fn complete(fleet: &Fleet, node_id: u32, apart: Option<&str>, mut checkup: Checkup) -> Checkup {
     let state = fleet.state();
     checkup.links = checkup.links.into_iter().map(|link| with_both_ends(fleet, &state, node_id, link)).collect();
     checkup.links.sort_by(|a, b| a.peer.cmp(&b.peer));
     checkup.checks.extend(checkup.links.iter().map(Link::check));
+    if let Some(message) = apart.filter(|_| state.nodes.get(&node_id).is_some_and(|node| !node.is_dual_stack())) {
+        let failed = Check::new("fleet", "address family", CheckVerdict::Fail, message);
+        checkup.checks.push(failed.with_fix(underlay::NO_COMMON_FAMILY_FIX));
+    }
     if remuda_decide::policy::is_unenforced(&state, node_id) {
         let failed = Check::new("fleet", "network policy", CheckVerdict::Fail, "this agent does not enforce it");
         checkup.checks.push(failed.with_fix("upgrade the agent; until then, its containers are not isolated"));

@@ -12,10 +12,12 @@ use futures::StreamExt;
 use futures::future::join_all;
 use http::StatusCode;
 use remuda_api::link::{FrameKind, OrderKind, SeeOrder};
+use remuda_api::problem::ProblemKind;
 use remuda_api::resource::{HostState, Problem};
 use remuda_api::see::{
     Answers, AskedName, Begin, Dial, Drop, Flow, FlowFilter, Hop, LiveResult, Question, Trace, TraceVerdict, Traffic,
 };
+use remuda_api::tunnel::family::placeholder_node;
 use remuda_decide::{floating, state};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -106,13 +108,18 @@ pub async fn trace(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
 fn host_at<'a>(state: &'a state::State, sender: &state::Node, ip: &str) -> Option<&'a Arc<state::Node>> {
     let is_near = |node: &state::Node| node.facts.private_network == sender.facts.private_network;
     let private = state.nodes.values().find(|node| node.facts.private_ip == ip && is_near(node));
-    private.or_else(|| state.nodes.values().find(|node| node.facts.underlay_ip == ip))
+    let public = || state.nodes.values().find(|node| node.facts.underlay_ip == ip || node.facts.underlay_ip6 == ip);
+    private.or_else(public).or_else(|| state.nodes.get(&placeholder_node(ip.parse().ok()?)?))
 }
 
 /// The last hop of a packet that is known not to reach the next host.
 fn lost_between(fleet: &Fleet, state: &state::State, from: &state::Node, to: &state::Node) -> Option<Hop> {
     if state.host_state(to.id) == HostState::Dead {
         return Some(Hop::lost_in_tunnel(&from.name, "host-dead".into(), &format!("{} is dead", to.name)));
+    }
+    if from.lacks_common_family(to) {
+        let why = format!("{} and {} have no address family in common", from.name, to.name);
+        return Some(Hop::lost_in_tunnel(&from.name, ProblemKind::NoCommonFamily.name().into(), &why));
     }
     let failure = fleet.liveness.tunnel_failure(state, from.id, to.id)?;
     let why = format!("the tunnel to {} does not work: {}", to.name, failure.explain(state));

@@ -34,6 +34,8 @@ pub struct Checkers {
     pub hosts: Vec<u32>,
     /// Hosts that check their own containers and no others, ascending.
     pub local: Vec<u32>,
+    /// The hosts with only IPv4 and those with only IPv6, ascending. They cannot check each other's containers.
+    pub apart: [Vec<u32>; 2],
     pub by_endpoint: BTreeMap<u32, Asked>,
 }
 
@@ -89,12 +91,23 @@ impl Checkers {
             // The best of the old ones and the new ones are the best of all.
             Some(asked) if asked.own == own && asked.hosts.iter().all(|host| *host == 0 || stays(*host)) => {
                 let held = asked.hosts.into_iter().filter(|host| *host != 0);
-                if new.is_empty() { *asked } else { pick(endpoint_id, own, held.chain(new.iter().copied())) }
+                if new.is_empty() {
+                    *asked
+                } else {
+                    pick(endpoint_id, own, held.chain(self.reaching(own, new.iter().copied())))
+                }
             }
-            _ => pick(endpoint_id, own, hosts.iter().copied()),
+            _ => pick(endpoint_id, own, self.reaching(own, hosts.iter().copied())),
         };
         let by_endpoint = checked.iter().map(|pair| (pair.0, pick_for(*pair))).collect();
-        Checkers { hosts, local: self.local.clone(), by_endpoint }
+        Checkers { hosts, local: self.local.clone(), apart: self.apart.clone(), by_endpoint }
+    }
+
+    /// Those of `hosts` that have an address family in common with `own`.
+    fn reaching(&self, own: u32, hosts: impl Iterator<Item = u32>) -> impl Iterator<Item = u32> {
+        let side = self.apart.iter().position(|side| side.binary_search(&own).is_ok());
+        let others = side.map_or(&[][..], |side| &self.apart[1 - side][..]);
+        hosts.filter(move |host| others.binary_search(host).is_err())
     }
 
     pub fn is_for(&self, hosts: &[u32], checked: &[(u32, u32)]) -> bool {

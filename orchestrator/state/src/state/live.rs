@@ -29,6 +29,8 @@ pub struct Live {
     pub generation: u64,
     /// Steps that keep failing there, in words.
     pub problems: Vec<String>,
+    /// Why the tunnel address that it reports is not used.
+    pub rejected_address: Option<String>,
     /// What it found of the containers it checks, by endpoint id.
     pub checks: Arc<BTreeMap<u32, Vote>>,
     /// From which containers ran there: it need not fetch them, unless somebody removed them.

@@ -8,6 +8,7 @@ use remuda_api::link::HostFacts;
 use remuda_api::resource::Availability;
 use serde::{Deserialize, Serialize};
 
+use super::FamilyChoice;
 use crate::table::{RestoreRule, Schema, Stored};
 
 /// A host that joined.
@@ -39,6 +40,9 @@ pub struct Node {
     /// A further block, from which only its agent allocates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cni_block: Option<Ipv4Network>,
+    /// With which dual-stack peers it uses IPv6.
+    #[serde(skip_serializing_if = "FamilyChoice::is_unused")]
+    pub family: FamilyChoice,
 }
 
 /// What becomes of what ran on a host that is gone; over when the host reports again.

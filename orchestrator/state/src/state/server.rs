@@ -1,5 +1,7 @@
 //! The servers of a fleet that keeps its state in etcd. The leader keeps the list equal in all environments.
 
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use remuda_api::link::HostFacts;
@@ -30,8 +32,20 @@ pub struct ServerRecord {
 impl ServerRecord {
     /// Whether the host with these facts has the server's address.
     pub fn is_on(&self, host: &HostFacts) -> bool {
-        let ip = self.address.rsplit_once(':').map_or("", |(ip, _)| ip);
+        let ip = remuda_api::authority::host(&self.address);
         host.frontend_ips.iter().chain([&host.underlay_ip]).any(|own| own == ip)
+    }
+}
+
+impl State {
+    /// For each server with an IPv4 address on a dual-stack host, `IP:PORT` in both families.
+    pub fn server_addresses6(&self) -> BTreeMap<String, String> {
+        let both = |server: &ServerRecord| {
+            let port = server.address.parse::<SocketAddrV4>().ok()?.port();
+            let ip = self.nodes.values().find(|node| server.is_on(&node.facts))?.facts.address6()?;
+            Some((server.address.clone(), SocketAddr::from((ip, port)).to_string()))
+        };
+        self.fleet.servers.iter().filter_map(both).collect()
     }
 }
 
@@ -76,6 +90,20 @@ impl State {
 mod tests {
     use super::super::Node;
     use super::*;
+
+    #[test]
+    fn a_server_is_found_on_its_host_in_both_families() {
+        let at = |address: &str| ServerRecord { address: address.into(), ..ServerRecord::default() };
+        let only6 = HostFacts { underlay_ip: "2001:db8::1".into(), ..HostFacts::default() };
+        assert!(at("[2001:db8::1]:8443").is_on(&only6) && !at("[2001:db8::2]:8443").is_on(&only6));
+
+        let mut state = State::default();
+        let facts = HostFacts { underlay_ip: "192.0.2.1".into(), underlay_ip6: "2001:db8::1".into(), ..only6 };
+        state.nodes.insert(1, Arc::new(Node { id: 1, facts, ..Node::default() }));
+        state.set_servers(vec![at("192.0.2.1:9443"), at("192.0.2.2:8443")]);
+        let both = ("192.0.2.1:9443".to_owned(), "[2001:db8::1]:9443".to_owned());
+        assert_eq!(state.server_addresses6(), BTreeMap::from([both]));
+    }
 
     #[test]
     fn the_roles_of_hosts_follow_the_servers_that_have_joined() {

@@ -1,12 +1,16 @@
 //! The port and the MTU of the tunnel between hosts.
 
 use remuda_api::encryption::{PORTS, inner_mtu, slot};
+use remuda_api::tunnel::OVERHEAD_BYTES;
+use remuda_api::tunnel::family::IPV6_EXTRA_BYTES;
 
 use super::State;
 
 pub const TUNNEL_PORT: u32 = 4789;
 /// A host that does not say has Ethernet's.
 const UPLINK_MTU_DEFAULT_BYTES: u32 = 1500;
+/// The tunnel MTU that leaves containers the 1,280 bytes that IPv6 needs (RFC 8200).
+pub const TUNNEL_MTU_MIN_IPV6_BYTES: u32 = 1_280 + OVERHEAD_BYTES;
 
 impl State {
     pub fn tunnel_port(&self) -> u32 {
@@ -21,12 +25,20 @@ impl State {
         }
     }
 
-    /// The size of the largest tunnel packet in bytes: what the smallest uplink MTU leaves after encryption, or the
-    /// path MTU if that is smaller.
+    /// The room that tunnel packets leave for an outer IPv6 header.
+    pub fn underlay_extra_bytes(&self) -> u32 {
+        if self.uses_ipv6_underlay() { IPV6_EXTRA_BYTES } else { 0 }
+    }
+
+    /// The size of the largest tunnel packet in bytes, with an outer IPv4 header: what the smallest uplink MTU leaves
+    /// after encryption, or the path MTU if that is smaller.
     pub fn tunnel_mtu(&self) -> u32 {
+        let extra = self.underlay_extra_bytes();
         let uplinks = self.nodes.values().map(|node| node.facts.uplink_mtu).filter(|mtu| *mtu != 0);
-        let mtu = uplinks.min().unwrap_or(UPLINK_MTU_DEFAULT_BYTES);
+        let mtu = uplinks.min().unwrap_or(UPLINK_MTU_DEFAULT_BYTES).saturating_sub(extra);
         let mtu = if self.fleet.encryption.active().is_some() { inner_mtu(mtu) } else { mtu };
-        mtu.min(self.fleet.path_mtu.unwrap_or(u32::MAX))
+        // The narrow path may use IPv4, so the room for a longer header must not cost containers their IPv6.
+        let floor = if self.fleet.prefix6.is_some() { TUNNEL_MTU_MIN_IPV6_BYTES } else { 0 };
+        self.fleet.path_mtu.map_or(mtu, |path| mtu.min(path).min(path.saturating_sub(extra).max(floor)))
     }
 }

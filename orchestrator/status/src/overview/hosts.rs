@@ -9,6 +9,7 @@ use remuda_api::resource::status::{HostCounts, HostSummary, Severity};
 use remuda_api::resource::{Availability, Host, HostState};
 use remuda_api::tunnel::Cause;
 use remuda_api::units::counted;
+use remuda_decide::hosts::underlay;
 use remuda_decide::state::{Live, State};
 
 use super::LISTED_MAX;
@@ -94,12 +95,24 @@ pub(super) fn check_tunnels(state: &State, hosts: &[Host], findings: &mut Findin
         }
         failing += 1;
     }
-    let summary = match (failing, state.fleet.path_mtu) {
+    let apart = underlay::no_common_family(state, &state.hosts_without_common_family());
+    if let Some(message) = &apart {
+        findings.add(ProblemKind::NoCommonFamily, Critical, "", message, underlay::NO_COMMON_FAMILY_FIX.into());
+    }
+    if let Some(message) = underlay::no_prefix(state) {
+        findings.add(ProblemKind::Ipv6PrefixMissing, Warning, "", &message, underlay::NO_PREFIX_FIX.into());
+    }
+    let mut summary = match (failing, state.fleet.path_mtu) {
         _ if hosts.len() < 2 => "not needed with fewer than two hosts".to_owned(),
+        (0, _) if apart.is_some() => "some hosts have no address family in common".to_owned(),
         (0, None) => "no failed paths".to_owned(),
         (0, Some(mtu)) => format!("no failed paths; the path MTU is {mtu} bytes"),
         _ => format!("failed paths on {}", counted(failing, "host")),
     };
+    let moved: usize = state.nodes.values().map(|node| state.ipv6_peers(node).count()).sum();
+    if moved > 0 && state.uses_ipv6_underlay() {
+        summary += &format!("; {} changed to IPv6", counted(moved as u64, "path"));
+    }
     findings.conclude("tunnels", summary);
 }
 

@@ -61,9 +61,14 @@ impl Merge<'_> {
                 node.loss = current.loss;
             }
         }
+        let address6 = node.facts.address6();
+        if node.is_dual_stack() && others().any(|other| other.facts.address6() == address6) {
+            node.facts.underlay_ip6.clear();
+        }
         let collides = |other: &Arc<Node>| {
             other.name.eq_ignore_ascii_case(&node.name)
                 || other.facts.underlay_ip == node.facts.underlay_ip
+                || (node.is_ipv6_only() && other.facts.address6() == address6)
                 || other.host_endpoint_id == node.host_endpoint_id
                 || (other.blocks.iter().chain(&other.cni_block))
                     .any(|block| node.blocks.contains(block) || node.cni_block == Some(*block))

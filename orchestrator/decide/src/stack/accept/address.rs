@@ -33,6 +33,9 @@ pub fn announce(state: &State, wanted: &[String]) -> Result<BTreeSet<IpAddr>, Ve
 }
 
 fn free_to_announce(state: &State, ip: IpAddr) -> Result<(), String> {
+    if ip.is_ipv4() && !state.nodes.is_empty() && state.nodes.values().all(|node| node.is_ipv6_only()) {
+        return Err(format!("no host can announce {ip}, because every host has only IPv6: use an IPv6 address"));
+    }
     if state.fleet.floating_ips.contains(&ip) {
         return Err(format!("{ip} is already announced; `remuda address ls` shows by which host"));
     }
