@@ -114,7 +114,10 @@ To restrict a service to hosts with a label, add a constraint to its Compose fil
   remuda doctor --fleet        shows the MTU of each path
 
 If a path between hosts has a smaller MTU than their interfaces, Remuda lowers the MTU of all containers and keeps it
-there. If the path is still narrow after a reset, large packets are lost for a few seconds until it is lowered again.")]
+there. If the path is still narrow after a reset, large packets are lost for a few seconds until it is lowered again.
+
+Dual-stack hosts that changed to IPv6, because the tunnel failed over IPv4, also return to IPv4. If it still fails,
+their traffic is lost for several seconds until they change again.")]
     ResetMtu,
 }
 

@@ -197,10 +197,11 @@ pub async fn remove(
 /// Discard the discovered path MTU
 ///
 /// Containers get the MTU of the hosts' interfaces again. If a path is still narrow, the MTU is lowered again within
-/// seconds.
+/// seconds. Dual-stack hosts that have changed to IPv6 try IPv4 again.
 #[utoipa::path(delete, path = "/v1/path-mtu", tag = "hosts", operation_id = "reset_path_mtu", responses((status = 204)))]
 pub async fn reset_path_mtu(Extension(fleet): Extension<Arc<Fleet>>) -> Result<StatusCode, Refusal> {
     let reset = fleet.change(|state, now_ms| {
+        tunnel::reset_families(state, now_ms);
         tunnel::reset_path_mtu(state, now_ms);
         Ok::<_, Refusal>(StatusCode::NO_CONTENT)
     });

@@ -4,21 +4,25 @@
 //! overloaded, dead or too old to probe sends no such report, so its paths are unknown. [`blame`] turns failed paths
 //! into verdicts on hosts, which take effect once they are stable, and [`record`] writes them into the state.
 //! A path that only has a small MTU is no fault: the MTU of the fleet is lowered instead.
+//! Dual-stack hosts try the other address family before one of them is blamed ([`fallback`]).
 
 mod blame;
+mod fallback;
 mod pair;
 mod record;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 use remuda_api::resource::HostState;
-use remuda_api::tunnel::{Cause, OVERHEAD_BYTES, PeerPath};
+use remuda_api::tunnel::{Cause, PeerPath};
 
-use crate::state::State;
+use crate::state::{State, TUNNEL_MTU_MIN_IPV6_BYTES};
 use blame::{Paths, Role, Verdict};
+use fallback::Fallback;
+pub use fallback::reset_families;
 pub use pair::{Failure, Pair};
 pub use record::reset_path_mtu;
 
@@ -33,8 +37,6 @@ const REPORT_MAX_AGE_MS: u64 = 1_800;
 const PATHS_MAX: usize = 16;
 /// One path does not lower the MTU of the whole fleet below this. It is less than any common VPN has.
 const MTU_MIN_BYTES: u32 = 1_200;
-/// The same in a fleet with IPv6, which needs 1,280 bytes (RFC 8200).
-const MTU_MIN_IPV6_BYTES: u32 = 1_280 + OVERHEAD_BYTES;
 
 #[derive(Default)]
 pub struct TunnelJudge {
@@ -45,13 +47,14 @@ pub struct TunnelJudge {
     changes: BTreeMap<u32, (Option<Role>, u32)>,
     /// The narrowest path to which the fleet's MTU can be lowered, and the MTU at which it was found.
     narrowest: Option<(Failure, u32)>,
+    fallback: Fallback,
     evaluated_ms: u64,
 }
 
 impl TunnelJudge {
     pub fn reported(&mut self, node_id: u32, paths: &[PeerPath], now_ms: u64) {
         let clean = |path: &PeerPath| {
-            let source = path.translated_source.parse::<Ipv4Addr>();
+            let source = path.translated_source.parse::<IpAddr>();
             PeerPath { translated_source: source.map(|ip| ip.to_string()).unwrap_or_default(), ..path.clone() }
         };
         let paths = paths.iter().take(PATHS_MAX).filter(|path| path.node_id != node_id).map(clean);
@@ -78,6 +81,7 @@ impl TunnelJudge {
         self.verdicts.retain(|node_id, _| state.nodes.contains_key(node_id));
         let mut paths = self.paths(state, now_ms);
         self.narrowest = take_narrow_paths(state, &mut paths).map(|failure| (failure, state.tunnel_mtu()));
+        self.fallback.evaluate(state, &mut paths, now_ms);
         let hosts = state.nodes.keys().filter(|node_id| is_alive(state, **node_id)).count();
         // Without other evidence, keep an earlier verdict, then spare the server's host, then blame the newer host.
         let found = blame::verdicts(&paths, hosts, |node_id| {
@@ -89,10 +93,10 @@ impl TunnelJudge {
 
     /// Whether [`TunnelJudge::apply`] would change the state.
     pub fn has_news(&self, state: &State) -> bool {
-        self.lower_mtu(state).is_some() || self.outdated(state).next().is_some()
+        self.lower_mtu(state).is_some() || self.fallback.has_news(state) || self.outdated(state).next().is_some()
     }
 
-    /// Writes the verdicts and the path MTU into the state. `now_ms` is Unix time.
+    /// Writes the verdicts, the path MTU and the address families into the state. `now_ms` is Unix time.
     pub fn apply(&self, state: &mut State, now_ms: u64) {
         let outdated: Vec<u32> = self.outdated(state).collect();
         let held = || self.verdicts.iter().filter(|(_, verdict)| verdict.role == Role::Held);
@@ -106,6 +110,7 @@ impl TunnelJudge {
         if let Some(narrowest) = self.lower_mtu(state) {
             record::path_mtu(state, narrowest, now_ms);
         }
+        self.fallback.apply(state, now_ms);
     }
 
     fn lower_mtu(&self, state: &State) -> Option<&Failure> {
@@ -173,7 +178,7 @@ fn lacks_evidence(state: &State, own: Option<&BTreeMap<u32, Pair>>, verdict: &Ve
 
 /// Makes the paths that a lower MTU repairs unknown, and returns the narrowest of them.
 fn take_narrow_paths(state: &State, paths: &mut Paths) -> Option<Failure> {
-    let floor = if state.fleet.prefix6.is_some() { MTU_MIN_IPV6_BYTES } else { MTU_MIN_BYTES };
+    let floor = if state.fleet.prefix6.is_some() { TUNNEL_MTU_MIN_IPV6_BYTES } else { MTU_MIN_BYTES };
     let usable = floor..state.tunnel_mtu();
     let narrow = paths.values_mut().flat_map(BTreeMap::values_mut).filter_map(|pair| match pair.clone() {
         Pair::Failed(failure) if failure.cause == Cause::PathMtu && usable.contains(&failure.path_mtu) => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use remuda_api::event::EventKind;
 use remuda_api::resource::Condition;
+use remuda_api::tunnel::family::Family;
 use remuda_api::tunnel::{Cause, PathState, PeerPath};
 
 use super::blame::{Role, Verdict};
@@ -21,16 +22,23 @@ impl Failure {
             translated_source: self.translated_source.clone(),
             ..PeerPath::default()
         };
+        let path = path.on_underlay(self.family(state));
         let mut text = path.explain(&name(state, self.peer), state.underlay_port()).unwrap_or_default();
         if self.cause == Cause::BlockedPort && self.is_one_way {
             text += &format!(" on the way to {}", name(state, self.observer));
         }
         let ends = [self.observer, self.peer].into_iter().filter_map(|node_id| state.nodes.get(&node_id));
         let behind_nat = ends.filter(|node| !node.facts.private_ip.is_empty()).max_by_key(|node| node.id);
-        if let Some(node) = behind_nat.filter(|_| self.cause <= Cause::BlockedPort) {
+        if let Some(node) =
+            behind_nat.filter(|_| self.cause <= Cause::BlockedPort && self.family(state) == Family::Ipv4)
+        {
             text += &format!(", or the NAT in front of {} does not forward the tunnel's port", node.name);
         }
         text
+    }
+
+    fn family(&self, state: &State) -> Family {
+        state.family_between(self.observer, self.peer).unwrap_or(Family::Ipv4)
     }
 }
 
@@ -85,7 +93,8 @@ pub(super) fn brake(state: &mut State, now_ms: u64) {
 }
 
 pub(super) fn path_mtu(state: &mut State, narrowest: &Failure, now_ms: u64) {
-    let (before, mtu) = (state.tunnel_mtu(), narrowest.path_mtu);
+    let before = state.tunnel_mtu() + state.underlay_extra_bytes();
+    let mtu = narrowest.path_mtu + narrowest.family(state).extra_bytes();
     Arc::make_mut(&mut state.fleet).path_mtu = Some(mtu);
     let (host, peer) = (name(state, narrowest.observer), name(state, narrowest.peer));
     let message = format!(
@@ -99,12 +108,13 @@ pub(super) fn path_mtu(state: &mut State, narrowest: &Failure, now_ms: u64) {
 pub fn reset_path_mtu(state: &mut State, now_ms: u64) {
     if let Some(mtu) = state.fleet.path_mtu {
         Arc::make_mut(&mut state.fleet).path_mtu = None;
-        let message = format!("discarded the path MTU of {mtu} bytes; the fleet's MTU is {}", state.tunnel_mtu());
+        let fleet_mtu = state.tunnel_mtu() + state.underlay_extra_bytes();
+        let message = format!("discarded the path MTU of {mtu} bytes; the fleet's MTU is {fleet_mtu}");
         state.record(now_ms, EventKind::PathMtuChanged, "fleet", message);
     }
 }
 
-fn name(state: &State, node_id: u32) -> String {
+pub(super) fn name(state: &State, node_id: u32) -> String {
     state.nodes.get(&node_id).map_or_else(|| format!("node {node_id}"), |node| node.name.clone())
 }
 

@@ -1,3 +1,5 @@
+mod fallback;
+
 use std::sync::Arc;
 
 use remuda_api::tunnel::PathState::{self, Narrow, Pending, Silent, Unanswered, Works};
