@@ -4,8 +4,10 @@
 //! streams are limited, and who holds a connection that answers no ping is dropped. A connection that shows no
 //! credentials is closed when it idles.
 
+pub mod socket;
+
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +61,7 @@ pub fn tls_with_names(ca: &Ca, advertise: std::net::Ipv4Addr, names: &[String]) 
 }
 
 /// As [`tls_with_names`], but the certificate and the trusted CAs follow a rotation of `ca`.
-pub fn rotating_tls(ca: Arc<Ca>, advertise: std::net::Ipv4Addr, names: &[String]) -> anyhow::Result<Arc<ServerConfig>> {
+pub fn rotating_tls(ca: Arc<Ca>, advertise: impl Into<IpAddr>, names: &[String]) -> anyhow::Result<Arc<ServerConfig>> {
     let tls = Arc::new(ServerTls::new(ca, advertise, names)?);
     let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()?
@@ -78,7 +80,9 @@ pub async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, app: Router) {
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, from)) => {
-                let Some(progress) = sources.accept(Source(from.ip().to_canonical())) else { continue };
+                // An IPv4 client of a dual-stack socket has an IPv4-mapped address.
+                let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+                let Some(progress) = sources.accept(Source(from.ip())) else { continue };
                 let (acceptor, app) = (acceptor.clone(), app.clone());
                 connections.spawn(async move {
                     connection(acceptor, stream, from, progress, app).await;
@@ -119,7 +123,7 @@ async fn connection(
     let own = progress.clone();
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
         let mut request = limits::drained(with_host_header(request.map(Body::new)));
-        request.extensions_mut().insert(Source(from.ip().to_canonical()));
+        request.extensions_mut().insert(Source(from.ip()));
         request.extensions_mut().insert(own.clone());
         // Judged per request: a certificate may expire while its connection lives.
         request.extensions_mut().insert(Peer::of(leaf.as_deref(), (now_ms() / 1000) as i64));

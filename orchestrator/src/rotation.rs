@@ -32,8 +32,10 @@ pub async fn follow(environments: Arc<Environments>, discovery: Arc<Discovery>) 
     let fleet = &environments.default;
     let mut states = fleet.watch();
     loop {
-        let servers = states.borrow_and_update().fleet.server_addresses();
-        discovery.set_servers(servers);
+        let state = states.borrow_and_update().clone();
+        discovery.set_addresses6(state.server_addresses6());
+        discovery.set_servers(state.fleet.server_addresses());
+        drop(state);
         let adopted = ca::adopt(fleet);
         discovery.announce_ca();
         if adopted.is_err() {

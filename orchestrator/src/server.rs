@@ -10,7 +10,7 @@ mod tasks;
 
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,7 +59,7 @@ const CONTROL_LOST_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 pub struct ServerOptions {
     pub data_dir: PathBuf,
     /// The address other hosts reach this server at; into its certificate and the printed line.
-    pub advertise: Ipv4Addr,
+    pub advertise: IpAddr,
     pub listen: SocketAddr,
     /// Additional DNS names and IP addresses for the server certificate.
     pub tls_names: Vec<String>,
@@ -68,7 +68,7 @@ pub struct ServerOptions {
     pub vip_pools: Vec<Ipv4Network>,
     /// Overrides the pools above while the fleet is unused, and sets the tunnel port.
     pub network: NetworkOptions,
-    /// None: as the store has it, at first none.
+    /// None: as the store has it. If it has none, a server with an IPv6 address chooses one.
     pub ipv6_prefix: Option<Ipv6Prefix>,
     /// How long a host whose agent is silent keeps what runs there, as long as its kernel answers.
     pub control_lost_timeout: Duration,
@@ -84,10 +84,15 @@ pub struct ServerOptions {
 impl ServerOptions {
     /// The defaults for a server reachable at `advertise`.
     pub fn new(data_dir: PathBuf, advertise: Ipv4Addr) -> ServerOptions {
+        ServerOptions::at(data_dir, advertise.into())
+    }
+
+    /// As [`ServerOptions::new`], for an address of either family.
+    pub fn at(data_dir: PathBuf, advertise: IpAddr) -> ServerOptions {
         ServerOptions {
             data_dir,
             advertise,
-            listen: SocketAddr::from(([0, 0, 0, 0], 8443)),
+            listen: listen::socket::any(8443),
             tls_names: Vec::new(),
             overlay_pools: vec![pool([10, 42, 0, 0])],
             vip_pools: vec![pool([10, 43, 0, 0])],
@@ -160,7 +165,12 @@ impl Server {
 }
 
 /// Opens everything and begins to serve. Errors are one sentence that says what to do.
-pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
+pub async fn start(mut options: ServerOptions) -> anyhow::Result<Server> {
+    if options.advertise.is_ipv6() {
+        // Published ports answer at IPv6 addresses only in a fleet with a prefix.
+        options.ipv6_prefix.get_or_insert(Ipv6Prefix::Auto);
+    }
+    check_addresses(options.advertise, options.listen)?;
     if options.overlay_pools.is_empty() || options.vip_pools.is_empty() {
         bail!("a fleet needs at least one --overlay-pool and one --vip-pool");
     }
@@ -183,7 +193,7 @@ pub async fn start(options: ServerOptions) -> anyhow::Result<Server> {
     let key = key.with_context(|| format!("cannot read {}", ClusterKey::path(&data_dir).display()))?;
     let ca = Arc::new(open_ca(&data_dir, key.is_some())?);
     let tls = listen::rotating_tls(ca.clone(), options.advertise, &options.tls_names)?;
-    let address = format!("{}:{}", options.advertise, listen.port());
+    let address = SocketAddr::new(options.advertise, listen.port()).to_string();
     let (ca_path, key_path) = (ca.path().to_owned(), data_dir.join(ADMIN_KEY_FILE));
     let (replication, discovery) = (Replication::new(address.clone(), ca.clone()), Discovery::new(ca.clone()));
     let (control_lost_timeout, arguments) = (options.control_lost_timeout, options.arguments.clone());
@@ -240,6 +250,19 @@ fn open_ca(data_dir: &Path, is_replicated: bool) -> anyhow::Result<Ca> {
     Ca::load(data_dir).map_err(|error| anyhow!("{error}: put the file back, or {}", data_dir::restore_advice(data_dir)))
 }
 
+/// Fails if other hosts could not connect to an advertised IPv6 address.
+pub fn check_addresses(advertise: IpAddr, listen: SocketAddr) -> anyhow::Result<()> {
+    let IpAddr::V6(ip) = advertise else { return Ok(()) };
+    if !ip.is_loopback() && !remuda_decide::facts::is_reachable6(&ip) {
+        bail!("other hosts cannot reach {ip}: give a global or unique local IPv6 address with --advertise");
+    }
+    if listen.is_ipv4() {
+        let any = listen::socket::any(listen.port());
+        bail!("--listen {listen} does not include the advertised address {ip}: use --listen '{any}'");
+    }
+    Ok(())
+}
+
 fn check_pools(overlay: &[Ipv4Network], vip: &[Ipv4Network]) -> anyhow::Result<()> {
     let overlay = overlay.iter().map(|pool| ("--overlay-pool", *pool, Pool::Overlay));
     let vip = vip.iter().map(|pool| ("--vip-pool", *pool, Pool::Vip));
@@ -279,7 +302,7 @@ fn create_dir(path: &Path) -> anyhow::Result<()> {
 }
 
 async fn bind(listen: SocketAddr) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(listen).await.map_err(|error| match error.kind() {
+    listen::socket::bind(listen).await.map_err(|error| match error.kind() {
         io::ErrorKind::AddrInUse => anyhow!(
             "port {} is in use by another process (find it with `ss -ltnp 'sport = :{}'`): stop it, or choose \
              another port with --listen",

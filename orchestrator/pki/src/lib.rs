@@ -170,17 +170,17 @@ impl Ca {
         advertise: Ipv4Addr,
         extra_names: &[String],
     ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), PkiError> {
-        Ca::issue_server(self.keys(), advertise, extra_names)
+        Ca::issue_server(self.keys(), advertise.into(), extra_names)
     }
 
     fn issue_server(
         keys: &Keys,
-        advertise: Ipv4Addr,
+        advertise: IpAddr,
         extra_names: &[String],
     ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), PkiError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned(), "localhost".to_owned()])?;
-        params.subject_alt_names.extend([advertise, Ipv4Addr::LOCALHOST].map(|ip| SanType::IpAddress(IpAddr::V4(ip))));
+        params.subject_alt_names.extend([advertise, Ipv4Addr::LOCALHOST.into()].map(SanType::IpAddress));
         for name in extra_names {
             let name = names::parse(name)?;
             if !params.subject_alt_names.contains(&name) {

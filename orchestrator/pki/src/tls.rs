@@ -1,6 +1,6 @@
 //! TLS settings that follow a rotation of the CA without a restart.
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::client::danger::HandshakeSignatureValid;
@@ -26,20 +26,21 @@ impl Ca {
 /// The server's certificate and its verifier of host certificates.
 pub struct ServerTls {
     ca: Arc<Ca>,
-    advertise: Ipv4Addr,
+    advertise: IpAddr,
     names: Vec<String>,
     /// With the rotation step that it was issued in.
     issued: Mutex<(u64, Arc<CertifiedKey>)>,
 }
 
 impl ServerTls {
-    pub fn new(ca: Arc<Ca>, advertise: Ipv4Addr, names: &[String]) -> anyhow::Result<ServerTls> {
+    pub fn new(ca: Arc<Ca>, advertise: impl Into<IpAddr>, names: &[String]) -> anyhow::Result<ServerTls> {
+        let advertise = advertise.into();
         let issued = Mutex::new(issue(ca.keys(), advertise, names)?);
         Ok(ServerTls { ca, advertise, names: names.to_vec(), issued })
     }
 }
 
-fn issue(keys: &Keys, advertise: Ipv4Addr, names: &[String]) -> anyhow::Result<(u64, Arc<CertifiedKey>)> {
+fn issue(keys: &Keys, advertise: IpAddr, names: &[String]) -> anyhow::Result<(u64, Arc<CertifiedKey>)> {
     let (certificate, key) = Ca::issue_server(keys, advertise, names)?;
     let chain = std::iter::once(certificate).chain(keys.chain.iter().cloned()).collect();
     Ok((keys.step(), Arc::new(CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider())?)))

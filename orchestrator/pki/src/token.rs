@@ -22,7 +22,7 @@ pub const USES_MAX: u32 = 10_000;
 
 /// The line that makes a host join.
 pub fn join_command(token: &str, address: &str) -> String {
-    format!("echo {token} | remuda agent --server {address} --token-file -")
+    format!("echo {token} | remuda agent --server {} --token-file -", remuda_api::authority::shell_word(address))
 }
 
 /// A new secret as text, and the digest under which the store knows it.

@@ -17,6 +17,7 @@ use prost::Message;
 use remuda_api::link::SERVICE;
 use remuda_api::link::discovery::{DIRECTORY_INTERVAL_MS, DISCOVER_METHOD, Directory, LEADER_HEADER, SERVERS_HEADER};
 use remuda_api::rotation::{CaPhase, RETIRED_HEADER, STEP_HEADER, TRUSTED_HEADER};
+use remuda_login::limits::Source;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -41,8 +42,21 @@ pub enum Role {
 struct View {
     role: Role,
     servers: Vec<String>,
+    /// The IPv6 addresses of dual-stack servers, by the address that they advertise.
+    addresses6: BTreeMap<String, String>,
     /// Changes when the CA does, which wakes the streams.
     ca_step: u64,
+}
+
+impl View {
+    /// A client that connects over IPv6 may have no IPv4, so it gets a server's IPv6 address if there is one.
+    fn address(&self, advertised: &str, is_ipv6: bool) -> String {
+        self.addresses6.get(advertised).filter(|_| is_ipv6).map_or(advertised, String::as_str).to_owned()
+    }
+
+    fn servers(&self, is_ipv6: bool) -> Vec<String> {
+        self.servers.iter().map(|server| self.address(server, is_ipv6)).collect()
+    }
 }
 
 /// Lives as long as the server process, whatever its role.
@@ -59,7 +73,8 @@ pub struct Discovery {
 impl Discovery {
     /// Begins as the leader and only server.
     pub fn new(ca: Arc<Ca>) -> Arc<Discovery> {
-        let view = View { role: Role::Leader, servers: Vec::new(), ca_step: ca.keys().step() };
+        let view =
+            View { role: Role::Leader, servers: Vec::new(), addresses6: BTreeMap::new(), ca_step: ca.keys().step() };
         let (environments, certificates) = (Mutex::default(), Mutex::default());
         Arc::new(Discovery { ca, view: watch::Sender::new(view), environments, certificates })
     }
@@ -71,6 +86,10 @@ impl Discovery {
     /// Sets the `ADDRESS:PORT` of all members, including those that are down.
     pub fn set_servers(&self, servers: Vec<String>) {
         self.update(|view| view.servers = servers);
+    }
+
+    pub(crate) fn set_addresses6(&self, addresses6: BTreeMap<String, String>) {
+        self.update(|view| view.addresses6 = addresses6);
     }
 
     pub(crate) fn set_environments(&self, environments: &Arc<Environments>) {
@@ -119,12 +138,12 @@ impl Discovery {
         }
     }
 
-    fn directory(&self, view: &View) -> Directory {
+    fn directory(&self, view: &View, is_ipv6: bool) -> Directory {
         let keys = self.ca.keys();
         // Until the switch is complete, a host that dropped the old CA could not verify every server.
         let is_announced = keys.step() > 0 && keys.phase() != CaPhase::Switch;
         Directory {
-            servers: view.servers.clone(),
+            servers: view.servers(is_ipv6),
             is_leader: view.role == Role::Leader,
             ca_digest: if is_announced { keys.digest() } else { String::new() },
         }
@@ -146,7 +165,7 @@ impl Discovery {
     }
 
     /// The call `Discover`: a message at once, after every change, and as a heartbeat if there are other servers.
-    fn stream(self: Arc<Self>) -> Response {
+    fn stream(self: Arc<Self>, is_ipv6: bool) -> Response {
         let messages = stream::unfold((self.view.subscribe(), true), move |(mut views, is_first)| {
             let discovery = self.clone();
             async move {
@@ -157,7 +176,7 @@ impl Discovery {
                         () = tokio::time::sleep(Duration::from_millis(DIRECTORY_INTERVAL_MS)), if has_heartbeat => {}
                     }
                 }
-                let message = discovery.directory(&views.borrow_and_update()).encode_to_vec();
+                let message = discovery.directory(&views.borrow_and_update(), is_ipv6).encode_to_vec();
                 // "gRPC over HTTP2", Length-Prefixed-Message, not compressed.
                 let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
                 Some((Ok::<_, Infallible>(Bytes::from(framed)), (views, false)))
@@ -167,21 +186,22 @@ impl Discovery {
     }
 
     /// The answer to an agent's call, unless this server leads.
-    fn redirect(&self) -> Option<Response> {
+    fn redirect(&self, is_ipv6: bool) -> Option<Response> {
         let Role::Follower { leader } = self.view.borrow().role.clone() else { return None };
+        let leader = leader.map(|leader| self.view.borrow().address(&leader, is_ipv6));
         let message = match &leader {
             Some(leader) => format!("this server is not the leader; the leader is {leader}"),
             None => "the servers have no leader: an election is in progress, or most of them are down".to_owned(),
         };
         let mut response: Response = Status::unavailable(message).into_http();
         set(response.headers_mut(), LEADER_HEADER, &leader.unwrap_or_default());
-        set(response.headers_mut(), SERVERS_HEADER, &self.view.borrow().servers.join(","));
+        set(response.headers_mut(), SERVERS_HEADER, &self.view.borrow().servers(is_ipv6).join(","));
         Some(response)
     }
 
-    fn describe(&self, response: &mut Response, is_authenticated: bool) {
+    fn describe(&self, response: &mut Response, is_authenticated: bool, is_ipv6: bool) {
         if is_authenticated {
-            set(response.headers_mut(), SERVERS_HEADER, &self.view.borrow().servers.join(","));
+            set(response.headers_mut(), SERVERS_HEADER, &self.view.borrow().servers(is_ipv6).join(","));
         }
         let keys = self.ca.keys();
         if keys.step() > 0 {
@@ -196,23 +216,24 @@ impl Discovery {
 }
 
 async fn intercept(State(discovery): State<Arc<Discovery>>, mut request: Request, next: Next) -> Response {
+    let is_ipv6 = request.extensions().get::<Source>().is_some_and(|source| source.0.is_ipv6());
     let path = request.uri().path();
     let method = path.strip_prefix('/').and_then(|path| path.strip_prefix(SERVICE)?.strip_prefix('/'));
     let Some(is_discover) = method.map(|method| method == DISCOVER_METHOD) else {
         let needs_key = path.starts_with("/v1/");
         let mut response = next.run(request).await;
         let is_authenticated = needs_key && response.status() != StatusCode::UNAUTHORIZED;
-        discovery.describe(&mut response, is_authenticated);
+        discovery.describe(&mut response, is_authenticated, is_ipv6);
         return response;
     };
     discovery.check_certificate(&mut request);
     if is_discover {
         return match discovery.authorise(&request) {
-            Ok(()) => discovery.stream(),
+            Ok(()) => discovery.stream(is_ipv6),
             Err(status) => status.into_http(),
         };
     }
-    match discovery.redirect() {
+    match discovery.redirect(is_ipv6) {
         Some(response) => response,
         None => next.run(request).await,
     }

@@ -78,7 +78,7 @@ impl Roles {
         recorded.await?;
         // A server that succeeds itself knows that its host is up.
         let failed = term.predecessor.as_ref().filter(|address| **address != self.common.address);
-        if let Some((ip, _)) = failed.and_then(|address| address.rsplit_once(':')) {
+        if let Some(ip) = failed.map(|address| remuda_api::authority::host(address)) {
             environments.all().iter().for_each(|fleet| fleet.liveness.distrust(&fleet.state(), ip));
         }
         tracing::info!(term = number, "this server is now the leader");

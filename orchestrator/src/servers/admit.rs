@@ -3,6 +3,7 @@
 //! A new server gets a record and becomes a learner in etcd, which costs no quorum. It becomes a voter only when it has
 //! caught up. The server repeats one request until then, and every step continues from what it finds.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -70,8 +71,8 @@ fn check(environments: &Environments, request: &JoinRequest, is_external: bool) 
         check_token(&state, &request.token_secret, now_ms)?;
     }
     let conflict = |message: String| Err(Error::Conflict(message));
-    let Ok(address) = request.address.parse::<std::net::SocketAddrV4>() else {
-        return conflict("the server's address is not an IPv4 address and port".into());
+    let Ok(address) = request.address.parse::<SocketAddr>() else {
+        return conflict("the server's address is not an IP address and port".into());
     };
     let first = environments.common().members.identity();
     if let Err(why) = names::check_label(&request.name) {
@@ -79,6 +80,12 @@ fn check(environments: &Environments, request: &JoinRequest, is_external: bool) 
     }
     if address.ip().is_loopback() != first.advertise.is_loopback() {
         return conflict("servers on other hosts cannot reach a loopback address: set --advertise".into());
+    }
+    if address.is_ipv4() != first.advertise.is_ipv4() {
+        let family = if address.is_ipv4() { "IPv6" } else { "IPv4" };
+        return conflict(format!(
+            "the fleet's servers reach each other over {family}: --advertise an {family} address"
+        ));
     }
     let mut record = ServerRecord {
         name: request.name.clone(),
@@ -103,7 +110,7 @@ fn check(environments: &Environments, request: &JoinRequest, is_external: bool) 
     if let Some(problem) = &request.etcd_problem {
         return conflict(problem.clone());
     }
-    record.peer_url = format!("https://{}:{}", address.ip(), request.peer_port);
+    record.peer_url = format!("https://{}", SocketAddr::new(address.ip(), request.peer_port));
     record.etcd_ports = vec![request.peer_port, request.peer_port.saturating_add(1)];
     check_ports(environments, &[record.etcd_ports.clone(), first.etcd_ports()].concat())?;
     Ok(record)

@@ -1,6 +1,6 @@
 //! Changes of membership that need the server of this data directory to be stopped. They may block.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -11,11 +11,16 @@ use crate::data_dir::lock::Lock;
 use crate::data_dir::replace::{self, Staging};
 
 /// Redeems a server token. The server completes the join at its next start.
-pub async fn admit(data_dir: &Path, options: &Options, advertise: Ipv4Addr, listen: SocketAddr) -> anyhow::Result<()> {
+pub async fn admit(
+    data_dir: &Path,
+    options: &Options,
+    advertise: impl Into<IpAddr>,
+    listen: SocketAddr,
+) -> anyhow::Result<()> {
     crate::data_dir::create_private(data_dir).with_context(|| format!("cannot create {}", data_dir.display()))?;
     put_away(data_dir)?;
     let _lock = Lock::acquire(data_dir)?;
-    member::admit(data_dir, options, &Identity::new(options, advertise, listen)).await
+    member::admit(data_dir, options, &Identity::new(options, advertise.into(), listen)).await
 }
 
 /// If the server has been removed from its fleet, moves its files aside and returns their new directory.

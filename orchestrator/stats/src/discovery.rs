@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use remuda_api::authority;
 use remuda_api::spec::NetworkMode;
 use remuda_records::state::{Container, Node, State};
 use serde::{Deserialize, Serialize};
@@ -53,7 +54,7 @@ pub fn targets(state: &State, role: Role, server: &str, agent_port: u16) -> Vec<
             groups.extend(nodes.map(|node| at_server(&format!("/v1/hosts/{}/metrics", node.name), &agent(node))))
         }
         Role::Agents => {
-            groups.extend(nodes.map(|node| group(state, format!("{}:{agent_port}", address(node)), &agent(node))))
+            groups.extend(nodes.map(|node| group(state, authority::join(address(node), agent_port), &agent(node))))
         }
         Role::Containers => groups.extend(state.containers.values().filter_map(|one| container(state, one))),
     }
@@ -89,5 +90,5 @@ fn container(state: &State, container: &Container) -> Option<TargetGroup> {
         ("service", container.service.as_str()),
         ("host", node.name.as_str()),
     ];
-    Some(group(state, format!("{ip}:{port}"), &labels))
+    Some(group(state, authority::join(&ip, port), &labels))
 }

@@ -193,6 +193,7 @@ pub(super) fn api_url(text: &str) -> Result<String, Failure> {
     if text.starts_with("http://") {
         return Err(refuse("uses plain HTTP, but the server requires TLS"));
     }
+    let text = &remuda_api::authority::bracketed(text);
     let url = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
     let mut url = reqwest::Url::parse(&url).map_err(|cause| refuse(&format!("is not a valid address: {cause}")))?;
     if url.scheme() != "https" || url.host_str().is_none() {

@@ -47,8 +47,8 @@ pub struct Args {
     /// Directory for the server's state, CA and first API key; its agent uses the subdirectory `agent`
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     pub data_dir: PathBuf,
-    /// Address on which the server accepts API clients and agents
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:8443")]
+    /// Address on which the server accepts API clients and agents. `[::]` is every IPv4 and IPv6 address
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "[::]:8443")]
     pub listen: SocketAddr,
     /// Additional DNS name or IP address for the server's certificate, so that clients can use it in --api; repeatable
     #[arg(long = "tls-name", value_name = "NAME", value_parser = tls_name)]
@@ -65,7 +65,8 @@ pub struct Args {
     #[arg(long = "vip-pool", value_name = "CIDR")]
     pub vip_pools: Vec<Ipv4Network>,
     /// Enable IPv6 for containers and services with this /96 prefix, or with a random one (`auto`). An IPv6 address is
-    /// the prefix followed by the IPv4 address. The prefix cannot be changed later
+    /// the prefix followed by the IPv4 address. The prefix cannot be changed later [default: `auto` if the server has
+    /// only IPv6]
     #[arg(long, value_name = "CIDR|auto")]
     ipv6_prefix: Option<Ipv6Prefix>,
     /// Encrypt traffic between hosts, in every environment [default: the setting of each environment]
@@ -100,7 +101,7 @@ pub fn run(args: Forwarded<Args>) -> Outcome {
 }
 
 /// A server that is removed from its fleet goes on supervising its agent, and serves again if its host is promoted.
-async fn serve_until_removed(args: Forwarded<Args>, program: PathBuf, advertise: Ipv4Addr) -> Result<(), Failure> {
+async fn serve_until_removed(args: Forwarded<Args>, program: PathBuf, advertise: IpAddr) -> Result<(), Failure> {
     let (data_dir, agent_dir) = (&args.data_dir, args.data_dir.join(AGENT_DIR));
     let host = args.host.options(agent_dir.clone(), AssignmentSource::File(PathBuf::new()));
     let mut is_removed = membership::settle_removal(data_dir)?;
@@ -130,7 +131,7 @@ async fn serve_until_removed(args: Forwarded<Args>, program: PathBuf, advertise:
     }
 }
 
-async fn serve(args: Forwarded<Args>, program: PathBuf, advertise: Ipv4Addr, cluster: Options) -> Result<(), Failure> {
+async fn serve(args: Forwarded<Args>, program: PathBuf, advertise: IpAddr, cluster: Options) -> Result<(), Failure> {
     let recorded = args.words_except(&membership::NOT_BACKED_UP);
     let (tell, ready) = oneshot::channel();
     let options = ServerOptions {
@@ -143,7 +144,7 @@ async fn serve(args: Forwarded<Args>, program: PathBuf, advertise: Ipv4Addr, clu
         cluster,
         arguments: recorded.iter().map(|word| word.to_string_lossy().into_owned()).collect(),
         ready: Some(tell),
-        ..ServerOptions::new(args.data_dir.clone(), advertise)
+        ..ServerOptions::at(args.data_dir.clone(), advertise)
     };
     let beside = args.clone();
     let agent = tokio::spawn(async move {
@@ -198,14 +199,7 @@ pub fn local_address(listen: SocketAddr) -> SocketAddr {
 
 impl Args {
     /// The address the others reach this host at: as told, else that of the default route.
-    pub fn advertise(&self) -> Result<Ipv4Addr, Failure> {
-        match self.underlay_address()? {
-            IpAddr::V4(ip) => Ok(ip),
-            IpAddr::V6(ip) => Err(Failure::usage(format!("a server needs an IPv4 address, but this host has {ip}"))),
-        }
-    }
-
-    fn underlay_address(&self) -> Result<IpAddr, Failure> {
+    pub fn advertise(&self) -> Result<IpAddr, Failure> {
         if let Some(ip) = self.host.advertise {
             return Ok(ip);
         }

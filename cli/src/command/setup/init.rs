@@ -1,7 +1,7 @@
 //! `remuda init`: creates a fleet and runs its server under systemd.
 
 use std::ffi::OsString;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use ipnetwork::Ipv4Network;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use remuda_agent::{AgentOptions, AssignmentSource, admin};
+use remuda_api::authority;
 use remuda_orchestrator::members::Options;
 use remuda_orchestrator::members::config::Config;
 use remuda_orchestrator::servers::local;
@@ -120,11 +121,11 @@ async fn set_up(args: Args, token: Option<&str>) -> Outcome {
     if let Ok(Some(name)) = Store::of_user().and_then(|store| store.current()) {
         eprintln!("warning: commands use the context `{name}`; `remuda context use default` selects this fleet");
     }
-    let address = format!("{advertise}:{}", server.listen.port());
+    let address = SocketAddr::new(advertise, server.listen.port()).to_string();
     let state = if server.no_agent { String::new() } else { format!(" and host {} is ready", options.name) };
     eprintln!("\nThe server is running at https://{address}{state}.");
     eprintln!("To add a host (up to {TOKEN_USES} hosts, until {}), run this on it as root:", token.expires);
-    out(&format!("echo {} | remuda join {address} --token-file -\n", token.token))?;
+    out(&format!("echo {} | remuda join {} --token-file -\n", token.token, authority::shell_word(&address)))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -156,33 +157,40 @@ pub(super) fn env(
     env_file::render(&variables, OPTIONS_VARIABLE, &words)
 }
 
-pub(super) fn check_addresses(server: &server::Args, advertise: Ipv4Addr, is_running: bool) -> Result<(), Failure> {
+pub(super) fn check_addresses(server: &server::Args, advertise: IpAddr, is_running: bool) -> Result<(), Failure> {
     let listen = server.listen;
     if advertise.is_loopback() && !server.no_agent {
         return Err(Failure::usage(format!("other hosts cannot reach the loopback address {advertise}"))
             .advice("give an address of this host with --advertise"));
     }
     if listen.port() == 0 {
-        return Err(Failure::usage("--listen needs a fixed port").advice("the default is 0.0.0.0:8443"));
+        return Err(Failure::usage("--listen needs a fixed port").advice("the default is [::]:8443"));
     }
+    remuda_orchestrator::server::check_addresses(advertise, listen).map_err(|why| Failure::usage(why.to_string()))?;
     let is_private = server.host.private_ip.is_some_and(|ip| listen.ip() == ip);
     if !listen.ip().is_unspecified() && listen.ip() != advertise && !is_private {
         return Err(Failure::usage(format!("--listen {listen} does not include the advertised address {advertise}"))
-            .advice(format!("add --advertise {}, or listen on 0.0.0.0", listen.ip())));
+            .advice(format!("add --advertise {}, or omit --listen", listen.ip())));
     }
     if !is_running {
-        TcpListener::bind(listen).cannot(format!("listen on {listen}")).map_err(|failure| {
+        TcpListener::bind(bindable(listen)).cannot(format!("listen on {listen}")).map_err(|failure| {
             failure.advice("stop the program that uses the port, or choose another address with --listen")
         })?;
     }
     Ok(())
 }
 
+/// The address with which to test whether `listen` is free. A kernel may have no IPv6.
+pub(super) fn bindable(listen: SocketAddr) -> SocketAddr {
+    let lacks_ipv6 = listen.ip().is_unspecified() && TcpListener::bind((listen.ip(), 0)).is_err();
+    if lacks_ipv6 { SocketAddr::from(([0, 0, 0, 0], listen.port())) } else { listen }
+}
+
 /// The service then completes the join, so the token is never stored and a rejection is reported directly.
 async fn redeem_token(
     record: &Record,
     cluster: &Options,
-    advertise: Ipv4Addr,
+    advertise: IpAddr,
     listen: SocketAddr,
 ) -> Result<(), Failure> {
     let was_admitted = Config::load(&record.data_dir).is_ok_and(|config| config.is_some());
@@ -267,6 +275,9 @@ mod tests {
         assert!(check("init", "192.0.2.1").is_ok());
         assert!(check("init --listen 192.0.2.1:9443", "192.0.2.1").is_ok());
         assert!(check("init", "127.0.0.1").is_err());
+        assert!(check("init", "2001:db8::1").is_ok());
+        assert!(check("init", "fe80::1").is_err());
+        assert!(check("init --listen 0.0.0.0:8443", "2001:db8::1").is_err());
         assert!(check("init --listen 0.0.0.0:0", "192.0.2.1").is_err());
         assert!(check("init --listen 192.0.2.2:8443", "192.0.2.1").is_err());
     }
@@ -275,7 +286,7 @@ mod tests {
     fn a_port_in_use_is_rejected() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let args = parse(&format!("init --no-agent --listen {}", taken.local_addr().unwrap()));
-        let failure = check_addresses(&args.server, Ipv4Addr::LOCALHOST, false).unwrap_err();
+        let failure = check_addresses(&args.server, [127, 0, 0, 1].into(), false).unwrap_err();
         assert!(failure.to_string().starts_with("cannot listen on 127.0.0.1:"), "{failure}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub struct Args {
     name: String,
     /// Address at which the other servers reach it
     #[arg(long, value_name = "IP")]
-    advertise: Ipv4Addr,
+    advertise: IpAddr,
     /// Data directory of this host's agent
     #[arg(long, value_name = "DIR")]
     agent_dir: PathBuf,
@@ -45,7 +45,7 @@ pub async fn run(args: Args) -> Outcome {
     let token = Token::parse(&membership::read_token(Path::new("-"))?).cannot("use the token")?;
     let agent_dir = host::absolute(&args.agent_dir)?;
     let data_dir = server_dir(&agent_dir);
-    let listen = SocketAddr::from((Ipv4Addr::UNSPECIFIED, API_PORT));
+    let listen = init::bindable(remuda_orchestrator::listen::socket::any(API_PORT));
     let is_standing_by = membership::is_standing_by(&data_dir);
     if !is_standing_by {
         TcpListener::bind(listen).cannot(format!("listen on {listen}"))?;

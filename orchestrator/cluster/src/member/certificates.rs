@@ -19,10 +19,10 @@ pub(super) fn new_authority() -> Result<(String, String)> {
 }
 
 /// Returns a certificate and its key, for the member's listeners and for connections to members.
-pub(super) fn issue(managed: &Managed, advertise: Ipv4Addr) -> Result<(String, String)> {
+pub(super) fn issue(managed: &Managed, advertise: IpAddr) -> Result<(String, String)> {
     let issuer = Issuer::from_ca_cert_pem(&managed.ca_pem, KeyPair::from_pem(&managed.ca_key_pem)?)?;
     let (key, mut params) = (KeyPair::generate()?, named("remuda-etcd"));
-    params.subject_alt_names = [advertise, Ipv4Addr::LOCALHOST].map(|ip| SanType::IpAddress(IpAddr::V4(ip))).into();
+    params.subject_alt_names = [advertise, Ipv4Addr::LOCALHOST.into()].map(SanType::IpAddress).into();
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;

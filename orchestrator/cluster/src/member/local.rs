@@ -1,7 +1,7 @@
 //! The membership of a running server: its etcd, and what it knows about the other servers.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -60,10 +60,10 @@ impl Members {
     pub async fn prepare(
         data_dir: &Path,
         options: &Options,
-        advertise: Ipv4Addr,
+        advertise: impl Into<IpAddr>,
         listen: SocketAddr,
     ) -> Result<Arc<Members>> {
-        let flags = Identity::new(options, advertise, listen);
+        let flags = Identity::new(options, advertise.into(), listen);
         let started = start::start(data_dir, options, &flags).await?;
         let members = Arc::new(Members {
             data_dir: data_dir.to_owned(),

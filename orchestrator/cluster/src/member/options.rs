@@ -80,7 +80,7 @@ fn read_pem(path: Option<&PathBuf>) -> Result<Option<String>> {
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub name: String,
-    pub advertise: Ipv4Addr,
+    pub advertise: IpAddr,
     /// The socket of the API.
     pub listen: SocketAddr,
     pub peer_port: u16,
@@ -88,33 +88,36 @@ pub struct Identity {
 }
 
 impl Identity {
-    pub fn new(options: &Options, advertise: Ipv4Addr, listen: SocketAddr) -> Identity {
-        let name = if options.name.is_empty() { advertise.to_string().replace('.', "-") } else { options.name.clone() };
+    pub fn new(options: &Options, advertise: IpAddr, listen: SocketAddr) -> Identity {
+        let default_name = || advertise.to_string().replace(['.', ':'], "-").trim_matches('-').to_owned();
+        let name = if options.name.is_empty() { default_name() } else { options.name.clone() };
         let peer_port = options.etcd_port.unwrap_or(listen.port().saturating_add(PEER_PORT_OFFSET));
         Identity { name, advertise, listen, peer_port, quota_bytes: options.etcd_quota_bytes.unwrap_or(QUOTA_BYTES) }
     }
 
     /// `IP:PORT` of the API.
     pub fn address(&self) -> String {
-        format!("{}:{}", self.advertise, self.listen.port())
+        SocketAddr::new(self.advertise, self.listen.port()).to_string()
     }
 
     pub fn peer_url(&self) -> String {
-        format!("https://{}:{}", self.advertise, self.peer_port)
+        format!("https://{}", SocketAddr::new(self.advertise, self.peer_port))
     }
 
     pub fn etcd_ports(&self) -> Vec<u16> {
         vec![self.peer_port, self.client_socket().port()]
     }
 
+    /// A member with an IPv4 address does not depend on the kernel's support for IPv6.
     pub(super) fn peer_socket(&self) -> SocketAddr {
-        SocketAddr::new(self.listen.ip(), self.peer_port)
+        let is_any_ipv4 = self.listen.ip().is_unspecified() && self.advertise.is_ipv4();
+        SocketAddr::new(if is_any_ipv4 { Ipv4Addr::UNSPECIFIED.into() } else { self.listen.ip() }, self.peer_port)
     }
 
     /// Only this server is a client of its member, so containers and other hosts cannot reach the socket.
     pub(super) fn client_socket(&self) -> SocketAddr {
-        let ip = if self.advertise.is_loopback() { self.advertise } else { Ipv4Addr::LOCALHOST };
-        SocketAddr::new(IpAddr::V4(ip), self.peer_port.saturating_add(1))
+        let ip = if self.advertise.is_loopback() { self.advertise } else { Ipv4Addr::LOCALHOST.into() };
+        SocketAddr::new(ip, self.peer_port.saturating_add(1))
     }
 
     /// Fails if this host cannot start an etcd member.
@@ -139,6 +142,16 @@ mod tests {
         let identity = Identity::new(&Options::default(), [192, 0, 2, 1].into(), ([0, 0, 0, 0], 8443).into());
         assert_eq!(identity.peer_url(), "https://192.0.2.1:8446");
         assert_eq!(identity.client_socket().to_string(), "127.0.0.1:8447");
+    }
+
+    #[test]
+    fn a_member_listens_in_the_family_that_it_advertises() {
+        let of = |ip: &str| Identity::new(&Options::default(), ip.parse().unwrap(), "[::]:8443".parse().unwrap());
+        let identity = of("2001:db8::1");
+        assert_eq!((identity.name.as_str(), identity.address().as_str()), ("2001-db8--1", "[2001:db8::1]:8443"));
+        assert_eq!(identity.peer_url(), "https://[2001:db8::1]:8446");
+        assert_eq!(identity.peer_socket().to_string(), "[::]:8446");
+        assert_eq!(of("192.0.2.1").peer_socket().to_string(), "0.0.0.0:8446");
     }
 
     #[test]

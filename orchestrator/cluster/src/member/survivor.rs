@@ -48,7 +48,7 @@ impl<'a> Survivor<'a> {
             );
         }
         let address: SocketAddr = config.address.parse().context("cluster/member.json has an invalid address")?;
-        let advertise = address.ip().to_string().parse()?;
+        let advertise = address.ip();
         // No other member has to reach it meanwhile.
         let ip = if address.ip().is_loopback() { address.ip() } else { [127, 0, 0, 1].into() };
         let listen = SocketAddr::new(ip, address.port());

@@ -1,5 +1,6 @@
 //! `/v1/servers`: the servers of the fleet, and the promotion of a host to a server.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,6 +83,13 @@ pub async fn promote(
     if !node.facts.features.iter().any(|feature| feature == PROMOTE_FEATURE) {
         return Err(conflict("its agent is too old: upgrade it first"));
     }
+    let (family, advertise) = match environments.common().members.identity().advertise {
+        IpAddr::V4(_) => ("IPv4", node.facts.underlay_ip.parse().ok().map(IpAddr::V4)),
+        IpAddr::V6(_) => ("IPv6", node.facts.address6().map(IpAddr::V6)),
+    };
+    let Some(advertise) = advertise else {
+        return Err(conflict(&format!("the servers reach each other over {family}, and it has no {family} address")));
+    };
     let secret = token::new_secret().0;
     let (digest, message) = (admit::token_digest(&secret), format!("to promote host {name}, by {caller}"));
     let created = environments.default.change(move |state, now_ms| {
@@ -95,7 +103,7 @@ pub async fn promote(
         join_address: fleet.address.clone(),
         token: ServerToken { ca_digest: fleet.ca.digest(), secret }.text(),
         name: node.name.clone(),
-        advertise: node.facts.underlay_ip.clone(),
+        advertise: advertise.to_string(),
     });
     let mut session = fleet.orders.open(node.id, order).await.map_err(|error| conflict(&error.to_string()))?;
     match tokio::time::timeout(PROMOTE_LIMIT, session.next()).await {

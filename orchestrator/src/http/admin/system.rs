@@ -73,7 +73,8 @@ fn new_token(fleet: &Fleet, is_for_servers: bool) -> (String, String, String) {
     if is_for_servers {
         let digest = crate::servers::admit::token_digest(&secret);
         let text = remuda_cluster::member::token::Token { ca_digest, secret }.text();
-        let command = format!("echo {text} | remuda server --join {} --token-file -", fleet.address);
+        let address = remuda_api::authority::shell_word(&fleet.address);
+        let command = format!("echo {text} | remuda server --join {address} --token-file -");
         return (digest, text, command);
     }
     let text = token::format(&ca_digest, &secret);

@@ -1,7 +1,7 @@
 //! Chooses the flags of a restored server from the command line, this host's configuration and the backup.
 
 use std::ffi::OsString;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use remuda_backup::Manifest;
 
@@ -32,14 +32,15 @@ pub(super) struct Machine {
 pub(super) struct Choice {
     /// Without `--data-dir`.
     pub flags: Flags,
-    pub advertise: Ipv4Addr,
+    pub advertise: IpAddr,
     pub warnings: Vec<String>,
 }
 
 pub(super) fn choose(given: &Flags, manifest: &Manifest, machine: &Machine) -> Result<Choice, Failure> {
     let saved = Flags::parse(manifest.options.iter().map(OsString::from)).cannot("use the backup's server options")?;
-    let previous_ip = manifest.address.parse::<SocketAddrV4>().ok().map(|address| *address.ip());
-    let has_address = saved.host.private_ip.or(previous_ip).is_some_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
+    let previous_ip = manifest.address.parse::<SocketAddr>().ok().map(|address| address.ip());
+    let local_ip = saved.host.private_ip.map(IpAddr::V4).or(previous_ip);
+    let has_address = local_ip.is_some_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
     let is_same_host = machine.configured.is_some() || (has_address && machine.is_member);
     let base = machine.configured.as_ref().unwrap_or(&saved);
 
@@ -66,7 +67,7 @@ pub(super) fn choose(given: &Flags, manifest: &Manifest, machine: &Machine) -> R
     let has_moved = given.host.advertise.is_some() || (!is_same_host && Some(advertise) != previous_ip);
     if has_moved && !flags.listen.ip().is_unspecified() && !given.names().contains(&"listen") {
         // A server that listened on one address keeps doing so.
-        let listen = SocketAddr::from((flags.host.private_ip.unwrap_or(advertise), flags.listen.port()));
+        let listen = SocketAddr::from((flags.host.private_ip.map_or(advertise, IpAddr::V4), flags.listen.port()));
         flags = parse([flags.words_except(&["listen"]), flag("listen", listen.to_string())].concat())?;
     }
     Ok(Choice { flags, advertise, warnings })

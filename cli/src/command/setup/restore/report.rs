@@ -1,8 +1,9 @@
 //! What `remuda restore` prints: the result, the warnings and the next steps.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use remuda_api::authority::shell_word;
 use remuda_orchestrator::backup::restore::Restored;
 use serde::Serialize;
 
@@ -36,7 +37,7 @@ impl Report {
         restored: Restored,
         data_dir: &Path,
         flags: &Flags,
-        advertise: Ipv4Addr,
+        advertise: IpAddr,
         mut warnings: Vec<String>,
     ) -> Report {
         warnings.push(format!(
@@ -51,14 +52,14 @@ impl Report {
             let images = listed(&restored.missing_images);
             warnings.push(format!("the backup lacks the layers of these images, so push them again: {images}"));
         }
-        let address = format!("{advertise}:{}", flags.listen.port());
+        let address = SocketAddr::new(advertise, flags.listen.port()).to_string();
         let words = [flag("data-dir", data_dir), flags.words_except(&[])].concat();
         Report {
             data_dir: data_dir.display().to_string(),
             previous_dir: restored.previous.map(|dir| dir.display().to_string()),
             is_running: false,
             start_command: format!("remuda server {}", quoted(&words)),
-            reconnect_command: (address != backup.server).then(|| format!("remuda reconnect {address}")),
+            reconnect_command: (address != backup.server).then(|| format!("remuda reconnect {}", shell_word(&address))),
             missing_images: restored.missing_images,
             backup,
             address,

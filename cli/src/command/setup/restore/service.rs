@@ -1,7 +1,7 @@
 //! Runs a restored server under systemd.
 
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
@@ -62,7 +62,7 @@ impl Service {
     pub(super) fn prepare(
         &self,
         flags: &Flags,
-        advertise: Ipv4Addr,
+        advertise: IpAddr,
         data_dir: &Path,
         agent: &AgentOptions,
     ) -> Result<Configuration, Failure> {
