@@ -5,7 +5,7 @@ pub mod kubernetes;
 use crate::{cargo, setup};
 use anyhow::{Context, Result, bail};
 use clap::{Subcommand, ValueEnum};
-use remuda_lab::{HollowFleet, Lab, Options, Source, State, Xdp, netns, process, residue};
+use remuda_lab::{Families, HollowFleet, Lab, Options, Source, State, Xdp, netns, process, residue};
 use std::time::{Duration, Instant};
 
 /// Hosts as network namespaces on this machine, running the real binaries.
@@ -27,6 +27,7 @@ const EXAMPLES: &str = "Examples:
   cargo xtask lab stop server2
   cargo xtask lab up --runtime docker
   cargo xtask lab up --xdp native
+  cargo xtask lab up --families dual,ipv4,ipv6
   cargo xtask lab load-image rawmind/hms --port 8080
   cargo xtask lab exec h1 -- docker ps
   cargo xtask lab up --kubernetes
@@ -97,6 +98,9 @@ struct Up {
     /// Between hosts
     #[arg(long, value_enum, default_value_t = Encryption::None)]
     encryption: Encryption,
+    /// The address families of the hosts in order, such as `dual,ipv4,ipv6`; the last one repeats
+    #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "kubernetes")]
+    families: Vec<Family>,
     /// Where assignments come from; default: a server, if this tree has one
     #[arg(long, value_enum)]
     source: Option<From>,
@@ -130,6 +134,13 @@ enum XdpMode {
 enum Encryption {
     None,
     Wireguard,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Family {
+    Ipv4,
+    Ipv6,
+    Dual,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -199,6 +210,12 @@ fn up(args: &Up) -> Result<()> {
         XdpMode::Off => Xdp::Off,
     };
     let mut options = Options::new(NAME, args.hosts).with_xdp(xdp).with_servers(args.servers.into());
+    let families = args.families.iter().chain(args.families.last().into_iter().cycle());
+    options.families.extend(families.take(args.hosts.max(args.families.len())).map(|family| match family {
+        Family::Ipv4 => Families::Ipv4,
+        Family::Ipv6 => Families::Ipv6,
+        Family::Dual => Families::Dual,
+    }));
     match args.source {
         Some(From::File) => options.source = Source::File,
         Some(From::Server) => options.source = Source::Server,
@@ -222,6 +239,9 @@ fn up(args: &Up) -> Result<()> {
 
 /// Hosts without namespaces, whose containers run nothing: there is nothing to exec on, to cut or to show.
 fn up_hollow(args: &Up) -> Result<()> {
+    if !args.families.is_empty() {
+        bail!("hollow hosts have only IPv4: omit --families");
+    }
     if args.json {
         bail!("a hollow lab has no lab.json: its hosts are one process; `target/lab/env` leads to its server");
     }

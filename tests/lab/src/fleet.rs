@@ -5,7 +5,7 @@ use crate::engine::SOCKET;
 use crate::lab::DEFAULT;
 use crate::state::{Client, Host, Server, State};
 use crate::supervised::{find_servers_agent, is_servers_host, supervised_again};
-use crate::underlay::{EXTERNAL, Underlay, host_name};
+use crate::underlay::{EXTERNAL, Underlay, host_name, is_ipv6, with_port};
 use crate::{Engine, Options, Runtime, Source, assignment, external, netns, process, wait_for};
 use anyhow::{Context, Result, bail};
 use nix::mount::{MsFlags, mount};
@@ -69,7 +69,7 @@ fn start_engines(lab: &str, hosts: &[Host]) -> Result<()> {
 
 impl State {
     pub(crate) fn default_for(underlay: &Underlay) -> Self {
-        let client = Client { netns: underlay.client(), ip: underlay.client_ip() };
+        let client = Client { netns: underlay.client(), ip: underlay.client_ip(), ip6: underlay.client_ip6() };
         Self {
             api: None,
             ca: None,
@@ -107,6 +107,7 @@ fn host(options: &Options, underlay: &Underlay, dir: &Path, index: usize) -> Hos
         bpf_dir: bpf_root(&options.name).join(node_id.to_string()),
         name,
         underlay_ip,
+        underlay_ip6: underlay.host_ip6(index),
         data_dir,
         argv,
         docker,
@@ -204,7 +205,7 @@ fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
     let pid = spawn(first, &first.data_dir, &argv, Stdio::null(), &[])?;
     first.agent_pid = pid;
     first.argv = argv.clone();
-    state.api = Some(format!("https://{}:{API_PORT}", first.underlay_ip));
+    state.api = Some(format!("https://{}", with_port(&first.underlay_ip, API_PORT)));
     state.ca = Some(first.data_dir.join("ca.pem"));
     state.key_file = Some(first.data_dir.join("admin.key"));
     state.server = Some(Server { pid, netns: first.netns.clone(), data_dir: first.data_dir.clone(), argv });
@@ -216,8 +217,10 @@ fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
     });
     let join =
         join.and_then(|join| join).or_else(|error| bail!("{error:#}\n{}", last_log(&state.hosts[0].data_dir, 20)))?;
+    let server6 = state.hosts[0].underlay_ip6.as_ref().map(|ip| with_port(ip, API_PORT));
     for host in &mut state.hosts[1..] {
-        join_host(host, &join)?;
+        let server = server6.clone().filter(|_| is_ipv6(&host.underlay_ip)).unwrap_or_else(|| join.server.clone());
+        join_host(host, &Join { server, token: join.token.clone() })?;
     }
     let last_started = Instant::now();
     wait_for_fleet(state)?;
@@ -237,7 +240,7 @@ pub(crate) fn join_line(log: &str) -> Option<Join> {
         log.lines().rev().find(|line| line.trim_start().starts_with("echo ") && line.contains("--token-file -"))?;
     let words: Vec<&str> = line.split_whitespace().collect();
     let server = words.iter().skip_while(|word| **word != "--server").nth(1)?;
-    Some(Join { token: words.get(1)?.to_string(), server: server.to_string() })
+    Some(Join { token: words.get(1)?.to_string(), server: server.trim_matches('\'').to_owned() })
 }
 
 pub(crate) fn join_host(host: &mut Host, join: &Join) -> Result<()> {

@@ -37,7 +37,7 @@ impl Lab {
         }
         let lock = Lock::take()?;
         clean::down(&options.name)?;
-        let mut underlay = Underlay::new(&prefix(&options.name));
+        let mut underlay = Underlay { families: options.families.clone(), ..Underlay::new(&prefix(&options.name)) };
         fs::create_dir_all(dir(&options.name))?;
         let built = underlay.build(options.hosts, options.xdp.may_run());
         // What fails from here on is taken down by dropping `lab`, which takes the lock itself.

@@ -40,7 +40,7 @@ pub use engine::Engine;
 pub use hollow::HollowFleet;
 pub use lab::{Lab, built};
 pub use offload::be_a_wire;
-pub use options::{Options, Runtime, Source};
+pub use options::{Families, Options, Runtime, Source};
 pub use residue::{namespaces_named, residue};
 pub use skip::{MARK as SKIP_MARK, skip};
 pub use state::{Client, Host, Server, State};

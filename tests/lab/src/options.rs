@@ -25,6 +25,17 @@ pub struct Options {
     pub server_args: Vec<String>,
     /// Gives each host's directory a file system of this size, in memory.
     pub disk_bytes: Option<u64>,
+    /// The addresses of the first hosts. The remaining hosts have only IPv4.
+    pub families: Vec<Families>,
+}
+
+/// The address families of a host's uplink.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Families {
+    #[default]
+    Ipv4,
+    Ipv6,
+    Dual,
 }
 
 /// Where agents get their assignments from.
@@ -62,6 +73,7 @@ impl Options {
             extra_args: Vec::new(),
             server_args: Vec::new(),
             disk_bytes: None,
+            families: Vec::new(),
         }
     }
 
@@ -73,6 +85,11 @@ impl Options {
     /// The same with a server on each of the first `servers` hosts.
     pub fn with_servers(self, servers: usize) -> Self {
         Self { servers, ..self }
+    }
+
+    /// The same with these address families on the first hosts.
+    pub fn with_families(self, families: &[Families]) -> Self {
+        Self { families: families.to_vec(), ..self }
     }
 
     /// The same with XDP in this mode.

@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use crate::fleet::{self, API_PORT, READY_LIMIT};
 use crate::state::{Host, Server, State};
-use crate::{Lab, Options, Source, process, wait_for};
+use crate::underlay::with_port;
+use crate::{Families, Lab, Options, Source, process, wait_for};
 
 /// The position of `server`, `server2` and so on.
 pub(crate) fn index(who: &str) -> Option<usize> {
@@ -27,6 +28,10 @@ fn name(index: usize) -> String {
 pub(crate) fn check(options: &Options) -> Result<()> {
     ensure!((1..=options.hosts.max(1)).contains(&options.servers), "a lab has 1 to {} servers", options.hosts);
     ensure!(options.servers == 1 || options.source == Source::Server, "hosts that read files have no servers");
+    ensure!(options.families.len() <= options.hosts, "there are more address families than hosts");
+    let of = |index: usize| options.families.get(index).copied().unwrap_or_default();
+    let reaches_server = |index| of(0) == Families::Dual || [of(0), Families::Dual].contains(&of(index));
+    ensure!((0..options.hosts).all(reaches_server), "every host needs an address family in common with h1");
     Ok(())
 }
 
@@ -64,7 +69,7 @@ impl Lab {
 
     /// `https://ADDR:8443`.
     pub fn server_api(&self, who: &str) -> Result<String> {
-        Ok(format!("https://{}:{API_PORT}", self.server_host(who)?.underlay_ip))
+        Ok(format!("https://{}", with_port(&self.server_host(who)?.underlay_ip, API_PORT)))
     }
 
     /// `remuda ARGS`, sent to this server first.
@@ -146,7 +151,7 @@ impl Lab {
         fs::write(&token_file, created["token"].as_str().context("a token")?)?;
         let mut argv = vec![options.remuda.display().to_string(), "server".into(), "--no-agent".into()];
         for (flag, value) in [
-            ("--join", format!("{}:{API_PORT}", self.state.hosts[0].underlay_ip)),
+            ("--join", with_port(&self.state.hosts[0].underlay_ip, API_PORT)),
             ("--token-file", token_file.display().to_string()),
             ("--data-dir", data_dir.display().to_string()),
             ("--name", host.name.clone()),

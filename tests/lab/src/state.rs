@@ -35,6 +35,9 @@ pub struct Server {
 pub struct Client {
     pub netns: String,
     pub ip: String,
+    /// Present if any host has IPv6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip6: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +46,11 @@ pub struct Host {
     pub node_id: u32,
     /// Name under /run/netns.
     pub netns: String,
+    /// IPv4, or IPv6 if the host has only that.
     pub underlay_ip: String,
+    /// Present if the host has IPv6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub underlay_ip6: Option<String>,
     /// The switch's end of this host's cable, in `link_netns`: bringing it down cuts the host off.
     pub link: String,
     pub link_netns: String,

@@ -1,6 +1,6 @@
 //! The physical network of a lab: one switch, a cable per host, an outside client, and a cable to this machine.
 
-use crate::{netns, offload};
+use crate::{Families, netns, offload};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::process::Command;
@@ -12,6 +12,8 @@ pub struct Underlay {
     pub prefix: String,
     /// Third octet of 192.168.X.0/24.
     pub subnet: u8,
+    /// The addresses of the first hosts. If any has IPv6, the link also has the prefix 2001:db8:X::/64.
+    pub families: Vec<Families>,
 }
 
 /// First subnet tried; a lab whose subnet is taken on this machine moves up.
@@ -30,7 +32,7 @@ pub const HOSTS_LIMIT: usize = 50;
 
 impl Underlay {
     pub fn new(prefix: &str) -> Self {
-        Self { prefix: prefix.to_owned(), subnet: FIRST_SUBNET }
+        Self { prefix: prefix.to_owned(), subnet: FIRST_SUBNET, families: Vec::new() }
     }
 
     pub fn switch(&self) -> String {
@@ -45,8 +47,41 @@ impl Underlay {
         format!("{}-{}", self.prefix, host_name(index))
     }
 
+    /// The host's tunnel address: IPv4, or IPv6 if it has only that.
     pub fn host_ip(&self, index: usize) -> String {
-        self.ip(HOST_BASE + 1 + index)
+        self.addresses(HOST_BASE + 1 + index, self.families_of(index)).swap_remove(0)
+    }
+
+    /// The host's IPv6 address, if it has one.
+    pub fn host_ip6(&self, index: usize) -> Option<String> {
+        (self.families_of(index) != Families::Ipv4).then(|| self.ip6(HOST_BASE + 1 + index))
+    }
+
+    /// The client's IPv6 address, if any host has one.
+    pub fn client_ip6(&self) -> Option<String> {
+        (self.outside_families() == Families::Dual).then(|| self.ip6(CLIENT.into()))
+    }
+
+    fn families_of(&self, index: usize) -> Families {
+        self.families.get(index).copied().unwrap_or_default()
+    }
+
+    /// The client and this machine reach every host.
+    fn outside_families(&self) -> Families {
+        if self.families.iter().all(|one| *one == Families::Ipv4) { Families::Ipv4 } else { Families::Dual }
+    }
+
+    /// The addresses of one machine, IPv4 first.
+    fn addresses(&self, last: usize, families: Families) -> Vec<String> {
+        match families {
+            Families::Ipv4 => vec![self.ip(last)],
+            Families::Ipv6 => vec![self.ip6(last)],
+            Families::Dual => vec![self.ip(last), self.ip6(last)],
+        }
+    }
+
+    fn ip6(&self, last: usize) -> String {
+        format!("2001:db8:{}::{last}", self.subnet)
     }
 
     pub fn client_ip(&self) -> String {
@@ -94,14 +129,16 @@ impl Underlay {
         ])?;
         netns::ip(&["-n", &switch, "link", "set", "br0", "up"])?;
         for index in 0..hosts {
-            self.plug(&host_name(index), &self.host(index), &self.host_ip(index))?;
-            let gateway = self.client_ip();
-            netns::ip(&["-n", &self.host(index), "route", "add", "default", "via", &gateway])?;
+            let families = self.families_of(index);
+            self.plug(&host_name(index), &self.host(index), &self.addresses(HOST_BASE + 1 + index, families))?;
+            for gateway in self.addresses(CLIENT.into(), families) {
+                netns::ip(&["-n", &self.host(index), "route", "add", "default", "via", &gateway])?;
+            }
             if are_wires {
                 netns::inside(&switch, || offload::be_a_wire(&host_name(index)))??;
             }
         }
-        self.plug("client", &self.client(), &self.client_ip())?;
+        self.plug("client", &self.client(), &self.addresses(CLIENT.into(), self.outside_families()))?;
         netns::ip(&["-n", &self.client(), "address", "add", &format!("{BEYOND}/32"), "dev", "lo"])?;
         let by_flow = || fs::write("/proc/sys/net/ipv4/fib_multipath_hash_policy", "1");
         netns::inside(&self.client(), by_flow)?.context("how the client chooses among ways")?;
@@ -110,13 +147,14 @@ impl Underlay {
     }
 
     /// The client's way to the external address leads over exactly these hosts, each flow over one: what a router does
-    /// that hears of them by BGP. None: there is no way.
+    /// that hears of them by BGP. None: there is no way. Hosts without IPv4 are left out.
     pub fn announce(&self, host_ips: &[String]) -> Result<()> {
         let client = self.client();
+        let host_ips: Vec<&String> = host_ips.iter().filter(|ip| !is_ipv6(ip)).collect();
         if host_ips.is_empty() {
             return netns::ip(&["-n", &client, "route", "replace", "unreachable", EXTERNAL]);
         }
-        let hops = host_ips.iter().flat_map(|ip| ["nexthop", "via", ip]);
+        let hops = host_ips.iter().flat_map(|ip| ["nexthop", "via", ip.as_str()]);
         let route: Vec<&str> = ["-n", &client, "route", "replace", EXTERNAL].into_iter().chain(hops).collect();
         netns::ip(&route)
     }
@@ -134,13 +172,13 @@ impl Underlay {
     }
 
     /// A machine in a namespace of its own with `eth0` on the switch's port `port`.
-    fn plug(&self, port: &str, namespace: &str, ip: &str) -> Result<()> {
+    fn plug(&self, port: &str, namespace: &str, ips: &[String]) -> Result<()> {
         let switch = self.switch();
         netns::add(namespace)?;
         netns::inside(namespace, set_debian_sysctls)??;
         netns::ip(&["-n", &switch, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", namespace])?;
         netns::ip(&["-n", &switch, "link", "set", port, "master", "br0", "up"])?;
-        netns::ip(&["-n", namespace, "address", "add", &format!("{ip}/24"), "dev", "eth0"])?;
+        add_addresses(&["-n", namespace], "eth0", ips)?;
         netns::ip(&["-n", namespace, "link", "set", "eth0", "up"])
     }
 
@@ -149,9 +187,26 @@ impl Underlay {
         let (switch, link) = (self.switch(), self.machine_link());
         netns::ip(&["link", "add", &link, "type", "veth", "peer", "name", "machine", "netns", &switch])?;
         netns::ip(&["-n", &switch, "link", "set", "machine", "master", "br0", "up"])?;
-        netns::ip(&["address", "add", &format!("{}/24", self.ip(MACHINE.into())), "dev", &link])?;
+        add_addresses(&[], &link, &self.addresses(MACHINE.into(), self.outside_families()))?;
         netns::ip(&["link", "set", &link, "up"])
     }
+}
+
+pub(crate) fn is_ipv6(ip: &str) -> bool {
+    ip.contains(':')
+}
+
+/// `ADDRESS:PORT`, with an IPv6 address in brackets.
+pub fn with_port(ip: &str, port: u16) -> String {
+    if is_ipv6(ip) { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }
+}
+
+/// `options` precede the subcommand of `ip`. An IPv6 address is usable at once, without duplicate address detection.
+fn add_addresses(options: &[&str], device: &str, ips: &[String]) -> Result<()> {
+    ips.iter().try_for_each(|ip| {
+        let (bits, flags) = if is_ipv6(ip) { (64, &["nodad"][..]) } else { (24, &[][..]) };
+        netns::ip(&[options, &["address", "add", &format!("{ip}/{bits}"), "dev", device], flags].concat())
+    })
 }
 
 /// `h1` for index 0.

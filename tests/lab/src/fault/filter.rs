@@ -3,6 +3,7 @@
 //! At the switch, because the host's own hooks see tunnel packets before its nftables would.
 
 use super::say;
+use crate::underlay::is_ipv6;
 use crate::{Host, Lab, netns};
 use anyhow::{Context, Result, bail};
 use std::io::Write;
@@ -104,8 +105,21 @@ impl Lab {
 
     /// These two hosts do not reach each other, and everybody else does.
     pub fn part(&self, host: &str, other: &str) -> Result<Filter> {
-        let ip = &self.host(other)?.underlay_ip;
-        let which = [format!("ip daddr {ip}"), format!("ip saddr {ip}")];
+        let other = self.host(other)?;
+        self.block_addresses(host, std::iter::once(&other.underlay_ip).chain(&other.underlay_ip6).collect())
+    }
+
+    /// Two dual-stack hosts reach each other only over IPv6.
+    pub fn part_ipv4(&self, host: &str, other: &str) -> Result<Filter> {
+        self.block_addresses(host, vec![&self.host(other)?.underlay_ip])
+    }
+
+    fn block_addresses(&self, host: &str, ips: Vec<&String>) -> Result<Filter> {
+        // One rule for each address. The last one gets its verdict from `rules`.
+        let which = ["daddr", "saddr"].map(|field| {
+            let matches = ips.iter().map(|ip| format!("{} {field} {ip}", if is_ipv6(ip) { "ip6" } else { "ip" }));
+            matches.collect::<Vec<_>>().join(" drop; ")
+        });
         Filter::begin(self.host(host)?, Direction::Both, [&which[0], &which[1]], 100)
     }
 
