@@ -1,5 +1,8 @@
 //! Which processes of the product run on which host of a lab, with which arguments.
 
+mod join;
+
+pub(crate) use self::join::{Join, join_host, join_line};
 use crate::clean::{MARK, bpf_root};
 use crate::engine::SOCKET;
 use crate::lab::DEFAULT;
@@ -217,6 +220,12 @@ fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
     });
     let join =
         join.and_then(|join| join).or_else(|error| bail!("{error:#}\n{}", last_log(&state.hosts[0].data_dir, 20)))?;
+    if !options.families.is_empty() {
+        // The first host to join decides whether the fleet gets an IPv6 prefix.
+        let has_joined =
+            || Ok(fs::read_to_string(state.hosts[0].data_dir.join(LOG))?.contains("joined the fleet").then_some(()));
+        wait_for("the server's own host joins", READY_LIMIT, has_joined)?;
+    }
     let server6 = state.hosts[0].underlay_ip6.as_ref().map(|ip| with_port(ip, API_PORT));
     for host in &mut state.hosts[1..] {
         let server = server6.clone().filter(|_| is_ipv6(&host.underlay_ip)).unwrap_or_else(|| join.server.clone());
@@ -227,32 +236,6 @@ fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
     find_servers_agent(state);
     external::add(state)?;
     Ok(last_started)
-}
-
-/// The token and the server's address of `echo TOKEN | remuda agent --server ADDR:8443 --token-file -`.
-pub(crate) struct Join {
-    token: String,
-    server: String,
-}
-
-pub(crate) fn join_line(log: &str) -> Option<Join> {
-    let line =
-        log.lines().rev().find(|line| line.trim_start().starts_with("echo ") && line.contains("--token-file -"))?;
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let server = words.iter().skip_while(|word| **word != "--server").nth(1)?;
-    Some(Join { token: words.get(1)?.to_string(), server: server.trim_matches('\'').to_owned() })
-}
-
-pub(crate) fn join_host(host: &mut Host, join: &Join) -> Result<()> {
-    host.argv.extend(["--server".into(), join.server.clone()]);
-    let mut argv = host.argv.clone();
-    argv.extend(["--token-file".into(), "-".into()]);
-    // A pipe holds the token until the agent reads it; nobody waits here.
-    let (reader, mut writer) = std::io::pipe()?;
-    writeln!(writer, "{}", join.token)?;
-    drop(writer);
-    host.agent_pid = spawn(host, &host.data_dir, &argv, Stdio::from(reader), &[])?;
-    Ok(())
 }
 
 /// Asks the API, as a user would, until every host that should run is ready; learns node ids.

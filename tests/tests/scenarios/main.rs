@@ -16,6 +16,7 @@ mod form;
 mod full_disk;
 mod ingress_control;
 mod ipv6;
+mod ipv6_hosts;
 mod key_rotation;
 mod kinds;
 mod lost_directory;
