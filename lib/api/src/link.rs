@@ -19,6 +19,7 @@
 //! | `Manifest` | unary [`ContentRequest`] -> [`ImageManifest`] | certificate; only images of the host's environment |
 //! | `Download` | server stream [`ContentRequest`] -> [`Chunk`] | the same |
 
+mod addresses;
 pub mod discovery;
 pub mod docker_api;
 pub mod metadata;

@@ -3,7 +3,6 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::assignment::Node;
-use crate::link::HostFacts;
 
 /// In [`crate::link::HostFacts::features`]: the agent accepts hosts with IPv6 addresses, and follows [`between`].
 pub const FEATURE: &str = "ipv6-underlay";
@@ -40,21 +39,6 @@ pub fn is_ipv6_only(underlay_ip: &str) -> bool {
 /// The IPv6 address of a host's tunnel.
 pub fn address6(node: &Node) -> Option<Ipv6Addr> {
     node.underlay_ip.parse().or_else(|_| node.underlay_ip6.parse()).ok()
-}
-
-impl HostFacts {
-    /// The IPv6 address at which the host can carry the tunnel.
-    pub fn address6(&self) -> Option<Ipv6Addr> {
-        self.underlay_ip.parse().or_else(|_| self.underlay_ip6.parse()).ok()
-    }
-
-    /// The only family in which the host can carry the tunnel. `None` for a dual-stack host.
-    pub fn only_family(&self) -> Option<Family> {
-        if is_ipv6_only(&self.underlay_ip) {
-            return Some(Family::Ipv6);
-        }
-        self.underlay_ip6.is_empty().then_some(Family::Ipv4)
-    }
 }
 
 /// The family of a pair of hosts, or `None` if they have none in common. The order of the two does not matter.
