@@ -224,7 +224,7 @@ fn by_flow<W: Width, H: Express, T: TablesOf<W> + Ways>(
 ) -> Option<Fate> {
     let hash = o.hash(host);
     let owned = owner(t, ring, hash)?;
-    push(p, t, host, o, owned, ring.traffic())
+    push(p, t, host, o, owned, ring.traffic(), hash)
 }
 
 /// Of a port that asks who its client is.
@@ -254,12 +254,12 @@ fn by_rules<W: Width, H: Express, T: TablesOf<W> + Ways>(
     let client = W::fold(o.src_be);
     let owned = owner(t, ring, source::hash(host, client))?;
     if affinity_s == 0 {
-        return push(p, t, host, o, owned, ring.traffic());
+        return push(p, t, host, o, owned, ring.traffic(), o.hash(host));
     }
     let caller =
         Caller { key: ClientKey::new(host.hash_seed, frontend_id, client), affinity_s, begins, now: t.recent_tick() };
     let choice = caller.choose(t, t.client_at_once(caller.key), owned);
-    let fate = push(p, t, host, o, (choice.slot, choice.backend), ring.traffic())?;
+    let fate = push(p, t, host, o, (choice.slot, choice.backend), ring.traffic(), o.hash(host))?;
     caller.note(t, &choice);
     Some(fate)
 }
@@ -271,7 +271,7 @@ fn owner<T: Tables>(t: &T, ring: PortRing, hash: u32) -> Option<(RingSlot, Backe
     Some((slot, t.backend(slot.backend_id()).filter(|backend| backend.ip_be != 0)?))
 }
 
-/// To the backend's host; `traffic` is the cell it is counted in.
+/// To the backend's host; `traffic` is the cell it is counted in, and `entropy` the flow's hash.
 #[inline(always)]
 fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
     p: &mut H,
@@ -280,6 +280,7 @@ fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
     o: &Opening<W>,
     (slot, backend): (RingSlot, Backend),
     traffic: u32,
+    entropy: u32,
 ) -> Option<Fate> {
     let len = p.len().wrapping_sub(u32::from(ETH_BYTES)).wrapping_add(u32::from(TUNNEL_BYTES));
     let mtu = if host.uplink_mtu_bytes == 0 { u16::MAX } else { host.uplink_mtu_bytes };
@@ -315,7 +316,7 @@ fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
         ingress_node_id: host.node_id,
         label: Label::new(Kind::Ingress, backend.endpoint_id),
         previous: previous_mac(slot.previous_node_ids()),
-        entropy: o.hash(host),
+        entropy,
     };
     // BOUNDS: grow() moved the head; this view is fresh.
     let h = p.at_mut::<Head>(0).ok()?;
