@@ -64,13 +64,13 @@ pub trait PolicyFlows<W: Width> {
     /// `false` if it could not be written.
     #[must_use]
     fn set_policy_flow(&self, key: &PolicyFlowKey<W::Addr>, entry: &PolicyFlow) -> bool;
-    /// The flags of a flow that this CPU has found allowed in `epoch` a moment ago. Only the kernel has such a cache.
+    /// The two bits that were cached for a flow or a verdict in `epoch`, a moment ago. Only the kernel has such a cache.
     #[inline(always)]
     fn cached_flow(&self, _key: &PolicyFlowKey<W::Addr>, _epoch: u32) -> Option<u32> {
         None
     }
     #[inline(always)]
-    fn cache_flow(&self, _key: &PolicyFlowKey<W::Addr>, _epoch: u32, _flags: u32) {}
+    fn cache_flow(&self, _key: &PolicyFlowKey<W::Addr>, _epoch: u32, _value: u32) {}
 }
 
 /// The maps of network policy.
@@ -83,6 +83,13 @@ pub trait PolicyTables: PolicyFlows<V4> + PolicyFlows<V6> {
     fn policy_tick(&self) -> u32;
     /// Adds a denied or audited connection to the connection record.
     fn record_ruling(&self, key: &ConnectionKey, ruling: Ruling);
+    /// Leaves an epoch and a value for the cache to the next stage of this packet.
+    #[inline(always)]
+    fn leave_verdict(&self, _verdict: [u32; 2]) {}
+    #[inline(always)]
+    fn left_verdict(&self) -> Option<[u32; 2]> {
+        None
+    }
 }
 
 /// The map of native routing.

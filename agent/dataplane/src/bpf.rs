@@ -79,14 +79,8 @@ pub(crate) fn create_mappable_array(name: &str, value_bytes: u32, count: u32) ->
     create_map(name, BPF_MAP_TYPE_ARRAY, (4, value_bytes), count, BPF_F_MMAPABLE)
 }
 
-/// An empty hash map that forgets what was used least recently when it is full.
-pub(crate) fn create_lru_hash(name: &str, bytes: (u32, u32), count: u32) -> io::Result<OwnedFd> {
-    const BPF_MAP_TYPE_LRU_HASH: u32 = 9;
-    create_map(name, BPF_MAP_TYPE_LRU_HASH, bytes, count, 0)
-}
-
 /// `kind` and `flags` as in linux/bpf.h; `bytes` of a key and of a value.
-fn create_map(name: &str, kind: u32, bytes: (u32, u32), count: u32, flags: u32) -> io::Result<OwnedFd> {
+pub(crate) fn create_map(name: &str, kind: u32, bytes: (u32, u32), count: u32, flags: u32) -> io::Result<OwnedFd> {
     #[repr(C)]
     struct Attr {
         map_type: u32,

@@ -132,9 +132,11 @@ pub mod map {
     /// LRU hash: [`crate::netpolicy::PolicyFlowKey`] -> [`crate::netpolicy::PolicyFlow`].
     pub const POLICY_FLOWS4: &str = "POLICY_FLOWS4";
     pub const POLICY_FLOWS6: &str = "POLICY_FLOWS6";
-    /// Per-CPU array: the flows that each CPU has checked last. Only the programs know its layout.
+    /// Array: recently allowed flows and verdicts. Each agent starts with empty ones, and only the programs know its layout.
     pub const POLICY_CACHE4: &str = "POLICY_CACHE4";
     pub const POLICY_CACHE6: &str = "POLICY_CACHE6";
+    /// Per-CPU array of 1: the verdict that one policy stage leaves for the next to cache.
+    pub const POLICY_VERDICT: &str = "POLICY_VERDICT";
     /// Hash: [`crate::connection::ConnectionKey`] -> [`crate::connection::ConnectionCounts`].
     pub const CONNECTIONS: &str = "CONNECTIONS";
     /// Array of [`crate::connection::ATTEMPT_SLOTS`]: [`crate::connection::Attempt`].
@@ -229,6 +231,7 @@ pub mod map {
         POLICY_FLOWS6,
         POLICY_CACHE4,
         POLICY_CACHE6,
+        POLICY_VERDICT,
         CONNECTIONS,
         ATTEMPTS,
         WATCHED,
@@ -247,6 +250,8 @@ pub mod global {
     pub const XDP_LOCAL_ONLY: &str = "XDP_LOCAL_ONLY";
     /// u32, 1 = the programs log each decision ([`crate::log`]). With 0, the verifier removes that code.
     pub const BPF_LOG: &str = "BPF_LOG";
+    /// u32, the size of maps POLICY_CACHE4 and POLICY_CACHE6 less one ([`crate::netpolicy::cache_sets`]).
+    pub const POLICY_CACHE_MASK: &str = "POLICY_CACHE_MASK";
 }
 
 /// Programs.

@@ -201,3 +201,17 @@ pub const FLOW_SECOND_IS_CLIENT: u32 = 1;
 pub const FLOW_PUBLISHED: u32 = 2;
 /// After this idle time (three minutes), replies no longer pass. TCP has no limit, because each SYN is evaluated.
 pub const FLOW_IDLE_TICKS: u32 = 168;
+
+/// The entries in one value of maps POLICY_CACHE4 and POLICY_CACHE6.
+pub const CACHE_WAYS: usize = 4;
+/// In [`PolicyFlowKey::proto`] of a cache entry: the key is a client, a server and a TCP port that the rules allow.
+pub const PROTO_VERDICT: u32 = 1 << 8;
+/// The index of a set replaces this many values of a key, so a cache cannot be smaller.
+pub const CACHE_SETS_MIN: u32 = 1 << 12;
+/// 4 MiB for IPv4 and 16 MiB for IPv6. More would not stay in a CPU's cache.
+const CACHE_SETS_MAX: u32 = 1 << 16;
+
+/// The size of each cache, a power of two, for flow maps of this size.
+pub fn cache_sets(flows: u32) -> u32 {
+    1 << (flows / 2).clamp(CACHE_SETS_MIN, CACHE_SETS_MAX).ilog2()
+}

@@ -5,15 +5,15 @@
 //! the calibration, and `bare` the yardstick: the least a balancer without a flow table can do, line by line the prototype
 //! of which ANCHORS.md gives the cost. So `again` does the same work for both, the helper's call that takes off what was grown included.
 //! `ask_again` and `unanswered` are the same for queries, which become their answers; `turn_around` is the least that a
-//! name server can do.
+//! name server can do. `next_flow` gives a segment the ports of one of many flows, for `tests/tests/packets/netpolicy/cost.rs`.
 #![cfg_attr(target_arch = "bpf", no_std, no_main)]
 
 #[cfg(target_arch = "bpf")]
 mod entry {
     use aya_ebpf::{
         EbpfContext as _,
-        bindings::{TC_ACT_OK, TC_ACT_SHOT, xdp_action, xdp_md},
-        btf_maps::{Array, HashMap, PerCpuArray, ProgramArray},
+        bindings::{BPF_F_MMAPABLE, TC_ACT_OK, TC_ACT_SHOT, xdp_action, xdp_md},
+        btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, ProgramArray},
         helpers::generated::{bpf_get_prandom_u32, bpf_redirect_peer, bpf_skb_change_tail, bpf_xdp_adjust_head},
         macros::{btf_map, classifier, xdp},
         programs::{TcContext, XdpContext},
@@ -98,6 +98,81 @@ mod entry {
 
     #[classifier]
     pub fn unanswered(_: TcContext) -> i32 {
+        TC_ACT_OK
+    }
+
+    /// The flows of `next_flow`. Flow `n` has client port `n % client_ports` and server port `n / client_ports`, each
+    /// above its first.
+    #[repr(C)]
+    pub struct Flows {
+        count: u32,
+        client_ports: u32,
+        first_client_port: u32,
+        first_server_port: u32,
+        /// 0 takes the flows in order.
+        is_random: u32,
+        next: u32,
+    }
+
+    #[btf_map]
+    static FLOWS: Array<Flows, 1> = Array::new();
+
+    #[classifier]
+    pub fn next_flow(c: TcContext) -> i32 {
+        let Some(flows) = FLOWS.get_ptr_mut(0) else { return TC_ACT_SHOT };
+        let d = c.data();
+        if d + PORT_AT + 4 > c.data_end() {
+            return TC_ACT_SHOT;
+        }
+        // SAFETY: the map's one value, and the bytes just checked. BPF loads and stores at any address.
+        unsafe {
+            let flows = &mut *flows;
+            let nth = if flows.is_random == 0 { flows.next } else { bpf_get_prandom_u32() };
+            flows.next = nth.wrapping_add(1);
+            let nth = nth.checked_rem(flows.count).unwrap_or(0);
+            let client = flows.first_client_port + nth.checked_rem(flows.client_ports).unwrap_or(0);
+            let server = flows.first_server_port + nth.checked_div(flows.client_ports).unwrap_or(0);
+            *((d + PORT_AT) as *mut u32) = (client << 16 | server).to_be();
+            ASKED.tail_call(&c, 0);
+        }
+        TC_ACT_SHOT
+    }
+
+    /// Has the layout of map POLICY_FLOWS4. The loader sets its size.
+    #[btf_map]
+    static BARE_FLOWS: LruHashMap<[u32; 4], [u32; 3], 1> = LruHashMap::new();
+
+    /// The least that tracking a new connection takes: one insertion.
+    #[classifier]
+    pub fn insert_flow(c: TcContext) -> i32 {
+        let d = c.data();
+        if d + PORT_AT + 4 > c.data_end() {
+            return TC_ACT_SHOT;
+        }
+        // SAFETY: inside the bytes just checked; BPF loads at any address.
+        let [src, dst, ports] = unsafe { *((d + SOURCE_AT) as *const [u32; 3]) };
+        if BARE_FLOWS.insert([src, dst, ports, 6], [0; 3], 0).is_ok() { TC_ACT_OK } else { TC_ACT_SHOT }
+    }
+
+    /// Has the size of map POLICY_CACHE4.
+    #[btf_map]
+    static BARE_SETS: Array<[u64; 8], 65_536, { BPF_F_MMAPABLE as usize }> = Array::new();
+
+    /// The least that a look-up in the cache takes: the flow's hash selects a line, and the result depends on it.
+    #[classifier]
+    pub fn read_set(c: TcContext) -> i32 {
+        let d = c.data();
+        if d + PORT_AT + 4 > c.data_end() {
+            return TC_ACT_SHOT;
+        }
+        // SAFETY: as in `insert_flow`.
+        let [src, dst, ports] = unsafe { *((d + SOURCE_AT) as *const [u32; 3]) };
+        let (Some([word, ..]), Some(flows)) = (BARE_SETS.get(mix(src, dst, ports) >> 16), FLOWS.get_ptr_mut(0)) else {
+            return TC_ACT_SHOT;
+        };
+        // The word is 0. The next packet waits for it, as it would wait for a verdict.
+        // SAFETY: the map's one value.
+        unsafe { (*flows).first_client_port += *word as u32 };
         TC_ACT_OK
     }
 

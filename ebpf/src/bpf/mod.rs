@@ -13,6 +13,7 @@ pub mod native;
 pub mod netpolicy;
 pub mod open;
 pub mod outcomes;
+pub mod policy_cache;
 pub mod pop6;
 pub mod remembered;
 pub mod skb;

@@ -1,10 +1,10 @@
 //! The maps of network policy. Tries take no memory while they are empty, and the agent sizes the flow maps when it loads
 //! the policy stages.
 
-use crate::bpf::{connections, log, lru::remember, maps::Maps, skb::Skb};
+use crate::bpf::{connections, log, lru::remember, maps::Maps, policy_cache, skb::Skb};
 use aya_ebpf::{
     btf_maps::{Array, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
-    helpers::generated::{bpf_jiffies64, bpf_ktime_get_coarse_ns},
+    helpers::generated::bpf_ktime_get_coarse_ns,
     macros::btf_map,
 };
 use remuda_abi::{
@@ -19,7 +19,7 @@ use remuda_ebpf::{
     ipv6::V6,
     tables::{PolicyFlows, PolicyTables},
     verdict::Verdict,
-    width::{V4, Width},
+    width::V4,
 };
 
 /// Overlay address or VIP -> its identity. Written by the agent.
@@ -37,52 +37,9 @@ static POLICY_FLOWS4: LruHashMap<PolicyFlowKey, PolicyFlow, 1024> = LruHashMap::
 #[btf_map]
 static POLICY_FLOWS6: LruHashMap<PolicyFlowKey<Ip6>, PolicyFlow, 1024> = LruHashMap::new();
 
-/// The flows that this CPU has checked last. An array look-up costs a fraction of one in a hash map.
+/// 0 -> what `policy_decide` leaves for `policy_check`.
 #[btf_map]
-static POLICY_CACHE4: PerCpuArray<Cached<u32>, { 1 << CACHE_BITS }> = PerCpuArray::new();
-#[btf_map]
-static POLICY_CACHE6: PerCpuArray<Cached<Ip6>, { 1 << CACHE_BITS }> = PerCpuArray::new();
-
-const CACHE_BITS: u32 = 8;
-/// A cached flow is valid for up to 2^8 jiffies (0.25 to 2.6 s), so its entry in the flow map stays in use.
-const PERIOD_BITS: u32 = 8;
-
-#[repr(C)]
-struct Cached<A> {
-    key: PolicyFlowKey<A>,
-    epoch: u32,
-    flags: u32,
-    period: u64,
-}
-
-#[inline(always)]
-fn period() -> u64 {
-    // SAFETY: no arguments. The verifier replaces the call with a load.
-    unsafe { bpf_jiffies64() >> PERIOD_BITS }
-}
-
-#[inline(always)]
-fn slot<W: Width>(key: &PolicyFlowKey<W::Addr>) -> u32 {
-    const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
-    let addresses = u64::from(W::fold(key.first_be)) << 32 | u64::from(W::fold(key.second_be));
-    ((addresses.swap_bytes() ^ u64::from(key.ports_be) << 16).wrapping_mul(GOLDEN_RATIO) >> (64 - CACHE_BITS)) as u32
-}
-
-#[inline(always)]
-fn cached<W: Width>(cell: &Cached<W::Addr>, key: &PolicyFlowKey<W::Addr>, epoch: u32) -> Option<u32> {
-    // VERIFIER: field by field, because LLVM would compare whole keys by a call of `memcmp`.
-    let differences = (cell.key.ports_be ^ key.ports_be) | (cell.key.proto ^ key.proto) | (cell.epoch ^ epoch);
-    let is_same = differences == 0 && cell.key.first_be == key.first_be && cell.key.second_be == key.second_be;
-    (is_same && cell.period == period()).then_some(cell.flags)
-}
-
-#[inline(always)]
-fn cache<A: Copy>(cell: Option<*mut Cached<A>>, key: &PolicyFlowKey<A>, epoch: u32, flags: u32) {
-    if let Some(cell) = cell {
-        // SAFETY: this CPU's cell; programs do not nest on one CPU.
-        unsafe { *cell = Cached { key: *key, epoch, flags, period: period() } }
-    }
-}
+static POLICY_VERDICT: PerCpuArray<[u32; 2], 1> = PerCpuArray::new();
 
 impl PolicyFlows<V4> for Maps {
     #[inline(always)]
@@ -100,11 +57,13 @@ impl PolicyFlows<V4> for Maps {
     }
     #[inline(always)]
     fn cached_flow(&self, key: &PolicyFlowKey, epoch: u32) -> Option<u32> {
-        cached::<V4>(POLICY_CACHE4.get(slot::<V4>(key))?, key, epoch)
+        policy_cache::place4(key, epoch)?.get()
     }
     #[inline(always)]
-    fn cache_flow(&self, key: &PolicyFlowKey, epoch: u32, flags: u32) {
-        cache(POLICY_CACHE4.get_ptr_mut(slot::<V4>(key)), key, epoch, flags);
+    fn cache_flow(&self, key: &PolicyFlowKey, epoch: u32, value: u32) {
+        if let Some(place) = policy_cache::place4(key, epoch) {
+            place.put(value);
+        }
     }
 }
 
@@ -124,11 +83,13 @@ impl PolicyFlows<V6> for Maps {
     }
     #[inline(always)]
     fn cached_flow(&self, key: &PolicyFlowKey<Ip6>, epoch: u32) -> Option<u32> {
-        cached::<V6>(POLICY_CACHE6.get(slot::<V6>(key))?, key, epoch)
+        policy_cache::place6(key, epoch)?.get()
     }
     #[inline(always)]
-    fn cache_flow(&self, key: &PolicyFlowKey<Ip6>, epoch: u32, flags: u32) {
-        cache(POLICY_CACHE6.get_ptr_mut(slot::<V6>(key)), key, epoch, flags);
+    fn cache_flow(&self, key: &PolicyFlowKey<Ip6>, epoch: u32, value: u32) {
+        if let Some(place) = policy_cache::place6(key, epoch) {
+            place.put(value);
+        }
     }
 }
 
@@ -153,6 +114,17 @@ impl PolicyTables for Maps {
     #[inline(always)]
     fn record_ruling(&self, key: &ConnectionKey, ruling: Ruling) {
         connections::ruling(key, ruling);
+    }
+    #[inline(always)]
+    fn leave_verdict(&self, verdict: [u32; 2]) {
+        if let Some(cell) = POLICY_VERDICT.get_ptr_mut(0) {
+            // SAFETY: this CPU's cell; programs do not nest on one CPU.
+            unsafe { *cell = verdict }
+        }
+    }
+    #[inline(always)]
+    fn left_verdict(&self) -> Option<[u32; 2]> {
+        POLICY_VERDICT.get(0).copied()
     }
 }
 

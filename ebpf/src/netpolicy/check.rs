@@ -5,7 +5,8 @@ use crate::{
     lb::vip,
     netpolicy::{
         flow,
-        handoff::{self, ACTION_MASK, PASSED, PUBLISHED},
+        handoff::{self, ACTION_MASK, PASSED, PUBLISHED, REPEATABLE},
+        repeat,
     },
     overlay::{
         delivery::to_host_stack,
@@ -35,18 +36,23 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
     let mut note = p.note();
     if note & PASSED == 0 {
         let decide = Stop::Stage(handoff::decide_stage::<W>());
-        if flow::is_opening(p, &flow)? {
-            return Err(decide);
-        }
-        let (key, side) = flow::key_of(&flow);
         let epoch = t.policy_epoch();
-        let flags = match PolicyFlows::<W>::cached_flow(t, &key, epoch) {
-            Some(flags) => flags,
-            None => stored::<W, T>(t, &key, epoch).ok_or(decide)?,
-        };
-        if flags & (FLOW_PUBLISHED | FLOW_SECOND_IS_CLIENT) == FLOW_PUBLISHED | side {
-            note |= PUBLISHED;
+        if flow::is_opening(p, &flow)? {
+            if note & PUBLISHED != 0 || !repeat::allows(t, host, &flow, epoch) {
+                return Err(decide);
+            }
+        } else {
+            let (key, side) = flow::key_of(&flow);
+            let flags = match PolicyFlows::<W>::cached_flow(t, &key, epoch) {
+                Some(flags) => flags,
+                None => stored::<W, T>(t, &key, epoch).ok_or(decide)?,
+            };
+            if flags & (FLOW_PUBLISHED | FLOW_SECOND_IS_CLIENT) == FLOW_PUBLISHED | side {
+                note |= PUBLISHED;
+            }
         }
+    } else if note & REPEATABLE != 0 {
+        repeat::remember(t, &flow);
     }
     forward(p, t, host, &mut flow, note)
 }

@@ -6,6 +6,7 @@ use crate::{
         flow,
         handoff::{self, ACTION_MASK, NO_REPLY, PASSED, PUBLISHED},
         judge::{self, Connection, Outcome},
+        repeat,
     },
     packet::{
         hook::Hook,
@@ -77,8 +78,9 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
     let is_misleading = is_lost & !is_reply & is_from_server(&flow);
     if !(is_misleading | is_ping | outcome.is_dns) {
         let flags = (side ^ u32::from(is_reply)) | (u32::from(outcome.is_published) * FLOW_PUBLISHED);
-        if !PolicyFlows::<W>::set_policy_flow(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags }) {
-            t.count(Counter::FlowInsertFailed);
+        flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags });
+        if is_opening & (flow.ip.proto == PROTO_TCP) & outcome.is_repeatable() {
+            repeat::offer(p, t, epoch, outcome.is_client_local);
         }
     }
     pass::<W, H>(p, label(&outcome, is_reply))
@@ -92,7 +94,7 @@ fn label(outcome: &Outcome, is_reply: bool) -> u32 {
 #[inline(always)]
 fn pass<W: Width, H: Hook>(p: &mut H, flags: u32) -> Result<Verdict, Stop> {
     p.set_note(p.note() | PASSED | flags);
-    Ok(Verdict::Stage(handoff::check_stage::<W>()))
+    Ok(handoff::to_check::<W, H>(p))
 }
 
 #[inline(always)]

@@ -8,11 +8,11 @@ use crate::{
         parse::{self, Flow},
         width::Width,
     },
-    tables::TablesOf,
+    tables::{PolicyFlows, TablesOf},
 };
 use remuda_abi::{
     addr::PROTO_TCP,
-    counter::DropReason,
+    counter::{Counter, DropReason},
     netpolicy::{FLOW_IDLE_TICKS, FLOW_SECOND_IS_CLIENT, PolicyFlow, PolicyFlowKey},
 };
 
@@ -47,6 +47,17 @@ pub(super) fn is_opening<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<boo
         return Ok(p.at::<IcmpHeader>(flow.l4)?.kind != W::MESSAGES.echo_reply);
     }
     Ok(parse::segment(p, flow)?.flags & (TCP_SYN | TCP_ACK) == TCP_SYN)
+}
+
+#[inline(always)]
+pub(super) fn store<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
+    t: &T,
+    key: &PolicyFlowKey<W::Addr>,
+    entry: &PolicyFlow,
+) {
+    if !PolicyFlows::<W>::set_policy_flow(t, key, entry) {
+        t.count(Counter::FlowInsertFailed);
+    }
 }
 
 #[inline(always)]

@@ -25,6 +25,8 @@ pub(crate) const PUBLISHED: u32 = LABEL_PUBLISHED;
 pub(super) const PASSED: u32 = 2;
 /// The packet has been found not to be a reply.
 pub(super) const NO_REPLY: u32 = 4;
+/// The verdict about this SYN is to be cached.
+pub(super) const REPEATABLE: u32 = 8;
 
 pub(super) const ACTION_MASK: u32 = 0x70;
 pub(super) const TO_ENDPOINT: u32 = 0x00;
@@ -67,6 +69,11 @@ pub(crate) fn from_outside<W: Width, H: Hook>(p: &mut H, to: &Local) -> Result<V
 pub(crate) fn with<W: Width, H: Hook>(p: &mut H, note: u32, target: u32) -> Verdict {
     p.set_note(note);
     p.set_target(target);
+    to_check::<W, H>(p)
+}
+
+#[inline(always)]
+pub(super) fn to_check<W: Width, H: Hook>(p: &mut H) -> Verdict {
     match W::ETHER_TYPE {
         ETH_IPV4 => p.jump::<{ Stage::PolicyCheck.index() }>(),
         _ => p.jump::<{ Stage::PolicyCheckV6.index() }>(),
@@ -75,7 +82,7 @@ pub(crate) fn with<W: Width, H: Hook>(p: &mut H, note: u32, target: u32) -> Verd
 }
 
 #[inline(always)]
-pub(super) fn check_stage<W: Width>() -> Stage {
+fn check_stage<W: Width>() -> Stage {
     if W::ETHER_TYPE == ETH_IPV4 { Stage::PolicyCheck } else { Stage::PolicyCheckV6 }
 }
 

@@ -42,6 +42,9 @@ impl<W: Width> Connection<W> {
 pub(super) struct Outcome {
     pub(super) ruling: Ruling,
     endpoint_id: u32,
+    pub(super) is_client_local: bool,
+    /// Both ends are in map POLICY_IDS.
+    has_identities: bool,
     is_ingress: bool,
     pub(super) is_client_outside: bool,
     /// The client is neither a container nor a host, so the connection record omits its address.
@@ -52,6 +55,13 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
+    /// Whether it allows without a record, and follows only from data that cannot change within an epoch. Routes and
+    /// the addresses of DNS names can.
+    #[inline(always)]
+    pub(super) fn is_repeatable(&self) -> bool {
+        self.has_identities & !self.is_published & (self.ruling.action() == ACTION_ALLOW)
+    }
+
     #[inline(always)]
     pub(super) fn drop_reason(&self) -> DropReason {
         match (self.ruling.action(), self.is_ingress) {
@@ -66,6 +76,8 @@ impl Outcome {
 const OUTSIDE: u32 = 1 << 16;
 /// Likewise: it is an address of this host.
 const THIS_HOST: u32 = 1 << 17;
+/// Likewise: it is in the overlay, but has no identity.
+const UNLISTED: u32 = 1 << 18;
 
 /// `is_ping`: the server is a VIP, for which this host answers.
 #[inline(always)]
@@ -79,6 +91,8 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     let mut outcome = Outcome {
         ruling: Ruling::OPEN,
         endpoint_id: client.endpoint_id,
+        is_client_local: client.endpoint_id != 0,
+        has_identities: (client.flags | server.flags) & (OUTSIDE | UNLISTED) == 0,
         is_ingress: false,
         is_client_outside: client.flags & OUTSIDE != 0,
         is_client_unnamed: client.flags & (OUTSIDE | IDENTITY_FORWARDED) != 0,
@@ -166,7 +180,7 @@ fn identity<W: Width, T: TablesOf<W>>(t: &T, host: &Host, ip_be: W::Addr) -> Ide
     if let Some(route) = route
         && matches!(route.kind(), RouteKind::Block | RouteKind::Pool | RouteKind::Vip)
     {
-        flags = 0;
+        flags = UNLISTED;
         if route.node_id == host.node_id {
             table = TABLE_CLOSED;
         }
@@ -176,7 +190,7 @@ fn identity<W: Width, T: TablesOf<W>>(t: &T, host: &Host, ip_be: W::Addr) -> Ide
 
 /// The key under which a flow that is translated per packet has the address that its client dialled.
 #[inline(always)]
-fn reply_key<W: Width>(host: &Host, c: &Connection<W>) -> FlowKey<W::Addr> {
+pub(super) fn reply_key<W: Width>(host: &Host, c: &Connection<W>) -> FlowKey<W::Addr> {
     FlowKey {
         vni: host.vni,
         src_be: c.server_be,

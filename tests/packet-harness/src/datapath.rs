@@ -95,7 +95,8 @@ impl Datapath {
         Self::try_load(&[], globals).expect("the datapath loads")
     }
 
-    fn try_load(sizes: &[(&str, u32)], globals: &[(&str, u32)]) -> Result<Datapath> {
+    /// With both.
+    pub fn try_load(sizes: &[(&str, u32)], globals: &[(&str, u32)]) -> Result<Datapath> {
         let (at, netns) = scratch_namespace().context("making the scratch namespace (root needed)")?;
         let model = world::model(&at);
         let is_like_all = sizes.is_empty() && globals.is_empty();

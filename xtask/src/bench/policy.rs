@@ -2,7 +2,7 @@
 
 use super::figure::figure;
 use super::report::Report;
-use crate::cargo;
+use crate::{build_ebpf, cargo};
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -11,6 +11,7 @@ const ROUNDS: usize = 7;
 
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
+    build_ebpf::build_bench()?;
     let mut report = Report::new("policy");
     collect(&mut report, "packets", "netpolicy::cost::")?;
     for _ in 0..ROUNDS {
@@ -25,6 +26,7 @@ pub(super) fn collect(report: &mut Report, suite: &str, filter: &str) -> Result<
     let args =
         ["test", "--release", "--workspace", "--test", suite, "--", "--test-threads=1", "--include-ignored", filter];
     let mut command = cargo::cargo(&args);
+    command.env("REMUDA_BENCH_OBJECT", cargo::at(build_ebpf::BENCH_OBJECT));
     command.env("REMUDA_POLICY_ROUNDS", ROUNDS.to_string()).stdin(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start cargo")?;
     let stderr = child.stderr.take().context("cargo's output is not piped")?;

@@ -29,12 +29,13 @@ pub(crate) fn replace_idle(
     idle: &MapData,
     pins: &Pins,
     pinned: &mut Pinned,
-    flows: u32,
+    entries: u32,
 ) -> Result<(), KernelError> {
-    let what = || format!("allocate map {name} for {flows} flows (set the size with `--conntrack-max`)");
+    let what = || format!("allocate map {name} with {entries} entries (set the size with `--conntrack-max`)");
     let info = idle.info().attempt(what)?;
-    if info.max_entries() != flows {
-        let new = bpf::create_lru_hash(name, (info.key_size(), info.value_size()), flows).attempt(what)?;
+    if info.max_entries() != entries {
+        let (kind, bytes) = (info.map_type().attempt(what)? as u32, (info.key_size(), info.value_size()));
+        let new = bpf::create_map(name, kind, bytes, entries, info.map_flags()).attempt(what)?;
         let path = pins.map(name);
         pinned.remove(&path)?;
         bpf::pin(&new, &path).attempt(what)?;

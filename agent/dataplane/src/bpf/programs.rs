@@ -12,9 +12,9 @@ mod socket_hooks;
 pub(crate) mod uplink_filters;
 pub(crate) mod variants;
 mod wireguard;
+mod xdp_link;
 
 use std::fs;
-use std::io;
 use std::path::Path;
 
 use aya::maps::{MapData, ProgramArray};
@@ -23,6 +23,7 @@ use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcError
 use aya::programs::{LinkOrder, Program, ProgramError, SchedClassifier, TcAttachType, Xdp, tc};
 use aya::{Ebpf, EbpfLoader};
 use remuda_abi::names::{global, map, program};
+use remuda_abi::netpolicy::cache_sets;
 use remuda_abi::stage::Stage;
 
 use self::probe::ENTRY_POINTS;
@@ -76,11 +77,14 @@ impl Programs {
     ) -> Result<(Programs, Maps, Takeover), KernelError> {
         pins.prepare()?;
         pins::recover_maps(pins)?;
+        netpolicy::discard_caches(pins)?;
         let object = remuda_ebpf_object::decompress();
         let mut layouts = layout::of_object(&object)?;
         layout::check(pins, &layouts)?;
         let (is_xdp_local_only, log_switch) = (u32::from(is_xdp_local_only), u32::from(has_log));
+        let cache_mask = cache_sets(flows) - 1;
         let mut loader = EbpfLoader::new();
+        loader.override_global(global::POLICY_CACHE_MASK, &cache_mask, true);
         loader.override_global(global::XDP_LOCAL_ONLY, &is_xdp_local_only, true);
         loader.override_global(global::BPF_LOG, &log_switch, true);
         let mut resize = |name: &'static str, entries: u32| {
@@ -96,8 +100,11 @@ impl Programs {
         FLOW_MAPS.iter().for_each(|name| resize(name, flows));
         FLOW_MAPS6.iter().for_each(|name| resize(name, if has_v6 { flows } else { capacity::IDLE }));
         let has_policy = netpolicy::is_enforced(pins);
-        resize(map::POLICY_FLOWS4, if has_policy { flows } else { capacity::IDLE });
-        resize(map::POLICY_FLOWS6, if has_policy && has_v6 { flows } else { capacity::IDLE });
+        for (is_v6, is_used) in [(false, has_policy), (true, has_policy && has_v6)] {
+            for (name, entries) in netpolicy::flow_maps(is_v6, flows) {
+                resize(name, if is_used { entries } else { capacity::IDLE });
+            }
+        }
         let takeover = Takeover::begin(&mut loader, pins, &layouts)?;
         let mut ebpf =
             loader.load(&object).attempt(|| "load the eBPF programs (requires the BPF features of Linux 6.1)")?;
@@ -321,28 +328,6 @@ impl Programs {
         let program = variant_for(program, device);
         let info = bpf::open_pinned(&self.link_pin(program, device)).and_then(|link| bpf::link_info(&link));
         info.is_ok_and(|i| i.target == device.index)
-    }
-
-    /// Attaches the XDP program to a device that has none, as a pinned link.
-    pub(crate) fn attach_xdp(&mut self, device: &Device, is_native: bool) -> io::Result<()> {
-        let pin = self.link_pin(program::UPLINK_XDP, device);
-        let program = self.program(program::UPLINK_XDP).map_err(io::Error::other)?;
-        let link = bpf::attach_xdp(program.fd().map_err(io::Error::other)?, device.index, is_native)?;
-        bpf::pin(&link, &pin)?;
-        self.pinned.add(&pin);
-        Ok(())
-    }
-
-    /// Takes our XDP program off a device by name; nothing there is fine.
-    pub(crate) fn detach_xdp(&mut self, device_name: &str) -> Result<(), KernelError> {
-        self.pinned.remove(&self.pins.link(&link_name(program::UPLINK_XDP, device_name)))
-    }
-
-    /// The id of the XDP program our link has on this very device.
-    pub(crate) fn xdp_on(&self, device: &Device) -> Option<u32> {
-        let link = bpf::open_pinned(&self.link_pin(program::UPLINK_XDP, device)).ok()?;
-        let info = bpf::link_info(&link).ok()?;
-        (info.target == device.index).then_some(info.program_id)
     }
 
     /// Names of the devices a program is attached to, by its pins.

@@ -13,19 +13,29 @@ const SINGLE_RUNS: usize = 3001;
 const IFINDEX_AT: usize = 40;
 
 /// C1 may reach C2 and ON_H2 on port 80. Each further rule has its own peer and port.
-fn with_rules(count: u32) -> Assignment {
+pub(super) fn with_rules(count: u32) -> Assignment {
     let rules = |peers: &[u32]| (1..count).map(|n| allow(&[100 + n], 1000 + n)).chain([allow(peers, 80)]).collect();
     assignment(vec![only(ONE, true, rules(&[TWO, REMOTE])), only(TWO, false, rules(&[ONE, REMOTE]))])
 }
 
-/// The mean duration of `repeat` runs, in nanoseconds.
-fn run(d: &Datapath, (name, ifindex): (&str, u32), packet: &[u8], repeat: u32) -> f64 {
+pub(super) fn context(ifindex: u32) -> [u8; IFINDEX_AT + 4] {
     let mut context = [0; IFINDEX_AT + 4];
     context[IFINDEX_AT..].copy_from_slice(&ifindex.to_ne_bytes());
-    let program: &SchedClassifier = d.ebpf.program(name).unwrap().try_into().unwrap();
+    context
+}
+
+/// The mean duration of `repeat` runs, in nanoseconds.
+fn run(d: &Datapath, hook: (&str, u32), packet: &[u8], repeat: u32) -> f64 {
+    run_in(&d.ebpf, hook, packet, repeat, REDIRECTED)
+}
+
+/// The same for a program of any object, which must return `code`.
+pub(super) fn run_in(object: &aya::Ebpf, (name, ifindex): (&str, u32), packet: &[u8], repeat: u32, code: i32) -> f64 {
+    let context = context(ifindex);
+    let program: &SchedClassifier = object.program(name).unwrap().try_into().unwrap();
     let options = TestRunOptions { data_in: Some(packet), ctx_in: Some(&context), repeat, ..TestRunOptions::new() };
     let result = program.test_run(options).unwrap();
-    assert_eq!(result.return_value as i32, REDIRECTED);
+    assert_eq!(result.return_value as i32, code);
     result.duration.as_nanos() as f64
 }
 
@@ -82,4 +92,6 @@ fn packets_pass_under_one_rule_and_under_ten_thousand() {
             }
         }
     }
+    drop(d);
+    many_flows::measure(rounds);
 }

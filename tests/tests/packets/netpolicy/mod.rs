@@ -1,8 +1,10 @@
 //! Network policy: the agent's tables in the loaded programs and in the library.
 
+mod cache;
 mod cost;
 mod flows;
 mod forwarded;
+mod many_flows;
 mod published;
 mod random;
 mod rules;

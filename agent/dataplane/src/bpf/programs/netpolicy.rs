@@ -2,7 +2,7 @@
 
 use aya::maps::Map;
 use remuda_abi::names::map;
-use remuda_abi::netpolicy::HOST_POLICY;
+use remuda_abi::netpolicy::{HOST_POLICY, cache_sets};
 use remuda_abi::stage::Stage;
 
 use super::{Programs, give_back_memory};
@@ -13,6 +13,19 @@ use crate::error::KernelError;
 /// Whether an earlier agent left policy switched on. Its stages must then be there before any link is renewed.
 pub(super) fn is_enforced(pins: &Pins) -> bool {
     layout::pinned_host(pins).is_some_and(|host| host.flags & HOST_POLICY != 0)
+}
+
+/// The maps of one address family that are allocated with its stages, and their sizes.
+pub(super) fn flow_maps(is_v6: bool, flows: u32) -> [(&'static str, u32); 2] {
+    let (table, cache) =
+        if is_v6 { (map::POLICY_FLOWS6, map::POLICY_CACHE6) } else { (map::POLICY_FLOWS4, map::POLICY_CACHE4) };
+    [(table, flows), (cache, cache_sets(flows))]
+}
+
+/// The caches of an earlier agent may have another layout, so they are never taken over. Its programs keep them until
+/// they are replaced.
+pub(super) fn discard_caches(pins: &Pins) -> Result<(), KernelError> {
+    [map::POLICY_CACHE4, map::POLICY_CACHE6].into_iter().try_for_each(|name| remove_if_there(&pins.map(name)))
 }
 
 impl Programs {
@@ -28,7 +41,9 @@ impl Programs {
         }
         self.has_policy = false;
         for stage in missing {
-            self.allocate_flows(if stage.is_v6() { map::POLICY_FLOWS6 } else { map::POLICY_FLOWS4 })?;
+            for (name, entries) in flow_maps(stage.is_v6(), self.flows) {
+                self.allocate(name, entries)?;
+            }
             self.load_stage(stage)?;
             self.pinned.add(&self.pins.program(stage.program()));
         }
@@ -39,11 +54,11 @@ impl Programs {
         Ok(())
     }
 
-    fn allocate_flows(&mut self, name: &'static str) -> Result<(), KernelError> {
-        let Some(Map::LruHashMap(idle)) = self.ebpf.map(name) else {
+    fn allocate(&mut self, name: &'static str, entries: u32) -> Result<(), KernelError> {
+        let Some(Map::LruHashMap(idle) | Map::Array(idle)) = self.ebpf.map(name) else {
             return Err(KernelError::Unusable(format!("the embedded eBPF object has no map {name}")));
         };
-        capacity::replace_idle(name, idle, &self.pins, &mut self.pinned, self.flows)
+        capacity::replace_idle(name, idle, &self.pins, &mut self.pinned, entries)
     }
 
     /// Releases the policy stages of an earlier agent that this one does not need, and with them their flow maps.
