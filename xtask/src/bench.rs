@@ -2,6 +2,7 @@
 
 mod conn;
 mod connect;
+mod cpu;
 mod dns;
 mod docker;
 mod faults;
@@ -33,13 +34,15 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 20] = [
+const ALL: [(&str, Bench); 22] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
     ("wire", overlay::wire::run),
     ("mss", overlay::mss::run),
     ("encryption", overlay::encryption::run),
     ("policy", policy::run),
+    ("requests", overlay::requests::run),
+    ("egress", overlay::egress::run),
     ("vip", vip::run),
     ("conn", conn::run),
     ("published", conn::published::run),
@@ -64,10 +67,10 @@ const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// Benchmarks to run: lb, overlay, wire, mss, encryption, policy, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, kubernetes (default: all)
+    /// Benchmarks to run: lb, overlay, wire, mss, encryption, policy, requests, egress, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, kubernetes (default: all)
     names: Vec<String>,
     /// Use the existing binaries of this profile. The dev profile is enough for benchmarks that measure only the kernel
-    /// programs, with an external load generator: lb, overlay, wire, mss and published
+    /// programs, with an external load generator: lb, overlay, wire, mss, requests and published
     #[arg(long)]
     no_build: bool,
 }

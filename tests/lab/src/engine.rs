@@ -45,6 +45,7 @@ pub struct Engine {
     files: PathBuf,
     socket: PathBuf,
     has_live_restore: bool,
+    has_bridge: bool,
 }
 
 impl Engine {
@@ -54,12 +55,24 @@ impl Engine {
 
     fn at(lab: &str, netns: &str, host_dir: &Path) -> Engine {
         let (files, socket) = (host_dir.join(FILES), host_dir.join(SOCKET));
-        Engine { lab: lab.to_owned(), netns: netns.to_owned(), files, socket, has_live_restore: true }
+        Engine {
+            lab: lab.to_owned(),
+            netns: netns.to_owned(),
+            files,
+            socket,
+            has_live_restore: true,
+            has_bridge: false,
+        }
     }
 
     /// The same engine, which starts without live-restore from now on. Swarm mode requires that.
     pub fn without_live_restore(self) -> Engine {
         Engine { has_live_restore: false, ..self }
+    }
+
+    /// The same engine, which starts with Docker's default bridge and iptables rules from now on.
+    pub fn with_bridge(self) -> Engine {
+        Engine { has_bridge: true, ..self }
     }
 
     /// Where its API listens.
@@ -175,12 +188,15 @@ impl Engine {
         waited.and_then(|answers| answers).or_else(|error| bail!("{error:#}\n{}", self.last_words()))
     }
 
-    /// No bridge and no rules: what it runs is connected by Remuda, or not at all. Its label `host` says where it runs.
+    /// By default, no bridge and no rules: only Remuda connects what it runs. Its label `host` says where it runs.
     fn flags(&self) -> Vec<String> {
         let below = |name: &str| self.files.join(name).display().to_string();
         let host = self.files.parent().and_then(Path::file_name).unwrap_or_default().display();
-        let mut flags: Vec<String> =
-            ["--bridge=none", "--iptables=false", "--ip-masq=false", "--exec-opt"].map(str::to_owned).to_vec();
+        let mut flags = Vec::new();
+        if !self.has_bridge {
+            flags.extend(["--bridge=none", "--iptables=false", "--ip-masq=false"].map(str::to_owned));
+        }
+        flags.push("--exec-opt".into());
         flags.push("native.cgroupdriver=cgroupfs".into());
         flags.push(format!("--label=host={host}"));
         flags.extend(self.has_live_restore.then(|| "--live-restore".into()));

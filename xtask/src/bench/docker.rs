@@ -1,7 +1,9 @@
 //! Stacks of containers from images, beside Swarm and `docker run`.
 
-mod swarm;
+pub mod plain;
+pub mod swarm;
 
+use self::plain::IMAGE as PEERS_IMAGE;
 use super::report::Report;
 use crate::{cargo, setup};
 use anyhow::{Context, Result, bail, ensure};
@@ -19,7 +21,6 @@ const FEW: usize = 6;
 const MANY: usize = 30;
 /// After this it is stuck.
 const LIMIT: Duration = Duration::from_secs(120);
-const PEERS_IMAGE: &str = "localhost/web";
 const WEB: &str = "services:\n  web:\n    image: localhost/web\n    ports: ['8081:80']\n    deploy: {replicas: 6}\n";
 
 const HMS_UP: &str = "remuda up -d of the HMS stack: time until the command returns";
@@ -41,7 +42,7 @@ pub fn run() -> Result<()> {
     let lab = Lab::up(&Options::new(LAB, HOSTS).with_docker())?;
     lab.load_image("rawmind/hms", 8080)?;
     lab.load_image(PEERS_IMAGE, 80)?;
-    let swarm = swarm::Swarm::up(HOSTS, PEERS_IMAGE)?;
+    let swarm = swarm::Swarm::of(plain::PlainDocker::up(HOSTS, |engine| engine)?)?;
     let mut report = Report::new("docker");
     for round in 0..ROUNDS {
         println!("round {} of {ROUNDS}", round + 1);

@@ -4,7 +4,8 @@
 //! The tables are a large service's: 100 backends on 100 other hosts, a ring of 65,488 slots, so that with many flows
 //! ring, backends and next hops are read all over. What was found on the way to the bound is in docs/internals/packet-path.md.
 
-mod tables;
+mod released;
+pub mod tables;
 mod tc;
 
 use anyhow::{Context, Result, ensure};
@@ -72,9 +73,13 @@ const ROWS: [(&str, &[Feature]); 12] = [
 
 pub fn run() -> Result<()> {
     build_ebpf::build_bench()?;
+    let first_release = crate::test::released::build_object(crate::test::released::FIRST)?;
     pin_to_one_cpu()?;
     let mut bench = Bench::load()?;
     let mut report = Report::new("lb");
+    released::compare(&mut bench, &first_release, &mut report)?;
+    // The other rows take minutes.
+    report.print();
     for round in 0..ROUNDS {
         eprintln!("round {} of {ROUNDS}", round + 1);
         for (name, features) in ROWS {
@@ -190,10 +195,13 @@ impl Bench {
     }
 
     fn count(&self, counter: Counter) -> Result<u64> {
-        let counters: PerCpuArray<&MapData, u64> =
-            self.product.map(map::COUNTERS).context("map COUNTERS")?.try_into()?;
-        Ok(counters.get(&counter.index(), 0)?.iter().sum())
+        count(&self.product, counter)
     }
+}
+
+fn count(object: &Ebpf, counter: Counter) -> Result<u64> {
+    let counters: PerCpuArray<&MapData, u64> = object.map(map::COUNTERS).context("map COUNTERS")?.try_into()?;
+    Ok(counters.get(&counter.index(), 0)?.iter().sum())
 }
 
 fn load(object: &str) -> Result<Ebpf> {

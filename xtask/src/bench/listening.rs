@@ -58,7 +58,7 @@ impl Scratch {
         let config = format!(
             "daemon off; master_process off; pid {dir}/nginx.pid; events {{}}\n\
              http {{ access_log off; sendfile on; tcp_nopush on; keepalive_requests 100000000; open_file_cache max=16;\n\
-             server {{ listen {port}; root {dir}; }} }}\n"
+             server {{ listen {port}; listen [::]:{port}; root {dir}; }} }}\n"
         );
         let path = format!("{dir}/nginx.conf");
         fs::write(&path, config)?;

@@ -1,9 +1,11 @@
 //! `bench overlay`: one TCP stream and one ping-pong between containers of two hosts, beside the hosts themselves and
 //! the kernel's VXLAN, under the three conditions (offloads on, TSO off, XDP attached), all interleaved in one run.
 
+pub mod egress;
 pub mod encryption;
 pub mod mss;
 mod pairs;
+pub mod requests;
 mod turns;
 pub mod wire;
 

@@ -129,3 +129,32 @@ impl Drop for BareHost {
         let _ = netns::delete(&self.0); // nobody is left to tell
     }
 }
+
+/// The least that a container behind NAT needs: a veth pair and a route, on a host of [`BareHost::masquerading`].
+pub struct RoutedContainer(String);
+
+impl RoutedContainer {
+    pub fn on(host: &BareHost) -> Result<Self> {
+        let built = Self(format!("{}-routed", host.0));
+        netns::add(&built.0)?;
+        let veth = format!("ip link add routed up type veth peer name eth0 netns {}", built.0);
+        for line in [&veth, "ip addr add 172.17.0.1/24 dev routed", "sysctl -qw net.ipv4.ip_forward=1"] {
+            words(&host.netns(), line)?;
+        }
+        for line in ["ip addr add 172.17.0.2/24 dev eth0", "ip link set eth0 up", "ip route add default via 172.17.0.1"]
+        {
+            words(&built.netns(), line)?;
+        }
+        Ok(built)
+    }
+
+    pub fn netns(&self) -> String {
+        format!("/run/netns/{}", self.0)
+    }
+}
+
+impl Drop for RoutedContainer {
+    fn drop(&mut self) {
+        let _ = netns::delete(&self.0); // An error cannot be returned from here.
+    }
+}

@@ -12,7 +12,7 @@ mod lint;
 mod plan;
 mod pool;
 mod prepare;
-mod released;
+pub mod released;
 mod report;
 pub mod sandbox;
 mod skips;

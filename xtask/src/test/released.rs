@@ -18,17 +18,27 @@ pub fn for_test(name: &str) -> Result<Option<(&'static str, PathBuf)>> {
     missing.map(|(commit, variable)| Ok((variable, build(commit)?))).transpose()
 }
 
-/// Returns the path of the release's `remuda`.
-fn build(commit: &str) -> Result<PathBuf> {
-    let dir = cargo::at("target/released").join(commit);
-    let (source, archive, target) = (dir.join("source"), dir.join("source.tar"), dir.join("target"));
-    println!("building release {commit} for the upgrade tests");
+/// Exports the release's source and returns the path of its eBPF object.
+pub fn build_object(commit: &str) -> Result<PathBuf> {
+    let dir = directory(commit);
+    let (source, archive) = (dir.join("source"), dir.join("source.tar"));
     fs::create_dir_all(&source).with_context(|| format!("creating {}", source.display()))?;
     let mut export = cargo::git(&["archive", commit, "--output"]);
     cargo::run(export.arg(&archive), &format!("cannot export commit {commit}; is this a shallow clone?"))?;
     cargo::run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&source), "cannot unpack the release")?;
     let (ebpf_dir, bin) = (source.join("ebpf"), remuda_ebpf_build::PRODUCT);
-    let object = remuda_ebpf_build::compile(&toolchain::find()?, &ebpf_dir, &target.join("ebpf"), bin)?;
+    remuda_ebpf_build::compile(&toolchain::find()?, &ebpf_dir, &dir.join("target/ebpf"), bin)
+}
+
+fn directory(commit: &str) -> PathBuf {
+    cargo::at("target/released").join(commit)
+}
+
+/// Returns the path of the release's `remuda`.
+fn build(commit: &str) -> Result<PathBuf> {
+    println!("building release {commit} for the upgrade tests");
+    let object = build_object(commit)?;
+    let (source, target) = (directory(commit).join("source"), directory(commit).join("target"));
     let mut build =
         cargo::cargo(&["build", "--locked", "--package", "remuda-cli", "--config", "profile.dev.debug=false"]);
     build.current_dir(&source).env("CARGO_TARGET_DIR", &target).env("REMUDA_EBPF_OBJECT", object);

@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use anyhow::{Context, Result, ensure};
-use remuda_lab::netns;
+use anyhow::Result;
 
 use super::{NODE_PORT, PUBLISHED, TARGET};
+use crate::bench::cpu;
 use crate::bench::fleet::Fleet;
-use crate::bench::listening::{Scratch, Server, number_before};
+use crate::bench::listening::{Scratch, Server};
 use crate::bench::nat_table::{NatTable, NodePort, Tool};
 use crate::bench::peers::KernelVxlan;
 use crate::bench::report::Report;
@@ -15,8 +15,6 @@ use crate::bench::report::Report;
 const ROUNDS: usize = 11;
 const PROXY_PORT: u16 = 8081;
 const BODY_BYTES: usize = 1024;
-/// The unit of /proc/stat.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 const DIRECT: &str = "no load balancer, host process";
 const REMOTE: &str = "remuda, remote backend";
@@ -63,7 +61,7 @@ pub fn run() -> Result<()> {
         eprintln!("round {} of {ROUNDS}", round + 1);
         for (name, host, port) in paths {
             let url = format!("http://{}:{port}/index.html", host.ip);
-            report.sample(name, "requests per CPU-second", measure(&fleet.client, &url)?);
+            report.sample(name, "requests per CPU-second", cpu::http_requests(&fleet.client, &url)?);
         }
     }
     RATIOS.iter().for_each(|(over, under)| report.ratio(&format!("{over} / {under}"), over, under));
@@ -79,22 +77,4 @@ fn haproxy(host: &str, scratch: &Scratch, backend: std::net::SocketAddr) -> Resu
     );
     fs::write(&path, config)?;
     Server::start(host, &["haproxy", "-db", "-f", &path.to_string_lossy()], &PROXY_PORT.to_string())
-}
-
-/// Requests per second of CPU time of the whole machine, which includes the client and the backend.
-fn measure(client: &str, url: &str) -> Result<f64> {
-    let before = busy_seconds()?;
-    let text = netns::output(client, &["taskset", "-c", "0", "wrk", "-t1", "-c64", "-d1s", url])?;
-    let spent = busy_seconds()? - before;
-    let requests = number_before(&text, " requests in")?;
-    ensure!(requests > 0.0 && !text.contains("Non-2xx") && !text.contains("Socket errors"), "{url} failed:\n{text}");
-    Ok(requests / spent)
-}
-
-fn busy_seconds() -> Result<f64> {
-    let stat = fs::read_to_string("/proc/stat")?;
-    let ticks: Vec<f64> = stat.split_whitespace().skip(1).map_while(|word| word.parse().ok()).collect();
-    let [user, nice, system, _idle, _iowait, irq, softirq] =
-        *ticks.first_chunk().context("/proc/stat is incomplete")?;
-    Ok((user + nice + system + irq + softirq) / TICKS_PER_SECOND)
 }

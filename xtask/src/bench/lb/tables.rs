@@ -127,6 +127,23 @@ pub fn write(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
         let index = port_index(proto, PORT).context("TCP and UDP have ports")?;
         array(ebpf, map::PORT_RINGS, [(index, Raw(PortRing::of(&frontend)))])?;
     }
+    write_backends(ebpf, features)
+}
+
+/// What the XDP program of the first release reads without features. Values have grown only at their end since then.
+pub fn write_first_release(ebpf: &mut Ebpf) -> Result<()> {
+    const HOST_WORDS: usize = 38;
+    const _: () = assert!(size_of::<[u32; HOST_WORDS]>() <= size_of::<Host>());
+    // SAFETY: `Host` is plain data and at least as long.
+    let host: [u32; HOST_WORDS] = unsafe { std::mem::transmute_copy(&host()) };
+    array(ebpf, map::HOST, [(0, host)])?;
+    let index = port_index(PROTO_TCP, PORT).context("TCP has ports")?;
+    array(ebpf, map::PORT_RINGS, [(index, Raw(PortRing::of(&frontend(&[]))))])?;
+    write_backends(ebpf, &[])
+}
+
+fn write_backends(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
+    let has = |feature| features.contains(&feature);
     array(ebpf, map::BACKENDS, (1..=BACKENDS).map(|id| (id, Raw(backend(id)))))?;
     let ways = (1..=BACKENDS).map(|id| next_hop(node_id(id), has(Feature::OtherInterface)));
     array(ebpf, map::NEXT_HOPS, ways.map(|way| (next_hop_slot(way.node_id), Raw(way))))?;

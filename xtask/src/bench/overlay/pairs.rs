@@ -1,7 +1,7 @@
 //! Two pairs of hosts with a container on each, so that two settings can be measured in the same seconds.
 
-use anyhow::{Context, Result};
-use remuda_api::assignment::{Container, Endpoint};
+use anyhow::Result;
+use remuda_api::assignment::{Assignment, Container, Endpoint};
 use remuda_lab::{Lab, assignment};
 
 use crate::bench::fleet::{self, Host, Place, START_LIMIT};
@@ -18,6 +18,13 @@ pub struct Pairs {
 impl Pairs {
     /// With `is_second_native`, the second pair uses native routing.
     pub fn up(is_second_native: bool) -> Result<Pairs> {
+        Self::with(|_, assigned| {
+            assigned.nodes.iter_mut().skip(2).for_each(|node| node.routes_natively = is_second_native);
+        })
+    }
+
+    /// `adjust` gets the index and the assignment of each host before its container starts.
+    pub fn with(adjust: impl Fn(usize, &mut Assignment)) -> Result<Pairs> {
         let lab = fleet::lab(HOSTS)?;
         let ip = |nth| assignment::address(nth, 2);
         for (index, host) in lab.host_names().into_iter().enumerate() {
@@ -25,8 +32,7 @@ impl Pairs {
             let endpoint = |nth| Endpoint { node_id: nth as u32 + 1, ip: ip(nth), ..fleet::endpoint(nth) };
             assigned.endpoints = (0..HOSTS).map(endpoint).collect();
             assigned.containers = vec![Container { ip: ip(index), ..fleet::container(index) }];
-            let second = assigned.nodes.get_mut(2..).context("the lab has too few hosts")?;
-            second.iter_mut().for_each(|node| node.routes_natively = is_second_native);
+            adjust(index, &mut assigned);
             lab.assign(host, &assigned)?;
         }
         for host in lab.host_names() {
