@@ -68,7 +68,7 @@ pub struct ServerOptions {
     pub vip_pools: Vec<Ipv4Network>,
     /// Overrides the pools above while the fleet is unused, and sets the tunnel port.
     pub network: NetworkOptions,
-    /// None: as the store has it. If it has none, a server with an IPv6 address chooses one.
+    /// None: as the store has it, at first none.
     pub ipv6_prefix: Option<Ipv6Prefix>,
     /// How long a host whose agent is silent keeps what runs there, as long as its kernel answers.
     pub control_lost_timeout: Duration,
@@ -92,7 +92,7 @@ impl ServerOptions {
         ServerOptions {
             data_dir,
             advertise,
-            listen: listen::socket::any(8443),
+            listen: SocketAddr::from(([0, 0, 0, 0], 8443)),
             tls_names: Vec::new(),
             overlay_pools: vec![pool([10, 42, 0, 0])],
             vip_pools: vec![pool([10, 43, 0, 0])],
@@ -166,10 +166,7 @@ impl Server {
 
 /// Opens everything and begins to serve. Errors are one sentence that says what to do.
 pub async fn start(mut options: ServerOptions) -> anyhow::Result<Server> {
-    if options.advertise.is_ipv6() {
-        // Published ports answer at IPv6 addresses only in a fleet with a prefix.
-        options.ipv6_prefix.get_or_insert(Ipv6Prefix::Auto);
-    }
+    options.listen = listen::socket::covering(options.listen, options.advertise);
     check_addresses(options.advertise, options.listen)?;
     if options.overlay_pools.is_empty() || options.vip_pools.is_empty() {
         bail!("a fleet needs at least one --overlay-pool and one --vip-pool");

@@ -54,8 +54,10 @@ impl View {
         self.addresses6.get(advertised).filter(|_| is_ipv6).map_or(advertised, String::as_str).to_owned()
     }
 
+    /// The advertised addresses always stay in the list, because a server need not listen on IPv6.
     fn servers(&self, is_ipv6: bool) -> Vec<String> {
-        self.servers.iter().map(|server| self.address(server, is_ipv6)).collect()
+        let second = self.servers.iter().filter_map(|server| self.addresses6.get(server)).filter(|_| is_ipv6);
+        second.chain(&self.servers).cloned().collect()
     }
 }
 

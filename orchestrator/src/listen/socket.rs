@@ -1,7 +1,7 @@
 //! The listening socket of the API.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
@@ -13,6 +13,12 @@ const BACKLOG: u32 = 1_024;
 /// Every address of both families.
 pub fn any(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))
+}
+
+/// `listen`, or [`any`] if that is `0.0.0.0` and the server advertises an IPv6 address. Other servers stay closed to IPv6
+/// unless they are told otherwise, because their firewall may have rules only for IPv4.
+pub fn covering(listen: SocketAddr, advertise: IpAddr) -> SocketAddr {
+    if advertise.is_ipv6() && listen.ip().is_unspecified() { any(listen.port()) } else { listen }
 }
 
 /// Listens on `address`. [`any`] includes IPv4 whatever `net.ipv6.bindv6only` is, and works on a kernel without IPv6.
@@ -38,8 +44,15 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn the_default_address_includes_ipv6_only_if_the_server_advertises_it() {
+        let default = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 8443));
+        assert_eq!(covering(default, Ipv4Addr::LOCALHOST.into()), default);
+        assert_eq!(covering(default, Ipv6Addr::LOCALHOST.into()), any(8443));
+    }
+
     #[tokio::test]
-    async fn the_default_address_accepts_ipv4_clients() {
+    async fn the_ipv6_wildcard_accepts_ipv4_clients() {
         let listener = bind(any(0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let _client = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.unwrap();

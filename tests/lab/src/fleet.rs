@@ -6,6 +6,7 @@ pub(crate) use self::join::{Join, join_host, join_line};
 use crate::clean::{MARK, bpf_root};
 use crate::engine::SOCKET;
 use crate::lab::DEFAULT;
+use crate::servers::listen_args;
 use crate::state::{Client, Host, Server, State};
 use crate::supervised::{find_servers_agent, is_servers_host, supervised_again};
 use crate::underlay::{EXTERNAL, Underlay, host_name, is_ipv6, with_port};
@@ -204,6 +205,7 @@ fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
     argv.extend(host_args(&first.data_dir, &first.name, &first.underlay_ip));
     argv.extend(engine_args(first.docker.as_deref()));
     argv.extend(["--xdp".into(), options.xdp.name().into()]);
+    argv.extend(listen_args(first));
     argv.extend(options.extra_args.iter().chain(&options.server_args).cloned());
     let pid = spawn(first, &first.data_dir, &argv, Stdio::null(), &[])?;
     first.agent_pid = pid;

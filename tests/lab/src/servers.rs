@@ -57,6 +57,12 @@ impl State {
     }
 }
 
+/// The flag with which a server on a dual-stack host also accepts IPv6.
+pub(crate) fn listen_args(host: &crate::Host) -> Vec<String> {
+    let is_dual_stack = host.underlay_ip6.is_some() && !crate::underlay::is_ipv6(&host.underlay_ip);
+    Vec::from_iter(is_dual_stack.then(|| format!("--listen=[::]:{API_PORT}")))
+}
+
 impl Lab {
     /// `server`, `server2` and so on.
     pub fn server_names(&self) -> Vec<String> {
@@ -159,7 +165,7 @@ impl Lab {
         ] {
             argv.extend([flag.to_owned(), value]);
         }
-        argv.extend(options.server_args.iter().cloned());
+        argv.extend(listen_args(host).into_iter().chain(options.server_args.iter().cloned()));
         let pid = fleet::spawn(host, &data_dir, &argv, Stdio::null(), &[])?;
         Ok(Server { pid, netns: host.netns.clone(), data_dir, argv })
     }

@@ -47,8 +47,8 @@ pub struct Args {
     /// Directory for the server's state, CA and first API key; its agent uses the subdirectory `agent`
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     pub data_dir: PathBuf,
-    /// Address on which the server accepts API clients and agents. `[::]` is every IPv4 and IPv6 address
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "[::]:8443")]
+    /// Address on which the server accepts API clients and agents. `[::]` adds IPv6, as does an advertised IPv6 address
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:8443")]
     pub listen: SocketAddr,
     /// Additional DNS name or IP address for the server's certificate, so that clients can use it in --api; repeatable
     #[arg(long = "tls-name", value_name = "NAME", value_parser = tls_name)]
@@ -65,7 +65,7 @@ pub struct Args {
     #[arg(long = "vip-pool", value_name = "CIDR")]
     pub vip_pools: Vec<Ipv4Network>,
     /// Enable IPv6 for containers and services with this /96 prefix, or with a random one (`auto`). An IPv6 address is
-    /// the prefix followed by the IPv4 address. The prefix cannot be changed later [default: `auto` if the server has
+    /// the prefix followed by the IPv4 address. The prefix cannot be changed later [default: `auto` if the first host has
     /// only IPv6]
     #[arg(long, value_name = "CIDR|auto")]
     ipv6_prefix: Option<Ipv6Prefix>,
@@ -205,7 +205,7 @@ impl Args {
         }
         // Only the uplinks are looked at; nothing is taken from a source.
         let source = AssignmentSource::File(PathBuf::new());
-        let options = self.host.options(self.data_dir.clone(), source)?;
+        let options = self.host.options(self.data_dir.join(AGENT_DIR), source)?;
         let uplinks = facts::uplinks(&options).map_err(Failure::new)?;
         Ok(uplinks.underlay_address())
     }

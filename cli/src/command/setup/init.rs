@@ -11,6 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use remuda_agent::{AgentOptions, AssignmentSource, admin};
 use remuda_api::authority;
+use remuda_orchestrator::listen::socket::covering;
 use remuda_orchestrator::members::Options;
 use remuda_orchestrator::members::config::Config;
 use remuda_orchestrator::servers::local;
@@ -94,7 +95,7 @@ async fn set_up(args: Args, token: Option<&str>) -> Outcome {
         }
     }
     if cluster.join.is_some() {
-        redeem_token(&record, &cluster, advertise, server.listen).await?;
+        redeem_token(&record, &cluster, advertise, covering(server.listen, advertise)).await?;
     }
     start_server(&record, &env)?;
     let connection = ConnectionArgs {
@@ -158,13 +159,13 @@ pub(super) fn env(
 }
 
 pub(super) fn check_addresses(server: &server::Args, advertise: IpAddr, is_running: bool) -> Result<(), Failure> {
-    let listen = server.listen;
+    let listen = covering(server.listen, advertise);
     if advertise.is_loopback() && !server.no_agent {
         return Err(Failure::usage(format!("other hosts cannot reach the loopback address {advertise}"))
             .advice("give an address of this host with --advertise"));
     }
     if listen.port() == 0 {
-        return Err(Failure::usage("--listen needs a fixed port").advice("the default is [::]:8443"));
+        return Err(Failure::usage("--listen needs a fixed port").advice("the default is 0.0.0.0:8443"));
     }
     remuda_orchestrator::server::check_addresses(advertise, listen).map_err(|why| Failure::usage(why.to_string()))?;
     let is_private = server.host.private_ip.is_some_and(|ip| listen.ip() == ip);
@@ -181,7 +182,7 @@ pub(super) fn check_addresses(server: &server::Args, advertise: IpAddr, is_runni
 }
 
 /// The address with which to test whether `listen` is free. A kernel may have no IPv6.
-pub(super) fn bindable(listen: SocketAddr) -> SocketAddr {
+fn bindable(listen: SocketAddr) -> SocketAddr {
     let lacks_ipv6 = listen.ip().is_unspecified() && TcpListener::bind((listen.ip(), 0)).is_err();
     if lacks_ipv6 { SocketAddr::from(([0, 0, 0, 0], listen.port())) } else { listen }
 }
@@ -277,7 +278,7 @@ mod tests {
         assert!(check("init", "127.0.0.1").is_err());
         assert!(check("init", "2001:db8::1").is_ok());
         assert!(check("init", "fe80::1").is_err());
-        assert!(check("init --listen 0.0.0.0:8443", "2001:db8::1").is_err());
+        assert!(check("init --listen 192.0.2.1:8443", "2001:db8::1").is_err());
         assert!(check("init --listen 0.0.0.0:0", "192.0.2.1").is_err());
         assert!(check("init --listen 192.0.2.2:8443", "192.0.2.1").is_err());
     }

@@ -45,7 +45,7 @@ pub async fn run(args: Args) -> Outcome {
     let token = Token::parse(&membership::read_token(Path::new("-"))?).cannot("use the token")?;
     let agent_dir = host::absolute(&args.agent_dir)?;
     let data_dir = server_dir(&agent_dir);
-    let listen = init::bindable(remuda_orchestrator::listen::socket::any(API_PORT));
+    let listen = remuda_orchestrator::listen::socket::covering(([0, 0, 0, 0], API_PORT).into(), args.advertise);
     let is_standing_by = membership::is_standing_by(&data_dir);
     if !is_standing_by {
         TcpListener::bind(listen).cannot(format!("listen on {listen}"))?;
