@@ -44,6 +44,11 @@ pub enum JoinError {
     #[error("hosts of environment {0} reach each other over IPv6, which this agent does not support: upgrade it")]
     LacksIpv6(String),
     #[error(
+        "a tunnel over IPv6 would leave containers an MTU below 1280 bytes: raise the MTU of the network between the \
+         hosts, or set an IPv4 address with --advertise"
+    )]
+    NoRoomForIpv6,
+    #[error(
         "the fleet's pool {pool} overlaps this host's route {route}, so containers could not reach that network: \
          remove the route, or join an environment with other pools (`remuda env create --overlay-pool CIDR --vip-pool \
          CIDR`), because a fleet's pools are fixed"
@@ -143,6 +148,9 @@ fn check(state: &State, facts: &HostFacts) -> Result<IpAddr, JoinError> {
     }
     let ip = underlay::check_address(state, facts)?;
     underlay::may_connect(state, facts, false)?;
+    if ip.is_ipv6() && !state.has_room_for_ipv6_header() {
+        return Err(JoinError::NoRoomForIpv6);
+    }
     let pools = state.fleet.pools();
     let routes: Vec<Ipv4Network> = facts.routes.iter().filter_map(|route| route.parse().ok()).collect();
     match alloc::overlaps(&pools, &routes).first() {

@@ -30,6 +30,15 @@ impl State {
         if self.uses_ipv6_underlay() { IPV6_EXTRA_BYTES } else { 0 }
     }
 
+    /// Whether containers keep the MTU that IPv6 needs if a pair of hosts begins to use IPv6.
+    pub fn has_room_for_ipv6_header(&self) -> bool {
+        // WireGuard pads to 16 bytes, so 20 bytes less on the underlay can be 32 less inside.
+        let lost_bytes = if self.fleet.encryption.active().is_some() { 32 } else { IPV6_EXTRA_BYTES };
+        self.fleet.prefix6.is_none()
+            || self.uses_ipv6_underlay()
+            || self.tunnel_mtu() >= TUNNEL_MTU_MIN_IPV6_BYTES + lost_bytes
+    }
+
     /// The size of the largest tunnel packet in bytes, with an outer IPv4 header: what the smallest uplink MTU leaves
     /// after encryption, or the path MTU if that is smaller.
     pub fn tunnel_mtu(&self) -> u32 {
@@ -40,5 +49,26 @@ impl State {
         // The narrow path may use IPv4, so the room for a longer header must not cost containers their IPv6.
         let floor = if self.fleet.prefix6.is_some() { TUNNEL_MTU_MIN_IPV6_BYTES } else { 0 };
         self.fleet.path_mtu.map_or(mtu, |path| mtu.min(path).min(path.saturating_sub(extra).max(floor)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::Node;
+    use super::*;
+
+    #[test]
+    fn an_outer_ipv6_header_must_leave_containers_the_mtu_of_ipv6() {
+        let has_room = |uplink_mtu, prefix6: Option<&str>| {
+            let (mut state, mut node) = (State::default(), Node::default());
+            node.facts.uplink_mtu = uplink_mtu;
+            state.nodes.insert(1, Arc::new(node));
+            Arc::make_mut(&mut state.fleet).prefix6 = prefix6.map(|prefix| prefix.parse().unwrap());
+            state.has_room_for_ipv6_header()
+        };
+        let prefix6 = Some("fd00:1::/96");
+        assert_eq!([has_room(1350, prefix6), has_room(1349, prefix6), has_room(1349, None)], [true, false, true]);
     }
 }
