@@ -75,7 +75,9 @@ impl Netlink {
         };
         let query = RouteMessageBuilder::<std::net::Ipv4Addr>::new().build();
         let routes = self.host_routes(query, destination4)?;
-        let routes6 = self.host_routes(RouteMessageBuilder::<Ipv6Addr>::new().build(), destination6)?;
+        let mut routes6 = self.host_routes(RouteMessageBuilder::<Ipv6Addr>::new().build(), destination6)?;
+        // Every new veth gets a link-local route, which is no change of the host's networks.
+        routes6.retain(|route| !route.destination.ip().is_unicast_link_local());
         Ok(Inventory { interfaces: devices.map(interface).collect(), routes, routes6 })
     }
 

@@ -169,11 +169,13 @@ fn local_address(
 }
 
 /// IPv4 if the host has it. A host that had IPv4 does not fall back to IPv6, because a late or expired DHCP lease would
-/// then cut it off from every peer that has only IPv4.
+/// then cut it off from every peer that has only IPv4. One that had only IPv6 keeps it, because a new IPv4 address may be
+/// that of a temporary VPN.
 fn default_address(previous: Previous, uplinks4: &[&Interface], uplinks6: &[&Interface]) -> Result<IpAddr, String> {
     let ip6 = stable_ip6(uplinks6, previous);
     let ip4 = addresses(uplinks4).filter_map(ipv4).find(|ip| ip6.is_none() || !is_translated_to_ipv6(*ip));
     match (ip4, ip6) {
+        (_, Some(ip)) if !previous.has_ipv4 && previous.ip6.is_some() => Ok(ip.into()),
         (Some(ip), _) => Ok(ip.into()),
         (None, Some(ip)) if previous.has_ipv4 => Err(format!(
             "this host used IPv4 before, but no interface has both a default route and an IPv4 address: restore them, \

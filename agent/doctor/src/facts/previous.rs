@@ -15,9 +15,14 @@ pub(super) struct Previous {
     pub(super) ip6: Option<Ipv6Addr>,
 }
 
-/// Without a readable file, there is no previous choice.
+/// The agent's stored assignment. Releases that wrote it without [`FILE`] used only IPv4.
+const ASSIGNMENT_FILE: &str = "assignment";
+
+/// A new host has no previous choice.
 pub(super) fn load(data_dir: &Path) -> Previous {
-    let text = std::fs::read_to_string(data_dir.join(FILE)).unwrap_or_default();
+    let Ok(text) = std::fs::read_to_string(data_dir.join(FILE)) else {
+        return Previous { has_ipv4: data_dir.join(ASSIGNMENT_FILE).exists(), ip6: None };
+    };
     Previous {
         has_ipv4: text.lines().any(|line| matches!(line.parse(), Ok(IpAddr::V4(_)))),
         ip6: text.lines().find_map(|line| line.parse().ok()),
@@ -36,6 +41,14 @@ pub fn update(data_dir: &Path, uplinks: &Uplinks) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_of_an_earlier_release_has_used_ipv4() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(!load(dir.path()).has_ipv4);
+        std::fs::write(dir.path().join(ASSIGNMENT_FILE), "").unwrap();
+        assert!(load(dir.path()).has_ipv4);
+    }
 
     #[test]
     fn the_choice_outlasts_a_start_without_ipv6() {

@@ -164,6 +164,12 @@ fn an_advertised_ipv6_address_makes_the_host_ipv6_only() {
 }
 
 #[test]
+fn a_host_that_had_only_ipv6_ignores_a_new_ipv4_address() {
+    let flags = Flags { previous: Previous { has_ipv4: false, ip6: "2001:db8::5".parse().ok() }, ..Flags::default() };
+    assert!(underlay(flags, &dual_stack(&["2001:db8::5"])).unwrap().starts_with("2001:db8::5"));
+}
+
+#[test]
 fn a_host_that_lost_ipv4_and_a_kubernetes_node_do_not_fall_back_to_ipv6() {
     let host = ipv6_only(&["2001:db8::5"]);
     let previous = Previous { has_ipv4: true, ip6: None };
