@@ -91,8 +91,16 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
 }
 
 /// Joins the fleet and stores this host's identity in the data directory. Starts nothing and does not touch the kernel.
-/// Returns the server's warnings about this host.
-pub async fn enroll(options: AgentOptions, server: &str, token: link::Token) -> anyhow::Result<Vec<String>> {
+pub async fn enroll(options: AgentOptions, server: &str, token: link::Token) -> anyhow::Result<()> {
+    enroll_with_warnings(options, server, token).await.map(drop)
+}
+
+/// As [`enroll`], and returns the server's warnings about this host.
+pub async fn enroll_with_warnings(
+    options: AgentOptions,
+    server: &str,
+    token: link::Token,
+) -> anyhow::Result<Vec<String>> {
     let uplinks = facts::uplinks(&options).map_err(anyhow::Error::msg)?;
     let _lock = preflight::data_dir(&options.data_dir)?;
     let host = Host { options, uplinks, engine: None };

@@ -38,7 +38,7 @@ pub mod source;
 pub mod telemetry;
 mod upkeep;
 
-pub use agent::{enroll, run};
+pub use agent::{enroll, enroll_with_warnings, run};
 pub use ingress::run_proxy;
 pub use names::keeper;
 pub use options::{AgentOptions, AssignmentSource, FlowRates, Xdp};

@@ -230,7 +230,7 @@ impl<'a> Gossip<'a> {
 
     /// A datagram that cannot be sent is a lost one: pings are repeated.
     fn send(&self, to: u16, datagram: &[u8]) {
-        let Some(ip) = self.talks.underlay_ip(to) else { return };
+        let Some(ip) = self.talks.address(to) else { return };
         let is_first = ip.is_ipv6() == self.own.underlay.first.is_ipv6();
         let socket = if is_first { Some(&self.socket) } else { self.second.as_ref() };
         if socket.is_some_and(|socket| socket.try_send_to(datagram, SocketAddr::new(ip, GOSSIP_PORT)).is_ok()) {

@@ -161,8 +161,13 @@ impl Talks {
         self.peers.keys().copied().collect()
     }
 
+    /// [`Talks::address`], if that is IPv4.
+    pub fn underlay_ip(&self, peer: u16) -> Option<std::net::Ipv4Addr> {
+        if let IpAddr::V4(ip) = self.address(peer)? { Some(ip) } else { None }
+    }
+
     /// Where datagrams to this peer go.
-    pub fn underlay_ip(&self, peer: u16) -> Option<IpAddr> {
+    pub fn address(&self, peer: u16) -> Option<IpAddr> {
         self.peers.get(&peer).map(|talk| talk.underlay.first)
     }
 

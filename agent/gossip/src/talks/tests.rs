@@ -247,7 +247,7 @@ fn a_peer_is_accepted_from_both_of_its_addresses_and_a_datagram_only_once() {
     let (mut a, mut b) = met();
     let [ip6, stranger] = ["2001:db8::2", "2001:db8::9"].map(|text| text.parse::<IpAddr>().expect("an address"));
     a.set_peers(&BTreeMap::from([(B, Addresses { first: ip6, second: Some(ip(B).into()) })]));
-    assert_eq!(a.underlay_ip(B), Some(ip6));
+    assert_eq!(a.address(B), Some(ip6));
     let [first, second] = [b"1", b"2"].map(|payload| b.write(A, payload, ms(1)).expect("a peer"));
     assert_eq!(a.receive(stranger, &first, ms(1)), Err(Refusal::SourceAddress.into()));
     assert_eq!(a.receive(ip6, &first, ms(1)).expect("accepted").payload, b"1");

@@ -88,7 +88,7 @@ pub async fn run(args: Args) -> Outcome {
             return Ok(());
         }
         changes.may_create(&data_dir.join(supervisor::LOCK_FILE));
-        remuda_agent::enroll(options, &address, token)
+        remuda_agent::enroll_with_warnings(options, &address, token)
             .await
             .map(|more| warnings.extend(more))
             .map_err(|error| Failure::multiline(&format!("cannot {error:#}")))
