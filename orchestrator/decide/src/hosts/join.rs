@@ -148,7 +148,7 @@ fn check(state: &State, facts: &HostFacts) -> Result<IpAddr, JoinError> {
     }
     let ip = underlay::check_address(state, facts)?;
     underlay::may_connect(state, facts, false)?;
-    if ip.is_ipv6() && !state.has_room_for_ipv6_header() {
+    if ip.is_ipv6() && !state.has_room_for_ipv6_header(Some(facts.uplink_mtu)) {
         return Err(JoinError::NoRoomForIpv6);
     }
     let pools = state.fleet.pools();

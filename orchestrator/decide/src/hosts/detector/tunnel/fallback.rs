@@ -95,7 +95,7 @@ impl Fallback {
     pub(super) fn evaluate(&mut self, state: &State, paths: &mut Paths, now_ms: u64) {
         self.moves.clear();
         let dual_stack = |id: &u32| state.nodes.get(id).filter(|node| node.is_dual_stack());
-        if state.host_without(FEATURE).is_some() || !state.has_room_for_ipv6_header() {
+        if state.host_without(FEATURE).is_some() || !state.has_room_for_ipv6_header(None) {
             self.pairs.clear();
             return;
         }
