@@ -166,12 +166,12 @@ impl Discovery {
         Ok(())
     }
 
-    /// The call `Discover`: a message at once, after every change, and as a heartbeat if there are other servers.
+    /// The call `Discover`: a message at once, after every change, and as a heartbeat if it lists several addresses.
     fn stream(self: Arc<Self>, is_ipv6: bool) -> Response {
         let messages = stream::unfold((self.view.subscribe(), true), move |(mut views, is_first)| {
             let discovery = self.clone();
             async move {
-                let has_heartbeat = views.borrow().servers.len() > 1;
+                let has_heartbeat = views.borrow().servers(is_ipv6).len() > 1;
                 if !is_first {
                     tokio::select! {
                         changed = views.changed() => changed.ok()?,

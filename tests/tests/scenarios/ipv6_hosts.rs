@@ -203,6 +203,8 @@ fn a_pair_without_a_common_family_is_reported_and_the_other_pairs_work() {
     assert_eq!(trace["verdict"], "dropped", "{trace}");
     let promoted = fleet.remuda(&["node", "promote", "h3"]).unwrap_err().to_string();
     assert!(promoted.contains("it has no IPv4 address"), "{promoted}");
+    let promoted = fleet.remuda(&["node", "promote", "h2"]).unwrap_err().to_string();
+    assert!(promoted.contains("would not accept the hosts with only IPv6"), "{promoted}");
     assert_eq!(events(&fleet, "host-tunnel-failed"), [Value::Null; 0]);
 }
 

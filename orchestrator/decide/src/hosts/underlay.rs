@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 3;
 
 /// The fix for hosts without a common address family.
 pub const NO_COMMON_FAMILY_FIX: &str = "give one of the two groups addresses in both families, or move it to another \
-    environment; an IPv6 address in --advertise makes a host use only IPv6";
+    environment; a host that has used only IPv6 needs an IPv4 address in --advertise to use both";
 /// The fix for a host with only IPv6 in a fleet without an IPv6 prefix.
 pub const NO_PREFIX_FIX: &str = "restart the server with `--ipv6-prefix auto`";
 
