@@ -47,10 +47,6 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
     let network = facts::network(&options).map_err(anyhow::Error::msg)?;
     let uplinks = network.uplinks.clone();
     let lock = preflight::data_dir(&options.data_dir)?;
-    // Before any assignment is stored, which without this record means that the host used IPv4.
-    if let Err(error) = facts::underlay::store(&options.data_dir, &uplinks) {
-        tracing::warn!(%error, "cannot store the underlay addresses; a restart may choose others");
-    }
     let engine = docker::engine(&options.data_dir, options.docker.as_deref()).await;
     let host = Host { options, uplinks, engine };
     let (problems, freshness) = (Problems::default(), Freshness::default());
@@ -72,6 +68,10 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
             }
             AssignmentSource::Server { address, token_file } => {
                 let identity = link::identity(&host, address, token_file.as_deref()).await?;
+                // A failed join must not fix the family, and an assignment without this record means IPv4.
+                if let Err(error) = facts::underlay::store(&host.options.data_dir, &host.uplinks) {
+                    tracing::warn!(%error, "cannot store the underlay addresses; a restart may choose others");
+                }
                 let assignments = stream::follow(&host, identity.clone(), problems.clone(), freshness.clone())?;
                 serve(&host, network, assignments, (Some(identity), None), (problems, freshness)).await
             }

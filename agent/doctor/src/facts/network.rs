@@ -174,8 +174,13 @@ fn local_address(
 fn default_address(previous: Previous, uplinks4: &[&Interface], uplinks6: &[&Interface]) -> Result<IpAddr, String> {
     let ip6 = stable_ip6(uplinks6, previous);
     let ip4 = addresses(uplinks4).filter_map(ipv4).find(|ip| ip6.is_none() || !is_translated_to_ipv6(*ip));
+    let had_only_ipv6 = !previous.has_ipv4 && previous.ip6.is_some();
     match (ip4, ip6) {
-        (_, Some(ip)) if !previous.has_ipv4 && previous.ip6.is_some() => Ok(ip.into()),
+        (_, Some(ip)) if had_only_ipv6 => Ok(ip.into()),
+        (Some(ip), None) if had_only_ipv6 => Err(format!(
+            "this host used only IPv6 before, but no interface has both a default route and a stable IPv6 address: \
+             restore them, or use IPv4 with --advertise {ip}"
+        )),
         (Some(ip), _) => Ok(ip.into()),
         (None, Some(ip)) if previous.has_ipv4 => Err(format!(
             "this host used IPv4 before, but no interface has both a default route and an IPv4 address: restore them, \

@@ -167,6 +167,8 @@ fn an_advertised_ipv6_address_makes_the_host_ipv6_only() {
 fn a_host_that_had_only_ipv6_ignores_a_new_ipv4_address() {
     let flags = Flags { previous: Previous { has_ipv4: false, ip6: "2001:db8::5".parse().ok() }, ..Flags::default() };
     assert!(underlay(flags, &dual_stack(&["2001:db8::5"])).unwrap().starts_with("2001:db8::5"));
+    assert!(underlay(flags, &host()).unwrap_err().ends_with("--advertise 192.168.77.2"));
+    assert!(underlay(Flags { previous: flags.previous, ..advertising("192.168.77.2") }, &host()).is_ok());
 }
 
 #[test]
