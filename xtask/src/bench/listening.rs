@@ -14,9 +14,17 @@ const LISTEN_LIMIT: Duration = Duration::from_secs(10);
 
 /// Waits until something listens on this TCP port in the namespace.
 pub fn wait_listening(netns: &str, port: &str) -> Result<()> {
-    let filter = format!("sport = :{port}");
-    wait_for(&format!("a server listens on port {port}"), LISTEN_LIMIT, || {
-        let found = netns::output(netns, &["ss", "-Hltn", &filter])?;
+    wait_for_socket(netns, &format!("sport = :{port}"))
+}
+
+/// The same for one IPv4 address, where other servers in the namespace use the port too.
+pub fn wait_listening_at(netns: &str, address: &str, port: &str) -> Result<()> {
+    wait_for_socket(netns, &format!("src {address}:{port}"))
+}
+
+fn wait_for_socket(netns: &str, filter: &str) -> Result<()> {
+    wait_for(&format!("a server listens with {filter}"), LISTEN_LIMIT, || {
+        let found = netns::output(netns, &["ss", "-Hltn", filter])?;
         Ok((!found.trim().is_empty()).then_some(()))
     })
 }

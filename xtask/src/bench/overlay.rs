@@ -3,6 +3,7 @@
 
 pub mod egress;
 pub mod encryption;
+mod minimal;
 pub mod mss;
 mod pairs;
 pub mod requests;
@@ -146,8 +147,11 @@ fn streams(condition: &str, options: &[&str], paths: &[Path], report: &mut Repor
             let bits = bits.with_context(|| format!("iperf3 over {} gave no result: {}", path.name, json["error"]))?;
             report.sample(&format!("throughput ({condition}), {}", path.name), "Gb/s", bits / share / 1e9);
         }
-        let mean = (after.0 - before.0) / (after.1 - before.1).max(1.0) / 1024.0;
-        report.sample(&format!("mean received packet size ({condition}), remuda"), "KiB", mean);
+        // The counters would include the packets of another path to the same namespace.
+        if paths.iter().filter(|path| path.server == ours.server).count() == 1 {
+            let mean = (after.0 - before.0) / (after.1 - before.1).max(1.0) / 1024.0;
+            report.sample(&format!("mean received packet size ({condition}), remuda"), "KiB", mean);
+        }
     }
     Ok(())
 }
@@ -192,7 +196,7 @@ impl Servers {
         }
         let servers = Self(children);
         for port in ["5201", SOCKPERF_PORT] {
-            super::listening::wait_listening(netns, port)?;
+            super::listening::wait_listening_at(netns, address, port)?;
         }
         Ok(servers)
     }

@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use remuda_lab::{Engine, netns, underlay::BEYOND};
+use remuda_lab::{Engine, netns, underlay::BEYOND, wait_for};
 
 use super::{Path, path, streams};
 use crate::bench::connect;
 use crate::bench::docker::plain::{self, IMAGE, PlainDocker};
-use crate::bench::fleet::Fleet;
+use crate::bench::fleet::{Fleet, START_LIMIT};
+use crate::bench::listening::Scratch;
 use crate::bench::peers::{BareHost, RoutedContainer};
 use crate::bench::report::Report;
 
@@ -33,6 +34,7 @@ pub fn run() -> Result<()> {
     docker.engines[0].docker(&["run", "--detach", IMAGE])?;
     let (bridged, beside_docker) = (plain::place(&docker.engines[0], "bridge")?, &docker.lab.state.client);
     let fleet = Fleet::two_containers()?;
+    copy_iptables(&docker.lab.state.hosts[0].netns, &fleet.hosts[0].netns)?;
     let host = BareHost::masquerading("nat", MASQUERADING, &fleet.hosts[0].link_netns)?;
     let routed = RoutedContainer::on(&host)?;
     for address in SERVERS {
@@ -60,6 +62,18 @@ pub fn run() -> Result<()> {
     }
     report.print();
     report.save()
+}
+
+/// Gives a fleet host the rules of Docker's engine, which runs on real ones, and waits until the agent has added its own.
+fn copy_iptables(from: &str, to: &str) -> Result<()> {
+    let scratch = Scratch::new("egress")?;
+    let (rules, file) = (netns::output(from, &["iptables-save"])?, scratch.0.join("rules"));
+    ensure!(rules.contains("DOCKER-USER"), "Docker's engine has created no iptables rules");
+    std::fs::write(&file, rules)?;
+    netns::output(to, &["iptables-restore", &file.display().to_string()])?;
+    wait_for("the agent admits its traffic in Docker's chain", START_LIMIT, || {
+        Ok((netns::output(to, &["iptables", "-S", "DOCKER-USER"])?.matches("remuda0").count() == 2).then_some(()))
+    })
 }
 
 /// The server must see the address of the client's host.

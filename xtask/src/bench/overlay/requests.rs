@@ -24,7 +24,7 @@ use crate::bench::listening::{Scratch, Server, number_before};
 use crate::bench::peers::BareHost;
 use crate::bench::report::Report;
 
-const ROUNDS: usize = 11;
+const ROUNDS: usize = 21;
 const BODY_BYTES: usize = 1024;
 const REDIS_REQUESTS: u32 = 80_000;
 const HTTP_PORT: u16 = 80;

@@ -14,6 +14,8 @@ use super::{ON_FIRST_CORE, Path};
 
 /// Long beside what a stream has under way when it is stopped; a whole circle is shorter than TCP's patience (200 ms).
 const TURN: Duration = Duration::from_millis(40);
+/// With more than five paths, the turns are shortened to fit into this.
+const CIRCLE: Duration = Duration::from_millis(200);
 
 /// What a client printed, which has the turns of the others in it.
 pub struct Said {
@@ -27,11 +29,11 @@ pub fn in_turns(paths: &[&Path], command: &[&str], alone: Duration) -> Result<Ve
     let mut clients = paths.iter().map(|path| Client::start(path, command)).collect::<Result<Vec<_>>>()?;
     std::thread::sleep(alone);
     clients.iter().try_for_each(|client| client.signal(Signal::SIGSTOP))?;
-    let begin = Instant::now();
+    let (begin, turn) = (Instant::now(), TURN.min(CIRCLE / paths.len().max(1) as u32));
     loop {
         let mut are_over = true;
         for client in &mut clients {
-            are_over &= client.take_turn()?;
+            are_over &= client.take_turn(turn)?;
         }
         if are_over {
             break;
@@ -57,11 +59,11 @@ impl Client {
     }
 
     /// Whether it had ended; its turn passes all the same, so that shares stay what they were.
-    fn take_turn(&mut self) -> Result<bool> {
+    fn take_turn(&mut self, turn: Duration) -> Result<bool> {
         let (begin, has_ended) = (Instant::now(), self.child.try_wait()?.is_some());
         let signal = |signal| if has_ended { Ok(()) } else { self.signal(signal) };
         signal(Signal::SIGCONT)?;
-        std::thread::sleep(TURN);
+        std::thread::sleep(turn);
         signal(Signal::SIGSTOP)?;
         self.had += begin.elapsed();
         Ok(has_ended)

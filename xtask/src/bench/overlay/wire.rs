@@ -1,4 +1,4 @@
-//! `bench wire`: native routing, the tunnel and a host's own traffic, compared with hosts that run nothing.
+//! `bench wire`: native routing, the tunnel and a host's own traffic, compared with hosts that have no agent.
 
 use anyhow::{Context, Result, ensure};
 use aya::maps::{Map, MapData, PerCpuArray};
@@ -7,7 +7,7 @@ use remuda_abi::names::map;
 use remuda_lab::{netns, wait_for};
 
 use super::pairs::Pairs;
-use super::{Path, ROUNDS, path, ping_pongs, streams};
+use super::{Path, ROUNDS, minimal, path, ping_pongs, streams};
 use crate::bench::fleet::{Host, START_LIMIT};
 use crate::bench::peers::BareHost;
 use crate::bench::report::Report;
@@ -15,30 +15,39 @@ use crate::bench::xdp_pass;
 
 const BARE: &str = "hosts that run nothing";
 const MASQUERADING: &str = "hosts with one masquerade rule";
+const EMPTY_HOOKS: &str = "minimal: the rule and empty tc programs";
+const VXLAN: &str = "minimal: the rule and a VXLAN device";
 const HOSTS: &str = "host to host, agent running";
 const TUNNEL: &str = "remuda, tunnel";
 const NATIVE: &str = "remuda, native";
 /// Each is reported as the first divided by the second.
 const RATIOS: [(&str, &str); 8] = [
-    (NATIVE, HOSTS),
-    (TUNNEL, HOSTS),
-    (NATIVE, BARE),
-    (TUNNEL, BARE),
-    (HOSTS, BARE),
-    (MASQUERADING, BARE),
-    (HOSTS, MASQUERADING),
     (NATIVE, MASQUERADING),
+    (TUNNEL, MASQUERADING),
+    (HOSTS, MASQUERADING),
+    (EMPTY_HOOKS, MASQUERADING),
+    (VXLAN, MASQUERADING),
+    (HOSTS, EMPTY_HOOKS),
+    (TUNNEL, VXLAN),
+    (MASQUERADING, BARE),
 ];
+/// The addresses of two pairs of hosts without an agent. The second pair gets the empty programs.
+const MASQUERADING_IPS: [&str; 4] = ["10.99.5.1", "10.99.5.2", "10.99.5.3", "10.99.5.4"];
 
 pub fn run() -> Result<()> {
     let pairs = Pairs::up(true)?;
     let (hosts, containers, client) = (&pairs.hosts, &pairs.containers, pairs.lab.netns("client")?);
     let other = BareHost::beside(&client, &hosts[0].link_netns)?;
-    let from = BareHost::masquerading("nat1", "10.99.5.1", &hosts[0].link_netns)?;
-    let to = BareHost::masquerading("nat2", "10.99.5.2", &hosts[0].link_netns)?;
+    let masquerading = |(nth, ip)| BareHost::masquerading(&format!("nat{nth}"), ip, &hosts[0].link_netns);
+    let without_agent = MASQUERADING_IPS.into_iter().enumerate().map(masquerading).collect::<Result<Vec<_>>>()?;
+    let nat: Vec<String> = without_agent.iter().map(BareHost::netns).collect();
+    minimal::tunnel([&nat[0], &nat[1]], [MASQUERADING_IPS[0], MASQUERADING_IPS[1]])?;
+    let _hooks = minimal::hooks([&nat[2], &nat[3]])?;
     let paths = [
         path(BARE, &client, &other.netns(), BareHost::ADDRESS)?,
-        path(MASQUERADING, &from.netns(), &to.netns(), "10.99.5.2")?,
+        path(MASQUERADING, &nat[0], &nat[1], MASQUERADING_IPS[1])?,
+        path(EMPTY_HOOKS, &nat[2], &nat[3], MASQUERADING_IPS[3])?,
+        path(VXLAN, &nat[0], &nat[1], minimal::TUNNEL_IPS[1])?,
         path(HOSTS, &hosts[0].netns, &hosts[1].netns, &hosts[1].ip)?,
         path(TUNNEL, &containers[0].netns, &containers[1].netns, &containers[1].ip)?,
         path(NATIVE, &containers[2].netns, &containers[3].netns, &containers[3].ip)?,
@@ -49,7 +58,7 @@ pub fn run() -> Result<()> {
         Ok((fallbacks(&hosts[2..])? == before).then_some(()))
     })?;
     let before = fallbacks(&hosts[2..])?;
-    let peers = [client, other.netns(), from.netns(), to.netns()];
+    let peers = [client, other.netns()].into_iter().chain(nat);
     let machines: Vec<String> = hosts.iter().map(|host| host.netns.clone()).chain(peers).collect();
     let mut report = Report::new("wire");
     latencies(&paths, &mut report)?;
