@@ -19,7 +19,11 @@ fn service(id: u32, name: &str, targets: &[(&str, &str)], external_name: &str) -
         hostname: (*hostname).into(),
         ports: ports.clone(),
     };
-    let names = ClusterNames { targets: targets.iter().map(target).collect(), external_name: external_name.into() };
+    let names = ClusterNames {
+        targets: targets.iter().map(target).collect(),
+        external_name: external_name.into(),
+        endpoints: Vec::new(),
+    };
     Service { id, stack: "shop".into(), name: name.into(), cluster_names: Some(Box::new(names)), ..Service::default() }
 }
 

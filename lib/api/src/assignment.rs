@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::image::Registry;
 pub use blob::{Blob, File};
 pub use check::Check;
-pub use cluster_names::{ClusterNames, NameTarget, NamedPort};
+pub use cluster_names::{ClusterNames, NameTarget, NamedEndpoint, NamedPort, address_label};
 pub use container::Container;
 pub use copy::{COPIES_FEATURE, StateCopy};
 pub use delta::{ApplyError, Delta};
@@ -172,6 +172,10 @@ pub struct Environment {
     #[prost(bool, tag = "10")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub is_published_by_identity: bool,
+    /// If set, egress rules apply to DNS queries, and they match the DNS server by this [`Identity`] or by its address.
+    #[prost(uint32, optional, tag = "119")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_identity: Option<u32>,
 }
 
 /// A host of the environment.
@@ -291,6 +295,11 @@ pub struct Endpoint {
     #[prost(uint32, tag = "101")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub port: u32,
+    /// Of a container that the CNI plugin attaches: its connections to services are translated per packet, so that a
+    /// proxy in its network namespace sees the dialled address.
+    #[prost(bool, tag = "102")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_per_packet: bool,
 }
 
 impl Assignment {

@@ -129,6 +129,7 @@ fn environment(state: &State) -> Environment {
         routed_clients: state.fleet.settings.routed_clients.clone(),
         is_published_by_identity: state.fleet.settings.published_policy
             == remuda_api::policy::PublishedPolicy::Identity,
+        dns_identity: None,
     }
 }
 

@@ -12,6 +12,29 @@ pub struct ClusterNames {
     /// The target of a CNAME record. Empty if the service has `targets` instead.
     #[prost(string, tag = "2")]
     pub external_name: String,
+    /// The ready endpoints behind a cluster IP. Each has a name below the service's.
+    #[prost(message, repeated, tag = "3")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<NamedEndpoint>,
+}
+
+/// An endpoint behind a cluster IP. A cluster has many, so it holds less than a [`NameTarget`].
+#[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct NamedEndpoint {
+    #[prost(string, tag = "1")]
+    pub ip: String,
+    /// If it is empty, the endpoint's label is [`address_label`].
+    #[prost(string, tag = "2")]
+    pub hostname: String,
+    /// The port numbers in the SRV records of its name.
+    #[prost(uint32, repeated, tag = "3")]
+    pub ports: Vec<u32>,
+}
+
+/// The label of an endpoint that has no host name, such as `10-244-1-5`.
+pub fn address_label(ip: &str) -> String {
+    ip.replace(['.', ':'], "-")
 }
 
 /// One address of a service's name.
@@ -28,7 +51,7 @@ pub struct NameTarget {
     pub ports: Vec<NamedPort>,
 }
 
-/// A port that is found as `_NAME._PROTOCOL` below its service's name.
+/// A port in the SRV records of its service's name and, unless `name` is empty, of `_NAME._PROTOCOL` below it.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NamedPort {

@@ -10,7 +10,7 @@ use crate::objects::{Protocol, Service, Slice};
 pub(super) fn cluster_names(service: &Service, slices: &[&Slice]) -> ClusterNames {
     if !service.external_name.is_empty() {
         let external_name = service.external_name.trim_end_matches('.').into();
-        return ClusterNames { external_name, targets: Vec::new() };
+        return ClusterNames { external_name, ..ClusterNames::default() };
     }
     let target = |ip: &IpAddr| {
         let ports = service.ports.iter().filter_map(|port| named(&port.name, port.protocol, port.port));
@@ -21,7 +21,7 @@ pub(super) fn cluster_names(service: &Service, slices: &[&Slice]) -> ClusterName
         targets = endpoints(slices);
     }
     targets.iter_mut().for_each(|target| target.ports.shrink_to_fit());
-    ClusterNames { targets, external_name: String::new() }
+    ClusterNames { targets, ..ClusterNames::default() }
 }
 
 /// The ready endpoints of a headless service. One without a host name is named after its address.
