@@ -163,6 +163,7 @@ fn records(view: &View, found: Found, kind: u16) -> Vec<Record> {
             origins.iter().filter_map(binding).map(|binding| bound(kind, binding)).collect()
         }
         (_, Found::Records(records)) => records.into_iter().filter(|record| kind_of(record) == kind).collect(),
+        (_, Found::ClusterService(named)) => records(view, Found::Records(named.records(kind)), kind),
         (_, Found::Alias(name)) => vec![Record::Cname(name.to_owned())],
         (PTR, Found::Name(name)) => vec![Record::Ptr(name.to_owned())],
         (SOA, Found::Apex | Found::Zone) => vec![Record::Soa],

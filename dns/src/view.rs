@@ -281,7 +281,7 @@ impl View {
         self.environment = label(named.filter(|name| !name.is_empty()).unwrap_or("default"));
         self.has_metadata = assignment.environment.as_ref().is_some_and(|environment| environment.has_metadata);
         let Some(fleet) = &assignment.fleet else { return };
-        self.cluster = Cluster::new(&fleet.cluster_domain);
+        self.cluster = Cluster::new(&fleet.cluster_domain, &fleet.dns_ip);
         self.dns_ip = self.read(format_args!("fleet dns_ip"), &fleet.dns_ip);
         for pool in fleet.overlay_pools.iter().chain(&fleet.vip_pools) {
             match pool.parse() {

@@ -1,9 +1,10 @@
-//! The naming rules of a Kubernetes cluster domain: version 1.1.0 of the Kubernetes DNS specification.
+//! The naming rules of a Kubernetes cluster domain: version 1.1.0 of the Kubernetes DNS specification, and the
+//! further records that programs expect from CoreDNS.
 //!
 //! | Name below the domain | Records |
 //! |---|---|
-//! | `SERVICE.NAMESPACE.svc` | The cluster IPs, the ready endpoints of a headless service, or a CNAME |
-//! | `HOSTNAME.SERVICE.NAMESPACE.svc` | An endpoint of a headless service |
+//! | `SERVICE.NAMESPACE.svc` | The cluster IPs, the ready endpoints of a headless service, or a CNAME; SRV for all ports |
+//! | `HOSTNAME.SERVICE.NAMESPACE.svc` | A ready endpoint, and SRV for its ports |
 //! | `_PORT._PROTOCOL.SERVICE.NAMESPACE.svc` | SRV, for named ports |
 //! | `1-2-3-4.NAMESPACE.pod` | That address |
 //! | `dns-version` | TXT: the version of the specification |
@@ -11,11 +12,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use remuda_api::assignment::{NamedPort, Service};
+use remuda_api::assignment::{NamedPort, Service, address_label};
 
 use super::meaning::Found;
 use super::reverse;
-use crate::view::cluster::{Cluster, ClusterService, Target};
+use crate::view::cluster::{Cluster, ClusterService, DNS_SERVICE, Target};
+use crate::wire::message::SRV;
 use crate::wire::record::{Record, address};
 
 const SPECIFICATION_VERSION: &str = "1.1.0";
@@ -31,7 +33,7 @@ pub(super) fn find<'v>(cluster: &'v Cluster, labels: &[&[u8]]) -> Option<(Found<
         return Some((in_zone(cluster, inside), zone_labels));
     }
     let names = cluster.names_of(reverse::address(labels)?)?;
-    Some((Found::Records(names.iter().map(|name| Record::Ptr(name.to_string())).collect()), labels.len()))
+    Some((Found::Records(names.into_iter().map(Record::Ptr).collect()), labels.len()))
 }
 
 fn in_zone<'v>(cluster: &'v Cluster, inside: &[&[u8]]) -> Found<'v> {
@@ -44,50 +46,87 @@ fn in_zone<'v>(cluster: &'v Cluster, inside: &[&[u8]]) -> Found<'v> {
             Err(_) => Found::Missing,
         },
         [namespace, b"svc"] if cluster.has_namespace(namespace) => Found::Empty,
-        [below @ .., name, namespace, b"svc"] => {
-            let full_name = |hostname: &str| {
-                cluster.full_name(hostname, &String::from_utf8_lossy(name), &String::from_utf8_lossy(namespace))
-            };
-            cluster.service(name, namespace).map_or(Found::Missing, |service| of_service(service, below, &full_name))
-        }
+        [below @ .., name, namespace, b"svc"] => cluster.service(name, namespace).map_or(Found::Missing, |service| {
+            let name = cluster.full_name("", &String::from_utf8_lossy(name), &String::from_utf8_lossy(namespace));
+            Named { service, name }.find(below)
+        }),
         _ => Found::Missing,
     }
 }
 
-fn of_service<'v>(service: &'v ClusterService, below: &[&[u8]], full_name: &dyn Fn(&str) -> String) -> Found<'v> {
-    let is = |label: &[u8], word: &str| label.strip_prefix(b"_") == Some(word.as_bytes());
-    let ports = || service.targets.iter().flat_map(|target| target.ports.iter().map(move |port| (target, port)));
-    let records = match (below, &service.external_name) {
-        ([], Some(name)) => return Found::Alias(name),
-        ([], None) => addresses(&mut service.targets.iter()),
-        ([protocol], _) if ports().any(|(_, port)| is(protocol, &port.protocol)) => return Found::Empty,
-        ([hostname], _) => addresses(&mut service.named(hostname)),
-        ([name, protocol], _) => {
-            locations(&mut ports().filter(|(_, port)| is(name, &port.name) && is(protocol, &port.protocol)), full_name)
+/// A service with its full name.
+pub(super) struct Named<'v> {
+    service: &'v ClusterService,
+    name: String,
+}
+
+/// The host name, port number and address for an SRV record.
+type Location<'a> = (&'a str, u32, IpAddr);
+
+impl<'v> Named<'v> {
+    /// The records of the service's own name that can be of this type. A headless service can have thousands of each.
+    pub(super) fn records(&self, kind: u16) -> Vec<Record> {
+        let targets = self.service.targets.iter();
+        if kind == SRV {
+            self.locations(&mut targets.flat_map(|target| locations(target, |_| true)))
+        } else {
+            addresses(&mut targets.map(|target| target.ip))
         }
-        _ => Vec::new(),
-    };
-    if records.is_empty() { Found::Missing } else { Found::Records(records) }
+    }
+
+    fn find(self, below: &[&[u8]]) -> Found<'v> {
+        let (service, targets) = (self.service, self.service.targets.iter());
+        let is = |label: &[u8], word: &str| !word.is_empty() && label.strip_prefix(b"_") == Some(word.as_bytes());
+        let mut named_ports = targets.clone().flat_map(|target| &target.ports).filter(|port| !port.name.is_empty());
+        let records = match (below, &service.external_name) {
+            ([], Some(name)) => return Found::Alias(name),
+            ([], None) => return Found::ClusterService(self),
+            ([protocol], _) if protocol.starts_with(b"_") => {
+                let exists = named_ports.any(|port| is(protocol, &port.protocol));
+                return if exists { Found::Empty } else { Found::Missing };
+            }
+            ([label], _) => self.of_endpoint(&String::from_utf8_lossy(label)),
+            ([name, protocol], _) => {
+                let is_meant = |port: &NamedPort| is(name, &port.name) && is(protocol, &port.protocol);
+                self.locations(&mut targets.flat_map(|target| locations(target, is_meant)))
+            }
+            _ => Vec::new(),
+        };
+        if records.is_empty() { Found::Missing } else { Found::Records(records) }
+    }
+
+    fn of_endpoint(&self, label: &str) -> Vec<Record> {
+        let (headless, behind) = (|| self.service.named(label.as_bytes()), || self.service.endpoints_named(label));
+        let mut records = addresses(&mut headless().map(|one| one.ip).chain(behind().map(|one| one.ip)));
+        let ports = behind().flat_map(|one| one.ports.iter().map(move |port| (label, *port, one.ip)));
+        records.extend(self.locations(&mut headless().flat_map(|target| locations(target, |_| true)).chain(ports)));
+        records
+    }
+
+    /// One SRV record for each host name and port number.
+    fn locations(&self, all: &mut dyn Iterator<Item = Location<'_>>) -> Vec<Record> {
+        let mut grouped: BTreeMap<(&str, u16), BTreeSet<IpAddr>> = BTreeMap::new();
+        for (hostname, port, ip) in all {
+            if let Ok(number) = u16::try_from(port) {
+                grouped.entry((hostname, number)).or_default().insert(ip);
+            }
+        }
+        let record = |((hostname, port), ips): ((&str, u16), BTreeSet<IpAddr>)| {
+            let dot = if hostname.is_empty() { "" } else { "." };
+            let target = format!("{hostname}{dot}{}", self.name).into();
+            Record::Srv { priority: 0, port, target, ips: ips.into_iter().collect() }
+        };
+        grouped.into_iter().map(record).collect()
+    }
+}
+
+fn locations(target: &Target, is_meant: impl Fn(&NamedPort) -> bool) -> impl Iterator<Item = Location<'_>> {
+    target.ports.iter().filter(move |port| is_meant(port)).map(|port| (&*target.hostname, port.port, target.ip))
 }
 
 /// Each address once: endpoints on the host network can share one.
-fn addresses(targets: &mut dyn Iterator<Item = &Target>) -> Vec<Record> {
-    targets.map(|target| target.ip).collect::<BTreeSet<_>>().into_iter().map(address).collect()
-}
-
-/// One SRV record for each host name and port number.
-fn locations(
-    ports: &mut dyn Iterator<Item = (&Target, &NamedPort)>,
-    full_name: &dyn Fn(&str) -> String,
-) -> Vec<Record> {
-    let mut grouped: BTreeMap<(&str, u16), Vec<IpAddr>> = BTreeMap::new();
-    for (target, port) in ports {
-        if let Ok(number) = u16::try_from(port.port) {
-            grouped.entry((&target.hostname, number)).or_default().push(target.ip);
-        }
-    }
-    let record = |((hostname, port), ips)| Record::Srv { priority: 0, port, target: full_name(hostname).into(), ips };
-    grouped.into_iter().map(record).collect()
+fn addresses(ips: &mut dyn Iterator<Item = IpAddr>) -> Vec<Record> {
+    ips.collect::<BTreeSet<_>>().into_iter().map(address).collect()
 }
 
 /// Every name whose existence or addresses depend on one of `services`, and the zone's fixed names. Names that start
@@ -95,10 +134,15 @@ fn locations(
 pub(super) fn names(cluster: &Cluster, services: &mut dyn Iterator<Item = &Service>) -> BTreeSet<String> {
     let domain = &cluster.domain;
     let mut all = BTreeSet::from([domain.clone(), format!("svc.{domain}"), format!("dns-version.{domain}")]);
+    all.extend([cluster.full_name("", DNS_SERVICE.1, DNS_SERVICE.0), format!("{}.svc.{domain}", DNS_SERVICE.0)]);
     for service in services {
         let Some(names) = &service.cluster_names else { continue };
         let hostnames = names.targets.iter().map(|target| target.hostname.as_str()).chain([""]);
         all.extend(hostnames.map(|hostname| cluster.full_name(hostname, &service.name, &service.stack)));
+        for one in &names.endpoints {
+            let label = if one.hostname.is_empty() { address_label(&one.ip) } else { one.hostname.clone() };
+            all.insert(cluster.full_name(&label, &service.name, &service.stack));
+        }
         all.insert(format!("{}.svc.{domain}", service.stack).to_ascii_lowercase());
     }
     all

@@ -25,6 +25,8 @@ pub(super) enum Found<'v> {
     Origins(Vec<(&'v Service, Web, Listed<'v>)>),
     /// All records of the name, of any type.
     Records(Vec<Record>),
+    /// The name of a Kubernetes service that has addresses.
+    ClusterService(super::cluster::Named<'v>),
     Name(&'v str),
     /// Another name, which has all the rest.
     Alias(&'v str),

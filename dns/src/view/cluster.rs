@@ -3,17 +3,22 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use remuda_api::assignment::{NamedPort, Service};
+use remuda_api::assignment::{ClusterNames, NameTarget, NamedPort, Service, address_label};
 
 use super::{Label, label};
+
+/// The namespace and name of the service under which programs look for the cluster's DNS server.
+pub(crate) const DNS_SERVICE: (&str, &str) = ("kube-system", "kube-dns");
 
 /// The zone of a cluster domain.
 pub(crate) struct Cluster {
     /// In lower case, without the final dot.
     pub(crate) domain: String,
     namespaces: HashMap<Label, HashMap<Label, ClusterService>>,
-    /// The full names of each address. A pod has one for each headless service that selects it.
+    /// The full names of each address. A pod has one for each service that is headless or gives it a host name.
     reverse: HashMap<IpAddr, Vec<Box<str>>>,
+    /// This server's own records under [`DNS_SERVICE`]. A real service of that name takes their place.
+    own_service: Option<ClusterService>,
 }
 
 /// A service that has a name: one with an address or an external name.
@@ -22,6 +27,16 @@ pub(crate) struct ClusterService {
     pub(crate) targets: Box<[Target]>,
     /// Without the final dot.
     pub(crate) external_name: Option<Box<str>>,
+    /// Sorted by host name and address.
+    endpoints: Box<[Endpoint]>,
+}
+
+/// An endpoint behind a cluster IP.
+pub(crate) struct Endpoint {
+    pub(crate) ip: IpAddr,
+    /// In lower case. If it is empty, the endpoint is named after its address.
+    hostname: Box<str>,
+    pub(crate) ports: Box<[u32]>,
 }
 
 /// A cluster IP, or an endpoint of a headless service.
@@ -33,6 +48,47 @@ pub(crate) struct Target {
 }
 
 impl ClusterService {
+    /// Invalid addresses are left out and passed to `reject`.
+    fn new(names: &ClusterNames, reject: &mut dyn FnMut(&str)) -> ClusterService {
+        let mut parse = |text: &str| text.parse::<IpAddr>().inspect_err(|_| reject(text)).ok();
+        let lower = |hostname: &str| hostname.to_ascii_lowercase().into_boxed_str();
+        let mut targets = Vec::with_capacity(names.targets.len());
+        for one in &names.targets {
+            let Some(ip) = parse(&one.ip) else { continue };
+            targets.push(Target { ip, hostname: lower(&one.hostname), ports: one.ports.as_slice().into() });
+        }
+        targets.sort_by(|one, other| one.hostname.cmp(&other.hostname));
+        let mut endpoints = Vec::with_capacity(names.endpoints.len());
+        for one in &names.endpoints {
+            let Some(ip) = parse(&one.ip) else { continue };
+            endpoints.push(Endpoint { ip, hostname: lower(&one.hostname), ports: one.ports.as_slice().into() });
+        }
+        endpoints.sort_by(|one, other| (&one.hostname, one.ip).cmp(&(&other.hostname, other.ip)));
+        let external_name = Some(names.external_name.trim_end_matches('.')).filter(|name| !name.is_empty());
+        ClusterService {
+            targets: targets.into(),
+            external_name: external_name.map(Into::into),
+            endpoints: endpoints.into(),
+        }
+    }
+
+    /// The addresses that have a PTR record, each with its host name.
+    fn reversible(&self) -> impl Iterator<Item = (IpAddr, &str)> {
+        let endpoints =
+            self.endpoints.iter().filter(|one| !one.hostname.is_empty()).map(|one| (one.ip, &*one.hostname));
+        self.targets.iter().map(|one| (one.ip, &*one.hostname)).chain(endpoints)
+    }
+
+    /// The endpoints behind the cluster IP that have this label.
+    pub(crate) fn endpoints_named<'a>(&'a self, label: &'a str) -> impl Iterator<Item = &'a Endpoint> {
+        let first = self.endpoints.partition_point(|one| *one.hostname < *label);
+        let by_hostname = self.endpoints[first..].iter().take_while(move |one| *one.hostname == *label);
+        let ip = [".", ":"].into_iter().find_map(|separator| label.replace('-', separator).parse::<IpAddr>().ok());
+        let ip = ip.filter(|ip| address_label(&ip.to_string()) == label);
+        let at = ip.and_then(|ip| self.endpoints.binary_search_by(|one| (&*one.hostname, one.ip).cmp(&("", ip))).ok());
+        by_hostname.chain(at.map(|at| &self.endpoints[at]))
+    }
+
     /// The endpoints that have this host name.
     pub(crate) fn named(&self, hostname: &[u8]) -> impl Iterator<Item = &Target> {
         let first = self.targets.partition_point(|target| target.hostname.as_bytes() < hostname);
@@ -41,32 +97,35 @@ impl ClusterService {
 }
 
 impl Cluster {
-    /// `None` if `domain` is empty.
-    pub(super) fn new(domain: &str) -> Option<Cluster> {
+    /// `None` if `domain` is empty. `dns_ip` is the address of this server.
+    pub(super) fn new(domain: &str, dns_ip: &str) -> Option<Cluster> {
         let domain = domain.trim_matches('.').to_ascii_lowercase();
-        (!domain.is_empty()).then(|| Cluster { domain, namespaces: HashMap::new(), reverse: HashMap::new() })
+        if domain.is_empty() {
+            return None;
+        }
+        let port = |name: &str, protocol: &str| NamedPort { name: name.into(), protocol: protocol.into(), port: 53 };
+        let ports = vec![port("dns", "udp"), port("dns-tcp", "tcp")];
+        let targets = vec![NameTarget { ip: dns_ip.into(), hostname: String::new(), ports }];
+        // The view reports an invalid address.
+        let own = ClusterService::new(&ClusterNames { targets, ..ClusterNames::default() }, &mut |_| ());
+        let own_service = (!own.targets.is_empty()).then_some(own);
+        Some(Cluster { domain, namespaces: HashMap::new(), reverse: HashMap::new(), own_service })
     }
 
     /// Adds the records of a service. Invalid addresses are left out and described in `errors`.
     pub(super) fn add(&mut self, service: &Service, errors: &mut Vec<String>) {
         let Some(names) = &service.cluster_names else { return };
-        let mut targets = Vec::with_capacity(names.targets.len());
-        for target in &names.targets {
-            let Ok(ip) = target.ip.parse() else {
-                errors.push(format!("{}/{}: `{}` is not a valid IP address", service.stack, service.name, target.ip));
-                continue;
-            };
-            let hostname: Box<str> = target.hostname.to_ascii_lowercase().into();
-            let name = self.full_name(&hostname, &service.name, &service.stack);
+        let added = ClusterService::new(names, &mut |ip| {
+            errors.push(format!("{}/{}: `{ip}` is not a valid IP address", service.stack, service.name));
+        });
+        if added.external_name.is_none() && added.targets.is_empty() {
+            return;
+        }
+        for (ip, hostname) in added.reversible() {
+            let name = self.full_name(hostname, &service.name, &service.stack);
             self.reverse.entry(ip).or_insert_with(|| Vec::with_capacity(1)).push(name.into());
-            targets.push(Target { ip, hostname, ports: target.ports.as_slice().into() });
         }
-        targets.sort_by(|one, other| one.hostname.cmp(&other.hostname));
-        let external_name = Some(names.external_name.trim_end_matches('.')).filter(|name| !name.is_empty());
-        if external_name.is_some() || !targets.is_empty() {
-            let added = ClusterService { targets: targets.into(), external_name: external_name.map(Into::into) };
-            self.namespaces.entry(label(&service.stack)).or_default().insert(label(&service.name), added);
-        }
+        self.namespaces.entry(label(&service.stack)).or_default().insert(label(&service.name), added);
     }
 
     /// Removes the records of a service.
@@ -79,12 +138,12 @@ impl Cluster {
         if services.is_empty() {
             self.namespaces.remove(&namespace);
         }
-        for target in &removed.targets {
-            let name = self.full_name(&target.hostname, &service.name, &service.stack);
-            let Some(names) = self.reverse.get_mut(&target.ip) else { continue };
+        for (ip, hostname) in removed.reversible() {
+            let name = self.full_name(hostname, &service.name, &service.stack);
+            let Some(names) = self.reverse.get_mut(&ip) else { continue };
             names.retain(|other| **other != *name);
             if names.is_empty() {
-                self.reverse.remove(&target.ip);
+                self.reverse.remove(&ip);
             }
         }
     }
@@ -96,14 +155,22 @@ impl Cluster {
     }
 
     pub(crate) fn has_namespace(&self, namespace: &[u8]) -> bool {
-        self.namespaces.contains_key(namespace)
+        self.namespaces.contains_key(namespace) || namespace == DNS_SERVICE.0.as_bytes()
     }
 
     pub(crate) fn service(&self, name: &[u8], namespace: &[u8]) -> Option<&ClusterService> {
-        self.namespaces.get(namespace)?.get(name)
+        let is_dns = || namespace == DNS_SERVICE.0.as_bytes() && name == DNS_SERVICE.1.as_bytes();
+        let real = self.namespaces.get(namespace).and_then(|services| services.get(name));
+        real.or_else(|| self.own_service.as_ref().filter(|_| is_dns()))
     }
 
-    pub(crate) fn names_of(&self, ip: IpAddr) -> Option<&[Box<str>]> {
-        self.reverse.get(&ip).map(Vec::as_slice)
+    /// The targets of the PTR records of an address.
+    pub(crate) fn names_of(&self, ip: IpAddr) -> Option<Vec<String>> {
+        if let Some(names) = self.reverse.get(&ip) {
+            return Some(names.iter().map(ToString::to_string).collect());
+        }
+        let (namespace, name) = DNS_SERVICE;
+        let is_dns = self.service(name.as_bytes(), namespace.as_bytes())?.targets.iter().any(|target| target.ip == ip);
+        is_dns.then(|| vec![self.full_name("", name, namespace)])
     }
 }

@@ -103,9 +103,12 @@ pub fn pod_ip(cluster: &Cluster, pod: &str) -> Result<String> {
     rows(&all).iter().find(|row| row[0] == pod).map(|row| row[1].to_owned()).with_context(|| format!("no pod {pod}"))
 }
 
-/// Replaces each `{POD}` with the pod's address.
+/// Replaces each `{POD}` with the pod's address, and each `{POD-}` with that address as a DNS label.
 pub fn with_ips(text: &str, pod_ips: &str) -> String {
-    rows(pod_ips).iter().fold(text.to_owned(), |text, row| text.replace(&format!("{{{}}}", row[0]), row[1]))
+    rows(pod_ips).iter().fold(text.to_owned(), |text, row| {
+        let text = text.replace(&format!("{{{}-}}", row[0]), &row[1].replace('.', "-"));
+        text.replace(&format!("{{{}}}", row[0]), row[1])
+    })
 }
 
 /// The output of the program `probe`.

@@ -161,7 +161,7 @@ fn any_sequence_of_changes_stays_valid_and_ends_where_a_new_agent_starts() {
 }
 
 #[test]
-fn with_5000_services_a_change_touches_one_record_and_a_restart_keeps_all_backend_ids() {
+fn with_5000_services_a_change_touches_one_service_and_a_restart_keeps_all_backend_ids() {
     let ip = |number: u32| format!("10.244.{}.{}", 1 + number % 3, 2 + number % 250);
     let of = |number: u32| {
         let cluster_ip = format!("10.97.{}.{}", number / 250, 1 + number % 250);
@@ -180,7 +180,8 @@ fn with_5000_services_a_change_touches_one_record_and_a_restart_keeps_all_backen
         let delta = cluster
             .put([slice(&format!("s{number}-a"), 80, vec![ready(&ip(number)), ready(&ip(number + 1))])])
             .unwrap();
-        assert_eq!((delta.services.len(), delta.endpoints.len(), delta.removed_endpoints.len()), (0, 1, 0));
+        // The service's record has the new endpoint's DNS name.
+        assert_eq!((delta.services.len(), delta.endpoints.len(), delta.removed_endpoints.len()), (1, 1, 0));
     }
     println!("one change among 5,000 services, from JSON to desired state: {:?}", started.elapsed() / 100);
     assert!(backends(&cluster.restarted("n1", &backends(&cluster))) == backends(&cluster));

@@ -294,3 +294,13 @@ fn a_headless_service_names_its_ready_endpoints_with_their_own_ports() {
         targets.iter().map(|one| (&*one.ip, &*one.hostname, &*one.ports[0].name, one.ports[0].port)).collect();
     assert_eq!(found, [(HERE, "db-0", "sql", 5432), (THERE, "10-244-2-2", "sql", 5432)]);
 }
+
+#[test]
+fn a_cluster_ip_has_its_unnamed_port_and_its_ready_endpoints_in_dns() {
+    let endpoints = vec![with(ready(HERE), json!({ "hostname": "m" })), ready(THERE), unready("10.244.3.2")];
+    let names = web(json!({}), endpoints).service("web").cluster_names.unwrap();
+    let targets: Vec<_> = names.targets.iter().map(|one| (&*one.ip, &*one.ports[0].name, one.ports[0].port)).collect();
+    assert_eq!(targets, [(VIP, "", 80)]);
+    let found: Vec<_> = names.endpoints.iter().map(|one| (&*one.ip, &*one.hostname, one.ports.clone())).collect();
+    assert_eq!(found, [(HERE, "m", vec![8080]), (THERE, "", vec![8080])]);
+}
