@@ -119,6 +119,7 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         wireguard: cluster.wireguard,
         routed_clients: cluster.routed_clients.clone(),
         is_published_by_identity: cluster.is_published_by_identity,
+        is_dns_restricted: cluster.is_dns_restricted,
         ..Options::default()
     }
 }

@@ -17,7 +17,7 @@ use remuda_api::dns::{DnsTrace, DnsWay};
 use remuda_api::link::{ContainerStatus, DnsOrder};
 use remuda_api::resource::DnsAnswer;
 use remuda_dns::external::Zone;
-use remuda_dns::view::Hidden;
+use remuda_dns::view::{Denied, Hidden};
 use remuda_dns::{Local, Server, Sockets, Stats, Trace, Upstreams, View};
 
 use self::keeper::Keeper;
@@ -48,6 +48,8 @@ pub struct Names {
     zone: Zone,
     /// What network policy hides in the next assignment that is published.
     hidden: Hidden,
+    /// The clients whose egress rules do not allow DNS.
+    denied: Denied,
     /// Gets the addresses of external names.
     policy: Option<Arc<PolicyMaps>>,
 }
@@ -93,6 +95,7 @@ impl Names {
             keeper: None,
             zone: Zone::default(),
             hidden: Hidden::new(),
+            denied: Denied::default(),
             policy: None,
         }
     }
@@ -124,8 +127,22 @@ impl Names {
         self.hidden = hidden;
     }
 
+    /// Takes effect at once, because a container's policy must be in place before it is connected.
+    pub(crate) fn deny(&mut self, denied: Denied) {
+        if denied == self.denied {
+            return;
+        }
+        self.denied = denied;
+        let Some((_, server)) = &self.server else { return };
+        server.change(|view| view.deny(&self.denied));
+        if let Some(told) = self.told().cloned() {
+            self.tell_kernel(&told, Some(Changed { services: Vec::new(), is_same_rest: false }));
+        }
+    }
+
     fn view(&self, told: &Told, local: &Local) -> View {
         let mut view = View::build(&told.assignment(), local);
+        view.deny(&self.denied);
         view.hide(&self.hidden);
         if let Some(maps) = self.policy.clone() {
             view.observe(Arc::new(move |names: &[String], ips: &[IpAddr], ttl_s| maps.resolved(names, ips, ttl_s)));

@@ -87,6 +87,7 @@ counters! {
     UpstreamRefreshes: "dns_upstream_total" event = "refreshes";
     UpstreamForgeries: "dns_upstream_total" event = "answers_to_nothing_asked";
     DropUnknownAsker: "dns_drops_total" reason = "unknown_asker";
+    DropDenied: "dns_drops_total" reason = "policy_egress";
     DropNotAQuery: "dns_drops_total" reason = "not_a_query";
     DropAskerOverBudget: "dns_drops_total" reason = "asker_over_budget";
     DropOverload: "dns_drops_total" reason = "overload";
@@ -178,6 +179,7 @@ impl Counters {
     pub(crate) fn add_silence(&self, silence: Silence) {
         self.add(match silence {
             Silence::UnknownAsker => Counter::DropUnknownAsker,
+            Silence::Denied => Counter::DropDenied,
             Silence::NotAQuery => Counter::DropNotAQuery,
         });
     }

@@ -16,6 +16,7 @@ use remuda_api::assignment::{Assignment, Service as ServiceRecord};
 
 mod askers;
 pub(crate) mod cluster;
+mod denied;
 mod hidden;
 pub(crate) mod hostnames;
 mod links;
@@ -24,6 +25,7 @@ mod service;
 
 pub use askers::Asker;
 use cluster::Cluster;
+pub use denied::Denied;
 pub use hidden::Hidden;
 use hostnames::{Hostnames, NamedContainer};
 pub(crate) use links::{Link, is_alias};
@@ -70,6 +72,7 @@ pub struct View {
     pub(crate) cluster: Option<Cluster>,
     /// In a Kubernetes cluster, every address in these networks is a client.
     pod_networks: Vec<IpNetwork>,
+    pub(crate) denied: Denied,
 }
 
 /// Is called with the addresses in a response for an external name, before the client gets the response.

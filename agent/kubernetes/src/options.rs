@@ -29,6 +29,8 @@ pub struct Options {
     pub routed_clients: Vec<Ipv4Network>,
     /// See [`remuda_api::policy::PublishedPolicy::Identity`].
     pub is_published_by_identity: bool,
+    /// Egress rules apply to DNS queries.
+    pub is_dns_restricted: bool,
     /// The address on which the health checks of load balancers are answered.
     pub health_address: Ipv4Addr,
 }
@@ -47,6 +49,7 @@ impl Default for Options {
             wireguard: false,
             routed_clients: Vec::new(),
             is_published_by_identity: false,
+            is_dns_restricted: false,
             health_address: Ipv4Addr::UNSPECIFIED,
         }
     }

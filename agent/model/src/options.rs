@@ -81,6 +81,8 @@ pub struct KubernetesOptions {
     pub routed_clients: Vec<Ipv4Network>,
     /// See [`remuda_api::policy::PublishedPolicy::Identity`].
     pub is_published_by_identity: bool,
+    /// Egress rules apply to DNS queries.
+    pub is_dns_restricted: bool,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.

@@ -1,5 +1,9 @@
 //! Applies network policy. That happens before a generation is reported, and before any container is connected.
 
+use std::net::IpAddr;
+
+use remuda_dns::view::Denied;
+
 use super::Reconciler;
 use crate::kernel::Kernel;
 
@@ -8,6 +12,12 @@ const PROBLEM: &str = "network policy";
 impl Reconciler {
     /// Applies the current policy if it is not applied yet, and reports what stands in the way.
     pub(super) async fn enforce_policy(&self) {
+        let mut denied = Denied::default();
+        for (ip, denial) in &self.current.policy.dns_denials {
+            denied.udp.extend(denial.is_udp_denied.then_some(IpAddr::V4(*ip)));
+            denied.tcp.extend(denial.is_tcp_denied.then_some(IpAddr::V4(*ip)));
+        }
+        self.parts.names.lock().await.deny(denied);
         let mut kernel = self.parts.kernel.lock().await;
         // The problem is reported, and the next round tries again.
         let _ = kernel.as_mut().map(|kernel| self.enforce_policy_in(kernel));

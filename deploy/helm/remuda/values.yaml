@@ -20,6 +20,8 @@ dns:
   # Default: the cluster IP of the kube-dns service, or 10.96.0.10 if there is none.
   address: ""
   domain: cluster.local
+  # exempt: every pod may query. enforce: a pod whose egress is isolated needs a NetworkPolicy rule for DNS.
+  egress: exempt
 
 # Between nodes: none or wireguard.
 encryption: none

@@ -37,6 +37,8 @@ pub enum Silence {
     UnknownAsker,
     /// A response, or shorter than a header.
     NotAQuery,
+    /// Egress policy does not allow its source to reach the DNS server.
+    Denied,
 }
 
 /// How the message came, and so how large its answer may be.
@@ -53,6 +55,10 @@ pub fn reply<'p>(view: &View, asker_ip: IpAddr, packet: &'p [u8], transport: Tra
         return Reply::Drop(Silence::NotAQuery);
     }
     let Some(asker) = view.asker(asker_ip) else { return Reply::Drop(Silence::UnknownAsker) };
+    let denied = if transport == Transport::Udp { &view.denied.udp } else { &view.denied.tcp };
+    if denied.contains(&asker_ip.to_canonical()) {
+        return Reply::Drop(Silence::Denied);
+    }
     match read(packet) {
         Ok(query) => reply_to(view, asker, query, transport, seed),
         Err(Unread::Drop) => Reply::Drop(Silence::NotAQuery),

@@ -58,6 +58,9 @@ fn open(connections: &mut JoinSet<()>, limit: &Limit, shared: &Arc<Shared>, stre
     if shared.view().asker(asker).is_none() {
         return shared.counters.add(Counter::DropUnknownAsker);
     }
+    if shared.view().denied.tcp.contains(&asker.to_canonical()) {
+        return shared.counters.add(Counter::DropDenied);
+    }
     let now = Instant::now().into_std();
     let Some(place) = limit.admit(asker, now) else { return shared.counters.add(Counter::DropTcpLimit) };
     let shared = shared.clone();

@@ -5,8 +5,9 @@ use remuda_api::assignment::{Assignment, ClusterNames, Fleet, NameTarget, NamedE
 
 use super::naming_tests::said;
 use crate::prepared::Scopes;
-use crate::view::{Local, View};
-use crate::wire::message::{A, AAAA, CNAME, PTR, SRV, TXT};
+use crate::reply::{Reply, Silence, Transport, reply};
+use crate::view::{Denied, Local, View};
+use crate::wire::message::{A, AAAA, CNAME, PTR, SRV, TXT, write_query};
 
 const POD: &str = "10.244.1.9";
 const NXDOMAIN: &str = "NXDOMAIN [SOA of cluster.local.]";
@@ -203,4 +204,19 @@ fn a_real_kube_dns_service_has_the_name_while_it_exists() {
     assert_eq!(said(&view, POD, name, A), "NOERROR 10.96.0.53");
     assert_eq!(after_change(&mut view, real, Vec::new(), name), Some(1));
     assert_eq!(said(&view, POD, name, A), "NOERROR 10.96.0.10");
+}
+
+#[test]
+fn a_denied_pod_gets_no_answer_from_the_server_or_the_kernel() {
+    let mut view = View::build(&cluster(), &Local::default());
+    let ips = [2, 3, 4].map(|last| std::net::Ipv4Addr::new(10, 244, 1, last));
+    view.deny(&Denied { udp: [ips[0].into()].into(), tcp: [ips[1].into()].into() });
+    for name in ["web.shop.svc.cluster.local", "example.org"] {
+        let query = write_query(name, A).unwrap();
+        let denied =
+            |how| ips.map(|ip| matches!(reply(&view, ip.into(), &query, how, 0), Reply::Drop(Silence::Denied)));
+        assert_eq!([Transport::Udp, Transport::Tcp].map(denied), [[true, false, false], [false, true, false]]);
+    }
+    let in_kernel = Scopes::default().follow(&view).askers;
+    assert_eq!(ips.map(|ip| in_kernel.contains_key(&ip)), [false, true, true]);
 }

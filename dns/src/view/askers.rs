@@ -74,7 +74,8 @@ impl View {
 
     /// Containers of this host that may ask, each with what it sees.
     pub(crate) fn containers_asking(&self) -> impl Iterator<Item = (IpAddr, &Asker)> {
-        self.askers.iter().filter(|(_, asker)| asker.stack.is_some()).map(|(ip, asker)| (*ip, asker))
+        let allowed = self.askers.iter().filter(|(ip, _)| !self.denied.udp.contains(ip));
+        allowed.filter(|(_, asker)| asker.stack.is_some()).map(|(ip, asker)| (*ip, asker))
     }
 
     fn take_host_askers(&mut self, assignment: &Assignment, local: &Local) {

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use remuda_lab::kubernetes::Cluster;
 
-use crate::site::{AGENT_PID, eventually, fixture, pod_ips, rows, with_ips};
+use crate::site::{AGENT_PID, deploy, eventually, fixture, pod_ips, rows, with_ips};
 
 /// The response code, followed by the last field of each answer, sorted. An SRV record also has its port.
 fn dig(cluster: &Cluster, place: &str, options: &str, queries: &[String]) -> Result<Vec<String>> {
@@ -61,4 +61,27 @@ pub fn answered_in_the_kernel(cluster: &Cluster) -> Result<()> {
     let answers = answers?;
     ensure!(answers == ["NXDOMAIN", "NOERROR 10.96.1.1", "NXDOMAIN"], "with the agent stopped: {answers:?}");
     Ok(())
+}
+
+/// With `dns.egress=enforce`, a pod that starts under a policy gets answers only as far as the policy allows.
+pub fn egress_policy(cluster: &Cluster) -> Result<()> {
+    let manifest = fixture("isolated.yaml")?;
+    let is_answered = |place: &str| {
+        let query = ["web.shop.svc.cluster.local A".to_owned()];
+        ["", "+tcp"].map(|how| dig(cluster, place, how, &query).is_ok_and(|all| all == ["NOERROR 10.96.1.1"]))
+    };
+    let (policy, pod) = manifest.split_once("---\n").unwrap_or_default();
+    cluster.submit("apply", policy)?;
+    deploy(cluster, pod)?;
+    let found = [is_answered("n1/isolated"), is_answered("n1/client")];
+    ensure!(found == [[false, false], [true, true]], "the isolated pod and another, over UDP and TCP: {found:?}");
+    let peer = "{namespaceSelector: {}, podSelector: {matchLabels: {k8s-app: kube-dns}}}";
+    cluster
+        .submit("apply", &policy.replace("[]", &format!("[{{to: [{peer}], ports: [{{port: 53, protocol: UDP}}]}}]")))?;
+    eventually("DNS over UDP only", &|| {
+        let found = is_answered("n1/isolated");
+        ensure!(found == [true, false], "{found:?}");
+        Ok(())
+    })?;
+    cluster.submit("delete", &manifest)
 }

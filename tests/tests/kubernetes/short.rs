@@ -6,7 +6,7 @@ use crate::{chart, disruption, names, policy, services};
 #[test]
 fn the_chart_gives_a_cluster_its_network_services_and_names() {
     on_remuda(
-        &[],
+        &["dns.egress=enforce"],
         &[
             &services::matrix,
             &services::client_addresses,
@@ -16,6 +16,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &names::records,
             &names::search_list,
             &names::answered_in_the_kernel,
+            &names::egress_policy,
             &|cluster| policy::cases(cluster, 1),
             &chart::commands,
             &disruption::selector_change,

@@ -38,6 +38,13 @@ impl Unsupported {
 }
 
 impl Pod {
+    /// A pod with the label and the named ports of CoreDNS, by which policies allow DNS.
+    pub(crate) fn dns_server() -> Option<Box<Pod>> {
+        let json = r#"{"metadata": {"labels": {"k8s-app": "kube-dns"}}, "spec": {"containers": [{"ports": [
+            {"name": "dns", "containerPort": 53, "protocol": "UDP"}, {"name": "dns-tcp", "containerPort": 53}]}]}}"#;
+        if let Body::Pod(pod) = parse(json).ok()?.body { Some(pod) } else { None }
+    }
+
     pub(crate) fn has(&self, setting: Unsupported) -> bool {
         self.unsupported & setting.bit_if(true) != 0
     }

@@ -40,6 +40,8 @@ pub struct Translator {
     pods: Pods,
     services: Services,
     policies: Policies,
+    /// As it was last sent.
+    environment: Environment,
     generation: u64,
     /// The node ID of the last full assignment. 0 before the first.
     node_id: u32,
@@ -49,13 +51,14 @@ impl Translator {
     /// `backends` has the ID, address and port of each backend that a previous agent left in the maps.
     pub fn new(options: Options, backends: &[(u32, Ipv4Addr, u16)]) -> Translator {
         Translator {
-            options,
             store: Store::default(),
             dirty: Dirty { has_nodes: true, ..Dirty::default() },
             nodes: Nodes::default(),
             pods: Pods::new(),
             services: Services::new(backends.iter().map(|(id, ip, port)| (SocketAddrV4::new(*ip, *port), *id))),
-            policies: Policies::new(),
+            policies: Policies::new(options.is_dns_restricted),
+            options,
+            environment: Environment::default(),
             generation: 0,
             node_id: 0,
         }
@@ -131,7 +134,14 @@ impl Translator {
         }
     }
 
-    fn finish(&mut self, delta: Delta, is_full: bool) -> Option<Update> {
+    fn finish(&mut self, mut delta: Delta, is_full: bool) -> Option<Update> {
+        if is_full {
+            self.environment = self.environment();
+        }
+        if is_full || self.environment.dns_identity != self.policies.dns_identity {
+            self.environment.dns_identity = self.policies.dns_identity;
+            delta.environment = Some(self.environment.clone());
+        }
         if delta.is_empty() {
             return None;
         }
@@ -143,7 +153,7 @@ impl Translator {
             generation: self.generation,
             node_id: self.node_id,
             fleet: Some(fleet(&self.options)),
-            environment: Some(self.environment()),
+            environment: delta.environment,
             nodes: delta.nodes,
             services: delta.services,
             endpoints: delta.endpoints,

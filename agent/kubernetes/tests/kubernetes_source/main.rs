@@ -5,6 +5,7 @@ mod kubernetes_source {
     mod changes;
     mod client;
     mod cluster;
+    mod dns_egress;
     mod node_traffic;
     mod nodes;
     mod policies;

@@ -3,6 +3,7 @@
 //! A table is named by a digest of its contents. A changed policy therefore gets a new table, and writing an endpoint's
 //! identity switches the endpoint to it at once. Tables do not depend on endpoints, so scaling a service changes none.
 
+mod dns;
 mod forwarded;
 mod nodes;
 mod outside;
@@ -21,6 +22,7 @@ use remuda_api::assignment::{Assignment, Endpoint, Node, Service};
 use remuda_policy::Index;
 pub use remuda_policy::dns_name_matches;
 
+pub use self::dns::DnsDenial;
 use self::nodes::{OtherNodes, overlay_address};
 use self::outside::Range;
 pub use self::table::{Entry, Table};
@@ -33,6 +35,8 @@ pub struct HostPolicy {
     /// By address, in network order.
     pub identities: Shelf<u32, Identity>,
     pub tables: BTreeMap<u32, Arc<Table>>,
+    /// The local containers whose egress rules keep them from the DNS server.
+    pub dns_denials: BTreeMap<Ipv4Addr, DnsDenial>,
     /// The identities that run on this host.
     subjects: BTreeMap<u32, Subject>,
     /// Every identity that the policies know.
@@ -49,6 +53,7 @@ struct Subject {
     tables: [u32; 3],
     /// The services that DNS hides from it.
     hidden: Arc<BTreeSet<u32>>,
+    dns_denial: Option<DnsDenial>,
 }
 
 impl HostPolicy {
@@ -65,15 +70,21 @@ impl HostPolicy {
             let (was, is) = (before.alone(&touched), assignment.alone(&touched));
             for ip_be in was.services.iter().filter_map(vip).chain(was.endpoints.iter().filter_map(address)) {
                 next.identities.remove(&ip_be);
+                next.dns_denials.remove(&Ipv4Addr::from(ip_be.to_ne_bytes()));
             }
             next.add_subjects(rest, local_identities(is.endpoints.iter(), rest.node_id));
             let added = next.identities_of(is.services.iter(), is.endpoints.iter(), rest);
             next.identities.extend(added);
+            next.add_dns_denials(is.endpoints.iter(), rest);
             return next;
         }
         let local = local_identities(assignment.endpoints(), rest.node_id);
-        let is_same =
-            |before: &Told| before.rest().policies == rest.policies && before.rest().identities == rest.identities;
+        let is_same = |before: &Told| {
+            before.rest().policies == rest.policies
+                && before.rest().identities == rest.identities
+                && dns::server_identity(before.rest()) == dns::server_identity(rest)
+                && before.rest().fleet == rest.fleet
+        };
         next.nodes = Arc::new(OtherNodes::of(rest));
         next.routed = forwarded::routed_ranges(rest).into();
         if source.is_some_and(is_same)
@@ -92,6 +103,8 @@ impl HostPolicy {
         identities.extend(infrastructure(rest, &next.nodes));
         identities.extend(forwarded::identities(rest, !next.routed.is_empty()));
         next.identities = identities.into_iter().collect();
+        next.dns_denials.clear();
+        next.add_dns_denials(assignment.endpoints(), rest);
         next
     }
 
@@ -142,7 +155,15 @@ impl HostPolicy {
             } else {
                 self.add_table(Table::of_hidden(&hidden, &known), &mut room)
             };
-            self.subjects.insert(id, Subject { tables: [ingress, egress, pings], hidden: Arc::new(hidden) });
+            let (hidden, dns_denial) = (Arc::new(hidden), dns::denial(&index, id, rest));
+            self.subjects.insert(id, Subject { tables: [ingress, egress, pings], hidden, dns_denial });
+        }
+    }
+
+    fn add_dns_denials<'a>(&mut self, endpoints: impl Iterator<Item = &'a Endpoint>, rest: &Assignment) {
+        for endpoint in endpoints.filter(|endpoint| endpoint.node_id == rest.node_id) {
+            let denial = self.subjects.get(&endpoint.policy_identity()).and_then(|subject| subject.dns_denial);
+            self.dns_denials.extend(address(endpoint).map(|ip_be| Ipv4Addr::from(ip_be.to_ne_bytes())).zip(denial));
         }
     }
 

@@ -98,6 +98,9 @@ pub struct KubernetesArgs {
     /// If identity, NetworkPolicy treats a pod that connects to a node port as if it had connected directly [default: either]
     #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["either", "identity"])]
     published_policy: Option<String>,
+    /// If enforce, a pod whose egress is isolated needs a NetworkPolicy rule for DNS [default: exempt]
+    #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["exempt", "enforce"])]
+    dns_egress: Option<String>,
 }
 
 impl KubernetesArgs {
@@ -112,6 +115,7 @@ impl KubernetesArgs {
             wireguard: self.encryption.as_deref() == Some("wireguard"),
             routed_clients: self.routed_clients.clone(),
             is_published_by_identity: self.published_policy.as_deref() == Some("identity"),
+            is_dns_restricted: self.dns_egress.as_deref() == Some("enforce"),
         })
     }
 

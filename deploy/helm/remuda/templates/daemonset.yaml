@@ -59,6 +59,9 @@ spec:
             {{- if ne .Values.encryption "none" }}
             - --encryption={{ .Values.encryption }}
             {{- end }}
+            {{- if eq (.Values.dns.egress | default "") "enforce" }}
+            - --dns-egress=enforce
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}

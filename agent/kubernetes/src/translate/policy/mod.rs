@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::compile::{Compiled, compile};
 use self::sets::{Identities, PodSet};
-use crate::objects::{Key, Kind};
+use crate::objects::{Key, Kind, Pod};
 use crate::translate::common::Context;
 use crate::translate::common::output::{Output, Sent};
 
@@ -21,11 +21,15 @@ struct State {
 pub(super) struct Policies {
     states: BTreeMap<Key, State>,
     pub(super) identities: Identities,
+    /// The pod that stands for the DNS server, if egress rules apply to it.
+    dns_server: Option<Box<Pod>>,
+    pub(super) dns_identity: Option<u32>,
 }
 
 impl Policies {
-    pub(super) fn new() -> Policies {
-        Policies { states: BTreeMap::new(), identities: Identities::new() }
+    pub(super) fn new(is_dns_restricted: bool) -> Policies {
+        let dns_server = Pod::dns_server().filter(|_| is_dns_restricted);
+        Policies { states: BTreeMap::new(), identities: Identities::new(), dns_server, dns_identity: None }
     }
 
     /// The first step: registers the sets that these policies name, and adds to `pods` those whose identity may change.
@@ -48,6 +52,10 @@ impl Policies {
 
     /// The second step, after the pods have their identities: adds the identities and policies to the delta.
     pub(super) fn update(&mut self, mut keys: BTreeSet<Key>, at: Context, output: &mut Output) {
+        if let Some(pod) = &self.dns_server {
+            let id = self.identities.acquire("kube-system/kube-dns", pod, Some(at.options.cluster_dns), at.store);
+            self.identities.release(self.dns_identity.replace(id).unwrap_or(0));
+        }
         if self.identities.send(output) {
             let has_named_port = |state: &State| state.sets.iter().any(|set| set.port.is_some());
             keys.extend(self.states.iter().filter(|(_, state)| has_named_port(state)).map(|(key, _)| key.clone()));
