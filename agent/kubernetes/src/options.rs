@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use ipnetwork::Ipv4Network;
 
 const DEFAULT_CLUSTER_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 244, 0, 0), 16).unwrap();
-const DEFAULT_SERVICE_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 96, 0, 0), 12).unwrap();
+pub(crate) const DEFAULT_SERVICE_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 96, 0, 0), 12).unwrap();
 
 /// What the API server's objects do not say. Apart from the node's name, it must be the same on all nodes.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ pub struct Options {
     pub api_server: Option<String>,
     /// The ranges that contain the pod CIDRs of all nodes. Empty means 10.244.0.0/16.
     pub cluster_cidr: Vec<Ipv4Network>,
-    /// The range of the cluster IPs. `None` means 10.96.0.0/12.
+    /// The first range of the cluster IPs. The ServiceCIDR objects add theirs. Without either, it is 10.96.0.0/12.
     pub service_cidr: Option<Ipv4Network>,
     pub cluster_domain: String,
     /// The DNS server that kubelets configure in pods.
@@ -60,21 +60,17 @@ impl Options {
         if self.cluster_cidr.is_empty() { &[DEFAULT_CLUSTER_CIDR] } else { &self.cluster_cidr }
     }
 
-    pub(crate) fn service_pool(&self) -> Ipv4Network {
-        self.service_cidr.unwrap_or(DEFAULT_SERVICE_CIDR)
-    }
-
     pub(crate) fn is_pod_address(&self, ip: Ipv4Addr) -> bool {
         self.pod_pools().iter().any(|pool| pool.contains(ip))
     }
 
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         anyhow::ensure!(!self.node_name.is_empty(), "the node name is empty; set it to the name of this host's Node");
-        let services = self.service_pool();
-        for pool in self.pod_pools().iter().chain([&services]).chain(&self.routed_clients) {
+        for pool in self.pod_pools().iter().chain(&self.service_cidr).chain(&self.routed_clients) {
             let (network, prefix) = (pool.network(), pool.prefix());
             anyhow::ensure!(pool.ip() == network, "the range {pool} has host bits set; use {network}/{prefix}");
         }
+        let Some(services) = self.service_cidr else { return Ok(()) };
         match self.pod_pools().iter().find(|pool| pool.overlaps(services)) {
             Some(pool) => anyhow::bail!("the cluster CIDR {pool} overlaps the service CIDR {services}"),
             None => Ok(()),

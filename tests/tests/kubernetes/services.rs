@@ -60,6 +60,24 @@ pub fn added_address(cluster: &Cluster) -> Result<()> {
     cluster.shell("n1", "ip address del 192.168.211.50/32 dev eth0").map(drop)
 }
 
+/// A service in a second ServiceCIDR is reached from pods that are older than the range, and from nodes.
+pub fn second_range(cluster: &Cluster) -> Result<()> {
+    let range =
+        "{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: more}, spec: {cidrs: [10.200.0.0/24]}}";
+    cluster.submit("apply", &format!("---\n{range}"))?;
+    let expose = "-n shop expose pod b --name more --port 80 --target-port 7000 --cluster-ip 10.200.0.9";
+    eventually("the API server's use of the range", &|| cluster.kubectl(expose).map(drop))?;
+    eventually("the service in the second range", &|| {
+        for place in ["n1/client", "n2/b", "n1", "n2"] {
+            let answers = ask(cluster, place, 2, &["tcp/10.200.0.9:80"])?;
+            ensure!(outcome(&answers[0]) == "b", "{place}: {answers:?}");
+        }
+        Ok(())
+    })?;
+    cluster.kubectl("-n shop delete service more")?;
+    cluster.kubectl("delete servicecidr more --wait=false").map(drop)
+}
+
 /// The health-check node port, and the API server's own service.
 pub fn http_endpoints(cluster: &Cluster) -> Result<()> {
     let curl = "curl -s -m 5 --noproxy '*' -o /dev/null -w '%{http_code}'";

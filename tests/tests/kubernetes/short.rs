@@ -11,6 +11,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &services::matrix,
             &services::client_addresses,
             &services::added_address,
+            &services::second_range,
             &services::http_endpoints,
             &services::unsupported_port_event,
             &names::records,

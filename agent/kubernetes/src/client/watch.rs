@@ -23,6 +23,8 @@ const PAGE_SIZE: u32 = 250;
 /// A resumed watch can be silent, so it counts as working after this time without an error. It exceeds the time that a
 /// failing attempt takes.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
+/// How soon a kind that the API server lacks or forbids is tried again.
+const ABSENT_RETRY: Duration = Duration::from_secs(60);
 
 /// An object of any kind as JSON text, so that the binary contains the generic watcher once.
 #[derive(Clone, Debug)]
@@ -110,6 +112,22 @@ pub(crate) async fn follow(client: Client, kind: Kind, changes: mpsc::Sender<Cha
                 Some(Some(Err(watcher::Error::WatchError(status)))) if status.code == 410 => {
                     tokio::time::sleep(RETRY.first_delay()).await;
                     continue;
+                }
+                // Kubernetes has this kind since 1.33, and an older ClusterRole lacks it. The other kinds must not wait.
+                Some(Some(Err(watcher::Error::InitialListFailed(kube::Error::Api(status)))))
+                    if kind == Kind::ServiceCidr && matches!(status.code, 403 | 404) =>
+                {
+                    match status.code {
+                        403 => problems
+                            .set(&about, "cannot list them, so their ranges are not served; update the ClusterRole"),
+                        _ => problems.clear(&about),
+                    }
+                    if changes.send(Change::Unavailable(kind)).await.is_err() {
+                        return;
+                    }
+                    // The next list that succeeds clears the problem.
+                    tokio::time::sleep(ABSENT_RETRY.max(backoff.next_delay())).await;
+                    break;
                 }
                 Some(Some(Err(error))) => {
                     problems

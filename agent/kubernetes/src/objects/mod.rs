@@ -18,7 +18,7 @@ pub(crate) use labels::{Labels, Selector};
 pub(crate) use node::{Namespace, Node};
 pub(crate) use pod::{Pod, Readiness, Unsupported};
 pub(crate) use policy::{IpBlock, NetworkPolicy, Peer, Port, PortOrName, Rule};
-pub(crate) use service::{Service, ServicePort, Slice, SliceEndpoint};
+pub(crate) use service::{Service, ServiceCidr, ServicePort, Slice, SliceEndpoint};
 
 /// The annotation in which a node publishes its WireGuard public key, in hex.
 pub(crate) const KEY_ANNOTATION: &str = "remuda.io/wireguard-key";
@@ -40,11 +40,19 @@ pub enum Kind {
     Service,
     EndpointSlice,
     NetworkPolicy,
+    ServiceCidr,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 6] =
-        [Kind::Node, Kind::Namespace, Kind::Pod, Kind::Service, Kind::EndpointSlice, Kind::NetworkPolicy];
+    pub const ALL: [Kind; 7] = [
+        Kind::Node,
+        Kind::Namespace,
+        Kind::Pod,
+        Kind::Service,
+        Kind::EndpointSlice,
+        Kind::NetworkPolicy,
+        Kind::ServiceCidr,
+    ];
 
     pub fn name(self) -> &'static str {
         self.names().0
@@ -67,6 +75,7 @@ impl Kind {
             Kind::Service => ("Service", "services", ""),
             Kind::EndpointSlice => ("EndpointSlice", "endpointslices", "discovery.k8s.io"),
             Kind::NetworkPolicy => ("NetworkPolicy", "networkpolicies", "networking.k8s.io"),
+            Kind::ServiceCidr => ("ServiceCIDR", "servicecidrs", "networking.k8s.io"),
         }
     }
 }
@@ -86,6 +95,7 @@ pub(crate) enum Body {
     Service(Box<Service>),
     Slice(Box<Slice>),
     Policy(Box<NetworkPolicy>),
+    ServiceCidr(Box<ServiceCidr>),
 }
 
 impl Object {
@@ -98,6 +108,7 @@ impl Object {
             Kind::Service => service::parse(json),
             Kind::EndpointSlice => service::parse_slice(json),
             Kind::NetworkPolicy => policy::parse(json),
+            Kind::ServiceCidr => service::parse_cidr(json),
         }
     }
 
@@ -113,6 +124,7 @@ impl Object {
             Body::Service(_) => Kind::Service,
             Body::Slice(_) => Kind::EndpointSlice,
             Body::Policy(_) => Kind::NetworkPolicy,
+            Body::ServiceCidr(_) => Kind::ServiceCidr,
         }
     }
 }

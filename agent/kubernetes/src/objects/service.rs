@@ -1,4 +1,4 @@
-//! Services and EndpointSlices.
+//! Services, EndpointSlices and ServiceCIDRs.
 
 use std::net::IpAddr;
 
@@ -217,4 +217,26 @@ pub(super) fn parse_slice(json: &str) -> serde_json::Result<Object> {
         endpoints: endpoints.into_iter().flatten().filter_map(endpoint).collect(),
     };
     Ok(Object { key: metadata.key(), body: Body::Slice(Box::new(slice)) })
+}
+
+/// Ranges from which the API server allocates cluster IPs.
+#[derive(Debug, PartialEq)]
+pub(crate) struct ServiceCidr {
+    pub(crate) uid: Box<str>,
+    pub(crate) created_s: i64,
+    /// At most one of each family.
+    pub(crate) cidrs: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CidrSpec {
+    cidrs: Vec<String>,
+}
+
+pub(super) fn parse_cidr(json: &str) -> serde_json::Result<Object> {
+    let Document::<CidrSpec, Status> { metadata, spec, .. } = serde_json::from_str(json)?;
+    let key = metadata.key();
+    let cidr = ServiceCidr { uid: metadata.uid, created_s: metadata.creation_timestamp.0, cidrs: spec.cidrs };
+    Ok(Object { key, body: Body::ServiceCidr(Box::new(cidr)) })
 }

@@ -10,6 +10,7 @@ mod service;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
+use ipnetwork::Ipv4Network;
 use remuda_agent_model::desired::WIRE_VERSION;
 use remuda_api::assignment::{Assignment, Delta, Environment, Fleet};
 use remuda_api::encryption::Plan;
@@ -21,11 +22,11 @@ use self::common::output::Output;
 pub use self::common::output::{HealthCheck, Reason, Translation, Update, Warning};
 pub use self::common::store::Change;
 use self::common::store::{Dirty, Store};
-use self::common::{Context, ids};
+use self::common::{Context, departures, ids};
 use self::pods::Pods;
 use self::policy::Policies;
 use self::service::Services;
-use crate::objects::Kind;
+use crate::objects::{Kind, Service};
 use crate::options::Options;
 
 /// The namespace whose UID identifies the cluster. It cannot be deleted.
@@ -103,17 +104,22 @@ impl Translator {
         }
         let mut output = Output::default();
         let has_nodes = std::mem::take(&mut self.dirty.has_nodes);
+        let pools_before = has_nodes.then(|| self.nodes.topology.service_pools.clone());
         let has_moved = has_nodes && self.nodes.read(&self.store, &self.options, &mut output);
         if self.nodes.topology.own_id == 0 {
             return Translation { warnings: output.warnings, ..Translation::default() };
         }
         output.is_full = self.node_id != self.nodes.topology.own_id;
         self.node_id = self.nodes.topology.own_id;
+        if output.is_full || pools_before.is_some_and(|pools| pools != self.nodes.topology.service_pools) {
+            output.delta.fleet = Some(fleet(&self.options, &self.nodes.topology.service_pools));
+        }
         if has_nodes {
             self.nodes.send(&mut output);
         }
         let mut dirty = std::mem::take(&mut self.dirty);
-        self.store.departures.expire(&self.store.services, &self.store.pods, &mut dirty.services);
+        let needs_drain = |service: &Service| departures::is_per_packet(service, &self.nodes.topology);
+        self.store.departures.expire(&self.store.services, &self.store.pods, needs_drain, &mut dirty.services);
         if has_moved {
             dirty.pods.append(&mut self.store.keys(Kind::Pod));
             dirty.services.append(&mut self.store.keys(Kind::Service));
@@ -152,7 +158,7 @@ impl Translator {
         Some(Update::Full(Assignment {
             generation: self.generation,
             node_id: self.node_id,
-            fleet: Some(fleet(&self.options)),
+            fleet: delta.fleet,
             environment: delta.environment,
             nodes: delta.nodes,
             services: delta.services,
@@ -178,12 +184,12 @@ impl Translator {
     }
 }
 
-fn fleet(options: &Options) -> Fleet {
+fn fleet(options: &Options, service_pools: &[Ipv4Network]) -> Fleet {
     // No server could tell when all nodes are ready to switch, so a node with WireGuard never sends clear text.
     let plan = Plan { epochs: vec![KEY_EPOCH], send_epoch: KEY_EPOCH, is_required: true };
     Fleet {
         overlay_pools: options.pod_pools().iter().map(ToString::to_string).collect(),
-        vip_pools: vec![options.service_pool().to_string()],
+        vip_pools: service_pools.iter().map(ToString::to_string).collect(),
         dns_ip: options.cluster_dns.to_string(),
         tunnel_port: options.tunnel_port.into(),
         endpoint_mtu: options.endpoint_mtu,

@@ -25,6 +25,8 @@ struct State {
     modified: Vec<Value>,
     /// It answers every request with error 500.
     is_down: bool,
+    /// The error with which it answers requests for ServiceCIDRs.
+    cidr_error: Option<u16>,
     /// Watches from an older resource version fail with error 410.
     version: usize,
     /// The request lines and bodies of all writes.
@@ -40,6 +42,10 @@ async fn serve(stream: TcpStream, state: watch::Sender<State>) -> Option<()> {
     let length = head.lines().find_map(|header| header.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     stream.read_exact(&mut body).await.ok()?;
+    let cidr_error = state.borrow().cidr_error.filter(|_| line.contains("/servicecidrs?"));
+    if let Some(code) = cidr_error {
+        return stream.write_all(format!("HTTP/1.1 {code} Error\r\nconnection: close\r\n\r\n").as_bytes()).await.ok();
+    }
     let status = if state.borrow().is_down { "500 Internal Server Error" } else { "200 OK" };
     stream.write_all(format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n").as_bytes()).await.ok()?;
     if !line.starts_with("GET") {
@@ -89,17 +95,29 @@ struct Setup {
     problems: Problems,
 }
 
-async fn start(objects: Vec<Value>, is_down: bool, wireguard: bool) -> Setup {
+fn state(objects: Vec<Value>) -> State {
+    State { objects: [base(), objects].concat(), version: 1, ..State::default() }
+}
+
+/// Returns the server's URL and its state.
+async fn listen(state: State) -> (String, watch::Sender<State>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let config = kube::Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
-    let state =
-        watch::Sender::new(State { objects: [base(), objects].concat(), is_down, version: 1, ..State::default() });
+    let (url, state) = (format!("http://{}", listener.local_addr().unwrap()), watch::Sender::new(state));
     let shared = state.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             tokio::spawn(serve(stream, shared.clone()));
         }
     });
+    (url, state)
+}
+
+async fn start(objects: Vec<Value>, is_down: bool, wireguard: bool) -> Setup {
+    follow(listen(State { is_down, ..state(objects) }).await, Options { wireguard, ..options("n1") })
+}
+
+fn follow((url, state): (String, watch::Sender<State>), options: Options) -> Setup {
+    let config = kube::Config::new(url.parse().unwrap());
     let (encryption, is_ready, problems) =
         (watch::Sender::new(None), Arc::new(AtomicBool::new(true)), Problems::default());
     let flag = is_ready.clone();
@@ -111,7 +129,7 @@ async fn start(objects: Vec<Value>, is_down: bool, wireguard: bool) -> Setup {
         problems: problems.clone(),
     };
     let (sender, updates) = mpsc::channel(1);
-    let options = Options { wireguard, health_address: Ipv4Addr::LOCALHOST, ..options("n1") };
+    let options = Options { health_address: Ipv4Addr::LOCALHOST, ..options };
     tokio::spawn(async { run_with(config, options, host, sender).await.unwrap() });
     Setup { state, updates, encryption, is_ready, problems }
 }
@@ -232,11 +250,22 @@ async fn invalid_options_are_rejected() {
             is_ready: Arc::new(|| true),
             problems: Problems::default(),
         };
-        let options = Options { cluster_cidr: vec![cidr.parse().unwrap()], ..options(node) };
+        let service_cidr = "10.96.0.0/12".parse().ok();
+        let options = Options { cluster_cidr: vec![cidr.parse().unwrap()], service_cidr, ..options(node) };
         let (updates, _) = mpsc::channel(1);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let config = kube::Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
         let error = run_with(config, options, host, updates).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn an_api_server_that_lacks_or_forbids_service_cidrs_is_followed_without_them() {
+    for (code, is_problem) in [(404, false), (403, true)] {
+        let mut setup = follow(listen(State { cidr_error: Some(code), ..state(Vec::new()) }).await, options("n1"));
+        let Update::Full(assignment) = setup.next().await else { panic!("a full assignment comes first") };
+        assert_eq!(assignment.fleet.unwrap().vip_pools, ["10.96.0.0/12"]);
+        assert_eq!(setup.problems.get("Kubernetes servicecidrs").is_some(), is_problem);
     }
 }

@@ -205,7 +205,7 @@ pub fn created(object: Value, minute: u32) -> Value {
 /// `key` is `NAMESPACE/NAME`, or a name in `default`.
 pub fn object(kind: &str, key: &str, rest: Value) -> Value {
     let (namespace, name) = key.split_once('/').unwrap_or(("default", key));
-    let namespace = if matches!(kind, "Node" | "Namespace") { "" } else { namespace };
+    let namespace = if matches!(kind, "Node" | "Namespace" | "ServiceCIDR") { "" } else { namespace };
     let metadata =
         json!({ "name": name, "namespace": namespace, "uid": format!("uid-{name}"), "resourceVersion": "1" });
     with(created(json!({ "kind": kind, "metadata": metadata }), 1), rest)

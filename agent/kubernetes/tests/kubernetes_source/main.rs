@@ -9,6 +9,7 @@ mod kubernetes_source {
     mod node_traffic;
     mod nodes;
     mod policies;
+    mod ranges;
     mod services;
     mod tables;
 }

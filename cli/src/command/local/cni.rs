@@ -80,7 +80,7 @@ pub struct KubernetesArgs {
     /// Range that contains the pod CIDRs of all nodes; repeatable [default: 10.244.0.0/16]
     #[arg(long, value_name = "CIDR", requires = "kubernetes", value_delimiter = ',')]
     cluster_cidr: Vec<Ipv4Network>,
-    /// Range of the cluster's ClusterIPs [default: 10.96.0.0/12]
+    /// First range of the cluster's ClusterIPs [default: from the ServiceCIDR objects, or else 10.96.0.0/12]
     #[arg(long, value_name = "CIDR", requires = "kubernetes")]
     service_cidr: Option<Ipv4Network>,
     /// The cluster's DNS domain [default: cluster.local]

@@ -11,7 +11,7 @@ metadata:
 rules:
   - {apiGroups: [""], resources: [namespaces, nodes, pods, services], verbs: [list, watch]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
-  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies, servicecidrs], verbs: [list, watch]}
   # An event reports an object that Remuda cannot support.
   - {apiGroups: [""], resources: [events], verbs: [create]}
   {{- if eq .Values.encryption "wireguard" }}

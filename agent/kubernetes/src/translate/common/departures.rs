@@ -1,11 +1,12 @@
 //! Endpoints that have left their Service while their pod still runs, as after a change of the selector or of a label.
 //!
-//! They drain, so that open connections from outside continue. No object records this, so a restarted agent has none.
+//! They drain, so that open connections that are translated per packet continue. No object records this, so a restarted agent has none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::nodes::Topology;
 use crate::objects::{Key, Pod, Readiness, Service, Slice, SliceEndpoint};
 
 /// A draining backend takes one of a slot's three places for previous owners, so it cannot stay for good.
@@ -49,10 +50,12 @@ impl Departures {
     }
 
     /// Removes the endpoints whose time is over or whose pod or Service has ended, and adds their Services to `changed`.
+    /// Every translation scans the records, so only those of Services that `needs_drain` are kept.
     pub(crate) fn expire(
         &mut self,
         services: &BTreeMap<Key, Box<Service>>,
         pods: &BTreeMap<Key, Box<Pod>>,
+        needs_drain: impl Fn(&Service) -> bool,
         changed: &mut BTreeSet<Key>,
     ) {
         let is_running = |one: &SliceEndpoint| {
@@ -61,20 +64,25 @@ impl Departures {
             pod.is_some_and(|pod| pod.needs_address || matches!(pod.readiness, Readiness::Since(_)))
         };
         self.by_service.retain(|service, slices| {
+            if !services.get(service).is_some_and(|service| needs_drain(service)) {
+                changed.insert(service.clone());
+                return false;
+            }
             slices.retain_mut(|(slice, end)| {
                 if retain(slice, |one| self.now < *end && is_running(one)) {
                     changed.insert(service.clone());
                 }
                 !slice.endpoints.is_empty()
             });
-            !slices.is_empty() && services.get(service).is_some_and(|service| has_outside_clients(service))
+            !slices.is_empty()
         });
     }
 }
 
-/// Only connections from outside need a backend that drains. Every translation scans the records, so no others are kept.
-fn has_outside_clients(service: &Service) -> bool {
-    !(service.external_ips.is_empty() && service.balancer_ips.is_empty())
+/// Whether some connections to the Service are translated per packet. The others continue without their backend.
+pub(crate) fn is_per_packet(service: &Service, topology: &Topology) -> bool {
+    service.cluster_ips.iter().any(|ip| matches!(ip, IpAddr::V4(ip) if topology.is_in_further_range(*ip)))
+        || !(service.external_ips.is_empty() && service.balancer_ips.is_empty())
         || service.ports.iter().any(|port| port.node_port != 0)
 }
 

@@ -1,10 +1,11 @@
 //! What the translations of pods, services and policies share: their inputs, IDs and output.
 
 pub(crate) mod claims;
-mod departures;
+pub(crate) mod departures;
 pub(crate) mod ids;
 pub(crate) mod nodes;
 pub(crate) mod output;
+mod ranges;
 pub(crate) mod store;
 
 use crate::options::Options;

@@ -11,6 +11,7 @@ use remuda_api::assignment;
 use remuda_api::encryption::PublicKey;
 
 use super::output::{Findings, Output, Reason, Sent};
+use super::ranges::Ranges;
 use super::store::Store;
 use crate::objects::{Key, Kind, Node};
 use crate::options::Options;
@@ -20,11 +21,13 @@ pub(crate) const KEY_EPOCH: u32 = 1;
 /// A longer prefix leaves no address for a pod.
 const BLOCK_PREFIX_MAX: u8 = 30;
 
-/// What the translation of pods and services needs to know about the nodes.
+/// What the translation of pods and services needs to know about the nodes and the service ranges.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Topology {
     pub(crate) own_id: u32,
     pub(crate) own_zone: String,
+    /// The socket hooks translate the cluster IPs in the first. The others are translated per packet.
+    pub(crate) service_pools: Vec<Ipv4Network>,
     ids: BTreeMap<Key, u32>,
     /// By the first address of the block.
     blocks: BTreeMap<Ipv4Addr, (Ipv4Network, u32)>,
@@ -35,6 +38,15 @@ pub(crate) struct Topology {
 impl Topology {
     pub(crate) fn id(&self, name: &str) -> Option<u32> {
         self.ids.get(name).copied()
+    }
+
+    pub(crate) fn is_service_address(&self, ip: Ipv4Addr) -> bool {
+        self.service_pools.iter().any(|pool| pool.contains(ip))
+    }
+
+    /// Whether the address is in a service range other than the first.
+    pub(crate) fn is_in_further_range(&self, ip: Ipv4Addr) -> bool {
+        self.service_pools.iter().skip(1).any(|pool| pool.contains(ip))
     }
 
     /// The node whose pod CIDR contains the address.
@@ -74,6 +86,7 @@ pub(crate) struct Nodes {
     pub(crate) topology: Topology,
     /// The last records that included this node.
     records: Vec<assignment::Node>,
+    ranges: Ranges,
     sent: Sent<u32>,
     reported: BTreeMap<Key, Box<[u64]>>,
     /// The addresses on this node's interfaces, such as those that keepalived adds. Other nodes do not know them.
@@ -116,14 +129,16 @@ impl Nodes {
             }
             output.warn(Kind::Node, name, &node.uid, findings, self.reported.entry(name.clone()).or_default());
         }
+        match self.ranges.read(store, options, output) {
+            Ok(ranges) => topology.service_pools = ranges,
+            Err(conflict) => problem = Some(conflict),
+        }
         self.problem = problem;
         if self.problem.is_some() {
             return false;
         }
         let is_unlisted = |ip: &&Ipv4Addr| {
-            topology.of_address(**ip).is_none()
-                && !options.is_pod_address(**ip)
-                && !options.service_pool().contains(**ip)
+            topology.of_address(**ip).is_none() && !options.is_pod_address(**ip) && !topology.is_service_address(**ip)
         };
         for own in records.iter_mut().filter(|record| record.id == topology.own_id) {
             own.frontend_ips.extend(self.own_addresses.iter().filter(is_unlisted).map(ToString::to_string));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use super::departures::Departures;
-use crate::objects::{Body, Key, Kind, Namespace, NetworkPolicy, Node, Object, Pod, Service, Slice};
+use crate::objects::{Body, Key, Kind, Namespace, NetworkPolicy, Node, Object, Pod, Service, ServiceCidr, Slice};
 
 /// One event of a watch.
 #[derive(Debug)]
@@ -13,6 +13,8 @@ pub enum Change {
     ListStarted(Kind),
     /// The list is complete. The objects that it did not contain no longer exist.
     ListDone(Kind),
+    /// The API server does not offer this kind. The known objects stay, and nothing waits for a list.
+    Unavailable(Kind),
     Put(Object),
     /// The object exists, but cannot be parsed. Its last readable version stays in use.
     Keep(Kind, Key),
@@ -28,6 +30,7 @@ pub(crate) struct Store {
     pub(crate) pods: Objects<Pod>,
     pub(crate) services: Objects<Service>,
     pub(crate) policies: Objects<NetworkPolicy>,
+    pub(crate) service_cidrs: Objects<ServiceCidr>,
     slices: Objects<Slice>,
     slices_by_service: Pairs,
     pub(crate) departures: Departures,
@@ -40,6 +43,7 @@ pub(crate) struct Store {
 /// What must be translated again.
 #[derive(Default)]
 pub(crate) struct Dirty {
+    /// The nodes or the service ranges.
     pub(crate) has_nodes: bool,
     /// All pods in these namespaces.
     pub(crate) namespaces: BTreeSet<Key>,
@@ -58,6 +62,7 @@ impl Store {
                 }
                 self.listed.insert(kind);
             }
+            Change::Unavailable(kind) => self.listed.extend([kind]),
             Change::Put(object) => {
                 self.mark_seen(object.kind(), &object.key);
                 self.put(object, dirty);
@@ -90,6 +95,7 @@ impl Store {
             Kind::Service => self.services.keys().collect(),
             Kind::EndpointSlice => self.slices.keys().collect(),
             Kind::NetworkPolicy => self.policies.keys().collect(),
+            Kind::ServiceCidr => self.service_cidrs.keys().collect(),
         };
         keys.into_iter().cloned().collect()
     }
@@ -107,6 +113,7 @@ impl Store {
             Body::Pod(pod) => dirty.pods.extend(replace(&mut self.pods, key, pod)),
             Body::Service(service) => dirty.services.extend(replace(&mut self.services, key, service)),
             Body::Policy(policy) => dirty.policies.extend(replace(&mut self.policies, key, policy)),
+            Body::ServiceCidr(cidr) => dirty.has_nodes |= replace(&mut self.service_cidrs, key, cidr).is_some(),
             Body::Slice(slice) if self.slices.get(&key) == Some(&slice) => {}
             Body::Slice(mut slice) => {
                 // Sharing the service's key saves an allocation per slice.
@@ -128,6 +135,7 @@ impl Store {
             Kind::Pod => dirty.pods.extend(self.pods.remove(&key).map(|_| key)),
             Kind::Service => dirty.services.extend(self.services.remove(&key).map(|_| key)),
             Kind::NetworkPolicy => dirty.policies.extend(self.policies.remove(&key).map(|_| key)),
+            Kind::ServiceCidr => dirty.has_nodes |= self.service_cidrs.remove(&key).is_some(),
             Kind::EndpointSlice => self.remove_slice(&key, None, dirty),
         }
     }

@@ -56,9 +56,7 @@ impl<'a> Builder<'a, '_> {
         self.built.findings = findings;
         let cluster_ip = cluster_ip.filter(|ip| self.has_won(Address::Ip(*ip)));
         outside.retain(|one| one.yields_to.is_none_or(|port| self.has_won(port)) && self.has_won(one.claim.0));
-        // Connections of pods are not translated per packet, so they continue without a backend.
-        let departed = self.at.store.departures.of(self.key).filter(|_| !outside.is_empty());
-        let with_departed: Vec<&Slice> = slices.iter().copied().chain(departed).collect();
+        let with_departed: Vec<&Slice> = slices.iter().copied().chain(self.at.store.departures.of(self.key)).collect();
         let (mut ports, mut local) = (Vec::new(), BTreeSet::<Ipv4Addr>::new());
         for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.protocol.is_supported()) {
             let outside: Vec<&Outside> = outside.iter().filter(|one| one.port_index == index).collect();
@@ -69,7 +67,8 @@ impl<'a> Builder<'a, '_> {
             if !outside.is_empty() {
                 ports.extend(self.outside_ports(port, &outside, Group::of(all.clone())));
             }
-            if cluster_ip.is_some() && port.port != 0 {
+            if let Some(ip) = cluster_ip.filter(|_| port.port != 0) {
+                self.check_range(ip, &all);
                 let group = Group::for_cluster_ip(all, service.is_internal_local, self.at);
                 let (source, is_local) = (port.port.into(), service.is_internal_local);
                 ports.push(assignment::ServicePort { source, is_local, ..self.port(port, &group) });
@@ -105,6 +104,18 @@ impl<'a> Builder<'a, '_> {
         };
         self.warn(Reason::AddressConflict, format!("{what} is in use by Service {winner}"));
         false
+    }
+
+    /// The dataplane sends no packet of a node back to that node's stack, so only the socket hooks lead there.
+    fn check_range(&mut self, cluster_ip: Ipv4Addr, backends: &[Backend]) {
+        let has_no_pod = backends.iter().any(|backend| backend.is_host_network || backend.node_id == 0);
+        if has_no_pod && self.at.topology.is_in_further_range(cluster_ip) {
+            let message = format!(
+                "cluster IP {cluster_ip} is outside the first service CIDR, so the host network reaches only its \
+                 endpoints in the pod network"
+            );
+            self.warn(Reason::UnsupportedBackend, message);
+        }
     }
 
     fn check_settings(&mut self, slices: &[&Slice]) {

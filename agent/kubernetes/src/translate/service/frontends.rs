@@ -40,11 +40,11 @@ impl Frontends {
         if service.has_other_proxy || service.cluster_ips.is_empty() {
             return found;
         }
-        let pool = at.options.service_pool();
         for ip in found.only_ipv4("cluster IP", &service.cluster_ips) {
-            if !pool.contains(ip) {
-                let message =
-                    format!("cluster IP {ip} is outside the service CIDR {pool}; correct the agent's --service-cidr");
+            if !at.topology.is_service_address(ip) {
+                let message = format!(
+                    "cluster IP {ip} is outside every usable service CIDR; check the ServiceCIDRs and the agent's --service-cidr"
+                );
                 found.findings.push((Reason::UnsupportedAddress, message));
             } else if ip != at.options.cluster_dns {
                 found.cluster_ip = Some(ip);
@@ -95,7 +95,7 @@ impl Frontends {
         {
             for ip in self.only_ipv4(what, ips) {
                 let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_link_local() || ip.is_multicast();
-                if is_special || at.options.is_pod_address(ip) || at.options.service_pool().contains(ip) {
+                if is_special || at.options.is_pod_address(ip) || at.topology.is_service_address(ip) {
                     let message = format!("{what} {ip} is ignored: it is reserved, or in the cluster or service CIDR");
                     self.findings.push((Reason::UnsupportedAddress, message));
                 } else {
