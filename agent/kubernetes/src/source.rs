@@ -9,7 +9,7 @@ use remuda_sys::problems::Problems;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::client;
+use crate::client::{self, NodePatch};
 use crate::health::HealthServer;
 use crate::objects::Kind;
 use crate::options::Options;
@@ -60,11 +60,9 @@ pub async fn run_with(
     }
     let (send_warning, warnings) = mpsc::channel(WARNINGS_MAX);
     tasks.spawn(client::report(client.clone(), options.node_name.clone(), warnings));
-    let (missing_key, key_to_publish) = watch::channel(None);
+    let (missing, patches) = watch::channel(Vec::new());
+    tasks.spawn(client::patch_node(client, options.node_name.clone(), patches, is_ready.clone(), problems.clone()));
     let has_wireguard = options.wireguard;
-    if has_wireguard {
-        tasks.spawn(client::publish_key(client, options.node_name.clone(), key_to_publish, problems.clone()));
-    }
     let mut health = HealthServer::new(options.health_address, is_ready, problems.clone());
     let mut translator = Translator::new(options, &backends);
     drop(backends);
@@ -96,10 +94,10 @@ pub async fn run_with(
             Some(problem) => problems.set(NODE_PROBLEM, problem),
             None => problems.clear(NODE_PROBLEM),
         }
-        if has_wireguard {
-            let key = unpublished_key(encryption.borrow().as_ref(), &translator);
-            missing_key.send_if_modified(|current| std::mem::replace(current, key) != *current);
-        }
+        let key = unpublished_key(encryption.borrow().as_ref().filter(|_| has_wireguard), &translator);
+        let mut patches = Vec::from_iter(key.map(NodePatch::WireguardKey));
+        patches.extend(translator.has_outdated_condition().then_some(NodePatch::NetworkAvailable));
+        missing.send_if_modified(|current| std::mem::replace(current, patches) != *current);
     }
 }
 

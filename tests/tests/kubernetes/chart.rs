@@ -27,6 +27,13 @@ pub fn commands(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// The agent may clear the condition that a cloud controller sets on a new node.
+pub fn network_condition(cluster: &Cluster) -> Result<()> {
+    let patch = r#"{"status":{"conditions":[{"type":"NetworkUnavailable","status":"True"}]}}"#;
+    cluster.kubectl(&format!("patch node n2 --subresource status -p {patch}"))?;
+    cluster.kubectl("wait node n2 --for=condition=NetworkUnavailable=False --timeout=30s").map(drop)
+}
+
 /// Everything of Remuda on a node.
 fn leftovers(cluster: &Cluster, node: &str) -> Result<String> {
     let files = "find /opt/cni/bin /etc/cni/net.d /sys/fs/bpf -mindepth 1 -ipath '*remuda*' -o -xtype l";

@@ -11,7 +11,7 @@ use kube::{Client, Config};
 use remuda_throttle::Backoff;
 
 pub(crate) use self::watch::follow;
-pub(crate) use self::write::{publish_key, report};
+pub(crate) use self::write::{NodePatch, patch_node, report};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The API server ends each watch after this time, so a connection that is silent for longer is dead.

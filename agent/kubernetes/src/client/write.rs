@@ -1,5 +1,6 @@
-//! The two things that the agent writes: events, and the WireGuard key of its node.
+//! What the agent writes: events, and the WireGuard key and the network condition of its node.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use http::Method;
@@ -12,15 +13,15 @@ use super::{RETRY, cause};
 use crate::objects::{KEY_ANNOTATION, split};
 use crate::translate::{Warning, digest};
 
-const KEY_PROBLEM: &str = "Kubernetes WireGuard key";
+const PATCH_PROBLEM: &str = "Kubernetes node status";
 /// Every node reports the same warnings, so each sends only a few per second.
 const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 /// The attempts for one event. The warning is also in the log.
 const EVENT_ATTEMPTS: usize = 8;
 /// With its suffix, the name of an event must fit into 253 bytes.
 const NAME_PREFIX_MAX: usize = 200;
-/// The time for a written key to come back through the watch.
-const KEY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for a patch to come back through the watch.
+const PATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Creates an event for each warning, until the sender is dropped.
 pub(crate) async fn report(client: Client, node_name: String, mut warnings: mpsc::Receiver<Warning>) {
@@ -72,39 +73,77 @@ fn event(warning: &Warning, node_name: &str, now: SystemTime) -> (String, Value)
     (format!("/api/v1/namespaces/{namespace}/events"), event)
 }
 
-/// Writes the key to the node's annotation for as long as `missing` holds one.
-pub(crate) async fn publish_key(
+/// A part of this node's object that the agent maintains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NodePatch {
+    /// The public key, in hex.
+    WireguardKey(String),
+    /// Some cloud controllers set `NetworkUnavailable` on a new node and leave it to the network plugin to clear.
+    NetworkAvailable,
+}
+
+impl NodePatch {
+    fn body(&self, now: SystemTime) -> Value {
+        let now = humantime::format_rfc3339_seconds(now).to_string();
+        match self {
+            NodePatch::WireguardKey(key) => json!({ "metadata": { "annotations": { KEY_ANNOTATION: key } } }),
+            NodePatch::NetworkAvailable => json!({ "status": { "conditions": [{
+                "type": "NetworkUnavailable",
+                "status": "False",
+                "reason": "RemudaIsUp",
+                "message": "Remuda has set up the pod network on this node",
+                "lastHeartbeatTime": now,
+                "lastTransitionTime": now,
+            }] } }),
+        }
+    }
+
+    fn failure(&self) -> &'static str {
+        match self {
+            NodePatch::WireguardKey(_) => "cannot publish the WireGuard key, so other nodes cannot reach this one",
+            NodePatch::NetworkAvailable => "cannot clear the condition NetworkUnavailable, so no pod is scheduled here",
+        }
+    }
+}
+
+/// Patches the node for as long as `missing` holds something that its object lacks.
+pub(crate) async fn patch_node(
     client: Client,
     node_name: String,
-    mut missing: watch::Receiver<Option<String>>,
+    mut missing: watch::Receiver<Vec<NodePatch>>,
+    is_ready: Arc<dyn Fn() -> bool + Send + Sync>,
     problems: Problems,
 ) {
     // The status subresource can change annotations, but not the node's spec.
     let path = format!("/api/v1/nodes/{node_name}/status");
     let mut backoff = RETRY;
     loop {
-        let key = missing.borrow_and_update().clone();
-        let Some(key) = key else {
-            problems.clear(KEY_PROBLEM);
+        let patches = missing.borrow_and_update().clone();
+        if patches.is_empty() {
+            problems.clear(PATCH_PROBLEM);
             if missing.changed().await.is_err() {
                 return;
             }
             continue;
-        };
-        let patch = json!({ "metadata": { "annotations": { KEY_ANNOTATION: key } } });
-        match send(&client, Method::PATCH, &path, &patch).await {
-            Ok(()) => tokio::time::sleep(KEY_INTERVAL).await,
-            Err(error) => {
-                let what = format!("cannot publish it, so other nodes cannot reach this one: {}", cause(&error));
-                problems.set(KEY_PROBLEM, what);
-                tokio::time::sleep(backoff.next_delay()).await;
+        }
+        let mut delay = PATCH_INTERVAL;
+        for patch in &patches {
+            if *patch == NodePatch::NetworkAvailable && !is_ready() {
+                continue;
+            }
+            if let Err(error) = send(&client, Method::PATCH, &path, &patch.body(SystemTime::now())).await {
+                problems.set(PATCH_PROBLEM, format!("{}: {}", patch.failure(), cause(&error)));
+                delay = backoff.next_delay();
             }
         }
+        tokio::time::sleep(delay).await;
     }
 }
 
 async fn send(client: &Client, method: Method, path: &str, body: &Value) -> kube::Result<()> {
-    let content_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+    // A plain merge patch would replace all conditions of the node.
+    let content_type =
+        if method == Method::PATCH { "application/strategic-merge-patch+json" } else { "application/json" };
     let request = http::Request::builder().method(method).uri(path).header(http::header::CONTENT_TYPE, content_type);
     let request = request.body(body.to_string().into_bytes()).map_err(kube::Error::HttpError)?;
     client.request_text(request).await.map(drop)

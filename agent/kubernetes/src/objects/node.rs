@@ -15,6 +15,8 @@ pub(crate) struct Node {
     pub(crate) created_s: i64,
     /// It has a deletion timestamp, or the cluster autoscaler is removing it.
     pub(crate) is_deleting: bool,
+    /// Its condition `NetworkUnavailable` is true, so no pod is scheduled on it.
+    pub(crate) is_network_unavailable: bool,
     pub(crate) zone: String,
     /// Of both families. Empty until the controller manager has allocated them.
     pub(crate) pod_cidrs: Vec<String>,
@@ -49,6 +51,14 @@ struct Taint {
 #[serde(default)]
 struct Status {
     addresses: Vec<Address>,
+    conditions: Vec<Condition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Condition {
+    r#type: String,
+    status: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -75,6 +85,10 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         created_s: metadata.creation_timestamp.0,
         is_deleting: metadata.deletion_timestamp.0 != 0
             || spec.taints.iter().any(|taint| taint.key == TO_BE_DELETED_TAINT),
+        is_network_unavailable: status
+            .conditions
+            .iter()
+            .any(|one| one.r#type == "NetworkUnavailable" && one.status == "True"),
         zone: metadata.labels.get("topology.kubernetes.io/zone").unwrap_or_default().into(),
         pod_cidrs: if spec.pod_cidrs.is_empty() { spec.pod_cidr.into_iter().collect() } else { spec.pod_cidrs },
         addresses,

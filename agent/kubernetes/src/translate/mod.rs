@@ -91,6 +91,12 @@ impl Translator {
         self.store.nodes.get(self.options.node_name.as_str()).is_some_and(|node| !node.is_deleting)
     }
 
+    /// Whether this node is usable, but its object still has the condition `NetworkUnavailable`.
+    pub(crate) fn has_outdated_condition(&self) -> bool {
+        let node = self.store.nodes.get(self.options.node_name.as_str());
+        self.node_id != 0 && self.problem().is_none() && node.is_some_and(|node| node.is_network_unavailable)
+    }
+
     /// The WireGuard key in the annotation of this node's object.
     pub(crate) fn published_key(&self) -> Option<&str> {
         let node = self.store.nodes.get(self.options.node_name.as_str())?;

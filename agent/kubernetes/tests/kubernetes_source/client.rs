@@ -269,3 +269,25 @@ async fn an_api_server_that_lacks_or_forbids_service_cidrs_is_followed_without_t
         assert_eq!(setup.problems.get("Kubernetes servicecidrs").is_some(), is_problem);
     }
 }
+
+#[tokio::test]
+async fn network_unavailable_is_cleared_once_the_dataplane_is_ready() {
+    let mut setup = start(Vec::new(), false, true).await;
+    setup.next().await;
+    setup.is_ready.store(false, Ordering::Relaxed);
+    let condition = json!({ "status": { "conditions": [{ "type": "NetworkUnavailable", "status": "True" }] } });
+    setup.state.send_modify(|state| state.modified.extend([with(node(1), condition), node(4)]));
+    setup.next().await;
+    // The key is written by the same task, which shows that it has passed over the condition.
+    let keys = vec![PublicKey { epoch: 1, key: "ab".repeat(32) }];
+    setup.encryption.send_replace(Some(HostReport { keys, ..Default::default() }));
+    until("two attempts with the key", async || setup.state.borrow().writes.len() >= 2).await;
+    let written = || setup.state.borrow().writes.iter().find(|(_, body)| !body["status"].is_null()).cloned();
+    assert_eq!(written(), None);
+    setup.is_ready.store(true, Ordering::Relaxed);
+    until("the condition", async || written().is_some()).await;
+    let (line, body) = written().unwrap();
+    let condition = &body["status"]["conditions"][0];
+    assert_eq!(line, "PATCH /api/v1/nodes/n1/status HTTP/1.1");
+    assert_eq!((&condition["type"], &condition["status"]), (&json!("NetworkUnavailable"), &json!("False")));
+}

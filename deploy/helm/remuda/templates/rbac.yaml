@@ -14,10 +14,8 @@ rules:
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies, servicecidrs], verbs: [list, watch]}
   # An event reports an object that Remuda cannot support.
   - {apiGroups: [""], resources: [events], verbs: [create]}
-  {{- if eq .Values.encryption "wireguard" }}
-  # Each agent publishes its public key as an annotation of its node.
+  # Each agent clears the condition NetworkUnavailable of its node, and publishes its WireGuard key as an annotation.
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
-  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
