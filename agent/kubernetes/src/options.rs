@@ -12,7 +12,7 @@ pub(crate) const DEFAULT_SERVICE_CIDR: Ipv4Network = Ipv4Network::new_checked(Ip
 pub struct Options {
     /// The name of this host's Node object.
     pub node_name: String,
-    /// Replaces the URL of the kubeconfig file or the service account.
+    /// One or more URLs, separated by commas. They replace that of the kubeconfig file or the service account.
     pub api_server: Option<String>,
     /// The ranges that contain the pod CIDRs of all nodes. Empty means 10.244.0.0/16.
     pub cluster_cidr: Vec<Ipv4Network>,

@@ -40,10 +40,10 @@ pub struct Host {
 ///
 /// It fails if the options or credentials are invalid. An API server that cannot be reached is only a problem.
 pub async fn run(options: Options, host: Host, updates: mpsc::Sender<Update>) -> anyhow::Result<()> {
-    run_with(client::configure(options.api_server.as_deref()).await?, options, host, updates).await
+    run_with(client::configure().await?, options, host, updates).await
 }
 
-/// The same as [`run`] with the given server and credentials.
+/// The same as [`run`] with the given credentials.
 pub async fn run_with(
     config: kube::Config,
     options: Options,
@@ -52,7 +52,8 @@ pub async fn run_with(
 ) -> anyhow::Result<()> {
     options.check()?;
     let Host { backends, mut addresses, mut encryption, is_ready, problems } = host;
-    let client = client::connect(config)?;
+    let servers = client::connect(config, options.api_server.as_deref())?;
+    let client = servers.client();
     let mut tasks = JoinSet::new();
     let (send_change, mut changes) = mpsc::channel(CHANGES_MAX);
     for kind in Kind::ALL {
@@ -85,6 +86,7 @@ pub async fn run_with(
         if let Some(update) = translation.update {
             permit.send(update);
         }
+        servers.learn(translator.api_servers());
         health.set_node_eligible(translator.is_node_eligible());
         if let Some(checks) = translation.health_checks {
             health.set(checks);

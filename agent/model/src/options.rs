@@ -69,7 +69,7 @@ pub struct CniOptions {
 /// The cluster of an agent that runs with `--kubernetes`.
 #[derive(Clone, Debug)]
 pub struct KubernetesOptions {
-    /// A URL; None = from the pod's environment or the kubeconfig.
+    /// URLs, separated by commas; None = from the pod's environment or the kubeconfig.
     pub api_server: Option<String>,
     /// Empty = the default.
     pub cluster_cidrs: Vec<Ipv4Network>,

@@ -7,8 +7,8 @@ image:
   pullPolicy: ""
   pullSecrets: []
 
-# The URL at which nodes reach the API server without kube-proxy, such as https://192.0.2.1:6443.
-# Default: the first endpoint of the `kubernetes` service. Set it if you have several API servers.
+# The URL at which nodes reach the API server without kube-proxy, such as https://192.0.2.1:6443, or a list of such URLs.
+# Default: the endpoints of the `kubernetes` service.
 apiServer: ""
 
 # These must equal the controller manager's --cluster-cidr and the API server's --service-cluster-ip-range.

@@ -127,6 +127,36 @@ fn api_outage(cluster: &Cluster) -> Result<()> {
     })
 }
 
+/// The agents know only a forwarded port of the API server. When it closes, they use the address that they have learned.
+fn api_failover(cluster: &Cluster) -> Result<()> {
+    let on_nodes = |script: &str| ["n1", "n2"].iter().try_for_each(|node| cluster.shell(node, script).map(drop));
+    let port = "ip daddr 192.168.211.1 tcp dport 6444";
+    on_nodes(&format!(
+        "nft 'table ip api {{ chain c {{ type nat hook output priority -100; {port} dnat to 192.168.211.1:6443; }}; }}'"
+    ))?;
+    cluster.install(&built("remuda"), &["apiServer=https://192.168.211.1:6444"])?;
+    on_nodes(&format!(
+        "nft 'table ip api {{ chain d {{ type filter hook output priority -150; {port} reject with tcp reset; }}; }}'"
+    ))?;
+    cluster.kubectl("-n shop expose pod a --name late --port 80 --target-port 7000 --cluster-ip 10.96.1.98")?;
+    let has_moved = || -> Result<Option<()>> {
+        let logs = cluster.kubectl("-n kube-system logs -l app.kubernetes.io/name=remuda --tail=-1")?;
+        Ok((logs.matches("trying https://192.168.211.1:6443").count() >= 2).then_some(()))
+    };
+    // A watch whose packets are lost ends after 70 seconds.
+    remuda_lab::wait_for("the failover", Duration::from_mins(3), has_moved)?;
+    cluster.kubectl("-n shop expose pod b --name later --port 80 --target-port 7000 --cluster-ip 10.96.1.97")?;
+    let is_served = |node: &str| ask(cluster, node, 1, &["tcp/10.96.1.97:80"]).map(|all| outcome(&all[0]) == "b");
+    let both = || -> Result<Option<()>> { Ok((is_served("n1")? && is_served("n2")?).then_some(())) };
+    remuda_lab::wait_for("a new service", Duration::from_mins(2), both)
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn the_agents_fail_over_to_an_api_server_that_they_were_not_given() {
+    on_remuda(&[], &[&api_failover]);
+}
+
 fn rolling_update(cluster: &Cluster) -> Result<()> {
     let rolled_out = || cluster.kubectl("-n shop rollout status deployment/rolling --timeout=180s").map(drop);
     deploy(cluster, &fixture("rolling.yaml")?)?;

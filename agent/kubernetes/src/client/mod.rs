@@ -1,5 +1,6 @@
 //! The connection to the API server.
 
+mod servers;
 mod watch;
 mod write;
 
@@ -7,9 +8,10 @@ use std::error::Error;
 use std::time::Duration;
 
 use anyhow::Context;
-use kube::{Client, Config};
+use kube::Config;
 use remuda_throttle::Backoff;
 
+pub(crate) use self::servers::Servers;
 pub(crate) use self::watch::follow;
 pub(crate) use self::write::{NodePatch, patch_node, report};
 
@@ -21,20 +23,15 @@ const READ_TIMEOUT: Duration = Duration::from_secs(WATCH_TIMEOUT_S as u64 + 10);
 const RETRY: Backoff = Backoff::jittered_from_millis(200, 4_000);
 
 /// Reads the kubeconfig file or, without one, the pod's service account.
-pub(crate) async fn configure(api_server: Option<&str>) -> anyhow::Result<Config> {
+pub(crate) async fn configure() -> anyhow::Result<Config> {
     let help = "cannot find Kubernetes credentials; set KUBECONFIG, or run in a pod with a service account";
-    let mut config = Config::infer().await.context(help)?;
-    if let Some(url) = api_server {
-        let parsed = url.parse::<http::Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("https" | "http")));
-        config.cluster_url =
-            parsed.with_context(|| format!("API server {url:?} is not a URL such as https://192.0.2.1:6443"))?;
-    }
-    Ok(config)
+    Config::infer().await.context(help)
 }
 
-pub(crate) fn connect(mut config: Config) -> anyhow::Result<Client> {
+/// `urls` are separated by commas. They replace the URL in `config`.
+pub(crate) fn connect(mut config: Config, urls: Option<&str>) -> anyhow::Result<Servers> {
     (config.connect_timeout, config.read_timeout) = (Some(CONNECT_TIMEOUT), Some(READ_TIMEOUT));
-    Client::try_from(config).context("cannot use the Kubernetes credentials")
+    Servers::new(config, urls)
 }
 
 /// The innermost cause. The outer ones only name layers of the client.

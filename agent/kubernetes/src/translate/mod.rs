@@ -7,7 +7,7 @@ mod pods;
 mod policy;
 mod service;
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use ipnetwork::Ipv4Network;
@@ -31,6 +31,8 @@ use crate::options::Options;
 
 /// The namespace whose UID identifies the cluster. It cannot be deleted.
 const SYSTEM_NAMESPACE: &str = "kube-system";
+/// The EndpointSlice in which the API servers list themselves.
+const API_SLICE: &str = "default/kubernetes";
 
 /// Holds the objects of a cluster and derives the assignment of one node from them.
 pub struct Translator {
@@ -95,6 +97,14 @@ impl Translator {
     pub(crate) fn has_outdated_condition(&self) -> bool {
         let node = self.store.nodes.get(self.options.node_name.as_str());
         self.node_id != 0 && self.problem().is_none() && node.is_some_and(|node| node.is_network_unavailable)
+    }
+
+    /// The addresses of the API servers that are ready.
+    pub fn api_servers(&self) -> Vec<SocketAddr> {
+        let Some(slice) = self.store.slices.get(API_SLICE) else { return Vec::new() };
+        let port = slice.ports.first().and_then(|port| port.port);
+        let ready = slice.endpoints.iter().filter(|endpoint| endpoint.is_ready);
+        ready.filter_map(|endpoint| Some(SocketAddr::new(endpoint.ip, port?))).collect()
     }
 
     /// The WireGuard key in the annotation of this node's object.

@@ -291,3 +291,20 @@ async fn network_unavailable_is_cleared_once_the_dataplane_is_ready() {
     assert_eq!(line, "PATCH /api/v1/nodes/n1/status HTTP/1.1");
     assert_eq!((&condition["type"], &condition["status"]), (&json!("NetworkUnavailable"), &json!("False")));
 }
+
+#[tokio::test]
+async fn the_watches_resume_on_the_next_api_server_that_works() {
+    // It is bound and does not listen, so it refuses connections.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let first = listen(state(vec![service("kept", "None", json!({}))])).await;
+    // A list from this server would remove the service.
+    let (url, _) = listen(State { modified: vec![service("new", "None", json!({}))], ..state(Vec::new()) }).await;
+    let api_server = Some(format!("http://{},{},{url}", closed.local_addr().unwrap(), first.0));
+    let mut setup = follow(first, Options { api_server, ..options("n1") });
+    let Update::Full(assignment) = setup.next().await else { panic!("a full assignment comes first") };
+    assert_eq!(assignment.services[0].name, "kept");
+    setup.state.send_modify(|state| state.is_down = true);
+    let Update::Delta(delta) = setup.next().await else { panic!("a delta") };
+    assert_eq!((delta.services[0].name.as_str(), delta.removed_services), ("new", vec![]));
+}

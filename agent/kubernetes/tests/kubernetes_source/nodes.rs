@@ -208,3 +208,13 @@ fn a_dual_stack_node_uses_ipv4_even_if_ipv6_comes_first() {
     assert_eq!((own.underlay_ip.as_str(), own.cni_block.as_str()), ("192.0.2.9", "10.244.9.0/24"));
     assert_eq!(cluster.take_warnings(), [("n9".into(), Reason::UnsupportedAddress)]);
 }
+
+#[test]
+fn only_the_slice_of_the_api_servers_names_further_ones() {
+    let mut cluster = Cluster::new();
+    let own = slice("kubernetes-a", 6443, vec![ready("192.0.2.8"), unready("192.0.2.9")]);
+    cluster.put([own.clone()]);
+    assert_eq!(cluster.translator.api_servers(), []);
+    cluster.put([with(own, json!({ "metadata": { "name": "kubernetes" } }))]);
+    assert_eq!(cluster.translator.api_servers(), ["192.0.2.8:6443".parse::<std::net::SocketAddr>().unwrap()]);
+}

@@ -74,7 +74,7 @@ pub struct KubernetesArgs {
     /// Name of this node's Node object [default: NODE_NAME, or else --name]
     #[arg(long, value_name = "NAME", requires = "kubernetes")]
     node_name: Option<String>,
-    /// URL of the Kubernetes API server, at an address that works without kube-proxy
+    /// URL of the Kubernetes API server, at an address that works without kube-proxy; separate several with commas
     #[arg(long, value_name = "URL", requires = "kubernetes")]
     api_server: Option<String>,
     /// Range that contains the pod CIDRs of all nodes; repeatable [default: 10.244.0.0/16]

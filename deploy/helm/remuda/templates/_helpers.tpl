@@ -7,14 +7,16 @@ imagePullPolicy: {{ .Values.image.pullPolicy | default (ternary "Never" "IfNotPr
 {{/* The agent implements the cluster IP of the API server, so it cannot use that address. */}}
 {{- define "remuda.apiServer" -}}
 {{- if .Values.apiServer -}}
-{{ .Values.apiServer }}
+{{ join "," .Values.apiServer }}
 {{- else -}}
 {{- $slice := lookup "discovery.k8s.io/v1" "EndpointSlice" "default" "kubernetes" -}}
 {{- if not (get $slice "endpoints") -}}
 {{ fail "cannot find the API server's address; pass --set apiServer=https://HOST:PORT" }}
 {{- end -}}
-{{- $host := first (first $slice.endpoints).addresses -}}
-https://{{ if contains ":" $host }}[{{ $host }}]{{ else }}{{ $host }}{{ end }}:{{ (first $slice.ports).port }}
+{{- range $index, $endpoint := $slice.endpoints -}}
+{{- $host := first $endpoint.addresses -}}
+{{ if $index }},{{ end }}https://{{ if contains ":" $host }}[{{ $host }}]{{ else }}{{ $host }}{{ end }}:{{ (first $slice.ports).port }}
+{{- end -}}
 {{- end -}}
 {{- end }}
 

@@ -31,7 +31,7 @@ pub(crate) struct Store {
     pub(crate) services: Objects<Service>,
     pub(crate) policies: Objects<NetworkPolicy>,
     pub(crate) service_cidrs: Objects<ServiceCidr>,
-    slices: Objects<Slice>,
+    pub(crate) slices: Objects<Slice>,
     slices_by_service: Pairs,
     pub(crate) departures: Departures,
     /// During a list: the known objects that it has not returned yet.
