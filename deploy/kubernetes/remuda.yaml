@@ -1,5 +1,5 @@
 # Remuda as the pod network, service proxy and DNS server of a Kubernetes cluster; see docs/guides/kubernetes/kubernetes.md.
-# This is the Helm chart with its default values. Load the image on every node, check the two CIDRs, and then run:
+# This is the Helm chart with its default values. Load the image on every node, check the cluster CIDR, and then run:
 #
 #   sed 's/API_SERVER/192.0.2.1:6443/' remuda.yaml | kubectl apply -f -
 ---
@@ -39,6 +39,8 @@ metadata:
     app.kubernetes.io/name: remuda
   annotations:
     remuda.io/dns-address: "10.96.0.10"
+    remuda.io/cluster-cidr: "10.244.0.0/16"
+    remuda.io/service-cidr: ""
 spec:
   selector:
     matchLabels:
@@ -89,7 +91,6 @@ spec:
             - --cluster-domain=cluster.local
             - --tunnel-port=4789
             - --cluster-cidr=10.244.0.0/16
-            - --service-cidr=10.96.0.0/12
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: NODE_IPS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}

@@ -11,13 +11,15 @@ image:
 # Default: the endpoints of the `kubernetes` service.
 apiServer: ""
 
-# These must equal the controller manager's --cluster-cidr and the API server's --service-cluster-ip-range.
-clusterCIDR: 10.244.0.0/16
-serviceCIDR: 10.96.0.0/12
+# The controller manager's --cluster-cidr. Default: read from its pod in kube-system, or else 10.244.0.0/16.
+clusterCIDR: ""
+# The API server's --service-cluster-ip-range. Default: read from its pod, or else the ServiceCIDR `kubernetes`, or else
+# 10.96.0.0/12. The ranges of further ServiceCIDRs are always served.
+serviceCIDR: ""
 
 dns:
   # The address at which Remuda serves DNS; pods use it if it is the kubelets' clusterDNS.
-  # Default: the cluster IP of the kube-dns service, or 10.96.0.10 if there is none.
+  # Default: the cluster IP of the kube-dns service, or else clusterDNS in kubeadm's kubelet-config, or else 10.96.0.10.
   address: ""
   domain: cluster.local
   # exempt: every pod may query. enforce: a pod whose egress is isolated needs a NetworkPolicy rule for DNS.

@@ -153,7 +153,7 @@ install() {
     ! type -P wireguard-go >/dev/null || extra=("$(type -P wireguard-go)")
     load_remuda "$1" "${extra[@]}"
     "$LAB/bin/helm" upgrade --install remuda "$HERE/../../../deploy/helm/remuda" --namespace kube-system \
-        --set image.tag=lab --set clusterCIDR=$POD_CIDR --set serviceCIDR=$SERVICE_CIDR \
+        --set image.tag=lab --set clusterCIDR=$POD_CIDR \
         --set-string "podAnnotations.build=$(cksum <"$1" | cut -d' ' -f1)" "${@:2}" >/dev/null
     kubectl -n kube-system rollout status daemonset/remuda --timeout=180s >/dev/null
     kubectl wait node --all --for=condition=Ready --timeout=180s >/dev/null

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use remuda_lab::kubernetes::{Cluster, output, programs};
 
 use crate::services;
-use crate::site::{ask, deploy_services, eventually, on_remuda, remuda};
+use crate::site::{ask, deploy_services, eventually, fixture, on_remuda, remuda};
 
 const CHART: &str = "../deploy/helm/remuda";
 const MANIFEST: &str = "../deploy/kubernetes/remuda.yaml";
@@ -32,6 +32,26 @@ pub fn network_condition(cluster: &Cluster) -> Result<()> {
     let patch = r#"{"status":{"conditions":[{"type":"NetworkUnavailable","status":"True"}]}}"#;
     cluster.kubectl(&format!("patch node n2 --subresource status -p {patch}"))?;
     cluster.kubectl("wait node n2 --for=condition=NetworkUnavailable=False --timeout=30s").map(drop)
+}
+
+/// Without values, the chart reads the ranges and the DNS address from the objects that kubeadm creates.
+pub fn discovery(cluster: &Cluster) -> Result<()> {
+    let objects = fixture("kubeadm.yaml")?;
+    cluster.submit("apply", &objects)?;
+    let chart = std::path::absolute(CHART)?.display().to_string();
+    let rendered =
+        cluster.run("helm", &["template", "other", &chart, "--namespace", "kube-system", "--dry-run=server"]);
+    cluster.submit("delete", &objects)?;
+    let rendered = rendered?;
+    for flag in [
+        "cluster-cidr=10.32.0.0/12",
+        "service-cidr=172.20.0.0/16",
+        "cluster-dns=172.20.0.10",
+        "api-server=https://192.168.211.1:6443",
+    ] {
+        ensure!(rendered.contains(&format!("- --{flag}\n")), "no {flag} in {rendered}");
+    }
+    Ok(())
 }
 
 /// Everything of Remuda on a node.

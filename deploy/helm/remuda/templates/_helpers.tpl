@@ -26,7 +26,48 @@ imagePullPolicy: {{ .Values.image.pullPolicy | default (ternary "Never" "IfNotPr
 {{ .Values.dns.address }}
 {{- else -}}
 {{- $installed := lookup "apps/v1" "DaemonSet" .Release.Namespace .Release.Name | dig "metadata" "annotations" "remuda.io/dns-address" "" -}}
-{{ lookup "v1" "Service" "kube-system" "kube-dns" | dig "spec" "clusterIP" $installed | default "10.96.0.10" }}
+{{- $kubelet := lookup "v1" "ConfigMap" "kube-system" "kubelet-config" | dig "data" "kubelet" "" | fromYaml -}}
+{{- $ofKubelet := get $kubelet "clusterDNS" | join "," | regexFind "[0-9]+(\\.[0-9]+){3}" -}}
+{{- /* A link-local address belongs to a cache on the node. */ -}}
+{{- $ofKubelet = ternary "" $ofKubelet (hasPrefix "169.254." $ofKubelet) -}}
+{{ lookup "v1" "Service" "kube-system" "kube-dns" | dig "spec" "clusterIP" $installed | default $ofKubelet | default "10.96.0.10" }}
+{{- end -}}
+{{- end }}
+
+{{/*
+The IPv4 range in a flag of a control plane pod. Without that pod, an upgrade keeps the range that is in use.
+Arguments: the root context, the component, its flag, and the annotation of the DaemonSet.
+*/}}
+{{- define "remuda.discoveredCIDR" -}}
+{{- $root := index . 0 -}}
+{{- $component := index . 1 -}}
+{{- $flag := printf "--%s[= ][^ ]+" (index . 2) -}}
+{{- $found := lookup "apps/v1" "DaemonSet" $root.Release.Namespace $root.Release.Name | dig "metadata" "annotations" (index . 3) "" -}}
+{{- range (lookup "v1" "Pod" "kube-system" "").items -}}
+{{- if has $component (list (dig "metadata" "labels" "component" "" .) (dig "metadata" "labels" "k8s-app" "" .)) -}}
+{{- range .spec.containers -}}
+{{- $words := concat (.command | default list) (.args | default list) | join " " -}}
+{{- $found = regexFind $flag $words | regexFind "[0-9]+(\\.[0-9]+){3}/[0-9]+" | default $found -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{ $found }}
+{{- end }}
+
+{{- define "remuda.clusterCIDR" -}}
+{{- if .Values.clusterCIDR -}}
+{{ .Values.clusterCIDR }}
+{{- else -}}
+{{ include "remuda.discoveredCIDR" (list . "kube-controller-manager" "cluster-cidr" "remuda.io/cluster-cidr") | default "10.244.0.0/16" }}
+{{- end -}}
+{{- end }}
+
+{{/* If it is empty, the agent reads the ServiceCIDR objects. */}}
+{{- define "remuda.serviceCIDR" -}}
+{{- if .Values.serviceCIDR -}}
+{{ .Values.serviceCIDR }}
+{{- else -}}
+{{ include "remuda.discoveredCIDR" (list . "kube-apiserver" "service-cluster-ip-range" "remuda.io/service-cidr") }}
 {{- end -}}
 {{- end }}
 

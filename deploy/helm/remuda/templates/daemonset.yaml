@@ -1,3 +1,5 @@
+{{- $clusterCIDR := include "remuda.clusterCIDR" . -}}
+{{- $serviceCIDR := include "remuda.serviceCIDR" . -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -7,6 +9,8 @@ metadata:
     app.kubernetes.io/name: remuda
   annotations:
     remuda.io/dns-address: {{ include "remuda.dnsAddress" . | quote }}
+    remuda.io/cluster-cidr: {{ $clusterCIDR | quote }}
+    remuda.io/service-cidr: {{ $serviceCIDR | quote }}
 spec:
   selector:
     matchLabels:
@@ -51,8 +55,10 @@ spec:
             - --cluster-dns={{ include "remuda.dnsAddress" . }}
             - --cluster-domain={{ .Values.dns.domain }}
             - --tunnel-port={{ .Values.tunnelPort }}
-            - --cluster-cidr={{ .Values.clusterCIDR }}
-            - --service-cidr={{ .Values.serviceCIDR }}
+            - --cluster-cidr={{ $clusterCIDR }}
+            {{- with $serviceCIDR }}
+            - --service-cidr={{ . }}
+            {{- end }}
             {{- with .Values.mtu }}
             - --mtu={{ . }}
             {{- end }}
