@@ -88,8 +88,12 @@ fn uninstalling_cleans_the_nodes_and_the_plain_manifest_installs_again() {
 }
 
 fn render(values: &str) -> Option<Result<String>> {
+    render_with(values, &[])
+}
+
+fn render_with(values: &str, more: &[&str]) -> Option<Result<String>> {
     let mut helm = Command::new(programs::find("helm")?);
-    helm.args(["template", "remuda", CHART, "--namespace", "kube-system", "--set", values]);
+    helm.args(["template", "remuda", CHART, "--namespace", "kube-system", "--set", values]).args(more);
     Some(output(&mut helm, ""))
 }
 
@@ -123,4 +127,20 @@ fn the_agent_advertises_the_ipv4_address_and_serves_probes_at_the_first_address(
         assert_eq!(start(ips).unwrap(), format!("remuda agent --advertise=192.0.2.1 --metrics-listen={probed}:8444\n"));
     }
     assert!(start("2001:db8::1").unwrap_err().to_string().contains("has only 2001:db8::1"));
+}
+
+#[test]
+fn the_values_for_k3s_set_its_ranges_and_keep_the_default_directories() {
+    let Some(rendered) = render_with("apiServer=https://a", &["--values", &format!("{CHART}/values-k3s.yaml")]) else {
+        return remuda_lab::skip("Kubernetes programs are not installed: helm");
+    };
+    let rendered = rendered.unwrap();
+    for part in [
+        "--cluster-cidr=10.42.0.0/16",
+        "--service-cidr=10.43.0.0/16",
+        "--cluster-dns=10.43.0.10",
+        "path: \"/opt/cni/bin\"",
+    ] {
+        assert!(rendered.contains(part), "{part}");
+    }
 }
