@@ -73,8 +73,19 @@ pub fn build_remuda() -> Result<()> {
 pub fn build_whoami() -> Result<()> {
     let target = remuda_lab::image::target();
     let mut command = cargo(&["build", "--package", "remuda-whoami", "--target", &target]);
-    command.env("RUSTFLAGS", "-C target-feature=+crt-static");
+    link_statically(&mut command);
     run(&mut command, "building the static whoami failed; the compiler's words are above (it needs libc6-dev)")
+}
+
+/// Builds the statically linked CNI plugin for the labs and tests.
+pub fn build_cni_plugin() -> Result<()> {
+    let mut command = cargo(&["build", "--package", "remuda-cni", "--target", &remuda_lab::image::target()]);
+    run(link_statically(&mut command), "the static CNI plugin did not compile; it needs libc6-dev")
+}
+
+/// The build must have `--target`, so that build scripts and macros are linked as usual.
+pub fn link_statically(build: &mut Command) -> &mut Command {
+    build.env("RUSTFLAGS", "-C target-feature=+crt-static")
 }
 
 /// Runs to the end with our own output; a failure is `what_failed`.

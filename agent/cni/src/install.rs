@@ -12,6 +12,8 @@ use crate::plugin::LOOPBACK;
 
 /// The plugin's file name, its `type` and the name of its network.
 pub const NAME: &str = "remuda";
+/// The statically linked plugin, which the image has in the directory of `remuda`.
+pub const STATIC_PROGRAM: &str = "remuda-cni";
 pub const DEFAULT_BIN_DIR: &str = "/opt/cni/bin";
 pub const DEFAULT_CONF_DIR: &str = "/etc/cni/net.d";
 /// A CRI runtime uses the configuration whose file name sorts first.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::Context;
 use remuda_agent_model::attachment::Attached;
 use remuda_cni::error::Code;
-use remuda_cni::install::Directories;
+use remuda_cni::install::{Directories, STATIC_PROGRAM};
 use remuda_cni::message::{MESSAGE_MAX_BYTES, SOCKET};
 use remuda_cni::store::{self, Store};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -118,9 +118,14 @@ async fn install(mut agent: Agent) {
 
 fn install_files(options: &AgentOptions) -> Result<(), String> {
     let Some(directories) = options.cni.as_ref().map(directories) else { return Ok(()) };
-    directories.install(Path::new("/proc/self/exe"), &options.data_dir, options.is_kubernetes()).map_err(|error| {
-        format!("cannot install it in {} and {}: {error}", directories.bin.display(), directories.conf.display())
-    })?;
+    // In a pod, this binary uses the image's C library, which the node may not have.
+    let beside = std::env::current_exe().ok().map(|own| own.with_file_name(STATIC_PROGRAM));
+    let program = beside.as_deref().filter(|path| options.is_kubernetes() && path.is_file());
+    directories
+        .install(program.unwrap_or(Path::new("/proc/self/exe")), &options.data_dir, options.is_kubernetes())
+        .map_err(|error| {
+            format!("cannot install it in {} and {}: {error}", directories.bin.display(), directories.conf.display())
+        })?;
     match directories.overriding_configuration().filter(|_| options.is_kubernetes()) {
         Some(other) => Err(format!("new pods use {}, which sorts first: remove that file", other.display())),
         None => Ok(()),

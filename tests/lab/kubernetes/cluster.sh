@@ -151,6 +151,8 @@ install() {
     local extra=()
     # On a kernel without WireGuard, the agent starts this program.
     ! type -P wireguard-go >/dev/null || extra=("$(type -P wireguard-go)")
+    local plugin=$HERE/../../../target/$(uname -m)-unknown-linux-gnu/debug/remuda-cni
+    [ ! -e "$plugin" ] || extra+=("$plugin")
     load_remuda "$1" "${extra[@]}"
     "$LAB/bin/helm" upgrade --install remuda "$HERE/../../../deploy/helm/remuda" --namespace kube-system \
         --set image.tag=lab --set clusterCIDR=$POD_CIDR \

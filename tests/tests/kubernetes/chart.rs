@@ -54,6 +54,17 @@ pub fn discovery(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// The installed plugin runs in a root that has no library, and raises the loopback interface of a namespace.
+pub fn static_plugin(cluster: &Cluster) -> Result<()> {
+    let versions = cluster.shell("n1", "echo {} | CNI_COMMAND=VERSION chroot /opt/cni/bin /remuda")?;
+    ensure!(versions.contains("supportedVersions"), "{versions}");
+    let add = "echo '{\"cniVersion\": \"1.0.0\", \"name\": \"lo\", \"type\": \"loopback\"}' | CNI_COMMAND=ADD \
+               CNI_CONTAINERID=a CNI_IFNAME=lo CNI_NETNS=/run/netns/bare /opt/cni/bin/loopback";
+    let link = cluster.shell("n1", &format!("ip netns add bare; {add}; ip -n bare link show lo; ip netns del bare"))?;
+    ensure!(link.contains("LOOPBACK,UP"), "{link}");
+    Ok(())
+}
+
 /// Everything of Remuda on a node.
 fn leftovers(cluster: &Cluster, node: &str) -> Result<String> {
     let files = "find /opt/cni/bin /etc/cni/net.d /sys/fs/bpf -mindepth 1 -ipath '*remuda*' -o -xtype l";

@@ -20,6 +20,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &names::egress_policy,
             &|cluster| policy::cases(cluster, 1),
             &chart::commands,
+            &chart::static_plugin,
             &chart::discovery,
             &chart::network_condition,
             &disruption::selector_change,

@@ -58,6 +58,18 @@ impl Arch {
         Ok(dir.join("release/remuda"))
     }
 
+    /// Builds the statically linked CNI plugin with the release profile and returns its path.
+    pub fn release_cni_plugin(self) -> Result<PathBuf> {
+        let mut build = cargo::cargo(&["build", "--release", "--locked", "--package", "remuda-cni"]);
+        if self == Arch::NATIVE {
+            build.args(["--target", &self.triple()]);
+        } else {
+            self.cross_compile(&mut build)?;
+        }
+        cargo::run(cargo::link_statically(&mut build), "the static CNI plugin did not compile; see the errors above")?;
+        Ok(cargo::at("target").join(self.triple()).join("release/remuda-cni"))
+    }
+
     /// Uses the default compiler if it has the target's standard library, and otherwise Debian's.
     fn cross_compile(self, build: &mut Command) -> Result<()> {
         let (triple, gcc) = (self.triple(), format!("{}-linux-gnu-gcc", self.cpu()));

@@ -19,7 +19,7 @@ const PACKAGES: [&str; 8] =
     ["libc6", "libgcc-s1", "netbase", "nftables", "iptables", "tzdata", "ca-certificates", "busybox"];
 
 /// Writes an archive for `docker load` to `output`.
-pub fn write(binary: &Path, arch: Arch, version: &str, output: &Path) -> Result<()> {
+pub fn write(binary: &Path, cni_plugin: &Path, arch: Arch, version: &str, output: &Path) -> Result<()> {
     setup::debian_trees()?;
     let root = output.with_file_name("image-stage");
     empty_dir(&root)?;
@@ -34,6 +34,8 @@ pub fn write(binary: &Path, arch: Arch, version: &str, output: &Path) -> Result<
     }
     symlink("/run", root.join("var/run"))?;
     fs::copy(binary, root.join("usr/local/bin/remuda"))?;
+    fs::copy(cni_plugin, root.join("usr/local/bin/remuda-cni"))
+        .with_context(|| format!("copying {}", cni_plugin.display()))?;
     let config = json!({
         "Entrypoint": ["/usr/local/bin/remuda"],
         "Cmd": ["--help"],

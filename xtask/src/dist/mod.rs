@@ -70,7 +70,7 @@ pub fn run(args: &Args) -> Result<()> {
     let mut tar = Command::new("tar");
     cargo::run(tar.current_dir(&dist).args(["--owner=0", "--group=0", "-czf"]).arg(&tarball).arg(&name), "tar failed")?;
     step(&image);
-    image::write(&binary, arch, VERSION, &image)?;
+    image::write(&binary, &arch.release_cni_plugin()?, arch, VERSION, &image)?;
     write_checksums(&dist)?;
     for file in [binary, deb, rpm, tarball, image, dist.join(CHECKSUMS)] {
         println!("{:>6.1} MB  {}", fs::metadata(&file)?.len() as f64 / 1e6, shown(&file));
@@ -104,7 +104,8 @@ pub fn test_rpm() -> Result<PathBuf> {
 /// The same for the image archive. [`test_package`] must have run.
 pub fn test_image() -> Result<PathBuf> {
     let archive = cargo::at("target/test/image.tar");
-    image::write(&cargo::at("target/test/payload/remuda"), Arch::NATIVE, VERSION, &archive)?;
+    let plugin = cargo::at("target").join(Arch::NATIVE.triple()).join("debug/remuda-cni");
+    image::write(&cargo::at("target/test/payload/remuda"), &plugin, Arch::NATIVE, VERSION, &archive)?;
     Ok(archive)
 }
 

@@ -42,6 +42,7 @@ pub fn up(nodes: usize, is_encrypted: bool, no_build: bool) -> Result<()> {
     }
     if !no_build {
         cargo::build_remuda()?;
+        cargo::build_cni_plugin()?;
     }
     let started = Instant::now();
     println!("starting the control plane and {nodes} nodes");
@@ -66,6 +67,7 @@ pub fn reload(binary: Option<PathBuf>) -> Result<()> {
     let cluster = open().context("no cluster is up; run `cargo xtask lab up --kubernetes`")?;
     if binary.is_none() {
         cargo::build_remuda()?;
+        cargo::build_cni_plugin()?;
     }
     let binary = binary.unwrap_or_else(|| remuda_lab::built("remuda"));
     ensure!(binary.is_file(), "{} does not exist", binary.display());

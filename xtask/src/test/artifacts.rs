@@ -29,6 +29,9 @@ pub struct Artifacts {
 /// Builds and lints what the groups need. For `unit`, that is the product, the examples, the fuzz targets and all tests.
 pub fn build(groups: &[Group]) -> Result<Artifacts> {
     cargo::build_whoami()?;
+    if groups.contains(&Group::Kubernetes) || groups.contains(&Group::Package) {
+        cargo::build_cni_plugin()?;
+    }
     // Every selection names the whole workspace, so that the dependencies get the same features and are compiled once.
     let mut command = lint::cargo(&["build", "--workspace", "--profile=test", "--features=xtask/bench"]);
     if groups.contains(&Group::Unit) {
