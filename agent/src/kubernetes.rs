@@ -120,6 +120,7 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         routed_clients: cluster.routed_clients.clone(),
         is_published_by_identity: cluster.is_published_by_identity,
         is_dns_restricted: cluster.is_dns_restricted,
+        is_per_packet: cluster.is_per_packet,
         ..Options::default()
     }
 }

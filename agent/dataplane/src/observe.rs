@@ -70,7 +70,8 @@ fn nodes(kernel: &Kernel) -> BTreeMap<u16, Node> {
 
 /// Endpoints that work: device, entries, hook and namespace are all there.
 fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr, Plugged> {
-    let socket_ids: Vec<u32> = kernel.maps.netns.iter().flatten().map(|(_, s)| s.0.endpoint_id).collect();
+    let socket_vnis: BTreeMap<u32, u32> =
+        kernel.maps.netns.iter().flatten().map(|(_, s)| (s.0.endpoint_id, s.0.vni)).collect();
     let whole = devices.iter().filter_map(|device| {
         let id = endpoint::id_of_device(&device.name)?;
         let entry = kernel.maps.endpoints.get(&device.index, 0).ok()?.0;
@@ -85,7 +86,7 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
             && device.is_up
             && device.mac == GATEWAY_MAC.bytes()
             && device.mtu == u32::from(full_mtu::device_mtu(mtu, has_full_mtu))
-            && socket_ids.contains(&id)
+            && socket_vnis.contains_key(&id)
             && kernel.programs.is_attached(program::ENDPOINT, device);
         let plugged = Plugged {
             name: device.alias.clone(),
@@ -93,6 +94,7 @@ fn endpoints(kernel: &Kernel, vni: u32, devices: &[Device]) -> BTreeMap<Ipv4Addr
             has_ipv6: entry.flags & ENDPOINT_V6 != 0,
             mtu,
             has_full_mtu,
+            is_per_packet: socket_vnis.get(&id) == Some(&endpoint::PER_PACKET_VNI),
             no_egress: entry.flags & ENDPOINT_NO_EGRESS != 0,
             link_local: entry.flags & ENDPOINT_LINK_LOCAL != 0,
             reaches_api: entry.flags & remuda_abi::endpoint::ENDPOINT_API != 0,

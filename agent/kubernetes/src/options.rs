@@ -31,6 +31,8 @@ pub struct Options {
     pub is_published_by_identity: bool,
     /// Egress rules apply to DNS queries.
     pub is_dns_restricted: bool,
+    /// Pods without the annotation `remuda.io/service-translation` have their connections translated per packet.
+    pub is_per_packet: bool,
     /// The address on which the health checks of load balancers are answered.
     pub health_address: Ipv4Addr,
 }
@@ -50,6 +52,7 @@ impl Default for Options {
             routed_clients: Vec::new(),
             is_published_by_identity: false,
             is_dns_restricted: false,
+            is_per_packet: false,
             health_address: Ipv4Addr::UNSPECIFIED,
         }
     }

@@ -2,10 +2,11 @@
 
 mod host;
 mod node;
+mod plug;
 mod rescue;
 
 use std::fmt;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 use ipnetwork::{IpNetwork, Ipv4Network};
@@ -17,6 +18,7 @@ use remuda_ring::Member;
 
 pub use host::{HostConfig, Protection, frontend_address, in_prefix, masquerade_address, routed_address};
 pub use node::{Node, is_placeholder, placeholder_address};
+pub use plug::Plug;
 pub use rescue::Rescue;
 
 /// A step of the plan, done by the module its variant is grouped under.
@@ -122,25 +124,6 @@ pub enum Route {
     Floating,
     /// An external address at which only its own ports ([`FrontendKey::External`]) answer.
     Dedicated,
-}
-
-/// How a unit is wired.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plug {
-    /// The unit (container) name.
-    pub name: String,
-    pub endpoint_id: u32,
-    pub ip: Ipv4Addr,
-    /// The same in the fleet's IPv6 prefix.
-    pub ip6: Option<Ipv6Addr>,
-    pub mtu: u16,
-    pub no_egress: bool,
-    /// May reach link-local addresses, such as a cloud's metadata service.
-    pub link_local: bool,
-    /// May reach the API port of its own host, because it has a service identity.
-    pub reaches_api: bool,
-    /// Its TCP connections within the fleet may exceed `mtu` by the tunnel's header, because hosts route natively.
-    pub has_full_mtu: bool,
 }
 
 /// What a runtime needs to hold and start a unit.

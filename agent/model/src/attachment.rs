@@ -94,6 +94,7 @@ impl Attached {
             link_local: host.is_serverless,
             reaches_api: false,
             has_full_mtu: false,
+            is_per_packet: desired.per_packet_ips.contains(&self.ip),
         }
     }
 
@@ -130,6 +131,7 @@ pub fn with_attached(told: &Told, desired: &Desired, attached: &[Attached]) -> (
         delta.removed_endpoints.extend(desired.endpoint_at(one.ip));
         let Some(template) = one.template(told, desired) else { continue };
         delta.removed_endpoints.push(template.id);
+        next.per_packet_ips.extend(template.is_per_packet.then_some(one.ip));
         delta.endpoints.push(Endpoint {
             id: endpoint_id(one.ip),
             name: one.name.clone(),

@@ -48,6 +48,7 @@ pub struct Plugged {
     pub link_local: bool,
     pub reaches_api: bool,
     pub has_full_mtu: bool,
+    pub is_per_packet: bool,
 }
 
 /// A unit as its holder tells it.

@@ -83,6 +83,8 @@ pub struct KubernetesOptions {
     pub is_published_by_identity: bool,
     /// Egress rules apply to DNS queries.
     pub is_dns_restricted: bool,
+    /// Pods without the annotation `remuda.io/service-translation` have their connections translated per packet.
+    pub is_per_packet: bool,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.

@@ -55,6 +55,7 @@ impl Played {
                     link_local: plug.link_local,
                     reaches_api: plug.reaches_api,
                     has_full_mtu: plug.has_full_mtu,
+                    is_per_packet: plug.is_per_packet,
                 };
                 kernel.endpoints.insert(plug.ip, plugged);
                 self.units.get_mut(&plug.name).into_iter().for_each(|actor| actor.unit.plugged = true);

@@ -25,6 +25,10 @@ dns:
   # exempt: every pod may query. enforce: a pod whose egress is isolated needs a NetworkPolicy rule for DNS.
   egress: exempt
 
+# Where the connections of pods to services are translated: socket, or per-packet, which sidecar meshes need.
+# The pod annotation remuda.io/service-translation overrides it.
+serviceTranslation: socket
+
 # Between nodes: none or wireguard.
 encryption: none
 # The MTU of pods. 0 derives it from the node's interface.

@@ -7,6 +7,7 @@
 //! | `watch ADDRESS` | A line whenever another backend answers |
 //! | `connect ADDRESS` | The mean time to open and reset a connection, in nanoseconds |
 //! | `resolve SERVER NAME ...` | The mean time to query all names in turn, in nanoseconds; only the last one must exist |
+//! | `sidecar ADDRESS` | The `SO_ORIGINAL_DST` of a connection to the address, which netfilter must redirect to port 15001 |
 //! | `sink ADDRESS` | None: it accepts connections and closes them |
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
@@ -14,7 +15,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{getsockopt, setsockopt, sockopt};
 use remuda_dns::message::{A, write_query};
 use remuda_tests::probe::{Connects, Flows, Tally};
 
@@ -31,6 +32,7 @@ fn main() -> Result<()> {
         ["watch", to] => watch(to.parse()?),
         ["connect", to] => connect(to.parse()?),
         ["resolve", server, names @ ..] => resolve(server, names),
+        ["sidecar", to] => sidecar(to.parse()?),
         ["sink", at] => {
             TcpListener::bind(at)?.incoming().for_each(drop);
             Ok(())
@@ -123,6 +125,17 @@ fn watch(to: SocketAddr) -> Result<()> {
         std::thread::sleep(Duration::from_millis(2));
     }
     bail!("{to} stayed at backend `{last}`")
+}
+
+fn sidecar(to: SocketAddr) -> Result<()> {
+    let proxy = TcpListener::bind("127.0.0.1:15001")?;
+    let _client = TcpStream::connect_timeout(&to, ANSWER_LIMIT)?;
+    proxy.set_nonblocking(true)?;
+    let accept = || Ok(proxy.accept().ok());
+    let (accepted, _) = remuda_lab::wait_for("the redirected connection", ANSWER_LIMIT, accept)?;
+    let original = getsockopt(&accepted, sockopt::OriginalDst)?;
+    println!("{}", nix::sys::socket::SockaddrIn::from(original));
+    Ok(())
 }
 
 fn print_mean(once: &mut dyn FnMut() -> Result<()>) -> Result<()> {

@@ -63,7 +63,7 @@ pub fn selector_change(cluster: &Cluster) -> Result<()> {
     let targets = ["192.168.211.11:30030", "192.168.211.12:30030"];
     let select = |pod: &str| {
         let spec = format!(
-            "type: NodePort, selector: {{name: {pod}}}, ports: [{{port: 80, targetPort: 7000, nodePort: 30030}}]"
+            "type: NodePort, clusterIP: 10.96.1.30, selector: {{name: {pod}}}, ports: [{{port: 80, targetPort: 7000, nodePort: 30030}}]"
         );
         let metadata = "name: switch, namespace: shop";
         cluster
@@ -81,7 +81,7 @@ pub fn selector_change(cluster: &Cluster) -> Result<()> {
     under_traffic(
         cluster,
         "change of the selector",
-        &[("client", &flows), ("n1/client", &flows), ("n2", &flows)],
+        &[("client", &flows), ("n1/client", &flows), ("n1/client", &["flows/10.96.1.30:80"]), ("n2", &flows)],
         &|| {
             // Each connection sends a line every 50 ms.
             select("b").map(|()| std::thread::sleep(Duration::from_secs(1)))

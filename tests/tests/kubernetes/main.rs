@@ -9,4 +9,5 @@ mod policy;
 mod scale;
 mod services;
 mod short;
+mod sidecar;
 mod site;

@@ -272,6 +272,7 @@ impl Pair {
             link_local: false,
             reaches_api: false,
             has_full_mtu: false,
+            is_per_packet: false,
         })
     }
 

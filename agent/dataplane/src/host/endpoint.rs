@@ -12,6 +12,7 @@ use remuda_abi::endpoint::{
     ENDPOINT_FULL_MTU, ENDPOINT_HOST, ENDPOINT_LINK_LOCAL, ENDPOINT_NO_EGRESS, ENDPOINT_V6, Endpoint, Local, LocalKey,
 };
 use remuda_abi::names::program;
+use remuda_abi::socket::SocketEndpoint;
 use remuda_agent_model::action::Plug;
 use rtnetlink::{LinkUnspec, LinkVeth};
 
@@ -28,6 +29,8 @@ use crate::netlink::{Device, Netlink};
 
 /// The device's name inside the container.
 pub(super) const INSIDE: &str = "eth0";
+/// No environment has this VNI, so the socket hooks find no frontend for a namespace that has it.
+pub(crate) const PER_PACKET_VNI: u32 = 0;
 
 /// Wires a namespace to the overlay. Done twice it changes nothing; failing it leaves nothing.
 pub(crate) fn plug(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelError> {
@@ -90,7 +93,11 @@ fn wire(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelE
     let endpoint =
         Endpoint { ip_be: key.ip_be, id: plug.endpoint_id, vni: config.vni, mac, flags, mtu_bytes: plug.mtu.into() };
     kernel.maps.endpoints.insert(device.index, Raw(endpoint), 0).attempt(what)?;
-    let socket = socket_endpoint(&config, plug.endpoint_id, 0);
+    let mut socket = socket_endpoint(&config, plug.endpoint_id, 0);
+    if plug.is_per_packet {
+        // The entry stays for the connection record. Without a VIP pool, the hooks refuse no address either.
+        socket = SocketEndpoint { vni: PER_PACKET_VNI, vip_net_be: u32::MAX, vip_mask_be: 0, ..socket };
+    }
     // A container without a holder has a new namespace after every restart.
     if kernel.maps.netns.get(&cookie, 0).is_err() && kernel.maps.local_ids.get(&plug.endpoint_id, 0).is_ok() {
         forget_sockets(kernel, plug.endpoint_id)?;

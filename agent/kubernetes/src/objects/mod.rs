@@ -207,6 +207,8 @@ struct Annotations {
     wireguard_key: String,
     #[serde(rename = "remuda.io/table-slots")]
     table_slots: Option<Box<str>>,
+    #[serde(rename = "remuda.io/service-translation")]
+    service_translation: Option<Box<str>>,
     #[serde(rename = "service.beta.kubernetes.io/load-balancer-source-ranges")]
     source_ranges: String,
     #[serde(rename = "kubernetes.io/ingress-bandwidth")]

@@ -19,6 +19,8 @@ pub(crate) struct Pod {
     /// The container ports that have a name.
     pub(crate) ports: Box<[ContainerPort]>,
     pub(crate) readiness: Readiness,
+    /// Whether its annotation selects per-packet translation. `None` without a valid one.
+    pub(crate) is_per_packet: Option<bool>,
     /// One bit for each [`Unsupported`] setting, because every node holds every pod.
     unsupported: u8,
 }
@@ -29,6 +31,7 @@ pub(crate) enum Unsupported {
     Bandwidth,
     HostPortProtocol,
     HostPortAddress,
+    Translation,
 }
 
 impl Unsupported {
@@ -149,8 +152,14 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
     let ports: Vec<_> = spec.containers.into_iter().chain(sidecars).flat_map(|container| container.ports).collect();
     let annotations = &metadata.annotations;
     let has_bandwidth = annotations.ingress_bandwidth.is_some() || annotations.egress_bandwidth.is_some();
-    let unsupported =
-        ports.iter().fold(Unsupported::Bandwidth.bit_if(has_bandwidth), |bits, port| bits | port.unsupported());
+    let is_per_packet = match annotations.service_translation.as_deref() {
+        Some("per-packet") => Some(true),
+        Some("socket") => Some(false),
+        _ => None,
+    };
+    let is_invalid = annotations.service_translation.is_some() && is_per_packet.is_none();
+    let of_annotations = Unsupported::Bandwidth.bit_if(has_bandwidth) | Unsupported::Translation.bit_if(is_invalid);
+    let unsupported = ports.iter().fold(of_annotations, |bits, port| bits | port.unsupported());
     let key = metadata.key();
     let pod = Pod {
         uid: metadata.uid,
@@ -162,6 +171,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         ip: status.pod_ips.iter().map(|one| &one.ip).chain([&status.pod_ip]).find_map(|ip| ip.parse().ok()),
         ports: ports.into_iter().filter_map(PortSpec::named).collect(),
         readiness,
+        is_per_packet,
         unsupported,
     };
     Ok(Object { key, body: Body::Pod(Box::new(pod)) })

@@ -134,7 +134,9 @@ impl Translator {
             self.nodes.send(&mut output);
         }
         let mut dirty = std::mem::take(&mut self.dirty);
-        let needs_drain = |service: &Service| departures::is_per_packet(service, &self.nodes.topology);
+        let needs_drain = |service: &Service| {
+            !self.pods.per_packet.is_empty() || departures::is_per_packet(service, &self.nodes.topology)
+        };
         self.store.departures.expire(&self.store.services, &self.store.pods, needs_drain, &mut dirty.services);
         if has_moved {
             dirty.pods.append(&mut self.store.keys(Kind::Pod));

@@ -30,6 +30,11 @@ const WARNINGS: &[(Unsupported, Reason, &str)] = &[
         Reason::UnsupportedAddress,
         "host ports whose hostIP is not an IPv4 address are ignored: only IPv4 is supported",
     ),
+    (
+        Unsupported::Translation,
+        Reason::UnsupportedSetting,
+        "the annotation remuda.io/service-translation is ignored: it must be per-packet or socket",
+    ),
 ];
 
 #[derive(Default)]
@@ -47,11 +52,19 @@ pub(super) struct Pods {
     ids: Pool,
     /// The digests of the reported warnings. Only local pods with a warning have an entry.
     reported: BTreeMap<Key, Box<[u64]>>,
+    /// The local pods whose connections are translated per packet.
+    pub(super) per_packet: BTreeSet<Key>,
 }
 
 impl Pods {
     pub(super) fn new() -> Pods {
-        Pods { states: BTreeMap::new(), claims: Claims::default(), ids: Pool::for_pods(), reported: BTreeMap::new() }
+        Pods {
+            states: BTreeMap::new(),
+            claims: Claims::default(),
+            ids: Pool::for_pods(),
+            reported: BTreeMap::new(),
+            per_packet: BTreeSet::new(),
+        }
     }
 
     pub(super) fn update(
@@ -102,6 +115,10 @@ impl Pods {
         }
         let identity = placed.map_or(0, |(pod, _)| policies.identities.acquire(&key, pod, ip, at.store));
         policies.identities.release(std::mem::replace(&mut state.identity, identity));
+        let local = placed.filter(|(_, node_id)| *node_id == at.topology.own_id);
+        let is_per_packet = local.is_some_and(|(pod, _)| pod.is_per_packet.unwrap_or(at.options.is_per_packet));
+        self.per_packet.remove(&key);
+        self.per_packet.extend(is_per_packet.then(|| key.clone()));
         let endpoint = placed.filter(|_| state.id != 0).map(|(pod, node_id)| Endpoint {
             id: state.id,
             name: key.to_string(),
@@ -110,6 +127,7 @@ impl Pods {
             ip: ip.map(|ip| ip.to_string()).unwrap_or_default(),
             task_name: if node_id == at.topology.own_id { pod.uid.to_string() } else { String::new() },
             identity,
+            is_per_packet,
             ..Default::default()
         });
         state.sent.replace(Vec::from_iter(endpoint), output);

@@ -11,5 +11,6 @@ mod kubernetes_source {
     mod policies;
     mod ranges;
     mod services;
+    mod sidecars;
     mod tables;
 }

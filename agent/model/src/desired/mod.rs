@@ -56,6 +56,8 @@ pub struct Desired {
     pub checks: BTreeMap<u32, Check>,
     /// Services whose members stand in for each other.
     pub rescues: Rescues,
+    /// The attached containers whose connections are translated per packet.
+    pub(crate) per_packet_ips: BTreeSet<Ipv4Addr>,
     taken: Taken,
     /// Frontends whose policy prefers this host's backends, before the choice: `frontends` has what it leaves.
     choosing: Shelf<FrontendKey, Frontend>,
@@ -156,6 +158,7 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
         endpoints: assignment.containers.iter().map(|c| (c.name.clone(), c.endpoint_id)).collect(),
         checks,
         rescues: rescues(assignment),
+        per_packet_ips: BTreeSet::new(),
     })
 }
 

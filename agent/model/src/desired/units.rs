@@ -34,6 +34,7 @@ fn plug(container: &Container, ip: std::net::Ipv4Addr, host: &HostConfig, at: &m
         ip6: host.prefix6.map(|prefix| in_prefix(prefix, ip)),
         mtu: host.endpoint_mtu,
         has_full_mtu: host.routes_natively,
+        is_per_packet: false,
         no_egress: container.internal || host.no_egress,
         link_local: container.link_local,
         reaches_api: container.files.iter().any(|file| file.blob.starts_with(remuda_api::login::identity::BLOB_PREFIX)),

@@ -158,6 +158,7 @@ pub(crate) fn plugged(plug: &Plug) -> Plugged {
         link_local: plug.link_local,
         reaches_api: plug.reaches_api,
         has_full_mtu: plug.has_full_mtu,
+        is_per_packet: plug.is_per_packet,
     }
 }
 

@@ -101,6 +101,9 @@ pub struct KubernetesArgs {
     /// If enforce, a pod whose egress is isolated needs a NetworkPolicy rule for DNS [default: exempt]
     #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["exempt", "enforce"])]
     dns_egress: Option<String>,
+    /// Where the connections of pods to services are translated; sidecar meshes need per-packet [default: socket]
+    #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["socket", "per-packet"])]
+    service_translation: Option<String>,
 }
 
 impl KubernetesArgs {
@@ -116,6 +119,7 @@ impl KubernetesArgs {
             routed_clients: self.routed_clients.clone(),
             is_published_by_identity: self.published_policy.as_deref() == Some("identity"),
             is_dns_restricted: self.dns_egress.as_deref() == Some("enforce"),
+            is_per_packet: self.service_translation.as_deref() == Some("per-packet"),
         })
     }
 

@@ -68,6 +68,9 @@ spec:
             {{- if eq (.Values.dns.egress | default "") "enforce" }}
             - --dns-egress=enforce
             {{- end }}
+            {{- if eq (.Values.serviceTranslation | default "") "per-packet" }}
+            - --service-translation=per-packet
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}
