@@ -121,6 +121,7 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         is_published_by_identity: cluster.is_published_by_identity,
         is_dns_restricted: cluster.is_dns_restricted,
         is_per_packet: cluster.is_per_packet,
+        has_dsr: cluster.has_dsr,
         ..Options::default()
     }
 }

@@ -33,6 +33,8 @@ pub struct Options {
     pub is_dns_restricted: bool,
     /// Pods without the annotation `remuda.io/service-translation` have their connections translated per packet.
     pub is_per_packet: bool,
+    /// Services without the annotation `remuda.io/dsr` use direct server return.
+    pub has_dsr: bool,
     /// The address on which the health checks of load balancers are answered.
     pub health_address: Ipv4Addr,
 }
@@ -53,6 +55,7 @@ impl Default for Options {
             is_published_by_identity: false,
             is_dns_restricted: false,
             is_per_packet: false,
+            has_dsr: false,
             health_address: Ipv4Addr::UNSPECIFIED,
         }
     }

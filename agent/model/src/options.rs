@@ -85,6 +85,8 @@ pub struct KubernetesOptions {
     pub is_dns_restricted: bool,
     /// Pods without the annotation `remuda.io/service-translation` have their connections translated per packet.
     pub is_per_packet: bool,
+    /// Services without the annotation `remuda.io/dsr` use direct server return.
+    pub has_dsr: bool,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.

@@ -29,6 +29,9 @@ dns:
 # The pod annotation remuda.io/service-translation overrides it.
 serviceTranslation: socket
 
+# Direct server return: a backend's node replies to outside clients itself. The Service annotation remuda.io/dsr overrides it.
+dsr: false
+
 # Between nodes: none or wireguard.
 encryption: none
 # The MTU of pods. 0 derives it from the node's interface.

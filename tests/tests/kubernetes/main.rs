@@ -5,6 +5,7 @@
 mod chart;
 mod disruption;
 mod names;
+mod paths;
 mod policy;
 mod scale;
 mod services;

@@ -1,7 +1,7 @@
 //! The short form: one cluster, and one pass over each subject.
 
 use crate::site::on_remuda;
-use crate::{chart, disruption, names, policy, services, sidecar};
+use crate::{chart, disruption, names, paths, policy, services, sidecar};
 
 #[test]
 fn the_chart_gives_a_cluster_its_network_services_and_names() {
@@ -15,6 +15,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &services::http_endpoints,
             &services::unsupported_port_event,
             &sidecar::annotation,
+            &paths::direct_server_return,
             &names::records,
             &names::search_list,
             &names::answered_in_the_kernel,

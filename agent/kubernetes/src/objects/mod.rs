@@ -209,6 +209,8 @@ struct Annotations {
     table_slots: Option<Box<str>>,
     #[serde(rename = "remuda.io/service-translation")]
     service_translation: Option<Box<str>>,
+    #[serde(rename = "remuda.io/dsr")]
+    dsr: Option<Box<str>>,
     #[serde(rename = "service.beta.kubernetes.io/load-balancer-source-ranges")]
     source_ranges: String,
     #[serde(rename = "kubernetes.io/ingress-bandwidth")]

@@ -1,6 +1,7 @@
 //! Services, EndpointSlices and ServiceCIDRs.
 
 use std::net::IpAddr;
+use std::str::ParseBoolError;
 
 use serde::Deserialize;
 
@@ -30,6 +31,8 @@ pub(crate) struct Service {
     /// A label assigns it to another service proxy.
     pub(crate) has_other_proxy: bool,
     pub(crate) table_slots: Option<Box<str>>,
+    /// The annotation for direct server return, if there is one.
+    pub(crate) dsr: Option<Result<bool, ParseBoolError>>,
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -120,6 +123,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         affinity_s: if spec.session_affinity == "ClientIP" { timeout_s } else { 0 },
         has_other_proxy: metadata.labels.get("service.kubernetes.io/service-proxy-name").is_some(),
         table_slots: metadata.annotations.table_slots,
+        dsr: metadata.annotations.dsr.map(|text| text.parse()),
     };
     Ok(Object { key, body: Body::Service(Box::new(service)) })
 }

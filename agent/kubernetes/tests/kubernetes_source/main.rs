@@ -8,6 +8,7 @@ mod kubernetes_source {
     mod dns_egress;
     mod node_traffic;
     mod nodes;
+    mod paths;
     mod policies;
     mod ranges;
     mod services;

@@ -104,6 +104,9 @@ pub struct KubernetesArgs {
     /// Where the connections of pods to services are translated; sidecar meshes need per-packet [default: socket]
     #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["socket", "per-packet"])]
     service_translation: Option<String>,
+    /// Use direct server return for Services without the annotation remuda.io/dsr
+    #[arg(long, requires = "kubernetes")]
+    dsr: bool,
 }
 
 impl KubernetesArgs {
@@ -120,6 +123,7 @@ impl KubernetesArgs {
             is_published_by_identity: self.published_policy.as_deref() == Some("identity"),
             is_dns_restricted: self.dns_egress.as_deref() == Some("enforce"),
             is_per_packet: self.service_translation.as_deref() == Some("per-packet"),
+            has_dsr: self.dsr,
         })
     }
 

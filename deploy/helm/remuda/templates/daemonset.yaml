@@ -71,6 +71,9 @@ spec:
             {{- if eq (.Values.serviceTranslation | default "") "per-packet" }}
             - --service-translation=per-packet
             {{- end }}
+            {{- if .Values.dsr }}
+            - --dsr
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}

@@ -89,6 +89,7 @@ impl<'a> Builder<'a, '_> {
             ports,
             balance: if service.affinity_s == 0 { String::new() } else { "source".into() },
             affinity_s: service.affinity_s.min(AFFINITY_MAX_S),
+            dsr: service.dsr.clone().and_then(Result::ok).unwrap_or(self.at.options.has_dsr),
             cluster_names: Some(Box::new(cluster_names(service, &slices))),
             ..Default::default()
         });
@@ -122,6 +123,9 @@ impl<'a> Builder<'a, '_> {
         if self.service.affinity_s > AFFINITY_MAX_S {
             let message = format!("the session affinity timeout is limited to {AFFINITY_MAX_S} seconds");
             self.warn(Reason::UnsupportedSetting, message);
+        }
+        if matches!(self.service.dsr, Some(Err(_))) {
+            self.warn(Reason::UnsupportedSetting, "remuda.io/dsr is ignored: it must be true or false".into());
         }
         if slices.iter().any(|slice| slice.has_names) {
             self.warn(Reason::UnsupportedBackend, "an EndpointSlice of address type FQDN is ignored".into());

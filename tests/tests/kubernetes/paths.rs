@@ -1,0 +1,34 @@
+//! The settings that shorten the path of packets, as the dataplane's counters show them.
+
+use anyhow::{Result, ensure};
+use remuda_lab::kubernetes::Cluster;
+
+use crate::site::{ask, eventually, outcome};
+
+/// The value of an event counter on `n2`.
+fn count(cluster: &Cluster, event: &str) -> Result<u64> {
+    let metrics = cluster.shell("client", "curl -fsS -m 5 --noproxy '*' http://192.168.211.12:8444/metrics")?;
+    let prefix = format!("remuda_events_total{{event=\"{event}\"}} ");
+    Ok(metrics.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap_or("0").parse()?)
+}
+
+/// Waits until connections from `place` reach pod `b` and raise the counter.
+fn await_event(cluster: &Cluster, event: &str, place: &str, target: &str) -> Result<()> {
+    eventually(event, &|| {
+        let before = count(cluster, event)?;
+        let answers = ask(cluster, place, 50, &[target])?;
+        ensure!(outcome(&answers[0]) == "b", "{answers:?}");
+        let added = count(cluster, event)? - before;
+        ensure!(added >= 50, "only {added} packets");
+        Ok(())
+    })
+}
+
+/// The backend's node replies to a client that dialled the other node.
+pub fn direct_server_return(cluster: &Cluster) -> Result<()> {
+    let spec = "type: NodePort, selector: {name: b}, ports: [{port: 80, targetPort: 7000, nodePort: 30031}]";
+    let metadata = "name: direct, namespace: shop, annotations: {remuda.io/dsr: 'true'}";
+    cluster.submit("apply", &format!("apiVersion: v1\nkind: Service\nmetadata: {{{metadata}}}\nspec: {{{spec}}}\n"))?;
+    await_event(cluster, "replies_direct", "client", "tcp/192.168.211.11:30031")?;
+    cluster.kubectl("-n shop delete service direct").map(drop)
+}
