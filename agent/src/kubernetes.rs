@@ -122,6 +122,7 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         is_dns_restricted: cluster.is_dns_restricted,
         is_per_packet: cluster.is_per_packet,
         has_dsr: cluster.has_dsr,
+        routes_natively: cluster.routes_natively,
         ..Options::default()
     }
 }

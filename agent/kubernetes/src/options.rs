@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use ipnetwork::Ipv4Network;
+use remuda_api::tunnel::native::ENCRYPTION_CONFLICT;
 
 const DEFAULT_CLUSTER_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 244, 0, 0), 16).unwrap();
 pub(crate) const DEFAULT_SERVICE_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 96, 0, 0), 12).unwrap();
@@ -33,6 +34,8 @@ pub struct Options {
     pub is_dns_restricted: bool,
     /// Pods without the annotation `remuda.io/service-translation` have their connections translated per packet.
     pub is_per_packet: bool,
+    /// Pod traffic to nodes on the same subnet needs no tunnel.
+    pub routes_natively: bool,
     /// Services without the annotation `remuda.io/dsr` use direct server return.
     pub has_dsr: bool,
     /// The address on which the health checks of load balancers are answered.
@@ -55,6 +58,7 @@ impl Default for Options {
             is_published_by_identity: false,
             is_dns_restricted: false,
             is_per_packet: false,
+            routes_natively: false,
             has_dsr: false,
             health_address: Ipv4Addr::UNSPECIFIED,
         }
@@ -72,6 +76,7 @@ impl Options {
 
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         anyhow::ensure!(!self.node_name.is_empty(), "the node name is empty; set it to the name of this host's Node");
+        anyhow::ensure!(!(self.routes_natively && self.wireguard), "{ENCRYPTION_CONFLICT}");
         for pool in self.pod_pools().iter().chain(&self.service_cidr).chain(&self.routed_clients) {
             let (network, prefix) = (pool.network(), pool.prefix());
             anyhow::ensure!(pool.ip() == network, "the range {pool} has host bits set; use {network}/{prefix}");

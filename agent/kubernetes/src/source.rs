@@ -99,6 +99,7 @@ pub async fn run_with(
         let key = unpublished_key(encryption.borrow().as_ref().filter(|_| has_wireguard), &translator);
         let mut patches = Vec::from_iter(key.map(NodePatch::WireguardKey));
         patches.extend(translator.has_outdated_condition().then_some(NodePatch::NetworkAvailable));
+        patches.extend(translator.unpublished_routing().map(NodePatch::RoutesNatively));
         missing.send_if_modified(|current| std::mem::replace(current, patches) != *current);
     }
 }

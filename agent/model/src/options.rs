@@ -85,6 +85,8 @@ pub struct KubernetesOptions {
     pub is_dns_restricted: bool,
     /// Pods without the annotation `remuda.io/service-translation` have their connections translated per packet.
     pub is_per_packet: bool,
+    /// Pod traffic to nodes on the same subnet needs no tunnel.
+    pub routes_natively: bool,
     /// Services without the annotation `remuda.io/dsr` use direct server return.
     pub has_dsr: bool,
 }

@@ -32,6 +32,8 @@ serviceTranslation: socket
 # Direct server return: a backend's node replies to outside clients itself. The Service annotation remuda.io/dsr overrides it.
 dsr: false
 
+# Between nodes: vxlan, or native, which needs no tunnel between nodes on one subnet. native excludes encryption.
+routing: vxlan
 # Between nodes: none or wireguard.
 encryption: none
 # The MTU of pods. 0 derives it from the node's interface.

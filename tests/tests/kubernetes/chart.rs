@@ -120,7 +120,13 @@ fn the_plain_manifest_is_the_chart_with_its_default_values() {
     assert_eq!(lines(&manifest), lines(&rendered), "regenerate it as deploy/README.md describes");
     assert!(manifest.contains("imagePullPolicy: Never"));
     assert!(render("apiServer={https://a,https://b}").unwrap().unwrap().contains("--api-server=https://a,https://b\n"));
-    for mistake in ["dns.egress=true", "encryption=ipsec", "clusterCidr=10.0.0.0/8", "apiServer=192.0.2.1"] {
+    for mistake in [
+        "dns.egress=true",
+        "routing=native,encryption=wireguard",
+        "encryption=ipsec",
+        "clusterCidr=10.0.0.0/8",
+        "apiServer=192.0.2.1",
+    ] {
         assert!(render(&format!("apiServer=https://a,{mistake}")).unwrap().is_err(), "{mistake} was accepted");
     }
 }

@@ -3,7 +3,8 @@
 use anyhow::{Result, ensure};
 use remuda_lab::kubernetes::Cluster;
 
-use crate::site::{ask, eventually, outcome};
+use crate::site::{ask, eventually, on_remuda, outcome, pod_ip};
+use crate::{disruption, policy, services};
 
 /// The value of an event counter on `n2`.
 fn count(cluster: &Cluster, event: &str) -> Result<u64> {
@@ -31,4 +32,22 @@ pub fn direct_server_return(cluster: &Cluster) -> Result<()> {
     cluster.submit("apply", &format!("apiVersion: v1\nkind: Service\nmetadata: {{{metadata}}}\nspec: {{{spec}}}\n"))?;
     await_event(cluster, "replies_direct", "client", "tcp/192.168.211.11:30031")?;
     cluster.kubectl("-n shop delete service direct").map(drop)
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn services_and_policy_work_with_native_routing_and_direct_server_return() {
+    let is_native = |cluster: &Cluster| {
+        await_event(cluster, "native_received", "n1/client", &format!("tcp/{}:7000", pod_ip(cluster, "b")?))
+    };
+    on_remuda(
+        &["routing=native", "dsr=true"],
+        &[
+            &is_native,
+            &services::matrix,
+            &|cluster| policy::cases(cluster, 1),
+            &disruption::rolling_upgrade,
+            &is_native,
+        ],
+    );
 }

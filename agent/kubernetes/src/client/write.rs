@@ -1,4 +1,4 @@
-//! What the agent writes: events, and the WireGuard key and the network condition of its node.
+//! What the agent writes: events, and the annotations and the network condition of its node.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
 use super::{RETRY, cause};
-use crate::objects::{KEY_ANNOTATION, split};
+use crate::objects::{KEY_ANNOTATION, ROUTING_ANNOTATION, split};
 use crate::translate::{Warning, digest};
 
 const PATCH_PROBLEM: &str = "Kubernetes node status";
@@ -78,6 +78,7 @@ fn event(warning: &Warning, node_name: &str, now: SystemTime) -> (String, Value)
 pub(crate) enum NodePatch {
     /// The public key, in hex.
     WireguardKey(String),
+    RoutesNatively(bool),
     /// Some cloud controllers set `NetworkUnavailable` on a new node and leave it to the network plugin to clear.
     NetworkAvailable,
 }
@@ -87,6 +88,10 @@ impl NodePatch {
         let now = humantime::format_rfc3339_seconds(now).to_string();
         match self {
             NodePatch::WireguardKey(key) => json!({ "metadata": { "annotations": { KEY_ANNOTATION: key } } }),
+            // A null removes the annotation.
+            NodePatch::RoutesNatively(is_on) => {
+                json!({ "metadata": { "annotations": { ROUTING_ANNOTATION: is_on.then_some("native") } } })
+            }
             NodePatch::NetworkAvailable => json!({ "status": { "conditions": [{
                 "type": "NetworkUnavailable",
                 "status": "False",
@@ -101,6 +106,7 @@ impl NodePatch {
     fn failure(&self) -> &'static str {
         match self {
             NodePatch::WireguardKey(_) => "cannot publish the WireGuard key, so other nodes cannot reach this one",
+            NodePatch::RoutesNatively(_) => "cannot publish whether this node routes natively",
             NodePatch::NetworkAvailable => "cannot clear the condition NetworkUnavailable, so no pod is scheduled here",
         }
     }
@@ -128,7 +134,7 @@ pub(crate) async fn patch_node(
         }
         let mut delay = PATCH_INTERVAL;
         for patch in &patches {
-            if *patch == NodePatch::NetworkAvailable && !is_ready() {
+            if matches!(patch, NodePatch::NetworkAvailable | NodePatch::RoutesNatively(true)) && !is_ready() {
                 continue;
             }
             if let Err(error) = send(&client, Method::PATCH, &path, &patch.body(SystemTime::now())).await {

@@ -22,6 +22,8 @@ pub(crate) use service::{Service, ServiceCidr, ServicePort, Slice, SliceEndpoint
 
 /// The annotation in which a node publishes its WireGuard public key, in hex.
 pub(crate) const KEY_ANNOTATION: &str = "remuda.io/wireguard-key";
+/// The annotation that is `native` on a node whose agent routes natively.
+pub(crate) const ROUTING_ANNOTATION: &str = "remuda.io/routing";
 
 /// `NAMESPACE/NAME`, or only the name of an object without a namespace.
 pub type Key = Arc<str>;
@@ -205,6 +207,8 @@ pub(crate) fn key(namespace: &str, name: &str) -> Key {
 struct Annotations {
     #[serde(rename = "remuda.io/wireguard-key")]
     wireguard_key: String,
+    #[serde(rename = "remuda.io/routing")]
+    routing: String,
     #[serde(rename = "remuda.io/table-slots")]
     table_slots: Option<Box<str>>,
     #[serde(rename = "remuda.io/service-translation")]

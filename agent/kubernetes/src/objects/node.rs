@@ -23,6 +23,8 @@ pub(crate) struct Node {
     /// The internal IPv4 addresses, then the external ones.
     pub(crate) addresses: Vec<Ipv4Addr>,
     pub(crate) wireguard_key: String,
+    /// Only such a node guards its uplinks against forged native packets, so only its packets may be accepted.
+    pub(crate) routes_natively: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -93,6 +95,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         pod_cidrs: if spec.pod_cidrs.is_empty() { spec.pod_cidr.into_iter().collect() } else { spec.pod_cidrs },
         addresses,
         wireguard_key: metadata.annotations.wireguard_key,
+        routes_natively: metadata.annotations.routing == "native",
     };
     Ok(Object { key, body: Body::Node(Box::new(node)) })
 }

@@ -99,6 +99,12 @@ impl Translator {
         self.node_id != 0 && self.problem().is_none() && node.is_some_and(|node| node.is_network_unavailable)
     }
 
+    /// Whether this node routes natively, if the annotation of its object differs from that.
+    pub(crate) fn unpublished_routing(&self) -> Option<bool> {
+        let node = self.store.nodes.get(self.options.node_name.as_str())?;
+        (node.routes_natively != self.options.routes_natively).then_some(self.options.routes_natively)
+    }
+
     /// The addresses of the API servers that are ready.
     pub fn api_servers(&self) -> Vec<SocketAddr> {
         let Some(slice) = self.store.slices.get(API_SLICE) else { return Vec::new() };

@@ -308,3 +308,12 @@ async fn the_watches_resume_on_the_next_api_server_that_works() {
     let Update::Delta(delta) = setup.next().await else { panic!("a delta") };
     assert_eq!((delta.services[0].name.as_str(), delta.removed_services), ("new", vec![]));
 }
+
+#[tokio::test]
+async fn the_routing_annotation_is_added_and_removed_with_the_option() {
+    let annotation = |value: Option<&str>| json!({ "metadata": { "annotations": { "remuda.io/routing": value } } });
+    let added = follow(listen(state(Vec::new())).await, Options { routes_natively: true, ..options("n1") });
+    assert_eq!(added.write().await.1, annotation(Some("native")));
+    let removed = start(vec![with(node(1), annotation(Some("native")))], false, false).await;
+    assert_eq!(removed.write().await.1, annotation(None));
+}

@@ -20,3 +20,13 @@ fn the_annotation_for_direct_server_return_overrides_the_option() {
         }
     }
 }
+
+#[test]
+fn a_node_routes_natively_only_with_the_peers_that_announce_it() {
+    for (routes_natively, expected) in [(true, [true, true, false]), (false, [false; 3])] {
+        let mut cluster = Cluster::with(Options { routes_natively, ..options("n1") });
+        cluster.put([with(node(2), json!({ "metadata": { "annotations": { "remuda.io/routing": "native" } } }))]);
+        let found: Vec<bool> = cluster.assignment().nodes.iter().map(|node| node.routes_natively).collect();
+        assert_eq!((found, cluster.desired().host.routes_natively), (expected.to_vec(), routes_natively));
+    }
+}

@@ -104,6 +104,9 @@ pub struct KubernetesArgs {
     /// Where the connections of pods to services are translated; sidecar meshes need per-packet [default: socket]
     #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["socket", "per-packet"])]
     service_translation: Option<String>,
+    /// If native, pod traffic between Kubernetes nodes on one subnet is sent without the tunnel [default: vxlan]
+    #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["vxlan", "native"])]
+    routing: Option<String>,
     /// Use direct server return for Services without the annotation remuda.io/dsr
     #[arg(long, requires = "kubernetes")]
     dsr: bool,
@@ -123,6 +126,7 @@ impl KubernetesArgs {
             is_published_by_identity: self.published_policy.as_deref() == Some("identity"),
             is_dns_restricted: self.dns_egress.as_deref() == Some("enforce"),
             is_per_packet: self.service_translation.as_deref() == Some("per-packet"),
+            routes_natively: self.routing.as_deref() == Some("native"),
             has_dsr: self.dsr,
         })
     }

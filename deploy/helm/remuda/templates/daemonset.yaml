@@ -74,6 +74,12 @@ spec:
             {{- if .Values.dsr }}
             - --dsr
             {{- end }}
+            {{- if eq (.Values.routing | default "") "native" }}
+            {{- if ne .Values.encryption "none" }}
+            {{- fail "native routing sends packets in clear text; set routing=vxlan or encryption=none" }}
+            {{- end }}
+            - --routing=native
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}

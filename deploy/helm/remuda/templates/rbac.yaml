@@ -14,7 +14,7 @@ rules:
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies, servicecidrs], verbs: [list, watch]}
   # An event reports an object that Remuda cannot support.
   - {apiGroups: [""], resources: [events], verbs: [create]}
-  # Each agent clears the condition NetworkUnavailable of its node, and publishes its WireGuard key as an annotation.
+  # Each agent clears the condition NetworkUnavailable of its node, and annotates it with its WireGuard key and routing.
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -202,6 +202,7 @@ fn record(id: u32, name: &str, node: &Node, block: Ipv4Network, options: &Option
         cni_block: block.to_string(),
         host_endpoint_id: endpoint_id(first_address(&block)),
         frontend_ips: addresses,
+        routes_natively: options.routes_natively && (node.routes_natively || name == options.node_name),
         public_keys: has_key.then(|| PublicKey { epoch: KEY_EPOCH, key: key.to_lowercase() }).into_iter().collect(),
         ..Default::default()
     }
