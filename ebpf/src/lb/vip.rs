@@ -12,6 +12,7 @@ use crate::{
     },
     lb::policy::{self, Dialler},
     packet::{
+        TCP_SYN,
         hook::Hook,
         nat::{self, Tuple},
         parse::{self, Flow},
@@ -93,17 +94,31 @@ pub fn target<W: Width, T: TablesOf<W>>(t: &T, host: &Host, vni: u32, flow: &Flo
 /// A reply as the client shall see it, if its flow is one to a VIP.
 #[inline(always)]
 pub fn shown<W: Width, T: TablesOf<W>>(t: &T, host: &Host, endpoint_id: u32, flow: &Flow<W>) -> Option<Tuple<W>> {
+    reply_entry(t, host, endpoint_id, flow).map(|entry| reply_tuple(host, flow, &entry))
+}
+
+#[inline(always)]
+fn reply_entry<W: Width, T: TablesOf<W>>(
+    t: &T,
+    host: &Host,
+    endpoint_id: u32,
+    flow: &Flow<W>,
+) -> Option<VipFlow<W::Addr>> {
     if !flow.is_translatable() || !t.has_vip_flows(endpoint_id) {
         return None;
     }
-    let shown = Addresses::<W>::vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY))?;
+    Addresses::<W>::vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY))
+}
+
+#[inline(always)]
+fn reply_tuple<W: Width>(host: &Host, flow: &Flow<W>, shown: &VipFlow<W::Addr>) -> Tuple<W> {
     let is_hairpin = flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE);
-    Some(Tuple {
+    Tuple {
         src_be: shown.ip_be,
         dst_be: if is_hairpin { flow.ip.src_be } else { flow.ip.dst_be },
         src_port_be: shown.port_be,
         dst_port_be: shown.client_port_be,
-    })
+    }
 }
 
 /// Shows the client what it dialled: rewrites a packet on its way to an endpoint, if it is a reply to a
@@ -116,7 +131,18 @@ pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
     endpoint_id: u32,
     flow: &mut Flow<W>,
 ) -> Result<(), DropReason> {
-    let Some(new) = shown(t, host, endpoint_id, flow) else { return Ok(()) };
+    let Some(mut entry) = reply_entry(t, host, endpoint_id, flow) else { return Ok(()) };
+    // A translated SYN would have reopened the entry, so this handshake is a direct connection that reuses the ports.
+    // The entry then maps the tuple to itself.
+    let has_ended = (entry.state == FlowState::ClientDone as u32) | (entry.state == FlowState::Closed as u32);
+    if has_ended && parse::segment(p, flow)?.flags & TCP_SYN != 0 {
+        (entry.ip_be, entry.port_be, entry.client_port_be) = (flow.ip.src_be, flow.src_port_be(), flow.dst_port_be());
+        if !Addresses::<W>::set_vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY), &entry) {
+            t.count(Counter::FlowInsertFailed);
+        }
+        return Ok(());
+    }
+    let new = reply_tuple(host, flow, &entry);
     nat::rewrite(p, flow, &new)?;
     t.count(Counter::VipReplies);
     Ok(())

@@ -64,6 +64,26 @@ fn traffic_between_the_same_two_beside_the_vip_is_not_touched() {
 }
 
 #[test]
+fn a_direct_connection_can_reuse_the_ports_of_a_translated_one_that_has_ended() {
+    const SYN: u8 = 0x02;
+    const ACK: u8 = 0x10;
+    let mut d = Datapath::load();
+    let (c1, c2) = (d.at.c1, d.at.c2);
+    let reply = |from, flags| tcp(from, 80, C1, PORT).flags(flags);
+    // The client ends the translated connection with a FIN, and then with a reset.
+    for last in [0x11, 0x04] {
+        d.from(c1, tcp(C1, PORT, VIP_C2, 80).flags(SYN));
+        d.from(c2, reply(C2, SYN | ACK)).packet(delivered(reply(VIP_C2, SYN | ACK)));
+        d.from(c1, tcp(C1, PORT, VIP_C2, 80).flags(last));
+        d.from(c2, reply(C2, ACK)).packet(delivered(reply(VIP_C2, ACK)));
+        d.from(c1, tcp(C1, PORT, C2, 80).flags(SYN));
+        for flags in [SYN | ACK, ACK] {
+            d.from(c2, reply(C2, flags)).packet(delivered(reply(C2, flags)));
+        }
+    }
+}
+
+#[test]
 fn a_backend_elsewhere_is_reached_through_the_tunnel_and_its_reply_shows_the_vip() {
     let mut d = Datapath::load();
     let c1 = d.at.c1;
