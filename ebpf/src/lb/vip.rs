@@ -12,7 +12,7 @@ use crate::{
     },
     lb::policy::{self, Dialler},
     packet::{
-        TCP_SYN,
+        Packet, TCP_SYN, Tcp,
         hook::Hook,
         nat::{self, Tuple},
         parse::{self, Flow},
@@ -20,8 +20,9 @@ use crate::{
     },
     tables::{Addresses, TablesOf},
 };
+use core::hint::black_box;
 use remuda_abi::{
-    addr::HAIRPIN_IP_BE,
+    addr::{HAIRPIN_IP_BE, PROTO_TCP},
     counter::{Counter, DropReason},
     endpoint::Endpoint,
     flow::*,
@@ -135,7 +136,7 @@ pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
     // A translated SYN would have reopened the entry, so this handshake is a direct connection that reuses the ports.
     // The entry then maps the tuple to itself.
     let has_ended = (entry.state == FlowState::ClientDone as u32) | (entry.state == FlowState::Closed as u32);
-    if has_ended && parse::segment(p, flow)?.flags & TCP_SYN != 0 {
+    if has_ended && is_syn(p, flow)? {
         (entry.ip_be, entry.port_be, entry.client_port_be) = (flow.ip.src_be, flow.src_port_be(), flow.dst_port_be());
         if !Addresses::<W>::set_vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY), &entry) {
             t.count(Counter::FlowInsertFailed);
@@ -146,6 +147,15 @@ pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
     nat::rewrite(p, flow, &new)?;
     t.count(Counter::VipReplies);
     Ok(())
+}
+
+#[inline(always)]
+fn is_syn<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<bool, DropReason> {
+    if flow.ip.proto != PROTO_TCP || flow.ip.is_later_fragment {
+        return Ok(false);
+    }
+    // VERIFIER: Linux 6.12 loses the bounds of the offset when it is loaded from the stack here.
+    Ok(p.at::<Tcp>(black_box(flow.l4) & parse::OFFSET_MASK)?.flags & TCP_SYN != 0)
 }
 
 #[inline(always)]
