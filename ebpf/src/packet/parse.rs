@@ -1,6 +1,7 @@
 //! One parse that checks once: version, header length, fragment bits, lengths, ports.
 
 use crate::packet::{hook::Hook, width::*, *};
+use core::hint::black_box;
 use remuda_abi::{
     addr::{PROTO_TCP, PROTO_UDP},
     counter::DropReason,
@@ -64,6 +65,23 @@ fn transport<W: Width, H: Hook>(p: &mut H, off: u16, ip: Ip<W>) -> Result<Flow<W
     Ok(Flow { ip, ports_be, has_ports, is_followed: false, l4 })
 }
 const PORTS_BYTES: u16 = size_of::<Ports>() as u16;
+
+/// The same number, of which the verifier knows nothing: what is read of the context may be anything to it.
+#[inline(always)]
+pub fn opaque<H: Hook>(p: &H, value: u32) -> u32 {
+    let any = p.note();
+    black_box(black_box(value ^ any) ^ any)
+}
+
+/// Hides from the verifier how the transport header was found, so that it walks through the rest of a program once.
+#[inline(always)]
+pub fn merge_states<W: Width, H: Hook>(p: &H, flow: &mut Flow<W>) {
+    flow.ip.proto = opaque(p, u32::from(flow.ip.proto)) as u8;
+    flow.ip.header_bytes = opaque(p, u32::from(flow.ip.header_bytes)) as u16 & OFFSET_MASK;
+    flow.l4 = opaque(p, u32::from(flow.l4)) as u16 & OFFSET_MASK;
+}
+/// Every offset of a transport header is below 16 KiB.
+pub const OFFSET_MASK: u16 = 0x3fff;
 
 /// What a TCP segment says about its connection; all zero for UDP, and for a later fragment.
 #[derive(Clone, Copy, Default)]

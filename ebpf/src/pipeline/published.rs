@@ -82,7 +82,8 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
             0 => To::NOBODY,
             _ => local_backend(t, host, flow, frontend, &backend)?,
         };
-        let next = next_owner(t, host, slot.previous_node_ids(), 0);
+        let mut next = next_owner(t, host, slot.previous_node_ids(), 0);
+        next.merge_states(p, sockets);
         let ingress = Ingress { node_id: host.node_id, underlay_ip_be: host.node_underlay_ip_be };
         let (segment, has_others) = (parse::segment(p, flow)?, next.underlay_ip_be != 0);
         let (traffic, flags) = (frontend.traffic, flags_of(frontend));
@@ -144,7 +145,8 @@ pub(crate) fn from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
     };
     let ingress = tunnel::ingress_host(t, host, &a)?;
     let previous = previous_nodes(a.previous);
-    let next = if a.label.is_final { Next::NOBODY } else { next_owner(t, host, previous, a.label.hops) };
+    let mut next = if a.label.is_final { Next::NOBODY } else { next_owner(t, host, previous, a.label.hops) };
+    next.merge_states(p, sockets);
     let (segment, has_others) = (parse::segment(p, &a.inner)?, next.underlay_ip_be != 0);
     let (traffic, flags) = (frontend.traffic, flags_of(&frontend));
     let client = Client { ingress, segment, has_others, sockets, traffic, flags };
@@ -241,6 +243,15 @@ struct Next {
 }
 impl Next {
     const NOBODY: Next = Next { underlay_ip_be: 0, hops: 0 };
+
+    /// VERIFIER: in the rare programs, Linux 6.18 would walk through connection tracking once for each previous owner.
+    #[inline(always)]
+    fn merge_states<H: Hook>(&mut self, p: &H, sockets: Sockets) {
+        if sockets == Sockets::Unasking {
+            self.underlay_ip_be = parse::opaque(p, self.underlay_ip_be);
+            self.hops = parse::opaque(p, u32::from(self.hops)) as u8;
+        }
+    }
 }
 
 /// The first of the previous owners, from place `hops` on, that is a host of the fleet and not this one.

@@ -66,6 +66,7 @@ pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -
             return Ok(Verdict::Stage(stage));
         }
         fragment::follow(t, host.vni, &mut arrived.inner)?;
+        parse::merge_states(p, &mut arrived.inner);
         return uplink::by_kind(p, t, host, arrived, Sockets::Unasking);
     }
     // VERIFIER: for IPv6, one program has no room on its stack for both halves.
@@ -85,6 +86,7 @@ pub(crate) fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, 
         return Ok(Verdict::Stage(W::STAGES.uplink_icmp));
     }
     fragment::follow(t, host.vni, &mut flow)?;
+    parse::merge_states(p, &mut flow);
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
     if flow.has_ports
         && let Some(frontend) = lb::published_here(t, host, &flow, dst)

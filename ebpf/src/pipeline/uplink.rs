@@ -106,6 +106,7 @@ pub(crate) fn handed_rare6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdi
     let mut arrived = receive6(p, t, host)?;
     parse::unfold(p, tunnel::INNER, &mut arrived.inner)?;
     fragment::follow(t, host.vni, &mut arrived.inner)?;
+    parse::merge_states(p, &mut arrived.inner);
     published::from_ingress(p, t, host, arrived, Sockets::Unasking)
 }
 
