@@ -47,7 +47,8 @@ fn a_cached_verdict_or_flow_allows_no_other_key() {
         address[5] ^= 1;
         address
     };
-    let series: [(&str, &dyn Fn(u16) -> Vec<u8>); 8] = [
+    type Nth<'a> = &'a dyn Fn(u16) -> Vec<u8>;
+    let series: [(&str, Nth); 8] = [
         ("the server's port", &|bits| tcp(C1, 40_000, C2, 80 ^ bits.max(1)).bytes()),
         ("the client's port", &|bits| tcp(C1, 40_000 ^ bits.max(1), C2, 80).bytes()),
         ("high bits of a port", &|bits| tcp(C1, 40_000, C2, 0x1000 | bits).bytes()),
