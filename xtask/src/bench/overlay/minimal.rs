@@ -13,6 +13,7 @@ pub const TUNNEL_IPS: [&str; 2] = ["10.99.6.1", "10.99.6.2"];
 
 /// Attaches a program that does nothing to both directions of each host's uplink, until the object is dropped.
 pub fn hooks(hosts: [&str; 2]) -> Result<Ebpf> {
+    build_ebpf::build_bench()?;
     let mut object = Ebpf::load_file(cargo::at(build_ebpf::BENCH_OBJECT)).context("loading the benchmark object")?;
     let program = classifier(&mut object, "unanswered")?;
     program.load().context("loading the empty tc program")?;
