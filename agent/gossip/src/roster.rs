@@ -71,7 +71,7 @@ impl Roster {
     }
 
     /// The peers that share one family with this host, by node id, starting after this host. With a single circle, a
-    /// host whose neighbours all lack its family would have nobody to probe it.
+    /// host whose neighbours all lack its family would not be probed.
     pub(crate) fn circle(&self, is_ipv6: bool) -> impl DoubleEndedIterator<Item = (&u16, &Peer)> {
         let (before, behind) = (self.peers.range(..self.own.node_id), self.peers.range(self.own.node_id..));
         behind.chain(before).filter(move |(_, peer)| peer.underlay.has_family(is_ipv6))

@@ -16,7 +16,7 @@ pub fn any(port: u16) -> SocketAddr {
 }
 
 /// `listen`, or [`any`] if that is `0.0.0.0` and the server advertises an IPv6 address. Other servers stay closed to IPv6
-/// unless they are told otherwise, because their firewall may have rules only for IPv4.
+/// unless `--listen` includes it, because their firewall may have rules only for IPv4.
 pub fn covering(listen: SocketAddr, advertise: IpAddr) -> SocketAddr {
     if advertise.is_ipv6() && listen.ip().is_unspecified() { any(listen.port()) } else { listen }
 }
