@@ -348,6 +348,7 @@ fn says_something(state: &State, node_id: u32, report: &Report) -> bool {
     let is_news =
         live.generation != report.generation || live.problems != report.problems || live.prefetched != report.images;
     let is_back = report.generation > 0 && live.state != HostState::Ready;
+    let is_back = is_back || (live.is_upgrading && report.has_applied());
     let has_content = !report.containers.is_empty() || !report.gone.is_empty() || report.facts.is_some();
     let is_news = is_news || remuda_decide::encryption::is_news(state, node_id, report.encryption.as_ref());
     let is_found = health::is_news(live, report) || live.native != report.native;

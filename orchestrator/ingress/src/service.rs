@@ -155,11 +155,20 @@ fn spec(state: &State, table: &Table) -> ServiceSpec {
 }
 
 /// The version of the agents once they all have the same one, and until then the previous value.
+///
+/// An agent that is still loading its programs does not update its maps, so its host would forward to a proxy that has
+/// stopped. Every host forwards, including those that run no proxy.
 fn version(state: &State) -> Option<String> {
+    let previous = proxy(state).map(|proxy| proxy.spec.environment.get(VERSION_VARIABLE));
+    if let Some(previous) = previous
+        && state.live.iter().any(|(node_id, live)| live.is_upgrading && !state.is_down(*node_id))
+    {
+        return previous.cloned();
+    }
     let hosts = hosts(state, &state.ingress.settings).filter(|node| !state.is_down(node.id));
     let versions: BTreeSet<&String> = hosts.map(|node| &node.facts.product_version).collect();
     let common = versions.first().copied().filter(|_| versions.len() == 1);
-    common.or_else(|| proxy(state)?.spec.environment.get(VERSION_VARIABLE)).cloned()
+    common.or(previous.flatten()).cloned()
 }
 
 fn check(state: &State, settings: &IngressSettings) -> Vec<FieldError> {

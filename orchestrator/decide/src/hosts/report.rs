@@ -122,6 +122,9 @@ pub fn update_facts(state: &mut State, node_id: u32, facts: &HostFacts, now_ms: 
     let moved = node.facts.underlay_ip != facts.underlay_ip;
     let message = format!("underlay address {} -> {}", node.facts.underlay_ip, facts.underlay_ip);
     let name = node.name.clone();
+    if node.facts.product_version != facts.product_version {
+        state.live.entry(node_id).or_default().is_upgrading = true;
+    }
     state.nodes.get_mut(&node_id).into_iter().for_each(|node| Arc::make_mut(node).facts = facts.clone());
     if moved {
         state.record(now_ms, EventKind::HostMoved, name, message);
@@ -282,6 +285,7 @@ fn update_host(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
     let name = state.nodes.get(&node_id).map(|node| node.name.clone()).unwrap_or_default();
     let live = state.live.entry(node_id).or_default();
     live.generation = report.generation;
+    live.is_upgrading &= !report.has_applied();
     live.prefetched.clone_from(&report.images);
     live.native = report.native;
     live.is_disk_full = report.inspection.as_ref().map_or(live.is_disk_full, Inspection::is_disk_full);

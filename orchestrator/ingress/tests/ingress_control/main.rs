@@ -7,4 +7,5 @@ mod ingress_control {
     mod sources;
     mod support;
     mod traefik;
+    mod upgrade;
 }
