@@ -60,7 +60,12 @@ impl State {
             // A first host counts, so that its containers keep their MTU when the second one joins.
             return self.nodes.len() == 1 || nodes().filter(|node| node.facts.address6().is_some()).nth(1).is_some();
         }
-        nodes().any(|node| self.ipv6_peers(node).next().is_some()) && self.host_without(FEATURE).is_none()
+        nodes().any(|node| self.ipv6_peers(node).next().is_some()) && self.allows_ipv6_fallback()
+    }
+
+    /// Whether dual-stack pairs may use IPv6. While they may not, those that had changed use IPv4 again.
+    pub fn allows_ipv6_fallback(&self) -> bool {
+        self.host_without(FEATURE).is_none() && self.has_room_for_ipv6_header(None)
     }
 
     /// The dual-stack peers with which a dual-stack host uses IPv6. Each pair is returned for only one of its hosts.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use remuda_api::event::EventKind;
 use remuda_api::tunnel::Cause;
-use remuda_api::tunnel::family::{FEATURE, Family};
+use remuda_api::tunnel::family::Family;
 
 use super::blame::Paths;
 use super::pair::Pair;
@@ -95,7 +95,7 @@ impl Fallback {
     pub(super) fn evaluate(&mut self, state: &State, paths: &mut Paths, now_ms: u64) {
         self.moves.clear();
         let dual_stack = |id: &u32| state.nodes.get(id).filter(|node| node.is_dual_stack());
-        if state.host_without(FEATURE).is_some() || !state.has_room_for_ipv6_header(None) {
+        if !state.allows_ipv6_fallback() {
             self.pairs.clear();
             return;
         }

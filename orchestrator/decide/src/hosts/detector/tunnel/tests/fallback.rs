@@ -98,6 +98,19 @@ fn no_pair_changes_while_an_agent_is_too_old() {
 }
 
 #[test]
+fn a_pair_returns_to_ipv4_if_its_header_would_cost_containers_their_ipv6() {
+    let mut fleet = Fleet::dual_stack(3);
+    Arc::make_mut(&mut fleet.state.fleet).prefix6 = Some("fd00:1::/96".parse().expect("a prefix"));
+    fleet.block_family(10, |family, one, other| family == Family::Ipv4 && (one, other) == (1, 2));
+    assert_eq!(fleet.state.family_between(1, 2), Some(Family::Ipv6));
+
+    Arc::make_mut(fleet.state.nodes.get_mut(&3).expect("h3")).facts.uplink_mtu = 1340;
+    assert_eq!((fleet.state.family_between(1, 2), fleet.state.tunnel_mtu()), (Some(Family::Ipv4), 1340));
+    fleet.block_family(10, |family, one, other| family == Family::Ipv4 && (one, other) == (1, 2));
+    assert_eq!(fleet.warned(), [1, 2]);
+}
+
+#[test]
 fn the_mtu_of_an_ipv6_path_is_reported_with_its_header() {
     let mut fleet = Fleet::dual_stack(2);
     fleet.block_family(10, |family, _, _| family == Family::Ipv4);
