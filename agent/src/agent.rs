@@ -69,9 +69,7 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
             AssignmentSource::Server { address, token_file } => {
                 let identity = link::identity(&host, address, token_file.as_deref()).await?;
                 // A failed join must not fix the family, and an assignment without this record means IPv4.
-                if let Err(error) = facts::underlay::store(&host.options.data_dir, &host.uplinks) {
-                    tracing::warn!(%error, "cannot store the underlay addresses; a restart may choose others");
-                }
+                facts::underlay::store(&host.options.data_dir, &host.uplinks);
                 let assignments = stream::follow(&host, identity.clone(), problems.clone(), freshness.clone())?;
                 serve(&host, network, assignments, (Some(identity), None), (problems, freshness)).await
             }

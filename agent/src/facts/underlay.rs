@@ -5,9 +5,12 @@ use std::path::Path;
 
 use remuda_agent_doctor::facts::{Uplinks, previous};
 
-pub(crate) fn store(data_dir: &Path, uplinks: &Uplinks) -> io::Result<()> {
-    let Some(text) = previous::update(data_dir, uplinks) else { return Ok(()) };
-    remuda_sys::durable::write(&data_dir.join(previous::FILE), text.as_bytes(), 0o600)
+/// A failure is logged, because the agent works without the file.
+pub(crate) fn store(data_dir: &Path, uplinks: &Uplinks) {
+    let Some(text) = previous::update(data_dir, uplinks) else { return };
+    if let Err(error) = remuda_sys::durable::write(&data_dir.join(previous::FILE), text.as_bytes(), 0o600) {
+        tracing::warn!(%error, "cannot store the underlay addresses; a restart may choose others");
+    }
 }
 
 pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {

@@ -70,9 +70,7 @@ impl Follower {
         match network {
             Ok(network) => {
                 self.problems.clear("interfaces");
-                if let Err(error) = underlay::store(&self.options.data_dir, &network.uplinks) {
-                    tracing::warn!(%error, "cannot store the underlay addresses; a restart may choose others");
-                }
+                underlay::store(&self.options.data_dir, &network.uplinks);
                 self.network.send_if_modified(|held| std::mem::replace(held, network.clone()) != network);
             }
             Err(why) => self.problems.set("interfaces", why),
