@@ -90,7 +90,8 @@ pub async fn promote(
     let Some(advertise) = advertise else {
         return Err(conflict(&format!("the servers reach each other over {family}, and it has no {family} address")));
     };
-    if advertise.is_ipv4() && fleet.state().nodes.values().any(|node| node.is_ipv6_only()) {
+    let states = environments.states();
+    if advertise.is_ipv4() && states.iter().flat_map(|state| state.nodes.values()).any(|node| node.is_ipv6_only()) {
         return Err(conflict(
             "its server would not accept the hosts with only IPv6: start a server on it with --listen '[::]:8443' instead",
         ));
