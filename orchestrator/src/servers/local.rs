@@ -20,7 +20,7 @@ pub async fn admit(
     crate::data_dir::create_private(data_dir).with_context(|| format!("cannot create {}", data_dir.display()))?;
     put_away(data_dir)?;
     let _lock = Lock::acquire(data_dir)?;
-    member::admit(data_dir, options, &Identity::new(options, advertise.into(), listen)).await
+    member::admit(data_dir, options, &Identity::with_address(options, advertise.into(), listen)).await
 }
 
 /// If the server has been removed from its fleet, moves its files aside and returns their new directory.

@@ -1,6 +1,6 @@
 //! Evaluates rules that open a port only to some source addresses, using the addresses of the fleet's hosts.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use remuda_api::assignment::Node;
 use remuda_api::tunnel::family::{self, Family};
@@ -9,8 +9,14 @@ use serde_json::Value;
 
 use super::walk::{Fate, Packet, Ruleset, walk_family};
 
+/// The IPv4 addresses among [`peer_addresses`].
+pub fn peers(assignment: &Value) -> Vec<Ipv4Addr> {
+    let ipv4 = |ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None };
+    peer_addresses(assignment).into_iter().filter_map(ipv4).collect()
+}
+
 /// The addresses from which the other hosts of an assignment send to this one.
-pub fn peers(assignment: &Value) -> Vec<IpAddr> {
+pub fn peer_addresses(assignment: &Value) -> Vec<IpAddr> {
     let (own, others): (Vec<_>, Vec<_>) = nodes(assignment).partition(|node| assignment["node_id"] == node.id);
     let own = own.into_iter().next().unwrap_or_default();
     let address = |node: &Node| {
@@ -96,9 +102,11 @@ mod tests {
             {"id": 2, "underlay_ip": "192.0.2.2", "underlay_ip6": "2001:db8::2"},
             {"id": 3, "underlay_ip": "2001:db8::3"},
         ]);
-        let of = |id: u32| peers(&json!({"node_id": id, "nodes": nodes})).into_iter().map(|ip| ip.to_string());
+        let assignment = |id: u32| json!({"node_id": id, "nodes": nodes});
+        let of = |id: u32| peer_addresses(&assignment(id)).into_iter().map(|ip| ip.to_string());
         assert_eq!(of(2).collect::<Vec<_>>(), ["192.0.2.1", "2001:db8::3"]);
         assert_eq!(of(3).collect::<Vec<_>>(), ["2001:db8::2"]);
+        assert_eq!(peers(&assignment(2)), [Ipv4Addr::new(192, 0, 2, 1)]);
         assert!(has_ipv6_pair(&json!({"nodes": nodes})) && !has_ipv6_pair(&json!({"nodes": [nodes[0], nodes[2]]})));
     }
 

@@ -25,7 +25,7 @@ pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, o
     }
     let manager = ruleset.as_ref().map(manager).unwrap_or_default();
     let has_ipv6 = assignment["fleet"]["overlay_prefix6"].as_str().is_some_and(|prefix| !prefix.is_empty());
-    let (bypassing_ports, peers) = (published::bypassing(assignment), sources::peers(assignment));
+    let (bypassing_ports, peers) = (published::bypassing(assignment), sources::peer_addresses(assignment));
     let has_wireguard = assignment["fleet"]["encryption"].is_object();
     let has_metadata = assignment["environment"]["has_metadata"] == true;
     Facts {

@@ -63,7 +63,7 @@ impl Members {
         advertise: impl Into<IpAddr>,
         listen: SocketAddr,
     ) -> Result<Arc<Members>> {
-        let flags = Identity::new(options, advertise.into(), listen);
+        let flags = Identity::with_address(options, advertise.into(), listen);
         let started = start::start(data_dir, options, &flags).await?;
         let members = Arc::new(Members {
             data_dir: data_dir.to_owned(),

@@ -88,7 +88,12 @@ pub struct Identity {
 }
 
 impl Identity {
-    pub fn new(options: &Options, advertise: IpAddr, listen: SocketAddr) -> Identity {
+    pub fn new(options: &Options, advertise: Ipv4Addr, listen: SocketAddr) -> Identity {
+        Identity::with_address(options, advertise.into(), listen)
+    }
+
+    /// [`Identity::new`] for either address family.
+    pub fn with_address(options: &Options, advertise: IpAddr, listen: SocketAddr) -> Identity {
         let default_name = || advertise.to_string().replace(['.', ':'], "-").trim_matches('-').to_owned();
         let name = if options.name.is_empty() { default_name() } else { options.name.clone() };
         let peer_port = options.etcd_port.unwrap_or(listen.port().saturating_add(PEER_PORT_OFFSET));
@@ -146,7 +151,8 @@ mod tests {
 
     #[test]
     fn a_member_listens_in_the_family_that_it_advertises() {
-        let of = |ip: &str| Identity::new(&Options::default(), ip.parse().unwrap(), "[::]:8443".parse().unwrap());
+        let of =
+            |ip: &str| Identity::with_address(&Options::default(), ip.parse().unwrap(), "[::]:8443".parse().unwrap());
         let identity = of("2001:db8::1");
         assert_eq!((identity.name.as_str(), identity.address().as_str()), ("2001-db8--1", "[2001:db8::1]:8443"));
         assert_eq!(identity.peer_url(), "https://[2001:db8::1]:8446");
