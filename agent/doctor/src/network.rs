@@ -26,6 +26,8 @@ pub struct Facts {
     pub underlay_ip6: Option<Ipv6Addr>,
     /// Some pair of hosts uses IPv6, so the tunnel's overhead is larger for the whole fleet.
     pub has_ipv6_pair: bool,
+    /// The environment has other hosts.
+    pub has_peers: bool,
     /// The local address, if NAT translates it to `underlay_ip`.
     pub private_ip: Option<Ipv4Addr>,
     /// The interfaces that serve published ports.
@@ -84,7 +86,8 @@ impl Facts {
     }
 
     fn tunnel_bytes(&self) -> u32 {
-        let uses_ipv6 = self.has_ipv6_pair || self.underlay_ip.is_some_and(|ip| ip.is_ipv6());
+        // A first host leaves room for later ones. If all its peers lack IPv6, it has no tunnel.
+        let uses_ipv6 = self.has_ipv6_pair || (!self.has_peers && self.underlay_ip.is_some_and(|ip| ip.is_ipv6()));
         TUNNEL_BYTES + if uses_ipv6 { IPV6_EXTRA_BYTES } else { 0 }
     }
 

@@ -39,6 +39,7 @@ pub(super) fn look(options: &AgentOptions, pools: &[Ipv4Network], assignment: &V
         underlay_ip,
         underlay_ip6,
         has_ipv6_pair: sources::has_ipv6_pair(assignment),
+        has_peers: assignment["nodes"].as_array().is_some_and(|nodes| nodes.len() > 1),
         private_ip,
         published_on: interfaces.published.into_iter().collect(),
         tunnel_port: options.tunnel_port,

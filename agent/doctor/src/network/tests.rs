@@ -92,6 +92,10 @@ fn an_ipv6_tunnel_costs_20_more_bytes() {
     let verdict = |facts: Facts| judge(&facts, true).into_iter().find(|found| found.check == "mtu").unwrap().verdict;
     let with = |endpoint_mtu| Facts { has_ipv6_pair: true, endpoint_mtu: Some(endpoint_mtu), ..good() };
     assert_eq!([1430, 1450].map(|mtu| verdict(with(mtu))), [Verdict::Ok, Verdict::Fail]);
+
+    let underlay_ip = "2001:db8::1".parse().ok();
+    let only6 = |has_peers, mtu| verdict(Facts { underlay_ip, has_peers, endpoint_mtu: Some(mtu), ..good() });
+    assert_eq!([only6(false, 1430), only6(true, 1450)], [Verdict::Ok; 2]);
 }
 
 #[test]
