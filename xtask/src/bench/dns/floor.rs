@@ -8,17 +8,15 @@ use remuda_lab::netns;
 
 use super::peers::{CABLE, SERVERS_IP};
 use super::{FLOOR, Server};
-use crate::bench::object::classifier;
-use crate::{build_ebpf, cargo};
+use crate::bench::object::{classifier, with_classifier};
 
 /// As `ebpf/src/bin/bench.rs` has it.
 const PORT: u16 = 5304;
 
 /// It answers until the object is dropped. `pid`: of a process that does nothing meanwhile.
 pub fn start(outside: &str, container: &str, pid: u32) -> Result<(Ebpf, Server)> {
-    let mut object = Ebpf::load_file(cargo::at(build_ebpf::BENCH_OBJECT)).context("loading the benchmark object")?;
+    let mut object = with_classifier("turn_around")?;
     let program = classifier(&mut object, "turn_around")?;
-    program.load().context("loading benchmark program turn_around")?;
     netns::inside(outside, || program.attach(CABLE, TcAttachType::Ingress))?.context("attaching turn_around")?;
     let address = format!("{SERVERS_IP}:{PORT}").parse().context("the address of the tc echo program")?;
     Ok((object, Server { name: FLOOR, address, client: container.to_owned(), has_option: false, pid }))

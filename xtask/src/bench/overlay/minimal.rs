@@ -5,18 +5,15 @@ use aya::Ebpf;
 use aya::programs::TcAttachType;
 use remuda_lab::netns;
 
-use crate::bench::object::classifier;
-use crate::{build_ebpf, cargo};
+use crate::bench::object::{classifier, with_classifier};
 
 /// The addresses inside the tunnel of [`tunnel`].
 pub const TUNNEL_IPS: [&str; 2] = ["10.99.6.1", "10.99.6.2"];
 
 /// Attaches a program that does nothing to both directions of each host's uplink, until the object is dropped.
 pub fn hooks(hosts: [&str; 2]) -> Result<Ebpf> {
-    build_ebpf::build_bench()?;
-    let mut object = Ebpf::load_file(cargo::at(build_ebpf::BENCH_OBJECT)).context("loading the benchmark object")?;
+    let mut object = with_classifier("unanswered")?;
     let program = classifier(&mut object, "unanswered")?;
-    program.load().context("loading the empty tc program")?;
     for host in hosts {
         for direction in [TcAttachType::Ingress, TcAttachType::Egress] {
             netns::inside(host, || program.attach("eth0", direction))?.context("attaching the empty tc program")?;
