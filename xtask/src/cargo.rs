@@ -69,6 +69,16 @@ pub fn build_remuda() -> Result<()> {
     run(&mut command, "remuda did not compile; see the errors above")
 }
 
+/// Runs the tests of a root suite one at a time, optimised. Further arguments go to the test program.
+///
+/// With these two packages, the dependencies have the same features as in [`build_remuda`] and are not compiled again.
+#[cfg(feature = "bench")]
+pub fn release_tests(suite: &str) -> Command {
+    let mut command = cargo(&["test", "--release", "--package", "remuda-cli", "--package", "remuda-tests"]);
+    command.args(["--test", suite, "--", "--test-threads=1"]);
+    command
+}
+
 /// Builds `whoami` without anything it would have to find in an image.
 pub fn build_whoami() -> Result<()> {
     let target = remuda_lab::image::target();

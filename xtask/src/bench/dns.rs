@@ -110,7 +110,8 @@ pub fn run() -> Result<()> {
 
 /// What many names take to hold and to change, in a process that holds nothing else.
 fn view(report: &mut Report) -> Result<()> {
-    let build = ["build", "--release", "--workspace", "--example", "cpu_per_query"];
+    let build =
+        ["build", "--release", "--package", "remuda-cli", "--package", "remuda-dns", "--example", "cpu_per_query"];
     cargo::run(&mut cargo::cargo(&build), "building the cpu_per_query example failed")?;
     for _ in 0..ROUNDS {
         let mut example = std::process::Command::new(cargo::at("target/release/examples/cpu_per_query"));

@@ -51,8 +51,8 @@ pub fn check(failed: &[String]) -> Result<()> {
 
 /// Runs those of `cases`, one after the other; every case if there are none. Which failed.
 pub fn measure(report: &mut Report, cases: &[&str]) -> Result<Vec<String>> {
-    let args = ["test", "--release", "--workspace", "--test", "faults", "--", "--test-threads=1"];
-    let mut command = cargo::cargo(&[&args[..], &LONG_TESTS, cases].concat());
+    let mut command = cargo::release_tests("faults");
+    command.args(LONG_TESTS).args(cases);
     command.envs(LONGER).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start cargo")?;
     let stderr = child.stderr.take().context("cargo's output is not piped")?;

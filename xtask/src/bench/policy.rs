@@ -23,9 +23,8 @@ pub fn run() -> Result<()> {
 
 /// Runs the tests of a suite that match `filter`, and adds their figures.
 pub(super) fn collect(report: &mut Report, suite: &str, filter: &str) -> Result<()> {
-    let args =
-        ["test", "--release", "--workspace", "--test", suite, "--", "--test-threads=1", "--include-ignored", filter];
-    let mut command = cargo::cargo(&args);
+    let mut command = cargo::release_tests(suite);
+    command.args(["--include-ignored", filter]);
     command.env("REMUDA_BENCH_OBJECT", cargo::at(build_ebpf::BENCH_OBJECT));
     command.env("REMUDA_POLICY_ROUNDS", ROUNDS.to_string()).stdin(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start cargo")?;

@@ -35,9 +35,8 @@ pub fn run() -> Result<()> {
 }
 
 fn ours(report: &mut Report) -> Result<()> {
-    let args =
-        ["test", "--release", "--workspace", "--test", "net", "--", "--test-threads=1", "updates::", "checker::"];
-    let mut command = cargo::cargo(&args);
+    let mut command = cargo::release_tests("net");
+    command.args(["updates::", "checker::"]);
     command.envs(ENVIRONMENT).stdin(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start cargo")?;
     let stderr = child.stderr.take().context("cargo's output is not piped")?;
