@@ -15,6 +15,7 @@ pub fn with_live(mut state: State, known: impl Fn(u32) -> Option<Live>) -> State
         is_lost: node.loss == Loss::Lost,
         is_avoided: node.loss != Loss::None,
         reason: detector::AWAITED.into(),
+        is_upgrading: true,
         ..Live::default()
     };
     state.live = state.nodes.iter().map(|(id, node)| (*id, known(*id).unwrap_or_else(|| fresh(node)))).collect();

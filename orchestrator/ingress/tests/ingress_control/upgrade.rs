@@ -5,6 +5,7 @@ use std::sync::Arc;
 use remuda_api::ingress::{FEATURE, IngressSettings};
 use remuda_api::link::{HostFacts, Report};
 use remuda_decide::hosts::report;
+use remuda_decide::resume;
 use remuda_decide::state::Node;
 use remuda_ingress::service;
 
@@ -53,6 +54,9 @@ fn proxies_are_replaced_only_after_the_last_upgraded_agent_has_applied_an_assign
     fleet.connect(2, "2");
     fleet.report(2, false);
     assert_eq!(fleet.proxy_version(), "1", "one agent is loading its programs");
+    fleet.state = resume::with_live(fleet.state.clone(), |_| None);
+    fleet.report(1, true);
+    assert_eq!(fleet.proxy_version(), "1", "a restarted server has no report of that agent");
     fleet.report(2, true);
     assert_eq!(fleet.proxy_version(), "2");
 }

@@ -27,7 +27,8 @@ pub struct Live {
     pub reachable_since_ms: u64,
     /// The last generation whose every step the host has done; 0 = none said.
     pub generation: u64,
-    /// Its agent has a new version, and has not loaded its programs and applied an assignment yet.
+    /// Its agent may still be loading new programs: it has not reported an applied assignment since its version changed,
+    /// or since this server started.
     pub is_upgrading: bool,
     /// Steps that keep failing there, in words.
     pub problems: Vec<String>,
