@@ -45,7 +45,7 @@ pub enum JoinError {
     LacksIpv6(String),
     #[error(
         "a tunnel over IPv6 would leave containers an MTU below 1280 bytes: raise the MTU of the network between the \
-         hosts, or set an IPv4 address with --advertise"
+         hosts, or give every host an IPv4 address with --advertise"
     )]
     NoRoomForIpv6,
     #[error(
@@ -148,7 +148,8 @@ fn check(state: &State, facts: &HostFacts) -> Result<IpAddr, JoinError> {
     }
     let ip = underlay::check_address(state, facts)?;
     underlay::may_connect(state, facts, false)?;
-    if ip.is_ipv6() && !state.has_room_for_ipv6_header(Some(facts.uplink_mtu)) {
+    let needs_ipv6 = ip.is_ipv6() || state.nodes.values().any(|node| node.is_ipv6_only());
+    if needs_ipv6 && !state.has_room_for_ipv6_header(Some(facts.uplink_mtu)) {
         return Err(JoinError::NoRoomForIpv6);
     }
     let pools = state.fleet.pools();

@@ -98,6 +98,17 @@ fn an_older_agent_and_a_host_with_only_ipv6_never_share_an_environment() {
 }
 
 #[test]
+fn a_host_whose_mtu_leaves_no_room_for_ipv6_cannot_join_a_host_with_only_ipv6() {
+    let small = HostFacts { uplink_mtu: 1340, ..facts("small", "192.0.2.9 2001:db8::9") };
+    let join_beside = |addresses| {
+        let mut state = fleet_of(&[addresses]);
+        std::sync::Arc::make_mut(&mut state.fleet).prefix6 = Some("fd00:1::/96".parse().expect("a prefix"));
+        join::join(&mut state, &small, 0).err()
+    };
+    assert_eq!([join_beside("2001:db8::1"), join_beside("192.0.2.1")], [Some(JoinError::NoRoomForIpv6), None]);
+}
+
+#[test]
 fn ipv6_addresses_are_published_and_the_mtu_is_lower_only_while_a_pair_needs_them() {
     let mut state = fleet_of(&["192.0.2.1 2001:db8::1", "192.0.2.2 2001:db8::2"]);
     let published = |state: &State| (assignment(state, 1).nodes[0].underlay_ip6.clone(), endpoint_mtu(state));
