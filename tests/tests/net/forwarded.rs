@@ -1,14 +1,17 @@
 //! The source addresses of connections that enter the overlay through the host's stack.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::io::Read;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpStream, UdpSocket};
+use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use anyhow::Result;
-use remuda_agent::action::in_prefix;
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, socket};
+use remuda_agent::action::{FrontendKey, in_prefix};
 use remuda_lab::netns;
 use remuda_tests::talk::{Mirror, ask_tcp};
 
-use crate::pair::{Pair, address, address6, underlay, underlay6};
+use crate::pair::{Pair, VIP, address, address6, backend_id, frontend, underlay, underlay6};
 
 const OVERLAY: Ipv4Addr = Ipv4Addr::new(10, 42, 1, 1);
 const MASQUERADED: Ipv4Addr = Ipv4Addr::new(10, 42, 1, 0);
@@ -35,6 +38,27 @@ fn a_bound_process_of_the_host_reaches_all_containers() -> Result<()> {
         assert_eq!(from.ip(), if host == 1 { own } else { in_family(&pair, is_v6, OVERLAY) });
         server.send_to(b"!", from)?;
         assert_eq!(client.recv_from(&mut [0])?.1, (to, 80).into());
+    }
+    Ok(())
+}
+
+#[test]
+fn a_bound_process_of_the_host_reaches_a_vip() -> Result<()> {
+    let pair = Pair::new(139)?;
+    pair.up()?;
+    for host in [1, 2] {
+        let name = format!("h{host}c1");
+        let _mirror = Mirror::start(&pair.container(host, 1), &name, (Ipv4Addr::UNSPECIFIED, 80).into())?;
+        pair.apply(1, &[frontend(FrontendKey::Vip(VIP.parse()?), 1, 0, &[backend_id(host, 1)])])?;
+        let new = || socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, None);
+        let mut stream = TcpStream::from(netns::inside(&pair.host(1), new)??);
+        stream.set_write_timeout(Some(Duration::from_secs(60)))?;
+        stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+        bind(stream.as_raw_fd(), &SockaddrIn::from(SocketAddrV4::new(underlay(1), 0)))?;
+        connect(stream.as_raw_fd(), &SockaddrIn::from(SocketAddrV4::new(VIP.parse()?, 80)))?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        assert!(answer.contains(&name), "{answer}");
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Native routing in a fleet: switching it under traffic, the fallback, and what the commands show.
 
 use anyhow::{Context, Result};
-use remuda_lab::{built, wait_for};
+use remuda_lab::{built, netns, wait_for};
 use remuda_tests::figure;
 use serde_json::json;
 
@@ -59,6 +59,8 @@ fn connections_survive_switching_on_a_network_that_starts_to_drop_and_switching_
     site.remuda("env set routing=native")?;
     ["h1", "h2"].iter().try_for_each(|host| wait_for_peers(&site, host, 1, 0))?;
     client.settle()?;
+    let mtu = || netns::output(&containers[0].ns, &["ip", "-o", "link", "show", "eth0"]);
+    wait_for("the container has the network's MTU", limit(), || Ok(mtu()?.contains(" mtu 1500 ").then_some(())))?;
     let traced = trace(&site, &containers[1])?;
     assert!(traced.contains("routed natively to h2") && traced.contains("delivered to"), "{traced}");
     assert!(!traced.contains("the loaded program"), "{traced}");
