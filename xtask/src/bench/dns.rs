@@ -18,7 +18,7 @@ use std::ops::Range;
 
 use super::figure::figure;
 use super::report::{Report, median};
-use crate::{build_ebpf, cargo};
+use crate::cargo;
 use cost::Machine;
 use fleet::Fleet;
 use load::Load;
@@ -59,7 +59,6 @@ pub struct Server {
 
 pub fn run() -> Result<()> {
     let mut report = Report::new("dns");
-    build_ebpf::build_bench()?;
     view(&mut report)?;
     let fleet = Fleet::up()?;
     let peers = Peers::start(&fleet.outside()?, &fleet.container.netns, &fleet.dir())?;
