@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use remuda_abi::outcome::{OutcomeKey, Outcomes, WATCH_EJECT, WATCH_SOCKETS};
 use remuda_agent_model::told::Told;
-use remuda_api::assignment::{Assignment, Delta, Endpoint, Service};
+use remuda_api::assignment::{Assignment, Delta, Endpoint, Service, ServicePort};
 use remuda_api::traffic::{BackendCounts, BackendFault};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -63,6 +63,30 @@ fn a_host_counts_its_own_containers_and_those_of_watched_services() {
     let services = vec![Service { id: 1, ..Service::default() }];
     targets.follow(&assignment.after(Delta { services, ..Delta::default() }).unwrap());
     assert_eq!((flags(&targets), targets.switches()), ([None, Some(0), None], (false, false)));
+}
+
+#[test]
+fn a_pod_is_watched_for_as_long_as_any_of_its_services_ejects() {
+    // The backends of each service are in a group with another ID.
+    let balancer = |id: u32, eject: bool| {
+        let ports = vec![ServicePort { backend_services: vec![id + 10], ..ServicePort::default() }];
+        Service { id, eject, ports, ..Service::default() }
+    };
+    let backend = |id, group_id| Endpoint { id, is_backend_only: true, ..endpoint(1, group_id, 1) };
+    let endpoints = vec![endpoint(1, 9, 1), backend(2, 11), backend(3, 12)];
+    let mut assignment = Told::from(Assignment { node_id: 1, endpoints, ..Assignment::default() });
+    let mut targets = Targets::default();
+    for (delta, flags) in [
+        (Delta { services: vec![balancer(1, false), balancer(2, false)], ..Delta::default() }, 0),
+        (Delta { services: vec![balancer(1, true), balancer(2, true)], ..Delta::default() }, EJECTS),
+        (Delta { endpoints: vec![Endpoint { identity: 7, ..endpoint(1, 9, 1) }], ..Delta::default() }, EJECTS),
+        (Delta { services: vec![balancer(1, false)], ..Delta::default() }, EJECTS),
+        (Delta { removed_endpoints: vec![3], ..Delta::default() }, 0),
+    ] {
+        assignment = assignment.after(delta).unwrap();
+        targets.follow(&assignment);
+        assert_eq!(targets.get(key(1, 0).ip_be).map(|target| target.flags), Some(flags));
+    }
 }
 
 #[test]

@@ -37,6 +37,8 @@ pub(super) struct Targets {
     assignment: Told,
     by_service: BTreeMap<u32, Vec<Target>>,
     by_address: BTreeMap<u32, Target>,
+    /// The backends of load balancers that eject, by address and service. They take precedence over `by_address`.
+    balanced: BTreeMap<(u32, u32), Target>,
     /// The flags of the services that have any.
     watched: BTreeMap<u32, u32>,
     /// The addresses whose entry in map WATCHED is out of date.
@@ -86,6 +88,23 @@ impl Targets {
             }
         }
         self.unwritten.extend(before.into_keys());
+        self.follow_balancers(&touched);
+    }
+
+    /// A Kubernetes pod has a record of its own, and a further one for each group of backends that it is in.
+    fn follow_balancers(&mut self, touched: &BTreeSet<u32>) {
+        let outdated = self.balanced.keys().filter(|(_, service_id)| touched.contains(service_id));
+        self.unwritten.extend(outdated.map(|(ip_be, _)| ip_be));
+        self.balanced.retain(|(_, service_id), _| !touched.contains(service_id));
+        for (&service_id, &flags) in self.watched.iter().filter(|(id, _)| touched.contains(id)) {
+            let groups = self.assignment.alone(&self.assignment.with_targets(&[service_id].into()));
+            for endpoint in groups.endpoints.iter().filter(|e| e.is_backend_only && !e.host_network) {
+                let Ok(ip) = endpoint.ip.parse() else { continue };
+                let target = Target { ip, endpoint_id: endpoint.id, service_id, flags, is_serving: endpoint.serving };
+                self.balanced.insert((target.ip_be(), service_id), target);
+                self.unwritten.insert(target.ip_be());
+            }
+        }
     }
 
     /// Updates map WATCHED. What fails is tried again in the next call.
@@ -103,7 +122,8 @@ impl Targets {
     }
 
     pub(super) fn get(&self, ip_be: u32) -> Option<&Target> {
-        self.by_address.get(&ip_be)
+        let balanced = self.balanced.range((ip_be, 0)..=(ip_be, u32::MAX)).next();
+        balanced.map(|(_, target)| target).or_else(|| self.by_address.get(&ip_be))
     }
 
     /// Whether any service is watched, and whether any ejects.
@@ -112,6 +132,8 @@ impl Targets {
     }
 
     /// The addresses of some other serving backends of the same service. `any` chooses among them.
+    ///
+    /// The backends in `balanced` have none, so they are not probed: no server would receive the result.
     pub(super) fn others(&self, target: &Target, any: usize) -> Vec<Ipv4Addr> {
         let all = self.by_service.get(&target.service_id).into_iter().flatten();
         let mut others: Vec<_> = all.filter(|one| one.is_serving && one.ip != target.ip).map(|one| one.ip).collect();

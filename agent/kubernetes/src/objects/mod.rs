@@ -215,6 +215,8 @@ struct Annotations {
     service_translation: Option<Box<str>>,
     #[serde(rename = "remuda.io/dsr")]
     dsr: Option<Box<str>>,
+    #[serde(rename = "remuda.io/eject")]
+    eject: Option<Box<str>>,
     #[serde(rename = "service.beta.kubernetes.io/load-balancer-source-ranges")]
     source_ranges: String,
     #[serde(rename = "kubernetes.io/ingress-bandwidth")]

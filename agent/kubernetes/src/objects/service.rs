@@ -33,6 +33,8 @@ pub(crate) struct Service {
     pub(crate) table_slots: Option<Box<str>>,
     /// The annotation for direct server return, if there is one.
     pub(crate) dsr: Option<Result<bool, ParseBoolError>>,
+    /// The same for ejection.
+    pub(crate) eject: Option<Result<bool, ParseBoolError>>,
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -124,6 +126,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         has_other_proxy: metadata.labels.get("service.kubernetes.io/service-proxy-name").is_some(),
         table_slots: metadata.annotations.table_slots,
         dsr: metadata.annotations.dsr.map(|text| text.parse()),
+        eject: metadata.annotations.eject.map(|text| text.parse()),
     };
     Ok(Object { key, body: Body::Service(Box::new(service)) })
 }

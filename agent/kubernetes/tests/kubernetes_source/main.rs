@@ -6,6 +6,7 @@ mod kubernetes_source {
     mod client;
     mod cluster;
     mod dns_egress;
+    mod ejection;
     mod node_traffic;
     mod nodes;
     mod paths;

@@ -10,7 +10,7 @@ use super::backends::{Backend, Group, candidates};
 use super::frontends::{Frontends, Outside, source_ranges};
 use super::names::cluster_names;
 use super::table::Member;
-use crate::objects::{Key, Readiness, Service, ServicePort, Slice, split};
+use crate::objects::{Key, Protocol, Readiness, Service, ServicePort, Slice, split};
 use crate::translate::common::Context;
 use crate::translate::common::claims::{Address, Claims};
 use crate::translate::common::ids::{Renewal, digest};
@@ -79,6 +79,7 @@ impl<'a> Builder<'a, '_> {
         self.built.health_check =
             has_health_check.then_some(HealthCheck { port: service.health_check_port, local_endpoints: local.len() });
         self.check_settings(&slices);
+        let eject = self.ejects(cluster_ip);
         let (namespace, name) = split(self.key);
         self.built.service = Some(assignment::Service {
             id: self.group_id(0),
@@ -90,6 +91,7 @@ impl<'a> Builder<'a, '_> {
             balance: if service.affinity_s == 0 { String::new() } else { "source".into() },
             affinity_s: service.affinity_s.min(AFFINITY_MAX_S),
             dsr: service.dsr.clone().and_then(Result::ok).unwrap_or(self.at.options.has_dsr),
+            eject,
             cluster_names: Some(Box::new(cluster_names(service, &slices))),
             ..Default::default()
         });
@@ -124,12 +126,30 @@ impl<'a> Builder<'a, '_> {
             let message = format!("the session affinity timeout is limited to {AFFINITY_MAX_S} seconds");
             self.warn(Reason::UnsupportedSetting, message);
         }
-        if matches!(self.service.dsr, Some(Err(_))) {
-            self.warn(Reason::UnsupportedSetting, "remuda.io/dsr is ignored: it must be true or false".into());
+        for (name, value) in [("dsr", &self.service.dsr), ("eject", &self.service.eject)] {
+            if matches!(value, Some(Err(_))) {
+                self.warn(Reason::UnsupportedSetting, format!("remuda.io/{name} is ignored: it must be true or false"));
+            }
         }
         if slices.iter().any(|slice| slice.has_names) {
             self.warn(Reason::UnsupportedBackend, "an EndpointSlice of address type FQDN is ignored".into());
         }
+    }
+
+    /// Only the socket hooks avoid a failing backend, and only for TCP.
+    fn ejects(&mut self, cluster_ip: Option<Ipv4Addr>) -> bool {
+        if self.service.eject != Some(Ok(true)) {
+            return false;
+        }
+        let is_possible = cluster_ip.is_some_and(|ip| !self.at.topology.is_in_further_range(ip))
+            && self.service.ports.iter().any(|port| port.protocol == Protocol::Tcp);
+        if !is_possible {
+            let message = "remuda.io/eject is ignored: it needs a TCP port and a cluster IP in the first service CIDR";
+            self.warn(Reason::UnsupportedSetting, message.into());
+        } else if self.built.endpoints.iter().any(|endpoint| endpoint.host_network) {
+            self.warn(Reason::UnsupportedBackend, "remuda.io/eject does not apply to host-network endpoints".into());
+        }
+        is_possible
     }
 
     fn outside_ports(
