@@ -124,6 +124,8 @@ pub enum Route {
     Floating,
     /// An external address at which only its own ports ([`FrontendKey::External`]) answer.
     Dedicated,
+    /// Both [`Route::Dedicated`] and [`Route::Floating`].
+    DedicatedFloating,
 }
 
 /// What a runtime needs to hold and start a unit.
@@ -360,6 +362,7 @@ impl fmt::Display for Route {
             Self::External => f.write_str("external address"),
             Self::Floating => f.write_str("floating address"),
             Self::Dedicated => f.write_str("dedicated external address"),
+            Self::DedicatedFloating => f.write_str("dedicated floating address"),
         }
     }
 }

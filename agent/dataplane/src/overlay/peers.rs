@@ -92,6 +92,7 @@ fn route_value(kernel: &OverlayState, prefix: Ipv4Network, route: Route) -> Resu
         Route::External => RouteValue::new(RouteKind::External, 0, 0),
         Route::Floating => RouteValue::FLOATING,
         Route::Dedicated => RouteValue::new(RouteKind::External, 0, be(prefix.network())),
+        Route::DedicatedFloating => RouteValue { node_underlay_ip_be: be(prefix.network()), ..RouteValue::FLOATING },
         Route::HostAddress { node_id } => {
             RouteValue::new(RouteKind::HostAddress, node_id, kernel.maps.tunnel_address_be(node_id)?)
         }
@@ -106,6 +107,7 @@ pub(crate) fn as_route(value: RouteValue) -> Option<Route> {
         RouteKind::Vip => Route::Vip,
         RouteKind::Dns => Route::Dns,
         RouteKind::HostAddress => Route::HostAddress { node_id: value.node_id },
+        RouteKind::External if value.frontend_address_be() != 0 && value.is_floating() => Route::DedicatedFloating,
         RouteKind::External if value.frontend_address_be() != 0 => Route::Dedicated,
         RouteKind::External if value.is_floating() => Route::Floating,
         RouteKind::External => Route::External,

@@ -143,7 +143,9 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
     }
     let frontends: Shelf<_, _> = frontends.into_iter().collect();
     let mut routes = routes(&host, &nodes, &external_ips);
-    routes.extend(floating.into_iter().map(|ip| (Ipv4Network::from(ip), Route::Floating)));
+    // In Kubernetes, a floating address belongs to one service, and node ports do not answer there.
+    let floating_route = if host.is_serverless { Route::DedicatedFloating } else { Route::Floating };
+    routes.extend(floating.into_iter().map(|ip| (Ipv4Network::from(ip), floating_route)));
     Ok(Desired {
         generation: assignment.generation,
         routes: ports::with_dedicated(routes, &frontends),
