@@ -159,7 +159,7 @@ async fn serve(
     tasks.spawn(ingress);
     cni::spawn(&mut tasks, cni, &agent);
     let network = watch::Sender::new(network);
-    kubernetes::spawn(&mut tasks, cluster, &options.data_dir, &agent.parts, agent.shown.clone(), network.subscribe());
+    kubernetes::spawn(&mut tasks, cluster, &agent, network.subscribe());
     tasks.spawn(checks::run(agent.shown.clone(), results));
     tasks.spawn(ways::keep(agent.parts.kernel.clone(), agent.parts.problems.clone()));
     tasks.spawn(pins::keep(agent.parts.kernel.clone(), node_id, agent.parts.problems.clone()));

@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use remuda_abi::addr::{METRICS_PORT, TUNNEL_PORT};
 pub use remuda_agent_kubernetes::rollout::await_daemon_set;
 use remuda_agent_kubernetes::{Options, Update};
-use remuda_agent_model::shown::Shown;
+use remuda_api::assignment::floating::Announcement;
 use remuda_api::encryption::HostReport;
 use remuda_api::tunnel::OVERHEAD_BYTES;
 use tokio::sync::{mpsc, watch};
@@ -19,18 +19,21 @@ use tokio::task::JoinSet;
 use crate::desired::{desired, desired_after};
 use crate::encryption::Encryptor;
 use crate::facts::{Host, Network};
+use crate::handles::Agent;
 use crate::options::{AgentOptions, KubernetesOptions};
 use crate::problems::Problems;
-use crate::reconcile::Parts;
 use crate::source::stored::{self, Store};
 use crate::source::{Assignments, Held};
 use crate::told::Told;
-use crate::{leftovers, telemetry};
+use crate::upkeep::floating;
+use crate::{leftovers, peers, telemetry};
 
 /// Exists in the data directory of an agent that runs with `--kubernetes`.
 pub const MARKER_FILE: &str = "kubernetes";
 /// The stored assignment is rewritten when this many bytes of deltas follow it.
 const DELTAS_MAX_BYTES: u64 = 4 << 20;
+/// The variable with the key for gossip, which runs only if there is a load balancer pool.
+const GOSSIP_KEY_ENV: &str = "REMUDA_GOSSIP_KEY";
 const INVALID_PROBLEM: &str = "cluster state";
 const STORE_PROBLEM: &str = "stored assignment";
 
@@ -38,7 +41,9 @@ const STORE_PROBLEM: &str = "stored assignment";
 pub(crate) struct Feedback {
     addresses: watch::Sender<Vec<Ipv4Addr>>,
     encryption: watch::Sender<Option<HostReport>>,
+    announcements: watch::Sender<Vec<Announcement>>,
     is_ready: Arc<AtomicBool>,
+    has_pool: bool,
 }
 
 /// Follows the cluster, and runs `serve` once there is an assignment. Returns when `serve` does.
@@ -63,12 +68,14 @@ pub(crate) async fn run<F: Future<Output = anyhow::Result<()>>>(
     // The first assignment must have them, or it would remove their routes from the maps.
     let network = crate::facts::network(&host.options).map_err(anyhow::Error::msg)?;
     let (addresses, own_addresses) = watch::channel(published_ipv4(&network));
-    let feedback = Feedback { addresses, encryption, is_ready: Arc::default() };
+    let (announcements, has_pool) = (watch::Sender::default(), !cluster.balancer_pool.is_empty());
+    let feedback = Feedback { addresses, encryption, announcements, is_ready: Arc::default(), has_pool };
     let is_ready = feedback.is_ready.clone();
     let node = remuda_agent_kubernetes::Host {
         backends,
         addresses: own_addresses,
         encryption: reports,
+        announcements: feedback.announcements.subscribe(),
         is_ready: Arc::new(move || is_ready.load(Ordering::Relaxed)),
         problems: problems.clone(),
     };
@@ -123,6 +130,9 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         is_per_packet: cluster.is_per_packet,
         has_dsr: cluster.has_dsr,
         routes_natively: cluster.routes_natively,
+        balancer_pool: cluster.balancer_pool.clone(),
+        balancer_class: cluster.balancer_class.clone(),
+        gossip_key: std::env::var(GOSSIP_KEY_ENV).unwrap_or_default(),
         ..Options::default()
     }
 }
@@ -131,28 +141,36 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
 pub(crate) fn spawn(
     tasks: &mut JoinSet<()>,
     feedback: Option<Feedback>,
-    data_dir: &Path,
-    parts: &Parts,
-    mut shown: watch::Receiver<Arc<Shown>>,
+    agent: &Agent,
     mut network: watch::Receiver<Network>,
 ) {
-    let Some(Feedback { addresses, encryption, is_ready }) = feedback else { return };
+    let Some(Feedback { addresses, encryption, announcements, is_ready, has_pool }) = feedback else { return };
+    let (kernel, problems, mut shown) = (&agent.parts.kernel, &agent.parts.problems, agent.shown.clone());
+    // Without a pool, this only releases the addresses of an earlier agent.
+    tasks.spawn(floating::elect(agent.node_id, shown.clone(), network.clone(), agent.peers.clone(), problems.clone()));
+    if has_pool {
+        peers::spawn(tasks, shown.clone(), agent.peers.clone(), problems.clone());
+        tasks.spawn(floating::follow_holders(agent.peers.clone(), kernel.clone(), problems.clone()));
+        tasks.spawn(forward(agent.peers.floating().view.subscribe(), announcements));
+    }
     tasks.spawn(async move {
         network.mark_changed();
         while network.changed().await.is_ok() {
             addresses.send_replace(published_ipv4(&network.borrow_and_update()));
         }
     });
-    let (encryptor, mut reports) = Encryptor::new(data_dir.to_owned(), parts.kernel.clone(), parts.problems.clone());
+    let (encryptor, reports) = Encryptor::new(agent.options.data_dir.clone(), kernel.clone(), problems.clone());
     tasks.spawn(encryptor.run(shown.clone()));
-    tasks.spawn(async move {
-        while reports.changed().await.is_ok() {
-            encryption.send_replace(reports.borrow_and_update().clone());
-        }
-    });
+    tasks.spawn(forward(reports, encryption));
     tasks.spawn(async move {
         is_ready.store(shown.wait_for(|shown| shown.is_applied).await.is_ok(), Ordering::Relaxed);
     });
+}
+
+async fn forward<T: Clone>(mut from: watch::Receiver<T>, to: watch::Sender<T>) {
+    while from.changed().await.is_ok() {
+        to.send_replace(from.borrow_and_update().clone());
+    }
 }
 
 fn published_ipv4(network: &Network) -> Vec<Ipv4Addr> {

@@ -1,12 +1,15 @@
 //! The settings of the source.
 
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 
 use ipnetwork::Ipv4Network;
 use remuda_api::tunnel::native::ENCRYPTION_CONFLICT;
 
 const DEFAULT_CLUSTER_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 244, 0, 0), 16).unwrap();
 pub(crate) const DEFAULT_SERVICE_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 96, 0, 0), 12).unwrap();
+/// Unspecified, loopback, link-local, multicast and broadcast addresses.
+const RESERVED: [&str; 4] = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"];
 
 /// What the API server's objects do not say. Apart from the node's name, it must be the same on all nodes.
 #[derive(Clone, Debug)]
@@ -38,6 +41,12 @@ pub struct Options {
     pub routes_natively: bool,
     /// Services without the annotation `remuda.io/dsr` use direct server return.
     pub has_dsr: bool,
+    /// The addresses for Services of type LoadBalancer. If it is empty, they are left to another controller.
+    pub balancer_pool: Vec<RangeInclusive<Ipv4Addr>>,
+    /// The `loadBalancerClass` of the Services that use the pool. Empty means those without a class.
+    pub balancer_class: String,
+    /// See [`remuda_api::assignment::Fleet::gossip_key`]. The pool needs it.
+    pub gossip_key: String,
     /// The address on which the health checks of load balancers are answered.
     pub health_address: Ipv4Addr,
 }
@@ -60,6 +69,9 @@ impl Default for Options {
             is_per_packet: false,
             routes_natively: false,
             has_dsr: false,
+            balancer_pool: Vec::new(),
+            balancer_class: String::new(),
+            gossip_key: String::new(),
             health_address: Ipv4Addr::UNSPECIFIED,
         }
     }
@@ -81,10 +93,29 @@ impl Options {
             let (network, prefix) = (pool.network(), pool.prefix());
             anyhow::ensure!(pool.ip() == network, "the range {pool} has host bits set; use {network}/{prefix}");
         }
+        self.check_balancer_pool()?;
         let Some(services) = self.service_cidr else { return Ok(()) };
         match self.pod_pools().iter().find(|pool| pool.overlaps(services)) {
             Some(pool) => anyhow::bail!("the cluster CIDR {pool} overlaps the service CIDR {services}"),
             None => Ok(()),
         }
+    }
+
+    fn check_balancer_pool(&self) -> anyhow::Result<()> {
+        let reserved = RESERVED.iter().filter_map(|text| text.parse().ok());
+        let taken: Vec<Ipv4Network> = reserved.chain(self.pod_pools().to_vec()).chain(self.service_cidr).collect();
+        for (first, last) in self.balancer_pool.iter().map(|range| (*range.start(), *range.end())) {
+            if let Some(other) = taken.iter().find(|other| first <= other.broadcast() && other.network() <= last) {
+                anyhow::bail!(
+                    "the load balancer pool {first}-{last} overlaps {other}; use free addresses of the nodes' subnet"
+                );
+            }
+        }
+        let has_key = self.gossip_key.len() == 64 && self.gossip_key.bytes().all(|byte| byte.is_ascii_hexdigit());
+        anyhow::ensure!(
+            has_key || self.balancer_pool.is_empty(),
+            "a load balancer pool needs REMUDA_GOSSIP_KEY; set it to the same 64 hex digits on all nodes"
+        );
+        Ok(())
     }
 }

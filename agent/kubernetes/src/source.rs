@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use remuda_api::assignment::floating::Announcement;
 use remuda_api::encryption::HostReport;
 use remuda_sys::problems::Problems;
 use tokio::sync::{mpsc, watch};
@@ -13,7 +14,7 @@ use crate::client::{self, NodePatch};
 use crate::health::HealthServer;
 use crate::objects::Kind;
 use crate::options::Options;
-use crate::translate::{KEY_EPOCH, Translator, Update, Warning};
+use crate::translate::{KEY_EPOCH, StatusWrite, Translator, Update, Warning, digest};
 
 const NODE_PROBLEM: &str = "Kubernetes node";
 /// The changes that can wait while an update is applied. They become one delta. If it is full, the watches pause.
@@ -22,6 +23,8 @@ const CHANGES_MAX: usize = 1024;
 const WARNINGS_MAX: usize = 1024;
 /// How late the drain of an endpoint can end if no object changes.
 const IDLE_MAX: Duration = Duration::from_secs(60);
+/// All nodes want to make the same write to a Service. Their attempts are this far apart on average, so few are sent.
+const WRITE_SPACING_MS: u64 = 50;
 
 /// What the source needs from the rest of the agent.
 pub struct Host {
@@ -31,6 +34,8 @@ pub struct Host {
     pub addresses: watch::Receiver<Vec<Ipv4Addr>>,
     /// The source of this node's WireGuard public key.
     pub encryption: watch::Receiver<Option<HostReport>>,
+    /// This node's view of the load balancer addresses for which it is a candidate.
+    pub announcements: watch::Receiver<Vec<Announcement>>,
     /// Whether the dataplane works. If not, health checks fail.
     pub is_ready: Arc<dyn Fn() -> bool + Send + Sync>,
     pub problems: Problems,
@@ -51,7 +56,7 @@ pub async fn run_with(
     updates: mpsc::Sender<Update>,
 ) -> anyhow::Result<()> {
     options.check()?;
-    let Host { backends, mut addresses, mut encryption, is_ready, problems } = host;
+    let Host { backends, mut addresses, mut encryption, mut announcements, is_ready, problems } = host;
     let servers = client::connect(config, options.api_server.as_deref())?;
     let client = servers.client();
     let mut tasks = JoinSet::new();
@@ -61,9 +66,11 @@ pub async fn run_with(
     }
     let (send_warning, warnings) = mpsc::channel(WARNINGS_MAX);
     tasks.spawn(client::report(client.clone(), options.node_name.clone(), warnings));
+    let (next_write, writes) = watch::channel(None);
+    tasks.spawn(client::patch_services(client.clone(), writes, problems.clone()));
     let (missing, patches) = watch::channel(Vec::new());
     tasks.spawn(client::patch_node(client, options.node_name.clone(), patches, is_ready.clone(), problems.clone()));
-    let has_wireguard = options.wireguard;
+    let (has_wireguard, node_name) = (options.wireguard, options.node_name.clone());
     let mut health = HealthServer::new(options.health_address, is_ready, problems.clone());
     let mut translator = Translator::new(options, &backends);
     drop(backends);
@@ -73,6 +80,7 @@ pub async fn run_with(
             _ = changes.recv_many(&mut batch, CHANGES_MAX) => {}
             Ok(()) = addresses.changed() => {}
             Ok(()) = encryption.changed(), if has_wireguard => {}
+            Ok(()) = announcements.changed() => {}
             () = tokio::time::sleep(IDLE_MAX) => {}
             () = updates.closed() => return Ok(()),
             Some(ended) = tasks.join_next() => anyhow::bail!("a task of the Kubernetes client has ended: {ended:?}"),
@@ -81,6 +89,7 @@ pub async fn run_with(
         let arrived = std::iter::from_fn(|| changes.try_recv().ok()).take(CHANGES_MAX);
         translator.set_time(began.elapsed());
         translator.set_own_addresses(&addresses.borrow_and_update());
+        translator.set_announcements(&announcements.borrow_and_update());
         batch.drain(..).chain(arrived).for_each(|change| translator.apply(change));
         let translation = translator.translate();
         if let Some(update) = translation.update {
@@ -101,7 +110,15 @@ pub async fn run_with(
         patches.extend(translator.has_outdated_condition().then_some(NodePatch::NetworkAvailable));
         patches.extend(translator.unpublished_routing().map(NodePatch::RoutesNatively));
         missing.send_if_modified(|current| std::mem::replace(current, patches) != *current);
+        let write = delayed_write(&translator, &node_name);
+        next_write.send_if_modified(|current| std::mem::replace(current, write) != *current);
     }
+}
+
+fn delayed_write(translator: &Translator, node_name: &str) -> Option<(StatusWrite, Duration)> {
+    let write = translator.status_write()?;
+    let turn = digest(&(node_name, write)).checked_rem(translator.node_count() as u64)?;
+    Some((write.clone(), Duration::from_millis(turn * WRITE_SPACING_MS)))
 }
 
 fn warn(warning: Warning, events: &mpsc::Sender<Warning>) {

@@ -89,6 +89,10 @@ pub struct KubernetesOptions {
     pub routes_natively: bool,
     /// Services without the annotation `remuda.io/dsr` use direct server return.
     pub has_dsr: bool,
+    /// The addresses for Services of type LoadBalancer. Empty = they are left to another controller.
+    pub balancer_pool: Vec<std::ops::RangeInclusive<Ipv4Addr>>,
+    /// The `loadBalancerClass` of the Services that use the pool. Empty = those without a class.
+    pub balancer_class: String,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.

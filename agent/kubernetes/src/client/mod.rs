@@ -13,7 +13,7 @@ use remuda_throttle::Backoff;
 
 pub(crate) use self::servers::Servers;
 pub(crate) use self::watch::follow;
-pub(crate) use self::write::{NodePatch, patch_node, report};
+pub(crate) use self::write::{NodePatch, patch_node, patch_services, report};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The API server ends each watch after this time, so a connection that is silent for longer is dead.

@@ -1,4 +1,4 @@
-//! What the agent writes: events, and the annotations and the network condition of its node.
+//! What the agent writes: events, load balancer addresses, and the annotations and the network condition of its node.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -11,9 +11,10 @@ use tokio::sync::{mpsc, watch};
 
 use super::{RETRY, cause};
 use crate::objects::{KEY_ANNOTATION, ROUTING_ANNOTATION, split};
-use crate::translate::{Warning, digest};
+use crate::translate::{StatusWrite, Warning, digest};
 
 const PATCH_PROBLEM: &str = "Kubernetes node status";
+const SERVICE_PROBLEM: &str = "Kubernetes service status";
 /// Every node reports the same warnings, so each sends only a few per second.
 const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 /// The attempts for one event. The warning is also in the log.
@@ -143,6 +144,37 @@ pub(crate) async fn patch_node(
             }
         }
         tokio::time::sleep(delay).await;
+    }
+}
+
+/// Makes each write after its delay, and repeats it until the watch shows that it is no longer needed.
+pub(crate) async fn patch_services(
+    client: Client,
+    mut wanted: watch::Receiver<Option<(StatusWrite, Duration)>>,
+    problems: Problems,
+) {
+    while wanted.changed().await.is_ok() {
+        let (next, mut backoff) = (wanted.borrow_and_update().clone(), RETRY);
+        problems.clear(SERVICE_PROBLEM);
+        let Some((StatusWrite { key, version, address }, mut delay)) = next else { continue };
+        let (namespace, name) = split(&key);
+        let path = format!("/api/v1/namespaces/{namespace}/services/{name}/status");
+        let body = json!({
+            "metadata": { "resourceVersion": version.to_string() },
+            "status": { "loadBalancer": { "ingress": address.map(|ip| [json!({ "ip": ip })]) } },
+        });
+        while tokio::time::timeout(delay, wanted.clone().changed()).await.is_err() {
+            match send(&client, Method::PATCH, &path, &body).await {
+                Ok(()) => {}
+                // The Service has changed or is gone, usually because another node was first.
+                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
+                Err(error) => problems.set(
+                    SERVICE_PROBLEM,
+                    format!("cannot update {key}, so no load balancer gets an address: {}", cause(&error)),
+                ),
+            }
+            delay = PATCH_INTERVAL.max(backoff.next_delay());
+        }
     }
 }
 

@@ -15,10 +15,10 @@ use std::time::UNIX_EPOCH;
 use serde::{Deserialize, Deserializer};
 
 pub(crate) use labels::{Labels, Selector};
-pub(crate) use node::{Namespace, Node};
+pub(crate) use node::{EXCLUDED_LABEL, Namespace, Node};
 pub(crate) use pod::{Pod, Readiness, Unsupported};
 pub(crate) use policy::{IpBlock, NetworkPolicy, Peer, Port, PortOrName, Rule};
-pub(crate) use service::{Service, ServiceCidr, ServicePort, Slice, SliceEndpoint};
+pub(crate) use service::{Balancer, Service, ServiceCidr, ServicePort, Slice, SliceEndpoint};
 
 /// The annotation in which a node publishes its WireGuard public key, in hex.
 pub(crate) const KEY_ANNOTATION: &str = "remuda.io/wireguard-key";
@@ -186,6 +186,7 @@ struct Metadata {
     name: String,
     namespace: String,
     uid: Box<str>,
+    resource_version: String,
     creation_timestamp: Timestamp,
     deletion_timestamp: Timestamp,
     labels: Labels,

@@ -8,6 +8,8 @@ use super::{Body, Document, Labels, Object};
 
 /// The cluster autoscaler sets this taint before it drains and deletes a node.
 const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
+/// The label that keeps the traffic of load balancers away from a node.
+pub(crate) const EXCLUDED_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Node {
@@ -17,6 +19,10 @@ pub(crate) struct Node {
     pub(crate) is_deleting: bool,
     /// Its condition `NetworkUnavailable` is true, so no pod is scheduled on it.
     pub(crate) is_network_unavailable: bool,
+    /// Its condition `Ready` is false or unknown.
+    pub(crate) is_down: bool,
+    /// It has [`EXCLUDED_LABEL`].
+    pub(crate) is_excluded: bool,
     pub(crate) zone: String,
     /// Of both families. Empty until the controller manager has allocated them.
     pub(crate) pod_cidrs: Vec<String>,
@@ -91,6 +97,8 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
             .conditions
             .iter()
             .any(|one| one.r#type == "NetworkUnavailable" && one.status == "True"),
+        is_down: status.conditions.iter().any(|one| one.r#type == "Ready" && one.status != "True"),
+        is_excluded: metadata.labels.get(EXCLUDED_LABEL).is_some(),
         zone: metadata.labels.get("topology.kubernetes.io/zone").unwrap_or_default().into(),
         pod_cidrs: if spec.pod_cidrs.is_empty() { spec.pod_cidr.into_iter().collect() } else { spec.pod_cidrs },
         addresses,

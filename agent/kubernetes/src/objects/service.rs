@@ -22,6 +22,8 @@ pub(crate) struct Service {
     pub(crate) external_ips: Box<[IpAddr]>,
     /// The addresses to which a load balancer delivers packets unchanged.
     pub(crate) balancer_ips: Box<[IpAddr]>,
+    /// `None` unless the type is LoadBalancer.
+    pub(crate) balancer: Option<Box<Balancer>>,
     pub(crate) source_ranges: Box<[String]>,
     pub(crate) is_external_local: bool,
     pub(crate) is_internal_local: bool,
@@ -35,6 +37,18 @@ pub(crate) struct Service {
     pub(crate) dsr: Option<Result<bool, ParseBoolError>>,
     /// The same for ejection.
     pub(crate) eject: Option<Result<bool, ParseBoolError>>,
+}
+
+/// What the allocation of a load balancer address depends on.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Balancer {
+    pub(crate) class: String,
+    /// `spec.loadBalancerIP`, which the API server does not validate. Empty if any address will do.
+    pub(crate) requested_ip: String,
+    /// The status has an address or a host name.
+    pub(crate) has_ingress: bool,
+    /// The resource version. It grows with each change to any Service.
+    pub(crate) version: u64,
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -58,6 +72,9 @@ struct Spec {
     external_ips: Vec<String>,
     external_name: Box<str>,
     ports: Box<[ServicePort]>,
+    load_balancer_class: String,
+    #[serde(rename = "loadBalancerIP")]
+    load_balancer_ip: String,
     load_balancer_source_ranges: Vec<String>,
     external_traffic_policy: String,
     internal_traffic_policy: String,
@@ -102,6 +119,12 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
     let Document::<Spec, Status> { metadata, spec, status } = serde_json::from_str(json)?;
     let addresses = |texts: &[String]| texts.iter().filter_map(|text| text.parse().ok()).collect::<Box<[IpAddr]>>();
     let cluster_ips = if spec.cluster_ips.is_empty() { vec![spec.cluster_ip] } else { spec.cluster_ips };
+    let balancer = Balancer {
+        class: spec.load_balancer_class,
+        requested_ip: spec.load_balancer_ip,
+        has_ingress: !status.load_balancer.ingress.is_empty(),
+        version: metadata.resource_version.parse().unwrap_or_default(),
+    };
     let ingress = status.load_balancer.ingress.into_iter();
     let delivered = ingress.filter(|one| spec.r#type == "LoadBalancer" && one.ip_mode != "Proxy");
     let mut source_ranges = spec.load_balancer_source_ranges;
@@ -118,6 +141,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         ports: spec.ports,
         external_ips: addresses(&spec.external_ips),
         balancer_ips: delivered.filter_map(|one| one.ip.parse().ok()).collect(),
+        balancer: (spec.r#type == "LoadBalancer").then(|| Box::new(balancer)),
         source_ranges: source_ranges.into(),
         is_external_local: spec.external_traffic_policy == "Local",
         is_internal_local: spec.internal_traffic_policy == "Local",

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ipnetwork::Ipv4Network;
 use remuda_agent_model::desired::WIRE_VERSION;
+use remuda_api::assignment::floating::Announcement;
 use remuda_api::assignment::{Assignment, Delta, Environment, Fleet};
 use remuda_api::encryption::Plan;
 
@@ -25,7 +26,8 @@ use self::common::store::{Dirty, Store};
 use self::common::{Context, departures, ids};
 use self::pods::Pods;
 use self::policy::Policies;
-use self::service::Services;
+pub use self::service::StatusWrite;
+use self::service::{Balancers, Services};
 use crate::objects::{Kind, Service};
 use crate::options::Options;
 
@@ -42,6 +44,7 @@ pub struct Translator {
     nodes: Nodes,
     pods: Pods,
     services: Services,
+    balancers: Balancers,
     policies: Policies,
     /// As it was last sent.
     environment: Environment,
@@ -59,6 +62,7 @@ impl Translator {
             nodes: Nodes::default(),
             pods: Pods::new(),
             services: Services::new(backends.iter().map(|(id, ip, port)| (SocketAddrV4::new(*ip, *port), *id))),
+            balancers: Balancers::default(),
             policies: Policies::new(options.is_dns_restricted),
             options,
             environment: Environment::default(),
@@ -81,6 +85,20 @@ impl Translator {
         if self.nodes.own_addresses != addresses {
             (self.nodes.own_addresses, self.dirty.has_nodes) = (addresses.to_vec(), true);
         }
+    }
+
+    /// Sets this node's view of the load balancer addresses for which it is a candidate. Its problems become warnings.
+    pub fn set_announcements(&mut self, announcements: &[Announcement]) {
+        self.balancers.set_announcements(announcements);
+    }
+
+    /// The next change to the status of a LoadBalancer Service, as of the last translation.
+    pub fn status_write(&self) -> Option<&StatusWrite> {
+        self.balancers.next_write.as_ref().filter(|_| !self.store.is_listing(Kind::Service))
+    }
+
+    pub(crate) fn node_count(&self) -> usize {
+        self.store.nodes.len()
     }
 
     /// Why this node's own object cannot be used. The assignment then keeps the nodes that it has.
@@ -150,6 +168,8 @@ impl Translator {
             dirty.policies.append(&mut self.store.keys(Kind::NetworkPolicy));
         }
         let at = Context { options: &self.options, store: &self.store, topology: &self.nodes.topology };
+        self.balancers.is_outdated |= has_nodes;
+        self.balancers.update(&dirty.services, at, &mut output);
         let has_health_checks = self.services.update(dirty.services, &dirty.pods, at, &mut output);
         for namespace in &dirty.namespaces {
             dirty.pods.extend(self.store.pods_in(namespace).cloned());
@@ -168,8 +188,10 @@ impl Translator {
         if is_full {
             self.environment = self.environment();
         }
-        if is_full || self.environment.dns_identity != self.policies.dns_identity {
+        let has_new_floating = self.environment.floating != self.balancers.floating;
+        if is_full || has_new_floating || self.environment.dns_identity != self.policies.dns_identity {
             self.environment.dns_identity = self.policies.dns_identity;
+            self.environment.floating.clone_from(&self.balancers.floating);
             delta.environment = Some(self.environment.clone());
         }
         if delta.is_empty() {
@@ -219,6 +241,7 @@ fn fleet(options: &Options, service_pools: &[Ipv4Network]) -> Fleet {
         endpoint_mtu: options.endpoint_mtu,
         wire_version: WIRE_VERSION,
         encryption: options.wireguard.then_some(plan),
+        gossip_key: options.gossip_key.clone(),
         is_serverless: true,
         cluster_domain: options.cluster_domain.clone(),
         ..Default::default()

@@ -125,6 +125,7 @@ fn follow((url, state): (String, watch::Sender<State>), options: Options) -> Set
         backends: Vec::new(),
         addresses: watch::channel(Vec::new()).1,
         encryption: encryption.subscribe(),
+        announcements: watch::channel(Vec::new()).1,
         is_ready: Arc::new(move || flag.load(Ordering::Relaxed)),
         problems: problems.clone(),
     };
@@ -198,6 +199,15 @@ async fn an_unsupported_port_becomes_an_event_on_its_service() {
 }
 
 #[tokio::test]
+async fn an_address_is_written_to_the_status_of_the_version_that_needs_it() {
+    let web = service("shop/web", "10.96.0.9", json!({ "type": "LoadBalancer" }));
+    let setup = follow(listen(state(vec![web])).await, pool_options("n1", 200, 201));
+    let status = json!({ "loadBalancer": { "ingress": [{ "ip": "192.0.2.200" }] } });
+    let patch = json!({ "metadata": { "resourceVersion": "1" }, "status": status });
+    assert_eq!(setup.write().await, ("PATCH /api/v1/namespaces/shop/services/web/status HTTP/1.1".into(), patch));
+}
+
+#[tokio::test]
 async fn the_wireguard_key_is_written_to_the_node() {
     let setup = start(Vec::new(), false, true).await;
     let key = "ab".repeat(32);
@@ -239,19 +249,28 @@ async fn the_health_check_node_port_follows_the_local_endpoints() {
 
 #[tokio::test]
 async fn invalid_options_are_rejected() {
-    for (node, cidr, expected) in
-        [("", "10.244.0.0/16", "node name"), ("n1", "10.0.0.0/8", "overlaps"), ("n1", "10.244.0.1/16", "host bits")]
-    {
+    let service_cidr = "10.96.0.0/12".parse().ok();
+    let pods = |cidr: &str| Options { cluster_cidr: vec![cidr.parse().unwrap()], service_cidr, ..options("n1") };
+    let valid = pool_options("n1", 200, 201);
+    let pool =
+        |first: [u8; 4], last: [u8; 4]| Options { balancer_pool: vec![first.into()..=last.into()], ..valid.clone() };
+    for (options, expected) in [
+        (options(""), "node name"),
+        (pods("10.0.0.0/8"), "overlaps"),
+        (pods("10.244.0.1/16"), "host bits"),
+        (pool([10, 243, 255, 250], [10, 244, 0, 0]), "overlaps 10.244.0.0/16"),
+        (pool([127, 0, 0, 2], [127, 0, 0, 3]), "overlaps 127.0.0.0/8"),
+        (Options { gossip_key: "short".into(), ..valid.clone() }, "REMUDA_GOSSIP_KEY"),
+    ] {
         let encryption = watch::channel(None).1;
         let host = Host {
             backends: Vec::new(),
             addresses: watch::channel(Vec::new()).1,
             encryption,
+            announcements: watch::channel(Vec::new()).1,
             is_ready: Arc::new(|| true),
             problems: Problems::default(),
         };
-        let service_cidr = "10.96.0.0/12".parse().ok();
-        let options = Options { cluster_cidr: vec![cidr.parse().unwrap()], service_cidr, ..options(node) };
         let (updates, _) = mpsc::channel(1);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let config = kube::Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());

@@ -2,6 +2,7 @@
 
 #[path = "."]
 mod kubernetes_source {
+    mod balancers;
     mod changes;
     mod client;
     mod cluster;

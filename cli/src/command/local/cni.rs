@@ -1,6 +1,7 @@
 //! `remuda cni`, and the agent's flags for the CNI plugin and for Kubernetes.
 
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -110,6 +111,24 @@ pub struct KubernetesArgs {
     /// Use direct server return for Services without the annotation remuda.io/dsr
     #[arg(long, requires = "kubernetes")]
     dsr: bool,
+    /// Addresses for LoadBalancer Services, as CIDR or FIRST-LAST; repeatable; needs REMUDA_GOSSIP_KEY
+    #[arg(long, value_name = "RANGE", requires = "kubernetes", value_delimiter = ',', value_parser = address_range)]
+    load_balancer_pool: Vec<RangeInclusive<Ipv4Addr>>,
+    /// loadBalancerClass of the Services that use the pool [default: Services without a class]
+    #[arg(long, value_name = "CLASS", requires = "load_balancer_pool")]
+    load_balancer_class: Option<String>,
+}
+
+fn address_range(text: &str) -> Result<RangeInclusive<Ipv4Addr>, String> {
+    let range = match text.split_once('-') {
+        Some((first, last)) => first.parse().ok().zip(last.parse().ok()).map(|(first, last)| first..=last),
+        None => {
+            let block = text.parse::<Ipv4Network>().ok().filter(|block| block.ip() == block.network());
+            block.map(|block| block.network()..=block.broadcast())
+        }
+    };
+    let help = "expected an ascending IPv4 range such as 192.0.2.200-192.0.2.220, or a CIDR without host bits";
+    range.filter(|range| !range.is_empty()).ok_or_else(|| help.to_owned())
 }
 
 impl KubernetesArgs {
@@ -128,6 +147,8 @@ impl KubernetesArgs {
             is_per_packet: self.service_translation.as_deref() == Some("per-packet"),
             routes_natively: self.routing.as_deref() == Some("native"),
             has_dsr: self.dsr,
+            balancer_pool: self.load_balancer_pool.clone(),
+            balancer_class: self.load_balancer_class.clone().unwrap_or_default(),
         })
     }
 
@@ -187,4 +208,20 @@ async fn clean(data_dir: &Path) -> Result<(), Failure> {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pool_is_a_block_a_range_or_one_address() {
+        let ip = |last| Ipv4Addr::new(192, 0, 2, last);
+        for (text, first, last) in [("192.0.2.8/30", 8, 11), ("192.0.2.3-192.0.2.9", 3, 9), ("192.0.2.7", 7, 7)] {
+            assert_eq!(address_range(text), Ok(ip(first)..=ip(last)));
+        }
+        for text in ["192.0.2.9/30", "192.0.2.9-192.0.2.3", "192.0.2.3-9", "2001:db8::/120", ""] {
+            assert!(address_range(text).is_err(), "{text}");
+        }
+    }
 }

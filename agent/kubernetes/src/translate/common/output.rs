@@ -23,6 +23,8 @@ pub enum Reason {
     UnsupportedBackend,
     UnsupportedSetting,
     AddressConflict,
+    PoolExhausted,
+    AddressNotAnnounced,
 }
 
 /// A part of an object that has no effect.

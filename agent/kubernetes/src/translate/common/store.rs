@@ -77,6 +77,11 @@ impl Store {
         Kind::ALL.into_iter().find(|kind| !self.listed.contains(kind))
     }
 
+    /// Whether a list is in progress. The objects are then a mixture of old and new ones.
+    pub(crate) fn is_listing(&self, kind: Kind) -> bool {
+        self.unseen.contains_key(&kind)
+    }
+
     pub(crate) fn slices_of(&self, service: &Key) -> Vec<&Slice> {
         self.slices_by_service.of(service).filter_map(|key| self.slices.get(key)).map(|slice| &**slice).collect()
     }

@@ -1,6 +1,7 @@
 //! Translates Services with their EndpointSlices.
 
 mod backends;
+mod balancers;
 mod build;
 mod frontends;
 mod names;
@@ -11,6 +12,8 @@ use std::net::SocketAddrV4;
 
 use remuda_api::assignment::{Ring, RingMember};
 
+pub(super) use self::balancers::Balancers;
+pub use self::balancers::StatusWrite;
 use self::build::{Builder, Built, TablePlan};
 use self::frontends::Frontends;
 use crate::objects::{Key, Kind};
