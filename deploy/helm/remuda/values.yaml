@@ -32,6 +32,16 @@ serviceTranslation: socket
 # Direct server return: a backend's node replies to outside clients itself. The Service annotation remuda.io/dsr overrides it.
 dsr: false
 
+loadBalancer:
+  # Addresses for Services of type LoadBalancer: free addresses of the nodes' subnet, each entry as CIDR or FIRST-LAST.
+  # One node at a time announces each with ARP. If the list is empty, these Services are left to another controller.
+  pool: []
+  # The loadBalancerClass of the Services that use the pool, such as remuda.io/pool. Default: Services without a class.
+  class: ""
+  # A Secret of yours whose entry `key` has 64 random hex digits. It authenticates the nodes' heartbeats.
+  # Default: the chart creates one. Set this if you use `helm template`, which would generate a new key each time.
+  existingSecret: ""
+
 # Between nodes: vxlan, or native, which needs no tunnel between nodes on one subnet. native excludes encryption.
 routing: vxlan
 # Between nodes: none or wireguard.

@@ -126,9 +126,27 @@ fn the_plain_manifest_is_the_chart_with_its_default_values() {
         "encryption=ipsec",
         "clusterCidr=10.0.0.0/8",
         "apiServer=192.0.2.1",
+        "loadBalancer.pool={2001:db8::/120}",
+        "loadBalancer.class=remuda.io/pool",
     ] {
         assert!(render(&format!("apiServer=https://a,{mistake}")).unwrap().is_err(), "{mistake} was accepted");
     }
+}
+
+#[test]
+fn a_pool_adds_a_key_and_the_right_to_write_the_status_of_services() {
+    let values = "apiServer=https://a,loadBalancer.pool={192.0.2.8/30,192.0.2.20-192.0.2.29}";
+    let Some(rendered) = render(values) else {
+        return remuda_lab::skip("Kubernetes programs are not installed: helm");
+    };
+    let (rendered, manifest) = (rendered.unwrap(), std::fs::read_to_string(MANIFEST).unwrap());
+    for part in ["--load-balancer-pool=192.0.2.8/30,192.0.2.20-192.0.2.29\n", "services/status", "kind: Secret"] {
+        assert!(rendered.contains(part) && !manifest.contains(part), "{part}");
+    }
+    let rendered = render(&format!("{values},loadBalancer.existingSecret=mine")).unwrap().unwrap();
+    assert!(rendered.contains("{name: \"mine\", key: key}") && !rendered.contains("kind: Secret"));
+    // `helm upgrade --reuse-values` from an older chart has no such section.
+    assert!(render("apiServer=https://a,loadBalancer=null").unwrap().is_ok());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 {{- $clusterCIDR := include "remuda.clusterCIDR" . -}}
 {{- $serviceCIDR := include "remuda.serviceCIDR" . -}}
+{{- $balancer := .Values.loadBalancer | default dict -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -80,12 +81,27 @@ spec:
             {{- end }}
             - --routing=native
             {{- end }}
+            {{- with $balancer.pool }}
+            - --load-balancer-pool={{ join "," . }}
+            {{- with $balancer.class }}
+            - --load-balancer-class={{ . }}
+            {{- end }}
+            {{- else }}
+            {{- if or $balancer.class $balancer.existingSecret }}
+            {{- fail "loadBalancer.class and loadBalancer.existingSecret have no effect without loadBalancer.pool" }}
+            {{- end }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: NODE_IPS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}
+            {{- if $balancer.pool }}
+            - name: REMUDA_GOSSIP_KEY
+              valueFrom:
+                secretKeyRef: {name: {{ $balancer.existingSecret | default (printf "%s-gossip" .Release.Name) | quote }}, key: key}
+            {{- end }}
           ports:
             - {name: metrics, containerPort: {{ .Values.metrics.port }}}
           startupProbe:

@@ -16,6 +16,10 @@ rules:
   - {apiGroups: [""], resources: [events], verbs: [create]}
   # Each agent clears the condition NetworkUnavailable of its node, and annotates it with its WireGuard key and routing.
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+  {{- if (.Values.loadBalancer | default dict).pool }}
+  # The agents write the addresses of LoadBalancer Services.
+  - {apiGroups: [""], resources: [services/status], verbs: [patch]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
