@@ -27,22 +27,27 @@ pub type Check<'a> = &'a dyn Fn(&Cluster) -> Result<()>;
 
 /// Runs all checks on a cluster with Remuda, which has these chart values.
 pub fn on_remuda(values: &[&str], checks: &[Check]) {
-    run(Network::None, values, checks);
+    run(Network::None, 2, values, checks);
+}
+
+/// The same with a third node, `n3`.
+pub fn on_three_nodes(values: &[&str], checks: &[Check]) {
+    run(Network::None, 3, values, checks);
 }
 
 /// Runs all checks on a cluster with kube-proxy, the bridge plugin and CoreDNS.
 pub fn on_kube_proxy(checks: &[Check]) {
-    run(Network::KubeProxy, &[], checks);
+    run(Network::KubeProxy, 2, &[], checks);
 }
 
-fn run(network: Network, values: &[&str], checks: &[Check]) {
+fn run(network: Network, nodes: usize, values: &[&str], checks: &[Check]) {
     if let Some(reason) = programs::missing() {
         return remuda_lab::skip(&reason);
     }
     let existing = std::env::var(LAB_ENV).ok().filter(|_| network == Network::None);
     let cluster = match &existing {
         Some(dir) => Cluster::open(dir).expect("a running cluster"),
-        None => Cluster::up(&format!("test-{}", std::process::id()), 2, network).expect("the cluster starts"),
+        None => Cluster::up(&format!("test-{}", std::process::id()), nodes, network).expect("the cluster starts"),
     };
     let prepare = || {
         cluster.load("backend", &[built("backend")])?;
