@@ -2,6 +2,7 @@
 //!
 //! `short` runs by default, and the others with `--full`. The objects and expected results are in `fixtures`.
 
+mod balancers;
 mod chart;
 mod disruption;
 mod names;
