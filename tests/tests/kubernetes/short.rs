@@ -1,12 +1,12 @@
 //! The short form: one cluster, and one pass over each subject.
 
 use crate::site::on_remuda;
-use crate::{chart, disruption, names, paths, policy, services, sidecar};
+use crate::{balancers, chart, disruption, names, paths, policy, services, sidecar};
 
 #[test]
 fn the_chart_gives_a_cluster_its_network_services_and_names() {
     on_remuda(
-        &["dns.egress=enforce"],
+        &["dns.egress=enforce", balancers::POOL, balancers::CLASS],
         &[
             &services::matrix,
             &services::client_addresses,
@@ -16,6 +16,8 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &services::unsupported_port_event,
             &sidecar::annotation,
             &paths::direct_server_return,
+            &balancers::ejection,
+            &balancers::addresses,
             &names::records,
             &names::search_list,
             &names::answered_in_the_kernel,
