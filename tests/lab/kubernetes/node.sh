@@ -108,7 +108,10 @@ END
 start_kube_proxy() {
     cp /usr/lib/cni/{bridge,host-local,loopback,portmap} /opt/cni/bin
     # Redirects and the rate limit would suppress the ICMP errors with which kube-proxy rejects connections.
-    sysctl -qw net.ipv4.conf.{all,eth0}.send_redirects=0 net.ipv4.icmp_ratelimit=0
+    sysctl -qw net.ipv4.conf.{all,eth0}.send_redirects=0 net.ipv4.icmp_ratemask=0
+    # As with flannel or kindnet, traffic that leaves the pod network gets the node's address.
+    nft "table ip pods { chain out { type nat hook postrouting priority 110;
+        ip saddr $POD_CIDR ip daddr != $POD_CIDR masquerade; }; }"
     cat >/etc/cni/net.d/10-bridge.conflist <<END
 {"cniVersion": "1.0.0", "name": "bridge", "plugins": [
   {"type": "bridge", "isDefaultGateway": true, "hairpinMode": true,
