@@ -147,14 +147,15 @@ up() {
 }
 
 # The checksum of the binary is an annotation of the pods, so a new binary causes a rolling upgrade.
+# The variables CHART and CNI_PLUGIN replace the chart and the static plugin of this checkout.
 install() {
     local extra=()
     # On a kernel without WireGuard, the agent starts this program.
     ! type -P wireguard-go >/dev/null || extra=("$(type -P wireguard-go)")
-    local plugin=$HERE/../../../target/$(uname -m)-unknown-linux-gnu/debug/remuda-cni
+    local plugin=${CNI_PLUGIN-$HERE/../../../target/$(uname -m)-unknown-linux-gnu/debug/remuda-cni}
     [ ! -e "$plugin" ] || extra+=("$plugin")
     load_remuda "$1" "${extra[@]}"
-    "$LAB/bin/helm" upgrade --install remuda "$HERE/../../../deploy/helm/remuda" --namespace kube-system \
+    "$LAB/bin/helm" upgrade --install remuda "${CHART:-$HERE/../../../deploy/helm/remuda}" --namespace kube-system \
         --set image.tag=lab --set clusterCIDR=$POD_CIDR \
         --set-string "podAnnotations.build=$(cksum <"$1" | cut -d' ' -f1)" "${@:2}" >/dev/null
     kubectl -n kube-system rollout status daemonset/remuda --timeout=180s >/dev/null

@@ -19,10 +19,11 @@ const FROM_OUTSIDE: [&str; 4] = [
     "flows/192.168.211.12:30001",
     "connects/198.51.100.2:80",
 ];
-const EVERY_PATH: [(&str, &[&str]); 3] = [("n1/client", &CLUSTER_IP), ("n2", &CLUSTER_IP), ("client", &FROM_OUTSIDE)];
+pub const EVERY_PATH: [(&str, &[&str]); 3] =
+    [("n1/client", &CLUSTER_IP), ("n2", &CLUSTER_IP), ("client", &FROM_OUTSIDE)];
 
 /// Runs `fault` while each place sends traffic to its targets.
-fn under_traffic(
+pub fn under_traffic(
     cluster: &Cluster,
     what: &str,
     paths: &[(&str, &[&str])],

@@ -8,6 +8,7 @@ mod disruption;
 mod names;
 mod paths;
 mod policy;
+mod released;
 mod scale;
 mod services;
 mod short;

@@ -93,8 +93,9 @@ impl Step {
         if self.needs().is_some() {
             has_commit(&packages.binary, commit).context("the packages are of another commit: run the step dist")?;
         }
-        let upgrade =
-            |test: &str| run(xtask(&["test", "--full", "faults", "--", test]).env(BINARY_ENV, &packages.binary));
+        let upgrade = |test: &str| {
+            run(xtask(&["test", "--full", "faults", "kubernetes", "--", test]).env(BINARY_ENV, &packages.binary))
+        };
         let [oldest, middle, newest] = vm::KERNELS;
         let guest = |kernel: &str| run(&mut xtask(&["test", "vm", "--kernel", kernel]));
         match self {
