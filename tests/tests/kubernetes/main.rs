@@ -5,6 +5,7 @@
 mod balancers;
 mod chart;
 mod disruption;
+mod etcd;
 mod names;
 mod paths;
 mod policy;
