@@ -8,6 +8,7 @@
 //! | `connect ADDRESS` | The mean time to open and reset a connection, in nanoseconds |
 //! | `resolve SERVER NAME ...` | The mean time to query all names in turn, in nanoseconds; only the last one must exist |
 //! | `sidecar ADDRESS` | The `SO_ORIGINAL_DST` of a connection to the address, which netfilter must redirect to port 15001 |
+//! | `serve NAME ADDRESS ...` | None: it answers each connection or datagram with `NAME:PORT CLIENT` |
 //! | `sink ADDRESS` | None: it accepts connections and closes them |
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
@@ -33,6 +34,7 @@ fn main() -> Result<()> {
         ["connect", to] => connect(to.parse()?),
         ["resolve", server, names @ ..] => resolve(server, names),
         ["sidecar", to] => sidecar(to.parse()?),
+        ["serve", name, addresses @ ..] => serve(name, addresses),
         ["sink", at] => {
             TcpListener::bind(at)?.incoming().for_each(drop);
             Ok(())
@@ -92,6 +94,31 @@ fn ask_udp(to: SocketAddr) -> std::io::Result<String> {
     let mut answer = [0; 256];
     let len_bytes = socket.recv(&mut answer)?;
     Ok(String::from_utf8_lossy(&answer[..len_bytes]).into_owned())
+}
+
+fn serve(name: &str, addresses: &[&str]) -> Result<()> {
+    std::thread::scope(|scope| {
+        for at in addresses {
+            let at: SocketAddr = at.parse()?;
+            let (listener, socket) = (TcpListener::bind(at)?, UdpSocket::bind(at)?);
+            let answer = move |client: SocketAddr| format!("{name}:{} {client}\n", at.port());
+            scope.spawn(move || {
+                while let Ok((_, client)) = socket.recv_from(&mut [0]) {
+                    let _ = socket.send_to(answer(client).as_bytes(), client);
+                }
+            });
+            scope.spawn(move || {
+                while let Ok((mut stream, client)) = listener.accept() {
+                    // The client closes first. A socket in TIME_WAIT here would delay another client that has the same
+                    // address and port after translation.
+                    if stream.write_all(answer(client).as_bytes()).is_ok() {
+                        std::thread::spawn(move || std::io::copy(&mut stream, &mut std::io::sink()));
+                    }
+                }
+            });
+        }
+        Ok(())
+    })
 }
 
 fn traffic(targets: &[&str]) -> Result<()> {

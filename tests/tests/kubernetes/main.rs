@@ -4,6 +4,7 @@
 
 mod balancers;
 mod chart;
+mod differential;
 mod disruption;
 mod etcd;
 mod names;

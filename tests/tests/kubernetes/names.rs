@@ -6,7 +6,7 @@ use remuda_lab::kubernetes::Cluster;
 use crate::site::{AGENT_PID, deploy, eventually, fixture, pod_ips, rows, with_ips};
 
 /// The response code, followed by the last field of each answer, sorted. An SRV record also has its port.
-fn dig(cluster: &Cluster, place: &str, options: &str, queries: &[String]) -> Result<Vec<String>> {
+pub fn dig(cluster: &Cluster, place: &str, options: &str, queries: &[String]) -> Result<Vec<String>> {
     let script = format!("dig @10.96.0.10 +nocookie +tries=1 +time=2 +noall +comments +answer {options}");
     let text = cluster.shell(place, &format!("{script} {}", queries.join(" ")))?;
     let summary = |response: &str| {
