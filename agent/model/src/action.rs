@@ -284,6 +284,8 @@ pub struct FrontendSettings {
     pub ranges: Vec<IpNetwork>,
     /// The only host address at which the port answers, as a [`frontend_address`]; None = all.
     pub host_ip: Option<Ipv4Addr>,
+    /// The IPv6 address for which the address in a [`FrontendKey::External`] stands, unless that is a host's.
+    pub dedicated6: Option<std::net::Ipv6Addr>,
     /// New connections must pass the host's firewall.
     pub host_firewall: bool,
     /// The backends for outside clients, if they are not all of the frontend's.

@@ -319,6 +319,7 @@ impl Pair {
             },
             external6: Vec::new(),
             floating6: Vec::new(),
+            dedicated6: Vec::new(),
             is_serverless: false,
             routes_natively: false,
             protection: Default::default(),

@@ -110,6 +110,7 @@ mod tests {
             hosts6: vec![],
             external6: vec![],
             floating6: vec![],
+            dedicated6: vec![],
             protection: Default::default(),
             is_serverless: false,
             routes_natively: false,

@@ -6,6 +6,7 @@ use std::net::Ipv6Addr;
 
 use remuda_abi::addr::{GATEWAY_MAC, GATEWAY6_OCTETS, Ip6};
 use remuda_abi::endpoint::LocalKey;
+use remuda_abi::frontend::address_id_be;
 use remuda_abi::route::{Route, RouteKind};
 use remuda_agent_model::action::{HostConfig, in_prefix};
 
@@ -115,7 +116,13 @@ fn wanted_routes(config: &HostConfig) -> BTreeMap<Ipv6Addr, Route> {
     let hosts = config.hosts6.iter().map(|(ip, node_id)| (*ip, Route::new(RouteKind::HostAddress, *node_id, 0)));
     // After the hosts' own: one that moves between hosts is nobody's, even while one of them holds it.
     let external = config.external6.iter().map(|ip| (*ip, Route::new(RouteKind::External, 0, 0)));
-    hosts.chain(external).chain(config.floating6.iter().map(|ip| (*ip, Route::FLOATING))).collect()
+    let floating = config.floating6.iter().map(|ip| (*ip, Route::FLOATING));
+    // First, because an address that has another use keeps that.
+    let dedicated = config
+        .dedicated6
+        .iter()
+        .map(|ip| (*ip, Route::new(RouteKind::External, 0, address_id_be(Ip6::new(ip.octets())))));
+    dedicated.chain(hosts).chain(external).chain(floating).collect()
 }
 
 fn present_routes(kernel: &HostState) -> BTreeMap<Ipv6Addr, Route> {

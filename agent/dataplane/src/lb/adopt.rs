@@ -92,6 +92,7 @@ fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings)
             host_firewall: value.flags & FRONTEND_FIREWALL != 0,
             // A frontend that has these is written once more, with the same result.
             outside: None,
+            dedicated6: None,
             wakes: value.flags & remuda_abi::frontend::FRONTEND_WAKES != 0,
             is_elsewhere: value.flags & FRONTEND_ELSEWHERE != 0,
             is_local: value.flags & FRONTEND_HERE != 0 && !matches!(key, FrontendKey::HostPort { .. }),

@@ -61,6 +61,9 @@ pub struct HostConfig {
     /// Those of `external6` that are floating. See [`Route::Floating`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floating6: Vec<Ipv6Addr>,
+    /// The IPv6 addresses at which only their own ports answer, sorted. See [`Route::Dedicated`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dedicated6: Vec<Ipv6Addr>,
     /// It takes effect with the first settings, before any peer is known, so a joining host never sends clear text.
     #[serde(default, skip_serializing_if = "Protection::is_off")]
     pub protection: Protection,

@@ -1,7 +1,7 @@
 //! Who can be dialled, and who serves it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
@@ -233,12 +233,11 @@ impl Frontends {
         }
         for port in service.ports.iter().filter(|port| port.published != 0 && port.mode != "host") {
             let (protocol, published, target_port) = self.port(port, name, check);
-            let key = match port.external_ip.as_str() {
-                "" => FrontendKey::Published { protocol, port: published },
-                ip => {
-                    let ip = check.record(name).ip("ports.external_ip", ip);
-                    FrontendKey::External { ip, protocol, port: published }
-                }
+            let external = Some(&port.external_ip).filter(|text| !text.is_empty());
+            let external = external.map(|text| check.record(name).address("ports.external_ip", text));
+            let key = match external.map(crate::action::frontend_address) {
+                None => FrontendKey::Published { protocol, port: published },
+                Some(ip) => FrontendKey::External { ip, protocol, port: published },
             };
             let id = check.record(name).range("frontend_id", port.frontend_id, 1..=HOST_PORT_ID - 1);
             let services = if is_balancer { port.backend_services.clone() } else { vec![service.id] };
@@ -247,6 +246,10 @@ impl Frontends {
             let ring = self.rings.get(&id).filter(|_| !port.is_local).cloned();
             let mut settings = FrontendSettings {
                 host_ip: host_ip(port, name, check),
+                dedicated6: match external {
+                    Some(IpAddr::V6(ip)) if port.host_ip.is_empty() => Some(ip),
+                    _ => None,
+                },
                 outside: self.for_outside(port, &backends, &draining).map(Box::new),
                 is_local: port.is_local,
                 ..outside.clone()

@@ -312,6 +312,7 @@ fn host(
         hosts6: Vec::new(),
         external6: Vec::new(),
         floating6: Vec::new(),
+        dedicated6: Vec::new(),
         protection: fleet.encryption.as_ref().map(crate::action::Protection::of).unwrap_or_default(),
         is_serverless: fleet.is_serverless,
         routes_natively: assignment.own_node().is_some_and(|own| own.routes_natively),

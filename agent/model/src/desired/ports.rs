@@ -25,11 +25,12 @@ pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Fronte
         firewalled: ports(&|one| one.settings.host_firewall && at_address(one).is_none()),
         firewalled_at: all().filter(|one| one.settings.host_firewall).filter_map(at_address).collect(),
         relayed: ports(&|one| !one.settings.host_firewall && one.settings.host_ip.is_none()),
+        dedicated6: all().filter_map(|one| one.settings.dedicated6).collect::<BTreeSet<_>>().into_iter().collect(),
         ..host
     }
 }
 
-/// Returns `routes` with the dedicated addresses of `frontends`. An address that has another use keeps that.
+/// Returns `routes` with the dedicated IPv4 addresses of `frontends`. An address that has another use keeps that.
 pub(super) fn with_dedicated(
     mut routes: BTreeMap<Ipv4Network, Route>,
     frontends: &Shelf<FrontendKey, Frontend>,
@@ -37,7 +38,7 @@ pub(super) fn with_dedicated(
     routes.retain(|_, route| *route != Route::Dedicated);
     for key in frontends.keys_from(&FIRST) {
         if let FrontendKey::External { ip, .. } = key
-            && frontends.get(key).is_some_and(|frontend| frontend.settings.host_ip.is_none())
+            && frontends.get(key).is_some_and(|one| one.settings.host_ip.is_none() && one.settings.dedicated6.is_none())
         {
             routes.entry(Ipv4Network::from(*ip)).or_insert(Route::Dedicated);
         }
@@ -48,7 +49,8 @@ pub(super) fn with_dedicated(
 /// Whether the two sets of frontends yield different port lists.
 pub(super) fn differ(one: &Shelf<FrontendKey, Frontend>, other: &Shelf<FrontendKey, Frontend>) -> bool {
     let summary = |frontends: &Shelf<FrontendKey, Frontend>| -> Vec<_> {
-        let settings = |key| frontends.get(key).map(|f| (f.settings.host_firewall, f.settings.host_ip));
+        let settings =
+            |key| frontends.get(key).map(|f| (f.settings.host_firewall, f.settings.host_ip, f.settings.dedicated6));
         frontends.keys_from(&FIRST).map(|key| (*key, settings(key))).collect()
     };
     summary(one) != summary(other)

@@ -2,7 +2,7 @@
 
 use remuda_api::assignment::{Assignment, Endpoint, Service, ServicePort};
 
-use crate::action::{FrontendKey, Route};
+use crate::action::{FrontendKey, Route, frontend_address};
 use crate::attached_names::endpoint_id;
 use crate::desired::fixtures::two_hosts;
 use crate::desired::{Desired, desired, desired_after};
@@ -60,6 +60,15 @@ fn two_services_use_one_port_at_different_external_addresses() {
         assert_eq!(desired.routes[&ip.parse().unwrap()], Route::Dedicated);
     }
     assert!(!desired.host.published.contains(&(6, 80)), "the host keeps its own port 80");
+}
+
+#[test]
+fn an_external_ipv6_address_is_dedicated_without_an_ipv4_route() {
+    let (before, mut after) = (cluster(), cluster());
+    after.services.push(service(803, "2001:db8::80"));
+    let (ip, after) = ("2001:db8::80".parse::<std::net::Ipv6Addr>().unwrap(), desired(&after, &[]).unwrap());
+    assert_eq!(after.frontends[&key(&frontend_address(ip.into()).to_string())].id, 1803);
+    assert_eq!((&after.host.dedicated6[..], &after.routes), (&[ip][..], &desired(&before, &[]).unwrap().routes));
 }
 
 #[test]
