@@ -6,17 +6,17 @@
 //! | `SERVICE.NAMESPACE.svc` | The cluster IPs, the ready endpoints of a headless service, or a CNAME; SRV for all ports |
 //! | `HOSTNAME.SERVICE.NAMESPACE.svc` | A ready endpoint, and SRV for its ports |
 //! | `_PORT._PROTOCOL.SERVICE.NAMESPACE.svc` | SRV, for named ports |
-//! | `1-2-3-4.NAMESPACE.pod` | That address |
+//! | `1-2-3-4.NAMESPACE.pod`, `fd00--1.NAMESPACE.pod` | That address |
 //! | `dns-version` | TXT: the version of the specification |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use remuda_api::assignment::{NamedPort, Service, address_label};
 
 use super::meaning::Found;
 use super::reverse;
-use crate::view::cluster::{Cluster, ClusterService, DNS_SERVICE, Target};
+use crate::view::cluster::{Cluster, ClusterService, DNS_SERVICE, Target, label_address};
 use crate::wire::message::SRV;
 use crate::wire::record::{Record, address};
 
@@ -41,10 +41,8 @@ fn in_zone<'v>(cluster: &'v Cluster, inside: &[&[u8]]) -> Found<'v> {
         [] => Found::Zone,
         [b"dns-version"] => Found::Records(vec![Record::Text(SPECIFICATION_VERSION)]),
         [b"svc" | b"pod"] | [_, b"pod"] => Found::Empty,
-        [dashed, _, b"pod"] => match String::from_utf8_lossy(dashed).replace('-', ".").parse::<Ipv4Addr>() {
-            Ok(ip) => Found::Records(vec![Record::A(ip)]),
-            Err(_) => Found::Missing,
-        },
+        [dashed, _, b"pod"] => label_address(&String::from_utf8_lossy(dashed))
+            .map_or(Found::Missing, |ip| Found::Records(vec![address(ip)])),
         [namespace, b"svc"] if cluster.has_namespace(namespace) => Found::Empty,
         [below @ .., name, namespace, b"svc"] => cluster.service(name, namespace).map_or(Found::Missing, |service| {
             let name = cluster.full_name("", &String::from_utf8_lossy(name), &String::from_utf8_lossy(namespace));

@@ -71,6 +71,7 @@ fn every_record_of_the_specification_is_served() {
         ("docs.shop.svc.cluster.local", CNAME, "NOERROR docs.example."),
         ("docs.shop.svc.cluster.local", A, "looked for behind docs.example"),
         ("10-244-1-3.shop.pod.cluster.local", A, "NOERROR 10.244.1.3"),
+        ("fd00--af4-103.shop.pod.cluster.local", AAAA, "NOERROR fd00::af4:103"),
         ("shop.svc.cluster.local", A, NODATA),
         // What the search list of a pod causes.
         ("web.shop.shop.svc.cluster.local", A, NXDOMAIN),

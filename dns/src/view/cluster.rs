@@ -10,6 +10,11 @@ use super::{Label, label};
 /// The namespace and name of the service under which programs look for the cluster's DNS server.
 pub(crate) const DNS_SERVICE: (&str, &str) = ("kube-system", "kube-dns");
 
+/// The address in a label such as `10-244-1-5` or `fd00--1`.
+pub(crate) fn label_address(label: &str) -> Option<IpAddr> {
+    [".", ":"].into_iter().find_map(|separator| label.replace('-', separator).parse().ok())
+}
+
 /// The zone of a cluster domain.
 pub(crate) struct Cluster {
     /// In lower case, without the final dot.
@@ -83,8 +88,7 @@ impl ClusterService {
     pub(crate) fn endpoints_named<'a>(&'a self, label: &'a str) -> impl Iterator<Item = &'a Endpoint> {
         let first = self.endpoints.partition_point(|one| *one.hostname < *label);
         let by_hostname = self.endpoints[first..].iter().take_while(move |one| *one.hostname == *label);
-        let ip = [".", ":"].into_iter().find_map(|separator| label.replace('-', separator).parse::<IpAddr>().ok());
-        let ip = ip.filter(|ip| address_label(&ip.to_string()) == label);
+        let ip = label_address(label).filter(|ip| address_label(&ip.to_string()) == label);
         let at = ip.and_then(|ip| self.endpoints.binary_search_by(|one| (&*one.hostname, one.ip).cmp(&("", ip))).ok());
         by_hostname.chain(at.map(|at| &self.endpoints[at]))
     }
