@@ -119,6 +119,8 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         api_server: cluster.api_server.clone(),
         cluster_cidr: cluster.cluster_cidrs.clone(),
         service_cidr: cluster.service_cidr,
+        is_dual_stack: cluster.is_dual_stack,
+        service_cidr6: cluster.service_cidr6,
         cluster_domain: cluster.cluster_domain.clone(),
         cluster_dns: cluster.cluster_dns,
         endpoint_mtu: tunnel_mtu.saturating_sub(OVERHEAD_BYTES),

@@ -3,11 +3,13 @@
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-use ipnetwork::Ipv4Network;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 use remuda_api::tunnel::native::ENCRYPTION_CONFLICT;
 
 const DEFAULT_CLUSTER_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 244, 0, 0), 16).unwrap();
 pub(crate) const DEFAULT_SERVICE_CIDR: Ipv4Network = Ipv4Network::new_checked(Ipv4Addr::new(10, 96, 0, 0), 12).unwrap();
+/// RFC 8200, section 5.
+const IPV6_MTU_MIN_BYTES: u32 = 1280;
 /// Unspecified, loopback, link-local, multicast and broadcast addresses.
 const RESERVED: [&str; 4] = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"];
 
@@ -22,6 +24,10 @@ pub struct Options {
     pub cluster_cidr: Vec<Ipv4Network>,
     /// The first range of the cluster IPs. The ServiceCIDR objects add theirs. Without either, it is 10.96.0.0/12.
     pub service_cidr: Option<Ipv4Network>,
+    /// Pods and Services also get IPv6.
+    pub is_dual_stack: bool,
+    /// The first range of the IPv6 cluster IPs. The default is that of the ServiceCIDR objects.
+    pub service_cidr6: Option<Ipv6Network>,
     pub cluster_domain: String,
     /// The DNS server that kubelets configure in pods.
     pub cluster_dns: Ipv4Addr,
@@ -58,6 +64,8 @@ impl Default for Options {
             api_server: None,
             cluster_cidr: Vec::new(),
             service_cidr: None,
+            is_dual_stack: false,
+            service_cidr6: None,
             cluster_domain: "cluster.local".into(),
             cluster_dns: Ipv4Addr::new(10, 96, 0, 10),
             endpoint_mtu: 1450,
@@ -93,6 +101,11 @@ impl Options {
             let (network, prefix) = (pool.network(), pool.prefix());
             anyhow::ensure!(pool.ip() == network, "the range {pool} has host bits set; use {network}/{prefix}");
         }
+        anyhow::ensure!(
+            !self.is_dual_stack || self.endpoint_mtu >= IPV6_MTU_MIN_BYTES,
+            "dual stack needs a pod MTU of at least {IPV6_MTU_MIN_BYTES} bytes, but this network leaves {}",
+            self.endpoint_mtu
+        );
         self.check_balancer_pool()?;
         let Some(services) = self.service_cidr else { return Ok(()) };
         match self.pod_pools().iter().find(|pool| pool.overlaps(services)) {

@@ -87,6 +87,10 @@ pub struct KubernetesOptions {
     pub is_per_packet: bool,
     /// Pod traffic to nodes on the same subnet needs no tunnel.
     pub routes_natively: bool,
+    /// Pods and Services also get IPv6.
+    pub is_dual_stack: bool,
+    /// The first range of the IPv6 cluster IPs. None = that of the ServiceCIDR objects.
+    pub service_cidr6: Option<ipnetwork::Ipv6Network>,
     /// Services without the annotation `remuda.io/dsr` use direct server return.
     pub has_dsr: bool,
     /// The addresses for Services of type LoadBalancer. Empty = they are left to another controller.

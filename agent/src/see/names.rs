@@ -83,7 +83,7 @@ impl Names {
     /// As in the maps, the first port with a number has the entry that all addresses share.
     fn add_port(&mut self, port: &ServicePort, owner: (String, String)) {
         let (Some(protocol), Ok(number @ 1..)) = (proto(&port.protocol), u16::try_from(port.published)) else { return };
-        if let Ok(ip) = port.external_ip.parse().or_else(|_| port.host_ip.parse().map(crate::action::frontend_address))
+        if let Ok(ip) = port.external_ip.parse().or_else(|_| port.host_ip.parse()).map(crate::action::frontend_address)
         {
             self.external.entry((ip, protocol, number)).or_insert_with(|| owner.clone());
         }

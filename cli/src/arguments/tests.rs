@@ -68,7 +68,7 @@ fn init_and_join_take_the_flags_of_server_and_agent() {
     // `join` takes the server as a positional argument. The other flags run an agent that is not a fleet's host.
     let kubernetes = "kubernetes api-server node-name cluster-cidr service-cidr cluster-dns cluster-domain encryption";
     let traffic = "routed-clients published-policy dns-egress service-translation routing dsr \
-                   load-balancer-pool load-balancer-class";
+                   load-balancer-pool load-balancer-class dual-stack service-cidr6";
     let agent_only: BTreeSet<&str> =
         kubernetes.split(' ').chain(traffic.split(' ')).chain(["assignment", "hollow", "server"]).collect();
     assert_eq!(&flags("agent") - &flags("join"), agent_only);

@@ -17,6 +17,13 @@ clusterCIDR: ""
 # 10.96.0.0/12. The ranges of further ServiceCIDRs are always served.
 serviceCIDR: ""
 
+dualStack:
+  # Pods and Services also get IPv6. The cluster must be dual-stack, with IPv4 as its first family.
+  enabled: false
+  # The IPv6 range in the API server's --service-cluster-ip-range. Default: that of the ServiceCIDR `kubernetes`.
+  # Pods get their IPv6 addresses from the /96 around it.
+  serviceCIDR: ""
+
 dns:
   # The address at which Remuda serves DNS; pods use it if it is the kubelets' clusterDNS.
   # Default: the cluster IP of the kube-dns service, or else clusterDNS in kubeadm's kubelet-config, or else 10.96.0.10.

@@ -128,6 +128,8 @@ fn the_plain_manifest_is_the_chart_with_its_default_values() {
         "apiServer=192.0.2.1",
         "loadBalancer.pool={2001:db8::/120}",
         "loadBalancer.class=remuda.io/pool",
+        "dualStack.serviceCIDR=fd00:96::/112",
+        "dualStack.enabled=true,dualStack.serviceCIDR=10.96.0.0/16",
     ] {
         assert!(render(&format!("apiServer=https://a,{mistake}")).unwrap().is_err(), "{mistake} was accepted");
     }

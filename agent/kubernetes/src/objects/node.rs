@@ -1,6 +1,6 @@
 //! Nodes and Namespaces.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::Deserialize;
 
@@ -28,6 +28,7 @@ pub(crate) struct Node {
     pub(crate) pod_cidrs: Vec<String>,
     /// The internal IPv4 addresses, then the external ones.
     pub(crate) addresses: Vec<Ipv4Addr>,
+    pub(crate) addresses6: Vec<Ipv6Addr>,
     pub(crate) wireguard_key: String,
     /// Only such a node guards its uplinks against forged native packets, so only its packets may be accepted.
     pub(crate) routes_natively: bool,
@@ -78,12 +79,14 @@ struct Address {
 
 pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
     let Document::<Spec, Status> { metadata, spec, status } = serde_json::from_str(json)?;
-    let mut addresses = Vec::new();
+    let (mut addresses, mut addresses6) = (Vec::new(), Vec::new());
     for kind in ["InternalIP", "ExternalIP"] {
         let of_kind = status.addresses.iter().filter(|one| one.r#type == kind);
-        for ip in of_kind.filter_map(|one| one.address.parse::<Ipv4Addr>().ok()) {
-            if !ip.is_unspecified() && !addresses.contains(&ip) {
-                addresses.push(ip);
+        for ip in of_kind.filter_map(|one| one.address.parse::<IpAddr>().ok()).filter(|ip| !ip.is_unspecified()) {
+            match ip {
+                IpAddr::V4(ip) if !addresses.contains(&ip) => addresses.push(ip),
+                IpAddr::V6(ip) if !addresses6.contains(&ip) => addresses6.push(ip),
+                _ => {}
             }
         }
     }
@@ -102,6 +105,7 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         zone: metadata.labels.get("topology.kubernetes.io/zone").unwrap_or_default().into(),
         pod_cidrs: if spec.pod_cidrs.is_empty() { spec.pod_cidr.into_iter().collect() } else { spec.pod_cidrs },
         addresses,
+        addresses6,
         wireguard_key: metadata.annotations.wireguard_key,
         routes_natively: metadata.annotations.routing == "native",
     };

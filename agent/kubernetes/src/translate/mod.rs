@@ -10,7 +10,6 @@ mod service;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
-use ipnetwork::Ipv4Network;
 use remuda_agent_model::desired::WIRE_VERSION;
 use remuda_api::assignment::floating::Announcement;
 use remuda_api::assignment::{Assignment, Delta, Environment, Fleet};
@@ -18,7 +17,7 @@ use remuda_api::encryption::Plan;
 
 pub(crate) use self::common::ids::digest;
 pub(crate) use self::common::nodes::KEY_EPOCH;
-use self::common::nodes::Nodes;
+use self::common::nodes::{Nodes, Topology};
 use self::common::output::Output;
 pub use self::common::output::{HealthCheck, Reason, Translation, Update, Warning};
 pub use self::common::store::Change;
@@ -144,15 +143,17 @@ impl Translator {
         }
         let mut output = Output::default();
         let has_nodes = std::mem::take(&mut self.dirty.has_nodes);
-        let pools_before = has_nodes.then(|| self.nodes.topology.service_pools.clone());
+        let pools_before = has_nodes.then(|| (self.nodes.topology.service_pools.clone(), self.nodes.topology.prefix));
         let has_moved = has_nodes && self.nodes.read(&self.store, &self.options, &mut output);
         if self.nodes.topology.own_id == 0 {
             return Translation { warnings: output.warnings, ..Translation::default() };
         }
         output.is_full = self.node_id != self.nodes.topology.own_id;
         self.node_id = self.nodes.topology.own_id;
-        if output.is_full || pools_before.is_some_and(|pools| pools != self.nodes.topology.service_pools) {
-            output.delta.fleet = Some(fleet(&self.options, &self.nodes.topology.service_pools));
+        let Topology { service_pools, prefix, .. } = &self.nodes.topology;
+        let prefix = *prefix;
+        if output.is_full || pools_before.is_some_and(|(pools, before)| pools != *service_pools || before != prefix) {
+            output.delta.fleet = Some(fleet(&self.options, &self.nodes.topology));
         }
         if has_nodes {
             self.nodes.send(&mut output);
@@ -161,7 +162,7 @@ impl Translator {
         let needs_drain = |service: &Service| {
             !self.pods.per_packet.is_empty() || departures::is_per_packet(service, &self.nodes.topology)
         };
-        self.store.departures.expire(&self.store.services, &self.store.pods, needs_drain, &mut dirty.services);
+        self.store.departures.expire(&self.store.services, &self.store.pods, prefix, needs_drain, &mut dirty.services);
         if has_moved {
             dirty.pods.append(&mut self.store.keys(Kind::Pod));
             dirty.services.append(&mut self.store.keys(Kind::Service));
@@ -230,12 +231,13 @@ impl Translator {
     }
 }
 
-fn fleet(options: &Options, service_pools: &[Ipv4Network]) -> Fleet {
+fn fleet(options: &Options, topology: &Topology) -> Fleet {
     // No server could tell when all nodes are ready to switch, so a node with WireGuard never sends clear text.
     let plan = Plan { epochs: vec![KEY_EPOCH], send_epoch: KEY_EPOCH, is_required: true };
     Fleet {
         overlay_pools: options.pod_pools().iter().map(ToString::to_string).collect(),
-        vip_pools: service_pools.iter().map(ToString::to_string).collect(),
+        vip_pools: topology.service_pools.iter().map(ToString::to_string).collect(),
+        overlay_prefix6: topology.prefix.map(|prefix| prefix.to_string()).unwrap_or_default(),
         dns_ip: options.cluster_dns.to_string(),
         tunnel_port: options.tunnel_port.into(),
         endpoint_mtu: options.endpoint_mtu,

@@ -28,7 +28,7 @@ const WARNINGS: &[(Unsupported, Reason, &str)] = &[
     (
         Unsupported::HostPortAddress,
         Reason::UnsupportedAddress,
-        "host ports whose hostIP is not an IPv4 address are ignored: only IPv4 is supported",
+        "host ports whose hostIP is not an IPv4 address are ignored; without hostIP, a port answers at all addresses",
     ),
     (
         Unsupported::Translation,

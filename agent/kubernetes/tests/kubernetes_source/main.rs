@@ -7,6 +7,7 @@ mod kubernetes_source {
     mod client;
     mod cluster;
     mod dns_egress;
+    mod dual_stack;
     mod ejection;
     mod node_traffic;
     mod nodes;

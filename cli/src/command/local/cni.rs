@@ -84,6 +84,12 @@ pub struct KubernetesArgs {
     /// First range of the cluster's ClusterIPs [default: from the ServiceCIDR objects, or else 10.96.0.0/12]
     #[arg(long, value_name = "CIDR", requires = "kubernetes")]
     service_cidr: Option<Ipv4Network>,
+    /// Give pods and Services IPv6 as well, in a dual-stack Kubernetes cluster
+    #[arg(long, requires = "kubernetes")]
+    dual_stack: bool,
+    /// First range of the cluster's IPv6 ClusterIPs [default: from the ServiceCIDR objects]
+    #[arg(long, value_name = "CIDR", requires = "dual_stack")]
+    service_cidr6: Option<ipnetwork::Ipv6Network>,
     /// The cluster's DNS domain [default: cluster.local]
     #[arg(long, value_name = "DOMAIN", requires = "kubernetes")]
     cluster_domain: Option<String>,
@@ -138,6 +144,8 @@ impl KubernetesArgs {
             api_server: self.api_server.clone(),
             cluster_cidrs: self.cluster_cidr.clone(),
             service_cidr: self.service_cidr,
+            is_dual_stack: self.dual_stack,
+            service_cidr6: self.service_cidr6,
             cluster_domain: self.cluster_domain.clone().unwrap_or_else(|| "cluster.local".to_owned()),
             cluster_dns: self.cluster_dns.unwrap_or(Ipv4Addr::new(10, 96, 0, 10)),
             wireguard: self.encryption.as_deref() == Some("wireguard"),

@@ -81,6 +81,16 @@ spec:
             {{- end }}
             - --routing=native
             {{- end }}
+            {{- with .Values.dualStack }}
+            {{- if .enabled }}
+            - --dual-stack
+            {{- with .serviceCIDR }}
+            - {{ printf "--service-cidr6=%s" . | quote }}
+            {{- end }}
+            {{- else if .serviceCIDR }}
+            {{- fail "dualStack.serviceCIDR has no effect without dualStack.enabled" }}
+            {{- end }}
+            {{- end }}
             {{- with $balancer.pool }}
             - --load-balancer-pool={{ join "," . }}
             {{- with $balancer.class }}

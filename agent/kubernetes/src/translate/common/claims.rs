@@ -10,10 +10,11 @@ use crate::objects::{Key, Protocol};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Address {
-    /// A cluster IP or the address of a pod.
+    /// A cluster IP, the short form of one, or the address of a pod.
     Ip(Ipv4Addr),
     /// A port on the addresses of the nodes.
     NodePort(Protocol, u16),
+    /// An IPv6 address is its [`remuda_agent_model::action::frontend_address`].
     External(Ipv4Addr, Protocol, u16),
 }
 

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::nodes::Topology;
+use super::prefix::{Prefix, short};
 use crate::objects::{Key, Pod, Readiness, Service, Slice, SliceEndpoint};
 
 /// A draining backend takes one of a slot's three places for previous owners, so it cannot stay for good.
@@ -55,12 +56,16 @@ impl Departures {
         &mut self,
         services: &BTreeMap<Key, Box<Service>>,
         pods: &BTreeMap<Key, Box<Pod>>,
+        prefix: Option<Prefix>,
         needs_drain: impl Fn(&Service) -> bool,
         changed: &mut BTreeSet<Key>,
     ) {
         let is_running = |one: &SliceEndpoint| {
-            let pod =
-                one.pod.as_ref().and_then(|key| pods.get(key)).filter(|pod| pod.ip.map(IpAddr::V4) == Some(one.ip));
+            let pod = one
+                .pod
+                .as_ref()
+                .and_then(|key| pods.get(key))
+                .filter(|pod| pod.ip.is_some() && pod.ip == short(prefix, one.ip));
             pod.is_some_and(|pod| pod.needs_address || matches!(pod.readiness, Readiness::Since(_)))
         };
         self.by_service.retain(|service, slices| {
@@ -81,7 +86,7 @@ impl Departures {
 
 /// Whether some connections to the Service are translated per packet. The others continue without their backend.
 pub(crate) fn is_per_packet(service: &Service, topology: &Topology) -> bool {
-    service.cluster_ips.iter().any(|ip| matches!(ip, IpAddr::V4(ip) if topology.is_in_further_range(*ip)))
+    service.cluster_ips.iter().filter_map(|ip| short(topology.prefix, *ip)).any(|ip| topology.is_in_further_range(ip))
         || !(service.external_ips.is_empty() && service.balancer_ips.is_empty())
         || service.ports.iter().any(|port| port.node_port != 0)
 }

@@ -5,6 +5,7 @@ pub(crate) mod departures;
 pub(crate) mod ids;
 pub(crate) mod nodes;
 pub(crate) mod output;
+pub(crate) mod prefix;
 mod ranges;
 pub(crate) mod store;
 

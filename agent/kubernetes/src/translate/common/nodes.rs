@@ -1,7 +1,7 @@
 //! Translates Nodes, and finds the node of an address.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnetwork::Ipv4Network;
 use remuda_abi::route::NODE_ID_MAX;
@@ -11,6 +11,7 @@ use remuda_api::assignment;
 use remuda_api::encryption::PublicKey;
 
 use super::output::{Findings, Output, Reason, Sent};
+use super::prefix::Prefix;
 use super::ranges::Ranges;
 use super::store::Store;
 use crate::objects::{Key, Kind, Node};
@@ -28,11 +29,13 @@ pub(crate) struct Topology {
     pub(crate) own_zone: String,
     /// The socket hooks translate the cluster IPs in the first. The others are translated per packet.
     pub(crate) service_pools: Vec<Ipv4Network>,
+    /// `None` unless dual stack is on.
+    pub(crate) prefix: Option<Prefix>,
     ids: BTreeMap<Key, u32>,
     /// By the first address of the block.
     blocks: BTreeMap<Ipv4Addr, (Ipv4Network, u32)>,
     tunnel_addresses: BTreeMap<Ipv4Addr, u32>,
-    addresses: BTreeMap<Ipv4Addr, u32>,
+    addresses: BTreeMap<IpAddr, u32>,
 }
 
 impl Topology {
@@ -60,8 +63,8 @@ impl Topology {
     }
 
     /// The node that has this address on an interface or in front of it.
-    pub(crate) fn of_address(&self, ip: Ipv4Addr) -> Option<u32> {
-        self.addresses.get(&ip).copied()
+    pub(crate) fn of_address(&self, ip: impl Into<IpAddr>) -> Option<u32> {
+        self.addresses.get(&ip.into()).copied()
     }
 
     /// Adds a node, unless an earlier one has its ID or a part of its block.
@@ -76,7 +79,7 @@ impl Topology {
         self.ids.insert(name.clone(), id);
         self.blocks.insert(block.network(), (block, id));
         self.tunnel_addresses.extend(node.addresses.first().map(|ip| (*ip, id)));
-        self.addresses.extend(node.addresses.iter().map(|ip| (*ip, id)));
+        self.addresses.extend(served_addresses(node, self.prefix.is_some()).map(|ip| (ip, id)));
         Ok(id)
     }
 }
@@ -105,10 +108,18 @@ impl Nodes {
             nodes.iter().filter_map(|(name, node)| Some((*node.addresses.first()?, *name))).collect();
         let (mut topology, mut taken, mut records) = (Topology::default(), BTreeMap::new(), Vec::new());
         let mut problem = Some(format!("Node {} does not exist; check the node name", options.node_name));
+        let conflict = match self.ranges.read(store, options, output) {
+            Ok((pools, prefix)) => {
+                (topology.service_pools, topology.prefix) = (pools, prefix);
+                None
+            }
+            Err(conflict) => Some(conflict),
+        };
         self.reported.retain(|name, _| store.nodes.contains_key(name));
         for (name, node) in nodes {
             let mut findings = Findings::new();
             let block = block(node, options, &mut findings);
+            let block = block.filter(|_| topology.prefix.is_none_or(|prefix| is_outside(node, prefix, &mut findings)));
             let owner = node.addresses.first().map(|ip| (ip, newest[ip]));
             match (block, owner) {
                 (Some(_), Some((ip, owner))) if owner != name => {
@@ -129,11 +140,7 @@ impl Nodes {
             }
             output.warn(Kind::Node, name, &node.uid, findings, self.reported.entry(name.clone()).or_default());
         }
-        match self.ranges.read(store, options, output) {
-            Ok(ranges) => topology.service_pools = ranges,
-            Err(conflict) => problem = Some(conflict),
-        }
-        self.problem = problem;
+        self.problem = conflict.or(problem);
         if self.problem.is_some() {
             return false;
         }
@@ -164,7 +171,9 @@ fn block(node: &Node, options: &Options, findings: &mut Findings) -> Option<Ipv4
     for text in &node.pod_cidrs {
         let parsed = text.parse::<Ipv4Network>().and_then(|block| Ipv4Network::new(block.network(), block.prefix()));
         let fault = match parsed {
-            Err(_) => "is ignored: only IPv4 is supported".into(),
+            // A pod's IPv6 address follows from its IPv4 address.
+            Err(_) if options.is_dual_stack => continue,
+            Err(_) => "is ignored: dual stack is off".into(),
             Ok(block) if block.prefix() > BLOCK_PREFIX_MAX => "is too small".into(),
             Ok(block) if options.pod_pools().iter().any(|pool| block.is_subnet_of(*pool)) => {
                 found = found.or(Some(block));
@@ -180,6 +189,20 @@ fn block(node: &Node, options: &Options, findings: &mut Findings) -> Option<Ipv4
     found
 }
 
+/// Whether no address of the node is in the prefix, all of which is routed to pods and services.
+fn is_outside(node: &Node, prefix: Prefix, findings: &mut Findings) -> bool {
+    let inside = node.addresses6.iter().find(|ip| prefix.short(**ip).is_some());
+    let message = |ip| format!("address {ip} is in {prefix}, the prefix of pods and services");
+    findings.extend(inside.map(|ip| (Reason::AddressConflict, message(ip))));
+    inside.is_none()
+}
+
+/// The addresses at which node ports answer. The first is the tunnel's.
+fn served_addresses(node: &Node, is_dual_stack: bool) -> impl Iterator<Item = IpAddr> {
+    let ipv6 = node.addresses6.iter().filter(move |_| is_dual_stack).map(|ip| IpAddr::V6(*ip));
+    node.addresses.iter().map(|ip| IpAddr::V4(*ip)).chain(ipv6)
+}
+
 fn why_unusable<'a>(node: &Node, findings: &'a Findings) -> &'a str {
     if node.pod_cidrs.is_empty() {
         return "it has no pod CIDR; run kube-controller-manager with --allocate-node-cidrs";
@@ -193,7 +216,7 @@ fn why_unusable<'a>(node: &Node, findings: &'a Findings) -> &'a str {
 fn record(id: u32, name: &str, node: &Node, block: Ipv4Network, options: &Options) -> assignment::Node {
     let key = &node.wireguard_key;
     let has_key = options.wireguard && key.len() == 64 && key.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let addresses: Vec<String> = node.addresses.iter().map(ToString::to_string).collect();
+    let addresses: Vec<String> = served_addresses(node, options.is_dual_stack).map(|ip| ip.to_string()).collect();
     assignment::Node {
         id,
         name: name.into(),

@@ -1,13 +1,15 @@
 //! Selects the backends of one port of a Service from its EndpointSlices.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use crate::objects::{Protocol, ServicePort, Slice, SliceEndpoint};
 use crate::translate::common::Context;
+use crate::translate::common::prefix::short;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Backend<'a> {
+    /// Of an IPv6 endpoint, the short form.
     pub(super) ip: Ipv4Addr,
     /// 0 in a [`Group`] whose backends all have the same port.
     pub(super) port: u16,
@@ -26,15 +28,16 @@ pub(super) struct Group<'a> {
     pub(super) target: u16,
 }
 
-/// Every endpoint of the port, once.
-pub(super) fn candidates<'a>(port: &ServicePort, slices: &[&'a Slice], at: Context) -> Vec<Backend<'a>> {
+/// Every endpoint of the port in one address family, once.
+pub(super) fn candidates<'a>(port: &ServicePort, slices: &[&'a Slice], is_ipv6: bool, at: Context) -> Vec<Backend<'a>> {
     let mut found: BTreeMap<SocketAddrV4, Backend> = BTreeMap::new();
     for slice in slices {
         let target = slice.ports.iter().find(|one| one.name == port.name && one.protocol == port.protocol);
         let Some(target) = target.and_then(|one| one.port).filter(|target| *target != 0) else { continue };
         // A UDP flow never ends by itself, so it must leave an endpoint that has stopped serving.
         let is_kept = |one: &&SliceEndpoint| port.protocol != Protocol::Udp || one.is_ready || one.is_finishing;
-        for backend in slice.endpoints.iter().filter(is_kept).filter_map(|source| locate(source, target, at)) {
+        let of_family = slice.endpoints.iter().filter(|one| one.ip.is_ipv6() == is_ipv6);
+        for backend in of_family.filter(is_kept).filter_map(|source| locate(source, target, at)) {
             // An endpoint that moves between slices is in both for a moment.
             let state = |backend: &Backend| (backend.source.is_ready, backend.source.is_finishing);
             let known = found.entry(SocketAddrV4::new(backend.ip, target)).or_insert(backend);
@@ -46,9 +49,14 @@ pub(super) fn candidates<'a>(port: &ServicePort, slices: &[&'a Slice], at: Conte
     found.into_values().collect()
 }
 
-/// `None` if the address is not IPv4, or is a pod's on a node that is not in the assignment.
+/// The address by which the dataplane knows the endpoint. Over IPv6, it reaches only pods.
+pub(super) fn address(source: &SliceEndpoint, at: Context) -> Option<Ipv4Addr> {
+    short(at.topology.prefix, source.ip).filter(|ip| source.ip.is_ipv4() || at.options.is_pod_address(*ip))
+}
+
+/// `None` if the endpoint has no [`address`], or is a pod on a node that is not in the assignment.
 fn locate<'a>(source: &'a SliceEndpoint, port: u16, at: Context) -> Option<Backend<'a>> {
-    let IpAddr::V4(ip) = source.ip else { return None };
+    let ip = address(source, at)?;
     let host = at.topology.of_tunnel_address(ip);
     let node_id = if at.options.is_pod_address(ip) { at.topology.of_pod(ip)? } else { host.unwrap_or(0) };
     let backend = Backend { ip, port, node_id, is_host_network: host.is_some(), is_serving: source.is_ready, source };

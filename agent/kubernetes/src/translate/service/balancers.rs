@@ -120,7 +120,7 @@ impl Balancers {
         }
         if service.is_external_local {
             let slices = at.store.slices_of(key);
-            let backends = service.ports.iter().flat_map(|port| candidates(port, &slices, at));
+            let backends = service.ports.iter().flat_map(|port| candidates(port, &slices, false, at));
             let with_backend: BTreeSet<u32> = backends.filter(|one| one.is_serving).map(|one| one.node_id).collect();
             nodes.retain(|(id, _)| with_backend.contains(id));
         }

@@ -7,17 +7,16 @@ use remuda_api::assignment::{self, Endpoint};
 use remuda_ring::SIZES;
 
 use super::backends::{Backend, Group, candidates};
-use super::frontends::{Frontends, Outside, source_ranges};
+use super::checks::{self, AFFINITY_MAX_S};
+use super::frontends::{Frontends, Outside, node_port_ranges, source_ranges};
 use super::names::cluster_names;
 use super::table::Member;
-use crate::objects::{Key, Protocol, Readiness, Service, ServicePort, Slice, split};
+use crate::objects::{Key, Readiness, Service, ServicePort, Slice, split};
 use crate::translate::common::Context;
 use crate::translate::common::claims::{Address, Claims};
 use crate::translate::common::ids::{Renewal, digest};
 use crate::translate::common::output::{Findings, HealthCheck, Reason};
-
-/// The longest affinity that the dataplane can store.
-const AFFINITY_MAX_S: u32 = u16::MAX as u32;
+use crate::translate::common::prefix::short;
 
 /// The input of a Maglev table, which is computed only if this has changed.
 pub(super) struct TablePlan {
@@ -28,7 +27,8 @@ pub(super) struct TablePlan {
 
 #[derive(Default)]
 pub(super) struct Built {
-    pub(super) service: Option<assignment::Service>,
+    /// A record has one VIP, so an IPv6 cluster IP has a second record.
+    pub(super) services: Vec<assignment::Service>,
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) tables: Vec<TablePlan>,
     /// The pods on whose readiness the tables depend.
@@ -52,15 +52,18 @@ pub(super) struct Builder<'a, 'b> {
 impl<'a> Builder<'a, '_> {
     pub(super) fn build(mut self) -> Built {
         let (service, slices) = (self.service, self.at.store.slices_of(self.key));
-        let Frontends { cluster_ip, mut outside, findings } = Frontends::of(service, self.at);
+        let Frontends { cluster_ip, cluster_ip6, mut outside, findings } = Frontends::of(service, self.at);
         self.built.findings = findings;
-        let cluster_ip = cluster_ip.filter(|ip| self.has_won(Address::Ip(*ip)));
+        let [cluster_ip, cluster_ip6] =
+            [cluster_ip, cluster_ip6].map(|ip| ip.filter(|ip| self.has_won(Address::Ip(*ip))));
+        // A backend serves outside clients of both families, so the endpoints of one are enough.
+        let is_ipv6_only = service.cluster_ips.iter().all(|ip| ip.is_ipv6());
         outside.retain(|one| one.yields_to.is_none_or(|port| self.has_won(port)) && self.has_won(one.claim.0));
         let with_departed: Vec<&Slice> = slices.iter().copied().chain(self.at.store.departures.of(self.key)).collect();
-        let (mut ports, mut local) = (Vec::new(), BTreeSet::<Ipv4Addr>::new());
+        let (mut ports, mut ports6, mut local) = (Vec::new(), Vec::new(), BTreeSet::<Ipv4Addr>::new());
         for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.protocol.is_supported()) {
             let outside: Vec<&Outside> = outside.iter().filter(|one| one.port_index == index).collect();
-            let all = candidates(port, &with_departed, self.at);
+            let all = candidates(port, &with_departed, is_ipv6_only, self.at);
             local.extend(
                 all.iter().filter(|one| one.is_serving && one.node_id == self.at.topology.own_id).map(|one| one.ip),
             );
@@ -68,40 +71,56 @@ impl<'a> Builder<'a, '_> {
                 ports.extend(self.outside_ports(port, &outside, Group::of(all.clone())));
             }
             if let Some(ip) = cluster_ip.filter(|_| port.port != 0) {
-                self.check_range(ip, &all);
-                let group = Group::for_cluster_ip(all, service.is_internal_local, self.at);
-                let (source, is_local) = (port.port.into(), service.is_internal_local);
-                ports.push(assignment::ServicePort { source, is_local, ..self.port(port, &group) });
+                checks::range(ip, &all, self.at, &mut self.built.findings);
+                ports.push(self.cluster_port(port, all));
+            }
+            if cluster_ip6.is_some() && port.port != 0 {
+                ports6.push(self.cluster_port(port, candidates(port, &with_departed, true, self.at)));
             }
         }
         ports.shrink_to_fit();
         let has_health_check = service.health_check_port != 0 && !service.has_other_proxy;
         self.built.health_check =
             has_health_check.then_some(HealthCheck { port: service.health_check_port, local_endpoints: local.len() });
-        self.check_settings(&slices);
-        let eject = self.ejects(cluster_ip);
+        checks::settings(service, &slices, self.at, &mut self.built.findings);
+        let eject = checks::ejects(service, cluster_ip, &self.built.endpoints, self.at, &mut self.built.findings);
         let (namespace, name) = split(self.key);
-        self.built.service = Some(assignment::Service {
-            id: self.group_id(0),
+        let common = assignment::Service {
             stack: namespace.into(),
             name: name.into(),
-            vip: cluster_ip.map(|ip| ip.to_string()).unwrap_or_default(),
             kind: "balancer".into(),
-            ports,
             balance: if service.affinity_s == 0 { String::new() } else { "source".into() },
             affinity_s: service.affinity_s.min(AFFINITY_MAX_S),
+            ..Default::default()
+        };
+        if let Some(ip) = cluster_ip6 {
+            checks::ipv6_endpoints(&slices, self.at, &mut self.built.findings);
+            let id = self.id(digest(&(self.key, "IPv6")));
+            self.built.services.push(assignment::Service { id, vip: ip.to_string(), ports: ports6, ..common.clone() });
+        }
+        let id = self.group_id(0);
+        self.built.services.push(assignment::Service {
+            id,
+            vip: cluster_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+            ports,
             dsr: service.dsr.clone().and_then(Result::ok).unwrap_or(self.at.options.has_dsr),
             eject,
             cluster_names: Some(Box::new(cluster_names(service, &slices))),
-            ..Default::default()
+            ..common
         });
         self.built
+    }
+
+    fn cluster_port(&mut self, port: &ServicePort, backends: Vec<Backend<'a>>) -> assignment::ServicePort {
+        let is_local = self.service.is_internal_local;
+        let group = Group::for_cluster_ip(backends, is_local, self.at);
+        assignment::ServicePort { source: port.port.into(), is_local, ..self.port(port, &group) }
     }
 
     fn has_won(&mut self, address: Address) -> bool {
         let Some(winner) = self.claims.winner(address).filter(|winner| *winner != self.key) else { return true };
         let what = match address {
-            Address::Ip(ip) => format!("cluster IP {ip}"),
+            Address::Ip(ip) => self.cluster_ip_name(ip),
             Address::NodePort(protocol, port) => format!("port {port}/{} on node addresses", protocol.name()),
             Address::External(ip, protocol, port) => format!("{ip}:{port}/{}", protocol.name()),
         };
@@ -109,47 +128,9 @@ impl<'a> Builder<'a, '_> {
         false
     }
 
-    /// The dataplane sends no packet of a node back to that node's stack, so only the socket hooks lead there.
-    fn check_range(&mut self, cluster_ip: Ipv4Addr, backends: &[Backend]) {
-        let has_no_pod = backends.iter().any(|backend| backend.is_host_network || backend.node_id == 0);
-        if has_no_pod && self.at.topology.is_in_further_range(cluster_ip) {
-            let message = format!(
-                "cluster IP {cluster_ip} is outside the first service CIDR, so the host network reaches only its \
-                 endpoints in the pod network"
-            );
-            self.warn(Reason::UnsupportedBackend, message);
-        }
-    }
-
-    fn check_settings(&mut self, slices: &[&Slice]) {
-        if self.service.affinity_s > AFFINITY_MAX_S {
-            let message = format!("the session affinity timeout is limited to {AFFINITY_MAX_S} seconds");
-            self.warn(Reason::UnsupportedSetting, message);
-        }
-        for (name, value) in [("dsr", &self.service.dsr), ("eject", &self.service.eject)] {
-            if matches!(value, Some(Err(_))) {
-                self.warn(Reason::UnsupportedSetting, format!("remuda.io/{name} is ignored: it must be true or false"));
-            }
-        }
-        if slices.iter().any(|slice| slice.has_names) {
-            self.warn(Reason::UnsupportedBackend, "an EndpointSlice of address type FQDN is ignored".into());
-        }
-    }
-
-    /// Only the socket hooks avoid a failing backend, and only for TCP.
-    fn ejects(&mut self, cluster_ip: Option<Ipv4Addr>) -> bool {
-        if self.service.eject != Some(Ok(true)) {
-            return false;
-        }
-        let is_possible = cluster_ip.is_some_and(|ip| !self.at.topology.is_in_further_range(ip))
-            && self.service.ports.iter().any(|port| port.protocol == Protocol::Tcp);
-        if !is_possible {
-            let message = "remuda.io/eject is ignored: it needs a TCP port and a cluster IP in the first service CIDR";
-            self.warn(Reason::UnsupportedSetting, message.into());
-        } else if self.built.endpoints.iter().any(|endpoint| endpoint.host_network) {
-            self.warn(Reason::UnsupportedBackend, "remuda.io/eject does not apply to host-network endpoints".into());
-        }
-        is_possible
+    fn cluster_ip_name(&self, short_form: Ipv4Addr) -> String {
+        let ip = self.service.cluster_ips.iter().find(|ip| short(self.at.topology.prefix, **ip) == Some(short_form));
+        format!("cluster IP {}", ip.unwrap_or(&short_form.into()))
     }
 
     fn outside_ports(
@@ -159,7 +140,7 @@ impl<'a> Builder<'a, '_> {
         group: Group<'a>,
     ) -> Vec<assignment::ServicePort> {
         let common = assignment::ServicePort { is_local: self.service.is_external_local, ..self.port(port, &group) };
-        let ranges = source_ranges(self.service, &mut self.built.findings);
+        let ranges = source_ranges(self.service, self.at, &mut self.built.findings);
         let mut ports = Vec::new();
         for one in outside {
             let ip = one.ip.map(|ip| ip.to_string()).unwrap_or_default();
@@ -170,7 +151,11 @@ impl<'a> Builder<'a, '_> {
                 frontend_id: self.id(digest(&(self.key, one.claim.0))),
                 external_ip: ip,
                 host_ip,
-                source_ranges: if one.is_balancer { ranges.clone() } else { Vec::new() },
+                source_ranges: match one.ip {
+                    None => node_port_ranges(self.service, self.at),
+                    Some(_) if one.is_balancer => ranges.clone(),
+                    Some(_) => Vec::new(),
+                },
                 ..common.clone()
             });
         }

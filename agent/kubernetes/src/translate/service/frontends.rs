@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnetwork::IpNetwork;
+use remuda_agent_model::action::frontend_address;
 
 use crate::objects::Service;
 use crate::translate::common::Context;
 use crate::translate::common::claims::{Address, Claim, NEVER_WINS};
 use crate::translate::common::output::{Findings, Reason};
+use crate::translate::common::prefix::short;
 
 /// A range that contains no client.
 const NO_CLIENT: &str = "0.0.0.0/32";
@@ -20,7 +22,7 @@ pub(super) struct Outside {
     pub(super) claim: Claim,
     pub(super) number: u16,
     /// `None` for a node port.
-    pub(super) ip: Option<Ipv4Addr>,
+    pub(super) ip: Option<IpAddr>,
     /// The address is a load balancer's, so the source ranges apply.
     pub(super) is_balancer: bool,
     /// If the address is a node's: the node port with the same number, which would hide this port.
@@ -30,6 +32,8 @@ pub(super) struct Outside {
 #[derive(Default)]
 pub(super) struct Frontends {
     pub(super) cluster_ip: Option<Ipv4Addr>,
+    /// The short form of the IPv6 cluster IP.
+    pub(super) cluster_ip6: Option<Ipv4Addr>,
     pub(super) outside: Vec<Outside>,
     pub(super) findings: Findings,
 }
@@ -40,14 +44,21 @@ impl Frontends {
         if service.has_other_proxy || service.cluster_ips.is_empty() {
             return found;
         }
-        for ip in found.only_ipv4("cluster IP", &service.cluster_ips) {
-            if !at.topology.is_service_address(ip) {
-                let message = format!(
-                    "cluster IP {ip} is outside every usable service CIDR; check the ServiceCIDRs and the agent's --service-cidr"
-                );
-                found.findings.push((Reason::UnsupportedAddress, message));
-            } else if ip != at.options.cluster_dns {
-                found.cluster_ip = Some(ip);
+        for ip in found.of_served_families("cluster IP", &service.cluster_ips, at) {
+            // The short forms of IPv6 cluster IPs, and nothing else, start with a zero.
+            let is_of_family = |short: &Ipv4Addr| (short.octets()[0] == 0) == ip.is_ipv6();
+            match short(at.topology.prefix, ip)
+                .filter(|short| at.topology.is_service_address(*short))
+                .filter(is_of_family)
+            {
+                None => {
+                    let message = format!(
+                        "cluster IP {ip} is outside every usable service CIDR; check the ServiceCIDRs and the agent's --service-cidr"
+                    );
+                    found.findings.push((Reason::UnsupportedAddress, message));
+                }
+                short if ip.is_ipv6() => found.cluster_ip6 = short,
+                short => found.cluster_ip = short.filter(|ip| *ip != at.options.cluster_dns),
             }
         }
         let external_ips = found.external_ips(service, at);
@@ -69,7 +80,7 @@ impl Frontends {
                 Outside { port_index, claim, number: port.node_port, ip: None, is_balancer: false, yields_to: None };
             let external = external_ips.iter().map(|&(ip, is_balancer)| Outside {
                 port_index,
-                claim: (Address::External(ip, port.protocol, port.port), service.created_s),
+                claim: (Address::External(frontend_address(ip), port.protocol, port.port), service.created_s),
                 number: port.port,
                 ip: Some(ip),
                 is_balancer,
@@ -82,20 +93,23 @@ impl Frontends {
     }
 
     pub(super) fn claims(&self, service: &Service) -> Box<[Claim]> {
-        let cluster_ip = self.cluster_ip.map(|ip| (Address::Ip(ip), -service.created_s));
+        let cluster_ips =
+            self.cluster_ip.into_iter().chain(self.cluster_ip6).map(|ip| (Address::Ip(ip), -service.created_s));
         let watched = self.outside.iter().filter_map(|one| Some((one.yields_to?, NEVER_WINS)));
-        cluster_ip.into_iter().chain(self.outside.iter().map(|one| one.claim)).chain(watched).collect()
+        cluster_ips.chain(self.outside.iter().map(|one| one.claim)).chain(watched).collect()
     }
 
     /// Each with whether it is a load balancer's.
-    fn external_ips(&mut self, service: &Service, at: Context) -> Vec<(Ipv4Addr, bool)> {
+    fn external_ips(&mut self, service: &Service, at: Context) -> Vec<(IpAddr, bool)> {
         let mut usable = Vec::new();
         for (what, ips, is_balancer) in
             [("load balancer IP", &service.balancer_ips, true), ("external IP", &service.external_ips, false)]
         {
-            for ip in self.only_ipv4(what, ips) {
-                let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_link_local() || ip.is_multicast();
-                if is_special || at.options.is_pod_address(ip) || at.topology.is_service_address(ip) {
+            for ip in self.of_served_families(what, ips, at) {
+                if !service.cluster_ips.iter().any(|own| own.is_ipv6() == ip.is_ipv6()) {
+                    let message = format!("{what} {ip} is ignored: the Service has no cluster IP of that family");
+                    self.findings.push((Reason::UnsupportedAddress, message));
+                } else if is_reserved(ip, at) {
                     let message = format!("{what} {ip} is ignored: it is reserved, or in the cluster or service CIDR");
                     self.findings.push((Reason::UnsupportedAddress, message));
                 } else {
@@ -106,28 +120,42 @@ impl Frontends {
         usable
     }
 
-    fn only_ipv4(&mut self, what: &str, ips: &[IpAddr]) -> Vec<Ipv4Addr> {
-        let mut kept = Vec::new();
-        for ip in ips {
-            match ip {
-                IpAddr::V4(ip) => kept.push(*ip),
-                IpAddr::V6(_) => {
-                    let message = format!("{what} {ip} is not served: only IPv4 is supported");
-                    self.findings.push((Reason::UnsupportedAddress, message));
-                }
-            }
-        }
+    fn of_served_families(&mut self, what: &str, ips: &[IpAddr], at: Context) -> Vec<IpAddr> {
+        let (kept, ignored): (Vec<_>, Vec<_>) = ips.iter().partition(|ip| ip.is_ipv4() || at.topology.prefix.is_some());
+        let finding =
+            |ip: IpAddr| (Reason::UnsupportedAddress, format!("{what} {ip} is not served: dual stack is off"));
+        self.findings.extend(ignored.into_iter().map(finding));
         kept
     }
 }
 
+/// Whether the address cannot be a Service's outside the cluster.
+fn is_reserved(ip: IpAddr, at: Context) -> bool {
+    let is_inside = match ip {
+        IpAddr::V4(ip) => ip.is_link_local() || at.options.is_pod_address(ip) || at.topology.is_service_address(ip),
+        IpAddr::V6(v6) => {
+            v6.is_unicast_link_local() || v6.segments()[0] == 0 || short(at.topology.prefix, ip).is_some()
+        }
+    };
+    is_inside || ip.is_unspecified() || ip.is_loopback() || ip.is_multicast()
+}
+
+/// The clients of a node port. The dataplane serves it in both families, and a single-stack Service must not be.
+pub(super) fn node_port_ranges(service: &Service, at: Context) -> Vec<String> {
+    match (&*service.cluster_ips, at.topology.prefix) {
+        ([IpAddr::V4(_)], Some(_)) => vec!["0.0.0.0/0".into()],
+        ([IpAddr::V6(_)], Some(_)) => vec!["::/0".into()],
+        _ => Vec::new(),
+    }
+}
+
 /// The clients that a load balancer's address serves. If the service has ranges and none is usable, it serves no client.
-pub(super) fn source_ranges(service: &Service, findings: &mut Findings) -> Vec<String> {
+pub(super) fn source_ranges(service: &Service, at: Context, findings: &mut Findings) -> Vec<String> {
     let mut ranges = Vec::new();
     for text in &service.source_ranges {
         match text.trim().parse::<IpNetwork>() {
-            Ok(IpNetwork::V4(range)) => ranges.push(format!("{}/{}", range.network(), range.prefix())),
-            Ok(IpNetwork::V6(_)) => {}
+            Ok(IpNetwork::V6(_)) if at.topology.prefix.is_none() => {}
+            Ok(range) => ranges.push(format!("{}/{}", range.network(), range.prefix())),
             Err(_) => findings.push((Reason::UnsupportedAddress, format!("source range {text:?} is invalid"))),
         }
     }

@@ -3,6 +3,7 @@
 mod backends;
 mod balancers;
 mod build;
+mod checks;
 mod frontends;
 mod names;
 mod table;
@@ -102,7 +103,7 @@ impl Services {
         };
         ids.finish();
         backend_ids.finish();
-        state.service.replace(Vec::from_iter(built.service), output);
+        state.service.replace(built.services, output);
         state.endpoints.replace(built.endpoints, output);
         send_tables(key, &built.tables, &mut state.rings, output);
         state.pods.iter().for_each(|pod| self.by_pod.remove(pod, key));
