@@ -3,6 +3,8 @@
 #
 #   cluster.sh DIR up [NODES [NETWORK]]   NETWORK is `none`, or `kube-proxy` for kube-proxy, the bridge plugin and CoreDNS
 #
+# With DUAL_STACK=1 in the environment, the cluster also has IPv6.
+#
 # After that, DIR/bin has `kubectl`, `helm` and `cluster`, which stands for `cluster.sh DIR`:
 #
 #   cluster install BINARY [HELM ARGS]    load BINARY as the Remuda image, and install or upgrade the chart
@@ -23,6 +25,11 @@ SERVICE_CIDR=10.96.0.0/16
 DNS_IP=10.96.0.10
 # For external IPs and load balancers. The client routes it to the first node.
 EXTERNAL_CIDR=198.51.100.0/24
+NET6=fd00:211:
+EXTERNAL_CIDR6=2001:db8:100::/64
+# A dual-stack cluster has these ranges after those of IPv4.
+POD_CIDR6=fd00:244::/48
+SERVICE_CIDR6=fd00:96::/112
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY KUBECONFIG
 
 . "$HERE/control-plane.sh"
@@ -31,6 +38,10 @@ unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY KUBECONF
 kubectl() { "$LAB/bin/kubectl" "$@"; }
 nodes() { cat "$LAB/nodes"; }
 node_ip() { echo "$NET.$((10 + ${1#n}))"; }
+node_ip6() { echo "$NET6:$((10 + ${1#n}))"; }
+is_dual_stack() { [ -e "$LAB/dual-stack" ]; }
+# The arguments as a list with commas. Only a dual-stack cluster gets the second.
+families() { if is_dual_stack; then echo "$1,$2"; else echo "$1"; fi; }
 
 # await WHAT COMMAND...
 await() {
@@ -90,6 +101,17 @@ END
     ip -n "$NAME-client" route add $EXTERNAL_CIDR via "$(node_ip n1)"
 }
 
+add_ipv6() {
+    ip -n "$NAME-client" address add "$NET6:100/64" dev eth0 nodad
+    for node in $(nodes); do
+        ip -n "$NAME-$node" address add "$(node_ip6 "$node")/64" dev eth0 nodad
+        ip -n "$NAME-$node" route add default via "$NET6:1"
+        nsenter --net="/run/netns/$NAME-$node" sh -c 'echo 1 >/proc/sys/net/ipv6/conf/all/forwarding'
+    done
+    ip -n "$NAME-cp" address add "$NET6:1/64" dev br0 nodad
+    ip -n "$NAME-client" route add $EXTERNAL_CIDR6 via "$(node_ip6 n1)"
+}
+
 make_commands() {
     mkdir -p "$LAB/bin"
     local enter="nsenter --net=/run/netns/$NAME-cp env -u HTTPS_PROXY -u https_proxy HOME='$LAB' KUBECONFIG='$LAB/admin.conf'"
@@ -104,15 +126,18 @@ start_node() {
     local node=$1
     mkdir -p "$LAB/$node"
     credentials "$node" "/O=system:nodes/CN=system:node:$node" "IP:$(node_ip "$node")"
-    start "$node" "$node" env LAB="$LAB" NAME="$NAME" NODE="$node" NODE_IP="$(node_ip "$node")" DNS_IP=$DNS_IP \
-        POD_CIDR=$POD_CIDR NETWORK="$2" bash "$HERE/node.sh"
+    start "$node" "$node" env LAB="$LAB" NAME="$NAME" NODE="$node" DNS_IP=$DNS_IP \
+        NODE_IP="$(families "$(node_ip "$node")" "$(node_ip6 "$node")")" POD_CIDR=$POD_CIDR \
+        POD_CIDR6="$(! is_dual_stack || echo $POD_CIDR6)" NETWORK="$2" bash "$HERE/node.sh"
 }
 
 # The bridge plugin leaves the routes between nodes to the operator.
 add_pod_routes() {
     for node in cp $(nodes); do
         for other in $(nodes); do
-            [ "$node" = "$other" ] || ip -n "$NAME-$node" route add "10.244.${other#n}.0/24" via "$(node_ip "$other")"
+            [ "$node" != "$other" ] || continue
+            ip -n "$NAME-$node" route add "10.244.${other#n}.0/24" via "$(node_ip "$other")"
+            ! is_dual_stack || ip -n "$NAME-$node" route add "fd00:244:0:${other#n}::/64" via "$(node_ip6 "$other")"
         done
     done
 }
@@ -123,7 +148,9 @@ up() {
     mkdir -p "$LAB" "$CGROUP"
     chmod 700 "$LAB"
     seq -f 'n%g' "$count" >"$LAB/nodes"
+    [ -z "${DUAL_STACK:-}" ] || touch "$LAB/dual-stack"
     make_network
+    ! is_dual_stack || add_ipv6
     make_commands
     start_api_first
     for node in $(nodes); do start_node "$node" "$network"; done
@@ -133,7 +160,8 @@ up() {
     await "the API server" kubectl get --raw /readyz
     # With fixed pod CIDRs, an address shows its node.
     for node in $(nodes); do
-        printf -- '---\n{apiVersion: v1, kind: Node, metadata: {name: %s}, spec: {podCIDR: 10.244.%s.0/24}}\n' "$node" "${node#n}"
+        printf -- '---\n{apiVersion: v1, kind: Node, metadata: {name: %s}, spec: {podCIDRs: [%s]}}\n' "$node" \
+            "$(families "10.244.${node#n}.0/24" "'fd00:244:0:${node#n}::/64'")"
     done | kubectl create -f - >/dev/null
     touch "$LAB/registered"
     start_controllers

@@ -20,7 +20,8 @@ start_api() {
     start api cp kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address $API --advertise-address $API \
         --tls-cert-file api.crt --tls-private-key-file api.key --client-ca-file ca.crt --authorization-mode Node,RBAC \
         --service-account-key-file accounts.key --service-account-signing-key-file accounts.key \
-        --service-account-issuer https://kubernetes.default.svc --service-cluster-ip-range $SERVICE_CIDR \
+        --service-account-issuer https://kubernetes.default.svc \
+        --service-cluster-ip-range "$(families $SERVICE_CIDR $SERVICE_CIDR6)" \
         --allow-privileged --kubelet-preferred-address-types InternalIP --kubelet-certificate-authority ca.crt \
         --kubelet-client-certificate admin.crt --kubelet-client-key admin.key
 }
@@ -43,7 +44,7 @@ start_api_first() {
 start_controllers() {
     start controllers cp kube-controller-manager --kubeconfig kube-controller-manager.conf --leader-elect=false \
         --secure-port 0 --use-service-account-credentials --service-account-private-key-file accounts.key \
-        --root-ca-file ca.crt --allocate-node-cidrs --cluster-cidr $POD_CIDR --flex-volume-plugin-dir flex \
-        --node-monitor-grace-period 10m --kube-api-qps 200 --kube-api-burst 400
+        --root-ca-file ca.crt --allocate-node-cidrs --cluster-cidr "$(families $POD_CIDR $POD_CIDR6)" \
+        --flex-volume-plugin-dir flex --node-monitor-grace-period 10m --kube-api-qps 200 --kube-api-burst 400
     start scheduler cp kube-scheduler --kubeconfig kube-scheduler.conf --leader-elect=false --secure-port 0
 }

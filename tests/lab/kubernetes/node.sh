@@ -112,17 +112,24 @@ start_kube_proxy() {
     # As with flannel or kindnet, traffic that leaves the pod network gets the node's address.
     nft "table ip pods { chain out { type nat hook postrouting priority 110;
         ip saddr $POD_CIDR ip daddr != $POD_CIDR masquerade; }; }"
+    local range6=
+    if [ -n "$POD_CIDR6" ]; then
+        range6=", [{\"subnet\": \"fd00:244:0:${NODE#n}::/64\"}]"
+        sysctl -qw net.ipv6.icmp.ratelimit=0
+        nft "table ip6 pods { chain out { type nat hook postrouting priority 110;
+            ip6 saddr $POD_CIDR6 ip6 daddr != { $POD_CIDR6, ff00::/8 } masquerade; }; }"
+    fi
     cat >/etc/cni/net.d/10-bridge.conflist <<END
 {"cniVersion": "1.0.0", "name": "bridge", "plugins": [
   {"type": "bridge", "isDefaultGateway": true, "hairpinMode": true,
-   "ipam": {"type": "host-local", "subnet": "10.244.${NODE#n}.0/24"}},
+   "ipam": {"type": "host-local", "ranges": [[{"subnet": "10.244.${NODE#n}.0/24"}]$range6]}},
   {"type": "portmap", "capabilities": {"portMappings": true}}]}
 END
     cat >"$DIR/kube-proxy.yaml" <<END
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 mode: nftables
-clusterCIDR: $POD_CIDR
+clusterCIDR: $POD_CIDR${POD_CIDR6:+,$POD_CIDR6}
 clientConnection: {kubeconfig: $LAB/kube-proxy.conf}
 oomScoreAdj: 0
 # The size of the table is a setting of the whole machine.

@@ -87,7 +87,7 @@ fn ask_tcp(to: SocketAddr) -> std::io::Result<String> {
 }
 
 fn ask_udp(to: SocketAddr) -> std::io::Result<String> {
-    let socket = UdpSocket::bind("0.0.0.0:0")?;
+    let socket = UdpSocket::bind(if to.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" })?;
     socket.set_read_timeout(Some(ANSWER_LIMIT))?;
     socket.connect(to)?;
     socket.send(b"\n")?;

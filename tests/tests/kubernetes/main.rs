@@ -6,6 +6,7 @@ mod balancers;
 mod chart;
 mod differential;
 mod disruption;
+mod dual_stack;
 mod etcd;
 mod names;
 mod paths;

@@ -26,8 +26,12 @@ pub fn dig(cluster: &Cluster, place: &str, options: &str, queries: &[String]) ->
 
 /// Compares every line of `fixtures/names.txt`, over UDP and TCP, and from a node.
 pub fn records(cluster: &Cluster) -> Result<()> {
-    let table = with_ips(&fixture("names.txt")?, &pod_ips(cluster)?);
-    let rows = rows(&table);
+    compare_table(cluster, &with_ips(&fixture("names.txt")?, &pod_ips(cluster)?))
+}
+
+/// Compares every line of a table in the format of `fixtures/names.txt`.
+pub fn compare_table(cluster: &Cluster, table: &str) -> Result<()> {
+    let rows = rows(table);
     let queries: Vec<String> = rows.iter().map(|row| row[..2].join(" ")).collect();
     eventually("the DNS records", &|| {
         let mut wrong = Vec::new();

@@ -12,8 +12,12 @@ const OUTSIDE_IP: &str = "192.168.211.100";
 
 /// Compares every cell of `fixtures/services.txt`.
 pub fn matrix(cluster: &Cluster) -> Result<()> {
-    let table = with_ips(&fixture("services.txt")?, &pod_ips(cluster)?);
-    let rows = rows(&table);
+    compare_table(cluster, &with_ips(&fixture("services.txt")?, &pod_ips(cluster)?))
+}
+
+/// Compares every cell of a table in the format of `fixtures/services.txt`.
+pub fn compare_table(cluster: &Cluster, table: &str) -> Result<()> {
+    let rows = rows(table);
     eventually("the reachability matrix", &|| {
         let mut wrong = Vec::new();
         for (column, place) in rows[0].iter().enumerate().skip(1) {

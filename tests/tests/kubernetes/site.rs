@@ -40,14 +40,24 @@ pub fn on_kube_proxy(checks: &[Check]) {
     run(Network::KubeProxy, 2, &[], checks);
 }
 
+/// Runs all checks on a cluster whose second address family is IPv6.
+pub fn on_dual_stack(network: Network, values: &[&str], checks: &[Check]) {
+    run_with(network, 2, true, values, checks);
+}
+
 fn run(network: Network, nodes: usize, values: &[&str], checks: &[Check]) {
+    run_with(network, nodes, false, values, checks);
+}
+
+fn run_with(network: Network, nodes: usize, is_dual_stack: bool, values: &[&str], checks: &[Check]) {
     if let Some(reason) = programs::missing() {
         return remuda_lab::skip(&reason);
     }
     let existing = std::env::var(LAB_ENV).ok().filter(|_| network == Network::None);
     let cluster = match &existing {
         Some(dir) => Cluster::open(dir).expect("a running cluster"),
-        None => Cluster::up(&format!("test-{}", std::process::id()), nodes, network).expect("the cluster starts"),
+        None => Cluster::up_with(&format!("test-{}", std::process::id()), nodes, network, is_dual_stack)
+            .expect("the cluster starts"),
     };
     let prepare = || {
         cluster.load("backend", &[built("backend")])?;

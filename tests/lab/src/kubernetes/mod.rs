@@ -26,6 +26,11 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster with the nodes `n1`, `n2` and so on.
     pub fn up(name: &str, nodes: usize, network: Network) -> Result<Cluster> {
+        Cluster::up_with(name, nodes, network, false)
+    }
+
+    /// [`Cluster::up`], optionally with IPv6 as the second family of nodes, pods and services.
+    pub fn up_with(name: &str, nodes: usize, network: Network, is_dual_stack: bool) -> Result<Cluster> {
         if let Some(reason) = programs::missing() {
             bail!("{reason}");
         }
@@ -33,6 +38,7 @@ impl Cluster {
         let cluster = Cluster { dir: crate::lab::dir(name), is_owned: true };
         let mut script = Command::new(crate::lab::root().join("tests/lab/kubernetes/cluster.sh"));
         script.env("PATH", programs::path()).arg(&cluster.dir).args(["up", &nodes.to_string()]);
+        script.env("DUAL_STACK", if is_dual_stack { "1" } else { "" });
         output(script.arg(if network == Network::KubeProxy { "kube-proxy" } else { "none" }), "")?;
         Ok(cluster)
     }
