@@ -4,6 +4,7 @@
 //! and the caller keeps the last good one.
 
 pub(crate) mod addresses;
+mod backends;
 mod check;
 mod checks;
 #[doc(hidden)]
@@ -128,7 +129,7 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
     let (external_ips, external6) = external_ips(assignment, &mut check);
     let (floating, floating6) = floating_ips(assignment, &mut check);
     let host = HostConfig { external6, floating6, ..host(assignment, uplinks, &nodes, &mut check) };
-    let backends = frontends::backends(assignment, &nodes, &mut check);
+    let backends = backends::backends(assignment, &nodes, &mut check);
     let mut frontends = frontends::frontends(assignment, &backends, &mut check);
     let units = units::units(assignment, &host, &mut check);
     let mut checks = checks::checks(assignment, &mut check);
