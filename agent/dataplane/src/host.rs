@@ -183,7 +183,7 @@ fn route(netlink: &mut Netlink, device: u32, config: &HostConfig) -> std::io::Re
 
 /// Everything that is routed through `remuda0`: the pools, and the relay address of published ports.
 fn pools(config: &HostConfig) -> Vec<(Ipv4Addr, u8)> {
-    let pools = config.overlay_pools.iter().chain(&config.vip_pools).map(|p| (p.network(), p.prefix()));
+    let pools = config.ipv4_pools().map(|p| (p.network(), p.prefix()));
     pools.chain([(RELAY_OCTETS.into(), 32)]).collect()
 }
 

@@ -16,7 +16,9 @@ use remuda_api::engine::EngineSpec;
 pub use remuda_api::tunnel::family::Family;
 use remuda_ring::Member;
 
-pub use host::{HostConfig, Protection, frontend_address, in_prefix, masquerade_address, routed_address};
+pub use host::{
+    HostConfig, Protection, frontend_address, in_prefix, is_ipv6_only_vip, masquerade_address, routed_address,
+};
 pub use node::{Node, is_placeholder, placeholder_address};
 pub use plug::Plug;
 pub use rescue::Rescue;

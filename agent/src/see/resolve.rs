@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use remuda_api::assignment::{Assignment, Service};
 
-use crate::action::in_prefix;
+use crate::action::{in_prefix, is_ipv6_only_vip};
 
 /// The address of `text`: an address, a container, a host, or a service as `STACK/NAME` or by its DNS name.
 /// A bare service name is looked for in `stack`.
@@ -29,11 +29,10 @@ pub(super) fn address(assignment: &Assignment, text: &str, stack: &str) -> Resul
     })
 }
 
-/// A VIP in 0.0.0.0/8 is the last 32 bits of an IPv6 cluster IP.
 fn vip(assignment: &Assignment, service: &Service) -> Option<IpAddr> {
     let ip: Ipv4Addr = service.vip.parse().ok()?;
     let prefix = assignment.fleet.as_ref().and_then(|fleet| fleet.overlay_prefix6.split('/').next()?.parse().ok());
-    Some(prefix.filter(|_| ip.octets()[0] == 0).map_or(ip.into(), |prefix| in_prefix(prefix, ip).into()))
+    Some(prefix.filter(|_| is_ipv6_only_vip(ip)).map_or(ip.into(), |prefix| in_prefix(prefix, ip).into()))
 }
 
 /// An endpoint's name without the suffix that distinguishes the backends of one container.

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use remuda_lab::built;
 use remuda_lab::kubernetes::{Cluster, Network};
 
-use crate::site::{ask, deploy, eventually, fixture, on_dual_stack, remuda, with_ips};
-use crate::{disruption, names, policy, services};
+use crate::site::{ask, deploy, eventually, fixture, on_dual_stack, remuda, rows, with_ips};
+use crate::{disruption, names, paths, policy, services};
 
 const OUTSIDE_IP: &str = "fd00:211::100";
 
@@ -22,8 +22,8 @@ fn connections_and_names(cluster: &Cluster) -> Result<()> {
         let status = format!(r#"{{"status":{{"loadBalancer":{{"ingress":[{{"ip":"2001:db8:100::{host}"}}]}}}}}}"#);
         cluster.kubectl(&format!("-n six patch service {name} --subresource status --type merge -p {status}"))?;
     }
-    let connections = services::compare_table(cluster, &with_ips6(cluster, &fixture("dual-stack.txt")?)?);
-    names::compare_table(cluster, &with_ips6(cluster, &fixture("dual-stack-names.txt")?)?).and(connections)
+    services::compare_table(cluster, &with_ips6(cluster, &fixture("dual-stack.txt")?)?)?;
+    names::compare_table(cluster, &with_ips6(cluster, &fixture("dual-stack-names.txt")?)?)
 }
 
 fn client_addresses(cluster: &Cluster) -> Result<()> {
@@ -65,9 +65,25 @@ fn policy_applies_to_ipv6(cluster: &Cluster) -> Result<()> {
     cluster.kubectl("-n six delete networkpolicy z").map(drop)
 }
 
+fn direct_server_return(cluster: &Cluster) -> Result<()> {
+    cluster.kubectl("-n six annotate service six remuda.io/dsr=true")?;
+    paths::await_event(cluster, "n1", "replies_direct", "client", "tcp/[fd00:211::12]:30063", "x:80")?;
+    cluster.kubectl("-n six annotate service six remuda.io/dsr-").map(drop)
+}
+
+/// Kubernetes takes a route to 0.0.0.0 with any mask for the default route.
+fn nodes_keep_one_default_route(cluster: &Cluster) -> Result<()> {
+    let routes = cluster.shell("n1", "cat /proc/net/route")?;
+    ensure!(rows(&routes).iter().filter(|row| row[1] == "00000000").count() == 1, "{routes}");
+    Ok(())
+}
+
 fn trace_follows_an_ipv6_service(cluster: &Cluster) -> Result<()> {
     let traced = remuda(cluster, "trace --from shop/client --to six/six:80")?;
-    ensure!(traced.contains("fd00:96::603") && traced.contains("delivered to six/x"), "{traced}");
+    ensure!(
+        traced.contains("fd00:96::603") && traced.contains("(six/x)") && traced.contains("=> delivered"),
+        "{traced}"
+    );
     Ok(())
 }
 
@@ -80,6 +96,7 @@ fn a_dual_stack_cluster_serves_both_families() {
             &connections_and_names,
             &client_addresses,
             &pods_reach_the_outside_with_their_nodes_address,
+            &nodes_keep_one_default_route,
             &trace_follows_an_ipv6_service,
             &policy_applies_to_ipv6,
         ],
@@ -91,9 +108,10 @@ fn a_dual_stack_cluster_serves_both_families() {
 fn dual_stack_works_with_the_other_features_and_through_an_upgrade() {
     on_dual_stack(
         Network::None,
-        &["dualStack.enabled=true", "routing=native", "dsr=true"],
+        &["dualStack.enabled=true", "routing=native"],
         &[
             &connections_and_names,
+            &direct_server_return,
             &services::matrix,
             &names::records,
             &|cluster| policy::cases(cluster, 1),

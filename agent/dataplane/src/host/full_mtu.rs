@@ -30,7 +30,7 @@ pub(super) fn destinations(config: &HostConfig, plug: &Plug) -> Vec<IpNetwork> {
     if !plug.has_full_mtu {
         return Vec::new();
     }
-    let pools = config.overlay_pools.iter().chain(&config.vip_pools).copied().map(IpNetwork::V4);
+    let pools = config.ipv4_pools().map(IpNetwork::V4);
     let prefix = config.prefix6.filter(|_| plug.ip6.is_some());
     pools.chain(prefix.and_then(|prefix| IpNetwork::new(prefix.into(), PREFIX6_BITS).ok())).collect()
 }

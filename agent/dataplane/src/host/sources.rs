@@ -36,7 +36,7 @@ pub(super) fn chain4(host: &HostConfig) -> String {
     let own: Vec<IpAddr> = host.frontend_ips.iter().chain([&host.underlay_ip]).map(|ip| (*ip).into()).collect();
     let blocks: Vec<String> = host.blocks.iter().map(ToString::to_string).collect();
     let mut rules = own_rules("ip", &own, &blocks, host.overlay_ip.into());
-    let pools: Vec<_> = host.overlay_pools.iter().chain(&host.vip_pools).collect();
+    let pools: Vec<_> = host.ipv4_pools().collect();
     if let Some(routed_ip) = host.routed_ip().filter(|_| !pools.is_empty()) {
         // One rule for each, because the members of a set may not overlap.
         for range in &host.routed_clients {

@@ -145,3 +145,28 @@ fn a_load_balancer_with_only_ipv6_is_told_that_the_pool_cannot_serve_it() {
     assert_eq!(cluster.take_warnings(), [("default/web".into(), Reason::UnsupportedAddress)]);
     assert_eq!(cluster.translator.status_write(), None);
 }
+
+#[test]
+fn short_forms_get_no_kernel_route_and_leave_out_the_unspecified_address() {
+    let mut cluster = dual_stack();
+    let desired = cluster.desired();
+    assert!(desired.host.ipv4_pools().map(|pool| pool.to_string()).eq(["10.244.0.0/16", "10.96.0.0/16"]));
+    let is_routed = |ip: &str| desired.routes.keys().any(|range| range.contains(ip.parse().unwrap()));
+    assert_eq!(
+        ["0.0.0.0", "0.0.0.1", SHORT, "0.0.255.255", "0.1.0.0"].map(is_routed),
+        [false, true, true, true, false]
+    );
+    cluster.put([web(&["fd00:96::"], json!({}))]);
+    assert_eq!(cluster.take_warnings(), [("default/web".into(), Reason::UnsupportedAddress)]);
+}
+
+#[test]
+fn a_service_cannot_fill_the_map_of_ipv6_addresses_or_name_the_hash_of_one() {
+    let mut cluster = dual_stack();
+    let hash = frontend_address("2001:db8::1".parse().unwrap());
+    let ips: Vec<String> = (1..100).map(|n| format!("2001:db8:1::{n}")).chain([hash.to_string()]).collect();
+    cluster.put([web(&CLUSTER_IPS, json!({ "externalIPs": ips }))]);
+    assert_eq!(cluster.desired().host.dedicated6.len(), 64);
+    assert!(!cluster.has(FrontendKey::External { ip: hash, protocol: TCP, port: 80 }));
+    assert_eq!(cluster.take_warnings(), [(); 2].map(|()| ("default/web".to_owned(), Reason::UnsupportedAddress)));
+}

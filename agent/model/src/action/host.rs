@@ -76,6 +76,11 @@ pub struct HostConfig {
 }
 
 impl HostConfig {
+    /// The overlay and VIP pools that IPv4 packets can address.
+    pub fn ipv4_pools(&self) -> impl Iterator<Item = Ipv4Network> {
+        self.overlay_pools.iter().chain(&self.vip_pools).copied().filter(|pool| !is_ipv6_only_vip(pool.network()))
+    }
+
     /// See [`masquerade_address`].
     pub fn masquerade_ip(&self) -> Option<Ipv4Addr> {
         self.blocks.first().map(masquerade_address)
@@ -129,6 +134,12 @@ impl Protection {
 /// The address in a fleet's IPv6 prefix that stands for an overlay address or VIP.
 pub fn in_prefix(prefix: Ipv6Addr, ip: Ipv4Addr) -> Ipv6Addr {
     Ipv6Addr::from_bits(prefix.to_bits() | u128::from(ip.to_bits()))
+}
+
+/// Whether a VIP is only the last 32 bits of an IPv6 address. These lie in 0.0.0.0/8, which must get no kernel route:
+/// Kubernetes takes any route to 0.0.0.0 for the default route.
+pub fn is_ipv6_only_vip(ip: Ipv4Addr) -> bool {
+    ip.octets()[0] == 0
 }
 
 /// What stands for an address in a frontend's key and in its `host_ip`. An IPv4 address stands for itself.

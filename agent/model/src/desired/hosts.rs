@@ -109,7 +109,7 @@ pub(super) fn routes(
 ) -> BTreeMap<Ipv4Network, Route> {
     let mut routes = BTreeMap::new();
     routes.extend(host.overlay_pools.iter().map(|pool| (*pool, Route::Pool)));
-    routes.extend(host.vip_pools.iter().map(|pool| (*pool, Route::Vip)));
+    routes.extend(host.vip_pools.iter().flat_map(|pool| without_unspecified(*pool)).map(|part| (part, Route::Vip)));
     for CheckedNode { node, blocks, .. } in nodes.values() {
         let block = Route::Block { node_id: node.id, underlay_ip: node.underlay_ip };
         routes.extend(blocks.iter().map(|prefix| (*prefix, block)));
@@ -128,6 +128,15 @@ pub(super) fn routes(
     routes.extend(external_ips.iter().map(|ip| (Ipv4Network::from(*ip), Route::External)));
     routes.insert(Ipv4Network::from(host.dns_ip), Route::Dns);
     routes
+}
+
+/// DHCP clients send from 0.0.0.0, and uplinks drop packets whose source has a route inside.
+fn without_unspecified(pool: Ipv4Network) -> Vec<Ipv4Network> {
+    if !pool.network().is_unspecified() {
+        return vec![pool];
+    }
+    let upper_half = |len_bits: u8| Ipv4Network::new(Ipv4Addr::from_bits(1 << (32 - len_bits)), len_bits).ok();
+    (pool.prefix() + 1..=32).filter_map(upper_half).collect()
 }
 
 pub(super) fn peers(host: &HostConfig, nodes: &BTreeMap<u16, CheckedNode>) -> BTreeMap<u16, Node> {

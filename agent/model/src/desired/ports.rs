@@ -10,6 +10,9 @@ use crate::shelf::Shelf;
 /// Frontends on host addresses come last in the order of keys.
 pub(super) const FIRST: FrontendKey = FrontendKey::Published { protocol: 0, port: 0 };
 
+/// Half of map HOSTS6. If that were full, no host setting could be applied.
+const DEDICATED6_MAX: usize = 8192;
+
 /// Returns `host` with the port lists that follow from `frontends`.
 pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Frontend>) -> HostConfig {
     let all = || frontends.keys_from(&FIRST).filter_map(|key| frontends.get(key));
@@ -25,7 +28,12 @@ pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Fronte
         firewalled: ports(&|one| one.settings.host_firewall && at_address(one).is_none()),
         firewalled_at: all().filter(|one| one.settings.host_firewall).filter_map(at_address).collect(),
         relayed: ports(&|one| !one.settings.host_firewall && one.settings.host_ip.is_none()),
-        dedicated6: all().filter_map(|one| one.settings.dedicated6).collect::<BTreeSet<_>>().into_iter().collect(),
+        dedicated6: all()
+            .filter_map(|one| one.settings.dedicated6)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .take(DEDICATED6_MAX)
+            .collect(),
         ..host
     }
 }

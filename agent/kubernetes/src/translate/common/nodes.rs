@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnetwork::Ipv4Network;
 use remuda_abi::route::NODE_ID_MAX;
+use remuda_agent_model::action::frontend_address;
 use remuda_agent_model::attachment::endpoint_id;
 use remuda_agent_model::desired::first_address;
 use remuda_api::assignment;
@@ -65,6 +66,15 @@ impl Topology {
     /// The node that has this address on an interface or in front of it.
     pub(crate) fn of_address(&self, ip: impl Into<IpAddr>) -> Option<u32> {
         self.addresses.get(&ip.into()).copied()
+    }
+
+    /// Whether the dataplane, which knows an IPv6 frontend by a hash in 248.0.0.0/5, could take `ip` for another address.
+    pub(crate) fn is_ambiguous(&self, ip: IpAddr) -> bool {
+        let has_same_hash = |other: &IpAddr| frontend_address(*other) == frontend_address(ip);
+        match ip {
+            IpAddr::V4(ip) => self.prefix.is_some() && ip.octets()[0] >= 248,
+            IpAddr::V6(_) => self.of_address(ip).is_none() && self.addresses.keys().any(has_same_hash),
+        }
     }
 
     /// Adds a node, unless an earlier one has its ID or a part of its block.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnetwork::IpNetwork;
-use remuda_agent_model::action::frontend_address;
+use remuda_agent_model::action::{frontend_address, is_ipv6_only_vip};
 
 use crate::objects::Service;
 use crate::translate::common::Context;
@@ -14,6 +14,9 @@ use crate::translate::common::prefix::short;
 
 /// A range that contains no client.
 const NO_CLIENT: &str = "0.0.0.0/32";
+
+/// The IPv6 addresses of one Service that are no node's. All Services share one map for them.
+const DEDICATED6_MAX: usize = 64;
 
 /// A port that is reached from outside the cluster.
 pub(super) struct Outside {
@@ -45,8 +48,7 @@ impl Frontends {
             return found;
         }
         for ip in found.of_served_families("cluster IP", &service.cluster_ips, at) {
-            // The short forms of IPv6 cluster IPs, and nothing else, start with a zero.
-            let is_of_family = |short: &Ipv4Addr| (short.octets()[0] == 0) == ip.is_ipv6();
+            let is_of_family = |short: &Ipv4Addr| is_ipv6_only_vip(*short) == ip.is_ipv6() && !short.is_unspecified();
             match short(at.topology.prefix, ip)
                 .filter(|short| at.topology.is_service_address(*short))
                 .filter(is_of_family)
@@ -101,7 +103,7 @@ impl Frontends {
 
     /// Each with whether it is a load balancer's.
     fn external_ips(&mut self, service: &Service, at: Context) -> Vec<(IpAddr, bool)> {
-        let mut usable = Vec::new();
+        let (mut usable, mut dedicated6_count) = (Vec::new(), 0);
         for (what, ips, is_balancer) in
             [("load balancer IP", &service.balancer_ips, true), ("external IP", &service.external_ips, false)]
         {
@@ -113,7 +115,14 @@ impl Frontends {
                     let message = format!("{what} {ip} is ignored: it is reserved, or in the cluster or service CIDR");
                     self.findings.push((Reason::UnsupportedAddress, message));
                 } else {
-                    usable.push((ip, is_balancer));
+                    let is_dedicated6 = ip.is_ipv6() && at.topology.of_address(ip).is_none();
+                    dedicated6_count += usize::from(is_dedicated6);
+                    if is_dedicated6 && dedicated6_count > DEDICATED6_MAX {
+                        let message = format!("only the first {DEDICATED6_MAX} external IPv6 addresses are served");
+                        self.findings.push((Reason::UnsupportedAddress, message));
+                    } else {
+                        usable.push((ip, is_balancer));
+                    }
                 }
             }
         }
@@ -137,7 +146,7 @@ fn is_reserved(ip: IpAddr, at: Context) -> bool {
             v6.is_unicast_link_local() || v6.segments()[0] == 0 || short(at.topology.prefix, ip).is_some()
         }
     };
-    is_inside || ip.is_unspecified() || ip.is_loopback() || ip.is_multicast()
+    is_inside || at.topology.is_ambiguous(ip) || ip.is_unspecified() || ip.is_loopback() || ip.is_multicast()
 }
 
 /// The clients of a node port. The dataplane serves it in both families, and a single-stack Service must not be.
