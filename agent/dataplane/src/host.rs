@@ -262,8 +262,7 @@ pub(crate) fn socket_endpoint(config: &HostConfig, endpoint_id: u32, flags: u32)
 /// Where addresses are that only exist inside; [`HOST_MORE_POOLS`] if there are more than fit.
 fn inside(config: &HostConfig) -> ([Pool; POOLS], u16) {
     let mut pools = [Pool::default(); POOLS];
-    let networks = config.overlay_pools.iter().chain(&config.vip_pools).copied();
-    let all: Vec<_> = networks.chain([Ipv4Network::from(config.dns_ip)]).collect();
+    let all: Vec<_> = config.ipv4_pools().chain([Ipv4Network::from(config.dns_ip)]).collect();
     for (pool, network) in pools.iter_mut().zip(&all) {
         *pool = Pool { net_be: be(network.network()), mask_be: be(network.mask()) };
     }
