@@ -312,6 +312,7 @@ impl Pair {
             firewalled: Vec::new(),
             firewalled_at: Vec::new(),
             relayed: Vec::new(),
+            udp_host_ports: Vec::new(),
             prefix6: self.prefix6,
             hosts6: match self.prefix6 {
                 Some(_) => [1, 2].map(|of| (underlay6(of), self.node_id(of))).to_vec(),

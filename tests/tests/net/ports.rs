@@ -1,6 +1,6 @@
 //! Published ports together with the host's own stack: its firewall, its sockets, Docker's bridges and outbound NAT.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
@@ -99,13 +99,33 @@ fn udp_sockets_that_connect_to_an_empty_service_reach_its_first_backend() -> Res
     let sockets = ways.map(|(namespace, to)| (connect(namespace, to).unwrap(), format!("{namespace} to {to:?}")));
     for (socket, way) in &sockets {
         let error = server_of(socket).unwrap_err().downcast::<std::io::Error>()?;
-        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused, "{way}");
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused, "{way}");
     }
     set(&[backend_id(2, 1)])?;
     for ((socket, way), (_, (ip, port))) in sockets.iter().zip(ways) {
         assert_eq!(server_of(socket)?, "h2c1", "{way}");
         assert_eq!(socket.peer_addr()?, SocketAddr::new(ip.parse()?, port));
     }
+    Ok(())
+}
+
+#[test]
+fn a_udp_socket_of_the_host_follows_a_host_port_that_is_newer_than_the_socket() -> Result<()> {
+    let pair = Pair::new(138)?;
+    pair.up()?;
+    let _mirror = mirror(&pair, 1, 1)?;
+    // The refused datagram leaves a conntrack entry without a translation.
+    let socket = connect(&pair.host(1), ("192.0.2.1", 8125))?;
+    assert_eq!(server_of(&socket).unwrap_err().downcast::<std::io::Error>()?.kind(), ErrorKind::ConnectionRefused);
+
+    let key = FrontendKey::HostPort { protocol: 17, port: 8125 };
+    let config = HostConfig { published: vec![(17, 8125)], udp_host_ports: vec![8125], ..pair.config(1) };
+    pair.apply(1, &[Action::SetHost(config), frontend(key, HOST_PORT_ID | 70, TARGET, &[backend_id(1, 1)])])?;
+    assert_eq!(server_of(&socket)?, "h1c1");
+
+    pair.apply(1, &[Action::SetHost(pair.config(1)), Action::RemoveFrontend(key)])?;
+    let _own = Mirror::start(&pair.host(1), "host", (underlay(1), 8125).into())?;
+    assert_eq!(server_of(&socket)?, "host");
     Ok(())
 }
 

@@ -106,6 +106,7 @@ mod tests {
             firewalled: vec![],
             firewalled_at: vec![],
             relayed: vec![],
+            udp_host_ports: vec![],
             prefix6: None,
             hosts6: vec![],
             external6: vec![],

@@ -40,7 +40,7 @@ pub(crate) fn snat_guard6(host: &HostConfig, prefix: &str) -> String {
 
 /// Complete chains, all named `ports_*`.
 pub(crate) fn chains(host: &HostConfig) -> String {
-    [snat_guard(host), relay(host), firewall(host)].concat()
+    [snat_guard(host), relay(host), early_sockets(host), firewall(host)].concat()
 }
 
 /// Drops the first packet of a flow for which the kernel picked an intercepted port. Its conntrack entry is not confirmed
@@ -73,6 +73,20 @@ fn relay(host: &HostConfig) -> String {
     let snat = format!("  ip daddr {RELAY} ct status dnat snat to {source}\n");
     chain("ports_dnat", "nat hook prerouting priority -99", &dnat)
         + &chain("ports_relay", "nat hook postrouting priority 99", &snat)
+}
+
+/// Leads the host's UDP sockets that were connected before a host port existed, which no socket hook translated, to the
+/// relay address. Other published ports can have a backend at the same address and port, which the relay cannot reach.
+fn early_sockets(host: &HostConfig) -> String {
+    if host.udp_host_ports.is_empty() || host.frontend_ips.is_empty() {
+        return String::new();
+    }
+    let (addresses, ports) = (set(&host.frontend_ips), set(&host.udp_host_ports));
+    chain(
+        "ports_output",
+        "nat hook output priority -99",
+        &format!("  ip daddr {addresses} udp dport {ports} dnat to {RELAY}\n"),
+    )
 }
 
 /// Hands the packets that every input chain has accepted back to the programs, through `remuda0`.

@@ -48,6 +48,9 @@ pub struct HostConfig {
     /// The published ports that plain Docker containers may reach.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub relayed: Vec<(u8, u16)>,
+    /// The UDP ports among `relayed` that lead to one container of this host, sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub udp_host_ports: Vec<u16>,
     /// The fleet's IPv6 prefix (/96), in which an address ends with the overlay address or VIP it stands for; None = the
     /// fleet has no IPv6.
     #[serde(default)]

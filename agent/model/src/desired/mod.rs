@@ -309,6 +309,7 @@ fn host(
         firewalled: Vec::new(),
         firewalled_at: Vec::new(),
         relayed: Vec::new(),
+        udp_host_ports: Vec::new(),
         prefix6: None,
         hosts6: Vec::new(),
         external6: Vec::new(),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnetwork::Ipv4Network;
+use remuda_abi::addr::PROTO_UDP;
 
 use crate::action::{Frontend, FrontendKey, HostConfig, Route};
 use crate::shelf::Shelf;
@@ -23,11 +24,17 @@ pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Fronte
         FrontendKey::External { ip, protocol, port } => Some((ip, protocol, port)),
         _ => None,
     };
+    let is_relayed = |one: &Frontend| !one.settings.host_firewall && one.settings.host_ip.is_none();
+    let udp_host_port = |one: &Frontend| match one.key {
+        FrontendKey::HostPort { protocol: PROTO_UDP, port } if is_relayed(one) => Some(port),
+        _ => None,
+    };
     HostConfig {
         published: ports(&|_| true),
         firewalled: ports(&|one| one.settings.host_firewall && at_address(one).is_none()),
         firewalled_at: all().filter(|one| one.settings.host_firewall).filter_map(at_address).collect(),
-        relayed: ports(&|one| !one.settings.host_firewall && one.settings.host_ip.is_none()),
+        relayed: ports(&is_relayed),
+        udp_host_ports: all().filter_map(udp_host_port).collect(),
         dedicated6: all()
             .filter_map(|one| one.settings.dedicated6)
             .collect::<BTreeSet<_>>()
