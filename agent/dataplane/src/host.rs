@@ -58,7 +58,8 @@ const IP_FORWARD: &str = "net/ipv4/ip_forward";
 
 /// Makes the host what `config` says; running it again repairs whatever is missing.
 pub(crate) fn apply(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelError> {
-    let previous = kernel.record.host.take();
+    let previous_ports = kernel.record.host.take().map(|previous| previous.udp_host_ports);
+    kernel.record.tracked_host_ports.get_or_insert(previous_ports.unwrap_or_default());
     kernel.record.set(IP_FORWARD, "1")?;
     let hooks = uplinks::current(kernel, config)?;
     host6::forward(kernel, config, hooks.names())?;
@@ -73,19 +74,20 @@ pub(crate) fn apply(kernel: &mut HostState, config: &HostConfig) -> Result<(), K
     kernel.record.firewall.apply(&hooks.tables())?;
     // After the rules, because netfilter translates a connection only at its first packet.
     clients::set_routed(kernel.maps, &routed_clients(config))?;
-    retranslate(previous.as_ref().map_or(&[], |previous| &previous.udp_host_ports), config);
+    retranslate(kernel.record.tracked_host_ports.get_or_insert_default(), config);
     kernel.record.host = Some(config.clone());
     kernel.record.save()
 }
 
 /// A socket that keeps sending keeps its conntrack entry, so it would never notice that a host port has come or gone.
-fn retranslate(previous_ports: &[u16], config: &HostConfig) {
-    if previous_ports == config.udp_host_ports {
+fn retranslate(tracked_ports: &mut Vec<u16>, config: &HostConfig) {
+    if *tracked_ports == config.udp_host_ports {
         return;
     }
-    let has_changed = |port: u16| previous_ports.contains(&port) != config.udp_host_ports.contains(&port);
-    if let Err(error) = netfilter::forget_udp(|to| has_changed(to.port()) && config.frontend_ips.contains(to.ip())) {
-        tracing::warn!(%error, "cannot delete conntrack entries; connected UDP sockets of this host may miss a host port");
+    let has_changed = |port: u16| tracked_ports.contains(&port) != config.udp_host_ports.contains(&port);
+    match netfilter::forget_udp(|to| has_changed(to.port()) && config.frontend_ips.contains(to.ip())) {
+        Ok(()) => tracked_ports.clone_from(&config.udp_host_ports),
+        Err(error) => tracing::warn!(%error, "cannot delete conntrack entries; UDP sockets may miss a host port"),
     }
 }
 

@@ -46,6 +46,9 @@ pub(crate) struct Record {
     /// Indexes of optional interfaces that rejected the programs.
     #[serde(skip)]
     pub(crate) unhookable: BTreeSet<u32>,
+    /// The UDP host ports that netfilter's conntrack entries agree with. `None` means those of `host`.
+    #[serde(skip)]
+    pub(crate) tracked_host_ports: Option<Vec<u16>>,
     /// `ip_local_reserved_ports` as it was when it last contained our ports.
     #[serde(skip)]
     reserved_list: Option<String>,

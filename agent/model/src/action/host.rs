@@ -48,7 +48,7 @@ pub struct HostConfig {
     /// The published ports that plain Docker containers may reach.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub relayed: Vec<(u8, u16)>,
-    /// The UDP ports among `relayed` that lead to one container of this host, sorted.
+    /// The UDP ports among `relayed` that lead to one container of this host at all its addresses, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub udp_host_ports: Vec<u16>,
     /// The fleet's IPv6 prefix (/96), in which an address ends with the overlay address or VIP it stands for; None = the

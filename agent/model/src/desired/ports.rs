@@ -26,7 +26,7 @@ pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Fronte
     };
     let is_relayed = |one: &Frontend| !one.settings.host_firewall && one.settings.host_ip.is_none();
     let udp_host_port = |one: &Frontend| match one.key {
-        FrontendKey::HostPort { protocol: PROTO_UDP, port } if is_relayed(one) => Some(port),
+        FrontendKey::HostPort { protocol: PROTO_UDP, port } if is_relayed(one) && !one.by_port => Some(port),
         _ => None,
     };
     HostConfig {
@@ -64,8 +64,9 @@ pub(super) fn with_dedicated(
 /// Whether the two sets of frontends yield different port lists.
 pub(super) fn differ(one: &Shelf<FrontendKey, Frontend>, other: &Shelf<FrontendKey, Frontend>) -> bool {
     let summary = |frontends: &Shelf<FrontendKey, Frontend>| -> Vec<_> {
-        let settings =
-            |key| frontends.get(key).map(|f| (f.settings.host_firewall, f.settings.host_ip, f.settings.dedicated6));
+        let settings = |key| {
+            frontends.get(key).map(|f| (f.by_port, f.settings.host_firewall, f.settings.host_ip, f.settings.dedicated6))
+        };
         frontends.keys_from(&FIRST).map(|key| (*key, settings(key))).collect()
     };
     summary(one) != summary(other)
