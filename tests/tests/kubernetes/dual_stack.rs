@@ -26,6 +26,11 @@ fn connections_and_names(cluster: &Cluster) -> Result<()> {
     names::compare_table(cluster, &with_ips6(cluster, &fixture("dual-stack-names.txt")?)?)
 }
 
+/// On the reference cluster, these connections time out instead.
+fn an_empty_service_refuses(cluster: &Cluster) -> Result<()> {
+    services::compare_table(cluster, "target n1/client n2\ntcp/[fd00:96::604]:80 refused refused")
+}
+
 fn client_addresses(cluster: &Cluster) -> Result<()> {
     let targets = ["tcp/[fd00:211::11]:30061", "udp/[2001:db8:100::61]:81"];
     for (place, ip) in [("client", OUTSIDE_IP.to_owned()), ("n2/z", with_ips6(cluster, "{z}")?)] {
@@ -94,6 +99,7 @@ fn a_dual_stack_cluster_serves_both_families() {
         &["dualStack.enabled=true"],
         &[
             &connections_and_names,
+            &an_empty_service_refuses,
             &client_addresses,
             &pods_reach_the_outside_with_their_nodes_address,
             &nodes_keep_one_default_route,
