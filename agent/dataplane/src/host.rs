@@ -2,6 +2,7 @@
 //! settings, and what every program must know.
 
 pub(crate) mod cgroup;
+mod early_sockets;
 mod egress;
 pub(crate) mod endpoint;
 pub(crate) mod full_mtu;
@@ -39,7 +40,6 @@ use self::tunnel_port::claim_tunnel_port;
 use self::uplinks::Hooks;
 use crate::bpf::entries::be;
 use crate::bpf::maps::Raw;
-use crate::conntrack::netfilter;
 use crate::error::{Attempt, KernelError};
 use crate::firewall::{iptables, tables};
 use crate::lb::clients;
@@ -74,21 +74,9 @@ pub(crate) fn apply(kernel: &mut HostState, config: &HostConfig) -> Result<(), K
     kernel.record.firewall.apply(&hooks.tables())?;
     // After the rules, because netfilter translates a connection only at its first packet.
     clients::set_routed(kernel.maps, &routed_clients(config))?;
-    retranslate(kernel.record.tracked_host_ports.get_or_insert_default(), config);
+    early_sockets::retranslate(kernel.record.tracked_host_ports.get_or_insert_default(), config);
     kernel.record.host = Some(config.clone());
     kernel.record.save()
-}
-
-/// A socket that keeps sending keeps its conntrack entry, so it would never notice that a host port has come or gone.
-fn retranslate(tracked_ports: &mut Vec<u16>, config: &HostConfig) {
-    if *tracked_ports == config.udp_host_ports {
-        return;
-    }
-    let has_changed = |port: u16| tracked_ports.contains(&port) != config.udp_host_ports.contains(&port);
-    match netfilter::forget_udp(|to| has_changed(to.port()) && config.frontend_ips.contains(to.ip())) {
-        Ok(()) => tracked_ports.clone_from(&config.udp_host_ports),
-        Err(error) => tracing::warn!(%error, "cannot delete conntrack entries; UDP sockets may miss a host port"),
-    }
 }
 
 fn routed_clients(config: &HostConfig) -> Vec<IpNetwork> {
