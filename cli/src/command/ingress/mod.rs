@@ -1,5 +1,6 @@
 //! Commands for the built-in HTTP ingress.
 
+mod acme;
 pub mod cert;
 pub mod routes;
 pub mod switch;

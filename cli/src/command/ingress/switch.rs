@@ -1,24 +1,21 @@
 //! `remuda ingress enable|disable|status`.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use remuda_api::ingress::{AcmeSettings, IngressEnable, IngressSettings, IngressStatus, STACK};
+use remuda_api::ingress::{IngressEnable, IngressSettings, IngressStatus, STACK};
 use reqwest::Method;
 
+use super::acme::{self, AcmeArgs};
 use super::routes;
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
-use crate::common::failure::{Context, Failure, Outcome};
+use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::converge::{Aim, DEFAULT_TIMEOUT, Goal, converge};
 use crate::follow::progress::{Scope, Want};
 use crate::output::confirm::{Confirm, Impact};
 use crate::output::listing::{Format, OutputArgs, json, out, outln};
-
-const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
-const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 
 pub const EXAMPLES: &str = "Examples:
   remuda ingress enable --acme-email ops@example.com
@@ -61,18 +58,8 @@ pub struct EnableArgs {
     /// Port for HTTPS [default: 443]
     #[arg(long, value_name = "PORT")]
     https_port: Option<u16>,
-    /// Order certificates by ACME with this contact address, and accept the authority's terms of service
-    #[arg(long, value_name = "EMAIL")]
-    acme_email: Option<String>,
-    /// ACME directory: a URL, `letsencrypt` or `letsencrypt-staging` [default with --acme-email: letsencrypt]
-    #[arg(long, value_name = "URL")]
-    acme_directory: Option<String>,
-    /// CA certificates for the directory's own HTTPS server, in PEM format [default: those of the server's system]
-    #[arg(long, value_name = "FILE", requires = "acme_directory")]
-    acme_ca: Option<PathBuf>,
-    /// Stop ordering and renewing certificates
-    #[arg(long, conflicts_with_all = ["acme_email", "acme_directory"])]
-    no_acme: bool,
+    #[command(flatten)]
+    acme: AcmeArgs,
     /// Keep the forwarding headers of clients in this range, such as a load balancer; can be repeated
     #[arg(long, value_name = "CIDR")]
     trusted_proxy: Vec<String>,
@@ -157,22 +144,7 @@ fn settings(args: &EnableArgs, current: IngressSettings) -> Result<IngressSettin
     if !args.trusted_proxy.is_empty() {
         settings.trusted_proxies.clone_from(&args.trusted_proxy);
     }
-    settings.acme = settings.acme.take().filter(|_| !args.no_acme);
-    if args.acme_email.is_some() || args.acme_directory.is_some() {
-        let acme =
-            settings.acme.get_or_insert(AcmeSettings { directory: LETS_ENCRYPT.into(), ..AcmeSettings::default() });
-        acme.email = args.acme_email.clone().or(acme.email.take());
-        if let Some(directory) = args.acme_directory.as_deref() {
-            acme.directory = match directory {
-                "letsencrypt" => LETS_ENCRYPT,
-                "letsencrypt-staging" => LETS_ENCRYPT_STAGING,
-                url => url,
-            }
-            .into();
-            let read = |path: &PathBuf| std::fs::read_to_string(path).cannot(format!("read {}", path.display()));
-            acme.ca_pem = args.acme_ca.as_ref().map(read).transpose()?;
-        }
-    }
+    settings.acme = acme::settings(&args.acme, settings.acme.take())?;
     Ok(settings)
 }
 
