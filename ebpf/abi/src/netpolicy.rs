@@ -191,7 +191,7 @@ pub struct PolicyFlow {
     pub epoch: u32,
     /// The monotonic clock at its last packet, in units of 2^30 ns.
     pub seen_tick: u32,
-    /// [`FLOW_SECOND_IS_CLIENT`], [`FLOW_PUBLISHED`].
+    /// [`FLOW_SECOND_IS_CLIENT`], [`FLOW_PUBLISHED`], [`FLOW_HOST_SOCKET`].
     pub flags: u32,
 }
 plain!(PolicyFlow = 12 / 4);
@@ -199,6 +199,8 @@ plain!(PolicyFlow = 12 / 4);
 pub const FLOW_SECOND_IS_CLIENT: u32 = 1;
 /// The client dialled a published port.
 pub const FLOW_PUBLISHED: u32 = 2;
+/// The client is a TCP socket of this host, whatever source address netfilter has given it. The cache omits this flag.
+pub const FLOW_HOST_SOCKET: u32 = 4;
 /// After this idle time (three minutes), replies no longer pass. TCP has no limit, because each SYN is evaluated.
 pub const FLOW_IDLE_TICKS: u32 = 168;
 

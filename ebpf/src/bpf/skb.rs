@@ -342,6 +342,10 @@ impl Hook for Skb {
         sock_tuple::tcp_socket(self.0, at)
     }
     #[inline(always)]
+    fn has_sending_socket(&self) -> bool {
+        sock_tuple::has_sending_socket(self.0)
+    }
+    #[inline(always)]
     fn is_udp_connected(&mut self, at: &SocketTuple) -> bool {
         sock_tuple::is_udp_connected(self.0, at)
     }

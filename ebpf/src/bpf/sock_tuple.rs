@@ -1,7 +1,7 @@
 //! Socket look-ups from a tc program.
 
 use aya_ebpf::{
-    bindings::{__sk_buff, bpf_sock_tuple},
+    bindings::{__sk_buff, BPF_TCP_CLOSE, bpf_sock_tuple},
     helpers::generated::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp, bpf_tcp_sock},
 };
 use core::mem::MaybeUninit;
@@ -75,4 +75,14 @@ pub fn is_udp_connected(skb: *mut __sk_buff, at: &SocketTuple) -> bool {
     // SAFETY: found above, released once.
     unsafe { bpf_sk_release(sk.cast()) };
     port_be != 0
+}
+
+/// See [`remuda_ebpf::hook::Hook::has_sending_socket`]. The packet socket that replays other clients' SYNs is never connected.
+#[inline(always)]
+pub fn has_sending_socket(skb: *mut __sk_buff) -> bool {
+    // SAFETY: a live context, whose socket lives as long as the packet.
+    unsafe {
+        let sk = (*skb).__bindgen_anon_2.sk;
+        !sk.is_null() && (*sk).state != BPF_TCP_CLOSE
+    }
 }

@@ -10,7 +10,7 @@ use crate::{
     },
     packet::{
         hook::Hook,
-        parse::Flow,
+        parse::{self, Flow},
         verdict::{Stop, Verdict},
         width::Width,
     },
@@ -20,9 +20,10 @@ use remuda_abi::{
     addr::PROTO_TCP,
     connection::EPHEMERAL_PORT_FIRST,
     counter::{Counter, DropReason},
+    endpoint::ENDPOINT_HOST,
     flow::{FlowKey, KEY_ORIGINAL},
     host::Host,
-    netpolicy::{ACTION_AUDIT, FLOW_PUBLISHED, FLOW_SECOND_IS_CLIENT, PolicyFlow},
+    netpolicy::{ACTION_AUDIT, FLOW_HOST_SOCKET, FLOW_PUBLISHED, FLOW_SECOND_IS_CLIENT, PolicyFlow},
 };
 
 /// The kernel's numbers of the TCP states in which no peer has accepted the socket's connection.
@@ -47,9 +48,18 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
         && let Some(entry) = PolicyFlows::<W>::policy_flow(t, &key)
         && flow::is_alive(&entry, flow.ip.proto, now_tick)
     {
+        if entry.flags & FLOW_HOST_SOCKET != 0 {
+            flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags: entry.flags });
+            return pass::<W, H>(p, 0);
+        }
         is_known = true;
         is_reply = entry.flags & FLOW_SECOND_IS_CLIENT != side;
         is_published = entry.flags & FLOW_PUBLISHED != 0;
+    }
+    // VERIFIER: these flows leave early. A flag that lived through the rules would double the work before Linux 7.
+    if is_from_host_socket(p, t, &flow, !is_known & (is_opening | is_from_client(&flow))) {
+        flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags: side | FLOW_HOST_SOCKET });
+        return pass::<W, H>(p, 0);
     }
     // The entry of an open connection was evicted, or the connection is older than the policy.
     let is_lost = !is_known & !is_opening & (flow.ip.proto == PROTO_TCP);
@@ -84,6 +94,19 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
         }
     }
     pass::<W, H>(p, label(&outcome, is_reply))
+}
+
+/// Whether a TCP client on this host sends to one of its containers, which no rule restricts. The source address does not
+/// tell if a netfilter rule has replaced it.
+///
+/// Other protocols are left out: they have no handshake, so a forwarded client could take over their flow with its ports.
+#[inline(always)]
+fn is_from_host_socket<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, flow: &Flow<W>, is_client: bool) -> bool {
+    let is_client = u32::from(is_client & (flow.ip.proto == PROTO_TCP));
+    p.note() & (ACTION_MASK | PUBLISHED) == handoff::TO_ENDPOINT
+        && t.endpoint(p.ifindex()).is_some_and(|from| from.flags & ENDPOINT_HOST != 0)
+        && p.has_sending_socket()
+        && parse::opaque(p, is_client) != 0
 }
 
 #[inline(always)]

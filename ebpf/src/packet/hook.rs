@@ -95,6 +95,11 @@ pub trait Hook: Bytes {
     fn tcp_socket(&mut self, _at: &SocketTuple) -> TcpSocket {
         TcpSocket::default()
     }
+    /// Whether the packet still belongs to the connected socket that sent it. A packet that the kernel has forwarded has none.
+    #[inline(always)]
+    fn has_sending_socket(&self) -> bool {
+        false
+    }
     /// Is there a UDP socket connected to exactly this client?
     #[inline(always)]
     fn is_udp_connected(&mut self, _at: &SocketTuple) -> bool {

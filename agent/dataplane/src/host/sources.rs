@@ -31,29 +31,45 @@ pub(super) fn assign(netlink: &mut Netlink, device: u32, config: &HostConfig) ->
     config.masquerade_ip().map_or(Ok(()), |ip| netlink.add_address_with_peer(device, ip, GATEWAY))
 }
 
-/// The chain for the IPv4 table.
+/// The chains for the IPv4 table.
 pub(super) fn chain4(host: &HostConfig) -> String {
     let own: Vec<IpAddr> = host.frontend_ips.iter().chain([&host.underlay_ip]).map(|ip| (*ip).into()).collect();
     let blocks: Vec<String> = host.blocks.iter().map(ToString::to_string).collect();
-    let mut rules = own_rules("ip", &own, &blocks, host.overlay_ip.into());
-    let pools: Vec<_> = host.ipv4_pools().collect();
+    let (pools, mut routed) = (host.ipv4_pools().collect::<Vec<_>>(), String::new());
     if let Some(routed_ip) = host.routed_ip().filter(|_| !pools.is_empty()) {
         // One rule for each, because the members of a set may not overlap.
         for range in &host.routed_clients {
-            rules += &format!("  ip saddr {range} ip daddr {} snat to {routed_ip}\n", set(&pools));
+            routed += &format!("  ip saddr {range} ip daddr {} snat to {routed_ip}\n", set(&pools));
         }
     }
-    source_chain(&rules)
+    chains("ip", &own, &blocks, host.overlay_ip.into(), &routed)
 }
 
-/// The chain for the IPv6 table. It is empty if the fleet has no IPv6.
+/// The chains for the IPv6 table. They are empty if the fleet has no IPv6.
 pub(super) fn chain6(host: &HostConfig) -> String {
     let Some(prefix) = host.prefix6 else { return String::new() };
     let own: Vec<IpAddr> =
         host.hosts6.iter().filter(|(_, id)| *id == host.node_id).map(|(ip, _)| (*ip).into()).collect();
     let blocks =
         host.blocks.iter().map(|block| format!("{}/{}", in_prefix(prefix, block.network()), block.prefix() + 96));
-    source_chain(&own_rules("ip6", &own, &blocks.collect::<Vec<_>>(), in_prefix(prefix, host.overlay_ip).into()))
+    chains("ip6", &own, &blocks.collect::<Vec<_>>(), in_prefix(prefix, host.overlay_ip).into(), "")
+}
+
+/// The first chain that translates a connection decides, so `sources` precedes the usual priority of 100.
+///
+/// The host's TCP connections to its own containers wait for `sources_last`, so that another rule can choose their
+/// source, as Istio's does for probes. Network policy recognises them by their socket.
+fn chains(family: &str, own: &[IpAddr], blocks: &[String], overlay_ip: IpAddr, routed: &str) -> String {
+    let nat = |name, priority: i32, rules: &str| {
+        let hook = format!("nat hook postrouting priority {priority}");
+        chain(name, &hook, &format!("  oifname != {HOST_DEVICE:?} accept\n{rules}"))
+    };
+    let own = own_rules(family, own, blocks, overlay_ip);
+    let mut deferred = String::new();
+    if !blocks.is_empty() {
+        deferred = format!("  meta l4proto tcp {family} daddr {} fib saddr type local accept\n", set(blocks));
+    }
+    nat("sources", -150, &format!("{deferred}{own}{routed}")) + &nat("sources_last", 1000, &own)
 }
 
 /// The rules for the host's own processes. One that is bound to an address in `own` keeps it towards this host's
@@ -64,9 +80,4 @@ fn own_rules(family: &str, own: &[IpAddr], blocks: &[String], overlay_ip: IpAddr
         rules = format!("  {family} saddr {} {family} daddr {} snat to {family} saddr\n", set(own), set(blocks));
     }
     rules + &format!("  fib saddr type local snat to {overlay_ip}\n")
-}
-
-/// The first chain that translates a connection decides, so this one precedes the usual priority of 100.
-fn source_chain(rules: &str) -> String {
-    chain("sources", "nat hook postrouting priority -150", &format!("  oifname != {HOST_DEVICE:?} accept\n{rules}"))
 }

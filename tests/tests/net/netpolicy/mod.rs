@@ -1,5 +1,6 @@
 //! Network policy with real traffic, on hosts that read their assignments from files.
 
+mod host_sources;
 mod scale;
 
 use std::io::{Read, Write};
