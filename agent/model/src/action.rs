@@ -296,6 +296,8 @@ pub struct FrontendSettings {
     pub is_local: bool,
     /// It has backends, but only on other hosts, which some of its clients may not use. Those are dropped.
     pub is_elsewhere: bool,
+    /// One of its backends is in a host's own network or outside the fleet.
+    pub is_off_overlay: bool,
     /// Without a backend, clients wait for the service to start.
     pub wakes: bool,
 }

@@ -80,9 +80,11 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
             }
             return reject::<LOG>(Hook::Connect, e, proto, Address { ip_be, port_be, is_native });
         }
-        To::Backend { ip_be: real_ip_be, port_be: real_port_be, traffic, counted_id } => {
+        To::Backend { ip_be: real_ip_be, port_be: real_port_be, traffic, counted_id, is_off_overlay } => {
             let mut note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be };
+            // The `endpoint` program chooses again, and could choose a backend that it cannot reach from the host.
             if proto == PROTO_UDP
+                && !(is_off_overlay && e.flags & SOCKET_HOST != 0)
                 && let Some(frontend_ip_be) = datagram_peer(&Maps, e, meant_be, real_ip_be, bound_ip_be(c))
                 && leads_to_dialled(&Maps, e, frontend_ip_be, meant_be, port_be)
             {

@@ -15,7 +15,7 @@ use remuda_abi::{
     },
     admission::Budget,
     counter::DropReason,
-    frontend::{Backend, FRONTEND_DEDICATED, Frontend, Policy, backend_port_be},
+    frontend::{Backend, FRONTEND_DEDICATED, FRONTEND_OFF_OVERLAY, Frontend, Policy, backend_port_be},
     host::HOST_RESCUES,
     netpolicy::HOST_POLICY,
     route::RouteKind,
@@ -41,6 +41,8 @@ pub enum To {
         traffic: u32,
         /// The backend whose open connections this one is counted among; 0 = none's.
         counted_id: u32,
+        /// The frontend has [`FRONTEND_OFF_OVERLAY`].
+        is_off_overlay: bool,
     },
 }
 
@@ -83,10 +85,10 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
         return if is_dns { To::Leave } else { To::Refuse };
     }
     if ip_be == DOCKER_DNS_IP_BE && port_be == DNS_PORT.to_be() && e.flags & SOCKET_HOST == 0 {
-        return To::Backend { ip_be: DNS_IP_BE, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0 };
+        return fixed(DNS_IP_BE, port_be);
     }
     if ip_be == DNS_IP_BE && port_be == METADATA_PORT.to_be() && proto == PROTO_TCP {
-        return To::Backend { ip_be, port_be: METADATA_LISTEN_PORT.to_be(), traffic: NO_TRAFFIC_CELL, counted_id: 0 };
+        return fixed(ip_be, METADATA_LISTEN_PORT.to_be());
     }
     if !t.is_published(proto, u16::from_be(port_be)) {
         return To::Leave;
@@ -108,7 +110,7 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
             // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
             let is_asleep = f.list_count == 0 && f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0;
             if is_asleep && is_at_relay(&f) && e.flags & SOCKET_HOST != 0 && proto == remuda_abi::addr::PROTO_TCP {
-                return To::Backend { ip_be: RELAY_IP_BE, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0 };
+                return fixed(RELAY_IP_BE, port_be);
             }
             backend(t, e, &f, port_be, proto, choice)
         }
@@ -131,6 +133,12 @@ pub fn leads_to_dialled<T: Tables>(t: &T, e: &SocketEndpoint, peer_ip_be: u32, i
 
 /// The cell of a connection that belongs to no frontend. It is beyond the end of map TRAFFIC, so nothing is counted.
 const NO_TRAFFIC_CELL: u32 = u32::MAX;
+
+/// An address that is not the backend of a frontend.
+#[inline(always)]
+fn fixed(ip_be: u32, port_be: u16) -> To {
+    To::Backend { ip_be, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0, is_off_overlay: false }
+}
 
 /// The address that a UDP socket is connected to instead of `backend_ip_be`, which [`dial`] chose for `ip_be`.
 ///
@@ -214,7 +222,8 @@ fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, port_be: u16, pro
 
 #[inline(always)]
 fn at(f: &Frontend, b: &Backend, dialled_be: u16, counted_id: u32) -> To {
-    To::Backend { ip_be: b.ip_be, port_be: backend_port_be(f, b, dialled_be), traffic: f.traffic, counted_id }
+    let (port_be, is_off_overlay) = (backend_port_be(f, b, dialled_be), f.flags & FRONTEND_OFF_OVERLAY != 0);
+    To::Backend { ip_be: b.ip_be, port_be, traffic: f.traffic, counted_id, is_off_overlay }
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use aya::Pod;
 use aya::maps::IterableMap;
 use remuda_abi::frontend::{
     BACKEND_DRAINING, BACKEND_HOST_NETWORK, Backend as BackendValue, FRONTEND_BOUND, FRONTEND_BY_PORT, FRONTEND_DSR,
-    FRONTEND_ELSEWHERE, FRONTEND_FIREWALL, FRONTEND_HERE, FRONTEND_RANGES, Frontend as FrontendValue,
-    FrontendKey as KeyValue, OwnerKey, Policy,
+    FRONTEND_ELSEWHERE, FRONTEND_FIREWALL, FRONTEND_HERE, FRONTEND_OFF_OVERLAY, FRONTEND_RANGES,
+    Frontend as FrontendValue, FrontendKey as KeyValue, OwnerKey, Policy,
 };
 use remuda_agent_model::action::{Backend, Frontend, FrontendKey, FrontendSettings};
 
@@ -95,6 +95,7 @@ fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings)
             dedicated6: None,
             wakes: value.flags & remuda_abi::frontend::FRONTEND_WAKES != 0,
             is_elsewhere: value.flags & FRONTEND_ELSEWHERE != 0,
+            is_off_overlay: value.flags & FRONTEND_OFF_OVERLAY != 0,
             is_local: value.flags & FRONTEND_HERE != 0 && !matches!(key, FrontendKey::HostPort { .. }),
         },
     }

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use remuda_abi::frontend::{
     BACKEND_DRAINING, BACKEND_HOST_NETWORK, BACKEND_LOCAL, Backend as BackendValue, FRONTEND_BOUND, FRONTEND_BY_PORT,
-    FRONTEND_DEDICATED, FRONTEND_DSR, FRONTEND_ELSEWHERE, FRONTEND_FIREWALL, FRONTEND_HERE, FRONTEND_RANGES,
+    FRONTEND_DEDICATED, FRONTEND_DSR, FRONTEND_ELSEWHERE, FRONTEND_FIREWALL, FRONTEND_HERE, FRONTEND_OFF_OVERLAY,
+    FRONTEND_RANGES,
 };
 use remuda_agent_model::action::{Backend, Frontend, FrontendKey};
 
@@ -35,7 +36,8 @@ pub(super) fn flags_of(frontend: &Frontend) -> u16 {
     let firewall = if frontend.settings.host_firewall { FRONTEND_FIREWALL } else { 0 };
     let elsewhere = if frontend.settings.is_elsewhere { FRONTEND_ELSEWHERE } else { 0 };
     let wakes = if frontend.settings.wakes { remuda_abi::frontend::FRONTEND_WAKES } else { 0 };
-    wakes | by_port | dsr | ranges | here | bound | firewall | dedicated | elsewhere
+    let off_overlay = if frontend.settings.is_off_overlay { FRONTEND_OFF_OVERLAY } else { 0 };
+    wakes | off_overlay | by_port | dsr | ranges | here | bound | firewall | dedicated | elsewhere
 }
 
 /// The frontend with only the backends that outside clients reach.

@@ -29,6 +29,9 @@ pub(super) fn frontends(
         } else if endpoint.node_id == assignment.node_id {
             found.local.insert(endpoint.id, endpoint.is_running);
         }
+        if endpoint.node_id == 0 || endpoint.host_network {
+            found.off_overlay.insert(endpoint.id);
+        }
         if endpoint.weight != 0 {
             found.weights.insert(endpoint.id, endpoint.weight);
         }
@@ -137,6 +140,8 @@ struct Frontends {
     weights: BTreeMap<u32, u32>,
     /// The backends outside the fleet.
     foreign: BTreeSet<u32>,
+    /// Those, and the backends in a host's own network.
+    off_overlay: BTreeSet<u32>,
     /// This host's backends, and whether each runs.
     local: BTreeMap<u32, bool>,
     rings: BTreeMap<u32, FleetRing>,
@@ -334,6 +339,8 @@ impl Frontends {
             return;
         }
         frontend.id = addresses::free_id(frontend.id, |id| self.ids.contains(&id));
+        frontend.settings.is_off_overlay =
+            frontend.backends.iter().chain(&frontend.draining).any(|id| self.off_overlay.contains(id));
         super::weights::repeat(&mut frontend.backends, &self.weights);
         let (key, id) = (frontend.key, frontend.id);
         let has_own_id = !matches!(key, FrontendKey::VipPort { .. });

@@ -134,6 +134,8 @@ pub const FRONTEND_DEDICATED: u16 = 128;
 /// Only other hosts have backends. Clients that get none here are dropped and not rejected, so that a retransmission
 /// can reach another host.
 pub const FRONTEND_ELSEWHERE: u16 = 256;
+/// A backend is in a host's own network or outside the fleet. Per-packet translation does not lead there from a host.
+pub const FRONTEND_OFF_OVERLAY: u16 = 512;
 /// The service starts on demand. While it has no backend, its packets are dropped and not rejected, so that clients wait.
 pub const FRONTEND_WAKES: u16 = 1 << 14;
 /// Any of these flags sends a port's packets to [`crate::stage::Stage::UplinkGuarded`].

@@ -1,6 +1,6 @@
 //! The differences that `docs/guides/kubernetes/differences.md` lists and that the scenarios can show.
 
-use super::probes::{Frontend, NO_AFFINITY, Outcome, Probe, Request};
+use super::probes::{Frontend, Outcome, Probe, Request};
 use super::scenario::Kind;
 
 /// A probe with its two results.
@@ -13,10 +13,9 @@ pub struct Difference<'a> {
 type Rule = fn(&Difference) -> bool;
 
 /// Each with the name of its row.
-const ALLOWED: [(&str, Rule); 7] = [
+const ALLOWED: [(&str, Rule); 6] = [
     ("Unassigned cluster IP", unassigned_cluster_ip),
     ("Datagram from a node without a local endpoint", dropped_datagram),
-    ("UDP from a node to mixed endpoints", mixed_endpoints),
     ("PTR of an unnamed endpoint", unnamed_endpoint),
     ("PTR of an unused EndpointSlice", unused_slice),
     ("Name below an ExternalName", below_external_name),
@@ -46,17 +45,6 @@ fn dropped_datagram(Difference { probe, reference, remuda }: &Difference) -> boo
         && probe.scenario.is_internal_local
         && is(reference, "refused")
         && is(remuda, "timeout")
-}
-
-fn mixed_endpoints(Difference { probe, reference, remuda }: &Difference) -> bool {
-    let has_backend = |prefix| reference.iter().any(|backend| backend.starts_with(prefix));
-    let is_loss = |word: &String| word == "timeout" || word == NO_AFFINITY;
-    matches!(probe.request, Request::Connect(_, port) if port.protocol == "udp")
-        && probe.place == "n1"
-        && has_backend("host:")
-        && has_backend("p")
-        && remuda.contains("timeout")
-        && remuda.difference(reference).all(is_loss)
 }
 
 fn unnamed_endpoint(Difference { probe, reference, remuda }: &Difference) -> bool {

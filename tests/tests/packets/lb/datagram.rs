@@ -4,7 +4,7 @@ use super::socket::{TIMEOUT, at, attach, mapped, served_by};
 use crate::{frame::Ip, scratch::ip_batch, world::*};
 use remuda_abi::{
     addr::*,
-    frontend::{FRONTEND_BOUND, FrontendKey},
+    frontend::{FRONTEND_BOUND, FRONTEND_OFF_OVERLAY, FrontendKey},
     socket::SOCKET_HOST,
 };
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -52,6 +52,14 @@ fn the_hosts_connected_udp_socket_uses_the_relay_address_unless_it_has_another_s
     let _d = attach(SOCKET_HOST);
     reaches(&server(RELAY_OCTETS, AT_C1), "0.0.0.0:0", at(LOOPBACK, AT_C1));
     reaches(&server(C1, 53), "192.168.77.1:0", at(LOOPBACK, AT_C1));
+}
+
+#[test]
+fn the_hosts_udp_socket_is_connected_to_a_backend_if_the_frontend_has_one_outside_the_overlay() {
+    let mut d = attach(SOCKET_HOST);
+    d.model.frontends.values_mut().for_each(|frontend| frontend.flags |= FRONTEND_OFF_OVERLAY);
+    d.write_tables().unwrap();
+    reaches(&server(C1, 53), "0.0.0.0:0", at(LOOPBACK, AT_C1));
 }
 
 #[test]
