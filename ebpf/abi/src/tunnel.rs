@@ -22,6 +22,8 @@ pub const TUNNEL_MARK: u32 = 0x5245_4d55;
 /// skb mark of a reply to a container's outbound flow that netfilter translated before the uplink's program saw it, as
 /// br_netfilter does on a bridge: "REMR". The agent's nftables table sets it.
 pub const NAT_REPLY_MARK: u32 = 0x5245_4d52;
+/// skb mark of an outside client's packet for a backend outside the fleet: "REMO". The agent's nftables table masquerades it.
+pub const OUTSIDE_BACKEND_MARK: u32 = 0x5245_4d4f;
 
 /// The mark of a dropped frame that the agent sends again through `remuda0`. The frame is followed by the index of the
 /// interface at which it had arrived, as four bytes in network order.

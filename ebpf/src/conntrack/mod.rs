@@ -217,7 +217,7 @@ pub fn indexed<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> 
         client_port_be: original.client_port_be,
         local: NO_ENDPOINT,
     };
-    if to.ip_be != W::of_host(host) {
+    if !crate::lb::outside::is_behind_stack::<W, T>(t, host, to.ip_be) {
         let Some(local) = Addresses::<W>::local(t, host.vni, to.ip_be) else { return To::NOBODY };
         to.local = local;
     }

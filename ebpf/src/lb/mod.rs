@@ -2,6 +2,7 @@
 
 mod eject;
 pub(crate) mod guard;
+pub(crate) mod outside;
 pub mod policy;
 pub mod socket;
 pub mod source;

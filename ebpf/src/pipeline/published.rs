@@ -11,7 +11,7 @@ use crate::{
         client::{Client, Ingress, Sockets, flags_of},
     },
     icmp,
-    lb::{self, source},
+    lb::{self, outside, source},
     netpolicy::handoff,
     overlay::{
         delivery::to_endpoint,
@@ -77,12 +77,14 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
         previous: previous_mac(slot.previous_node_ids()),
         entropy: hash,
     };
-    if backend.ip_be == 0 || backend.flags & BACKEND_LOCAL != 0 {
+    if backend.node_id == 0 || backend.flags & BACKEND_LOCAL != 0 {
         let owner = match backend.ip_be {
             0 => To::NOBODY,
             _ => local_backend(t, host, flow, frontend, &backend)?,
         };
-        let mut next = next_owner(t, host, slot.previous_node_ids(), 0);
+        // The tunnel cannot name a backend outside the fleet, so a datagram that was handed on would not come back.
+        let is_final = backend.ip_be != 0 && outside::is_backend::<W>(&backend) && flow.ip.proto != PROTO_TCP;
+        let mut next = if is_final { Next::NOBODY } else { next_owner(t, host, slot.previous_node_ids(), 0) };
         next.merge_states(p, sockets);
         let ingress = Ingress { node_id: host.node_id, underlay_ip_be: host.node_underlay_ip_be };
         let (segment, has_others) = (parse::segment(p, flow)?, next.underlay_ip_be != 0);
@@ -118,6 +120,7 @@ fn local_backend<W: Width, T: TablesOf<W>>(
     backend: &Backend,
 ) -> Result<To<W>, DropReason> {
     let (ip_be, local) = match backend.flags & BACKEND_HOST_NETWORK {
+        0 if outside::is_backend::<W>(backend) => (W::of_backend(host, backend)?, NO_ENDPOINT),
         0 => (
             W::of_backend(host, backend)?,
             Addresses::<V4>::local(t, host.vni, backend.ip_be).ok_or(DropReason::BrokenFrontend)?,
@@ -292,6 +295,7 @@ fn serve<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, flow: &mut Flow<W>
     nat::rewrite(p, flow, &new)?;
     t.count(Counter::PublishedLocal);
     if to.local.ifindex == 0 {
+        outside::mark::<W, H, T>(p, t, to.ip_be);
         return Ok(Verdict::Next);
     }
     if t.host().is_some_and(handoff::restricts_outside) {
@@ -327,7 +331,7 @@ pub(crate) fn error_from_outside<W: Width, H: Hook, T: TablesOf<W>>(
         previous: previous_mac(slot.previous_node_ids()),
         entropy: hash,
     };
-    if backend.ip_be == 0 || backend.flags & BACKEND_LOCAL != 0 {
+    if backend.node_id == 0 || backend.flags & BACKEND_LOCAL != 0 {
         let to = conntrack::find(t, host, with);
         if to.ip_be != W::NONE {
             return serve_error(p, t, flow, with, &to);

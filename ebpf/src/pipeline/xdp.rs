@@ -296,6 +296,8 @@ fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
         Some(way) if way.holds(backend.node_id, now_tick) => way,
         // The agent leases next hops only for peers that are reached over IPv4.
         _ if tunnel6::is_on(host) => return no_way(t),
+        // The host's stack forwards packets for a backend outside the fleet.
+        _ if backend.node_id == 0 => return None,
         _ => {
             // VERIFIER: not kept as an Option, whose empty case LLVM fills from registers that were never written.
             let Some(way) = p.way(host.node_underlay_ip_be, backend.node_underlay_ip_be) else { return no_way(t) };

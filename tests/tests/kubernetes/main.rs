@@ -7,6 +7,7 @@ mod chart;
 mod differential;
 mod disruption;
 mod dual_stack;
+mod endpoints;
 mod etcd;
 mod names;
 mod paths;

@@ -1,7 +1,7 @@
 //! The short form: one cluster, and one pass over each subject.
 
 use crate::site::on_remuda;
-use crate::{balancers, chart, disruption, names, paths, policy, services, sidecar};
+use crate::{balancers, chart, disruption, endpoints, names, paths, policy, services, sidecar};
 
 #[test]
 fn the_chart_gives_a_cluster_its_network_services_and_names() {
@@ -14,6 +14,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &services::second_range,
             &services::http_endpoints,
             &services::unsupported_port_event,
+            &endpoints::outside,
             &sidecar::annotation,
             &paths::direct_server_return,
             &balancers::ejection,

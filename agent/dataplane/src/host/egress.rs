@@ -33,6 +33,9 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
             });
             text.push_str(&format!("  {outside} masquerade\n"));
         }
+        if family == "ip" {
+            text.extend(nft::to_outside_backends(host).map(|marked| nft::snat_rules(host, &marked)));
+        }
         text.push_str(" }\n");
         if has_egress && !bridges.is_empty() {
             text.push_str(&bridged_replies(family, inside, bridges));

@@ -109,13 +109,12 @@ pub(crate) fn put_backends(kernel: &mut LbState, backends: &[&Backend]) -> Resul
     for ((backend, value), _) in backends.iter().zip(&values).zip(&results).filter(|(_, result)| result.is_ok()) {
         rested.extend(kernel.balance.held.put_backend(backend, value.0.flags));
     }
-    after_backends(kernel, &host, rested)?;
+    after_backends(kernel, rested)?;
     Ok(results)
 }
 
 /// The reverse of [`put_backends`]; the plan has taken them out of every frontend before.
 pub(crate) fn remove_backends(kernel: &mut LbState, ids: &[u32]) -> Result<Results, KernelError> {
-    let host = kernel.maps.host()?;
     for id in ids.iter().filter(|id| kernel.balance.held.is_host_backend(**id)) {
         gone(kernel.maps.local_ids.remove(id)).attempt(|| format!("remove backend {id}"))?;
     }
@@ -128,15 +127,15 @@ pub(crate) fn remove_backends(kernel: &mut LbState, ids: &[u32]) -> Result<Resul
     for (id, _) in ids.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
         rested.extend(kernel.balance.held.remove_backend(*id));
     }
-    after_backends(kernel, &host, rested)?;
+    after_backends(kernel, rested)?;
     Ok(results)
 }
 
 /// `rested`: nodes on which nothing drains any more.
-fn after_backends(kernel: &mut LbState, host: &Host, rested: BTreeSet<u16>) -> Result<(), KernelError> {
+fn after_backends(kernel: &mut LbState, rested: BTreeSet<u16>) -> Result<(), KernelError> {
     let kept: BTreeSet<u32> = rested.into_iter().flat_map(|node_id| kernel.balance.held.kept_for(node_id)).collect();
     drop_former_owners(kernel, &kept)?;
-    note_host_backends(kernel, host)
+    note_host_backends(kernel)
 }
 
 /// A frontend on its way into the maps.
@@ -220,7 +219,7 @@ fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results,
         raise_ring_generation(kernel)?;
         drop_former_owners(kernel, &changed)?;
     }
-    Ok(results)
+    note_host_backends(kernel).map(|()| results)
 }
 
 /// After its value was written, or refused.
@@ -294,7 +293,7 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
         }
     }
     drop_former_owners(kernel, &outside)?;
-    Ok(results)
+    note_host_backends(kernel).map(|()| results)
 }
 
 /// A list and, for what is served from outside, a ring, in regions of their own; those that are right already stay
@@ -482,14 +481,14 @@ fn raise_ring_generation(kernel: &mut LbState) -> Result<(), KernelError> {
     kernel.maps.host.set(0, Raw(host), 0).attempt(|| "increment the ring generation")
 }
 
-/// Uplinks undo translations of host-network backends only where there are any. `host` is the entry as it was read.
-fn note_host_backends(kernel: &mut LbState, host: &Host) -> Result<(), KernelError> {
-    let has_any = kernel.balance.held.has_host_backends();
+/// Uplinks undo translations of host-network backends and of those outside the fleet only where there are any.
+fn note_host_backends(kernel: &mut LbState) -> Result<(), KernelError> {
+    let (host, has_any) = (kernel.maps.host()?, kernel.balance.held.has_host_backends());
     let flags = if has_any { host.flags | HOST_HAS_HOST_BACKENDS } else { host.flags & !HOST_HAS_HOST_BACKENDS };
     if flags == host.flags {
         return Ok(());
     }
-    let host = Host { flags, ..*host };
+    let host = Host { flags, ..host };
     kernel.maps.host.set(0, Raw(host), 0).attempt(|| "record host-network backends")
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct Held {
     draining: HashMap<u16, usize>,
     /// In this host's own namespace.
     host_backends: BTreeSet<u32>,
+    /// The frontends that forward outside clients to a backend outside the fleet.
+    forwarding: BTreeSet<FrontendKey>,
     owners: HashMap<u32, BTreeSet<u16>>,
     /// Frontends a node owns only because something drains there.
     kept: HashMap<u16, BTreeSet<u32>>,
@@ -62,7 +64,7 @@ impl Held {
     }
 
     pub(crate) fn has_host_backends(&self) -> bool {
-        !self.host_backends.is_empty()
+        !self.host_backends.is_empty() || !self.forwarding.is_empty()
     }
 
     pub(crate) fn is_host_backend(&self, id: u32) -> bool {
@@ -104,6 +106,12 @@ impl Held {
         if !frontend.key.is_inside() {
             self.keys.insert(frontend.id, frontend.key);
         }
+        let is_outside = |id| self.backends.get(id).is_some_and(|backend| backend.node_id == 0);
+        if !frontend.key.is_inside() && frontend.backends.iter().chain(&frontend.draining).any(is_outside) {
+            self.forwarding.insert(frontend.key);
+        } else {
+            self.forwarding.remove(&frontend.key);
+        }
         self.values.insert(frontend.key, value);
         let held = self.frontends.get(&frontend.key);
         if held == Some(frontend) {
@@ -117,6 +125,7 @@ impl Held {
 
     /// Returns what the map held.
     pub(crate) fn remove_frontend(&mut self, key: FrontendKey) -> Option<FrontendValue> {
+        self.forwarding.remove(&key);
         let old = self.frontends.remove(&key);
         if let Some(old) = old.filter(|old| self.keys.get(&old.id) == Some(&key)) {
             self.keys.remove(&old.id);

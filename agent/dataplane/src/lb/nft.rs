@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use remuda_abi::addr::{PROTO_TCP, PROTO_UDP, RELAY_OCTETS};
+use remuda_abi::tunnel::OUTSIDE_BACKEND_MARK;
 use remuda_agent_model::action::{HostConfig, frontend_address};
 use remuda_agent_model::devices::HOST_DEVICE;
 
@@ -24,6 +25,11 @@ pub(crate) fn snat_rules(host: &HostConfig, outside: &str) -> String {
     };
     let moved = moved(&low, HIGH_FIRST, u16::MAX) + &moved(&high, 1024, HIGH_FIRST - 1);
     format!("{moved}  {outside} meta l4proto {{ tcp, udp }} masquerade\n")
+}
+
+/// The match for outside clients' packets to backends outside the fleet. Only Kubernetes has such backends.
+pub(crate) fn to_outside_backends(host: &HostConfig) -> Option<String> {
+    host.is_serverless.then(|| format!("meta mark {OUTSIDE_BACKEND_MARK:#x}"))
 }
 
 /// The IPv6 form of [`snat_guard`], for ports in the NAT range that were published before the fleet got IPv6.
@@ -50,8 +56,11 @@ fn snat_guard(host: &HostConfig) -> String {
         return String::new();
     }
     let pools = set(&host.overlay_pools);
-    let is_new = format!("ct status & (snat | confirmed) == snat ct original ip saddr {pools}");
-    let drops = rules(&intercepted(host), |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
+    let mut drops = String::new();
+    for flows in [format!("ct original ip saddr {pools}")].into_iter().chain(to_outside_backends(host)) {
+        let is_new = format!("ct status & (snat | confirmed) == snat {flows}");
+        drops += &rules(&intercepted(host), |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
+    }
     chain("ports_snat", "filter hook postrouting priority 110", &drops)
 }
 

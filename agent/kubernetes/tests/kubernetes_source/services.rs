@@ -112,8 +112,8 @@ fn a_service_without_a_selector_reaches_nodes_and_outside_addresses() {
     assert_eq!(cluster.desired().backends.values().filter(|backend| backend.host_network).count(), 1);
     assert_eq!(cluster.take_warnings(), []);
     cluster.put([service("web", VIP, node_port_spec(json!({})))]);
-    assert_eq!(cluster.outside_targets(node_port(30080)), at_8080(&["192.0.2.2"]));
-    assert_eq!(cluster.take_warnings(), [("default/web".into(), Reason::UnsupportedBackend)]);
+    assert_eq!(cluster.outside_targets(node_port(30080)), at_8080(&["192.0.2.2", "203.0.113.9"]));
+    assert_eq!(cluster.take_warnings(), []);
 }
 
 #[test]

@@ -238,14 +238,17 @@ impl Frontends {
         }
     }
 
-    /// The backends that outside clients of `port` reach, if that is not all of them. No host can translate a client's
-    /// packets for a backend outside the fleet.
+    /// The backends that outside clients of `port` reach, if that is not all of them. They reach one outside the fleet
+    /// only if the port's Maglev table lists it.
     fn for_outside(&self, port: &ServicePort, backends: &[u32], draining: &[u32]) -> Option<Members> {
-        if !port.is_local && !backends.iter().chain(draining).any(|id| self.foreign.contains(id)) {
+        let listed = self.rings.get(&port.frontend_id).map_or(&[][..], |ring| &ring.0.members);
+        let is_reached = |id: &u32| match port.is_local {
+            true => self.local.contains_key(id),
+            false => !self.foreign.contains(id) || listed.iter().any(|member| member.id == *id),
+        };
+        if !port.is_local && backends.iter().chain(draining).all(is_reached) {
             return None;
         }
-        let is_reached =
-            |id: &u32| if port.is_local { self.local.contains_key(id) } else { !self.foreign.contains(id) };
         let [mut backends, mut draining] =
             [backends, draining].map(|ids| ids.iter().copied().filter(is_reached).collect::<Vec<_>>());
         if port.is_local && backends.is_empty() {

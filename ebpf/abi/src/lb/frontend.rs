@@ -156,6 +156,7 @@ pub struct Backend {
     pub endpoint_id: u32,
     /// See [`Frontend::target_port_be`].
     pub port_be: u16,
+    /// 0 = outside the fleet.
     pub node_id: u16,
     /// [`BACKEND_LOCAL`], [`BACKEND_HOST_NETWORK`], [`BACKEND_DRAINING`].
     pub flags: u32,

@@ -159,9 +159,10 @@ impl<'a> Builder<'a, '_> {
                 ..common.clone()
             });
         }
-        if group.backends.iter().any(|backend| backend.node_id == 0) {
-            let message = "endpoints that are neither pods nor nodes serve only clients inside the cluster".into();
-            self.warn(Reason::UnsupportedBackend, message);
+        if self.has_ipv6() && group.backends.iter().any(|backend| backend.node_id == 0) {
+            let message =
+                "with dual stack, endpoints that are neither pods nor nodes serve only clients in the cluster";
+            self.warn(Reason::UnsupportedBackend, message.into());
         }
         // With the policy `Local`, no other node needs to agree, and the dataplane keeps a table of its own.
         if !common.is_local {
@@ -170,9 +171,14 @@ impl<'a> Builder<'a, '_> {
         ports
     }
 
+    /// Both families use one table, and IPv6 clients cannot reach an endpoint outside the cluster.
+    fn has_ipv6(&self) -> bool {
+        self.service.cluster_ips.iter().any(|ip| ip.is_ipv6())
+    }
+
     fn plan_table(&mut self, group: &Group, group_id: u32, frontend_ids: Vec<u32>) {
-        let mut members = Vec::new();
-        for backend in group.backends.iter().filter(|backend| backend.node_id != 0) {
+        let (mut members, has_ipv6) = (Vec::new(), self.has_ipv6());
+        for backend in group.backends.iter().filter(|backend| backend.node_id != 0 || !has_ipv6) {
             self.built.pods.extend(backend.source.pod.clone());
             let pod = backend.source.pod.as_ref().and_then(|key| self.at.store.pods.get(key));
             let readiness = pod.map_or(Readiness::Lost, |pod| pod.readiness);

@@ -48,8 +48,9 @@ pub(super) fn table(seed: u64, members: &[Member], slot_count: u32) -> Ring {
                 (owner, best_of_first[at + 1]) = (Some(member), scores[at]);
             }
         }
-        // A node finds the flows of all its backends, so the owner's node needs no entry.
-        let is_elsewhere = |member: &Member| owner.is_none_or(|owner| owner.node_id != member.node_id);
+        // A node finds the flows of all its backends, so the owner's node needs no entry. A backend outside the cluster has no node.
+        let is_elsewhere =
+            |member: &Member| member.node_id != 0 && owner.is_none_or(|owner| owner.node_id != member.node_id);
         let mut previous = Shortlist::default();
         for (at, member) in members.iter().enumerate().filter(|(_, member)| is_elsewhere(member)) {
             let is_possible = scores[at] >= best_of_first[senior_counts[at]];

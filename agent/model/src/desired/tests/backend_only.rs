@@ -93,7 +93,7 @@ fn several_backends_share_an_address_and_other_hosts_name_them_by_it() {
 }
 
 #[test]
-fn outside_clients_are_not_sent_to_a_backend_outside_the_fleet() {
+fn without_a_table_outside_clients_are_not_sent_to_a_backend_outside_the_fleet() {
     let desired = desired(&cluster(), &[]).unwrap();
     assert_eq!(desired.frontends[&key("198.51.100.1")].backends, [501, 502, 503]);
     assert_eq!(outside(&desired), (vec![501, 502], vec![]));
