@@ -1,6 +1,7 @@
 //! The one loop: desired, observe, plan, do, until nothing is left; then wait for the next reason to look.
 
 mod breaks;
+mod datagrams;
 mod disconnected;
 mod ended;
 mod failures;
@@ -28,6 +29,7 @@ use crate::plan::{Differences, History};
 use crate::source::Assignments;
 use crate::told::Told;
 use breaks::Breaks;
+use datagrams::DatagramMoves;
 use disconnected::Disconnected;
 use ended::EndedContainers;
 use failures::Failures;
@@ -58,6 +60,7 @@ pub struct Reconciler {
     disconnected: Disconnected,
     current: Current,
     breaks: Breaks,
+    datagram_moves: DatagramMoves,
     /// For news that only a glance has seen.
     is_round_owed: bool,
     node_id: u16,
@@ -135,6 +138,7 @@ impl Reconciler {
                 disconnected: Disconnected::default(),
                 current,
                 breaks,
+                datagram_moves: DatagramMoves::default(),
                 is_round_owed,
                 node_id,
                 began,
@@ -149,6 +153,7 @@ impl Reconciler {
         let (freshness, mut watcher) = (self.parts.freshness.clone(), JoinSet::new());
         watcher.spawn(withdraw::follow(self.parts.clone(), self.assignments.clone(), self.node_id));
         watcher.spawn(self.breaks.clone().follow(self.parts.clone()));
+        watcher.spawn(self.datagram_moves.clone().follow(self.parts.clone()));
         // Without it, a deleted device is missed at the next look.
         let deletions = Watch::deletions().inspect_err(|error| tracing::warn!("watch devices: {error}")).ok();
         let (mut look, mut again_ms) = (Look::All, None);

@@ -38,6 +38,7 @@ impl Kernel {
             Action::PutRescue(rescue) => rescues::put(&mut self.maps, rescue),
             Action::RemoveRescue(ip) => rescues::remove(&mut self.maps, *ip),
             Action::BreakFlows { peers } => Breaker::of(self)?.break_flows(peers),
+            Action::MoveDatagrams(flows) => Breaker::of(self)?.move_datagrams(flows),
             _ => Ok(()),
         }
         .inspect_err(|error| self.balance.refusals.count_step(action, error))

@@ -61,6 +61,8 @@ pub enum Action {
     BreakFlows {
         peers: Vec<SocketAddrV4>,
     },
+    /// Removes the entries of UDP flows to these backend addresses from this frontend port, so that they choose again.
+    MoveDatagrams(Vec<(SocketAddrV4, u16)>),
     // kernel: addresses that clients kept
     PutRescue(Rescue),
     RemoveRescue(Ipv4Addr),
@@ -349,6 +351,7 @@ impl fmt::Display for Action {
                     |peer: &SocketAddrV4| if peer.port() == 0 { peer.ip().to_string() } else { peer.to_string() };
                 write!(f, "reset connections of {}", peers.iter().map(name).collect::<Vec<_>>().join(", "))
             }
+            Self::MoveDatagrams(flows) => write!(f, "move the UDP flows of {} former backends", flows.len()),
             Self::PutRescue(rescue) => rescue.fmt(f),
             Self::RemoveRescue(ip) => write!(f, "remove the failover entry for {ip}"),
             Self::PublishNames { generation } => write!(f, "publish DNS records of generation {generation}"),

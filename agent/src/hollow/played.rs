@@ -43,7 +43,7 @@ impl Played {
             Action::PutRescue(rescue) => kernel.rescues.extend([(rescue.ip, *rescue)]),
             Action::RemoveRescue(ip) => kernel.rescues.retain(|held, _| held != ip),
             // There are none.
-            Action::BreakFlows { .. } => {}
+            Action::BreakFlows { .. } | Action::MoveDatagrams(_) => {}
             Action::PublishNames { generation } => self.names_generation = *generation,
             Action::PlugEndpoint(plug) => {
                 let plugged = Plugged {

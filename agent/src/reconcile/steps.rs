@@ -27,6 +27,10 @@ impl Reconciler {
                     self.breaks.add(peers, self.current.progress.reached);
                     vec![Ok(())]
                 }
+                Action::MoveDatagrams(flows) => {
+                    self.datagram_moves.add(flows);
+                    vec![Ok(())]
+                }
                 first if first.is_of_balancer() => self.balance(&chunk).await,
                 one => vec![self.in_kernel(one).await],
             };

@@ -15,6 +15,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &services::http_endpoints,
             &services::unsupported_port_event,
             &endpoints::outside,
+            &endpoints::udp_flows_move,
             &sidecar::annotation,
             &paths::direct_server_return,
             &balancers::ejection,

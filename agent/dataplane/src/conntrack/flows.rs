@@ -21,9 +21,9 @@ use crate::settings::{Namespace, Record};
 
 /// What breaking needs of a [`crate::Kernel`], so that nobody waits for that meanwhile: it takes as long as tables are large.
 pub struct Breaker {
-    host: Host,
-    v4: Tables<u32>,
-    v6: Tables<Ip6>,
+    pub(super) host: Host,
+    pub(super) v4: Tables<u32>,
+    pub(super) v6: Tables<Ip6>,
     namespaces: BTreeMap<Ipv4Addr, Namespace>,
 }
 
@@ -67,7 +67,7 @@ impl Breaker {
 }
 
 /// All that is remembered of one width's flows.
-type Tables<A> = (Flows<A, Conntrack<A>>, Flows<A, Original<A>>, Flows<A, VipFlow<A>>);
+pub(super) type Tables<A> = (Flows<A, Conntrack<A>>, Flows<A, Original<A>>, Flows<A, VipFlow<A>>);
 
 /// The same map by another descriptor.
 fn share<A, V: Plain>(table: &Flows<A, V>) -> Result<Flows<A, V>, KernelError>

@@ -1,6 +1,7 @@
 //! Connection tracking: [`flows`] resets connections to removed backends, and [`reap`] deletes expired entries.
 //! [`netfilter`] reads the kernel's own table.
 
+mod datagrams;
 pub(crate) mod flows;
 pub(crate) mod netfilter;
 pub(crate) mod reap;

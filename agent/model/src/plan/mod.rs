@@ -5,6 +5,7 @@
 //! take long and nothing else waits for them: a unit is no backend and in no name until it is seen to run ([`Desired::unlisted`]).
 //! What takes longer yet (a unit that stops) is not waited for: the next plan goes on from what is then observed.
 
+mod datagrams;
 mod differences;
 mod drain;
 mod linger;
@@ -66,6 +67,7 @@ pub fn plan_by(
         actions.push(Action::PublishNames { generation: desired.generation });
     }
     actions.extend(shrinking);
+    actions.extend(datagrams::moves(differences, desired, &observed.kernel));
     let mut again_ms = units.again_ms;
     if may_remove {
         let surplus = differences.frontends().filter(|key| !desired.frontends.contains_key(key));

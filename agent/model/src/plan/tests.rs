@@ -56,7 +56,7 @@ fn model(observed: &mut Observed, action: &Action) {
         Action::RemoveFrontend(key) => drop(kernel.frontends.remove(&key)),
         Action::PutRescue(rescue) => drop(kernel.rescues.insert(rescue.ip, rescue)),
         Action::RemoveRescue(ip) => drop(kernel.rescues.remove(&ip)),
-        Action::BreakFlows { .. } => {}
+        Action::BreakFlows { .. } | Action::MoveDatagrams(_) => {}
         Action::PublishNames { generation } => observed.names_generation = generation,
     }
 }

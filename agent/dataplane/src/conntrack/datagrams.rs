@@ -1,0 +1,57 @@
+//! Removes the entries of UDP flows, so that their next datagram chooses a backend again.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
+
+use aya::maps::MapError;
+use remuda_abi::addr::{Ip6, PROTO_UDP};
+use remuda_abi::flow::{Conntrack, FlowKey, KEY_ORIGINAL, Original, VipFlow};
+use remuda_abi::plain::Plain;
+
+use super::flows::{Breaker, Tables};
+use crate::bpf::entries::{be, gone};
+use crate::error::{Attempt, KernelError};
+
+impl Breaker {
+    /// See [`remuda_agent_model::action::Action::MoveDatagrams`].
+    pub fn move_datagrams(self, flows: &[(SocketAddrV4, u16)]) -> Result<(), KernelError> {
+        let (host, what) = (self.host, || "move UDP flows to current backends");
+        let flows: BTreeSet<_> =
+            flows.iter().map(|(at, port)| (be(*at.ip()), at.port().to_be(), port.to_be())).collect();
+        forget(self.v4, |ip_be, port_be, dialled_be| flows.contains(&(ip_be, port_be, dialled_be))).attempt(what)?;
+        let is_moved6 = |ip: Ip6, port_be, dialled_be| {
+            let ip_be = if ip == host.node_ip6_be { host.node_underlay_ip_be } else { ip.words_be()[3] };
+            flows.contains(&(ip_be, port_be, dialled_be))
+        };
+        forget(self.v6, is_moved6).attempt(what)
+    }
+}
+
+/// `is_moved` gets a flow's backend address, backend port and dialled port, in network order.
+///
+/// An index entry leads nowhere without its conntrack entry. A reply entry of a translation stays for late replies.
+fn forget<A: Copy>(
+    (mut conntrack, _, mut translations): Tables<A>,
+    is_moved: impl Fn(A, u16, u16) -> bool,
+) -> Result<(), MapError>
+where
+    FlowKey<A>: Plain,
+    Conntrack<A>: Plain,
+    Original<A>: Plain,
+    VipFlow<A>: Plain,
+{
+    let served = conntrack.iter().flatten().filter(|(key, entry)| {
+        key.0.proto == PROTO_UDP && is_moved(key.0.src_be, key.0.src_port_be, entry.0.dialled_port_be)
+    });
+    for (key, _) in served.collect::<Vec<_>>() {
+        gone(conntrack.remove(&key))?;
+    }
+    let translated = translations.iter().flatten().filter(|(key, to)| {
+        (key.0.proto, key.0.direction) == (PROTO_UDP, KEY_ORIGINAL)
+            && is_moved(to.0.ip_be, to.0.port_be, key.0.dst_port_be)
+    });
+    for (key, _) in translated.collect::<Vec<_>>() {
+        gone(translations.remove(&key))?;
+    }
+    Ok(())
+}
