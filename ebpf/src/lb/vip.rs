@@ -22,7 +22,7 @@ use crate::{
 };
 use core::hint::black_box;
 use remuda_abi::{
-    addr::{HAIRPIN_IP_BE, PROTO_TCP},
+    addr::{HAIRPIN_IP_BE, PROTO_TCP, PROTO_UDP},
     counter::{Counter, DropReason},
     endpoint::Endpoint,
     flow::*,
@@ -147,6 +147,31 @@ pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
     nat::rewrite(p, flow, &new)?;
     t.count(Counter::VipReplies);
     Ok(())
+}
+
+/// If a datagram goes directly to a backend with the ports of an earlier translated flow,
+/// it ends the translation of replies, as a TCP handshake does. The next datagram of that flow restores it.
+#[inline(always)]
+pub(crate) fn reclaim<W: Width, T: TablesOf<W>>(t: &T, from: &Endpoint, flow: &Flow<W>) {
+    if flow.ip.proto != PROTO_UDP || !flow.has_ports || !t.has_vip_flows(from.id) {
+        return;
+    }
+    let (own_port_be, port_be) = (flow.src_port_be(), flow.dst_port_be());
+    let key = FlowKey {
+        src_be: flow.ip.dst_be,
+        dst_be: flow.ip.src_be,
+        src_port_be: port_be,
+        dst_port_be: own_port_be,
+        ..conntrack::key_of(from.vni, flow, KEY_REPLY)
+    };
+    if let Some(entry) = Addresses::<W>::vip_flow(t, &key)
+        && (entry.ip_be != key.src_be || entry.port_be != port_be)
+    {
+        let direct = VipFlow { ip_be: key.src_be, port_be, client_port_be: own_port_be, ..entry };
+        if !Addresses::<W>::set_vip_flow(t, &key, &direct) {
+            t.count(Counter::FlowInsertFailed);
+        }
+    }
 }
 
 #[inline(always)]

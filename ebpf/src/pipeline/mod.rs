@@ -151,6 +151,8 @@ fn route_from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(
     flow: &mut Flow<W>,
 ) -> Result<Verdict, Stop> {
     let source_is_own = route::source_of::<W>(t, host, from, flow.ip.src_be)?;
+    // No reply comes from a frontend's address, so this finds nothing for a datagram that is translated later.
+    vip::reclaim(t, from, flow);
     let local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
     let mut route = None;
     if local.is_none() {

@@ -84,6 +84,17 @@ fn a_direct_connection_can_reuse_the_ports_of_a_translated_one_that_has_ended() 
 }
 
 #[test]
+fn a_direct_udp_flow_can_reuse_the_ports_of_a_translated_one() {
+    let mut d = Datapath::load();
+    let (c1, c2) = (d.at.c1, d.at.c2);
+    for dialled in [VIP_C2, C2, C2, VIP_C2] {
+        let case = d.from(c1, udp(C1, PORT, dialled, 53));
+        let seen = u16::from_be_bytes([case.bytes()[34], case.bytes()[35]]);
+        d.from(c2, udp(C2, 53, C1, seen)).packet(delivered(udp(dialled, 53, C1, PORT)));
+    }
+}
+
+#[test]
 fn a_backend_elsewhere_is_reached_through_the_tunnel_and_its_reply_shows_the_vip() {
     let mut d = Datapath::load();
     let c1 = d.at.c1;
