@@ -61,8 +61,8 @@ pub enum Action {
     BreakFlows {
         peers: Vec<SocketAddrV4>,
     },
-    /// Removes the entries of UDP flows to these backend addresses from this frontend port, so that they choose again.
-    MoveDatagrams(Vec<(SocketAddrV4, u16)>),
+    /// Removes the entries of UDP flows by backend and frontend (0.0.0.0 = any address), so that they choose again.
+    MoveDatagrams(Vec<(SocketAddrV4, SocketAddrV4)>),
     // kernel: addresses that clients kept
     PutRescue(Rescue),
     RemoveRescue(Ipv4Addr),

@@ -12,12 +12,12 @@ use crate::kernel::Breaker;
 /// Each move is repeated after this time: a host that learned of the change later may have created an entry again.
 const REPEAT_AFTER: Duration = Duration::from_secs(3);
 
-/// The flows that wait, as backend address and frontend port. Clones share them.
+/// The flows that wait, by backend and frontend. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct DatagramMoves(watch::Sender<BTreeSet<(SocketAddrV4, u16)>>);
+pub(super) struct DatagramMoves(watch::Sender<BTreeSet<(SocketAddrV4, SocketAddrV4)>>);
 
 impl DatagramMoves {
-    pub(super) fn add(&self, flows: &[(SocketAddrV4, u16)]) {
+    pub(super) fn add(&self, flows: &[(SocketAddrV4, SocketAddrV4)]) {
         self.0.send_modify(|waiting| waiting.extend(flows));
     }
 
@@ -39,7 +39,7 @@ impl DatagramMoves {
     }
 }
 
-async fn apply(parts: &Parts, flows: Vec<(SocketAddrV4, u16)>) -> Result<(), String> {
+async fn apply(parts: &Parts, flows: Vec<(SocketAddrV4, SocketAddrV4)>) -> Result<(), String> {
     let Some(breaker) = parts.kernel.lock().await.as_ref().map(Breaker::of) else { return Ok(()) };
     let moved = tokio::task::spawn_blocking(move || breaker?.move_datagrams(&flows)).await;
     moved.map_err(|error| error.to_string())?.map_err(|error| error.to_string())

@@ -95,7 +95,7 @@ fn why(notes: &[Note]) -> &'static str {
     } else if has_counted(Counter::XdpNoWay) {
         "XDP cannot use the next hop"
     } else if has_counted(Counter::XdpPassed) {
-        "the backend is local, the client must be rejected, or the tunnel header does not fit"
+        "the backend is local or outside the cluster, the client must be rejected, or the tunnel header does not fit"
     } else {
         "it is not a client packet for a port published on this host"
     }

@@ -316,6 +316,9 @@ fn backend(id: u32, value: &Backend, names: &Names) -> String {
         return format!("backend {id} does not exist");
     }
     let draining = if value.flags & BACKEND_DRAINING != 0 { ", draining" } else { "" };
+    if value.node_id == 0 {
+        return format!("backend {id} is {}, outside the cluster{draining}", ip_of(value.ip_be));
+    }
     let host_network = if value.flags & BACKEND_HOST_NETWORK != 0 { ", on the host network" } else { "" };
     let (who, host) = (names.container_by_id(value.endpoint_id), names.host(value.node_id));
     format!("backend {id} is {who}, {}, on {host}{host_network}{draining}", ip_of(value.ip_be))

@@ -14,7 +14,7 @@ pub struct To<W: Width> {
     pub port_be: u16,
     /// The client port it sees.
     pub client_port_be: u16,
-    /// All zero: a process of the host itself.
+    /// All zero: a process of the host itself, or a backend outside the fleet.
     pub local: Local,
 }
 impl<W: Width> To<W> {

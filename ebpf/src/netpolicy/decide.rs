@@ -57,7 +57,7 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
         is_published = entry.flags & FLOW_PUBLISHED != 0;
     }
     // VERIFIER: these flows leave early. A flag that lived through the rules would double the work before Linux 7.
-    if is_from_host_socket(p, t, &flow, !is_known & (is_opening | is_from_client(&flow))) {
+    if is_from_host_socket(p, t, &flow, !is_reply & (is_known | is_opening | is_from_client(&flow))) {
         flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags: side | FLOW_HOST_SOCKET });
         return pass::<W, H>(p, 0);
     }

@@ -7,6 +7,7 @@ use aya::maps::MapError;
 use remuda_abi::addr::{Ip6, PROTO_UDP};
 use remuda_abi::flow::{Conntrack, FlowKey, KEY_ORIGINAL, Original, VipFlow};
 use remuda_abi::plain::Plain;
+use remuda_agent_model::action::frontend_address;
 
 use super::flows::{Breaker, Tables};
 use crate::bpf::entries::{be, gone};
@@ -14,25 +15,30 @@ use crate::error::{Attempt, KernelError};
 
 impl Breaker {
     /// See [`remuda_agent_model::action::Action::MoveDatagrams`].
-    pub fn move_datagrams(self, flows: &[(SocketAddrV4, u16)]) -> Result<(), KernelError> {
+    pub fn move_datagrams(self, flows: &[(SocketAddrV4, SocketAddrV4)]) -> Result<(), KernelError> {
         let (host, what) = (self.host, || "move UDP flows to current backends");
-        let flows: BTreeSet<_> =
-            flows.iter().map(|(at, port)| (be(*at.ip()), at.port().to_be(), port.to_be())).collect();
-        forget(self.v4, |ip_be, port_be, dialled_be| flows.contains(&(ip_be, port_be, dialled_be))).attempt(what)?;
-        let is_moved6 = |ip: Ip6, port_be, dialled_be| {
+        let raw = |at: &SocketAddrV4| (be(*at.ip()), at.port().to_be());
+        let flows: BTreeSet<_> = flows.iter().map(|(backend, frontend)| (raw(backend), raw(frontend))).collect();
+        let is_moved = |backend: (u32, u16), (ip_be, port_be): (u32, u16)| {
+            [ip_be, 0].into_iter().any(|ip_be| flows.contains(&(backend, (ip_be, port_be))))
+        };
+        forget(self.v4, is_moved).attempt(what)?;
+        let is_moved6 = |(ip, port_be): (Ip6, u16), (dialled, dialled_port_be): (Ip6, u16)| {
             let ip_be = if ip == host.node_ip6_be { host.node_underlay_ip_be } else { ip.words_be()[3] };
-            flows.contains(&(ip_be, port_be, dialled_be))
+            // A VIP is known by its last word, and any other address by its hash.
+            let forms = [dialled.words_be()[3], be(frontend_address(dialled.octets().into()))];
+            forms.into_iter().any(|form| is_moved((ip_be, port_be), (form, dialled_port_be)))
         };
         forget(self.v6, is_moved6).attempt(what)
     }
 }
 
-/// `is_moved` gets a flow's backend address, backend port and dialled port, in network order.
+/// `is_moved` gets a flow's backend and what its client dialled, in network order.
 ///
 /// An index entry leads nowhere without its conntrack entry. A reply entry of a translation stays for late replies.
 fn forget<A: Copy>(
     (mut conntrack, _, mut translations): Tables<A>,
-    is_moved: impl Fn(A, u16, u16) -> bool,
+    is_moved: impl Fn((A, u16), (A, u16)) -> bool,
 ) -> Result<(), MapError>
 where
     FlowKey<A>: Plain,
@@ -41,14 +47,15 @@ where
     VipFlow<A>: Plain,
 {
     let served = conntrack.iter().flatten().filter(|(key, entry)| {
-        key.0.proto == PROTO_UDP && is_moved(key.0.src_be, key.0.src_port_be, entry.0.dialled_port_be)
+        key.0.proto == PROTO_UDP
+            && is_moved((key.0.src_be, key.0.src_port_be), (entry.0.dialled_ip_be, entry.0.dialled_port_be))
     });
     for (key, _) in served.collect::<Vec<_>>() {
         gone(conntrack.remove(&key))?;
     }
     let translated = translations.iter().flatten().filter(|(key, to)| {
         (key.0.proto, key.0.direction) == (PROTO_UDP, KEY_ORIGINAL)
-            && is_moved(to.0.ip_be, to.0.port_be, key.0.dst_port_be)
+            && is_moved((to.0.ip_be, to.0.port_be), (key.0.dst_be, key.0.dst_port_be))
     });
     for (key, _) in translated.collect::<Vec<_>>() {
         gone(translations.remove(&key))?;

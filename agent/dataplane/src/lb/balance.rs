@@ -163,7 +163,8 @@ impl Placed {
 /// All rings of a batch are written before the old ones are free. Where the arena has no room for so many at once, those
 /// that found none are tried again while others make room.
 pub(crate) fn put_frontends(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results, KernelError> {
-    let mut results = put_at_once(kernel, frontends)?;
+    frontends.iter().for_each(|frontend| kernel.balance.held.note_forwarding(frontend));
+    let mut results = note_host_backends(kernel).and_then(|()| put_at_once(kernel, frontends))?;
     let found_no_room =
         |result: &Result<(), KernelError>| matches!(result, Err(KernelError::Refused { map: map::RINGS, .. }));
     let mut tried = frontends.len();
@@ -219,7 +220,7 @@ fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results,
         raise_ring_generation(kernel)?;
         drop_former_owners(kernel, &changed)?;
     }
-    note_host_backends(kernel).map(|()| results)
+    Ok(results)
 }
 
 /// After its value was written, or refused.
@@ -293,7 +294,7 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
         }
     }
     drop_former_owners(kernel, &outside)?;
-    note_host_backends(kernel).map(|()| results)
+    Ok(results)
 }
 
 /// A list and, for what is served from outside, a ring, in regions of their own; those that are right already stay

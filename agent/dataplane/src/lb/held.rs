@@ -19,8 +19,8 @@ pub(crate) struct Held {
     draining: HashMap<u16, usize>,
     /// In this host's own namespace.
     host_backends: BTreeSet<u32>,
-    /// The frontends that forward outside clients to a backend outside the fleet.
-    forwarding: BTreeSet<FrontendKey>,
+    /// A frontend has led outside clients to a backend outside the fleet. It stays set, because their flows can outlive that.
+    has_forwarded: bool,
     owners: HashMap<u32, BTreeSet<u16>>,
     /// Frontends a node owns only because something drains there.
     kept: HashMap<u16, BTreeSet<u32>>,
@@ -64,7 +64,7 @@ impl Held {
     }
 
     pub(crate) fn has_host_backends(&self) -> bool {
-        !self.host_backends.is_empty() || !self.forwarding.is_empty()
+        !self.host_backends.is_empty() || self.has_forwarded
     }
 
     pub(crate) fn is_host_backend(&self, id: u32) -> bool {
@@ -102,16 +102,16 @@ impl Held {
         Some(old.node_id)
     }
 
+    pub(crate) fn note_forwarding(&mut self, frontend: &Frontend) {
+        let is_outside = |id| self.backends.get(id).is_some_and(|backend| backend.node_id == 0);
+        self.has_forwarded |= !frontend.key.is_inside() && frontend.backends.iter().any(is_outside);
+    }
+
     pub(crate) fn put_frontend(&mut self, frontend: &Frontend, value: FrontendValue) {
         if !frontend.key.is_inside() {
             self.keys.insert(frontend.id, frontend.key);
         }
-        let is_outside = |id| self.backends.get(id).is_some_and(|backend| backend.node_id == 0);
-        if !frontend.key.is_inside() && frontend.backends.iter().chain(&frontend.draining).any(is_outside) {
-            self.forwarding.insert(frontend.key);
-        } else {
-            self.forwarding.remove(&frontend.key);
-        }
+        self.note_forwarding(frontend);
         self.values.insert(frontend.key, value);
         let held = self.frontends.get(&frontend.key);
         if held == Some(frontend) {
@@ -125,7 +125,6 @@ impl Held {
 
     /// Returns what the map held.
     pub(crate) fn remove_frontend(&mut self, key: FrontendKey) -> Option<FrontendValue> {
-        self.forwarding.remove(&key);
         let old = self.frontends.remove(&key);
         if let Some(old) = old.filter(|old| self.keys.get(&old.id) == Some(&key)) {
             self.keys.remove(&old.id);

@@ -114,6 +114,9 @@ fn a_service_without_a_selector_reaches_nodes_and_outside_addresses() {
     cluster.put([service("web", VIP, node_port_spec(json!({})))]);
     assert_eq!(cluster.outside_targets(node_port(30080)), at_8080(&["192.0.2.2", "203.0.113.9"]));
     assert_eq!(cluster.take_warnings(), []);
+    cluster.put([slice("web-a", 8080, vec![plain("192.0.2.2"), plain(VIP)])]);
+    assert_eq!(cluster.outside_targets(node_port(30080)), at_8080(&["192.0.2.2"]));
+    assert_eq!(cluster.take_warnings(), [("default/web".into(), Reason::UnsupportedBackend)]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Such a flow never ends by itself. A backend that is an endpoint of its own loses its flows when it is removed.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use remuda_abi::addr::PROTO_UDP;
 
@@ -17,31 +17,34 @@ use crate::shelf::Shelf;
 pub(super) fn moves(differences: &Differences, desired: &Desired, kernel: &ObservedKernel) -> Option<Action> {
     let mut flows = Vec::new();
     for key in differences.frontends() {
-        let (Some(port), Some(old), Some(new)) =
-            (udp_port(*key), kernel.frontends.get(key), desired.frontends.get(key))
+        let (Some(dialled), Some(old), Some(new)) =
+            (udp_address(*key), kernel.frontends.get(key), desired.frontends.get(key))
         else {
             continue;
         };
-        let kept: BTreeSet<_> = members(new, &desired.backends).map(|backend| address(new, backend, port)).collect();
+        let kept: BTreeSet<_> =
+            members(new, &desired.backends).map(|backend| address(new, backend, dialled.port())).collect();
         // Per-packet translation notices a backend that is removed, but not one that only has another port.
         let has_entries = |backend: &&Backend| {
             desired.backends.contains_key(&backend.id)
                 || (!key.is_inside() && [0, desired.host.node_id].contains(&backend.node_id))
         };
         let shared = members(old, &kernel.backends).filter(|backend| backend.endpoint_id != backend.id);
-        let left = shared.filter(has_entries).map(|backend| address(old, backend, port));
-        flows.extend(left.filter(|address| !kept.contains(address)).map(|address| (address, port)));
+        let left = shared.filter(has_entries).map(|backend| address(old, backend, dialled.port()));
+        flows.extend(left.filter(|address| !kept.contains(address)).map(|address| (address, dialled)));
     }
     (!flows.is_empty()).then_some(Action::MoveDatagrams(flows))
 }
 
-fn udp_port(key: FrontendKey) -> Option<u16> {
-    match key {
-        FrontendKey::VipPort { protocol, port, .. }
-        | FrontendKey::Published { protocol, port }
-        | FrontendKey::External { protocol, port, .. } => (protocol == PROTO_UDP).then_some(port),
-        FrontendKey::Vip(_) | FrontendKey::HostPort { .. } => None,
-    }
+fn udp_address(key: FrontendKey) -> Option<SocketAddrV4> {
+    let (ip, protocol, port) = match key {
+        FrontendKey::VipPort { ip, protocol, port } | FrontendKey::External { ip, protocol, port } => {
+            (ip, protocol, port)
+        }
+        FrontendKey::Published { protocol, port } => (Ipv4Addr::UNSPECIFIED, protocol, port),
+        FrontendKey::Vip(_) | FrontendKey::HostPort { .. } => return None,
+    };
+    (protocol == PROTO_UDP).then_some(SocketAddrV4::new(ip, port))
 }
 
 fn members<'a>(frontend: &'a Frontend, backends: &'a Shelf<u32, Backend>) -> impl Iterator<Item = &'a Backend> {

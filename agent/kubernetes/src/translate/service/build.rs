@@ -159,9 +159,9 @@ impl<'a> Builder<'a, '_> {
                 ..common.clone()
             });
         }
-        if self.has_ipv6() && group.backends.iter().any(|backend| backend.node_id == 0) {
+        if !group.backends.iter().all(|backend| self.serves_outside(backend)) {
             let message =
-                "with dual stack, endpoints that are neither pods nor nodes serve only clients in the cluster";
+                "outside clients reach no endpoint that is a cluster IP, and with dual stack none outside the cluster";
             self.warn(Reason::UnsupportedBackend, message.into());
         }
         // With the policy `Local`, no other node needs to agree, and the dataplane keeps a table of its own.
@@ -171,14 +171,19 @@ impl<'a> Builder<'a, '_> {
         ports
     }
 
-    /// Both families use one table, and IPv6 clients cannot reach an endpoint outside the cluster.
-    fn has_ipv6(&self) -> bool {
-        self.service.cluster_ips.iter().any(|ip| ip.is_ipv6())
+    /// Both families use one table, and IPv6 clients cannot reach an endpoint outside the cluster. A cluster IP must not
+    /// become public through another Service.
+    fn serves_outside(&self, backend: &Backend) -> bool {
+        let has_ipv6 = || self.service.cluster_ips.iter().any(|ip| ip.is_ipv6());
+        backend.node_id != 0 || !(has_ipv6() || self.at.topology.is_service_address(backend.ip))
     }
 
     fn plan_table(&mut self, group: &Group, group_id: u32, frontend_ids: Vec<u32>) {
-        let (mut members, has_ipv6) = (Vec::new(), self.has_ipv6());
-        for backend in group.backends.iter().filter(|backend| backend.node_id != 0 || !has_ipv6) {
+        let mut members = Vec::new();
+        for backend in &group.backends {
+            if !self.serves_outside(backend) {
+                continue;
+            }
             self.built.pods.extend(backend.source.pod.clone());
             let pod = backend.source.pod.as_ref().and_then(|key| self.at.store.pods.get(key));
             let readiness = pod.map_or(Readiness::Lost, |pod| pod.readiness);
