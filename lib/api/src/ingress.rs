@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-pub use self::certificates::{AcmeSettings, Certificate, CertificateUpload};
+pub use self::certificates::{
+    AcmeSettings, Certificate, CertificateImport, CertificateUpload, DnsChallenge, ExternalAccount, ImportedCertificate,
+};
 
 /// The stack of the proxy. The server manages it.
 pub const STACK: &str = "remuda-ingress";

@@ -1,5 +1,7 @@
 //! The certificates of the ingress in the REST API, and the settings for ordering them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,6 +17,44 @@ pub struct AcmeSettings {
     pub email: Option<String>,
     /// PEM certificates that the directory's HTTPS server is verified against. The default is the system's.
     pub ca_pem: Option<String>,
+    /// For an authority that requires external account binding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eab: Option<ExternalAccount>,
+    /// If null, all names are validated by HTTP-01, and wildcards are not ordered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns: Option<DnsChallenge>,
+}
+
+/// The credentials for external account binding (RFC 8555, section 7.3.4).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ExternalAccount {
+    pub key_id: String,
+    /// The Base64url text that the authority provides, encoded again as Base64. It is stored encrypted and is null in
+    /// responses. Null in a request keeps the stored key.
+    #[schema(value_type = Option<String>, format = Byte)]
+    pub hmac_key: Option<Content>,
+}
+
+/// Validation by DNS-01, through the `lego` program on the server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct DnsChallenge {
+    /// lego's code for the DNS provider, such as `cloudflare` or `rfc2136`.
+    pub provider: String,
+    /// The provider's variables, such as `CF_DNS_API_TOKEN`, with Base64 values. The values are stored encrypted and
+    /// are null in responses. Null in a request keeps the stored value.
+    #[schema(value_type = BTreeMap<String, Option<String>>)]
+    pub variables: BTreeMap<String, Option<Content>>,
+    /// The domains that are validated by DNS-01, with all names below them. Other names use HTTP-01. If empty, all
+    /// names use DNS-01.
+    pub domains: Vec<String>,
+    /// The DNS servers that lego queries, as `HOST` or `HOST:PORT`. The default is the server's resolvers.
+    pub resolvers: Vec<String>,
+    /// Do not wait until the zone's authoritative servers return the record.
+    pub skip_propagation_check: bool,
+    /// If not 0, wait this long instead of checking that the record has propagated. It requires lego 4.19 or later.
+    pub propagation_wait_seconds: u32,
 }
 
 /// A TLS certificate of the ingress. Its key is never returned.
@@ -45,4 +85,29 @@ pub struct CertificateUpload {
     /// The private key in PEM format, encoded as Base64.
     #[schema(value_type = String)]
     pub key_pem: Content,
+}
+
+/// A request to import the certificates of Traefik's `acme.json`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct CertificateImport {
+    /// Certificates that an ACME authority has issued. If one is invalid, none is stored.
+    pub certificates: Vec<CertificateUpload>,
+    /// Return the result without changing anything.
+    pub dry_run: bool,
+}
+
+/// What an import does with one certificate.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct ImportedCertificate {
+    pub name: String,
+    /// The host names that it covers.
+    pub hosts: Vec<String>,
+    /// When it expires, in RFC 3339 format.
+    pub expires: String,
+    /// `add`, `replace`, `unchanged` or `skip`.
+    pub action: String,
+    /// Why it is skipped, or why it will not be renewed with the current settings.
+    pub note: Option<String>,
 }

@@ -121,7 +121,7 @@ pub fn answer_order(state: &mut State, host: &str, now_ms: u64) -> Result<(), St
 }
 
 pub fn enable_ingress(state: &mut State, now_ms: u64) -> Result<String, String> {
-    let acme = Some(AcmeSettings { directory: ACME_DIRECTORY.into(), email: None, ca_pem: None });
+    let acme = Some(AcmeSettings { directory: ACME_DIRECTORY.into(), ..AcmeSettings::default() });
     let settings = IngressSettings { acme, ..state.ingress.settings.clone() };
     let enabled = service::enable(state, settings, service::Context { api_address: API_ADDRESS, now_ms });
     enabled.map(|_| "enabled".into()).map_err(|errors| format!("{errors:?}"))
