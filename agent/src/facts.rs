@@ -100,6 +100,7 @@ const FEATURES: &[&str] = &[
     remuda_api::policy::PUBLISHED_IDENTITY_FEATURE,
     remuda_api::scaling::WAKE_FEATURE,
     remuda_api::ingress::FEATURE,
+    remuda_routes::FEATURE,
     remuda_api::link::docker_api::FEATURE,
     remuda_api::rotation::FEATURE,
     remuda_api::login::identity::FEATURE,

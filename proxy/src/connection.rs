@@ -5,7 +5,6 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
-use http::{HeaderMap, Method};
 use remuda_routes::{EntryPoint, Protocol, Request};
 use rustls::ServerConfig;
 use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
@@ -161,12 +160,9 @@ async fn server_name(stream: &mut TcpStream, start: &mut Vec<u8>) -> io::Result<
 }
 
 fn find_target(admission: &Admission, port: u16, host: String) -> Option<Box<Target>> {
-    let (table, headers, method) = (admission.shared.table(), HeaderMap::new(), Method::CONNECT);
-    let (protocol, position) = [Protocol::Sni, Protocol::Tls].into_iter().find_map(|protocol| {
-        let entry_point = EntryPoint { port, protocol };
-        let request = Request { entry_point, host: &host, method: &method, headers: &headers, client: admission.peer };
-        Some((protocol, table.matcher.find_decoded(&request, b"/")?))
-    })?;
+    let table = admission.shared.table();
+    let request = Request::bare(EntryPoint { port, protocol: Protocol::Https }, &host, admission.peer);
+    let (protocol, position) = table.matcher.find_tls_stream(&request)?;
     let (route, upstream) = table.target(position)?.clone();
     Some(Box::new(Target { protocol, host, route, upstream }))
 }

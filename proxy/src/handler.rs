@@ -126,8 +126,9 @@ fn find_route(record: &mut Record, request: &mut Parts) -> Result<Routed, Unrout
         return Err(Unrouted::Text(answer.clone().into()));
     }
     let (entry_point, method, headers) = (connection.entry_point, &request.method, &request.headers);
-    let found =
-        table.matcher.find(&remuda_routes::Request { entry_point, host: &host, method, headers, client }, &path);
+    let query = request.uri.query().unwrap_or_default();
+    let asked = remuda_routes::Request { entry_point, host: &host, method, headers, client, query, alpn: &[] };
+    let found = table.matcher.find(&asked, &path);
     let found = found.map_err(|_| bad_request(Reason::BadPath, "the path has two readings with different routes"))?;
     let (route, upstream) = found.and_then(|position| table.target(position)).ok_or(Unrouted::NotFound)?.clone();
     if path.forwarded != request.uri.path() {

@@ -134,15 +134,19 @@ impl Assembly {
             weighted.filter_map(|one| Some((one.ip.parse().ok()?, one.weight))).collect();
         for name in upstreams {
             let Some(targets) = self.targets.get(&name) else { continue };
-            let mut backends: Vec<Backend> = targets.services.iter().flat_map(backends).collect();
+            let fixed = targets.addresses.iter().copied();
+            let mut backends: Vec<Backend> = targets.services.iter().flat_map(backends).chain(fixed).collect();
+            let mut names = targets.names.clone();
             if backends.iter().any(|backend| weights.contains_key(&backend.address.ip())) {
                 for backend in &mut backends {
                     let own = weights.get(&backend.address.ip()).unwrap_or(&WEIGHT_DEFAULT);
                     backend.weight = backend.weight.saturating_mul(*own);
                 }
+                names.iter_mut().for_each(|named| named.weight = named.weight.saturating_mul(WEIGHT_DEFAULT));
             }
             let sleeping = targets.services.iter().filter_map(|one| vips.get(&one.service_id).copied()).collect();
-            self.config.upstreams.insert(name.clone(), Upstream { backends, protocol: targets.protocol, sleeping });
+            let upstream = Upstream { backends, protocol: targets.protocol, sleeping, names, tls: targets.tls.clone() };
+            self.config.upstreams.insert(name.clone(), upstream);
             self.touched.upstreams.insert(name);
         }
     }

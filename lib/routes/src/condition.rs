@@ -1,13 +1,14 @@
 //! A rule in the form that is evaluated for each request.
 
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
 use http::{HeaderMap, HeaderName, Method};
 use ipnetwork::IpNetwork;
 use regex::bytes::Regex;
 
 use crate::rule::is_host_name;
-use crate::{Rule, path, pattern};
+use crate::{Rule, path, pattern, query};
 
 /// What rules can ask about a request, apart from its path.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +19,19 @@ pub struct Request<'a> {
     pub method: &'a Method,
     pub headers: &'a HeaderMap,
     pub client: IpAddr,
+    /// Without the question mark, and not decoded.
+    pub query: &'a str,
+    /// The application protocols that the TLS handshake of a stream offers.
+    pub alpn: &'a [Vec<u8>],
+}
+
+impl<'a> Request<'a> {
+    /// A GET request without headers or a query.
+    pub fn bare(entry_point: crate::EntryPoint, host: &'a str, client: IpAddr) -> Request<'a> {
+        static GET: Method = Method::GET;
+        static NO_HEADERS: LazyLock<HeaderMap> = LazyLock::new(HeaderMap::new);
+        Request { entry_point, host, method: &GET, headers: &NO_HEADERS, client, query: "", alpn: &[] }
+    }
 }
 
 #[derive(Debug)]
@@ -34,6 +48,10 @@ pub(crate) enum Condition {
     PathRegex(Box<Regex>),
     Method(Box<Method>),
     Header(Box<(HeaderName, String)>),
+    HeaderRegex(Box<(HeaderName, Regex)>),
+    Query(Box<(String, String)>),
+    QueryRegex(Box<(String, Regex)>),
+    Alpn(Box<[u8]>),
     ClientIp(IpNetwork),
     Not(Box<Condition>),
     And(Box<[Condition]>),
@@ -43,6 +61,8 @@ pub(crate) enum Condition {
 impl Condition {
     pub(crate) fn new(rule: &Rule) -> Result<Condition, String> {
         let all = |rules: &[Rule]| rules.iter().map(Condition::new).collect::<Result<Box<[_]>, _>>();
+        let header =
+            |name: &str| name.parse::<HeaderName>().map_err(|_| format!("{name:?} is not a valid header name"));
         Ok(match rule {
             Rule::Always => Condition::Always,
             Rule::Host(host) => Condition::host(host)?,
@@ -54,10 +74,15 @@ impl Condition {
                 let method: Method = name.parse().map_err(|_| format!("{name:?} is not a valid method"))?;
                 Condition::Method(method.into())
             }
-            Rule::Header { name, value } => {
-                let name: HeaderName = name.parse().map_err(|_| format!("{name:?} is not a valid header name"))?;
-                Condition::Header(Box::new((name, value.clone())))
+            Rule::Header { name, value } => Condition::Header(Box::new((header(name)?, value.clone()))),
+            Rule::HeaderRegex { name, regex } => {
+                Condition::HeaderRegex(Box::new((header(name)?, pattern::compile(regex)?)))
             }
+            Rule::Query { name, value } => Condition::Query(Box::new((name.clone(), value.clone()))),
+            Rule::QueryRegex { name, regex } => {
+                Condition::QueryRegex(Box::new((name.clone(), pattern::compile(regex)?)))
+            }
+            Rule::Alpn(protocol) => Condition::Alpn(protocol.as_bytes().into()),
             Rule::ClientIp(network) => Condition::ClientIp(*network),
             Rule::Not(rule) => Condition::Not(Condition::new(rule)?.into()),
             Rule::And(rules) => Condition::And(all(rules)?),
@@ -92,6 +117,12 @@ impl Condition {
             Condition::Header(header) => {
                 request.headers.get_all(&header.0).iter().any(|value| value.as_bytes() == header.1.as_bytes())
             }
+            Condition::HeaderRegex(header) => {
+                request.headers.get_all(&header.0).iter().any(|value| header.1.is_match(value.as_bytes()))
+            }
+            Condition::Query(pair) => query::values(request.query, &pair.0).any(|value| value == pair.1.as_bytes()),
+            Condition::QueryRegex(pair) => query::values(request.query, &pair.0).any(|value| pair.1.is_match(&value)),
+            Condition::Alpn(protocol) => request.alpn.iter().any(|offered| **offered == **protocol),
             Condition::ClientIp(network) => network.contains(request.client),
             Condition::Not(condition) => !condition.matches(request, path),
             Condition::And(all) => all.iter().all(|condition| condition.matches(request, path)),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,55 @@ pub struct Settings {
     pub trusted_proxies: Vec<IpNetwork>,
     /// Logs every request. Rejections and backend failures are logged in any case.
     pub access_log: bool,
+    /// Peers that may start a connection with a PROXY protocol header of version 1 or 2, on any port. The address in it
+    /// then replaces the peer's everywhere. The header is optional, and an error from any other peer.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub proxy_protocol_from: Vec<IpNetwork>,
+    /// For a key of `listeners`, the port that clients use on a load balancer in front of it. Redirects lead there.
+    ///
+    /// `X-Forwarded-Port` is the first of: a trusted proxy's value, the port in `Host`, 443 if a trusted proxy has ended
+    /// TLS, the outer port, and the scheme's default port.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub outer_ports: BTreeMap<u16, u16>,
+    /// For a client connection without a request. The default is 90 seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_timeout_ms: Option<u64>,
+    /// For the request line and headers, within [`Settings::HEADER_BYTES`]. The default is 32 KiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_header_bytes: Option<u32>,
+    /// Forwards `//` in a path as it is. If the merged path belongs to another route, the request gets 400.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep_repeated_slashes: bool,
+    /// How long a proxy keeps its requests, WebSockets and streams after SIGTERM. It exits when the last one ends. The
+    /// default is 25 seconds. The stop grace period of its container must be longer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_timeout_ms: Option<u64>,
+    /// Addresses that a [`NamedBackend`] must not resolve to, such as those of hosts, containers and VIPs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forbidden_ranges: Vec<IpNetwork>,
+}
+
+impl Settings {
+    pub const HEADER_BYTES: RangeInclusive<u32> = 4 << 10..=1 << 20;
+
+    pub fn validate(&self) -> Result<(), String> {
+        if self.max_header_bytes.is_some_and(|bytes| !Settings::HEADER_BYTES.contains(&bytes)) {
+            return Err("the maximum header size must be between 4 KiB and 1 MiB".into());
+        }
+        if self.idle_timeout_ms == Some(0) {
+            return Err("the idle timeout must be above 0".into());
+        }
+        if self.outer_ports.values().any(|port| *port == 0) {
+            return Err("an outer port must not be 0".into());
+        }
+        Ok(())
+    }
+
+    /// Whether an agent without [`crate::FEATURE`] would ignore a setting that has an effect on its routes.
+    pub fn needs_feature(&self) -> bool {
+        let Settings { listeners, trusted_proxies, access_log, forbidden_ranges, .. } = self.clone();
+        *self != Settings { listeners, trusted_proxies, access_log, forbidden_ranges, ..Settings::default() }
+    }
 }
 
 /// The backends of one or more routes.
@@ -42,6 +92,42 @@ pub struct Upstream {
     /// The addresses among `backends` that accept a connection only after a container has started.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sleeping: Vec<std::net::IpAddr>,
+    /// Further backends, which the proxy looks up in the DNS.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<NamedBackend>,
+    /// Applies if `protocol` is [`BackendProtocol::Https`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: BackendTls,
+}
+
+/// A backend that is known by its DNS name. Each address of the name becomes a backend.
+///
+/// The proxy leaves out loopback, link-local, multicast and unspecified addresses, and those in
+/// [`Settings::forbidden_ranges`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamedBackend {
+    pub name: String,
+    pub port: u16,
+    pub weight: u32,
+    /// Accepts every address. For stacks with host access.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_unrestricted: bool,
+}
+
+/// How the proxy checks the certificate of a backend.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackendTls {
+    /// The name to send and verify. The default is the backend's DNS name, or else its address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_name: Option<String>,
+    /// The certificates of the trusted authorities. The default is those of the host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_pem: Option<String>,
+    /// Accepts any certificate.
+    #[serde(skip_serializing_if = "is_default")]
+    pub insecure_skip_verify: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +145,8 @@ pub enum BackendProtocol {
     Http,
     /// HTTP/2 without TLS, except that WebSocket requests use HTTP/1.1.
     H2c,
+    /// Like `Http`, over TLS. A stream route speaks TLS to such a backend.
+    Https,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use http::{HeaderMap, Method, Uri};
+use http::Uri;
 use serde::{Deserialize, Serialize};
 
 use crate::{CompiledRoute, EntryPoint, Matcher, Protocol, Request, Route, host_of, path};
@@ -34,10 +34,10 @@ impl Matcher {
     /// Explains a GET request without headers from an unknown address. Routes with invalid rules are left out.
     pub fn explain_url(routes: &[Route], url: &str) -> Result<Explanation, String> {
         let uri: Uri = url.parse().map_err(|error| format!("{url:?} is not a valid URL: {error}"))?;
-        // In the order in which the proxy tries them.
+        // HTTP is the last, because the proxy tries streams first.
         let (protocols, default_port): (&[Protocol], u16) = match uri.scheme_str() {
-            Some("http" | "ws") => (&[Protocol::Http], 80),
-            Some("https" | "wss") => (&[Protocol::Sni, Protocol::Tls, Protocol::Https], 443),
+            Some("http" | "ws") => (&[Protocol::Tcp, Protocol::Http], 80),
+            Some("https" | "wss") => (&[Protocol::Tcp, Protocol::Sni, Protocol::Tls, Protocol::Https], 443),
             _ => return Err(format!("{url:?} must start with http:// or https://")),
         };
         let host = uri.host().and_then(host_of).ok_or_else(|| format!("{url:?} has no valid host"))?;
@@ -48,23 +48,23 @@ impl Matcher {
         compiled.sort_by(|(a, _), (b, _)| (Reverse(a.priority), &a.name).cmp(&(Reverse(b.priority), &b.name)));
         let matcher = Matcher::new(compiled.iter().map(|(_, route)| route.clone()));
 
-        let (port, headers, method) = (uri.port_u16().unwrap_or(default_port), HeaderMap::new(), Method::GET);
-        let request = |protocol| Request {
-            entry_point: EntryPoint { port, protocol },
-            host: &host,
-            method: &method,
-            headers: &headers,
-            client: Ipv4Addr::UNSPECIFIED.into(),
-        };
+        let (port, query) = (uri.port_u16().unwrap_or(default_port), uri.query().unwrap_or_default());
+        let on = |protocol| EntryPoint { port, protocol };
+        let request = |protocol| Request { query, ..Request::bare(on(protocol), &host, Ipv4Addr::UNSPECIFIED.into()) };
         let requests: Vec<_> = protocols.iter().copied().map(request).collect();
-        let mut winner = None;
-        for request in &requests {
-            let found = matcher.find(request, &path).map_err(|_| {
-                "the proxy rejects this URL: backends can read its path in two ways that belong to different routes"
-            })?;
-            winner = winner.or(found.map(|position| (request.entry_point, compiled[position].0.name.as_str())));
-        }
-        let entry_point = winner.map_or(requests[requests.len() - 1].entry_point, |(entry_point, _)| entry_point);
+        let http = &requests[requests.len() - 1];
+        let found = matcher.find(http, &path).map_err(
+            |_| "the proxy rejects this URL: backends can read its path in two ways that belong to different routes",
+        )?;
+        let is_shared = |point: &EntryPoint| point.port == port && point.protocol != Protocol::Tcp;
+        let stream = if default_port == 443 && routes.iter().flat_map(|route| &route.entry_points).any(is_shared) {
+            matcher.find_tls_stream(http)
+        } else {
+            matcher.find_decoded(&request(Protocol::Tcp), b"/").map(|position| (Protocol::Tcp, position))
+        };
+        let winner = stream.or(found.map(|position| (http.entry_point.protocol, position)));
+        let winner = winner.map(|(protocol, position)| (on(protocol), compiled[position].0.name.as_str()));
+        let entry_point = winner.map_or(http.entry_point, |(entry_point, _)| entry_point);
         let candidate = |(route, compiled): &(&Route, Arc<CompiledRoute>)| {
             let is_match = requests.iter().any(|request| compiled.matches(request, &path.decoded));
             let reason = match winner {

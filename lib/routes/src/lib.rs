@@ -13,17 +13,30 @@ mod middleware;
 pub mod part;
 pub mod path;
 pub mod pattern;
+mod query;
 mod route;
 mod rule;
 pub mod traefik;
 
 pub use condition::Request;
-pub use config::{Backend, BackendProtocol, Certificate, Changes, Config, Settings, Touched, Update, Upstream};
+pub use config::{
+    Backend, BackendProtocol, BackendTls, Certificate, Changes, Config, NamedBackend, Settings, Touched, Update,
+    Upstream,
+};
 pub use explain::{Candidate, Explanation};
 pub use matcher::{AmbiguousPath, CompiledRoute, Matcher, host_of};
-pub use middleware::{Headers, Middleware, PasswordScheme, User};
+pub use middleware::{
+    Buffering, Cors, ErrorPages, ForwardAuth, Headers, IpStrategy, Middleware, PasswordScheme, Source, StatusRange,
+    User,
+};
 pub use route::{Cookie, EntryPoint, Protocol, Route, SameSite};
 pub use rule::{Claim, Rule};
+
+/// In a host's features: its agent and proxy serve everything for which a `needs_feature` method returns true.
+///
+/// An agent without it rejects all parts if one has an unknown variant, and it ignores unknown fields. So whatever
+/// protects a route is added as a variant, never as a field.
+pub const FEATURE: &str = "ingress-routes-2";
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::condition::Condition;
 use crate::path::Path;
-use crate::{EntryPoint, Request, Route};
+use crate::{EntryPoint, Protocol, Request, Route};
 
 /// The part of a route that matching needs. Matchers share it, so a change compiles only the routes that changed.
 #[derive(Debug)]
@@ -113,14 +113,36 @@ impl Matcher {
 
     /// Like [`Matcher::find`], for a path that has only one reading.
     pub fn find_decoded(&self, request: &Request<'_>, path: &[u8]) -> Option<usize> {
-        let keys = keys_of(request.host).take(if self.wildcard_count > 0 { usize::MAX } else { 1 });
+        self.best(request, path).map(|(position, _)| *position)
+    }
+
+    /// The best `sni` or `tls` route for a TLS handshake on the port of `request`, or `None` if it is to be HTTPS.
+    /// A route for every connection leaves out the names that `https` routes of the port ask for.
+    pub fn find_tls_stream(&self, request: &Request<'_>) -> Option<(Protocol, usize)> {
+        let on = |protocol| EntryPoint { port: request.entry_point.port, protocol };
+        let find = |protocol| Some((protocol, self.best(&Request { entry_point: on(protocol), ..*request }, b"/")?));
+        let found = [Protocol::Sni, Protocol::Tls].into_iter().filter_map(find);
+        let (protocol, (position, route)) = found.min_by_key(|(_, (_, route))| Reverse(route.priority))?;
+        let mut named = self.lists_for(request.host).flatten();
+        let yields = matches!(route.condition, Condition::Always)
+            && named.any(|(_, other)| other.entry_points.contains(&on(Protocol::Https)));
+        (!yields).then_some((protocol, *position))
+    }
+
+    /// The routes that ask for `host` by name or by wildcard.
+    fn lists_for<'a>(&'a self, host: &str) -> impl Iterator<Item = &'a Ranked> {
+        let keys = keys_of(host).take(if self.wildcard_count > 0 { usize::MAX } else { 1 });
+        keys.filter_map(|key| self.by_host.get(shard_of(key))?.get(key))
+    }
+
+    fn best(&self, request: &Request<'_>, path: &[u8]) -> Option<&(usize, Arc<CompiledRoute>)> {
         let mut best: Option<&(usize, Arc<CompiledRoute>)> = None;
-        for list in keys.filter_map(|key| self.by_host.get(shard_of(key))?.get(key)).chain([&*self.any_host]) {
+        for list in self.lists_for(request.host).chain([&*self.any_host]) {
             let mut better =
                 list.iter().take_while(move |(_, route)| best.is_none_or(|(_, b)| route.rank() < b.rank()));
             best = better.find(|(_, route)| route.matches(request, path)).or(best);
         }
-        best.map(|(position, _)| *position)
+        best
     }
 }
 

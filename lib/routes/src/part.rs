@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BackendProtocol, Certificate, Route, Settings};
+use crate::{Backend, BackendProtocol, BackendTls, Certificate, NamedBackend, Route, Settings, is_default};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,6 +26,21 @@ pub struct Part {
 pub struct Targets {
     pub services: Vec<Target>,
     pub protocol: BackendProtocol,
+    /// Further backends. The proxy does not check these addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<Backend>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<NamedBackend>,
+    /// Applies if `protocol` is [`BackendProtocol::Https`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: BackendTls,
+}
+
+impl Targets {
+    /// Whether only an agent with [`crate::FEATURE`] can read and serve it.
+    pub fn needs_feature(&self) -> bool {
+        self.protocol == BackendProtocol::Https || !self.addresses.is_empty() || !self.names.is_empty()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,6 +15,11 @@ pub struct Path<'a> {
 
 /// Normalises the path of a request target, without its query (RFC 3986, section 6.2.2).
 pub fn normalize(path: &str) -> Result<Path<'_>, &'static str> {
+    normalize_with(path, false)
+}
+
+/// Like [`normalize`], but repeated slashes stay if `keeps_slashes` is set.
+pub fn normalize_with(path: &str, keeps_slashes: bool) -> Result<Path<'_>, &'static str> {
     let bytes = path.as_bytes();
     if bytes.first() != Some(&b'/') {
         return Err("the path does not start with a slash");
@@ -24,11 +29,30 @@ pub fn normalize(path: &str) -> Result<Path<'_>, &'static str> {
         return Ok(Path { forwarded: path.into(), decoded: bytes.into(), lenient: None });
     }
     let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let forwarded = resolve(&decode(bytes, is_unreserved)?);
+    let forwarded = resolve(&decode(bytes, is_unreserved)?, keeps_slashes);
     let decoded = decode(&forwarded, |byte| byte != b'/')?;
     let lenient = Some(read_leniently(&forwarded)?).filter(|lenient| *lenient != decoded);
     let forwarded = String::from_utf8(forwarded).map_err(|_| "the path is not valid UTF-8")?;
     Ok(Path { forwarded: forwarded.into(), decoded: decoded.into(), lenient })
+}
+
+/// Whether a path that a middleware has built is valid, and has no dot segment in any reading.
+pub fn is_resolved(path: &str) -> bool {
+    let has_dots = |path: Vec<u8>| path.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
+    normalize(path).is_ok() && !decode(path.as_bytes(), |byte| byte != b'/').is_ok_and(has_dots)
+}
+
+/// Makes a path of `text`: starts it with a slash, and percent-encodes what a path cannot contain. `%` stays.
+pub fn encode(text: &[u8]) -> String {
+    let mut path = String::from(if text.starts_with(b"/") { "" } else { "/" });
+    for &byte in text {
+        if byte.is_ascii_graphic() && !b"\"#<>?`".contains(&byte) {
+            path.push(byte.into());
+        } else {
+            path += &format!("%{byte:02X}");
+        }
+    }
+    path
 }
 
 /// The form of a rule's path that is compared with [`Path::decoded`].
@@ -56,7 +80,7 @@ pub fn strip_prefix<'a>(forwarded: &'a str, prefix: &[u8]) -> Option<&'a str> {
 }
 
 /// The byte that `text` starts with, if it is percent-encoded.
-fn escaped(text: &[u8]) -> Option<u8> {
+pub(crate) fn escaped(text: &[u8]) -> Option<u8> {
     let [b'%', high, low, ..] = *text else { return None };
     Some((char::from(high).to_digit(16)? << 4 | char::from(low).to_digit(16)?) as u8)
 }
@@ -79,12 +103,12 @@ fn decode(mut text: &[u8], should_decode: impl Fn(u8) -> bool) -> Result<Vec<u8>
     Ok(decoded)
 }
 
-/// Removes dot segments and empty segments.
-fn resolve(path: &[u8]) -> Vec<u8> {
+/// Removes dot segments, and empty segments unless `keeps_slashes` is set. `path` starts with a slash.
+fn resolve(path: &[u8], keeps_slashes: bool) -> Vec<u8> {
     let mut resolved = Vec::with_capacity(path.len());
     let mut is_directory = true;
-    for segment in path.split(|byte| *byte == b'/') {
-        is_directory = matches!(segment, b"" | b"." | b"..");
+    for segment in path.split(|byte| *byte == b'/').skip(1) {
+        is_directory = matches!(segment, b"." | b"..") || (segment.is_empty() && !keeps_slashes);
         if segment == b".." {
             resolved.truncate(resolved.iter().rposition(|byte| *byte == b'/').unwrap_or(0));
         } else if !is_directory {
@@ -108,5 +132,5 @@ fn read_leniently(forwarded: &[u8]) -> Result<Vec<u8>, &'static str> {
         path.push(b'/');
         path.extend_from_slice(name);
     }
-    Ok(resolve(&path))
+    Ok(resolve(&path, false))
 }

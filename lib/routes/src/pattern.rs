@@ -11,6 +11,10 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
     build(pattern, false)
 }
 
+pub fn compile_ignoring_case(pattern: &str) -> Result<Regex, String> {
+    build(pattern, true)
+}
+
 pub(crate) fn build(pattern: &str, ignores_case: bool) -> Result<Regex, String> {
     if pattern.len() > PATTERN_MAX_BYTES {
         return Err(format!("a regular expression can have at most {PATTERN_MAX_BYTES} bytes"));

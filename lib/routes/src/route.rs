@@ -47,6 +47,11 @@ pub enum Protocol {
     Tls,
     /// The proxy forwards the encrypted stream. The rule sees the server name as the host.
     Sni,
+    /// The proxy forwards the stream as it is. The rule sees only the client's address.
+    ///
+    /// If the port has only such routes, the proxy connects at once, so the server can speak first. Otherwise the route
+    /// takes the clients that do not start with TLS, before any `http` route, and those that are silent for a second.
+    Tcp,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,12 +90,13 @@ impl Protocol {
             Protocol::Https => "https",
             Protocol::Tls => "tls",
             Protocol::Sni => "sni",
+            Protocol::Tcp => "tcp",
         }
     }
 
     /// Whether the proxy forwards bytes without reading them as HTTP.
     pub fn is_stream(self) -> bool {
-        matches!(self, Protocol::Tls | Protocol::Sni)
+        matches!(self, Protocol::Tls | Protocol::Sni | Protocol::Tcp)
     }
 }
 
@@ -107,6 +113,19 @@ impl Route {
         self.validate_handling()
     }
 
+    /// Whether only an agent with [`crate::FEATURE`] can read and serve it. See also
+    /// [`crate::part::Targets::needs_feature`].
+    pub fn needs_feature(&self) -> bool {
+        self.rule.needs_feature()
+            || self.middlewares.iter().any(Middleware::needs_feature)
+            || self.uses(|protocol| protocol == Protocol::Tcp)
+            || (self.uses(Protocol::is_stream) && !self.middlewares.is_empty())
+    }
+
+    fn uses(&self, is_wanted: impl Fn(Protocol) -> bool) -> bool {
+        self.entry_points.iter().any(|entry| is_wanted(entry.protocol))
+    }
+
     /// Checks everything except the rule, which [`CompiledRoute::new`] checks.
     pub fn validate_handling(&self) -> Result<(), String> {
         if self.name.is_empty() || self.name.contains(char::is_control) {
@@ -118,9 +137,20 @@ impl Route {
         if self.middlewares.len() > MIDDLEWARES_MAX {
             return Err(format!("a route can have at most {MIDDLEWARES_MAX} middlewares"));
         }
-        let needs_http = !self.middlewares.is_empty() || self.sticky.is_some() || self.rule.needs_http();
-        if needs_http && self.entry_points.iter().any(|entry| entry.protocol.is_stream()) {
-            return Err("a tls or sni route cannot use paths, headers, middlewares or cookies".into());
+        let needs_http =
+            self.middlewares.iter().any(Middleware::needs_http) || self.sticky.is_some() || self.rule.needs_http();
+        if needs_http && self.uses(Protocol::is_stream) {
+            return Err("a tcp, tls or sni route cannot use paths, headers, HTTP middlewares or cookies".into());
+        }
+        if self.uses(|protocol| protocol == Protocol::Tcp)
+            && self.rule.has(&|rule| matches!(rule, Rule::Host(_) | Rule::HostRegex(_)))
+        {
+            return Err("a tcp route without TLS cannot match a host name; use HostSNI(`*`)".into());
+        }
+        if self.uses(|protocol| !matches!(protocol, Protocol::Tls | Protocol::Sni))
+            && self.rule.has(&|rule| matches!(rule, Rule::Alpn(_)))
+        {
+            return Err("only a tls or sni route can use ALPN".into());
         }
         self.middlewares.iter().try_for_each(Middleware::validate)?;
         self.sticky.iter().try_for_each(Cookie::validate)

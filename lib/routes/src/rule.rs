@@ -27,6 +27,21 @@ pub enum Rule {
         name: String,
         value: String,
     },
+    HeaderRegex {
+        name: String,
+        regex: String,
+    },
+    /// A query parameter has this value after decoding. `?name` and `?name=` have the empty value.
+    Query {
+        name: String,
+        value: String,
+    },
+    QueryRegex {
+        name: String,
+        regex: String,
+    },
+    /// The client's TLS handshake offers this application protocol. Only for `tls` and `sni` routes.
+    Alpn(String),
     ClientIp(IpNetwork),
     Not(Box<Rule>),
     And(Vec<Rule>),
@@ -107,12 +122,25 @@ impl Rule {
         self.claims().iter().map(score).max().unwrap_or(0)
     }
 
+    /// Whether only an agent with [`crate::FEATURE`] can read it.
+    pub fn needs_feature(&self) -> bool {
+        self.has(&|rule| {
+            matches!(rule, Rule::HeaderRegex { .. } | Rule::Query { .. } | Rule::QueryRegex { .. } | Rule::Alpn(_))
+        })
+    }
+
     pub(crate) fn needs_http(&self) -> bool {
+        self.has(&|rule| {
+            !matches!(rule, Rule::Always | Rule::Host(_) | Rule::HostRegex(_) | Rule::ClientIp(_) | Rule::Alpn(_))
+        })
+    }
+
+    /// Whether `is_wanted` holds for one of the rule's matchers.
+    pub(crate) fn has(&self, is_wanted: &dyn Fn(&Rule) -> bool) -> bool {
         match self {
-            Rule::Always | Rule::Host(_) | Rule::HostRegex(_) | Rule::ClientIp(_) => false,
-            Rule::Not(rule) => rule.needs_http(),
-            Rule::And(rules) | Rule::Or(rules) => rules.iter().any(Rule::needs_http),
-            _ => true,
+            Rule::Not(rule) => rule.has(is_wanted),
+            Rule::And(rules) | Rule::Or(rules) => rules.iter().any(|rule| rule.has(is_wanted)),
+            matcher => is_wanted(matcher),
         }
     }
 }
@@ -148,6 +176,10 @@ impl fmt::Display for Rule {
             Rule::PathRegex(pattern) => write!(f, "PathRegexp(`{pattern}`)"),
             Rule::Method(method) => write!(f, "Method(`{method}`)"),
             Rule::Header { name, value } => write!(f, "Header(`{name}`, `{value}`)"),
+            Rule::HeaderRegex { name, regex } => write!(f, "HeaderRegexp(`{name}`, `{regex}`)"),
+            Rule::Query { name, value } => write!(f, "Query(`{name}`, `{value}`)"),
+            Rule::QueryRegex { name, regex } => write!(f, "QueryRegexp(`{name}`, `{regex}`)"),
+            Rule::Alpn(protocol) => write!(f, "ALPN(`{protocol}`)"),
             Rule::ClientIp(network) => write!(f, "ClientIP(`{network}`)"),
             Rule::Not(rule) => write!(f, "!{}", operand(rule)),
             Rule::And(rules) => f.write_str(&join(rules, " && ")),

@@ -125,10 +125,14 @@ impl Parser<'_> {
 
 fn matcher(name: &str, arguments: Vec<String>, syntax: Option<Syntax>) -> Result<Rule, String> {
     let kind = name.to_ascii_lowercase();
-    if kind == "header" || kind == "headers" {
+    if matches!(kind.as_str(), "header" | "headers" | "headerregexp" | "headersregexp") {
         let [name, value] =
             <[String; 2]>::try_from(arguments).map_err(|_| format!("{name} takes a name and a value"))?;
-        return Ok(Rule::Header { name, value });
+        let is_regex = kind.ends_with("regexp");
+        return Ok(if is_regex { Rule::HeaderRegex { name, regex: value } } else { Rule::Header { name, value } });
+    }
+    if kind == "query" || kind == "queryregexp" {
+        return query(name, &arguments, syntax);
     }
     let is_template = |text: &str| syntax != Some(Syntax::V3) && has_variable(text);
     let one = |text: String| {
@@ -144,12 +148,34 @@ fn matcher(name: &str, arguments: Vec<String>, syntax: Option<Syntax>) -> Result
             "path" => Rule::Path(text),
             "pathprefix" => Rule::PathPrefix(text),
             "pathregexp" => Rule::PathRegex(text),
+            "alpn" => Rule::Alpn(text),
             "method" => Rule::Method(text.to_ascii_uppercase()),
             "clientip" => Rule::ClientIp(text.parse().map_err(|_| format!("{text:?} is not an address or a range"))?),
             _ => return Err(format!("the matcher {name} is not supported")),
         })
     };
     arguments.into_iter().map(one).collect::<Result<_, String>>().map(Rule::or)
+}
+
+/// v3 takes a name and a value. v2 takes any number of `name=value`, which must all match.
+fn query(matcher: &str, arguments: &[String], syntax: Option<Syntax>) -> Result<Rule, String> {
+    let is_regex = matcher.eq_ignore_ascii_case("queryregexp");
+    let is_v2 = syntax.map_or_else(|| arguments.iter().all(|text| text.contains('=')), |syntax| syntax == Syntax::V2);
+    let pair = |text: &String| {
+        let (name, value) = text.split_once('=').ok_or_else(|| format!("{text:?} must have the form name=value"))?;
+        Ok(match value {
+            "" => Rule::QueryRegex { name: name.into(), regex: String::new() },
+            _ if has_variable(value) => Rule::QueryRegex { name: name.into(), regex: template(value, ".*")? + "$" },
+            _ => Rule::Query { name: name.into(), value: value.into() },
+        })
+    };
+    match arguments {
+        _ if is_v2 && !is_regex => arguments.iter().map(pair).collect::<Result<_, String>>().map(Rule::and),
+        [name] => Ok(Rule::Query { name: name.clone(), value: String::new() }),
+        [name, regex] if is_regex => Ok(Rule::QueryRegex { name: name.clone(), regex: regex.clone() }),
+        [name, value] => Ok(Rule::Query { name: name.clone(), value: value.clone() }),
+        _ => Err(format!("{matcher} takes a name and a value")),
+    }
 }
 
 /// A plain name is read as v2 does, because v3 would also match it inside a longer name.

@@ -34,6 +34,10 @@ mod proxy_routing {
             ("Path(`/a b`)", "a.test/a%20b", "a.test/a%2520b"),
             ("Host(`*.a.test`)", "x.y.a.test/", "a.test/"),
             ("Host(`shop.*`)", "shop.a.test/", "shops.a.test/"),
+            ("Query(`a`, `b c`)", "a.test/?a=x&%61=b+c", "a.test/?a=b"),
+            ("Query(`a`)", "a.test/?a", "a.test/?a=b"),
+            ("Query(`a=1`, `b={n:[0-9]+}`)", "a.test/?b=22&a=1", "a.test/?a=1&b=2x"),
+            ("QueryRegexp(`a`, `^(x|y)$`)", "a.test/?a=y", "a.test/?a=y;b"),
         ] {
             assert!(matches(rule, matching), "{rule} should match {matching}");
             assert!(!matches(rule, other), "{rule} should not match {other}");
@@ -49,7 +53,8 @@ mod proxy_routing {
             ("Host(`a.test)", "closing backtick"),
             ("Host(``)", "not a valid host name"),
             ("Host(`a.test\r\nX: y`)", "not a valid host name"),
-            ("Query(`a=b`)", "Query is not supported"),
+            ("Cookie(`a`)", "Cookie is not supported"),
+            ("Query(`a`, `b`, `c`)", "takes a name and a value"),
             ("Path(`api`)", "start with a slash"),
             ("PathRegexp(`(`)", "unclosed group"),
             ("PathRegexp(`(a{999}){999}`)", "size limit"),
@@ -143,6 +148,29 @@ mod proxy_routing {
         assert_eq!(serde_json::to_string(&route("r", "Host(`a.test`) && PathPrefix(`/a`)", 0)).unwrap(), stored);
     }
 
+    #[test]
+    fn repeated_slashes_can_be_kept() {
+        for (path, forwarded) in [("//a///b/", "//a///b/"), ("/a//../b", "/a/b"), ("/a//b/.", "/a//b/"), ("/", "/")] {
+            assert_eq!(path::normalize_with(path, true).unwrap().forwarded, forwarded);
+        }
+    }
+
+    #[test]
+    fn a_stream_route_accepts_only_what_a_stream_has() {
+        let on = |protocol, rule: &str, middlewares| {
+            let entry_points = vec![EntryPoint { port: 5432, protocol }];
+            Route { entry_points, middlewares, ..route("r", rule, 0) }
+        };
+        let allowed = vec![Middleware::IpAllowList { ranges: vec!["10.0.0.0/8".parse().unwrap()] }];
+        for route in [on(Protocol::Tcp, "HostSNI(`*`)", vec![]), on(Protocol::Sni, "HostSNI(`a.test`)", allowed)] {
+            assert!(route.validate().is_ok() && route.needs_feature(), "{route:?}");
+        }
+        assert!(!on(Protocol::Sni, "HostSNI(`a.test`)", vec![]).needs_feature());
+        assert!(on(Protocol::Tcp, "HostSNI(`a.test`)", vec![]).validate().is_err());
+        assert!(on(Protocol::Https, "ALPN(`h2`)", vec![]).validate().is_err());
+        assert!(on(Protocol::Tls, "ALPN(`h2`)", vec![Middleware::Cors(Box::default())]).validate().is_err());
+    }
+
     fn rules() -> impl Strategy<Value = Rule> {
         let leaf = prop_oneof![
             r"(\*\.)?[ab](\.[ab]){0,2}".prop_map(Rule::Host),
@@ -180,8 +208,7 @@ mod proxy_routing {
         ) {
             let routes: Vec<_> = rules.iter().enumerate().map(|(n, (rule, priority))| route(&n.to_string(), &rule.to_string(), *priority)).collect();
             let matcher = Matcher::new(routes.iter().map(|route| Arc::new(CompiledRoute::new(route).unwrap())));
-            let (method, headers) = (http::Method::GET, http::HeaderMap::new());
-            let request = Request { entry_point: EntryPoint::HTTP, host: &host, method: &method, headers: &headers, client: [127, 0, 0, 1].into() };
+            let request = Request::bare(EntryPoint::HTTP, &host, [127, 0, 0, 1].into());
             let expected = (0..rules.len()).filter(|n| evaluate(&rules[*n].0, &host, &path)).min_by_key(|n| -rules[*n].1);
             prop_assert_eq!(matcher.find_decoded(&request, path.as_bytes()), expected);
 

@@ -141,6 +141,7 @@ fn settings(state: &State, table: &Table) -> Settings {
         listeners: table.ports(settings).into_iter().map(|port| (port, SocketAddr::new(any, port))).collect(),
         trusted_proxies: settings.trusted_proxies.iter().filter_map(|text| entry::range(text).ok()).collect(),
         access_log: settings.access_log,
+        ..Settings::default()
     }
 }
 

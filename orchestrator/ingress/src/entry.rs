@@ -94,8 +94,7 @@ impl Entry {
 
     /// Whether it may turn away requests that another route would accept.
     pub(crate) fn is_guarded(&self) -> bool {
-        let guards = |step: &Middleware| matches!(step, Middleware::BasicAuth { .. } | Middleware::IpAllowList { .. });
-        self.has_unknown_guard || self.route.middlewares.iter().any(guards)
+        self.has_unknown_guard || self.route.middlewares.iter().any(Middleware::is_guard)
     }
 
     /// Whether proxies receive the route.

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, Method};
 use remuda_api::ingress::IngressSettings;
 use remuda_decide::ownership::{Kind, Reference, Target, overlaps};
 use remuda_routes::{CompiledRoute, EntryPoint, Matcher, Request, Route, Rule};
@@ -63,8 +62,7 @@ fn hosts(rule: &Rule) -> Vec<Hosts> {
 }
 
 fn matches(matcher: &Matcher, host: &str) -> bool {
-    let (headers, client) = (&HeaderMap::new(), std::net::Ipv4Addr::UNSPECIFIED.into());
-    let request = Request { entry_point: EntryPoint::HTTP, host, method: &Method::GET, headers, client };
+    let request = Request::bare(EntryPoint::HTTP, host, std::net::Ipv4Addr::UNSPECIFIED.into());
     matcher.find_decoded(&request, b"/").is_some()
 }
 

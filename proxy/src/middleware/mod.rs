@@ -67,6 +67,7 @@ impl Step {
                 Step::RateLimit(RateLimit::new(average, period_ms, burst).into())
             }
             Middleware::IpAllowList { ranges } => Step::IpAllowList(ranges),
+            other => return Err(format!("{} is not supported", other.kind()).into()),
         })
     }
 

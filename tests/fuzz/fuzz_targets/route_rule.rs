@@ -14,7 +14,7 @@ fuzz_target!(|bytes: &[u8]| {
     let Ok(rule) = traefik::parse(rule) else { return };
     assert!(!rule.claims().is_empty());
     let route = Route { name: "fuzz".into(), entry_points: vec![EntryPoint::HTTP], rule, ..Route::default() };
-    assert_eq!(route.validate(), Ok(()));
+    assert!(route.validate().is_ok() || route.rule.to_string().contains("ALPN("));
     let stored = serde_json::to_string(&route).expect("a route can be written");
     assert_eq!(serde_json::from_str::<Route>(&stored).expect("a stored route can be read"), route);
     if let Ok(explanation) = Matcher::explain_url(&[route], &format!("http://a.test{target}")) {

@@ -81,7 +81,7 @@ fn an_unsupported_router_is_reported_and_its_paths_do_not_reach_a_broader_route(
 
 #[test]
 fn a_protected_router_that_cannot_be_installed_disables_the_other_routes_of_its_service() {
-    for rule in ["Host(`a.test`) && Query(`admin`)", "(Host(`a.test`) || Host(`b.test`)) && PathPrefix(`/admin`)"] {
+    for rule in ["Host(`a.test`) && Unknown(`admin`)", "(Host(`a.test`) || Host(`b.test`)) && PathPrefix(`/admin`)"] {
         let mut fleet = Fleet::off();
         fleet.deploy("older", &stack(&["routers.r.rule=Host(`b.test`) && PathPrefix(`/admin`)"])).unwrap();
         let (rule, users) = (format!("routers.admin.rule={rule}"), format!("middlewares.m.basicauth.users={USER}"));
