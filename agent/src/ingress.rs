@@ -126,13 +126,14 @@ impl Proxy {
     /// Sends what changed. Returns a problem to report.
     async fn update(&mut self, container: &Container, assembly: &Assembly) -> Option<String> {
         let request = async {
+            // No host sends it new connections any more, so its clients can move to its successor. This comes first,
+            // because a proxy of an older release may be unable to read the update.
+            if container.stop {
+                self.client.drain().await?;
+            }
             if assembly.is_complete() {
                 self.rejected = self.client.apply_touched(&assembly.config, &self.pending).await?.problems;
                 self.pending = Touched::default();
-            }
-            // No host sends it new connections any more, so its clients can move to its successor.
-            if container.stop {
-                self.client.drain().await?;
             }
             Ok::<(), io::Error>(())
         };
