@@ -22,6 +22,8 @@ pub(crate) struct Activity {
     pub open_requests: AtomicU32,
     /// Changes whenever a request ends or response data moves.
     pub progress: AtomicU32,
+    /// Changes whenever a response hands over data.
+    pub frames: AtomicU32,
     /// Responses that have data which the client has not yet made room for.
     pub waiting_responses: AtomicU32,
     pub cancellations: AtomicU32,
@@ -29,13 +31,18 @@ pub(crate) struct Activity {
     pub expects_head: AtomicBool,
     /// HTTP/1: a part of a request head has arrived.
     pub has_partial_head: AtomicBool,
-    /// HTTP/1: the latest request head had a `Content-Length` line.
-    pub head_had_length: AtomicBool,
+    /// HTTP/1: a request head has had both `Content-Length` and `Transfer-Encoding`.
+    pub has_conflicting_length: AtomicBool,
 }
 
 impl Activity {
     pub(crate) fn advance(&self) {
         self.progress.store(self.progress.load(Relaxed).wrapping_add(1), Relaxed);
+    }
+
+    pub(crate) fn count_frame(&self) {
+        self.frames.store(self.frames.load(Relaxed).wrapping_add(1), Relaxed);
+        self.advance();
     }
 
     pub(crate) fn is_flooding(&self) -> bool {
@@ -100,7 +107,8 @@ impl Watchdog {
             Phase::ReadingHead if self.unchanged >= limits.header_timeout => {
                 Verdict::Abort(Reason::SlowHeaders, "the request head did not arrive in time")
             }
-            Phase::WaitingForReader if self.unchanged >= limits.stall_timeout => {
+            // In HTTP/2, only the stream is reset.
+            Phase::WaitingForReader if !is_http2 && self.unchanged >= limits.stall_timeout => {
                 Verdict::Abort(Reason::SlowReader, "the client stopped reading a response")
             }
             Phase::Idle if self.closing.is_some_and(|closing| closing >= limits.stall_timeout) => {

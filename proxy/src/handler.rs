@@ -1,9 +1,7 @@
 //! One request: check it, find its route, run the middlewares and forward it.
 
 use std::convert::Infallible;
-use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
@@ -11,34 +9,22 @@ use http::header::{self, HeaderValue};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Incoming};
-use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use remuda_routes::{Protocol, host_of, path};
-use tokio::net::TcpStream;
 use tower::ServiceExt;
 
-use crate::backend::{Failure, Outgoing, Payload, Upload, plain};
+use crate::backend::{Payload, Retry, Upload, plain};
+use crate::exchange::{Exchange, Routed};
+use crate::forward::forward;
 use crate::headers::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PORT, FORWARDED_PROTO, Hop, REAL_IP};
 use crate::log::{Access, shortened};
 use crate::metrics::Reason;
 use crate::middleware::set_path;
-use crate::options::HEAD_MAX_BYTES;
 use crate::record::{Client, Record};
 use crate::response::ResponseBody;
-use crate::socket::Replay;
-use crate::stack::{Exchange, Stack};
-use crate::table::{Route, Table};
-use crate::upstream::Upstream;
+use crate::stack::Stack;
+use crate::table::Table;
 
 const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
-
-pub(crate) struct Routed {
-    route: Arc<Route>,
-    upstream: Option<Arc<Upstream>>,
-    /// The peer, or the client that a trusted peer names.
-    pub client: IpAddr,
-    hop: Hop,
-}
 
 /// Why a request has no route.
 enum Unrouted {
@@ -59,14 +45,15 @@ pub(crate) async fn handle(
     let (mut request, body) = request.into_parts();
     let is_http1 = request.version < Version::HTTP_2;
     let (mut encoder, mut must_close) = (None, false);
+    let upload = (!body.is_end_stream()).then(|| {
+        let is_grpc = !is_http1 && headers::is_grpc(&request.headers);
+        Box::new(Upload::new(body, (!is_grpc).then_some(record.client.shared().limits.stall_timeout), !is_http1))
+    });
     let mut response = match find_route(&mut record, &mut request) {
         // Without middlewares, a request needs no boxed future.
-        Ok(routed) if matches!(routed.route.stack, Stack::Forward) => {
-            forward(&mut record, &routed, &mut request, Some(body)).await
-        }
-        Ok(routed) => {
-            let stack = routed.route.stack.clone();
-            let exchange = Box::new(Exchange { record, routed, request, body: Some(body), encoder: None });
+        Ok((routed, Stack::Forward)) => forward(&mut record, &routed, &mut request, upload).await,
+        Ok((routed, stack)) => {
+            let exchange = Box::new(Exchange { record, routed, request, upload, encoder: None });
             let (exchange, response) = stack.oneshot(exchange).await?;
             Exchange { record, request, encoder, .. } = *exchange;
             response
@@ -104,7 +91,7 @@ fn answer(record: &Record, request: &Parts, unrouted: Unrouted) -> Response<Payl
 }
 
 /// Also brings the request into the form that backends receive. The table is not held while the request is served.
-fn find_route(record: &mut Record, request: &mut Parts) -> Result<Routed, Unrouted> {
+fn find_route(record: &mut Record, request: &mut Parts) -> Result<(Routed, Stack), Unrouted> {
     if record.client.shared().health_port == Some(record.client.entry_point.port) {
         return Err(if request.uri.path() == "/healthz" { Unrouted::Text("ok\n".into()) } else { Unrouted::NotFound });
     }
@@ -113,7 +100,7 @@ fn find_route(record: &mut Record, request: &mut Parts) -> Result<Routed, Unrout
         record.access = Some(access(&record.client, request));
     }
     let connection = &*record.client;
-    check_framing(connection, request)?;
+    check_framing(connection, request, table.head_max_bytes())?;
     let authority = authority(request)?;
     let host =
         authority.to_str().ok().and_then(host_of).ok_or(bad_request(Reason::BadRequest, "the host is not valid"))?;
@@ -121,22 +108,31 @@ fn find_route(record: &mut Record, request: &mut Parts) -> Result<Routed, Unrout
     if let Some(access) = &mut record.access {
         access.client = Some(client);
     }
-    let path = path::normalize(request.uri.path()).map_err(|problem| bad_request(Reason::BadPath, problem))?;
+    let (bad_path, keeps_slashes) =
+        (|problem| bad_request(Reason::BadPath, problem), table.settings.keep_repeated_slashes);
+    let path = path::normalize_with(request.uri.path(), keeps_slashes).map_err(bad_path)?;
     if let Some(answer) = path.forwarded.strip_prefix(CHALLENGE_PREFIX).and_then(|token| table.challenges.get(token)) {
         return Err(Unrouted::Text(answer.clone().into()));
     }
     let (entry_point, method, headers) = (connection.entry_point, &request.method, &request.headers);
     let query = request.uri.query().unwrap_or_default();
     let asked = remuda_routes::Request { entry_point, host: &host, method, headers, client, query, alpn: &[] };
-    let found = table.matcher.find(&asked, &path);
-    let found = found.map_err(|_| bad_request(Reason::BadPath, "the path has two readings with different routes"))?;
+    let mut found = table.matcher.find(&asked, &path).ok();
+    if keeps_slashes && path.forwarded.contains("//") {
+        let merged = path::normalize(&path.forwarded).map_err(bad_path)?;
+        found = found.filter(|found| table.matcher.find(&asked, &merged) == Ok(*found));
+    }
+    let found = found.ok_or(bad_path("the path has two readings with different routes"))?;
     let (route, upstream) = found.and_then(|position| table.target(position)).ok_or(Unrouted::NotFound)?.clone();
     if path.forwarded != request.uri.path() {
         let forwarded = path.forwarded.into_owned();
         set_path(request, &forwarded).ok_or(bad_request(Reason::BadPath, "the path is not valid"))?;
     }
-    record.route = Some(route.clone());
-    Ok(Routed { route, upstream, client, hop })
+    hop.remove(&mut request.headers);
+    let side_upstreams = (!route.side_upstreams.is_empty()).then(|| table.side_upstreams.clone());
+    let stack = route.stack.clone();
+    record.route = Some(route);
+    Ok((Routed { upstream, client, hop, retry: Retry::default(), side_upstreams }, stack))
 }
 
 fn host_text(request: &Parts) -> &str {
@@ -156,14 +152,14 @@ fn access(client: &Client, request: &Parts) -> Box<Access> {
 }
 
 /// Rejects what hyper accepts and other servers may read differently (RFC 9112, section 6.1).
-fn check_framing(client: &Client, request: &Parts) -> Result<(), Unrouted> {
+fn check_framing(client: &Client, request: &Parts, head_max_bytes: usize) -> Result<(), Unrouted> {
     let headers = &request.headers;
     if request.method == Method::CONNECT {
         return Err(Unrouted::Rejected(StatusCode::METHOD_NOT_ALLOWED, Reason::BadRequest, "CONNECT is not supported"));
     }
     if request.version == Version::HTTP_2 {
         let header_bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
-        if header_bytes + request.uri.path_and_query().map_or(0, |target| target.as_str().len()) > HEAD_MAX_BYTES {
+        if header_bytes + request.uri.path_and_query().map_or(0, |target| target.as_str().len()) > head_max_bytes {
             let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
             return Err(Unrouted::Rejected(status, Reason::HeadersTooLarge, "the request head is too large"));
         }
@@ -171,7 +167,7 @@ fn check_framing(client: &Client, request: &Parts) -> Result<(), Unrouted> {
             return Err(bad_request(Reason::ConflictingLength, "several Content-Length headers"));
         }
     } else if headers.contains_key(header::TRANSFER_ENCODING) {
-        if client.activity.head_had_length.load(Relaxed) {
+        if client.activity.has_conflicting_length.load(Relaxed) {
             return Err(bad_request(Reason::ConflictingLength, "both Content-Length and Transfer-Encoding"));
         }
         if headers::elements(headers, &header::TRANSFER_ENCODING).count() > 1 {
@@ -218,9 +214,11 @@ fn set_forwarding_headers(
     } else {
         const { HeaderValue::from_static("http") }
     };
-    headers.entry(&FORWARDED_PROTO).or_insert(scheme);
+    let scheme = headers.entry(&FORWARDED_PROTO).or_insert(scheme);
+    let has_ended_tls = is_trusted && matches!(scheme.as_bytes(), b"https" | b"wss");
     headers.entry(&FORWARDED_HOST).or_insert(authority.clone());
-    headers.entry(&FORWARDED_PORT).or_insert(client.port_value.clone());
+    let port = || headers::forwarded_port(&table.settings, client.entry_point, authority, has_ended_tls);
+    headers.entry(&FORWARDED_PORT).or_insert_with(port);
     if !is_trusted {
         headers.insert(&FORWARDED_FOR, client.address_value.clone());
         headers.insert(&REAL_IP, client.address_value.clone());
@@ -230,72 +228,4 @@ fn set_forwarding_headers(
     headers::join(headers, &FORWARDED_FOR, b", ", Some(&client.address_value));
     headers.insert(&REAL_IP, headers::address_value(original));
     (hop, original)
-}
-
-pub(crate) async fn forward(
-    record: &mut Record,
-    routed: &Routed,
-    request: &mut Parts,
-    body: Option<Incoming>,
-) -> Response<Payload> {
-    let Routed { route, upstream, hop, .. } = routed;
-    let Some(upstream) = upstream else { return failed(record, Failure::NoBackend) };
-    let is_grpc = request.version == Version::HTTP_2 && headers::is_grpc(&request.headers);
-    let timeout = (!is_grpc).then_some(record.client.shared().limits.stall_timeout);
-    let upload = body.filter(|body| !body.is_end_stream()).map(|body| Box::new(Upload::new(body, timeout)));
-    let upgrade = hop.upgrade.as_ref().filter(|_| upload.is_none());
-    let upgrade = upgrade.and_then(|protocols| Some((protocols, request.extensions.remove::<OnUpgrade>()?)));
-    let upgrade = upgrade.map(|(protocols, upgraded)| {
-        request.headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-        request.headers.insert(header::UPGRADE, protocols.clone());
-        upgraded
-    });
-    if hop.accepts_trailers {
-        request.headers.insert(header::TE, HeaderValue::from_static("trailers"));
-    }
-    let sticky = route.sticky.as_ref().and_then(|cookie| upstream.sticky(cookie, &request.headers));
-    let (is_upgrade, rewrite_host) = (upgrade.is_some(), route.rewrite_host);
-    let owner = record.client.logins.owner(routed.client, &request.headers);
-    let mut outgoing = Outgoing { parts: request, upload, owner, is_grpc, is_upgrade, rewrite_host, tunnel: None };
-    let (mut response, backend) = match outgoing.send(upstream, sticky).await {
-        Ok(answered) => answered,
-        Err(failure) => return failed(record, failure),
-    };
-    record.backend = Some(backend.address);
-    backend.count_response(response.status().is_server_error());
-    let new_cookie = route.sticky.as_ref().filter(|_| sticky.is_none_or(|sticky| sticky.address != backend.address));
-    if let Some(cookie) = new_cookie.and_then(|cookie| backend.set_cookie(cookie)) {
-        response.headers_mut().append(header::SET_COOKIE, cookie);
-    }
-    if let (Some(upgraded), Some(backend)) = (upgrade, outgoing.tunnel) {
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-        tokio::spawn(tunnel(upgraded, *backend));
-    }
-    response
-}
-
-/// Logs the failure, and returns the response for it.
-pub(crate) fn failed(record: &mut Record, failure: Failure) -> Response<Payload> {
-    let (status, reason, detail) = match failure {
-        Failure::NoBackend => (StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend, "no backend is available".into()),
-        Failure::Client(error) if error.kind() == io::ErrorKind::TimedOut => {
-            (StatusCode::REQUEST_TIMEOUT, Reason::SlowBody, error.to_string())
-        }
-        Failure::Client(error) => (StatusCode::BAD_REQUEST, Reason::BadRequest, error.to_string()),
-        Failure::Backend(address, error) => {
-            record.backend = Some(address);
-            let is_timeout = error.kind() == io::ErrorKind::TimedOut;
-            let status = if is_timeout { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::BAD_GATEWAY };
-            (status, Reason::BackendFailed, format!("backend {address}: {error}"))
-        }
-    };
-    record.log_error(reason, &detail);
-    plain(status)
-}
-
-async fn tunnel(upgraded: OnUpgrade, (stream, unread): (TcpStream, Bytes)) {
-    if let Ok(client) = upgraded.await {
-        // Either side may end a tunnel with a reset.
-        let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut Replay { stream, unread }).await;
-    }
 }

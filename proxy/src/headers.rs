@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use ipnetwork::IpNetwork;
+use remuda_routes::{EntryPoint, Protocol, Settings};
 
 pub(crate) static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(crate) static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -72,7 +73,7 @@ pub(crate) fn is_alias(name: &[u8], of: &[u8]) -> bool {
         && name.iter().zip(of).all(|(a, b)| a == b || !(a.is_ascii_alphanumeric() || b.is_ascii_alphanumeric()))
 }
 
-fn is_forwarding(name: &HeaderName) -> bool {
+pub(crate) fn is_forwarding(name: &HeaderName) -> bool {
     let name = name.as_str().as_bytes();
     name == b"forwarded"
         || is_alias(name, b"x-real-ip")
@@ -91,33 +92,96 @@ pub(crate) fn remove_where(headers: &mut HeaderMap, is_unwanted: impl Fn(&Header
 pub(crate) struct Hop {
     pub upgrade: Option<HeaderValue>,
     pub accepts_trailers: bool,
+    pub expects_continue: bool,
+    /// For an authentication server.
+    pub proxy_authorization: Option<HeaderValue>,
+    /// The request still has headers for [`Hop::remove`].
+    is_pending: bool,
 }
 
-/// Removes the headers of a request that must not reach a backend.
+/// `Expect` is set again if it applies, and CGI programs would take `Proxy` for HTTP_PROXY.
+fn ends_here(name: &HeaderName) -> bool {
+    is_hop_by_hop(name) || matches!(name.as_str(), "expect" | "proxy")
+}
+
+/// Removes the headers of a request that neither rules nor backends may see. Rules do see hop-by-hop headers, with
+/// `Connection` reduced to `Upgrade`, so [`Hop::remove`] follows after matching.
 pub(crate) fn sanitize(headers: &mut HeaderMap, is_trusted: bool) -> Hop {
-    // The proxy answers `Expect` itself, and CGI programs would take `Proxy` for HTTP_PROXY.
-    let is_unwanted = |name: &HeaderName| {
-        is_hop_by_hop(name) || matches!(name.as_str(), "expect" | "proxy") || (!is_trusted && is_forwarding(name))
-    };
-    if !headers.keys().any(is_unwanted) {
-        return Hop::default();
+    let (mut has_connection, mut is_pending, mut is_forged) = (false, false, false);
+    for name in headers.keys() {
+        has_connection |= name == header::CONNECTION;
+        is_pending |= name != header::CONNECTION && ends_here(name);
+        is_forged |= !is_trusted && is_forwarding(name);
     }
-    // After an upgrade to HTTP/2, the client could send requests that no route has checked.
-    let is_http2 = |protocol: &[u8]| {
-        let protocol = protocol.to_ascii_lowercase();
-        protocol.starts_with(b"h2") || protocol.starts_with(b"http/")
-    };
-    let upgrade = headers.get(header::UPGRADE).filter(|protocols| {
-        has_element(headers, &header::CONNECTION, "upgrade") && !split(protocols.as_bytes()).any(is_http2)
-    });
-    let hop = Hop { upgrade: upgrade.cloned(), accepts_trailers: has_element(headers, &header::TE, "trailers") };
-    let listed = elements(headers, &header::CONNECTION).filter(|name| !name.eq_ignore_ascii_case(b"keep-alive"));
-    let listed: Vec<_> = listed.filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
-    for name in listed.into_iter().filter(|name| !is_forwarding(name)) {
-        headers.remove(name);
+    if is_forged {
+        remove_where(headers, is_forwarding);
     }
-    remove_where(headers, is_unwanted);
+    let hop = if is_pending { Hop::read(headers) } else { Hop::default() };
+    if has_connection {
+        let wants_upgrade = is_pending && has_element(headers, &header::CONNECTION, "upgrade");
+        let listed = elements(headers, &header::CONNECTION).filter(|name| !name.eq_ignore_ascii_case(b"keep-alive"));
+        let listed: Vec<_> = listed.filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
+        for name in listed.into_iter().filter(|name| !is_forwarding(name) && name != header::UPGRADE) {
+            headers.remove(name);
+        }
+        headers.remove(header::CONNECTION);
+        if wants_upgrade {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+        }
+    }
     hop
+}
+
+impl Hop {
+    fn read(headers: &HeaderMap) -> Hop {
+        // After an upgrade to HTTP/2, the client could send requests that no route has checked.
+        let is_http2 = |protocol: &[u8]| {
+            let protocol = protocol.to_ascii_lowercase();
+            protocol.starts_with(b"h2") || protocol.starts_with(b"http/")
+        };
+        let upgrade = headers.get(header::UPGRADE).filter(|protocols| {
+            has_element(headers, &header::CONNECTION, "upgrade") && !split(protocols.as_bytes()).any(is_http2)
+        });
+        Hop {
+            upgrade: upgrade.cloned(),
+            accepts_trailers: has_element(headers, &header::TE, "trailers"),
+            expects_continue: has_element(headers, &header::EXPECT, "100-continue"),
+            proxy_authorization: headers.get(header::PROXY_AUTHORIZATION).cloned(),
+            is_pending: true,
+        }
+    }
+
+    /// Removes the remaining headers that must not reach a backend.
+    pub(crate) fn remove(&self, headers: &mut HeaderMap) {
+        if self.is_pending {
+            remove_where(headers, ends_here);
+        }
+    }
+}
+
+/// The wanted headers of a request, for a middleware's own request without a body.
+pub(crate) fn for_side_request(headers: &HeaderMap, is_wanted: impl Fn(&HeaderName) -> bool) -> HeaderMap {
+    let is_copied = |name: &HeaderName| !ends_here(name) && name != header::CONTENT_LENGTH && is_wanted(name);
+    headers.iter().filter(|(name, _)| is_copied(name)).map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// The port that the client has connected to. `has_ended_tls` is set if a trusted proxy has received it as HTTPS.
+pub(crate) fn forwarded_port(
+    settings: &Settings,
+    entry_point: EntryPoint,
+    authority: &HeaderValue,
+    has_ended_tls: bool,
+) -> HeaderValue {
+    let text = authority.as_bytes();
+    let (host, digits) = text.split_at(text.len() - text.iter().rev().take_while(|byte| byte.is_ascii_digit()).count());
+    let named = Some(digits).filter(|digits| !digits.is_empty() && host.ends_with(b":"));
+    let is_secure = entry_point.protocol == Protocol::Https;
+    match (named.and_then(|digits| HeaderValue::from_bytes(digits).ok()), settings.outer_ports.get(&entry_point.port)) {
+        (Some(named), _) => named,
+        (None, Some(outer)) if is_secure || !has_ended_tls => (*outer).into(),
+        _ if is_secure || has_ended_tls => const { HeaderValue::from_static("443") },
+        _ => const { HeaderValue::from_static("80") },
+    }
 }
 
 /// The last address in `X-Forwarded-For` that is not a trusted proxy. Entries before it are the client's own claims.

@@ -41,6 +41,9 @@ pub(crate) struct Access {
     pub duration_ms: f64,
     pub route: Option<String>,
     pub backend: Option<SocketAddr>,
+    /// As an authentication server has named it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 #[derive(Serialize)]

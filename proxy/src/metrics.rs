@@ -48,6 +48,8 @@ pub(crate) enum Reason {
     TooManyConnections,
     NoRoute,
     NoBackend,
+    BodyTooLarge,
+    AuthFailed,
     BackendFailed,
 }
 
@@ -65,6 +67,8 @@ pub(crate) const REASONS: [&str; Reason::BackendFailed as usize + 1] = [
     "too_many_connections",
     "no_route",
     "no_backend",
+    "body_too_large",
+    "auth_failed",
     "backend_failed",
 ];
 

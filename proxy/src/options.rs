@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Abstract sockets belong to a network namespace, so every proxy can use the same name.
 pub const DEFAULT_SOCKET: &str = "remuda-proxy";
-/// The request line and headers of a request. Browsers send up to about 8 KiB of cookies per site.
+/// The default for the request line and headers. Browsers send up to about 8 KiB of cookies per site.
 pub(crate) const HEAD_MAX_BYTES: usize = 32 << 10;
 /// Each worker keeps its own backend connections, so more workers reuse them less.
 const WORKERS_MAX: usize = 16;
@@ -24,11 +24,11 @@ pub struct Options {
 pub struct Limits {
     /// For the TLS handshake, and for the head of an HTTP/1 request.
     pub header_timeout: Duration,
-    /// For a connection without a request.
+    /// For a connection without a request. The configuration can replace it.
     pub idle_timeout: Duration,
     /// For a client that stops sending its request body or reading its response.
     pub stall_timeout: Duration,
-    /// For open connections after the proxy was asked to stop.
+    /// For open connections after the proxy was asked to stop. The configuration can replace it.
     pub drain_timeout: Duration,
     pub connections: usize,
     /// Per IPv4 address or IPv6 /64. Trusted proxies are exempt.

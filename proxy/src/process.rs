@@ -18,6 +18,7 @@ use crate::connection::Tls;
 use crate::control::Controller;
 use crate::listener::{Dispatcher, Listeners};
 use crate::log::FLUSH_INTERVAL;
+use crate::names::LOOKUP_THREADS;
 use crate::options::Options;
 use crate::shared::Shared;
 
@@ -65,20 +66,21 @@ impl Proxy {
         let shared = Arc::new(Shared::new(options));
         let (mut runtimes, mut workers) = (Vec::new(), Vec::new());
         for _ in &shared.loads {
-            let worker = start_runtime("proxy-worker", &mut runtimes)?;
+            let worker = start_runtime("proxy-worker", 1, &mut runtimes)?;
             worker.spawn(sweep(shared.clone()));
             workers.push(worker);
         }
         let tls = Arc::new(Tls::new(shared.clone()).map_err(io::Error::other)?);
         let listeners = Listeners::new(Dispatcher { shared: shared.clone(), tls, workers });
         let controller = Arc::new(Controller::new(shared.clone(), listeners));
-        let control = start_runtime("proxy-control", &mut runtimes)?;
+        let control = start_runtime("proxy-control", LOOKUP_THREADS, &mut runtimes)?;
         socket.set_nonblocking(true)?;
         let socket = {
             let _control = control.enter();
             tokio::net::UnixListener::from_std(socket)?
         };
         control.spawn(controller.clone().serve(socket));
+        control.spawn(controller.clone().refresh_names());
 
         let ((stop_log, stopped), (ended, log_ended), source) = (mpsc::channel(), mpsc::channel(), shared.clone());
         thread::Builder::new().name("proxy-log".into()).spawn(move || {
@@ -93,11 +95,13 @@ impl Proxy {
 
     /// Stops accepting, and blocks until every connection has ended or the drain timeout has passed.
     pub fn stop(self) {
-        let deadline = Instant::now() + self.shared.limits.drain_timeout;
+        let began = Instant::now();
+        // The setting can still change while the proxy drains.
+        let has_time = || began.elapsed() < self.shared.current_limits().drain_timeout;
         self.shared.is_draining.store(true, Relaxed);
         let controller = self.controller;
         let closing = self.control.spawn(async move { controller.close_listeners().await });
-        while (!closing.is_finished() || self.shared.connections() > 0) && Instant::now() < deadline {
+        while (!closing.is_finished() || self.shared.connections() > 0) && has_time() {
             thread::sleep(Duration::from_millis(10));
         }
         drop((self.runtimes, self.stop_log));
@@ -106,9 +110,9 @@ impl Proxy {
 }
 
 /// A single-threaded runtime: a connection, its streams and its backend connections never change threads.
-fn start_runtime(name: &str, runtimes: &mut Vec<oneshot::Sender<()>>) -> io::Result<Handle> {
+fn start_runtime(name: &str, blocking_threads: usize, runtimes: &mut Vec<oneshot::Sender<()>>) -> io::Result<Handle> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_io().enable_time().max_blocking_threads(1).build()?;
+    let runtime = builder.enable_io().enable_time().max_blocking_threads(blocking_threads).build()?;
     let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
     thread::Builder::new().name(name.into()).spawn(move || runtime.block_on(stopped))?;
     runtimes.push(stop);

@@ -13,6 +13,7 @@ use crate::backend::Logins;
 use crate::headers;
 use crate::log::Access;
 use crate::metrics::Reason;
+use crate::middleware::Permit;
 use crate::shared::{Admission, Shared};
 use crate::table::Route;
 
@@ -21,16 +22,15 @@ pub(crate) struct Client {
     pub entry_point: EntryPoint,
     pub activity: Activity,
     pub logins: Logins,
-    /// The peer's address and the public port, formatted once for all requests.
+    /// The peer's address, formatted once for all requests.
     pub address_value: HeaderValue,
-    pub port_value: HeaderValue,
 }
 
 impl Client {
     pub(crate) fn new(admission: Admission, entry_point: EntryPoint) -> Arc<Client> {
         let activity = Activity { expects_head: true.into(), ..Activity::default() };
-        let (address_value, port_value) = (headers::address_value(admission.peer), entry_point.port.into());
-        Arc::new(Client { admission, entry_point, activity, logins: Logins::new(), address_value, port_value })
+        let address_value = headers::address_value(admission.peer);
+        Arc::new(Client { admission, entry_point, activity, logins: Logins::new(), address_value })
     }
 
     pub(crate) fn shared(&self) -> &Shared {
@@ -56,6 +56,8 @@ pub(crate) struct Record {
     /// 0 until there is a response.
     pub status: u16,
     pub bytes: u64,
+    /// Of the limits on requests in progress.
+    pub permits: Vec<Permit>,
     started: Instant,
     is_waiting: bool,
 }
@@ -65,8 +67,18 @@ impl Record {
         client.activity.open_requests.fetch_add(1, Relaxed);
         client.activity.expects_head.store(false, Relaxed);
         client.activity.has_partial_head.store(false, Relaxed);
-        let started = Instant::now();
-        Record { client, route: None, backend: None, access: None, status: 0, bytes: 0, started, is_waiting: false }
+        let (started, permits) = (Instant::now(), Vec::new());
+        Record {
+            client,
+            route: None,
+            backend: None,
+            access: None,
+            status: 0,
+            bytes: 0,
+            permits,
+            started,
+            is_waiting: false,
+        }
     }
 
     /// Notes whether the response has handed over data and not been asked for more.

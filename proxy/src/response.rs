@@ -11,6 +11,7 @@ use crate::backend::Payload;
 use crate::metrics::Reason;
 use crate::middleware::Encoder;
 use crate::record::Record;
+use crate::streams::note_response_poll;
 
 pub(crate) struct ResponseBody {
     pub payload: Payload,
@@ -25,6 +26,7 @@ impl Body for ResponseBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let ResponseBody { payload, encoder, record } = self.get_mut();
         record.set_waiting(false);
+        note_response_poll(false);
         let frame = ready!(match encoder {
             Some(encoder) => encoder.poll_frame(payload, cx),
             None => payload.poll_frame(cx),
@@ -32,8 +34,9 @@ impl Body for ResponseBody {
         match &frame {
             Some(Ok(frame)) => {
                 record.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
-                record.client.activity.advance();
+                record.client.activity.count_frame();
                 record.set_waiting(true);
+                note_response_poll(true);
             }
             // hyper aborts the response, so the client cannot take it for complete.
             Some(Err(error)) => record.log_error(Reason::BackendFailed, &format!("the response broke off: {error}")),

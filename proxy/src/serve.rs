@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::activity::{Verdict, Watchdog};
@@ -20,9 +20,12 @@ use crate::metrics::Reason;
 use crate::options::HEAD_MAX_BYTES;
 use crate::record::{Client, Record};
 use crate::socket::{Socket, Stream};
+use crate::streams::Streams;
 
 /// What an HTTP/1 connection buffers in each direction.
 const BUFFER_MAX_BYTES: usize = 128 << 10;
+/// The headers of an HTTP/1 request, if the size limit has been raised.
+const MANY_HEADERS: usize = 500;
 const STREAMS_MAX: u32 = 128;
 /// Request data that a client can send ahead, per HTTP/2 stream and per connection.
 const STREAM_WINDOW_BYTES: u32 = 512 << 10;
@@ -36,7 +39,12 @@ pub(crate) async fn http1(stream: Box<dyn Stream>, descriptor: RawFd, client: Ar
     let owner = client.clone();
     let service = service_fn(move |request| handle(Record::new(owner.clone()), request));
     let mut builder = http1::Builder::new();
-    builder.max_header_size(HEAD_MAX_BYTES).max_buf_size(BUFFER_MAX_BYTES).header_read_timeout(None);
+    let head_bytes = client.shared().table().head_max_bytes();
+    builder.max_header_size(head_bytes).max_buf_size(BUFFER_MAX_BYTES.max(head_bytes)).header_read_timeout(None);
+    // hyper allocates for each request if it must allow more than its 100 headers.
+    if head_bytes > HEAD_MAX_BYTES {
+        builder.max_headers(MANY_HEADERS);
+    }
     // Otherwise hyper reads during each request to see whether the client has left. That allocates a new buffer every
     // time, and costs 5% of the throughput. The watchdog looks instead.
     builder.half_close(true);
@@ -53,11 +61,11 @@ pub(crate) async fn http2(stream: Box<dyn Stream>, client: Arc<Client>) {
     let owner = client.clone();
     // The record exists before the stream's task runs, so a stream that is reset at once still counts as cancelled.
     let service = service_fn(move |request| handle(Record::new(owner.clone()), request));
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let mut builder = http2::Builder::new(Streams(client.clone()));
     builder.max_concurrent_streams(STREAMS_MAX).max_pending_accept_reset_streams(STREAMS_MAX as usize);
     builder.initial_stream_window_size(STREAM_WINDOW_BYTES).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     // Between the two limits, the handler rejects a request and logs it.
-    builder.max_header_list_size(2 * HEAD_MAX_BYTES as u32).max_send_buf_size(64 << 10);
+    builder.max_header_list_size(2 * client.shared().table().head_max_bytes() as u32).max_send_buf_size(64 << 10);
     let connection = pin!(builder.serve_connection(socket, service));
     watch(connection, |connection| connection.graceful_shutdown(), &client, None).await;
 }
@@ -82,7 +90,8 @@ where
                 break;
             }
             tick.as_mut().reset(Instant::now() + period);
-            match watchdog.check(activity, &shared.limits, shared.is_draining.load(Relaxed), http1.is_none()) {
+            match watchdog.check(activity, &shared.current_limits(), shared.is_draining.load(Relaxed), http1.is_none())
+            {
                 Verdict::Continue if watchdog.awaits_backend() && http1.is_some_and(has_hung_up) => {
                     return Poll::Ready(Ok(None));
                 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
 
 use crate::lock::lock;
 use crate::log::Log;
@@ -41,6 +42,14 @@ impl Shared {
         self.table.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// The limits that the process started with, except for those that its configuration sets.
+    pub(crate) fn current_limits(&self) -> Limits {
+        let (table, limits) = (self.table(), self.limits);
+        let idle_timeout = table.settings.idle_timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis);
+        let drain_timeout = table.settings.drain_timeout_ms.map_or(limits.drain_timeout, Duration::from_millis);
+        Limits { idle_timeout: idle_timeout.unwrap_or(limits.idle_timeout), drain_timeout, ..limits }
+    }
+
     /// Returns the previous table, so that it is freed outside the lock.
     pub(crate) fn replace_table(&self, table: Arc<Table>) -> Arc<Table> {
         std::mem::replace(&mut self.table.write().unwrap_or_else(PoisonError::into_inner), table)
@@ -55,25 +64,44 @@ impl Shared {
         if self.connections() >= self.limits.connections {
             return Err("the proxy is at its connection limit");
         }
-        let mut clients = lock(&self.clients);
-        let open = clients.entry(subscriber(peer)).or_default();
-        if *open >= self.limits.connections_per_client && !self.table().trusts(peer) {
-            return Err("the client is at its connection limit");
-        }
-        *open += 1;
+        self.count_client(peer)?;
         let worker = (0..self.loads.len()).min_by_key(|worker| self.loads[*worker].load(Relaxed)).unwrap_or(0);
         self.loads[worker].fetch_add(1, Relaxed);
         Ok(Admission { shared: self.clone(), peer, worker })
+    }
+
+    fn count_client(&self, peer: IpAddr) -> Result<(), &'static str> {
+        let is_balancer = |table: Arc<Table>| table.trusts(peer) || table.accepts_proxy_protocol(peer);
+        let mut clients = lock(&self.clients);
+        let open = clients.entry(subscriber(peer)).or_default();
+        if *open >= self.limits.connections_per_client && !is_balancer(self.table()) {
+            return Err("the client is at its connection limit");
+        }
+        *open += 1;
+        Ok(())
+    }
+
+    fn release_client(&self, peer: IpAddr) {
+        let (mut clients, client) = (lock(&self.clients), subscriber(peer));
+        match clients.get_mut(&client) {
+            Some(open) if *open > 1 => *open -= 1,
+            _ => _ = clients.remove(&client),
+        }
+    }
+}
+
+impl Admission {
+    /// Counts the connection for the client that a load balancer has named, or returns the limit that this exceeds.
+    pub(crate) fn transfer(&mut self, client: IpAddr) -> Result<(), &'static str> {
+        self.shared.count_client(client)?;
+        self.shared.release_client(std::mem::replace(&mut self.peer, client));
+        Ok(())
     }
 }
 
 impl Drop for Admission {
     fn drop(&mut self) {
         self.shared.loads[self.worker].fetch_sub(1, Relaxed);
-        let (mut clients, client) = (lock(&self.shared.clients), subscriber(self.peer));
-        match clients.get_mut(&client) {
-            Some(open) if *open > 1 => *open -= 1,
-            _ => _ = clients.remove(&client),
-        }
+        self.shared.release_client(self.peer);
     }
 }

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::record::Client;
+use crate::scan::Scan;
 
 /// For a small response, one copy and `send` cost less than `writev`.
 const COALESCE_MAX_BYTES: usize = 2048;
@@ -29,65 +30,46 @@ pub(crate) struct Replay {
 pub(crate) struct Socket {
     stream: Box<dyn Stream>,
     client: Arc<Client>,
-    is_http1: bool,
-    scan: Scan,
+    /// `None` unless the connection speaks HTTP/1.
+    scan: Option<Scan>,
+    /// Bytes that the scan has changed, and that have not been returned yet.
+    encoded: Bytes,
 }
 
-/// The position in a request head. hyper hides `Content-Length` if a request also has `Transfer-Encoding`, so that
-/// conflict can only be seen in the bytes. If it is missed in a pipelined request, hyper closes the connection after it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scan {
-    RequestLine,
-    /// This many bytes of the line agree with `content-length:`.
-    LineStart(usize),
-    RestOfLine,
-    Ended,
-}
-
-impl Scan {
-    /// Returns whether `bytes` have a `Content-Length` line that belongs to the head.
-    fn advance(&mut self, mut bytes: &[u8]) -> bool {
-        const NAME: &[u8] = b"content-length:";
-        let mut has_length = false;
-        while let [byte, rest @ ..] = bytes {
-            (*self, bytes) = match (*self, byte) {
-                (Scan::Ended, _) | (Scan::LineStart(0), b'\r' | b'\n') => (Scan::Ended, &[][..]),
-                (Scan::RequestLine, b'\r' | b'\n') => (Scan::RequestLine, rest),
-                (Scan::LineStart(count), _) if NAME.get(count) == Some(&byte.to_ascii_lowercase()) => {
-                    has_length |= count + 1 == NAME.len();
-                    (Scan::LineStart(count + 1), rest)
-                }
-                _ => match bytes.iter().position(|byte| *byte == b'\n') {
-                    Some(end) => (Scan::LineStart(0), &bytes[end + 1..]),
-                    None => (Scan::RestOfLine, &[][..]),
-                },
-            };
-        }
-        has_length
-    }
+/// Moves as much of `unread` to `buf` as fits.
+fn replay(unread: &mut Bytes, buf: &mut ReadBuf<'_>) {
+    let count = buf.remaining().min(unread.len());
+    buf.put_slice(&unread[..count]);
+    // An empty slice must not keep the buffer allocated.
+    *unread = if count == unread.len() { Bytes::new() } else { unread.slice(count..) };
 }
 
 impl Socket {
     pub(crate) fn new(stream: Box<dyn Stream>, client: Arc<Client>, is_http1: bool) -> Socket {
-        Socket { stream, client, is_http1, scan: Scan::RequestLine }
+        Socket { stream, client, scan: is_http1.then(Scan::default), encoded: Bytes::new() }
     }
 
-    fn observe(&mut self, bytes: &[u8]) {
-        let activity = &self.client.activity;
+    /// For a connection that has switched to another protocol.
+    pub(crate) fn stop_scanning(&mut self) {
+        self.scan = None;
+    }
+
+    /// Returns the bytes that replace `bytes`, if any.
+    fn observe(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let (scan, activity) = (self.scan.as_mut()?, &self.client.activity);
         if activity.expects_head.load(Relaxed) {
             activity.expects_head.store(false, Relaxed);
-            activity.head_had_length.store(false, Relaxed);
             activity.has_partial_head.store(true, Relaxed);
-            self.scan = Scan::RequestLine;
+            scan.may_be_upgraded = false;
         }
-        if self.scan.advance(bytes) {
-            activity.head_had_length.store(true, Relaxed);
-        }
+        let encoded = scan.advance(bytes);
+        activity.has_conflicting_length.store(scan.has_conflict, Relaxed);
+        encoded
     }
 
     fn note_write(&self, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         // In HTTP/2, a client could keep a connection alive with the replies to its pings.
-        if self.is_http1 && result.is_ready() {
+        if self.scan.is_some() && result.is_ready() {
             self.client.activity.advance();
         }
         result
@@ -96,11 +78,15 @@ impl Socket {
 
 impl AsyncRead for Socket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
-        if self.is_http1 && buf.filled().len() > before {
-            self.observe(&buf.filled()[before..]);
+        if self.encoded.is_empty() {
+            let before = buf.filled().len();
+            ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+            let read = Some(&buf.filled()[before..]).filter(|read| !read.is_empty());
+            let Some(encoded) = read.and_then(|read| self.observe(read)) else { return Poll::Ready(Ok(())) };
+            buf.set_filled(before);
+            self.encoded = encoded.into();
         }
+        replay(&mut self.encoded, buf);
         Poll::Ready(Ok(()))
     }
 }
@@ -138,10 +124,7 @@ impl AsyncRead for Replay {
         if self.unread.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
         }
-        let count = buf.remaining().min(self.unread.len());
-        buf.put_slice(&self.unread[..count]);
-        // An empty slice does not keep the buffer allocated.
-        self.unread = self.unread.slice(count..);
+        replay(&mut self.unread, buf);
         Poll::Ready(Ok(()))
     }
 }
@@ -178,25 +161,5 @@ impl AsyncWrite for Replay {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-#[cfg(test)]
-mod proxy_head_scan {
-    use super::*;
-
-    #[test]
-    fn content_length_is_found_only_as_a_header_name_wherever_the_reads_end() {
-        for (text, expected) in [
-            ("\r\nPOST / HTTP/1.1\r\nA: b\r\nCONTENT-length: 1\r\n\r\n", true),
-            ("POST / HTTP/1.1\nContent\nContent-Length:1\n\n", true),
-            ("POST / HTTP/1.1\r\nX-Content-Length: 1\r\nA: content-length: 1\r\n\r\nContent-Length: 1\r\n", false),
-        ] {
-            for size in 1..=text.len() {
-                let mut scan = Scan::RequestLine;
-                let found = text.as_bytes().chunks(size).filter(|piece| scan.advance(piece)).count();
-                assert_eq!((found == 1, scan), (expected, Scan::Ended), "{text:?} in pieces of {size}");
-            }
-        }
     }
 }

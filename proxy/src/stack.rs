@@ -1,29 +1,19 @@
 //! A route as a tower service: one layer per middleware, around the service that forwards to a backend.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::Response;
-use http::request::Parts;
-use hyper::body::Incoming;
 use tower::{Layer, Service, ServiceExt};
 
 use crate::backend::Payload;
-use crate::handler::{Routed, forward};
-use crate::middleware::{Encoder, Step};
-use crate::record::Record;
-
-/// A request on its way through the layers. It comes back with the response, because layers need both.
-pub(crate) struct Exchange {
-    pub record: Record,
-    pub routed: Routed,
-    pub request: Parts,
-    /// `None` once it has been forwarded.
-    pub body: Option<Incoming>,
-    pub encoder: Option<Box<Encoder>>,
-}
+use crate::exchange::Exchange;
+use crate::forward::forward;
+use crate::middleware::{Permit, Step};
 
 /// Routes are assembled at run time, so all stacks have this one type. Unlike tower's boxed services, it is cloned
 /// without an allocation.
@@ -49,6 +39,14 @@ impl Stack {
     pub(crate) fn new(steps: Vec<Step>) -> Stack {
         steps.into_iter().rev().fold(Stack::Forward, |inner, step| MiddlewareLayer(Arc::new(step)).layer(inner))
     }
+
+    /// Whether every step lets a stream of `client` pass.
+    pub(crate) fn admits_stream(&self, client: IpAddr, permits: &mut Vec<Permit>) -> bool {
+        match self {
+            Stack::Forward => true,
+            Stack::Layered(step, inner) => step.admits_stream(client, permits) && inner.admits_stream(client, permits),
+        }
+    }
 }
 
 impl Service<Box<Exchange>> for Stack {
@@ -64,20 +62,18 @@ impl Service<Box<Exchange>> for Stack {
     fn call(&mut self, mut exchange: Box<Exchange>) -> Self::Future {
         let Stack::Layered(step, inner) = self.clone() else {
             return Box::pin(async move {
-                let Exchange { record, routed, request, body, .. } = &mut *exchange;
-                let response = forward(record, routed, request, body.take()).await;
+                let Exchange { record, routed, request, upload, .. } = &mut *exchange;
+                let response = forward(record, routed, request, upload.take()).await;
                 Ok((exchange, response))
             });
         };
         Box::pin(async move {
-            let early = step.on_request(&mut exchange.request, exchange.routed.client).await;
-            let (mut exchange, mut response) = match early {
-                Some(response) => (exchange, response),
-                None => Stack::clone(&inner).oneshot(exchange).await?,
+            let kept = match step.on_request(&mut exchange).await {
+                ControlFlow::Continue(kept) => kept,
+                ControlFlow::Break(response) => return Ok((exchange, response)),
             };
-            if let Some(encoder) = step.on_response(&mut response, &exchange.request.headers) {
-                exchange.encoder = Some(encoder);
-            }
+            let (mut exchange, mut response) = Stack::clone(&inner).oneshot(exchange).await?;
+            step.on_response(&mut exchange, &mut response, kept).await;
             Ok((exchange, response))
         })
     }

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use remuda_routes::{CompiledRoute, Cookie, Matcher, Settings};
+use remuda_routes::{CompiledRoute, Cookie, EntryPoint, Matcher, Protocol, Settings};
 
 use crate::certificates::Certificates;
+use crate::exchange::SideUpstreams;
 use crate::metrics::RouteCounters;
 use crate::middleware::Step;
+use crate::options::HEAD_MAX_BYTES;
 use crate::stack::Stack;
 use crate::upstream::Upstream;
 
@@ -27,8 +29,9 @@ pub(crate) struct Table {
     pub challenges: BTreeMap<String, String>,
     /// The backends that receive new clients, each with the number of its upstreams.
     pub active_backends: Arc<HashMap<SocketAddr, usize>>,
-    /// The ports with a `tls` or `sni` route, each with the number of those routes.
-    pub stream_ports: HashMap<u16, usize>,
+    /// The entry points in use, each with the number of its routes.
+    pub entry_points: HashMap<EntryPoint, usize>,
+    pub side_upstreams: Arc<SideUpstreams>,
 }
 
 pub(crate) struct Route {
@@ -36,6 +39,8 @@ pub(crate) struct Route {
     pub stack: Stack,
     /// `None` if the route is invalid. It then answers 503, so that its requests reach no less protected route.
     pub upstream: Option<Arc<str>>,
+    /// The upstreams of its middlewares.
+    pub side_upstreams: Box<[Arc<str>]>,
     pub sticky: Option<Box<Cookie>>,
     pub rewrite_host: bool,
     pub counters: Arc<RouteCounters>,
@@ -44,6 +49,20 @@ pub(crate) struct Route {
 impl Table {
     pub(crate) fn trusts(&self, peer: IpAddr) -> bool {
         self.settings.trusted_proxies.iter().any(|network| network.contains(peer))
+    }
+
+    pub(crate) fn accepts_proxy_protocol(&self, peer: IpAddr) -> bool {
+        self.settings.proxy_protocol_from.iter().any(|network| network.contains(peer))
+    }
+
+    /// Whether a route on `port` has one of `protocols`.
+    pub(crate) fn serves(&self, port: u16, protocols: &[Protocol]) -> bool {
+        protocols.iter().any(|&protocol| self.entry_points.contains_key(&EntryPoint { port, protocol }))
+    }
+
+    pub(crate) fn head_max_bytes(&self) -> usize {
+        let valid = self.settings.max_header_bytes.filter(|bytes| Settings::HEADER_BYTES.contains(bytes));
+        valid.map_or(HEAD_MAX_BYTES, |bytes| bytes as usize)
     }
 
     pub(crate) fn target(&self, position: usize) -> Option<&Target> {
@@ -72,7 +91,9 @@ impl Route {
         // A route and its upstream usually have the same name.
         let upstream = if *rule.name == *source.upstream { rule.name.clone() } else { source.upstream.as_str().into() };
         let rewrite_host = source.rewrite_host;
-        let blocked = Route { rule, stack: Stack::Forward, upstream: None, sticky: None, rewrite_host, counters };
+        let side_upstreams = source.middlewares.iter().filter_map(|one| one.upstream().map(Arc::from)).collect();
+        let blocked =
+            Route { rule, stack: Stack::Forward, upstream: None, side_upstreams, sticky: None, rewrite_host, counters };
         let compile = |middleware| Step::new(middleware).map_err(|error| error.to_string());
         match source.validate_handling().and_then(|()| source.middlewares.into_iter().map(compile).collect()) {
             Ok(steps) => {

@@ -1,11 +1,14 @@
 //! Chooses among the backends of a route: by weight, by sticky cookie, and around those that failed.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use http::{HeaderMap, HeaderValue, header};
 use remuda_routes::{BackendProtocol, Cookie, SameSite};
 use remuda_sys::clock::boot_ns;
+
+use crate::backend::{Connector, Trust};
 
 /// How long a backend that accepted no connection is avoided. Health checks remove it for longer.
 const AVOID_NS: u64 = 3_000_000_000;
@@ -25,6 +28,9 @@ pub(crate) struct Upstream {
 pub(crate) struct Backend {
     pub address: SocketAddr,
     pub weight: u32,
+    pub tls: Option<Box<Connector>>,
+    /// The DNS name that led to the address.
+    name: Option<Box<str>>,
     /// It stands for a service that the connection starts.
     pub is_sleeping: bool,
     /// The sum of the weights up to and including this backend.
@@ -34,30 +40,44 @@ pub(crate) struct Backend {
     /// 0 if the backend has not failed.
     avoid_until_ns: AtomicU64,
     /// Its responses since the agent last read them: the others, then those with a 5xx status.
-    responses: std::sync::Arc<[AtomicU64; 2]>,
+    responses: Arc<[AtomicU64; 2]>,
+}
+
+/// Backends with the same key share their connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct PoolKey {
+    pub address: SocketAddr,
+    tls_id: Option<u128>,
 }
 
 impl Upstream {
-    pub(crate) fn new(name: &str, upstream: &remuda_routes::Upstream) -> Upstream {
-        let mut total_weight = 0;
-        let backends = upstream.backends.iter().map(|&remuda_routes::Backend { address, weight }| {
+    /// `resolved` are the backends that the upstream's DNS names lead to, each with its name.
+    pub(crate) fn new(
+        name: &str,
+        upstream: &remuda_routes::Upstream,
+        resolved: &[(remuda_routes::Backend, &str)],
+    ) -> Result<Upstream, String> {
+        let trust = (upstream.protocol == BackendProtocol::Https).then(|| Trust::new(&upstream.tls)).transpose()?;
+        let fixed = upstream.backends.iter().map(|backend| (*backend, None));
+        let all = fixed.chain(resolved.iter().map(|(backend, dns_name)| (*backend, Some(*dns_name))));
+        let (mut backends, mut total_weight) = (Vec::with_capacity(upstream.backends.len() + resolved.len()), 0);
+        for (remuda_routes::Backend { address, weight }, dns_name) in all {
             total_weight += u64::from(weight);
-            let digest = ring::digest::digest(&ring::digest::SHA256, format!("{name} {address}").as_bytes());
-            let id = digest.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes);
-            let is_sleeping = upstream.sleeping.contains(&address.ip());
-            Backend {
-                is_sleeping,
+            backends.push(Backend {
+                is_sleeping: upstream.sleeping.contains(&address.ip()),
                 address,
                 weight,
+                tls: trust.as_ref().map(|trust| trust.connector(dns_name, address.ip()).map(Box::new)).transpose()?,
+                name: dns_name.map(Box::from),
                 weight_end: total_weight,
-                id,
+                id: (crate::digest::short(format!("{name} {address}").as_bytes()) >> 64) as u64,
                 responses: Default::default(),
                 avoid_until_ns: AtomicU64::new(0),
-            }
-        });
-        let backends = backends.collect();
-        let has_equal_weights = upstream.backends.windows(2).all(|pair| pair[0].weight == pair[1].weight);
-        Upstream { protocol: upstream.protocol, backends, total_weight, has_equal_weights, turn: AtomicU32::new(0) }
+            });
+        }
+        let has_equal_weights = backends.windows(2).all(|pair| pair[0].weight == pair[1].weight);
+        let (protocol, backends) = (upstream.protocol, backends.into());
+        Ok(Upstream { protocol, backends, total_weight, has_equal_weights, turn: AtomicU32::new(0) })
     }
 
     /// Shares the counters of the backends that `before` has too, because requests in progress still count there.
@@ -101,6 +121,21 @@ impl Upstream {
 }
 
 impl Backend {
+    pub(crate) fn key(&self) -> PoolKey {
+        PoolKey { address: self.address, tls_id: self.tls.as_ref().map(|tls| tls.id) }
+    }
+
+    /// The `Host` header for a route that does not pass on the client's.
+    pub(crate) fn host(&self) -> Option<HeaderValue> {
+        let (port, default_port) = (self.address.port(), if self.tls.is_some() { 443 } else { 80 });
+        let host = match &self.name {
+            Some(name) if port == default_port => name.to_string(),
+            Some(name) => format!("{name}:{port}"),
+            None => self.address.to_string(),
+        };
+        host.try_into().ok()
+    }
+
     pub(crate) fn count_response(&self, is_server_error: bool) {
         self.responses[usize::from(is_server_error)].fetch_add(1, Relaxed);
     }

@@ -32,7 +32,8 @@ pub struct Settings {
     /// Logs every request. Rejections and backend failures are logged in any case.
     pub access_log: bool,
     /// Peers that may start a connection with a PROXY protocol header of version 1 or 2, on any port. The address in it
-    /// then replaces the peer's everywhere. The header is optional, and an error from any other peer.
+    /// then replaces the peer's everywhere. The header is optional, except before a server that speaks first. From any
+    /// other peer it is not read, so an HTTP client gets 400.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub proxy_protocol_from: Vec<IpNetwork>,
     /// For a key of `listeners`, the port that clients use on a load balancer in front of it. Redirects lead there.
@@ -100,7 +101,7 @@ pub struct Upstream {
     pub tls: BackendTls,
 }
 
-/// A backend that is known by its DNS name. Each address of the name becomes a backend.
+/// A backend that is known by its DNS name. Each IPv4 address of the name becomes a backend, or else each IPv6 address.
 ///
 /// The proxy leaves out loopback, link-local, multicast and unspecified addresses, and those in
 /// [`Settings::forbidden_ranges`].

@@ -112,7 +112,7 @@ pub enum Middleware {
         path: String,
     },
     /// The same for every match of `regex` in the percent-encoded path. `replacement` can use `$1` and `${name}`.
-    /// A result with a dot segment gets 400.
+    /// A result with a dot segment or a new `//` gets 400.
     ReplacePathRegex {
         regex: String,
         replacement: String,
@@ -122,8 +122,8 @@ pub enum Middleware {
         regexes: Vec<String>,
     },
     Buffering(Buffering),
-    /// Tries up to `attempts` times in all to connect to a backend. The pause grows from `initial_interval_ms` to twice
-    /// that. A request that a backend may have processed is not repeated.
+    /// Tries up to `attempts` times in all to connect to a backend, and at least the three times that every route does.
+    /// The pause grows from `initial_interval_ms` to twice that.
     Retry {
         attempts: u32,
         #[serde(default, skip_serializing_if = "is_default")]

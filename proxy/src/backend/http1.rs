@@ -6,19 +6,23 @@ use std::future::poll_fn;
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
-use http::Method;
+use http::{Method, header};
 use hyper::body::{Body, Frame};
 use tokio::io::AsyncWrite;
-use tokio::net::TcpStream;
+use tokio::time::Sleep;
 
 use super::pool::{self, Connection};
+use super::transport::Transport;
 use super::upload::Upload;
 use super::wire::{self, Framing, Head};
 
 /// The request body is not read further while this much waits for the backend.
 const OUTPUT_MAX_BYTES: usize = 16 << 10;
+/// After this, a backend is assumed to ignore `Expect: 100-continue`.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) enum Fault {
@@ -35,6 +39,8 @@ pub(crate) struct Exchange {
     upload: Option<Box<Upload>>,
     /// The bytes that the request body still owes, or `None` if it is chunked.
     owed: Option<u64>,
+    /// Runs while the body waits for the backend's 100. The client gets its own 100 when the body is first read.
+    awaited_continue: Option<Pin<Box<Sleep>>>,
     framing: Framing,
     is_reusable: bool,
 }
@@ -48,7 +54,9 @@ impl Exchange {
         let owed = upload.as_ref().map_or(Some(0), |upload| upload.size_hint().exact());
         connection.set_patient(owed.is_none_or(|owed| owed > OUTPUT_MAX_BYTES as u64));
         wire::write_head(&mut connection.output, request, owed);
-        Exchange { connection, upload, owed, framing: Framing::END, is_reusable: true }
+        let expects_continue = upload.is_some() && request.headers.contains_key(header::EXPECT);
+        let awaited_continue = expects_continue.then(|| Box::pin(tokio::time::sleep(CONTINUE_TIMEOUT)));
+        Exchange { connection, upload, owed, awaited_continue, framing: Framing::END, is_reusable: true }
     }
 
     pub(super) async fn head(&mut self, method: &Method) -> Result<Head, Fault> {
@@ -65,9 +73,16 @@ impl Exchange {
                 if let Some(head) = head.map_err(Fault::Backend)? {
                     return Poll::Ready(Ok(head));
                 }
+                if interim > 0 && self.awaited_continue.take().is_some() {
+                    self.send(cx).map_err(Fault::Client)?;
+                }
             }
         })
         .await?;
+        // The backend has refused the body. It may or may not wait for it, so the connection cannot be used again.
+        if self.awaited_continue.take().is_some() && !head.status.is_success() {
+            (self.upload, self.is_reusable) = (None, false);
+        }
         self.framing = head.framing;
         self.is_reusable &= head.is_persistent;
         Ok(head)
@@ -79,6 +94,8 @@ impl Exchange {
             while self.connection.output.len() < OUTPUT_MAX_BYTES && self.encode_next(cx)? {}
             let connection = &mut *self.connection;
             if connection.output.is_empty() {
+                // TLS may hold back a part. If this fails, reading decides the outcome.
+                let _ = Pin::new(&mut connection.stream).poll_flush(cx);
                 return Ok(());
             }
             match Pin::new(&mut connection.stream).poll_write(cx, &connection.output[connection.sent..]) {
@@ -99,6 +116,10 @@ impl Exchange {
     /// Moves one piece of the request body to the output. Returns whether there was one.
     fn encode_next(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Some(upload) = &mut self.upload else { return Ok(false) };
+        if self.awaited_continue.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_pending()) {
+            return Ok(false);
+        }
+        self.awaited_continue = None;
         let Poll::Ready(frame) = Pin::new(&mut **upload).poll_frame(cx) else { return Ok(false) };
         let data = frame.transpose()?.and_then(|frame| frame.into_data().ok());
         let has_ended = data.is_none() || upload.is_end_stream();
@@ -159,7 +180,7 @@ impl Exchange {
     }
 
     /// The connection after a 101 response, and what the backend has already sent on it.
-    pub(super) fn into_tunnel(mut self) -> (TcpStream, Bytes) {
+    pub(super) fn into_tunnel(mut self) -> (Transport, Bytes) {
         self.connection.set_patient(true);
         (self.connection.stream, self.connection.input)
     }

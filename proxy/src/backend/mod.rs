@@ -1,32 +1,46 @@
 //! Sends a request to a backend, and to another one if that is safe.
 
+mod hold;
 mod http1;
 mod http2;
 mod login;
 mod payload;
 mod pool;
+mod tls;
+mod transport;
+mod untidy;
 mod upload;
 pub mod wire;
 
 use std::collections::HashMap;
 use std::error::Error;
-use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header, request};
+use http::{Response, StatusCode, header, request};
 use remuda_routes::BackendProtocol;
-use tokio::net::TcpStream;
 
 use self::http1::{Exchange, Fault};
 pub(crate) use self::login::Logins;
 use self::login::Owner;
 pub(crate) use self::payload::{Payload, plain};
 pub(crate) use self::pool::tune;
+pub(crate) use self::tls::{Connector, Trust};
+pub(crate) use self::transport::Transport;
 pub(crate) use self::upload::Upload;
 use crate::upstream::{Backend, Upstream};
 
-const ATTEMPTS_MAX: usize = 3;
+const ATTEMPTS_MAX: u32 = 3;
+
+/// Further attempts for a request that no backend has received.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Retry {
+    pub attempts: u32,
+    /// The first pause. The last one is twice as long.
+    pub interval: Duration,
+}
 
 /// A request that is ready for a backend.
 pub(crate) struct Outgoing<'a> {
@@ -37,14 +51,25 @@ pub(crate) struct Outgoing<'a> {
     pub is_grpc: bool,
     pub is_upgrade: bool,
     pub rewrite_host: bool,
+    pub retry: Retry,
     /// Set by a 101 response: the connection, and what has already arrived on it.
-    pub tunnel: Option<Box<(TcpStream, Bytes)>>,
+    pub tunnel: Option<Box<(Transport, Bytes)>>,
 }
 
 pub(crate) enum Failure {
     NoBackend,
     Client(io::Error),
     Backend(SocketAddr, io::Error),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Failure::NoBackend => f.write_str("no backend is available"),
+            Failure::Client(error) => write!(f, "{error}"),
+            Failure::Backend(address, error) => write!(f, "backend {address}: {error}"),
+        }
+    }
 }
 
 enum Attempt {
@@ -60,11 +85,11 @@ pub(crate) fn sweep(active: &HashMap<SocketAddr, usize>) {
 }
 
 /// Connects a TCP stream to one of the backends.
-pub(crate) async fn connect(upstream: &Upstream) -> Result<(TcpStream, SocketAddr), Failure> {
+pub(crate) async fn connect(upstream: &Upstream) -> Result<(Transport, SocketAddr), Failure> {
     let (mut failure, mut failed) = (Failure::NoBackend, None);
     for _ in 0..ATTEMPTS_MAX {
         let backend = upstream.choose(failed).ok_or(Failure::NoBackend)?;
-        match pool::connect(backend).await {
+        match pool::connect(backend, None).await {
             Ok(stream) => return Ok((stream, backend.address)),
             Err(error) => (failure, failed) = (Failure::Backend(backend.address, error), Some(backend.address)),
         }
@@ -89,7 +114,7 @@ impl Outgoing<'_> {
         loop {
             let address = backend.address;
             if self.rewrite_host
-                && let Ok(host) = HeaderValue::try_from(address.to_string())
+                && let Some(host) = backend.host()
             {
                 self.parts.headers.insert(header::HOST, host);
             }
@@ -100,10 +125,10 @@ impl Outgoing<'_> {
             } else {
                 self.send_http1(backend, may_reuse, is_repeatable).await
             };
-            let error = match result {
+            let (error, attempts_max) = match result {
                 Ok(response) => return Ok((response, backend)),
-                Err(Attempt::Unsent(error)) => error,
-                Err(Attempt::Sent(Fault::Unanswered(error))) if is_repeatable => error,
+                Err(Attempt::Unsent(error)) => (error, self.retry.attempts.max(ATTEMPTS_MAX)),
+                Err(Attempt::Sent(Fault::Unanswered(error))) if is_repeatable => (error, ATTEMPTS_MAX),
                 Err(Attempt::Sent(Fault::Client(error))) => return Err(Failure::Client(error)),
                 Err(Attempt::Sent(Fault::Unanswered(error) | Fault::Backend(error))) => {
                     return Err(Failure::Backend(address, error));
@@ -113,8 +138,12 @@ impl Outgoing<'_> {
             // A session is not given up for one dead idle connection.
             let next = sticky.filter(|sticky| attempts == 1 && !sticky.is_avoided());
             match next.or_else(|| upstream.choose(Some(address))) {
-                Some(next) if attempts < ATTEMPTS_MAX => backend = next,
+                Some(next) if attempts < attempts_max => backend = next,
                 _ => return Err(Failure::Backend(address, error)),
+            }
+            if !self.retry.interval.is_zero() {
+                let growth = self.retry.interval * (attempts - 1) / (attempts_max - 2);
+                Box::pin(tokio::time::sleep(self.retry.interval + growth)).await;
             }
         }
     }
@@ -129,13 +158,13 @@ impl Outgoing<'_> {
         may_reuse: bool,
         is_repeatable: bool,
     ) -> Result<Response<Payload>, Attempt> {
-        let address = backend.address;
-        let private = self.owner.and_then(|owner| pool::take_private(owner, address));
-        let mut connection = match private.or_else(|| may_reuse.then(|| pool::take(address, is_repeatable)).flatten()) {
+        let key = backend.key();
+        let private = self.owner.and_then(|owner| pool::take_private(owner, key));
+        let mut connection = match private.or_else(|| may_reuse.then(|| pool::take(key, is_repeatable)).flatten()) {
             Some(connection) => connection,
             None => {
-                let stream = Box::pin(pool::connect(backend)).await.map_err(|error| unreachable(backend, error))?;
-                pool::Buffered::new(stream, address)
+                let stream = Box::pin(pool::connect(backend, Some(b"http/1.1"))).await;
+                pool::Buffered::new(stream.map_err(|error| unreachable(backend, error))?, key)
             }
         };
         if self.is_login() {
@@ -161,12 +190,12 @@ impl Outgoing<'_> {
     }
 
     async fn send_http2(&mut self, backend: &Backend, may_reuse: bool) -> Result<Response<Payload>, Attempt> {
-        let (address, is_shared) = (backend.address, !self.is_login());
-        let mut lease = match (may_reuse && is_shared).then(|| http2::take(address)).flatten() {
+        let is_shared = !self.is_login();
+        let mut lease = match (may_reuse && is_shared).then(|| http2::take(backend.key())).flatten() {
             Some(lease) => lease,
             None => http2::connect(backend, is_shared).await.map_err(|error| unreachable(backend, error))?,
         };
-        let request = http2::request(self.parts, address);
+        let request = http2::request(self.parts, backend);
         let mut request = request.map_err(|error| Attempt::Sent(Fault::Client(wire::invalid(error))))?;
         let has_body = self.upload.take().map(|upload| *request.body_mut() = *upload).is_some();
         let mut error = match lease.sender.try_send_request(request).await {

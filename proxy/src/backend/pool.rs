@@ -15,10 +15,12 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use super::login::Owner;
-use crate::upstream::{Backend, Upstream};
+use super::transport::Transport;
+use crate::upstream::{Backend, PoolKey, Upstream};
 
 /// Allows one lost SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A service that has to start first gets a new connection this often, because retransmissions back off.
 const WAKE_RETRY: Duration = Duration::from_millis(500);
 /// 20 seconds for each of a request's three attempts.
@@ -38,7 +40,7 @@ const LARGE_READ_BYTES: usize = 64 << 10;
 
 thread_local! {
     /// The most recently used connection of each backend is last.
-    static IDLE: RefCell<BTreeMap<SocketAddr, Vec<Connection>>> = RefCell::default();
+    static IDLE: RefCell<BTreeMap<PoolKey, Vec<Connection>>> = RefCell::default();
     /// The idle connections that have an owner, by its client connection, which stays on one thread.
     static PRIVATE: RefCell<BTreeMap<u64, Vec<Connection>>> = RefCell::default();
 }
@@ -47,7 +49,7 @@ thread_local! {
 pub(super) type Connection = Box<Buffered>;
 
 pub(super) struct Buffered {
-    pub stream: TcpStream,
+    pub stream: Transport,
     /// Received and not yet parsed.
     pub input: Bytes,
     /// Not yet sent, from `sent` on.
@@ -55,7 +57,7 @@ pub(super) struct Buffered {
     pub sent: usize,
     /// Once it is set, no other client gets the connection.
     pub owner: Option<Owner>,
-    address: SocketAddr,
+    key: PoolKey,
     buffer: BytesMut,
     read_bytes: usize,
     last_used: Instant,
@@ -70,7 +72,8 @@ pub(crate) fn tune(socket: &impl AsFd, probe_after_seconds: u32) -> io::Result<(
     Ok(setsockopt(socket, sockopt::TcpKeepInterval, &(probe_after_seconds / 2))?)
 }
 
-pub(super) async fn connect(backend: &Backend) -> io::Result<TcpStream> {
+/// `protocol` is offered to a TLS backend.
+pub(super) async fn connect(backend: &Backend, protocol: Option<&[u8]>) -> io::Result<Transport> {
     let (limit, mut tries) = if backend.is_sleeping { (WAKE_RETRY, WAKE_TRIES) } else { (CONNECT_TIMEOUT, 1) };
     let stream = loop {
         tries -= 1;
@@ -81,12 +84,14 @@ pub(super) async fn connect(backend: &Backend) -> io::Result<TcpStream> {
     };
     // Several probes fit into the time that a host may stay silent.
     tune(&stream, 5)?;
-    Ok(stream)
+    let Some(tls) = &backend.tls else { return Ok(Transport::Plain(stream)) };
+    let stream = Box::pin(tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, protocol))).await??;
+    Ok(Transport::Tls(Box::new(stream)))
 }
 
-pub(super) fn take(address: SocketAddr, is_repeatable: bool) -> Option<Connection> {
+pub(super) fn take(key: PoolKey, is_repeatable: bool) -> Option<Connection> {
     IDLE.with_borrow_mut(|idle| {
-        let connections = idle.get_mut(&address)?;
+        let connections = idle.get_mut(&key)?;
         let mut usable = std::iter::from_fn(|| connections.pop_if(|c| is_repeatable || c.last_used.elapsed() < RECENT));
         usable.find(|connection| connection.is_quiet())
     })
@@ -96,15 +101,15 @@ pub(super) fn take(address: SocketAddr, is_repeatable: bool) -> Option<Connectio
 pub(super) fn private_backend(owner: Owner, upstream: &Upstream) -> Option<&Backend> {
     PRIVATE.with_borrow(|private| {
         let mut own = private.get(&owner.connection_id)?.iter().filter(|connection| connection.owner == Some(owner));
-        own.find_map(|connection| upstream.backends.iter().find(|backend| backend.address == connection.address))
+        own.find_map(|connection| upstream.backends.iter().find(|backend| backend.key() == connection.key))
     })
 }
 
 /// Its age does not matter, because no other connection has the login.
-pub(super) fn take_private(owner: Owner, address: SocketAddr) -> Option<Connection> {
+pub(super) fn take_private(owner: Owner, key: PoolKey) -> Option<Connection> {
     PRIVATE.with_borrow_mut(|private| {
         let connections = private.get_mut(&owner.connection_id)?;
-        let at = connections.iter().rposition(|one| one.owner == Some(owner) && one.address == address)?;
+        let at = connections.iter().rposition(|one| one.owner == Some(owner) && one.key == key)?;
         Some(connections.remove(at)).filter(|connection| connection.is_quiet())
     })
 }
@@ -129,7 +134,7 @@ pub(super) fn put(mut connection: Connection) {
         });
     }
     IDLE.with_borrow_mut(|idle| {
-        let connections = idle.entry(connection.address).or_default();
+        let connections = idle.entry(connection.key).or_default();
         if connections.len() < IDLE_MAX {
             connections.push(connection);
         }
@@ -141,20 +146,20 @@ pub(super) fn sweep(active: &HashMap<SocketAddr, usize>) {
     let is_usable = |connection: &Connection| connection.last_used.elapsed() < IDLE_TIMEOUT && connection.is_quiet();
     PRIVATE.with_borrow_mut(|private| {
         private.retain(|_, connections| {
-            connections.retain(|connection| active.contains_key(&connection.address) && is_usable(connection));
+            connections.retain(|connection| active.contains_key(&connection.key.address) && is_usable(connection));
             !connections.is_empty()
         });
     });
     IDLE.with_borrow_mut(|idle| {
-        idle.retain(|address, connections| {
+        idle.retain(|key, connections| {
             connections.retain(is_usable);
-            active.contains_key(address) && !connections.is_empty()
+            active.contains_key(&key.address) && !connections.is_empty()
         });
     });
 }
 
 impl Buffered {
-    pub(super) fn new(stream: TcpStream, address: SocketAddr) -> Connection {
+    pub(super) fn new(stream: Transport, key: PoolKey) -> Connection {
         let (input, output, buffer, owner) = Default::default();
         let (read_bytes, last_used) = (SMALL_READ_BYTES, Instant::now());
         Box::new(Buffered {
@@ -163,7 +168,7 @@ impl Buffered {
             output,
             sent: 0,
             owner,
-            address,
+            key,
             buffer,
             read_bytes,
             last_used,
@@ -175,19 +180,21 @@ impl Buffered {
     /// So the limit is off for large uploads and for tunnels.
     pub(super) fn set_patient(&mut self, is_patient: bool) {
         let limit_ms = if is_patient { 0 } else { UNACKNOWLEDGED_MAX_MS };
-        if self.is_patient != is_patient && setsockopt(&self.stream, sockopt::TcpUserTimeout, &limit_ms).is_ok() {
+        if self.is_patient != is_patient && setsockopt(self.stream.socket(), sockopt::TcpUserTimeout, &limit_ms).is_ok()
+        {
             self.is_patient = is_patient;
         }
     }
 
-    /// Whether the backend has neither closed the connection nor sent anything. This normally needs no system call.
     fn is_quiet(&self) -> bool {
-        self.stream.try_read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        self.stream.is_quiet()
     }
 
     /// Appends to `input`. Returns 0 at the end of the stream.
     pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        ready!(self.stream.poll_read_ready(cx))?;
+        if let Transport::Plain(stream) = &self.stream {
+            ready!(stream.poll_read_ready(cx))?;
+        }
         let unparsed = std::mem::take(&mut self.input);
         self.buffer.extend_from_slice(&unparsed);
         drop(unparsed);

@@ -1,5 +1,6 @@
 //! The body of a request, with a minimum rate.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -9,8 +10,13 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::{Instant, Sleep};
 
+use super::hold::{Held, too_large};
+
 /// Each byte earns the client this much waiting time, which makes the minimum rate 200 bytes per second.
 const CREDIT_PER_BYTE: Duration = Duration::from_millis(5);
+/// How long the rest of an HTTP/2 body is discarded after an early response. Resetting the stream at once is legal, but
+/// makes some clients discard the response.
+const LINGER: Duration = Duration::from_secs(5);
 
 /// Fails with [`io::ErrorKind::TimedOut`] if the client is too slow. Time spent waiting for the backend does not count.
 /// Trailers are discarded, because backends may merge them with headers that the proxy vouches for.
@@ -22,11 +28,60 @@ pub(crate) struct Upload {
     credit: Duration,
     /// Runs while the client is awaited.
     deadline: Option<Pin<Box<Sleep>>>,
+    /// What comes before `body`.
+    held: Held,
+    is_http2: bool,
 }
 
 impl Upload {
-    pub(crate) fn new(body: Incoming, timeout: Option<Duration>) -> Upload {
-        Upload { body: Some(body), credit_max: timeout, credit: timeout.unwrap_or_default(), deadline: None }
+    pub(crate) fn new(body: Incoming, timeout: Option<Duration>, is_http2: bool) -> Upload {
+        let (credit, held) = (timeout.unwrap_or_default(), Held::default());
+        Upload { body: Some(body), credit_max: timeout, credit, deadline: None, held, is_http2 }
+    }
+
+    /// Reads up to `memory_bytes` now, unless the body is known to be longer. Makes it fail after `max_bytes`, with
+    /// [`io::ErrorKind::FileTooLarge`].
+    pub(crate) async fn hold(&mut self, memory_bytes: u64, max_bytes: Option<u64>) -> io::Result<()> {
+        let known_bytes = self.size_hint().lower();
+        if max_bytes.is_some_and(|max_bytes| known_bytes > max_bytes) {
+            return Err(too_large());
+        }
+        // An earlier middleware may have held a part, and set a limit of its own.
+        let earlier = self.held.allowed.map(|allowed| allowed + self.held.data.len() as u64);
+        let max_bytes = max_bytes.into_iter().chain(earlier).min();
+        if self.has_started() || known_bytes > memory_bytes {
+            self.held.allowed = max_bytes.map(|max_bytes| max_bytes - self.held.data.len() as u64);
+            return Ok(());
+        }
+        self.held = Held::read(|cx| self.poll_client(cx), memory_bytes, max_bytes).await?;
+        if self.held.is_whole {
+            self.body = None;
+        }
+        Ok(())
+    }
+
+    /// Whether [`Upload::hold`] has read from the client.
+    pub(crate) fn has_started(&self) -> bool {
+        self.held.is_whole || !self.held.data.is_empty()
+    }
+
+    fn poll_client(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) else {
+            if self.credit_max.is_none() {
+                return Poll::Pending;
+            }
+            ready!(self.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(self.credit))).as_mut().poll(cx));
+            return Poll::Ready(Some(Err(io::Error::new(io::ErrorKind::TimedOut, "the request body is too slow"))));
+        };
+        if let Some(deadline) = self.deadline.take() {
+            self.credit = deadline.deadline().saturating_duration_since(Instant::now());
+        }
+        let data = frame.transpose().map_err(io::Error::other)?.and_then(|frame| frame.into_data().ok());
+        if let (Some(data), Some(credit_max)) = (&data, self.credit_max) {
+            self.credit = credit_max.min(self.credit + CREDIT_PER_BYTE * data.len() as u32);
+        }
+        Poll::Ready(data.map(|data| Ok(Frame::data(data))))
     }
 }
 
@@ -34,31 +89,38 @@ impl Body for Upload {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let this = self.get_mut();
-        let Some(body) = &mut this.body else { return Poll::Ready(None) };
-        let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) else {
-            if this.credit_max.is_none() {
-                return Poll::Pending;
-            }
-            ready!(this.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(this.credit))).as_mut().poll(cx));
-            return Poll::Ready(Some(Err(io::Error::new(io::ErrorKind::TimedOut, "the request body is too slow"))));
-        };
-        if let Some(deadline) = this.deadline.take() {
-            this.credit = deadline.deadline().saturating_duration_since(Instant::now());
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if let Some(frame) = self.held.next_piece() {
+            return Poll::Ready(Some(Ok(frame)));
         }
-        let data = frame.transpose().map_err(io::Error::other)?.and_then(|frame| frame.into_data().ok());
-        if let (Some(data), Some(credit_max)) = (&data, this.credit_max) {
-            this.credit = credit_max.min(this.credit + CREDIT_PER_BYTE * data.len() as u32);
-        }
-        Poll::Ready(data.map(|data| Ok(Frame::data(data))))
+        let frame = ready!(self.poll_client(cx)).transpose()?;
+        frame.iter().filter_map(Frame::data_ref).try_for_each(|data| self.held.count(data))?;
+        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.as_ref().is_none_or(Body::is_end_stream)
+        self.held.data.is_empty() && self.body.as_ref().is_none_or(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        let (mut hint, held_bytes) = (SizeHint::new(), self.held.data.len() as u64);
+        match self.body.as_ref().map_or(Some(0), |body| body.size_hint().exact()) {
+            Some(rest) => hint.set_exact(rest.saturating_add(held_bytes)),
+            None => hint.set_lower(held_bytes),
+        }
+        hint
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        let unread = self.body.take().filter(|body| self.is_http2 && !body.is_end_stream());
+        if let Some(mut body) = unread
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let discarding =
+                async move { while let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {} };
+            runtime.spawn(async move { tokio::time::timeout(LINGER, discarding).await });
+        }
     }
 }

@@ -8,6 +8,7 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode, request};
 use hyper::body::Frame;
 
+use super::untidy;
 use crate::headers;
 
 const HEADERS_MAX: usize = 200;
@@ -80,7 +81,7 @@ pub struct Head {
 /// Takes the head of the final response from `input`, or returns `None` if it is incomplete. `interim` counts the
 /// informational responses that were skipped.
 pub fn read_final_head(input: &mut Bytes, method: &Method, interim: &mut usize) -> io::Result<Option<Head>> {
-    while let Some(head) = read_head(input, method)? {
+    while let Some(head) = read_head(input, method, true)? {
         if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(Some(head));
         }
@@ -93,10 +94,13 @@ pub fn read_final_head(input: &mut Bytes, method: &Method, interim: &mut usize) 
 }
 
 /// Takes a response head from `input`, or returns `None` if it is incomplete.
-fn read_head(input: &mut Bytes, method: &Method) -> io::Result<Option<Head>> {
+fn read_head(input: &mut Bytes, method: &Method, may_repair: bool) -> io::Result<Option<Head>> {
     let mut lines = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut []);
     let parsed = httparse::ParserConfig::default().parse_response_with_uninit_headers(&mut response, input, &mut lines);
+    if may_repair && matches!(parsed, Err(httparse::Error::HeaderName | httparse::Error::Status)) {
+        return read_untidy_head(input, method);
+    }
     let httparse::Status::Complete(head_bytes) = parsed.map_err(invalid)? else { return incomplete(input) };
     let status = StatusCode::from_u16(response.code.unwrap_or_default()).map_err(invalid)?;
     let mut headers = headers::spare_map();
@@ -122,7 +126,7 @@ fn read_head(input: &mut Bytes, method: &Method) -> io::Result<Option<Head>> {
                 listed.extend(HeaderName::from_bytes(option));
             }
         }
-        if !headers::is_hop_by_hop(&name) || (status == StatusCode::SWITCHING_PROTOCOLS && name == header::UPGRADE) {
+        if !headers::is_hop_by_hop(&name) || is_needed(&name, status) {
             headers.append(name, HeaderValue::from_maybe_shared(input.slice_ref(line.value)).map_err(invalid)?);
         }
     }
@@ -143,6 +147,22 @@ fn read_head(input: &mut Bytes, method: &Method) -> io::Result<Option<Head>> {
     };
     input.advance(head_bytes);
     Ok(Some(Head { status, headers, framing, is_persistent: is_persistent && framing != Framing::UntilClose }))
+}
+
+/// The connection is not used again, because its backend may not frame responses as the proxy does.
+#[cold]
+fn read_untidy_head(input: &mut Bytes, method: &Method) -> io::Result<Option<Head>> {
+    let Some((repaired, length)) = untidy::repair(input).map_err(invalid)? else { return incomplete(input) };
+    let head = read_head(&mut repaired.into(), method, false)?;
+    let head = head.filter(|head| !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS);
+    input.advance(length);
+    Ok(Some(Head { is_persistent: false, ..head.ok_or_else(|| invalid("a malformed informational response"))? }))
+}
+
+/// Whether the status has no meaning without this hop-by-hop header.
+fn is_needed(name: &HeaderName, status: StatusCode) -> bool {
+    (status == StatusCode::SWITCHING_PROTOCOLS && name == header::UPGRADE)
+        || (status == StatusCode::PROXY_AUTHENTICATION_REQUIRED && name == header::PROXY_AUTHENTICATE)
 }
 
 fn parse_length(text: &[u8]) -> io::Result<u64> {
@@ -253,9 +273,13 @@ mod proxy_wire {
             "Content-Length: +1",
             "Content-Length: 1\r\nTransfer-Encoding: chunked",
             "Transfer-Encoding: gzip, chunked",
+            "Content-Length : 1",
+            "Content-Length: 1\r\nTransfer-Encoding\t: chunked",
+            "Transfer-Encoding:\r\n chunked",
+            " Content-Length: 1",
         ] {
             let mut input = Bytes::from(format!("HTTP/1.1 200 OK\r\n{lines}\r\n\r\n"));
-            assert!(read_head(&mut input, &Method::GET).is_err(), "{lines}");
+            assert!(read_head(&mut input, &Method::GET, true).is_err(), "{lines}");
         }
     }
 }

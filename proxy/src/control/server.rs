@@ -17,10 +17,15 @@ use super::message::{Applied, Request, Status, read_line, write_line};
 use crate::builder::Builder;
 use crate::listener::Listeners;
 use crate::metrics::Stats;
+use crate::names;
 use crate::shared::Shared;
 
 /// After a request of this size, the memory that parsing used is returned to the system.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
+/// An update waits this long for its new DNS names, so that their first requests already have backends.
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct Controller {
     shared: Arc<Shared>,
@@ -52,6 +57,19 @@ impl Controller {
                 }
                 Ok(_) => {}
                 Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+            }
+        }
+    }
+
+    /// Follows the addresses of the backends that are known by name.
+    pub(crate) async fn refresh_names(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
+            let names = self.state.lock().await.builder.names();
+            let answers = names::look_up(names, LOOKUP_TIMEOUT).await;
+            let mut state = self.state.lock().await;
+            if let Some(table) = state.builder.refresh(&self.shared.table(), answers) {
+                self.shared.replace_table(Arc::new(table));
             }
         }
     }
@@ -100,12 +118,15 @@ impl Controller {
         wanted.extend(self.shared.health_port.map(|port| (port, (Ipv6Addr::UNSPECIFIED, port).into())));
         // A stopping proxy still follows its backends, but opens no port again.
         wanted.retain(|_, _| !state.is_stopping);
+        let answers = names::look_up(state.builder.new_names(&update), FIRST_LOOKUP_TIMEOUT).await;
+        state.builder.add_answers(answers);
+        let invalid = update.settings.validate().err().map(|problem| format!("settings: {problem}"));
         if let Some(table) = state.builder.apply(&self.shared.table(), update) {
             self.shared.replace_table(Arc::new(table));
         }
         // Ports open last, so that the first client already finds its route and certificate.
         let mut problems = state.listeners.set(&wanted).await;
-        problems.extend(state.builder.problems());
+        problems.extend(invalid.into_iter().chain(state.builder.problems()));
         state.problems.clone_from(&problems);
         Ok(Applied { problems })
     }

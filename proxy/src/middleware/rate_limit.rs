@@ -1,12 +1,11 @@
 //! A request rate limit per client, by the generic cell rate algorithm.
 
-use std::net::IpAddr;
 use std::sync::Mutex;
 
 use quick_cache::unsync::Cache;
 
+use super::source::Key;
 use crate::lock::lock;
-use crate::subscriber::subscriber;
 
 /// Beyond this, the least active clients start again with a full burst.
 const CLIENTS_MAX: usize = 32_768;
@@ -15,7 +14,7 @@ pub(crate) struct RateLimit {
     interval_ns: u64,
     tolerance_ns: u64,
     /// When each client's next request would be due at the average rate. Created by the first request.
-    due_ns: Mutex<Option<Cache<IpAddr, u64>>>,
+    due_ns: Mutex<Option<Cache<Key, u64>>>,
 }
 
 impl RateLimit {
@@ -26,8 +25,7 @@ impl RateLimit {
     }
 
     /// The error is the number of seconds until the client's next request is allowed.
-    pub(crate) fn admit(&self, client: IpAddr, now_ns: u64) -> Result<(), u64> {
-        let client = subscriber(client);
+    pub(crate) fn admit(&self, client: Key, now_ns: u64) -> Result<(), u64> {
         let mut clients = lock(&self.due_ns);
         let clients = clients.get_or_insert_with(|| Cache::new(CLIENTS_MAX));
         let due_ns = clients.get(&client).map_or(now_ns, |due_ns| now_ns.max(*due_ns));
@@ -47,7 +45,8 @@ mod proxy_rate_limit {
     fn a_client_gets_its_burst_and_then_the_average() {
         let limit = RateLimit::new(2, 1000, 3);
         let admitted = |client: &str, now_ms: u64| {
-            (0..10).filter(|_| limit.admit(client.parse().unwrap(), now_ms * 1_000_000).is_ok()).count()
+            let key = crate::middleware::source::address_key(client.parse().unwrap());
+            (0..10).filter(|_| limit.admit(key, now_ms * 1_000_000).is_ok()).count()
         };
         assert_eq!([0, 499, 500, 60_000].map(|now_ms| admitted("192.0.2.1", now_ms)), [3, 0, 1, 3]);
         assert_eq!(["2001:db8::1", "2001:db8::2", "2001:db8:1::1"].map(|client| admitted(client, 0)), [3, 0, 3]);

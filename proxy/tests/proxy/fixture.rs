@@ -16,7 +16,7 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use remuda_proxy::control::{self, Client};
 use remuda_proxy::{Limits, Options, Proxy};
-use remuda_routes::{Backend, Certificate, Config, EntryPoint, Route, Upstream, traefik};
+use remuda_routes::{Backend, Certificate, Config, EntryPoint, Middleware, Route, Upstream, traefik};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -75,10 +75,24 @@ impl Ingress {
         Ingress { proxy, control, socket, config, http: listeners[&80], https: listeners[&443], log }
     }
 
+    /// A proxy whose route `site` takes `a.test` through `middlewares` to the backend that is counted.
+    pub async fn serving(middlewares: Vec<Middleware>) -> (Ingress, Arc<Seen>) {
+        let (mut ingress, (address, seen)) = (Ingress::start().await, counted_backend("site").await);
+        ingress.route("site", "Host(`a.test`)", &[address]).middlewares = middlewares;
+        ingress.apply().await;
+        (ingress, seen)
+    }
+
+    pub fn upstream(&mut self, name: &str, backends: &[SocketAddr]) -> &mut Upstream {
+        let backends = backends.iter().map(|&address| Backend { address, weight: 1 }).collect();
+        let upstream = self.config.upstreams.entry(name.into()).or_default();
+        *upstream = Upstream { backends, ..Upstream::default() };
+        upstream
+    }
+
     /// Adds a route on both ports, with an upstream of the same name.
     pub fn route(&mut self, name: &str, rule: &str, backends: &[SocketAddr]) -> &mut Route {
-        let backends = backends.iter().map(|&address| Backend { address, weight: 1 }).collect();
-        self.config.upstreams.insert(name.into(), Upstream { backends, ..Upstream::default() });
+        self.upstream(name, backends);
         let route = self.config.routes.entry(name.into()).or_default();
         (route.name, route.upstream) = (name.into(), name.into());
         (route.rule, route.priority) = (traefik::parse(rule).unwrap(), rule.len() as i64);
@@ -212,6 +226,33 @@ pub async fn listen<F: Future<Output = ()> + Send + 'static>(
         }
     });
     address
+}
+
+/// Answers the first request of each connection with `reply`, and closes it. Also returns the heads that it has received.
+pub async fn scripted(reply: &'static str) -> (SocketAddr, Arc<Mutex<String>>) {
+    let heads = Arc::new(Mutex::new(String::new()));
+    let shared = heads.clone();
+    let address = listen(move |mut stream| {
+        let heads = shared.clone();
+        async move {
+            let head = read_until(&mut stream, "\r\n\r\n").await;
+            heads.lock().unwrap().push_str(&head);
+            stream.write_all(reply.as_bytes()).await.unwrap();
+        }
+    });
+    (address.await, heads)
+}
+
+pub async fn read_until(stream: &mut (impl AsyncRead + Unpin), end: &str) -> String {
+    let mut text = String::new();
+    while !text.ends_with(end) {
+        text.push(soon(stream.read_u8()).await.unwrap_or_else(|error| panic!("{error} after {text:?}")).into());
+    }
+    text
+}
+
+pub fn strings(items: &[&str]) -> Vec<String> {
+    items.iter().map(|item| (*item).to_owned()).collect()
 }
 
 /// An address that refuses connections for as long as the socket exists.

@@ -148,6 +148,45 @@ async fn unusual_responses_are_forwarded_and_broken_ones_are_not_completed() {
 }
 
 #[tokio::test]
+async fn untidy_messages_pass_unless_their_framing_is_in_doubt() {
+    let mut ingress = Ingress::start().await;
+    let untidy = "HTTP/1.1  200 OK\r\nX-A : a\r\nX-B: b\r\n\tc\r\nX C: d\r\nContent-Length: 2\r\n\r\nok";
+    let (address, heads) = scripted(untidy).await;
+    ingress.route("untidy", "PathPrefix(`/`)", &[address]);
+    ingress.route(
+        "length",
+        "PathPrefix(`/length`)",
+        &[scripted("HTTP/1.1 200 OK\r\nContent-Length : 1\r\n\r\nok").await.0],
+    );
+    ingress.apply().await;
+    let response = ingress.get(r#"/<a>?query=up{job="api"}>1"#).await;
+    assert_has(&response, &["200 OK", "X-A: a\r\n", "X-B: b c\r\n", "\r\n\r\nok"]);
+    assert!(!response.contains(": d"), "{response}");
+    assert_has(&heads.lock().unwrap(), &["GET /%3Ca%3E?query=up{job=%22api%22}%3E1 HTTP/1.1"]);
+    assert_has(&ingress.get("/length").await, &["502"]);
+
+    let (ingress, _) = Ingress::serving(vec![]).await;
+    let post = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 8\r\n\r\nGET /?<>";
+    let pipelined = format!("{post}GET /?< HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n");
+    assert_has(&ingress.raw(&pipelined).await, &["body=GET /?<>", "GET /?%3C HTTP/1.1"]);
+}
+
+#[tokio::test]
+async fn rules_see_queries_and_hop_by_hop_headers() {
+    let (mut ingress, _) = Ingress::serving(vec![]).await;
+    let rule = "Header(`Upgrade`, `websocket`) && Header(`Connection`, `Upgrade`) || HeaderRegexp(`TE`, `^trail`) \
+                || Query(`live`, `1`)";
+    ingress.route("live", rule, &[backend("live").await]);
+    ingress.apply().await;
+    let upgrade = ingress.send("GET /", "Connection: keep-alive, upgrade\r\nUpgrade: websocket\r\n").await;
+    assert_has(&upgrade, &["X-Backend: live", "<upgrade: websocket>"]);
+    assert_has(&ingress.send("GET /", "TE: trailers\r\n").await, &["X-Backend: live"]);
+    assert_has(&ingress.get("/?live=1").await, &["X-Backend: live"]);
+    let other = ingress.send("GET /?live=2", "Upgrade: websocket\r\nProxy-Authorization: x\r\n").await;
+    assert!(other.contains("X-Backend: site") && !other.contains("<upgrade") && !other.contains("<proxy-"), "{other}");
+}
+
+#[tokio::test]
 async fn a_request_is_cancelled_when_its_client_disconnects() {
     let mut ingress = Ingress::start().await;
     let (address, seen) = counted_backend("site").await;

@@ -83,17 +83,40 @@ pub fn compare(input: &[u8]) -> bool {
     let whole = ours(bytes, &method, INPUT_MAX_BYTES);
     let pieces = ours(bytes, &method, usize::from(choice & 0x7f) + 1);
     assert_eq!(whole.as_ref().ok(), pieces.as_ref().ok(), "the size of the reads matters: {text}");
-    match (whole, hypers(bytes, &method)) {
+    match (whole, hypers(bytes, &method, false)) {
         (Ok(ours), Some(theirs)) => {
             assert!(theirs.is_reusable || !ours.is_reusable, "only we would reuse the connection: {text}");
             assert_eq!(ours.end_to_end(), theirs.end_to_end(), "{text}");
             return true;
         }
-        (Ok(ours), None) => panic!("only we accept {text}, as {ours:?}"),
+        // A head that we repair must delimit the body as it does for a lenient hyper, and end the connection's use.
+        (Ok(ours), None) => {
+            let theirs = hypers(&with_one_space_before_status(bytes), &method, true);
+            let theirs = theirs.unwrap_or_else(|| panic!("only we accept {text}, as {ours:?}"));
+            assert_eq!((ours.status, ours.body, ours.is_reusable), (theirs.status, theirs.body, false), "{text}");
+        }
         (Err(error), Some(_)) => assert!(STRICTER.contains(&&*error.to_string()), "only we reject {text}: {error}"),
         (Err(_), None) => {}
     }
     false
+}
+
+/// hyper has no option for this. Only a line that starts a head is changed.
+fn with_one_space_before_status(bytes: &[u8]) -> Vec<u8> {
+    let (mut output, mut starts_head, mut is_final) = (Vec::new(), true, false);
+    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+        let is_empty = matches!(line, b"\n" | b"\r\n");
+        match line.split_at_checked("HTTP/1.1 ".len()).filter(|_| starts_head && !is_final) {
+            Some((version, rest)) => {
+                let status = &rest[rest.iter().take_while(|byte| **byte == b' ').count()..];
+                is_final = !status.starts_with(b"1") || status.starts_with(b"101");
+                output.extend([version, status].concat());
+            }
+            None => output.extend(line),
+        }
+        starts_head = is_empty;
+    }
+    output
 }
 
 fn ours(bytes: &[u8], method: &Method, read_bytes: usize) -> io::Result<Message> {
@@ -158,10 +181,12 @@ impl Write for &Backend {
 }
 
 /// Polls without a runtime. Returns `None` if hyper rejects the response.
-fn hypers(bytes: &[u8], method: &Method) -> Option<Message> {
+fn hypers(bytes: &[u8], method: &Method, is_lenient: bool) -> Option<Message> {
     let backend = Backend { unsent: Bytes::copy_from_slice(bytes).into(), ..Backend::default() };
     let cx = &mut Context::from_waker(Waker::noop());
     let mut builder = hyper::client::conn::http1::Builder::new();
+    builder.allow_spaces_after_header_name_in_responses(is_lenient).ignore_invalid_headers_in_responses(is_lenient);
+    builder.allow_obsolete_multiline_headers_in_responses(is_lenient);
     let handshake = pin!(builder.max_headers(200).handshake::<_, String>(&backend)).poll(cx);
     let Poll::Ready(Ok((mut sender, connection))) = handshake else { panic!("the handshake needs no I/O") };
     let request = Request::builder().method(method).body(String::new()).expect("a valid request");

@@ -1,0 +1,127 @@
+//! Sends a request to the backends of its route, or to those of a middleware.
+
+use std::io;
+
+use bytes::Bytes;
+use http::header::{self, HeaderValue};
+use http::request::Parts;
+use http::{Response, StatusCode, Version};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+
+use crate::backend::{Failure, Outgoing, Payload, Transport, Upload, plain};
+use crate::exchange::{Exchange, Routed};
+use crate::headers;
+use crate::metrics::Reason;
+use crate::middleware::Permit;
+use crate::record::Record;
+use crate::relay::relay;
+use crate::socket::Socket;
+
+pub(crate) async fn forward(
+    record: &mut Record,
+    routed: &Routed,
+    request: &mut Parts,
+    upload: Option<Box<Upload>>,
+) -> Response<Payload> {
+    let Routed { upstream, hop, .. } = routed;
+    let (Some(route), Some(upstream)) = (&record.route, upstream) else { return failed(record, Failure::NoBackend) };
+    let upgrade = hop.upgrade.as_ref().filter(|_| upload.is_none());
+    let upgrade = upgrade.and_then(|protocols| Some((protocols, request.extensions.remove::<OnUpgrade>()?)));
+    let upgrade = upgrade.map(|(protocols, upgraded)| {
+        request.headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+        request.headers.insert(header::UPGRADE, protocols.clone());
+        upgraded
+    });
+    if hop.accepts_trailers {
+        request.headers.insert(header::TE, HeaderValue::from_static("trailers"));
+    }
+    if hop.expects_continue && upload.is_some() && request.version != Version::HTTP_10 {
+        request.headers.insert(header::EXPECT, HeaderValue::from_static("100-continue"));
+    }
+    let sticky = route.sticky.as_ref().and_then(|cookie| upstream.sticky(cookie, &request.headers));
+    let own_host = route.rewrite_host.then(|| request.headers.get(header::HOST).cloned()).flatten();
+    let mut outgoing = Outgoing {
+        owner: record.client.logins.owner(routed.client, &request.headers),
+        is_grpc: request.version == Version::HTTP_2 && headers::is_grpc(&request.headers),
+        parts: request,
+        upload,
+        is_upgrade: upgrade.is_some(),
+        rewrite_host: route.rewrite_host,
+        retry: routed.retry,
+        tunnel: None,
+    };
+    let result = outgoing.send(upstream, sticky).await;
+    if let Some(host) = own_host {
+        // Middlewares still need it for the response.
+        outgoing.parts.headers.insert(header::HOST, host);
+    }
+    let (mut response, backend) = match result {
+        Ok(answered) => answered,
+        Err(failure) => return failed(record, failure),
+    };
+    record.backend = Some(backend.address);
+    backend.count_response(response.status().is_server_error());
+    let new_cookie = route.sticky.as_ref().filter(|_| sticky.is_none_or(|sticky| sticky.address != backend.address));
+    if let Some(cookie) = new_cookie.and_then(|cookie| backend.set_cookie(cookie)) {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+    if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+        response.headers_mut().remove(header::PROXY_AUTHENTICATE);
+    }
+    if let (Some(upgraded), Some(backend)) = (upgrade, outgoing.tunnel) {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+        tokio::spawn(tunnel(upgraded, *backend, std::mem::take(&mut record.permits)));
+    }
+    response
+}
+
+/// Sends a middleware's own request, which has no body, to the upstream of that name.
+pub(crate) async fn fetch(
+    exchange: &Exchange,
+    upstream: &str,
+    parts: &mut Parts,
+    rewrite_host: bool,
+) -> Result<Response<Payload>, Failure> {
+    let upstream = exchange.routed.side_upstream(upstream).ok_or(Failure::NoBackend)?;
+    let mut outgoing = Outgoing {
+        owner: exchange.record.client.logins.owner(exchange.routed.client, &parts.headers),
+        parts,
+        upload: None,
+        is_grpc: false,
+        is_upgrade: false,
+        rewrite_host,
+        retry: Default::default(),
+        tunnel: None,
+    };
+    let (response, backend) = outgoing.send(upstream, None).await?;
+    backend.count_response(response.status().is_server_error());
+    Ok(response)
+}
+
+/// Logs the failure, and returns the response for it.
+pub(crate) fn failed(record: &mut Record, failure: Failure) -> Response<Payload> {
+    let (status, reason) = match &failure {
+        Failure::NoBackend => (StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend),
+        Failure::Client(error) => match error.kind() {
+            io::ErrorKind::TimedOut => (StatusCode::REQUEST_TIMEOUT, Reason::SlowBody),
+            io::ErrorKind::FileTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge),
+            _ => (StatusCode::BAD_REQUEST, Reason::BadRequest),
+        },
+        Failure::Backend(address, error) => {
+            record.backend = Some(*address);
+            let is_timeout = error.kind() == io::ErrorKind::TimedOut;
+            (if is_timeout { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::BAD_GATEWAY }, Reason::BackendFailed)
+        }
+    };
+    record.log_error(reason, &failure.to_string());
+    plain(status)
+}
+
+/// The permits count the tunnel as a request in progress.
+async fn tunnel(upgraded: OnUpgrade, (mut backend, from_backend): (Transport, Bytes), _permits: Vec<Permit>) {
+    let Ok(Ok(parts)) = upgraded.await.map(|upgraded| upgraded.downcast::<TokioIo<Socket>>()) else { return };
+    let mut client = parts.io.into_inner();
+    client.stop_scanning();
+    relay((&mut client, parts.read_buf), (&mut backend, from_backend)).await;
+}
