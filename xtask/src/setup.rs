@@ -45,6 +45,7 @@ pub fn unit() -> Result<()> {
     apt::install(&[
         Package::new("etcd-server", "etcd", "tests with several servers"),
         Package::new("pebble", "pebble", "certificate tests: an ACME server"),
+        Package::new("lego", "lego", "certificate tests: the DNS-01 client"),
         Package::new("docker.io", "dockerd", "Docker API tests: the docker CLI"),
         Package::new("git", "git", "catalog tests"),
         Package::new("tzdata", "/usr/share/zoneinfo/Europe/Berlin", "schedule tests"),
@@ -194,6 +195,9 @@ fn test_packages() -> Vec<Package> {
         Package::new("wireguard-go", "wireguard-go", "encryption tests on a kernel without WireGuard"),
         Package::new("wireguard-tools", "wg", "encryption tests"),
         Package::new("openssl", "openssl", "certificate tests: a strict client"),
+        Package::new("lego", "lego", "certificate tests: the DNS-01 client"),
+        Package::new("knot", "knotd", "certificate tests: a DNS server with dynamic updates"),
+        Package::new("tinyproxy-bin", "tinyproxy", "certificate tests: an HTTP proxy"),
         Package::new("prometheus", "prometheus", "Docker API tests: service discovery"),
         Package::new("bird2", "bird", "floating address tests: announcing over BGP"),
         Package::new("chromium", "chromium", "web UI tests: the browser"),

@@ -48,6 +48,7 @@ pub struct Step<'a> {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     OrderCertificate { host: String, settings: AcmeSettings },
+    CheckRenewals { hosts: Vec<String>, settings: AcmeSettings },
 }
 
 /// What the simulation replaces: measurements, keys, random numbers and the progress of effects.
@@ -61,7 +62,7 @@ pub trait Server {
     fn new_api_key(&self) -> (String, String);
     /// 32 bytes in hex.
     fn new_gossip_key(&self) -> String;
-    /// Whether an [`Effect::OrderCertificate`] is in progress.
+    /// Whether an [`Effect::OrderCertificate`] or [`Effect::CheckRenewals`] is in progress.
     fn is_ordering(&self) -> bool;
 
     /// The runner calls this after each controller's turn, also if it was skipped.

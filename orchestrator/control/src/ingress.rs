@@ -49,7 +49,7 @@ impl Controller for Proxy {
     }
 }
 
-/// Orders one certificate at a time.
+/// Orders one certificate at a time, and requests renewal information when no order is due.
 pub(crate) struct Acme;
 
 impl Controller for Acme {
@@ -65,10 +65,18 @@ impl Controller for Acme {
         let Inputs { memory, server, now_ms } = step.inputs;
         if !server.is_ordering()
             && let Some(settings) = state.ingress.settings.acme.clone().filter(|_| view::is_running(state))
-            && let Some(host) = renewal::next_order(state, &memory.routes.table(state), now_ms)
         {
-            renewal::begin(state, &host, now_ms);
-            step.effects.push(Effect::OrderCertificate { host, settings });
+            let routes = memory.routes.table(state);
+            if let Some(host) = renewal::next_order(state, &routes, now_ms) {
+                renewal::begin(state, &host, now_ms);
+                step.effects.push(Effect::OrderCertificate { host, settings });
+                return;
+            }
+            let hosts = renewal::next_checks(state, &routes, now_ms);
+            if !hosts.is_empty() {
+                renewal::begin_checks(state, &hosts, now_ms);
+                step.effects.push(Effect::CheckRenewals { hosts, settings });
+            }
         }
     }
 

@@ -73,6 +73,12 @@ pub fn shown_name(key: &str) -> &str {
     Certificate::shown_name(key)
 }
 
+/// Whether `name` is a host name in lower case, without a wildcard.
+pub(crate) fn is_dns_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    name.len() <= 253 && name.split('.').all(|label| !label.is_empty() && label.bytes().all(is_allowed))
+}
+
 /// `pending`, `failed`, `valid`, `expiring` or `expired`.
 pub fn condition(certificate: &Certificate, now_ms: u64) -> &'static str {
     if certificate.chain_pem.is_empty() {

@@ -14,6 +14,7 @@ mod compiler;
 mod conflicts;
 pub mod delivery;
 mod entry;
+pub mod import;
 mod index;
 mod native;
 pub mod owners;

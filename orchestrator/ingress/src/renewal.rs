@@ -3,15 +3,20 @@
 //! The back-off is stored before an order starts. A server that crashes in the middle of every order therefore stays
 //! within the authority's rate limits too.
 
+mod names;
+mod suggestions;
+
 use std::collections::{BTreeMap, HashSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
 use remuda_api::moment::rfc3339;
 use remuda_decide::state::{AcmeOrder, Certificate, State};
 
-use crate::certificates::{ACME_PREFIX, CERTIFICATES_MAX, Coverage, SELF_SIGNED, condition, shown_name};
+use self::names::renewal_ms;
+pub use self::names::{Challenge, challenge, key, wanted};
+pub use self::suggestions::{Suggestion, begin_checks, follow_suggestion, next_checks};
+use crate::certificates::{CERTIFICATES_MAX, Coverage, SELF_SIGNED, condition, shown_name};
 use crate::table::Table;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -21,25 +26,13 @@ const BACKOFF_MAX_MS: u64 = 24 * HOUR_MS;
 /// Let's Encrypt allows an account 300 orders in three hours.
 const ORDERS_MAX: usize = 250;
 const ORDERS_WINDOW_MS: u64 = 3 * HOUR_MS;
+/// The longest rate limits of Let's Encrypt last a week.
+const RETRY_AFTER_MAX_MS: u64 = 7 * 24 * HOUR_MS;
 
-/// The host names that ACME must provide a certificate for: those without a current uploaded one.
-pub fn wanted<'a>(state: &'a State, table: &'a Table, now_ms: u64) -> impl Iterator<Item = &'a String> {
-    let is_on = state.ingress.is_enabled && state.ingress.settings.acme.is_some();
-    let uploaded = Coverage::among(state, |held| held.acme.is_none() && condition(held, now_ms) == "valid");
-    table.tls_hosts().take_while(move |_| is_on).filter(move |host| can_validate(host) && uploaded.find(host).is_none())
-}
-
-/// HTTP-01 cannot validate a wildcard.
-fn can_validate(host: &str) -> bool {
-    !host.contains('*') && host.parse::<IpAddr>().is_err()
-}
-
-/// When the next order for a record is due, in Unix milliseconds: after two thirds of the certificate's lifetime.
+/// When the next order for a record is due, in Unix milliseconds.
 pub fn due_ms(state: &State, certificate: &Certificate) -> u64 {
     let (Some(order), Some(acme)) = (&certificate.acme, &state.ingress.settings.acme) else { return u64::MAX };
-    let lifetime_ms = certificate.not_after_ms.saturating_sub(certificate.not_before_ms);
-    let renewal_ms = if order.issuer == acme.directory { certificate.not_after_ms - lifetime_ms / 3 } else { 0 };
-    renewal_ms.max(order.not_before_ms)
+    renewal_ms(acme, certificate).max(order.not_before_ms)
 }
 
 /// The host name to order a certificate for now.
@@ -59,10 +52,6 @@ pub fn next_order(state: &State, table: &Table, now_ms: u64) -> Option<String> {
         .min()
         .filter(|(at, _)| *at <= now_ms)
         .map(|(_, host)| host.clone())
-}
-
-pub fn key(host: &str) -> String {
-    format!("{ACME_PREFIX}{host}")
 }
 
 fn order<'a>(state: &'a mut State, host: &str) -> &'a mut AcmeOrder {
@@ -96,12 +85,22 @@ pub fn fail(state: &mut State, host: &str, error: &str, is_rate_limited: bool, n
     state.record(now_ms, EventKind::CertFailed, host, message);
 }
 
+/// Records that the authority is busy, and has asked to wait for `retry_after_ms`. That does not count as an attempt.
+pub fn postpone(state: &mut State, host: &str, error: &str, retry_after_ms: u64, now_ms: u64) {
+    let order = order(state, host);
+    // An authority that keeps asking for a short wait must not use up the orders of all names.
+    let least_ms = 1_000_u64.saturating_mul(2_u64.saturating_pow(order.postponements)).min(HOUR_MS);
+    order.not_before_ms = now_ms + retry_after_ms.clamp(least_ms, RETRY_AFTER_MAX_MS);
+    (order.attempts, order.postponements) = (order.attempts.saturating_sub(1), order.postponements.saturating_add(1));
+    fail(state, host, error, false, now_ms);
+}
+
 /// Stores a certificate that the authority at the directory `issuer` has issued.
 pub fn complete(state: &mut State, host: &str, issuer: &str, certificate: Certificate, now_ms: u64) {
     // If a clock is wrong, the certificate can look due at once.
     let not_before_ms = now_ms + (certificate.not_after_ms.saturating_sub(now_ms) / 4).max(10_000);
     let message = format!("issued by {issuer}, valid until {}", rfc3339(certificate.not_after_ms));
-    let acme = Some(AcmeOrder { issuer: issuer.to_owned(), not_before_ms, ..AcmeOrder::default() });
+    let acme = Some(AcmeOrder { issuer: issuer.to_owned(), not_before_ms, issued_ms: now_ms, ..AcmeOrder::default() });
     state.certificates.insert(key(host), Arc::new(Certificate { acme, ..certificate }));
     state.record(now_ms, EventKind::CertStored, host, message);
 }
@@ -110,21 +109,25 @@ pub fn complete(state: &mut State, host: &str, issuer: &str, certificate: Certif
 pub(crate) fn reset_backoff(state: &mut State) {
     for certificate in state.certificates.values_mut().filter(|certificate| certificate.acme.is_some()) {
         let order = Arc::make_mut(certificate).acme.get_or_insert_default();
-        (order.attempts, order.not_before_ms) = (0, 0);
+        (order.attempts, order.postponements, order.not_before_ms) = (0, 0, 0);
     }
 }
 
 /// The records that need attention: each with its new condition, or with None if it is to be removed.
 pub fn review(state: &State, table: &Table, now_ms: u64) -> Vec<(String, Option<&'static str>)> {
     let has_acme = state.certificates.values().any(|certificate| certificate.acme.is_some());
-    let used: HashSet<&str> = table.tls_hosts().take_while(|_| has_acme).map(String::as_str).collect();
     let coverage = Coverage::of(state);
+    let served = |host: &String| coverage.find(host).map_or_else(|| key(host), |(best, _)| best.to_owned());
+    let used: HashSet<String> = table.tls_hosts().take_while(|_| has_acme).map(served).collect();
     let action = |(key, certificate): (&String, &Arc<Certificate>)| {
-        let host = shown_name(key);
-        let is_used = used.contains(host) && coverage.find(host).is_none_or(|(best, _)| best == key);
+        let is_valid = |(_, best): (&str, &Certificate)| condition(best, now_ms) == "valid";
         match (&certificate.acme, condition(certificate, now_ms)) {
+            // Another certificate, such as a wildcard, has taken over.
+            (Some(_), "expiring") if coverage.find(shown_name(key)).is_some_and(is_valid) && !used.contains(key) => {
+                Some((key.clone(), None))
+            }
             // An unused certificate is kept while it is valid, so that redeploying a stack needs no new order.
-            (Some(order), _) if !is_used || !state.ingress.is_enabled => {
+            (Some(order), _) if !used.contains(key) || !state.ingress.is_enabled => {
                 let is_over = certificate.not_after_ms.max(order.not_before_ms + HOUR_MS) < now_ms;
                 is_over.then(|| (key.clone(), None))
             }

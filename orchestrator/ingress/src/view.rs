@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use remuda_api::ingress::{self, IngressStatus, ProxyStatus, RouteStatus, RouteTarget};
+use remuda_api::ingress::{self, AcmeSettings, IngressStatus, ProxyStatus, RouteStatus, RouteTarget};
 use remuda_api::moment::rfc3339;
 use remuda_decide::state::{Container, State};
 use remuda_routes::Middleware;
@@ -75,7 +75,8 @@ impl<'a> View<'a> {
             warnings.extend(missing.map(|port| format!("port {port} is not published: check whether it is in use")));
             warnings.extend(proxy.rest.map(|_| format!("the proxy is stopped: run `remuda start {}`", proxy.path())));
         }
-        if settings.acme.is_some() && settings.http_port != 80 {
+        let uses_http = |acme: &AcmeSettings| acme.dns.as_ref().is_none_or(|dns| !dns.domains.is_empty());
+        if settings.acme.as_ref().is_some_and(uses_http) && settings.http_port != 80 {
             warnings.push(format!("ACME validates on port 80: forward that port to {}", settings.http_port));
         }
         warnings
@@ -134,11 +135,12 @@ impl<'a> View<'a> {
         match self.coverage.find(host) {
             Some((key, certificate)) if certificates::key_pem(key, certificate, self.cipher).is_none() => "failed",
             Some((_, certificate)) => certificates::condition(certificate, self.now_ms),
-            None if self.ordered.contains(host) => {
-                let record = self.state.certificates.get(&renewal::key(host));
+            None => {
+                let wildcard = || self.ordered.get(&format!("*.{}", host.split_once('.')?.1));
+                let Some(name) = self.ordered.get(host).or_else(wildcard) else { return "missing" };
+                let record = self.state.certificates.get(&renewal::key(name));
                 record.map_or("pending", |record| certificates::condition(record, self.now_ms))
             }
-            None => "missing",
         }
     }
 
@@ -156,7 +158,9 @@ impl<'a> View<'a> {
         let (is_acme, order) = (name != key, record.and_then(|record| record.acme.as_ref()));
         let due_ms = record.map_or(0, |record| renewal::due_ms(self.state, record)).max(self.now_ms);
         let unreadable = "secrets.key cannot decrypt its key: remove the certificate, or add it again";
+        let acme = self.state.ingress.settings.acme.as_ref().filter(|_| is_acme);
         ingress::Certificate {
+            challenge: acme.and_then(|acme| renewal::challenge(acme, &name)).map(|kind| kind.name().to_owned()),
             source: if is_acme { "acme" } else { "uploaded" }.into(),
             hosts: issued.map_or_else(|| vec![name.clone()], |record| record.hosts.clone()),
             state: match record {

@@ -53,6 +53,9 @@ impl Fleet {
                 Effect::OrderCertificate { host, settings } => {
                     tasks.spawn(crate::ingress::order_certificate(self.clone(), settings, host));
                 }
+                Effect::CheckRenewals { hosts, settings } => {
+                    tasks.spawn(crate::ingress::check_renewals(self.clone(), settings, hosts));
+                }
             }
         }
     }

@@ -6,15 +6,18 @@ use axum::extract::Path;
 use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::event::EventKind;
-use remuda_api::ingress::{Certificate, CertificateUpload, IngressEnable, IngressStatus, RouteTrace};
+use remuda_api::ingress::{
+    Certificate, CertificateImport, CertificateUpload, ImportedCertificate, IngressEnable, IngressStatus, RouteTrace,
+};
 use remuda_api::moment::rfc3339;
 use remuda_api::names;
 use remuda_api::resource::Problem;
 use remuda_decide::state::State;
+use remuda_ingress::acme::{credentials, lego};
 use remuda_ingress::certificates::{self, CERTIFICATES_MAX, SELF_SIGNED};
 use remuda_ingress::service::{self, Context};
 use remuda_ingress::view::View;
-use remuda_ingress::{admit, renewal};
+use remuda_ingress::{admit, import, renewal};
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -33,18 +36,24 @@ pub async fn show(Extension(fleet): Extension<Arc<Fleet>>) -> Json<IngressStatus
 
 /// Enable the ingress, or replace its settings
 ///
-/// It requires a key with host access.
+/// It requires a key with host access. Only an administrator can set a DNS provider, or change ACME settings that have one.
 #[utoipa::path(put, path = "/v1/ingress", tag = "ingress", operation_id = "enable_ingress",
     request_body = IngressEnable,
     responses((status = 200, body = IngressStatus), (status = 403, body = Problem), (status = 422, body = Problem)))]
 pub async fn enable(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
-    Body(request): Body<IngressEnable>,
+    Body(mut request): Body<IngressEnable>,
 ) -> Result<Json<IngressStatus>, Refusal> {
     caller.require_host_access("enabling the ingress")?;
-    let owner = fleet.clone();
+    let invalid = |error| Refusal::invalid_field("settings.acme", error);
+    if check_dns_access(&caller, &fleet.state(), &request)? {
+        lego::check().await.map_err(invalid)?;
+    }
+    let (owner, is_dry_run) = (fleet.clone(), request.dry_run);
     let apply = move |state: &mut State, now_ms| {
+        check_dns_access(&caller, state, &request)?;
+        credentials::store(state, request.settings.acme.as_mut(), &owner.vault, now_ms).map_err(invalid)?;
         let fallback = state.certificates.get(SELF_SIGNED);
         if fallback.and_then(|stored| certificates::key_pem(SELF_SIGNED, stored, &owner.vault)).is_none() {
             let made = certificates::self_signed(&owner.vault);
@@ -55,11 +64,21 @@ pub async fn enable(
         let table = service::enable(state, request.settings, context).map_err(Refusal::invalid)?;
         Ok::<_, Refusal>(View::new(state, &table, &owner.vault, now_ms).status())
     };
-    if request.dry_run {
+    if is_dry_run {
         return Ok(Json(apply(&mut State::clone(&fleet.state()), fleet.now_ms())?));
     }
     let (status, generation) = fleet.change(apply).await?;
     Ok(Json(IngressStatus { generation, ..status }))
+}
+
+/// Returns whether the request sets or changes a DNS provider.
+fn check_dns_access(caller: &Caller, state: &State, request: &IngressEnable) -> Result<bool, Refusal> {
+    let acme = request.settings.acme.as_ref();
+    if !credentials::needs_admin(state, acme) {
+        return Ok(false);
+    }
+    caller.require_admin("changing ACME settings that have a DNS provider")?;
+    Ok(acme.is_some_and(|acme| acme.dns.is_some()))
 }
 
 /// Disable the ingress
@@ -142,6 +161,31 @@ pub async fn store_certificate(
     stored.await?;
     let (state, table) = crate::ingress::table(&fleet).await;
     Ok(Json(View::new(&state, &table, &fleet.vault, fleet.now_ms()).certificate(&name)))
+}
+
+/// Import certificates from another ACME client
+///
+/// Each name of a certificate is stored as if the server had ordered it, and is renewed when it is due. If one
+/// certificate is invalid, none is stored.
+#[utoipa::path(post, path = "/v1/certificates", tag = "ingress", operation_id = "import_certificates",
+    request_body = CertificateImport,
+    responses((status = 200, body = [ImportedCertificate]), (status = 409, body = Problem), (status = 422, body = Problem)))]
+pub async fn import_certificates(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Body(request): Body<CertificateImport>,
+) -> Result<Json<Vec<ImportedCertificate>>, Refusal> {
+    let (CertificateImport { certificates, dry_run }, owner) = (request, fleet.clone());
+    let prepared = tokio::task::spawn_blocking(move || import::prepare(&certificates, &owner.vault)).await;
+    let prepared = prepared.map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+    let (candidates, owner) = (prepared.map_err(Refusal::invalid)?, fleet.clone());
+    let apply = move |state: &mut State, now_ms| {
+        import::apply(state, candidates, &owner.vault, now_ms)
+            .map_err(|error| Refusal::new(StatusCode::CONFLICT, error))
+    };
+    if dry_run {
+        return Ok(Json(apply(&mut State::clone(&fleet.state()), fleet.now_ms())?));
+    }
+    Ok(Json(fleet.change(apply).await?.0))
 }
 
 /// Remove a certificate

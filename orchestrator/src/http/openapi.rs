@@ -119,6 +119,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         super::ingress::trace,
         super::ingress::list_certificates,
         super::ingress::store_certificate,
+        super::ingress::import_certificates,
         super::ingress::remove_certificate,
         addresses::list,
         addresses::add,

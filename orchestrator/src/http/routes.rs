@@ -166,6 +166,7 @@ fn infrastructure() -> Vec<Route> {
         delete("/v1/ingress", "ingress.disable", HostAccess, ingress::disable),
         get("/v1/ingress/trace", "ingress.read", Read, ingress::trace),
         get("/v1/certificates", "certificate.list", Read, ingress::list_certificates),
+        post("/v1/certificates", "certificate.import", Manage, ingress::import_certificates),
         put("/v1/certificates/{name}", "certificate.store", Manage, ingress::store_certificate),
         delete("/v1/certificates/{name}", "certificate.remove", Manage, ingress::remove_certificate),
         get("/v1/addresses", "address.list", Read, addresses::list),

@@ -50,3 +50,31 @@ async fn a_certificate_survives_a_restart_and_its_key_is_never_returned() {
     assert_eq!(fleet.api.send("DELETE", "/v1/certificates/shop", None).await.0, 204);
     assert_eq!(fleet.api.get::<Value>("/v1/certificates").await, json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_administrator_changes_a_dns_provider_and_its_credentials_are_never_returned() {
+    let mut fleet = Fleet::start().await;
+    let (_, created) = fleet.api.send("POST", "/v1/keys", Some(json!({"name": "owner", "role": "owner"}))).await;
+    let owner = Api { key: created["key"].as_str().unwrap().into(), ..fleet.api.clone() };
+    let put =
+        async |api: &Api, acme: &Value| api.send("PUT", "/v1/ingress", Some(json!({"settings": {"acme": acme}}))).await;
+    let acme = |secret: Value| {
+        let dns = json!({"provider": "rfc2136", "variables": {"RFC2136_TSIG_SECRET": secret}});
+        json!({"directory": "https://localhost:1/", "dns": dns, "eab": {"key_id": "id", "hmac_key": secret}})
+    };
+    let (given, kept) = (acme(json!(Content(b"hunter22".to_vec()))), acme(Value::Null));
+    assert_eq!(put(&owner, &given).await.0, 403);
+    assert_eq!(put(&fleet.api, &kept).await.0, 422);
+    let (status, shown) = put(&fleet.api, &given).await;
+    assert_eq!((status, &shown["settings"]["acme"]["dns"]["variables"]), (200, &kept["dns"]["variables"]), "{shown}");
+    assert_eq!(shown["settings"]["acme"]["eab"], kept["eab"]);
+
+    let mut elsewhere = kept.clone();
+    elsewhere["directory"] = "https://localhost:2/".into();
+    for change in [&given, &elsewhere, &Value::Null] {
+        assert_eq!(put(&owner, change).await.0, 403, "{change}");
+    }
+    assert_eq!(put(&owner, &kept).await.0, 200, "other settings of the ingress can still be changed");
+    fleet.restart().await;
+    assert_eq!(put(&Api::new(fleet.server()), &kept).await.0, 200, "the values are still stored");
+}

@@ -68,6 +68,8 @@ const TYPES: &[(&str, Check)] = &[
     ("Container", check::<Container>),
     ("Certificate", check::<remuda_api::ingress::Certificate>),
     ("CertificateUpload", check::<remuda_api::ingress::CertificateUpload>),
+    ("CertificateImport", check::<remuda_api::ingress::CertificateImport>),
+    ("ImportedCertificate", check::<remuda_api::ingress::ImportedCertificate>),
     ("IngressEnable", check::<remuda_api::ingress::IngressEnable>),
     ("IngressStatus", check::<remuda_api::ingress::IngressStatus>),
     ("RouteTrace", check::<remuda_api::ingress::RouteTrace>),

@@ -171,7 +171,7 @@ impl Lab {
     }
 
     /// The same with more in its environment, which its children inherit.
-    pub(crate) fn spawn_again(&mut self, who: &str, env: &fleet::Env) -> Result<u32> {
+    pub fn spawn_again(&mut self, who: &str, env: &fleet::Env) -> Result<u32> {
         let spawned = fleet::spawn_again(&mut self.state, who, env);
         self.save()?;
         spawned

@@ -1,5 +1,7 @@
 //! The built-in ingress in a fleet: routes, certificates, and updates under load.
 
+mod authority;
+mod dns_challenge;
 pub(crate) mod pebble;
 
 use std::time::Duration;

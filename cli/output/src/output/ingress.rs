@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use remuda_api::ingress::{Certificate, RouteStatus, RouteTarget};
+use remuda_api::ingress::{Certificate, ImportedCertificate, RouteStatus, RouteTarget};
 
 use crate::output::listing::{Row, or_dash};
 
@@ -33,7 +33,7 @@ impl Row for RouteStatus {
 
 impl Row for Certificate {
     const COLUMNS: &'static [&'static str] = &["NAME", "SOURCE", "HOSTS", "STATE", "EXPIRES", "ERROR"];
-    const WIDE: &'static [&'static str] = &["NEXT ORDER"];
+    const WIDE: &'static [&'static str] = &["NEXT ORDER", "CHALLENGE"];
     fn cells(&self, _: bool) -> Vec<String> {
         vec![
             self.name.clone(),
@@ -43,6 +43,15 @@ impl Row for Certificate {
             or_dash(&self.expires),
             self.error.clone().unwrap_or_default(),
             or_dash(&self.next_order),
+            or_dash(&self.challenge),
         ]
+    }
+}
+
+impl Row for ImportedCertificate {
+    const COLUMNS: &'static [&'static str] = &["NAME", "EXPIRES", "ACTION", "NOTE"];
+    const WIDE: &'static [&'static str] = &[];
+    fn cells(&self, _: bool) -> Vec<String> {
+        vec![self.name.clone(), self.expires.clone(), self.action.clone(), self.note.clone().unwrap_or_default()]
     }
 }

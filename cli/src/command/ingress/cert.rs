@@ -1,14 +1,16 @@
-//! `remuda cert add|ls|rm`: the TLS certificates of the ingress.
+//! `remuda cert add|import|ls|rm`: the TLS certificates of the ingress.
+
+mod traefik;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use remuda_api::blob::Content;
-use remuda_api::ingress::{Certificate, CertificateUpload};
+use remuda_api::ingress::{Certificate, CertificateImport, CertificateUpload, ImportedCertificate};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
-use crate::common::failure::{Context, Outcome};
+use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::listing::{OutputArgs, or_dash, outln, print};
 
 pub const EXAMPLES: &str = "Examples:
@@ -31,6 +33,25 @@ The ingress serves it at once for the host names that it lists. The server store
         /// The unencrypted private key, in PEM format
         #[arg(long = "key", value_name = "FILE")]
         private_key: PathBuf,
+    },
+    /// Import the certificates of Traefik's acme.json
+    #[command(after_help = "Examples:
+  remuda cert import acme.json --plan
+  remuda cert import acme.json --resolver letsencrypt
+
+Run it before you enable ACME, so that nothing is ordered. Each name is renewed by ACME when it is due.
+If one certificate is invalid, none is stored.")]
+    Import {
+        /// The storage file of Traefik 2 or 3
+        file: PathBuf,
+        /// Import only the certificates of this resolver; can be repeated
+        #[arg(long, value_name = "NAME")]
+        resolver: Vec<String>,
+        /// Show what would be imported and change nothing
+        #[arg(long)]
+        plan: bool,
+        #[command(flatten)]
+        output: OutputArgs,
     },
     /// List uploaded and ACME certificates
     #[command(
@@ -61,6 +82,15 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             let stored = client.send(Method::PUT, &["certificates", &name], &upload).await;
             let stored: Certificate = stored.map_err(Refusal::into_failure)?;
             outln!("{name}: stored for {}, valid until {}", stored.hosts.join(", "), or_dash(&stored.expires))?;
+        }
+        Command::Import { file, resolver, plan, output } => {
+            let bytes = std::fs::read(&file).cannot(format!("read {}", file.display()))?;
+            let certificates = traefik::certificates(&bytes, &resolver)
+                .map_err(|error| Failure::new(format!("cannot import {}: {error}", file.display())))?;
+            let request = CertificateImport { certificates, dry_run: plan };
+            let results = client.send(Method::POST, &["certificates"], &request).await;
+            let results: Vec<ImportedCertificate> = results.map_err(Refusal::into_failure)?;
+            print(&results, output.output)?;
         }
         Command::Ls(output) => print(&client.get::<Vec<Certificate>>(&["certificates"]).await?, output.output)?,
         Command::Rm { name } => {

@@ -53,7 +53,7 @@ pub struct DnsChallenge {
     pub resolvers: Vec<String>,
     /// Do not wait until the zone's authoritative servers return the record.
     pub skip_propagation_check: bool,
-    /// If not 0, wait this long instead of checking that the record has propagated. It requires lego 4.19 or later.
+    /// How long to wait before each check of the record, and so before validation. 0 means the provider's default.
     pub propagation_wait_seconds: u32,
 }
 
@@ -74,6 +74,8 @@ pub struct Certificate {
     pub error: Option<String>,
     /// When the next order is due, in RFC 3339 format.
     pub next_order: Option<String>,
+    /// How ACME validates it: `http-01` or `dns-01`. Null if it cannot be ordered.
+    pub challenge: Option<String>,
 }
 
 /// A certificate to store.
@@ -91,20 +93,19 @@ pub struct CertificateUpload {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CertificateImport {
-    /// Certificates that an ACME authority has issued. If one is invalid, none is stored.
-    pub certificates: Vec<CertificateUpload>,
+    /// Certificates that an ACME authority has issued, each under a label for error messages.
+    pub certificates: BTreeMap<String, CertificateUpload>,
     /// Return the result without changing anything.
     pub dry_run: bool,
 }
 
-/// What an import does with one certificate.
+/// What an import does with one name of a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ImportedCertificate {
+    /// A host name or a wildcard.
     pub name: String,
-    /// The host names that it covers.
-    pub hosts: Vec<String>,
-    /// When it expires, in RFC 3339 format.
+    /// When the certificate expires, in RFC 3339 format.
     pub expires: String,
     /// `add`, `replace`, `unchanged` or `skip`.
     pub action: String,

@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use remuda_api::ingress::{AcmeSettings, IngressSettings};
+use remuda_api::blob::Content;
+use remuda_api::ingress::{AcmeSettings, CertificateUpload, DnsChallenge, IngressSettings};
 use remuda_decide::persist::{self, Loaded, Write};
 use remuda_decide::state::{Certificate, State};
-use remuda_ingress::{certificates, delivery, renewal};
+use remuda_ingress::renewal::{Challenge, Suggestion};
+use remuda_ingress::view::View;
+use remuda_ingress::{certificates, delivery, import, renewal};
 
 use super::support::{Fleet, Inverter, NOW_MS};
 
@@ -13,10 +16,12 @@ const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 const DIRECTORY: &str = "https://localhost/directory";
 
-/// A chain and its key, valid for 90 days from `NOW_MS`.
-fn pems(host: &str) -> (String, String) {
-    let (key, mut params) =
-        (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::new([host.into()]).unwrap());
+/// A chain and its key, valid for 90 days from `NOW_MS`. Commas separate several names.
+fn pems(hosts: &str) -> (String, String) {
+    let (key, mut params) = (
+        rcgen::KeyPair::generate().unwrap(),
+        rcgen::CertificateParams::new(hosts.split(',').map(str::to_owned).collect::<Vec<_>>()).unwrap(),
+    );
     (params.not_before, params.not_after) = (rcgen::date_time_ymd(2030, 1, 1), rcgen::date_time_ymd(2030, 4, 1));
     (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
 }
@@ -121,4 +126,142 @@ fn expiry_raises_each_event_once_and_an_unused_acme_certificate_is_dropped_silen
     let events: Vec<_> = fleet.state.events.iter().map(|event| (event.kind.as_str(), event.object.as_str())).collect();
     assert_eq!(events, [("cert-expiring", "mine"), ("cert-expired", "mine")]);
     assert_eq!(fleet.state.certificates.keys().collect::<Vec<_>>(), ["mine"]);
+}
+
+fn set_dns(fleet: &mut Fleet, domains: &[&str]) {
+    let dns = DnsChallenge {
+        provider: "rfc2136".into(),
+        variables: [("RFC2136_NAMESERVER".into(), None)].into(),
+        domains: domains.iter().map(ToString::to_string).collect(),
+        ..DnsChallenge::default()
+    };
+    let acme = Some(AcmeSettings { directory: DIRECTORY.into(), dns: Some(dns), ..AcmeSettings::default() });
+    fleet.enable(IngressSettings { acme, ..IngressSettings::default() });
+}
+
+fn route(fleet: &mut Fleet, hosts: &str) {
+    fleet
+        .deploy("shop", &format!("services: {{web: {{image: localhost/web, x-remuda: {{http: [{hosts}]}}}}}}"))
+        .unwrap();
+}
+
+fn wanted(fleet: &Fleet, after_ms: u64) -> Vec<String> {
+    let names: std::collections::BTreeSet<_> =
+        renewal::wanted(&fleet.state, &fleet.table(), NOW_MS + after_ms).cloned().collect();
+    names.into_iter().collect()
+}
+
+#[test]
+fn a_wildcard_is_ordered_by_dns_in_place_of_the_names_that_it_covers() {
+    let mut fleet = shop(true);
+    route(&mut fleet, "'*.b.test', one.b.test, deep.one.b.test, b.test, shop.ab.test");
+    set_dns(&mut fleet, &["b.test"]);
+    assert_eq!(wanted(&fleet, 0), ["*.b.test", "b.test", "deep.one.b.test", "shop.ab.test"]);
+    let acme = fleet.state.ingress.settings.acme.clone().unwrap();
+    let challenges = ["*.b.test", "b.test", "shop.ab.test", "*.ab.test"].map(|name| renewal::challenge(&acme, name));
+    assert_eq!(challenges, [Some(Challenge::Dns), Some(Challenge::Dns), Some(Challenge::Http), None]);
+    let status = View::new(&fleet.state, &fleet.table(), &Inverter, NOW_MS).status();
+    assert!(status.routes.iter().flat_map(|route| route.certificates.values()).all(|state| state == "pending"));
+
+    renewal::complete(&mut fleet.state, "*.b.test", DIRECTORY, record("*.b.test"), NOW_MS);
+    route(&mut fleet, "one.b.test");
+    assert_eq!(wanted(&fleet, 0), ["*.b.test"], "a stored wildcard is renewed while it covers a route");
+}
+
+#[test]
+fn a_name_keeps_its_own_certificate_until_the_wildcard_has_taken_over() {
+    let mut fleet = shop(true);
+    renewal::complete(&mut fleet.state, "one.b.test", DIRECTORY, record("one.b.test"), NOW_MS);
+    route(&mut fleet, "'*.b.test', one.b.test");
+    set_dns(&mut fleet, &[]);
+    assert_eq!(wanted(&fleet, 0), ["*.b.test", "one.b.test"]);
+    let later = Certificate { not_after_ms: NOW_MS + 150 * DAY_MS, ..record("*.b.test") };
+    renewal::complete(&mut fleet.state, "*.b.test", DIRECTORY, later, NOW_MS);
+    assert_eq!(wanted(&fleet, 0), ["*.b.test"]);
+    assert_eq!(
+        renewal::review(&fleet.state, &fleet.table(), NOW_MS + 80 * DAY_MS),
+        [("acme:one.b.test".to_owned(), None)]
+    );
+}
+
+#[test]
+fn a_busy_authority_sets_the_time_of_the_next_order_within_limits() {
+    let mut fleet = shop(true);
+    let mut wait_ms = |retry_after_ms| {
+        renewal::begin(&mut fleet.state, "shop.a.test", NOW_MS);
+        renewal::postpone(&mut fleet.state, "shop.a.test", "busy", retry_after_ms, NOW_MS);
+        fleet.state = restarted(&fleet.state);
+        renewal::due_ms(&fleet.state, &fleet.state.certificates["acme:shop.a.test"]) - NOW_MS
+    };
+    assert_eq!([20_000, 0, 0, 2 * DAY_MS, u64::MAX].map(&mut wait_ms), [20_000, 2_000, 4_000, 2 * DAY_MS, 7 * DAY_MS]);
+    renewal::begin(&mut fleet.state, "shop.a.test", NOW_MS);
+    assert!(next(&fleet, MINUTE_MS).is_some(), "a failure after that is the first one");
+}
+
+#[test]
+fn the_authority_moves_a_renewal_and_sets_the_time_of_the_next_check() {
+    let (mut fleet, host) = (shop(true), "shop.a.test");
+    let issued = record(host);
+    renewal::complete(&mut fleet.state, host, DIRECTORY, issued.clone(), NOW_MS);
+    let checks = |fleet: &Fleet, after_ms| renewal::next_checks(&fleet.state, &fleet.table(), NOW_MS + after_ms);
+    assert_eq!(checks(&fleet, 0), [host]);
+    renewal::begin_checks(&mut fleet.state, &[host.into()], NOW_MS);
+    assert!(checks(&fleet, 0).is_empty());
+    let mut due_after_ms = |chain: &str, start_ms, end_ms| {
+        let suggestion = Suggestion { window_ms: Some(start_ms..end_ms), retry_after_ms: Some(5 * MINUTE_MS) };
+        renewal::follow_suggestion(&mut fleet.state, host, chain, &suggestion, NOW_MS);
+        renewal::due_ms(&fleet.state, &fleet.state.certificates["acme:shop.a.test"]) - NOW_MS
+    };
+    let (day, chain) = (|count: u64| NOW_MS + count * DAY_MS, issued.chain_pem.as_str());
+    assert_eq!(due_after_ms("another chain", day(1), day(2)), 60 * DAY_MS);
+    assert_eq!(due_after_ms(chain, day(2), day(1)), 60 * DAY_MS);
+    assert!((64 * DAY_MS..66 * DAY_MS).contains(&due_after_ms(chain, day(64), day(66))));
+    assert_eq!(due_after_ms(chain, day(100), day(101)), 81 * DAY_MS);
+    assert_eq!(due_after_ms(chain, 1, 2), 60 * MINUTE_MS, "a new certificate is kept for an hour");
+    assert_eq!((checks(&fleet, 4 * MINUTE_MS).len(), checks(&fleet, 5 * MINUTE_MS).len()), (0, 1));
+}
+
+fn upload((chain_pem, key): (String, String)) -> CertificateUpload {
+    CertificateUpload { chain_pem, key_pem: Content(key.into()) }
+}
+
+/// Returns `NAME ACTION` for each name.
+fn import(fleet: &mut Fleet, uploads: &[&CertificateUpload], after_ms: u64) -> Vec<String> {
+    let uploads = uploads.iter().enumerate().map(|(index, one)| (index.to_string(), (*one).clone())).collect();
+    let candidates = import::prepare(&uploads, &Inverter).unwrap();
+    let results = import::apply(&mut fleet.state, candidates, &Inverter, NOW_MS + after_ms).unwrap();
+    results.into_iter().map(|one| format!("{} {}", one.name, one.action)).collect()
+}
+
+#[test]
+fn imported_names_are_ordered_only_when_they_are_due() {
+    let (mut fleet, both) = (shop(true), upload(pems("shop.a.test,*.b.test")));
+    route(&mut fleet, "shop.a.test, one.b.test");
+    assert_eq!(import(&mut fleet, &[&both], 0), ["*.b.test add", "shop.a.test add"]);
+    let before = fleet.state.clone();
+    assert_eq!(import(&mut fleet, &[&both], 0), ["*.b.test unchanged", "shop.a.test unchanged"]);
+    assert!(persist::writes(&before, &fleet.state).unwrap().is_empty());
+    assert_eq!(next(&fleet, 59 * DAY_MS), None);
+    assert_eq!(wanted(&fleet, 60 * DAY_MS), ["one.b.test", "shop.a.test"], "HTTP-01 cannot renew the wildcard");
+    set_dns(&mut fleet, &[]);
+    assert_eq!((next(&fleet, 59 * DAY_MS), next(&fleet, 60 * DAY_MS).as_deref()), (None, Some("*.b.test")));
+    assert_eq!(wanted(&fleet, 60 * DAY_MS), ["*.b.test", "shop.a.test"]);
+}
+
+#[test]
+fn an_import_skips_what_is_worse_and_names_every_invalid_certificate() {
+    let (key, mut params) =
+        (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::new(["a.test".into()]).unwrap());
+    params.distinguished_name.push(rcgen::DnType::OrganizationName, "(STAGING) Let's Encrypt");
+    let staging = upload((params.self_signed(&key).unwrap().pem(), key.serialize_pem()));
+    let (mut fleet, real, second) = (shop(true), upload(pems("a.test")), upload(pems("a.test")));
+    assert_eq!(import(&mut fleet, &[&real], 91 * DAY_MS), ["a.test skip"]);
+    assert_eq!(import(&mut fleet, &[&staging, &real, &second], 0), ["a.test add", "a.test skip", "a.test skip"]);
+    assert_eq!(fleet.state.certificates["acme:a.test"].chain_pem, real.chain_pem);
+
+    let mixed = CertificateUpload { key_pem: second.key_pem, ..real.clone() };
+    let uploads = [("good", real), ("key", mixed), ("name", upload(pems("a/b.test")))]
+        .map(|(label, one)| (label.to_owned(), one));
+    let errors = import::prepare(&uploads.into(), &Inverter).err().unwrap();
+    assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["key", "name"]);
 }

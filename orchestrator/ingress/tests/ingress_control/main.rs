@@ -2,6 +2,7 @@
 
 #[path = "."]
 mod ingress_control {
+    mod acme_settings;
     mod certificates;
     mod changes;
     mod sources;

@@ -17,6 +17,9 @@ pub struct Ingress {
     pub targets: BTreeMap<u32, BTreeSet<u16>>,
     /// Encrypted ACME account credentials, by directory URL.
     pub accounts: BTreeMap<String, Content>,
+    /// The encrypted secrets of the ACME settings, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub credentials: BTreeMap<String, Content>,
     /// The start times of recent ACME orders in Unix milliseconds, oldest first.
     pub orders_ms: Vec<u64>,
 }
@@ -51,12 +54,27 @@ pub struct AcmeOrder {
     pub error: Option<String>,
     /// The HTTP-01 responses of the order in progress, by token.
     pub challenges: BTreeMap<String, String>,
+    /// Orders since the last success that the authority answered with `Retry-After`.
+    pub postponements: u32,
+    /// Another client ordered the certificate, so its issuer is unknown.
+    pub is_imported: bool,
+    /// When this server received the certificate, in Unix milliseconds.
+    pub issued_ms: u64,
+    /// The time for the renewal, chosen from the authority's window, in Unix milliseconds.
+    pub suggested_ms: Option<u64>,
+    /// When to request renewal information again, in Unix milliseconds.
+    pub next_check_ms: u64,
 }
 
 impl Ingress {
     /// Binds a cipher text to the directory URL of its ACME account.
     pub fn account_label(directory: &str) -> String {
         format!("acme-account/{directory}")
+    }
+
+    /// Binds a cipher text to its name in [`Ingress::credentials`].
+    pub fn credential_label(name: &str) -> String {
+        format!("acme-credential/{name}")
     }
 }
 
@@ -79,13 +97,24 @@ impl Stored for Ingress {
     const SCHEMA: Schema<Self> = Schema {
         prefix: "ingress",
         encrypted: Some(|_, ingress| {
+            let credentials = ingress.credentials.iter().map(|(name, content)| Encrypted {
+                label: Ingress::credential_label(name),
+                content,
+                name: Some(format!("the ACME credential `{name}`")),
+            });
             let accounts = ingress.accounts.iter();
             accounts
                 .map(|(url, content)| Encrypted { label: Ingress::account_label(url), content, name: None })
+                .chain(credentials)
                 .collect()
         }),
         restore: RestoreRule::Recovered(|_, ingress| {
-            Summary::of("the ingress configuration".into(), &(ingress.is_enabled, &ingress.settings))
+            let (name, settings) = ("the ingress configuration".into(), (ingress.is_enabled, &ingress.settings));
+            // Hosts hold digests from releases that had no credentials.
+            match ingress.credentials.is_empty() {
+                true => Summary::of(name, &settings),
+                false => Summary::of(name, &(settings, &ingress.credentials)),
+            }
         }),
     };
 }

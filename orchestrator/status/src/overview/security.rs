@@ -65,6 +65,10 @@ pub(super) fn check_certificates(all: &[Certificate], ca_expires_ms: u64, now_ms
             _ => continue,
         };
         let fix = match certificate.source.as_str() {
+            "acme" if certificate.challenge.as_deref() == Some("dns-01") => {
+                "check the DNS provider's settings, and that lego is installed on every server".to_owned()
+            }
+            "acme" if name.starts_with('*') => "set a DNS provider with `remuda ingress enable --acme-dns`".to_owned(),
             "acme" => format!("check that {name} resolves to the ingress and that port 80 is open"),
             _ => format!("replace it with `remuda cert add {name}`"),
         };

@@ -51,6 +51,22 @@ async fn eventually(what: &str, mut check: impl AsyncFnMut() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_restores_the_acme_credentials() {
+    let fleet = Fleet::start().await;
+    let dns = json!({"provider": "rfc2136", "variables": {"RFC2136_TSIG_SECRET": "aHVudGVyMg=="}});
+    let request = json!({"settings": {"acme": {"directory": "https://localhost:1/", "dns": dns}}});
+    assert_eq!(fleet.api.send("PUT", "/v1/ingress", Some(request.clone())).await.0, 200);
+    let dir = tempfile::tempdir().unwrap();
+    install(&download(&fleet.api, "").await, dir.path()).unwrap();
+    let server = start(options(dir.path())).await.unwrap();
+    let stored = |server: &remuda_orchestrator::Server| server.environments.default.state().ingress.credentials.clone();
+    assert_eq!((stored(&server).len(), stored(&server)), (1, stored(fleet.server())));
+    // A value is encrypted again only if it differs from the decrypted one.
+    let (status, body) = Api::new(&server).send("PUT", "/v1/ingress", Some(request)).await;
+    assert_eq!((status, stored(&server)), (200, stored(fleet.server())), "{body}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_restores_every_environment_with_its_keys_and_images_in_a_new_directory() {
     let fleet = populated().await;
     let layer = push_image(&apis(fleet.server())[1]).await;

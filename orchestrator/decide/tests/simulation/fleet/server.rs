@@ -88,8 +88,12 @@ impl Server {
             })?;
         self.write(writes);
         self.runner = runner;
-        for Effect::OrderCertificate { host, .. } in effects {
-            self.platform.order = Some(host);
+        for effect in effects {
+            match effect {
+                Effect::OrderCertificate { host, .. } => self.platform.order = Some(host),
+                // The simulated authority does not answer.
+                Effect::CheckRenewals { .. } => {}
+            }
         }
         let before = std::mem::replace(&mut self.state, Arc::new(next));
         self.deadline_ms = reconcile::next_deadline_ms(&self.state).map(|ms| ms.saturating_sub(self.ahead_ms));
