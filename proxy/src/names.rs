@@ -1,11 +1,13 @@
 //! Backends that are known by a DNS name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use remuda_routes::NamedBackend;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 /// The threads that look up names, so that a slow name does not delay the others.
@@ -21,15 +23,21 @@ pub(crate) async fn look_up(names: BTreeSet<String>, patience: Duration) -> Answ
     let mut lookups = JoinSet::new();
     for name in names {
         lookups.spawn(async move {
-            let found = match tokio::time::timeout(patience, tokio::net::lookup_host((name.clone(), 0))).await {
-                Ok(Ok(found)) => Ok(found.map(|address| address.ip().to_canonical()).collect::<BTreeSet<_>>()),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err("the lookup timed out".to_owned()),
-            };
+            let found = tokio::time::timeout(patience, resolve(name.clone())).await;
+            let found =
+                found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| error.to_string());
             (name, found.map(|found| found.into_iter().take(ADDRESSES_MAX).collect()))
         });
     }
     lookups.join_all().await.into_iter().collect()
+}
+
+/// The system's resolver cannot be cancelled. So a lookup waits for a free thread here, where it still can.
+async fn resolve(name: String) -> io::Result<BTreeSet<IpAddr>> {
+    static THREADS: Semaphore = Semaphore::const_new(LOOKUP_THREADS);
+    let permit = THREADS.acquire().await.map_err(io::Error::other)?;
+    let (found, _) = tokio::task::spawn_blocking(move || ((name, 0).to_socket_addrs(), permit)).await?;
+    Ok(found?.map(|address| address.ip().to_canonical()).collect())
 }
 
 /// The addresses of `named` that the proxy may connect to. IPv6 is used only if there is no such IPv4 address, because
