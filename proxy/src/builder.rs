@@ -35,11 +35,11 @@ impl Builder {
     pub(crate) fn apply(&mut self, current: &Table, update: Update) -> Option<Table> {
         let Update { is_complete, settings, mut routes, mut upstreams, certificates, challenges } = update;
         let is_empty = routes.is_empty() && upstreams.is_empty() && certificates.is_empty() && challenges.is_empty();
-        if is_empty && !is_complete && settings == current.settings {
+        if is_empty && !is_complete && settings == *current.settings {
             return None;
         }
         let mut table = current.clone();
-        table.settings = settings;
+        table.settings = Arc::new(settings);
         if is_complete {
             self.positions.keys().for_each(|name| _ = routes.entry(name.to_string()).or_default());
             self.upstreams.keys().for_each(|name| _ = upstreams.entry(name.to_string()).or_default());
@@ -93,7 +93,7 @@ impl Builder {
         stale.retain(|_, upstream| upstream.names.iter().any(|named| answers.contains_key(&named.name)));
         self.answers.extend(answers);
         let upstreams = stale.into_iter().map(|(name, upstream)| (name, Some(upstream))).collect();
-        self.apply(current, Update { settings: current.settings.clone(), upstreams, ..Update::default() })
+        self.apply(current, Update { settings: (*current.settings).clone(), upstreams, ..Update::default() })
     }
 
     /// An invalid certificate leaves the previous one of its name in place.

@@ -1,15 +1,18 @@
 //! A request that has found its route.
 
 use std::collections::HashMap;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::request::Parts;
+use http::{Response, StatusCode};
+use remuda_routes::{EntryPoint, Settings};
 
-use crate::backend::{Retry, Upload};
+use crate::backend::{Failure, Logins, Outgoing, Payload, Retry, Upload, plain};
 use crate::headers::Hop;
-use crate::middleware::Encoder;
-use crate::record::Record;
+use crate::metrics::Reason;
+use crate::middleware::{Encoder, Permit};
 use crate::upstream::Upstream;
 
 /// The upstreams that middlewares send requests to, by name.
@@ -27,13 +30,71 @@ pub(crate) struct Routed {
 }
 
 /// A request on its way through the layers. It comes back with the response, because layers need both.
-pub(crate) struct Exchange {
-    pub record: Record,
+pub(crate) struct Exchange<R: ?Sized = dyn Origin> {
     pub routed: Routed,
     pub request: Parts,
     /// `None` if there is no body, and once it has been forwarded.
     pub upload: Option<Box<Upload>>,
     pub encoder: Option<Box<Encoder>>,
+    pub record: R,
+}
+
+/// What middlewares can use of a request's record and its connection. The record also leads to the routing table, which
+/// contains the middlewares, so they do not import it.
+pub(crate) trait Origin: Send + Sync {
+    fn peer(&self) -> IpAddr;
+    fn entry_point(&self) -> EntryPoint;
+    fn settings(&self) -> Arc<Settings>;
+    fn logins(&self) -> &Logins;
+    /// For the access log.
+    fn set_user(&mut self, user: &str);
+    /// Holds the permit until the response has ended.
+    fn keep(&mut self, permit: Permit);
+    /// Logs an error with the route's name.
+    fn log_error(&self, reason: Reason, detail: &str);
+
+    /// Logs the failure, and returns the response for it.
+    fn reject(&self, failure: &Failure) -> Response<Payload> {
+        let (status, reason) = match failure {
+            Failure::NoBackend => (StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend),
+            Failure::Client(error) => match error.kind() {
+                io::ErrorKind::TimedOut => (StatusCode::REQUEST_TIMEOUT, Reason::SlowBody),
+                io::ErrorKind::FileTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge),
+                _ => (StatusCode::BAD_REQUEST, Reason::BadRequest),
+            },
+            Failure::Backend(_, error) => match error.kind() {
+                io::ErrorKind::TimedOut => (StatusCode::GATEWAY_TIMEOUT, Reason::BackendFailed),
+                _ => (StatusCode::BAD_GATEWAY, Reason::BackendFailed),
+            },
+        };
+        self.log_error(reason, &failure.to_string());
+        plain(status)
+    }
+}
+
+impl Exchange {
+    /// Sends a middleware's own request, which has no body, to the upstream of that name.
+    pub(crate) async fn fetch(
+        &self,
+        upstream: &str,
+        parts: &mut Parts,
+        rewrite_host: bool,
+    ) -> Result<Response<Payload>, Failure> {
+        let upstream = self.routed.side_upstream(upstream).ok_or(Failure::NoBackend)?;
+        let mut outgoing = Outgoing {
+            owner: self.record.logins().owner(self.routed.client, &parts.headers),
+            parts,
+            upload: None,
+            is_grpc: false,
+            is_upgrade: false,
+            rewrite_host,
+            retry: Retry::default(),
+            tunnel: None,
+        };
+        let (response, backend) = outgoing.send(upstream, None).await?;
+        backend.count_response(response.status().is_server_error());
+        Ok(response)
+    }
 }
 
 impl Routed {

@@ -1,6 +1,4 @@
-//! Sends a request to the backends of its route, or to those of a middleware.
-
-use std::io;
+//! Sends a request to the backends of its route.
 
 use bytes::Bytes;
 use http::header::{self, HeaderValue};
@@ -9,10 +7,9 @@ use http::{Response, StatusCode, Version};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
-use crate::backend::{Failure, Outgoing, Payload, Transport, Upload, plain};
-use crate::exchange::{Exchange, Routed};
+use crate::backend::{Failure, Outgoing, Payload, Transport, Upload};
+use crate::exchange::{Origin, Routed};
 use crate::headers;
-use crate::metrics::Reason;
 use crate::middleware::Permit;
 use crate::record::Record;
 use crate::relay::relay;
@@ -76,46 +73,12 @@ pub(crate) async fn forward(
     response
 }
 
-/// Sends a middleware's own request, which has no body, to the upstream of that name.
-pub(crate) async fn fetch(
-    exchange: &Exchange,
-    upstream: &str,
-    parts: &mut Parts,
-    rewrite_host: bool,
-) -> Result<Response<Payload>, Failure> {
-    let upstream = exchange.routed.side_upstream(upstream).ok_or(Failure::NoBackend)?;
-    let mut outgoing = Outgoing {
-        owner: exchange.record.client.logins.owner(exchange.routed.client, &parts.headers),
-        parts,
-        upload: None,
-        is_grpc: false,
-        is_upgrade: false,
-        rewrite_host,
-        retry: Default::default(),
-        tunnel: None,
-    };
-    let (response, backend) = outgoing.send(upstream, None).await?;
-    backend.count_response(response.status().is_server_error());
-    Ok(response)
-}
-
 /// Logs the failure, and returns the response for it.
 pub(crate) fn failed(record: &mut Record, failure: Failure) -> Response<Payload> {
-    let (status, reason) = match &failure {
-        Failure::NoBackend => (StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend),
-        Failure::Client(error) => match error.kind() {
-            io::ErrorKind::TimedOut => (StatusCode::REQUEST_TIMEOUT, Reason::SlowBody),
-            io::ErrorKind::FileTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge),
-            _ => (StatusCode::BAD_REQUEST, Reason::BadRequest),
-        },
-        Failure::Backend(address, error) => {
-            record.backend = Some(*address);
-            let is_timeout = error.kind() == io::ErrorKind::TimedOut;
-            (if is_timeout { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::BAD_GATEWAY }, Reason::BackendFailed)
-        }
-    };
-    record.log_error(reason, &failure.to_string());
-    plain(status)
+    if let Failure::Backend(address, _) = failure {
+        record.backend = Some(address);
+    }
+    record.reject(&failure)
 }
 
 /// The permits count the tunnel as a request in progress.

@@ -13,7 +13,7 @@ use remuda_routes::{Protocol, host_of, path};
 use tower::ServiceExt;
 
 use crate::backend::{Payload, Retry, Upload, plain};
-use crate::exchange::{Exchange, Routed};
+use crate::exchange::{Exchange, Origin, Routed};
 use crate::forward::forward;
 use crate::headers::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PORT, FORWARDED_PROTO, Hop, REAL_IP};
 use crate::log::{Access, shortened};

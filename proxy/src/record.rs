@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use http::HeaderValue;
-use remuda_routes::EntryPoint;
+use remuda_routes::{EntryPoint, Settings};
 
 use crate::activity::Activity;
 use crate::backend::Logins;
+use crate::exchange::Origin;
 use crate::headers;
-use crate::log::Access;
+use crate::log::{Access, shortened};
 use crate::metrics::Reason;
 use crate::middleware::Permit;
 use crate::shared::{Admission, Shared};
@@ -90,9 +91,36 @@ impl Record {
             _ => {}
         }
     }
+}
 
-    /// Logs an error with the route's name.
-    pub(crate) fn log_error(&self, reason: Reason, detail: &str) {
+impl Origin for Record {
+    fn peer(&self) -> IpAddr {
+        self.client.peer()
+    }
+
+    fn entry_point(&self) -> EntryPoint {
+        self.client.entry_point
+    }
+
+    fn settings(&self) -> Arc<Settings> {
+        self.client.shared().table().settings.clone()
+    }
+
+    fn logins(&self) -> &Logins {
+        &self.client.logins
+    }
+
+    fn set_user(&mut self, user: &str) {
+        if let Some(access) = &mut self.access {
+            access.user = Some(shortened(user).to_owned());
+        }
+    }
+
+    fn keep(&mut self, permit: Permit) {
+        self.permits.push(permit);
+    }
+
+    fn log_error(&self, reason: Reason, detail: &str) {
         match &self.route {
             Some(route) => self.client.log_error(reason, &format!("route {}: {detail}", route.rule.name)),
             None => self.client.log_error(reason, detail),

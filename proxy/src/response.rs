@@ -8,6 +8,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 
 use crate::backend::Payload;
+use crate::exchange::Origin;
 use crate::metrics::Reason;
 use crate::middleware::Encoder;
 use crate::record::Record;

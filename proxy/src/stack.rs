@@ -14,6 +14,7 @@ use crate::backend::Payload;
 use crate::exchange::Exchange;
 use crate::forward::forward;
 use crate::middleware::{Permit, Step};
+use crate::record::Record;
 
 /// Routes are assembled at run time, so all stacks have this one type. Unlike tower's boxed services, it is cloned
 /// without an allocation.
@@ -49,8 +50,8 @@ impl Stack {
     }
 }
 
-impl Service<Box<Exchange>> for Stack {
-    type Response = (Box<Exchange>, Response<Payload>);
+impl Service<Box<Exchange<Record>>> for Stack {
+    type Response = (Box<Exchange<Record>>, Response<Payload>);
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
@@ -59,7 +60,7 @@ impl Service<Box<Exchange>> for Stack {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut exchange: Box<Exchange>) -> Self::Future {
+    fn call(&mut self, mut exchange: Box<Exchange<Record>>) -> Self::Future {
         let Stack::Layered(step, inner) = self.clone() else {
             return Box::pin(async move {
                 let Exchange { record, routed, request, upload, .. } = &mut *exchange;
@@ -68,12 +69,12 @@ impl Service<Box<Exchange>> for Stack {
             });
         };
         Box::pin(async move {
-            let kept = match step.on_request(&mut exchange).await {
+            let kept = match step.on_request(&mut *exchange).await {
                 ControlFlow::Continue(kept) => kept,
                 ControlFlow::Break(response) => return Ok((exchange, response)),
             };
             let (mut exchange, mut response) = Stack::clone(&inner).oneshot(exchange).await?;
-            step.on_response(&mut exchange, &mut response, kept).await;
+            step.on_response(&mut *exchange, &mut response, kept).await;
             Ok((exchange, response))
         })
     }

@@ -21,7 +21,7 @@ pub(crate) type Target = (Arc<Route>, Option<Arc<Upstream>>);
 
 #[derive(Clone, Default)]
 pub(crate) struct Table {
-    pub settings: Settings,
+    pub settings: Arc<Settings>,
     /// Finds positions for [`Table::target`].
     pub matcher: Matcher,
     targets: Vec<Arc<Vec<Option<Target>>>>,

@@ -16,6 +16,7 @@ pub mod pattern;
 mod query;
 mod route;
 mod rule;
+mod stored;
 pub mod traefik;
 
 pub use condition::Request;
@@ -31,13 +32,10 @@ pub use middleware::{
 };
 pub use route::{Cookie, EntryPoint, Protocol, Route, SameSite};
 pub use rule::{Claim, Rule};
+use stored::is_default;
 
 /// In a host's features: its agent and proxy serve everything for which a `needs_feature` method returns true.
 ///
 /// An agent without it rejects all parts if one has an unknown variant, and it ignores unknown fields. So whatever
 /// protects a route is added as a variant, never as a field.
 pub const FEATURE: &str = "ingress-routes-2";
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}

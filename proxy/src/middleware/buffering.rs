@@ -7,7 +7,6 @@ use remuda_routes::Buffering;
 
 use crate::backend::{Failure, Payload, plain};
 use crate::exchange::Exchange;
-use crate::forward::failed;
 use crate::headers;
 use crate::metrics::Reason;
 
@@ -21,7 +20,7 @@ pub(super) async fn on_request(limits: &Buffering, exchange: &mut Exchange) -> O
     let result = upload.hold(memory_bytes, limits.max_request_bytes).await;
     // The client is no longer waiting for permission to send.
     exchange.routed.hop.expects_continue &= !upload.has_started();
-    result.err().map(|error| failed(&mut exchange.record, Failure::Client(error)))
+    result.err().map(|error| exchange.record.reject(&Failure::Client(error)))
 }
 
 pub(super) async fn on_response(limits: &Buffering, exchange: &mut Exchange, response: &mut Response<Payload>) {

@@ -10,7 +10,6 @@ use remuda_routes::ErrorPages;
 use super::url::url;
 use crate::backend::{Payload, plain};
 use crate::exchange::Exchange;
-use crate::forward::fetch;
 use crate::headers;
 use crate::metrics::Reason;
 
@@ -52,7 +51,7 @@ async fn page(
     request.headers = headers::for_side_request(&exchange.request.headers, |name| {
         name == header::HOST || (is_listed(name) && !is_conditional(name))
     });
-    let fetched = tokio::time::timeout(TIMEOUT, fetch(exchange, &pages.upstream, &mut request, pages.rewrite_host));
+    let fetched = tokio::time::timeout(TIMEOUT, exchange.fetch(&pages.upstream, &mut request, pages.rewrite_host));
     fetched.await.map_err(|_| "the service is too slow")?.map_err(|failure| failure.to_string())
 }
 

@@ -13,9 +13,7 @@ use remuda_routes::{BackendProtocol, Protocol, pattern};
 
 use crate::backend::{Payload, plain};
 use crate::exchange::Exchange;
-use crate::forward::fetch;
 use crate::headers::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PORT, FORWARDED_PROTO, REAL_IP};
-use crate::log::shortened;
 use crate::metrics::Reason;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
@@ -59,8 +57,9 @@ impl ForwardAuth {
                 return ControlFlow::Break(plain(status));
             }
         };
-        if let (Some(access), Some(name)) = (&mut exchange.record.access, &self.source.user_header) {
-            access.user = answer.headers().get(name).and_then(|user| Some(shortened(user.to_str().ok()?).to_owned()));
+        if let Some(user) = self.source.user_header.as_ref().and_then(|name| answer.headers().get(name)?.to_str().ok())
+        {
+            exchange.record.set_user(user);
         }
         if !answer.status().is_success() {
             self.adjust_denial(exchange, &mut answer);
@@ -94,7 +93,7 @@ impl ForwardAuth {
     /// The body of a 2xx response has been read to its end.
     async fn ask(&self, exchange: &Exchange) -> io::Result<Response<Payload>> {
         let mut question = self.question(exchange).map_err(io::Error::other)?;
-        let answer = fetch(exchange, &self.source.upstream, &mut question, false).await;
+        let answer = exchange.fetch(&self.source.upstream, &mut question, false).await;
         let mut answer = answer.map_err(|failure| io::Error::other(failure.to_string()))?;
         let is_success = answer.status().is_success();
         if let Some(max_bytes) = self.source.max_response_bytes {
@@ -105,7 +104,7 @@ impl ForwardAuth {
     }
 
     fn question(&self, exchange: &Exchange) -> Result<request::Parts, http::Error> {
-        let (request, client) = (&exchange.request, &exchange.record.client);
+        let (request, client) = (&exchange.request, &exchange.record);
         let is_listed = |name: &HeaderName| self.request_headers.is_empty() || self.request_headers.contains(name);
         let mut headers = headers::for_side_request(&request.headers, |name| match headers::is_forwarding(name) {
             true => self.source.trust_forward_header || (name == REAL_IP && is_listed(name)),
@@ -116,12 +115,12 @@ impl ForwardAuth {
         {
             headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
-        let is_secure = client.entry_point.protocol == Protocol::Https;
+        let is_secure = client.entry_point().protocol == Protocol::Https;
         let host = request.headers.get(header::HOST).cloned().unwrap_or(HeaderValue::from_static(""));
         let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
-        let port = headers::forwarded_port(&client.shared().table().settings, client.entry_point, &host, false);
+        let port = headers::forwarded_port(&client.settings(), client.entry_point(), &host, false);
         for (name, value) in [
-            (&FORWARDED_FOR, client.address_value.clone()),
+            (&FORWARDED_FOR, headers::address_value(client.peer())),
             (&FORWARDED_METHOD, request.method.as_str().parse()?),
             (&FORWARDED_PROTO, HeaderValue::from_static(if is_secure { "https" } else { "http" })),
             (&FORWARDED_PORT, port),

@@ -135,7 +135,7 @@ impl Step {
         let Exchange { record, routed, request, .. } = exchange;
         match self {
             Step::RedirectScheme { scheme, port, permanent } => {
-                url::redirect_scheme(request, scheme, *port, *permanent, &record.client.shared().table().settings)
+                url::redirect_scheme(request, scheme, *port, *permanent, &record.settings())
             }
             Step::RedirectRegex { regex, replacement, permanent } => {
                 url::redirect_regex(request, regex, replacement, *permanent)
@@ -156,7 +156,7 @@ impl Step {
             }
             Step::InFlight(limit, source) => {
                 let permit = limit.admit(source::key(source, &request.headers, routed.client));
-                permit.map(|permit| record.permits.push(permit)).is_none().then(|| plain(StatusCode::TOO_MANY_REQUESTS))
+                permit.map(|permit| record.keep(permit)).is_none().then(|| plain(StatusCode::TOO_MANY_REQUESTS))
             }
             Step::IpAllowList(ranges, strategy) => {
                 let forwarded = |strategy| source::forwarded_address(strategy, &request.headers);

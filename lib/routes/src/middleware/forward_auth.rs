@@ -59,9 +59,9 @@ pub struct ForwardAuth {
 impl ForwardAuth {
     pub(super) fn check(&self) -> Result<(), String> {
         require(!self.upstream.is_empty(), "an upstream is required")?;
-        require(crate::host_of(&self.host).is_some_and(|host| !host.is_empty()), "the address has no valid host")?;
+        let is_host = self.host.parse::<http::uri::Authority>().is_ok() && !self.host.contains('@');
+        require(is_host, "the address has no valid host")?;
         check_target(&self.path)?;
-        // Traefik's users list `Connection` and the like here, and it has no effect there either.
         self.request_headers.iter().chain(&self.user_header).try_for_each(|name| super::parse_name(name).map(drop))?;
         self.response_headers.iter().try_for_each(|name| check_name(name))?;
         self.response_cookies.iter().try_for_each(|name| super::parse_name(name).map(drop))?;
