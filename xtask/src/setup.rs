@@ -230,6 +230,7 @@ fn bench_packages() -> Vec<Package> {
         Package::new("nginx-light", "nginx", "bench http: the backend and a peer"),
         Package::new("haproxy", "haproxy", "bench http: a peer"),
         Package::new("wrk", "wrk", "bench http: the load generator"),
+        Package::new("nghttp2-client", "h2load", "bench http: the load generator for HTTP/2"),
         Package::new("redis-server", "redis-server", "bench mss: a workload"),
         Package::new("postgresql", "pgbench", "bench mss: a workload"),
         Package::new("iputils-ping", "ping", "bench wire: waiting for the native path"),

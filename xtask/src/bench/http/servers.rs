@@ -2,18 +2,26 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::Pid;
 use remuda_lab::{conda, netns, wait_for};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use serde_json::{Value, json};
 
+use super::relay;
 use crate::bench::listening::wait_listening;
 use crate::cargo;
 
@@ -22,6 +30,11 @@ pub const HOST: &str = "site-0.test";
 pub const LOAD_CORE: &str = "0";
 const PROXY_CORE: &str = "1";
 const BODY_BYTES: usize = 1024;
+const LARGE_BODY_BYTES: usize = 1_000_000;
+pub const WEBSOCKET_PORT: u16 = 9002;
+const RELAY_PORT: u16 = 8040;
+/// Enough for both ends of every idle WebSocket.
+const DESCRIPTORS: u64 = 32_768;
 
 /// The namespace and a directory for configuration files and logs.
 pub struct Site {
@@ -33,7 +46,13 @@ pub struct Site {
 pub struct Server {
     pub name: &'static str,
     port: u16,
-    child: Child,
+    runner: Runner,
+}
+
+enum Runner {
+    Child(Child),
+    /// A thread of this process, which is otherwise idle during a round. It ends when the flag is set.
+    Thread(Arc<AtomicBool>),
 }
 
 /// The control socket of our proxy.
@@ -42,7 +61,8 @@ pub struct Control(BufReader<UnixStream>);
 impl Site {
     pub fn create(name: &str) -> Result<Site> {
         let (_, descriptors) = getrlimit(Resource::RLIMIT_NOFILE)?;
-        setrlimit(Resource::RLIMIT_NOFILE, descriptors, descriptors)?;
+        let set = |limit| setrlimit(Resource::RLIMIT_NOFILE, limit, limit);
+        set(descriptors.max(DESCRIPTORS)).or_else(|_| set(descriptors))?;
         let site = Site {
             netns: format!("rmbench{}-{name}", std::process::id()),
             directory: cargo::at("target/bench").join(name),
@@ -52,7 +72,9 @@ impl Site {
         let request =
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj";
         let mut openssl = Command::new("openssl");
-        cargo::output(openssl.current_dir(&site.directory).args(request.split(' ')).arg(format!("/CN={HOST}")))?;
+        openssl.current_dir(&site.directory).args(request.split(' ')).arg(format!("/CN={HOST}"));
+        openssl.args(["-addext", &format!("subjectAltName=DNS:{HOST}"), "-addext", "basicConstraints=CA:FALSE"]);
+        cargo::output(&mut openssl)?;
         site.write("both.pem", &(site.read("cert.pem")? + &site.read("key.pem")?))?;
         Ok(site)
     }
@@ -73,10 +95,43 @@ impl Site {
         Ok(command)
     }
 
+    /// Runs `work` on a thread in the namespace.
+    pub fn on_core<T: Send>(&self, core: &str, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        netns::inside(&self.netns, || pin_thread(core).and_then(|()| work()))?
+    }
+
+    /// Trusts the proxies' certificate, and resumes no session.
+    pub fn client_tls(&self) -> Result<Arc<ClientConfig>> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(self.directory.join("cert.pem"))?)?;
+        let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let mut config =
+            builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
+        config.resumption = rustls::client::Resumption::disabled();
+        Ok(Arc::new(config))
+    }
+
+    pub fn relay(&self) -> Result<Server> {
+        let chain = vec![CertificateDer::from_pem_file(self.directory.join("cert.pem"))?];
+        let key = PrivateKeyDer::from_pem_file(self.directory.join("key.pem"))?;
+        let builder = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let tls = builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, key)?;
+        let bind = |port| self.on_core(PROXY_CORE, || Ok(TcpListener::bind(("127.0.0.1", port))?));
+        let (listeners, stop) = ([bind(RELAY_PORT)?, bind(RELAY_PORT + 1)?], Arc::new(AtomicBool::new(false)));
+        let runner = Runner::Thread(stop.clone());
+        // The new thread inherits the namespace and the core.
+        self.on_core(PROXY_CORE, || {
+            std::thread::spawn(move || {
+                relay::run(&listeners, &Arc::new(tls), 9000, &stop).unwrap_or_else(|error| println!("relay: {error}"));
+            });
+            Ok(Server { name: "minimal relay", port: RELAY_PORT, runner })
+        })
+    }
+
     fn spawn(&self, name: &'static str, port: u16, command: &mut Command) -> Result<Server> {
         let log = File::create(self.directory.join(format!("{name}.log")))?;
         let child = command.stdout(log.try_clone()?).stderr(log).spawn().with_context(|| format!("starting {name}"))?;
-        Ok(Server { name, port, child })
+        Ok(Server { name, port, runner: Runner::Child(child) })
     }
 
     fn start(&self, name: &'static str, port: u16, core: &str, program: &str, arguments: &str) -> Result<Server> {
@@ -89,6 +144,7 @@ impl Site {
     /// One nginx, which is two backends.
     pub fn backend(&self) -> Result<Server> {
         self.write("backend.conf", &include_str!("backend.conf").replace("BODY", &"x".repeat(BODY_BYTES)))?;
+        self.write("large", &"x".repeat(LARGE_BODY_BYTES))?;
         self.start("backend", 9000, LOAD_CORE, "nginx", "-e stderr -p . -c backend.conf")
     }
 
@@ -143,6 +199,12 @@ impl Site {
     }
 }
 
+fn pin_thread(core: &str) -> Result<()> {
+    let mut cores = CpuSet::new();
+    cores.set(core.parse()?)?;
+    Ok(sched_setaffinity(Pid::from_raw(0), &cores)?)
+}
+
 pub fn route(name: &str, host: &str, upstream: &str) -> Value {
     let entry_points = json!([{ "port": 80, "protocol": "http" }, { "port": 443, "protocol": "https" }]);
     json!({ "name": name, "entry_points": entry_points, "rule": { "host": host }, "upstream": upstream })
@@ -157,7 +219,7 @@ impl Control {
     }
 
     pub fn update(&mut self, mut update: Value) -> Result<()> {
-        update["settings"] = json!({ "listeners": { "80": "127.0.0.1:8000", "443": "127.0.0.1:8001" } });
+        update["settings"]["listeners"] = json!({ "80": "127.0.0.1:8000", "443": "127.0.0.1:8001" });
         let reply = self.call(&json!({ "update": update }))?;
         ensure!(reply["problems"] == json!([]), "the proxy rejected its configuration: {reply}");
         Ok(())
@@ -171,17 +233,27 @@ impl Control {
 
 impl Server {
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        match &self.runner {
+            Runner::Child(child) => child.id(),
+            Runner::Thread(_) => std::process::id(),
+        }
+    }
+
+    pub fn port(&self, scheme: &str) -> u16 {
+        self.port + u16::from(scheme == "https")
     }
 
     pub fn url(&self, scheme: &str) -> String {
-        format!("{scheme}://127.0.0.1:{}/", self.port + u16::from(scheme == "https"))
+        format!("{scheme}://127.0.0.1:{}/", self.port(scheme))
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = self.child.kill().and_then(|()| self.child.wait());
+        match &mut self.runner {
+            Runner::Child(child) => drop(child.kill().and_then(|()| child.wait())),
+            Runner::Thread(stop) => stop.store(true, Relaxed),
+        }
     }
 }
 
