@@ -130,7 +130,7 @@ impl Matcher {
     }
 
     /// The routes that ask for `host` by name or by wildcard.
-    fn lists_for<'a>(&'a self, host: &str) -> impl Iterator<Item = &'a Ranked> {
+    fn lists_for(&self, host: &str) -> impl Iterator<Item = &Ranked> {
         let keys = keys_of(host).take(if self.wildcard_count > 0 { usize::MAX } else { 1 });
         keys.filter_map(|key| self.by_host.get(shard_of(key))?.get(key))
     }
