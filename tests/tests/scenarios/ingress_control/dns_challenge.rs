@@ -76,6 +76,7 @@ fn names(certificates: &[Value]) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs --full"]
 fn a_wildcard_is_issued_and_then_renewed_by_the_next_leader() {
     let options = Options::new(&format!("acme-dns-{}", std::process::id()), 3).with_servers(3);
     let mut diagnosis = Diagnosis(Fleet { lab: Lab::up(&options).unwrap() });
@@ -150,7 +151,7 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
     let mut diagnosis = Diagnosis(Fleet::up("acme-lego", 2).unwrap());
     let fleet = &mut diagnosis.0;
     let (world, ip) = (World::start(fleet, 86_400), fleet.lab.state.client.ip.clone());
-    fleet.deploy("shop", &shop(1, "")).unwrap();
+    fleet.deploy("shop", &shop(1, ", '*.wild.test'").replace("shop.test", "shop.wild.test")).unwrap();
     let error = || text(&fleet.list(&["cert", "ls"]).unwrap()[0], "error").to_owned();
     world.enable(fleet, "d3Jvbmctc2VjcmV0", "1s");
     wait_until("the wrong secret is reported", LIMIT, || error().contains("rfc2136: ")).unwrap();
@@ -180,7 +181,8 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
         [("HTTPS_PROXY", format!("http://{ip}:3128")), ("NO_PROXY", String::new()), ("no_proxy", String::new())];
     restart(fleet, &proxy);
     fleet.remuda(&["ingress", "enable", "--acme-dns-wait=1s", "--acme-dns-check=true"]).unwrap();
-    expect(fleet, "h2", "https://shop.test/", &["--cacert", &world.pebble.root], "name    shop-web-");
+    expect(fleet, "h2", "https://shop.wild.test/", &["--cacert", &world.pebble.root], "name    shop-web-");
+    assert_eq!(names(&fleet.list(&["cert", "ls"]).unwrap()), ["*.wild.test"]);
 
     let secrets = [TSIG_SECRET, EXTERNAL_ACCOUNT.1];
     assert!(!has_file_with(Path::new(&fleet.lab.state.server.as_ref().unwrap().data_dir), &secrets));
@@ -195,7 +197,7 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
     restart(fleet, &[("PATH", "/nonexistent".into()), ("HTTPS_PROXY", format!("http://{ip}:1")), ("NO_PROXY", ip)]);
     let error = fleet.remuda(&["ingress", "enable", "--acme-dns-wait=2s"]).unwrap_err().to_string();
     assert!(error.contains("apt install lego"), "{error}");
-    fleet.remuda(&["cert", "rm", "shop.test"]).unwrap();
+    fleet.remuda(&["cert", "rm", "*.wild.test"]).unwrap();
     let is_reported = || fleet.remuda(&["cert", "ls", "-o", "json"]).unwrap().contains("apt install lego");
     wait_until("the order reports that lego is missing", LIMIT, is_reported).unwrap();
 }
