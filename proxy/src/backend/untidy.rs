@@ -2,6 +2,9 @@
 
 /// These decide where the response ends, so a line that has one of them must be exact.
 const FRAMING: [&[u8]; 2] = [b"content-length", b"transfer-encoding"];
+const FRAMING_NAME_MAX_BYTES: usize = FRAMING[1].len();
+/// Bounds the work on a head, which is repeated after each read. It allows one folded line for every header.
+const LINES_MAX: usize = 400;
 
 /// The head at the start of `input` in strict syntax, and its length in `input`. `None` if it is incomplete.
 ///
@@ -9,7 +12,10 @@ const FRAMING: [&[u8]; 2] = [b"content-length", b"transfer-encoding"];
 /// its name is left out. Every other fault stays, for the parser to reject.
 pub(super) fn repair(input: &[u8]) -> Result<Option<(Vec<u8>, usize)>, &'static str> {
     let (mut lines, mut length) = (Vec::<Vec<u8>>::new(), 0);
-    for line in input.split_inclusive(|byte| *byte == b'\n') {
+    for (index, line) in input.split_inclusive(|byte| *byte == b'\n').enumerate() {
+        if index == LINES_MAX {
+            return Err("the response head has too many lines");
+        }
         length += line.len();
         let Some(line) = line.strip_suffix(b"\n") else { break };
         let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -22,7 +28,8 @@ pub(super) fn repair(input: &[u8]) -> Result<Option<(Vec<u8>, usize)>, &'static 
             (Some(_), []) => lines.push(status_line(line)),
             (Some(b' ' | b'\t'), [_]) => return Err("the first header line is indented"),
             (Some(b' ' | b'\t'), [.., last]) => {
-                require_no_framing(last.split(|byte| *byte == b':').next().unwrap_or_default())?;
+                let start = &last[..last.len().min(FRAMING_NAME_MAX_BYTES + 1)];
+                require_no_framing(start.split(|byte| *byte == b':').next().unwrap_or_default())?;
                 last.push(b' ');
                 last.extend_from_slice(line.trim_ascii());
             }

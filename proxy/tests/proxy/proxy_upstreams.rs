@@ -121,3 +121,14 @@ async fn retry_waits_for_a_backend_that_is_starting() {
         soon(async { tokio::join!(ingress.send("POST /", "Content-Length: 4\r\n\r\nhi"), starting) }).await;
     assert_has(&response, &["204"]);
 }
+
+#[tokio::test]
+async fn a_response_head_has_a_limited_number_of_folded_lines() {
+    let (mut ingress, _) = Ingress::serving(vec![]).await;
+    for (name, folds, status) in [("X-Long", 300, "200 OK"), ("X-Long", 500, "502"), ("Transfer-Encoding", 1, "502")] {
+        let reply = format!("HTTP/1.1 200 OK\r\n{name}:\r\n{}\r\n", " chunked\r\n".repeat(folds));
+        ingress.upstream("site", &[scripted(reply.leak()).await.0]);
+        ingress.apply().await;
+        assert_has(&ingress.get("/").await, &[status]);
+    }
+}
