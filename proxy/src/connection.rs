@@ -25,7 +25,6 @@ use crate::relay::relay;
 use crate::shared::{Admission, Shared};
 use crate::socket::{Replay, Stream};
 use crate::table::{Route, Table};
-use crate::upstream::Upstream;
 use crate::{backend, serve};
 
 /// The content type of a TLS handshake record.
@@ -66,7 +65,7 @@ struct Target {
     protocol: Protocol,
     host: String,
     route: Arc<Route>,
-    upstream: Option<Arc<Upstream>>,
+    position: usize,
 }
 
 impl Tls {
@@ -220,23 +219,22 @@ impl Opening<'_> {
 
 impl Target {
     fn new(table: &Table, protocol: Protocol, position: usize, host: &str) -> Option<Box<Target>> {
-        let (route, upstream) = table.target(position)?.clone();
-        Some(Box::new(Target { protocol, host: host.into(), route, upstream }))
+        let route = table.target(position)?.0.clone();
+        Some(Box::new(Target { protocol, host: host.into(), route, position }))
     }
 }
 
 async fn forward(mut stream: Box<dyn Stream>, client: Arc<Client>, target: Target) {
-    let Target { protocol, host, route, upstream } = target;
+    let Target { protocol, host, route, position } = target;
     let access = Access { client: Some(client.peer()), protocol: protocol.as_str(), host, ..Access::default() };
     let access = client.shared().table().settings.access_log.then(|| Box::new(access));
     let mut record = Record::new(client);
     let is_admitted = route.stack.admits_stream(record.client.peer(), &mut record.permits);
-    (record.route, record.access) = (Some(route), access);
-    let connected = match upstream {
-        _ if !is_admitted => return,
-        Some(upstream) => Box::pin(backend::connect(&upstream)).await,
-        None => Err(backend::Failure::NoBackend),
-    };
+    (record.route, record.position, record.access) = (Some(route), position, access);
+    if !is_admitted {
+        return;
+    }
+    let connected = Box::pin(backend::connect(|| record.upstream())).await;
     match connected {
         Ok((mut backend, address)) => {
             record.backend = Some(address);

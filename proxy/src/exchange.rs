@@ -20,13 +20,12 @@ pub(crate) type SideUpstreams = HashMap<Arc<str>, Arc<Upstream>>;
 
 /// What forwarding needs besides the request and its record.
 pub(crate) struct Routed {
+    /// It is looked up again after the middlewares, which can wait.
     pub upstream: Option<Arc<Upstream>>,
     /// The peer, or the client that a trusted peer names.
     pub client: IpAddr,
     pub hop: Hop,
     pub retry: Retry,
-    /// From the same table as the route. `None` if the route uses none.
-    pub side_upstreams: Option<Arc<SideUpstreams>>,
 }
 
 /// A request on its way through the layers. It comes back with the response, because layers need both.
@@ -46,6 +45,8 @@ pub(crate) trait Origin: Send + Sync {
     fn entry_point(&self) -> EntryPoint;
     fn settings(&self) -> Arc<Settings>;
     fn logins(&self) -> &Logins;
+    /// A middleware's upstream in the current table.
+    fn side_upstream(&self, name: &str) -> Option<Arc<Upstream>>;
     /// For the access log.
     fn set_user(&mut self, user: &str);
     /// Holds the permit until the response has ended.
@@ -80,7 +81,8 @@ impl Exchange {
         parts: &mut Parts,
         rewrite_host: bool,
     ) -> Result<Response<Payload>, Failure> {
-        let upstream = self.routed.side_upstream(upstream).ok_or(Failure::NoBackend)?;
+        let current = || self.record.side_upstream(upstream);
+        let upstream = current().ok_or(Failure::NoBackend)?;
         let mut outgoing = Outgoing {
             owner: self.record.logins().owner(self.routed.client, &parts.headers),
             parts,
@@ -91,14 +93,6 @@ impl Exchange {
             retry: Retry::default(),
             tunnel: None,
         };
-        let (response, backend) = outgoing.send(upstream, None).await?;
-        backend.count_response(response.status().is_server_error());
-        Ok(response)
-    }
-}
-
-impl Routed {
-    pub(crate) fn side_upstream(&self, name: &str) -> Option<&Upstream> {
-        self.side_upstreams.as_ref()?.get(name).map(Arc::as_ref)
+        Ok(outgoing.send(&upstream, None, current).await?.0)
     }
 }

@@ -36,7 +36,6 @@ pub(crate) async fn forward(
     if hop.expects_continue && upload.is_some() && request.version != Version::HTTP_10 {
         request.headers.insert(header::EXPECT, HeaderValue::from_static("100-continue"));
     }
-    let sticky = route.sticky.as_ref().and_then(|cookie| upstream.sticky(cookie, &request.headers));
     let own_host = route.rewrite_host.then(|| request.headers.get(header::HOST).cloned()).flatten();
     let mut outgoing = Outgoing {
         owner: record.client.logins.owner(routed.client, &request.headers),
@@ -48,21 +47,16 @@ pub(crate) async fn forward(
         retry: routed.retry,
         tunnel: None,
     };
-    let result = outgoing.send(upstream, sticky).await;
+    let result = outgoing.send(upstream, route.sticky.as_deref(), || record.upstream()).await;
     if let Some(host) = own_host {
         // Middlewares still need it for the response.
         outgoing.parts.headers.insert(header::HOST, host);
     }
-    let (mut response, backend) = match result {
+    let (mut response, address) = match result {
         Ok(answered) => answered,
         Err(failure) => return failed(record, failure),
     };
-    record.backend = Some(backend.address);
-    backend.count_response(response.status().is_server_error());
-    let new_cookie = route.sticky.as_ref().filter(|_| sticky.is_none_or(|sticky| sticky.address != backend.address));
-    if let Some(cookie) = new_cookie.and_then(|cookie| backend.set_cookie(cookie)) {
-        response.headers_mut().append(header::SET_COOKIE, cookie);
-    }
+    record.backend = Some(address);
     if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
         response.headers_mut().remove(header::PROXY_AUTHENTICATE);
     }

@@ -123,16 +123,16 @@ fn find_route(record: &mut Record, request: &mut Parts) -> Result<(Routed, Stack
         found = found.filter(|found| table.matcher.find(&asked, &merged) == Ok(*found));
     }
     let found = found.ok_or(bad_path("the path has two readings with different routes"))?;
-    let (route, upstream) = found.and_then(|position| table.target(position)).ok_or(Unrouted::NotFound)?.clone();
+    let position = found.ok_or(Unrouted::NotFound)?;
+    let (route, upstream) = table.target(position).ok_or(Unrouted::NotFound)?.clone();
     if path.forwarded != request.uri.path() {
         let forwarded = path.forwarded.into_owned();
         set_path(request, &forwarded).ok_or(bad_request(Reason::BadPath, "the path is not valid"))?;
     }
     hop.remove(&mut request.headers);
-    let side_upstreams = (!route.side_upstreams.is_empty()).then(|| table.side_upstreams.clone());
     let stack = route.stack.clone();
-    record.route = Some(route);
-    Ok((Routed { upstream, client, hop, retry: Retry::default(), side_upstreams }, stack))
+    (record.route, record.position) = (Some(route), position);
+    Ok((Routed { upstream, client, hop, retry: Retry::default() }, stack))
 }
 
 fn host_text(request: &Parts) -> &str {

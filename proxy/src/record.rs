@@ -17,6 +17,7 @@ use crate::metrics::Reason;
 use crate::middleware::Permit;
 use crate::shared::{Admission, Shared};
 use crate::table::Route;
+use crate::upstream::Upstream;
 
 pub(crate) struct Client {
     admission: Admission,
@@ -51,6 +52,8 @@ impl Client {
 pub(crate) struct Record {
     pub client: Arc<Client>,
     pub route: Option<Arc<Route>>,
+    /// The position of `route` in the table.
+    pub position: usize,
     pub backend: Option<SocketAddr>,
     /// Present if the access log is on.
     pub access: Option<Box<Access>>,
@@ -72,6 +75,7 @@ impl Record {
         Record {
             client,
             route: None,
+            position: 0,
             backend: None,
             access: None,
             status: 0,
@@ -80,6 +84,13 @@ impl Record {
             started,
             is_waiting: false,
         }
+    }
+
+    /// The route's upstream in the current table. `None` if the route has been removed or has another upstream.
+    pub(crate) fn upstream(&self) -> Option<Arc<Upstream>> {
+        let table = self.client.shared().table();
+        let (route, upstream) = table.target(self.position)?;
+        if route.upstream == self.route.as_ref()?.upstream { upstream.clone() } else { None }
     }
 
     /// Notes whether the response has handed over data and not been asked for more.
@@ -108,6 +119,10 @@ impl Origin for Record {
 
     fn logins(&self) -> &Logins {
         &self.client.logins
+    }
+
+    fn side_upstream(&self, name: &str) -> Option<Arc<Upstream>> {
+        self.client.shared().table().side_upstreams.get(name).cloned()
     }
 
     fn set_user(&mut self, user: &str) {

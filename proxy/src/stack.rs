@@ -64,6 +64,7 @@ impl Service<Box<Exchange<Record>>> for Stack {
         let Stack::Layered(step, inner) = self.clone() else {
             return Box::pin(async move {
                 let Exchange { record, routed, request, upload, .. } = &mut *exchange;
+                routed.upstream = record.upstream();
                 let response = forward(record, routed, request, upload.take()).await;
                 Ok((exchange, response))
             });

@@ -15,12 +15,13 @@ pub mod wire;
 use std::collections::HashMap;
 use std::error::Error;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use http::{Response, StatusCode, header, request};
-use remuda_routes::BackendProtocol;
+use remuda_routes::{BackendProtocol, Cookie};
 
 use self::http1::{Exchange, Fault};
 pub(crate) use self::login::Logins;
@@ -84,10 +85,11 @@ pub(crate) fn sweep(active: &HashMap<SocketAddr, usize>) {
     http2::sweep(active);
 }
 
-/// Connects a TCP stream to one of the backends.
-pub(crate) async fn connect(upstream: &Upstream) -> Result<(Transport, SocketAddr), Failure> {
+/// Connects a TCP stream to one of the backends. `current` looks up the upstream for each attempt.
+pub(crate) async fn connect(current: impl Fn() -> Option<Arc<Upstream>>) -> Result<(Transport, SocketAddr), Failure> {
     let (mut failure, mut failed) = (Failure::NoBackend, None);
     for _ in 0..ATTEMPTS_MAX {
+        let upstream = current().ok_or(Failure::NoBackend)?;
         let backend = upstream.choose(failed).ok_or(Failure::NoBackend)?;
         match pool::connect(backend, None).await {
             Ok(stream) => return Ok((stream, backend.address)),
@@ -100,16 +102,19 @@ pub(crate) async fn connect(upstream: &Upstream) -> Result<(Transport, SocketAdd
 
 impl Outgoing<'_> {
     /// Any request is tried again if it was not sent. After that, only an idempotent request without a body is.
-    pub(crate) async fn send<'u>(
+    /// `current` looks up the upstream for each further attempt, because an address may have a new owner by then.
+    pub(crate) async fn send(
         &mut self,
-        upstream: &'u Upstream,
-        sticky: Option<&'u Backend>,
-    ) -> Result<(Response<Payload>, &'u Backend), Failure> {
+        upstream: &Upstream,
+        cookie: Option<&Cookie>,
+        current: impl Fn() -> Option<Arc<Upstream>>,
+    ) -> Result<(Response<Payload>, SocketAddr), Failure> {
         let is_repeatable = self.upload.is_none() && self.parts.method.is_idempotent();
-        let uses_http2 = self.is_grpc || (upstream.protocol == BackendProtocol::H2c && !self.is_upgrade);
-        let logged_in = self.owner.and_then(|owner| pool::private_backend(owner, upstream));
-        let sticky = logged_in.or(sticky);
-        let mut backend = sticky.or_else(|| upstream.choose(None)).ok_or(Failure::NoBackend)?;
+        let sticky = cookie.and_then(|cookie| upstream.sticky(cookie, &self.parts.headers));
+        let session = self.owner.and_then(|owner| pool::private_backend(owner, upstream)).or(sticky);
+        let mut backend = session.or_else(|| upstream.choose(None)).ok_or(Failure::NoBackend)?;
+        let mut protocol = upstream.protocol;
+        let mut latest;
         let mut attempts = 0;
         loop {
             let address = backend.address;
@@ -120,13 +125,20 @@ impl Outgoing<'_> {
             }
             // If one idle connection was dead, the others may be too.
             let may_reuse = attempts == 0;
-            let result = if uses_http2 {
+            let result = if self.is_grpc || (protocol == BackendProtocol::H2c && !self.is_upgrade) {
                 Box::pin(self.send_http2(backend, may_reuse)).await
             } else {
                 self.send_http1(backend, may_reuse, is_repeatable).await
             };
             let (error, attempts_max) = match result {
-                Ok(response) => return Ok((response, backend)),
+                Ok(mut response) => {
+                    backend.count_response(response.status().is_server_error());
+                    let new_cookie = cookie.filter(|_| sticky.is_none_or(|sticky| sticky.address != address));
+                    if let Some(cookie) = new_cookie.and_then(|cookie| backend.set_cookie(cookie)) {
+                        response.headers_mut().append(header::SET_COOKIE, cookie);
+                    }
+                    return Ok((response, address));
+                }
                 Err(Attempt::Unsent(error)) => (error, self.retry.attempts.max(ATTEMPTS_MAX)),
                 Err(Attempt::Sent(Fault::Unanswered(error))) if is_repeatable => (error, ATTEMPTS_MAX),
                 Err(Attempt::Sent(Fault::Client(error))) => return Err(Failure::Client(error)),
@@ -135,16 +147,19 @@ impl Outgoing<'_> {
                 }
             };
             attempts += 1;
-            // A session is not given up for one dead idle connection.
-            let next = sticky.filter(|sticky| attempts == 1 && !sticky.is_avoided());
-            match next.or_else(|| upstream.choose(Some(address))) {
-                Some(next) if attempts < attempts_max => backend = next,
-                _ => return Err(Failure::Backend(address, error)),
+            if attempts >= attempts_max {
+                return Err(Failure::Backend(address, error));
             }
             if !self.retry.interval.is_zero() {
                 let growth = self.retry.interval * (attempts - 1) / (attempts_max - 2);
                 Box::pin(tokio::time::sleep(self.retry.interval + growth)).await;
             }
+            latest = current().ok_or(Failure::NoBackend)?;
+            protocol = latest.protocol;
+            // A session is not given up for one dead idle connection.
+            let keeps_session = attempts == 1 && session.is_some();
+            let same = latest.backends.iter().find(|one| keeps_session && one.address == address && !one.is_avoided());
+            backend = same.or_else(|| latest.choose(Some(address))).ok_or(Failure::Backend(address, error))?;
         }
     }
 

@@ -168,7 +168,7 @@ impl ForwardAuth {
             }
             _ if self.source.preserve_location => None,
             _ => answer.headers().get(header::LOCATION).and_then(|location| {
-                let protocol = exchange.routed.side_upstream(&self.source.upstream)?.protocol;
+                let protocol = exchange.record.side_upstream(&self.source.upstream)?.protocol;
                 let scheme = if protocol == BackendProtocol::Https { "https" } else { "http" };
                 absolute(location.to_str().ok()?, scheme, &self.source.host, self.target.path())
             }),

@@ -131,3 +131,24 @@ async fn a_paused_http2_response_ends_only_its_own_stream() {
     release.send(()).unwrap();
     assert_eq!(soon(other).await.unwrap().status(), 204);
 }
+
+#[tokio::test]
+async fn a_buffered_request_goes_to_a_current_backend() {
+    for (is_removed, expected) in [(false, "X-Backend: new"), (true, "503")] {
+        let (mut ingress, old) = Ingress::serving(vec![Middleware::Buffering(Buffering::default())]).await;
+        let mut client = TcpStream::connect(ingress.http).await.unwrap();
+        client.write_all(format!("PUT / HTTP/1.1\r\nHost: a.test\r\n{EXPECTING}\r\n").as_bytes()).await.unwrap();
+        read_until(&mut client, "100 Continue\r\n\r\n").await;
+        ingress.upstream("site", &[backend("new").await]);
+        if is_removed {
+            ingress.config.routes.clear();
+            ingress.apply().await;
+            // This route takes the free position in the table.
+            ingress.route("other", "Host(`b.test`)", &[backend("other").await]);
+        }
+        ingress.apply().await;
+        client.write_all(b"hi").await.unwrap();
+        assert_has(&read_until(&mut client, "\r\n\r\n").await, &[expected]);
+        assert_eq!(old.accepted.load(SeqCst), 0);
+    }
+}

@@ -132,3 +132,18 @@ async fn a_response_head_has_a_limited_number_of_folded_lines() {
         assert_has(&ingress.get("/").await, &[status]);
     }
 }
+
+#[tokio::test]
+async fn a_further_attempt_goes_to_a_current_backend() {
+    let (mut ingress, _) = Ingress::serving(vec![Middleware::Retry { attempts: 3, initial_interval_ms: 10 }]).await;
+    let old = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    ingress.upstream("site", &[old.local_addr().unwrap()]);
+    ingress.apply().await;
+    let mut client = TcpStream::connect(ingress.http).await.unwrap();
+    client.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
+    let unanswered = soon(old.accept()).await.unwrap();
+    ingress.upstream("site", &[backend("new").await]);
+    ingress.apply().await;
+    drop((old, unanswered));
+    assert_has(&read_until(&mut client, "\r\n\r\n").await, &["X-Backend: new"]);
+}
