@@ -67,7 +67,7 @@ impl Upload {
 
     fn poll_client(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
-        let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) else {
+        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
             if self.credit_max.is_none() {
                 return Poll::Pending;
             }
@@ -78,6 +78,10 @@ impl Upload {
             self.credit = deadline.deadline().saturating_duration_since(Instant::now());
         }
         let data = frame.transpose().map_err(io::Error::other)?.and_then(|frame| frame.into_data().ok());
+        // hyper reports RST_STREAM with NO_ERROR as the end of the body.
+        if data.is_none() && self.is_http2 && (body.size_hint().lower() > 0 || !body.is_end_stream()) {
+            return Poll::Ready(Some(Err(io::Error::other("the request body is incomplete"))));
+        }
         if let (Some(data), Some(credit_max)) = (&data, self.credit_max) {
             self.credit = credit_max.min(self.credit + CREDIT_PER_BYTE * data.len() as u32);
         }

@@ -152,3 +152,19 @@ async fn a_buffered_request_goes_to_a_current_backend() {
         assert_eq!(old.accepted.load(SeqCst), 0);
     }
 }
+
+#[tokio::test]
+async fn an_http2_upload_that_is_reset_is_not_forwarded() {
+    for length in [Some(9), None] {
+        let (ingress, seen) = Ingress::serving(vec![Middleware::Buffering(Buffering::default())]).await;
+        let (mut client, mut request) = (h2_client(&ingress).await, h2_request("PUT", "/"));
+        request.headers_mut().extend(length.map(|length: u64| (http::header::CONTENT_LENGTH, length.into())));
+        let (_response, mut upload) = client.send_request(request, false).unwrap();
+        upload.send_data("cut".into(), false).unwrap();
+        // After this response, the proxy has started to read the upload and has an idle backend connection.
+        soon(client.send_request(h2_request("GET", "/"), true).unwrap().0).await.unwrap();
+        upload.send_reset(h2::Reason::NO_ERROR);
+        ingress.wait_for_log("bad_request").await;
+        assert_eq!(seen.requests.load(SeqCst), 1);
+    }
+}
