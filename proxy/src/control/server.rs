@@ -17,7 +17,7 @@ use super::message::{Applied, Request, Status, read_line, write_line};
 use crate::builder::Builder;
 use crate::listener::Listeners;
 use crate::metrics::Stats;
-use crate::names;
+use crate::names::Resolver;
 use crate::shared::Shared;
 
 /// After a request of this size, the memory that parsing used is returned to the system.
@@ -29,6 +29,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct Controller {
     shared: Arc<Shared>,
+    resolver: Arc<Resolver>,
     state: Mutex<State>,
 }
 
@@ -45,7 +46,7 @@ impl Controller {
     pub(crate) fn new(shared: Arc<Shared>, listeners: Listeners) -> Controller {
         let state =
             State { builder: Builder::default(), listeners, problems: Vec::new(), author: None, is_stopping: false };
-        Controller { shared, state: Mutex::new(state) }
+        Controller { shared, resolver: Arc::default(), state: Mutex::new(state) }
     }
 
     pub(crate) async fn serve(self: Arc<Self>, socket: UnixListener) {
@@ -66,7 +67,8 @@ impl Controller {
         loop {
             tokio::time::sleep(LOOKUP_INTERVAL).await;
             let names = self.state.lock().await.builder.names();
-            let answers = names::look_up(names, LOOKUP_TIMEOUT).await;
+            self.resolver.retain(&names);
+            let answers = self.resolver.look_up(names, LOOKUP_TIMEOUT).await;
             let mut state = self.state.lock().await;
             if let Some(table) = state.builder.refresh(&self.shared.table(), answers) {
                 self.shared.replace_table(Arc::new(table));
@@ -118,7 +120,7 @@ impl Controller {
         wanted.extend(self.shared.health_port.map(|port| (port, (Ipv6Addr::UNSPECIFIED, port).into())));
         // A stopping proxy still follows its backends, but opens no port again.
         wanted.retain(|_, _| !state.is_stopping);
-        let answers = names::look_up(state.builder.new_names(&update), FIRST_LOOKUP_TIMEOUT).await;
+        let answers = self.resolver.look_up(state.builder.new_names(&update), FIRST_LOOKUP_TIMEOUT).await;
         state.builder.add_answers(answers);
         let invalid = update.settings.validate().err().map(|problem| format!("settings: {problem}"));
         if let Some(table) = state.builder.apply(&self.shared.table(), update) {
