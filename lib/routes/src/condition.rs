@@ -130,6 +130,16 @@ impl Condition {
         }
     }
 
+    /// Whether a stream matches through a condition on its host.
+    pub(crate) fn names_host(&self, request: &Request<'_>) -> bool {
+        let has_name = match self {
+            Condition::Host(_) | Condition::HostSuffix(_) | Condition::HostPrefix(_) | Condition::HostRegex(_) => true,
+            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(|part| part.names_host(request)),
+            _ => false,
+        };
+        has_name && self.matches(request, b"/")
+    }
+
     /// Names and dotted suffixes, one of which the host of every matching request has. `None` if any host can match.
     pub(crate) fn host_keys(&self) -> Option<Vec<&str>> {
         match self {

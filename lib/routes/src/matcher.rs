@@ -113,20 +113,21 @@ impl Matcher {
 
     /// Like [`Matcher::find`], for a path that has only one reading.
     pub fn find_decoded(&self, request: &Request<'_>, path: &[u8]) -> Option<usize> {
-        self.best(request, path).map(|(position, _)| *position)
+        self.best(request, path, |_| true).map(|(position, _)| *position)
     }
 
     /// The best `sni` or `tls` route for a TLS handshake on the port of `request`, or `None` if it is to be HTTPS.
-    /// A route for every connection leaves out the names that `https` routes of the port ask for.
+    /// A route that does not name the host leaves out the names that `https` routes of the port ask for.
     pub fn find_tls_stream(&self, request: &Request<'_>) -> Option<(Protocol, usize)> {
         let on = |protocol| EntryPoint { port: request.entry_point.port, protocol };
-        let find = |protocol| Some((protocol, self.best(&Request { entry_point: on(protocol), ..*request }, b"/")?));
+        let is_https =
+            self.lists_for(request.host).flatten().any(|(_, other)| other.entry_points.contains(&on(Protocol::Https)));
+        let may_take = |route: &CompiledRoute| !is_https || route.condition.names_host(request);
+        let find =
+            |protocol| Some((protocol, self.best(&Request { entry_point: on(protocol), ..*request }, b"/", may_take)?));
         let found = [Protocol::Sni, Protocol::Tls].into_iter().filter_map(find);
-        let (protocol, (position, route)) = found.min_by_key(|(_, (_, route))| Reverse(route.priority))?;
-        let mut named = self.lists_for(request.host).flatten();
-        let yields = matches!(route.condition, Condition::Always)
-            && named.any(|(_, other)| other.entry_points.contains(&on(Protocol::Https)));
-        (!yields).then_some((protocol, *position))
+        let (protocol, (position, _)) = found.min_by_key(|(_, (_, route))| Reverse(route.priority))?;
+        Some((protocol, *position))
     }
 
     /// The routes that ask for `host` by name or by wildcard.
@@ -135,12 +136,17 @@ impl Matcher {
         keys.filter_map(|key| self.by_host.get(shard_of(key))?.get(key))
     }
 
-    fn best(&self, request: &Request<'_>, path: &[u8]) -> Option<&(usize, Arc<CompiledRoute>)> {
+    fn best(
+        &self,
+        request: &Request<'_>,
+        path: &[u8],
+        is_eligible: impl Fn(&CompiledRoute) -> bool,
+    ) -> Option<&(usize, Arc<CompiledRoute>)> {
         let mut best: Option<&(usize, Arc<CompiledRoute>)> = None;
         for list in self.lists_for(request.host).chain([&*self.any_host]) {
             let mut better =
                 list.iter().take_while(move |(_, route)| best.is_none_or(|(_, b)| route.rank() < b.rank()));
-            best = better.find(|(_, route)| route.matches(request, path)).or(best);
+            best = better.find(|(_, route)| route.matches(request, path) && is_eligible(route)).or(best);
         }
         best
     }

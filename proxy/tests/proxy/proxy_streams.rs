@@ -72,6 +72,21 @@ async fn catch_all_streams_share_a_port_with_https() {
     assert_eq!(client.send_request(request("GET", "/", full(""))).await.unwrap().status(), 200);
 }
 
+#[tokio::test]
+async fn a_stream_route_takes_the_name_of_an_https_route_only_by_naming_it() {
+    let ((mut ingress, _), trusted) = (Ingress::serving(vec![]).await, certificate("a.test"));
+    ingress.config.certificates = [("a".into(), trusted.clone())].into();
+    for rule in ["ALPN(`http/1.1`)", "ClientIP(`127.0.0.1`)", "HostSNI(`b.test`) || ALPN(`http/1.1`)"] {
+        ingress.route("wide", rule, &[echo("wide").await]).entry_points = on(443, Protocol::Tls);
+        ingress.apply().await;
+        let mut client = http1_client(ingress.tls("a.test", &trusted, "http/1.1").await.unwrap()).await;
+        assert_eq!(client.send_request(request("GET", "/", full(""))).await.unwrap().status(), 200, "{rule}");
+    }
+    ingress.route("named", "HostSNI(`a.test`)", &[echo("named").await]).entry_points = on(443, Protocol::Tls);
+    ingress.apply().await;
+    read_until(&mut ingress.tls("a.test", &trusted, "http/1.1").await.unwrap(), "named").await;
+}
+
 /// A stopping proxy whose built-in drain time is 0 and whose configured one is an hour.
 async fn draining() -> (Ingress, Vec<TcpStream>, tokio::task::JoinHandle<()>) {
     let mut ingress = Ingress::with_limits(Limits { drain_timeout: Duration::ZERO, ..Limits::default() }).await;
