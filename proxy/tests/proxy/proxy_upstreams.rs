@@ -15,13 +15,17 @@ use tokio::net::TcpStream;
 
 use crate::fixture::*;
 
-/// Returns the body of each request, and its version in `X-Version`.
-async fn secure_backend(own: &Certificate) -> (SocketAddr, Arc<Seen>) {
+fn acceptor(own: &Certificate) -> tokio_rustls::TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(own.chain_pem.as_bytes()).unwrap()];
     let builder = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = builder.with_single_cert(chain, PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap());
-    let (acceptor, seen) = (tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap())), Arc::new(Seen::default()));
+    Arc::new(config.unwrap()).into()
+}
+
+/// Returns the body of each request, and its version in `X-Version`.
+async fn secure_backend(own: &Certificate) -> (SocketAddr, Arc<Seen>) {
+    let (acceptor, seen) = (acceptor(own), Arc::new(Seen::default()));
     let shared = seen.clone();
     let address = listen(move |stream| {
         shared.accepted.fetch_add(1, SeqCst);
@@ -146,4 +150,32 @@ async fn a_further_attempt_goes_to_a_current_backend() {
     ingress.apply().await;
     drop((old, unanswered));
     assert_has(&read_until(&mut client, "\r\n\r\n").await, &["X-Backend: new"]);
+}
+
+#[tokio::test]
+async fn a_tls_response_without_a_length_is_complete_only_with_close_notify() {
+    let (mut ingress, _) = Ingress::serving(vec![]).await;
+    for (length, notifies, is_complete) in
+        [("", true, true), ("", false, false), ("Content-Length: 2\r\n", false, true)]
+    {
+        let acceptor = acceptor(&certificate("inner.test"));
+        let address = listen(move |stream| {
+            let accepting = acceptor.accept(stream);
+            async move {
+                let mut stream = accepting.await.unwrap();
+                read_until(&mut stream, "\r\n\r\n").await;
+                stream.write_all(format!("HTTP/1.1 200 OK\r\n{length}\r\nhi").as_bytes()).await.unwrap();
+                if notifies { stream.shutdown().await } else { stream.flush().await }.unwrap();
+            }
+        });
+        let upstream = ingress.upstream("site", &[address.await]);
+        (upstream.protocol, upstream.tls.insecure_skip_verify) = (BackendProtocol::Https, true);
+        ingress.apply().await;
+        let response = ingress.get("/").await;
+        assert_eq!(
+            response.ends_with("hi\r\n0\r\n\r\n") || response.ends_with("\r\n\r\nhi"),
+            is_complete,
+            "{response}"
+        );
+    }
 }
