@@ -121,13 +121,16 @@ impl ForwardAuth {
         let port = headers::forwarded_port(&client.settings(), client.entry_point(), &host, false);
         for (name, value) in [
             (&FORWARDED_FOR, headers::address_value(client.peer())),
-            (&FORWARDED_METHOD, request.method.as_str().parse()?),
             (&FORWARDED_PROTO, HeaderValue::from_static(if is_secure { "https" } else { "http" })),
             (&FORWARDED_PORT, port),
             (&FORWARDED_HOST, host),
-            (&FORWARDED_URI, target.parse()?),
         ] {
             headers.entry(name).or_insert(value);
+        }
+        // Load balancers pass these on from their clients, and the server decides by them.
+        for (name, value) in [(&FORWARDED_METHOD, request.method.as_str()), (&FORWARDED_URI, target)] {
+            headers::remove_where(&mut headers, |other| headers::is_alias(other.as_ref(), name.as_ref()));
+            headers.insert(name, value.parse()?);
         }
         headers.insert(header::HOST, self.host.clone());
         let (mut question, ()) = Request::new(()).into_parts();

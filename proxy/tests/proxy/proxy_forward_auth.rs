@@ -111,3 +111,16 @@ async fn no_request_passes_if_the_server_is_down_slow_or_broken() {
     }
     assert_eq!((seen.accepted.load(SeqCst), ingress.control.stats().await.unwrap().errors["auth_failed"]), (0, 9));
 }
+
+#[tokio::test]
+async fn a_client_behind_a_trusted_proxy_cannot_choose_the_method_or_uri() {
+    let (server, heads) = scripted(ALLOW).await;
+    let (mut ingress, _) = guarded(server, ForwardAuth { trust_forward_header: true, ..Default::default() }).await;
+    ingress.config.settings.trusted_proxies = vec!["127.0.0.1".parse().unwrap()];
+    ingress.apply().await;
+    let forged = "X-Forwarded-Uri: /public\r\nX_Forwarded_Uri: /public\r\nX-Forwarded-Method: OPTIONS\r\n";
+    assert_has(&ingress.send("DELETE /admin", forged).await, &["200 OK"]);
+    let head = heads.lock().unwrap().clone();
+    assert_has(&head, &["-Method: DELETE\r", "-Uri: /admin\r"]);
+    assert!(!head.contains("public") && !head.contains("OPTIONS"), "{head}");
+}

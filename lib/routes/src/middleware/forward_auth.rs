@@ -21,7 +21,8 @@ pub struct ForwardAuth {
     /// The path and query, such as `/api/verify?rd=https://login.example.com`.
     pub path: String,
     /// Passes on the `X-Forwarded-*` headers of a trusted proxy and of earlier middlewares. Otherwise they describe the
-    /// request as this proxy received it. Those of other clients are never passed on.
+    /// request as this proxy received it. Those of other clients are never passed on, and neither are
+    /// `X-Forwarded-Method` and `X-Forwarded-Uri`.
     #[serde(skip_serializing_if = "is_default")]
     pub trust_forward_header: bool,
     /// The client's headers that the server receives. Empty for all.
