@@ -185,6 +185,10 @@ impl Outgoing<'_> {
         if self.is_login() {
             connection.owner = self.owner;
         }
+        // A 401 instead of a 100 would end the connection, and with it the handshake.
+        if connection.owner.is_some() {
+            self.parts.headers.remove(header::EXPECT);
+        }
         let mut exchange = Exchange::new(connection, self.parts, self.upload.take());
         let head = exchange.head(&self.parts.method).await.map_err(Attempt::Sent)?;
         let payload = if head.status == StatusCode::SWITCHING_PROTOCOLS {

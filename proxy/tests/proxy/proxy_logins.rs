@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use remuda_routes::BackendProtocol;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::fixture::*;
@@ -100,4 +101,27 @@ async fn a_login_does_not_use_a_shared_http2_connection() {
     assert_others_are_anonymous(&ingress).await;
     assert_eq!(send(&mut connect(&ingress).await, &[("authorization", "Negotiate ann")]).await, "<Negotiate ann>");
     assert_others_are_anonymous(&ingress).await;
+}
+
+#[tokio::test]
+async fn a_handshake_keeps_its_connection_if_the_client_expects_100() {
+    let challenging = listen(|mut stream| async move {
+        for status in ["401 Unauthorized", "200 OK"] {
+            if !read_until(&mut stream, "\r\n\r\n").await.contains("Expect") {
+                read_until(&mut stream, "hi").await;
+            }
+            stream.write_all(format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await.unwrap();
+        }
+    });
+    let mut ingress = Ingress::start().await;
+    ingress.route("site", "Host(`a.test`)", &[challenging.await]);
+    ingress.apply().await;
+    let mut client = TcpStream::connect(ingress.http).await.unwrap();
+    let head = "PUT / HTTP/1.1\r\nHost: a.test\r\nAuthorization: NTLM a\r\nExpect: 100-continue\r\nContent-Length: 2";
+    for status in ["401 Unauthorized", "200 OK"] {
+        client.write_all(format!("{head}\r\n\r\n").as_bytes()).await.unwrap();
+        assert_has(&read_until(&mut client, "\r\n\r\n").await, &["100 Continue"]);
+        client.write_all(b"hi").await.unwrap();
+        assert_has(&read_until(&mut client, "\r\n\r\n").await, &[status]);
+    }
 }
