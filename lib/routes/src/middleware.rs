@@ -35,7 +35,8 @@ pub enum Middleware {
     /// Redirects to `http` or `https`, unless the request already uses that scheme and port.
     ///
     /// If the port is one of [`crate::Settings::listeners`], the redirect leads to its outer port. A request that uses
-    /// the scheme and names no port has then come through a load balancer, and is not redirected.
+    /// the scheme and names no port is then not redirected if it arrived on that port or from a trusted proxy, or if
+    /// the port has an outer port.
     RedirectScheme {
         scheme: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -135,7 +135,7 @@ impl Step {
         let Exchange { record, routed, request, .. } = exchange;
         match self {
             Step::RedirectScheme { scheme, port, permanent } => {
-                url::redirect_scheme(request, scheme, *port, *permanent, &record.settings())
+                url::redirect_scheme(request, scheme, *port, *permanent, record)
             }
             Step::RedirectRegex { regex, replacement, permanent } => {
                 url::redirect_regex(request, regex, replacement, *permanent)

@@ -4,9 +4,10 @@ use http::header::{self, HeaderName, HeaderValue};
 use http::uri::PathAndQuery;
 use http::{Method, Response, StatusCode, request};
 use regex::bytes::Regex;
-use remuda_routes::{Settings, path};
+use remuda_routes::path;
 
 use crate::backend::{Payload, plain};
+use crate::exchange::Origin;
 use crate::headers::{FORWARDED_PREFIX, FORWARDED_PROTO};
 
 static REPLACED_PATH: HeaderName = HeaderName::from_static("x-replaced-path");
@@ -40,16 +41,21 @@ pub(super) fn redirect_scheme(
     wanted: &str,
     port: Option<u16>,
     permanent: bool,
-    settings: &Settings,
+    origin: &dyn Origin,
 ) -> Option<Response<Payload>> {
+    let settings = origin.settings();
     let (scheme, authority, target) = url(request);
     let default_port = if wanted == "https" { 443 } else { 80 };
     let split = authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let (host, current_port) = split.unwrap_or((authority.trim_end_matches(':'), default_port));
     let inner_port = port.unwrap_or(default_port);
     let outer_port = settings.outer_ports.get(&inner_port).copied().unwrap_or(inner_port);
-    // A client that names no port has reached one of ours through a load balancer.
-    let is_mapped = split.is_none() && settings.listeners.contains_key(&inner_port);
+    // A client that names no port may have reached the wanted one through a load balancer.
+    let is_mapped = split.is_none()
+        && settings.listeners.contains_key(&inner_port)
+        && (origin.entry_point().port == inner_port
+            || settings.outer_ports.contains_key(&inner_port)
+            || settings.trusted_proxies.iter().any(|network| network.contains(origin.peer())));
     if scheme == wanted && (port.is_none() || is_mapped || [inner_port, outer_port].contains(&current_port)) {
         return None;
     }

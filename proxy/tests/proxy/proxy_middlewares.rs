@@ -146,3 +146,23 @@ async fn compression_streams_and_respects_the_client() {
     decoder.write_all(&rest).unwrap();
     assert!(rest.len() < 2000 && decoder.finish().unwrap().len() == 100_005);
 }
+
+#[tokio::test]
+async fn https_is_redirected_to_another_listener_unless_that_is_mapped() {
+    let trusted = certificate("a.test");
+    for (outer_port, status) in [(None, 301), (Some(443), 200)] {
+        let redirect = Middleware::RedirectScheme { scheme: "https".into(), port: Some(8443), permanent: true };
+        let mut ingress = with(vec![redirect]).await;
+        ingress.config.certificates = [("a".into(), trusted.clone())].into();
+        ingress.config.settings.listeners.insert(8443, ([127, 0, 0, 1], 0).into());
+        ingress.config.settings.outer_ports.extend(outer_port.map(|outer| (8443, outer)));
+        let second = remuda_routes::EntryPoint { port: 8443, ..remuda_routes::EntryPoint::HTTPS };
+        ingress.config.routes.get_mut("site").unwrap().entry_points.push(second);
+        ingress.apply().await;
+        for (port, status) in [(443, status), (8443, 200)] {
+            ingress.https = ingress.control.status().await.unwrap().listeners[&port];
+            let mut client = http1_client(ingress.tls("a.test", &trusted, "http/1.1").await.unwrap()).await;
+            assert_eq!(client.send_request(request("GET", "/", full(""))).await.unwrap().status(), status);
+        }
+    }
+}
