@@ -2,14 +2,16 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use landlock::{
+    ABI, Access as _, AccessFs, Ruleset, RulesetAttr, RulesetCreated, RulesetCreatedAttr, RulesetError,
+    path_beneath_rules,
+};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, setrlimit};
@@ -21,14 +23,6 @@ const USER_ID: u32 = 65_533;
 /// Limits the output, and each file that the program writes.
 const FILE_MAX_BYTES: u64 = 4 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-// Access rights of Landlock's first ABI, from `linux/landlock.h`.
-const EXECUTE: u64 = 1;
-const WRITE_FILE: u64 = 1 << 1;
-const READ_FILE: u64 = 1 << 2;
-const READ_DIR: u64 = 1 << 3;
-const ALL_RIGHTS: u64 = (1 << 13) - 1;
-const RULE_PATH_BENEATH: libc::c_long = 1;
 
 /// The dynamic loader and its libraries.
 const LIBRARIES: [&str; 4] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"];
@@ -67,7 +61,8 @@ pub(super) async fn run(mut command: Command, input: &[u8], access: &Access) -> 
     let (mut stdin, mut output) = (in_memory()?, in_memory()?);
     stdin.write_all(input)?;
     command.stdin(stdin).stdout(output.try_clone()?).stderr(output.try_clone()?).process_group(0);
-    let (rules, user_id, server) = (landlock_rules(Path::new(command.get_program()), access)?, user_id(), getpid());
+    let rules = landlock_rules(Path::new(command.get_program()), access).map_err(io::Error::other)?;
+    let (mut rules, user_id, server) = (Some(rules), user_id(), getpid());
     let confine = move || {
         if let Some(id) = user_id {
             setgroups(&[])?;
@@ -77,9 +72,8 @@ pub(super) async fn run(mut command: Command, input: &[u8], access: &Access) -> 
         setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
         setrlimit(Resource::RLIMIT_FSIZE, FILE_MAX_BYTES, FILE_MAX_BYTES)?;
         prctl::set_no_new_privs()?;
-        if let Some(rules) = &rules {
-            // SAFETY: the call takes only integers.
-            checked(unsafe { libc::syscall(libc::SYS_landlock_restrict_self, rules.as_raw_fd(), 0) })?;
+        if let Some(rules) = rules.take() {
+            rules.restrict_self().map_err(|_| io::Error::last_os_error())?;
         }
         // A change of the user clears this setting, so it comes last.
         prctl::set_pdeathsig(Signal::SIGKILL)?;
@@ -108,39 +102,34 @@ fn supervise(mut command: Command, cancelled: &Receiver<()>) -> io::Result<ExitS
     child.wait()
 }
 
-fn checked(result: libc::c_long) -> io::Result<libc::c_long> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
+/// The rule set that hides all other files and programs. It has no effect if the kernel has no Landlock.
+fn landlock_rules(program: &Path, access: &Access) -> Result<RulesetCreated, RulesetError> {
+    let read = AccessFs::ReadFile | AccessFs::ReadDir;
+    let executable = LIBRARIES.iter().map(Path::new).chain([program]);
+    let readable = SYSTEM_FILES.iter().map(Path::new).chain(access.readable.iter().map(PathBuf::as_path));
+    Ruleset::default()
+        .handle_access(AccessFs::from_all(ABI::V1))?
+        .create()?
+        .add_rules(path_beneath_rules(executable, read | AccessFs::Execute))?
+        .add_rules(path_beneath_rules(readable, read))?
+        .add_rules(path_beneath_rules(&access.writable, AccessFs::WriteFile))
 }
 
-/// The rule set that hides all other files and programs. None if the kernel has no Landlock.
-fn landlock_rules(program: &Path, access: &Access) -> io::Result<Option<OwnedFd>> {
-    #[repr(C, packed)]
-    struct PathBeneath {
-        allowed_access: u64,
-        parent_fd: RawFd,
-    }
-    let handled = ALL_RIGHTS;
-    // SAFETY: the pointer is to a `landlock_ruleset_attr` of the first ABI, which has one u64.
-    let created = unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, &raw const handled, size_of::<u64>(), 0) };
-    let rules = match checked(created) {
-        // SAFETY: the kernel has just returned this descriptor, and nothing else owns it.
-        Ok(descriptor) => unsafe { OwnedFd::from_raw_fd(descriptor as RawFd) },
-        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EOPNOTSUPP | libc::EPERM)) => {
-            return Ok(None);
+#[cfg(test)]
+mod tests {
+    use landlock::{CompatLevel, Compatible};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn with_landlock_the_program_reads_only_the_listed_files() {
+        let strict = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
+        let has_landlock = strict.handle_access(AccessFs::ReadFile).and_then(Ruleset::create).is_ok();
+        for (readable, is_read) in [(vec!["/etc/passwd".into()], true), (Vec::new(), !has_landlock)] {
+            let mut command = Command::new("/bin/cat");
+            command.arg("/etc/passwd").current_dir("/");
+            let (status, output) = run(command, &[], &Access { readable, ..Access::default() }).await.unwrap();
+            assert_eq!((status.success(), output.contains("root:")), (is_read, is_read), "{output}");
         }
-        Err(error) => return Err(error),
-    };
-    let executable = LIBRARIES.iter().map(Path::new).chain([program]).map(|path| (path, READ_FILE | EXECUTE));
-    let readable = SYSTEM_FILES.iter().map(Path::new).chain(access.readable.iter().map(PathBuf::as_path));
-    let writable = access.writable.iter().map(|path| (path.as_path(), WRITE_FILE));
-    for (path, rights) in executable.chain(readable.map(|path| (path, READ_FILE))).chain(writable) {
-        let Ok(file) = File::options().read(true).custom_flags(libc::O_PATH).open(path) else { continue };
-        let allowed_access = if file.metadata()?.is_dir() { rights | READ_DIR } else { rights };
-        let rule = PathBeneath { allowed_access, parent_fd: file.as_raw_fd() };
-        // SAFETY: the pointer is to a `landlock_path_beneath_attr` that outlives the call.
-        checked(unsafe {
-            libc::syscall(libc::SYS_landlock_add_rule, rules.as_raw_fd(), RULE_PATH_BENEATH, &raw const rule, 0)
-        })?;
     }
-    Ok(Some(rules))
 }
