@@ -2,9 +2,11 @@
 
 use std::net::IpAddr;
 
+use ppp::{v1, v2};
+
 const V1_START: &[u8] = b"PROXY ";
 const V1_MAX_BYTES: usize = 107;
-const V2_START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+const V2_START: &[u8] = v2::PROTOCOL_PREFIX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Header {
@@ -21,8 +23,8 @@ pub(crate) enum Header {
 pub(crate) fn parse(start: &[u8]) -> Option<Header> {
     if start.starts_with(V1_START) {
         version_1(start)
-    } else if let Some(rest) = start.strip_prefix(V2_START) {
-        version_2(rest)
+    } else if start.starts_with(V2_START) {
+        version_2(start)
     } else if V1_START.starts_with(start) || V2_START.starts_with(start) {
         Some(Header::Incomplete)
     } else {
@@ -30,48 +32,38 @@ pub(crate) fn parse(start: &[u8]) -> Option<Header> {
     }
 }
 
+/// ppp reports some incomplete lines as invalid, so it gets only a whole one.
 fn version_1(start: &[u8]) -> Option<Header> {
     let Some(end) = start.iter().take(V1_MAX_BYTES).position(|byte| *byte == b'\n') else {
         return (start.len() < V1_MAX_BYTES).then_some(Header::Incomplete);
     };
-    let line = str::from_utf8(&start[V1_START.len()..end]).ok()?.strip_suffix('\r')?;
-    let client = match line.split(' ').collect::<Vec<_>>()[..] {
-        ["UNKNOWN", ..] => None,
-        [family @ ("TCP4" | "TCP6"), source, destination, source_port, destination_port] => {
-            destination.parse::<IpAddr>().ok()?;
-            source_port.parse::<u16>().and(destination_port.parse::<u16>()).ok()?;
-            Some(source.parse::<IpAddr>().ok().filter(|source| source.is_ipv4() == (family == "TCP4"))?)
-        }
-        _ => return None,
+    let line = &start[..=end];
+    // The rest of this line must be ignored, but ppp rejects it if it has more than four words.
+    let parsed = if line.starts_with(b"PROXY UNKNOWN ") { &b"PROXY UNKNOWN\r\n"[..] } else { line };
+    let client = match v1::Header::try_from(parsed).ok()?.addresses {
+        v1::Addresses::Unknown => None,
+        v1::Addresses::Tcp4(addresses) => Some(addresses.source_address.into()),
+        v1::Addresses::Tcp6(addresses) => Some(addresses.source_address.into()),
     };
-    Some(Header::Complete { length: end + 1, client })
+    line.ends_with(b"\r\n").then_some(Header::Complete { length: line.len(), client })
 }
 
-/// `rest` follows the signature. Extensions after the addresses are skipped.
-fn version_2(rest: &[u8]) -> Option<Header> {
-    const LOCAL: u8 = 0x20;
-    const PROXY: u8 = 0x21;
-    const UNSPECIFIED: u8 = 0x00;
-    const TCP4: u8 = 0x11;
-    const TCP6: u8 = 0x21;
-    const UNIX_STREAM: u8 = 0x31;
-    let [command, family, high, low, rest @ ..] = rest else { return Some(Header::Incomplete) };
-    let Some(body) = rest.get(..u16::from_be_bytes([*high, *low]).into()) else { return Some(Header::Incomplete) };
-    let client = match (*command, *family) {
-        (LOCAL, _) | (PROXY, UNSPECIFIED | UNIX_STREAM) => None,
-        (PROXY, TCP4) => Some(source::<4>(body)?),
-        (PROXY, TCP6) => Some(source::<16>(body)?),
+/// Extensions after the addresses are skipped. The length field limits a header to 64 KiB.
+fn version_2(start: &[u8]) -> Option<Header> {
+    let header = match v2::Header::try_from(start) {
+        Ok(header) => header,
+        Err(v2::ParseError::Incomplete(_) | v2::ParseError::Partial(..)) => return Some(Header::Incomplete),
+        Err(_) => return None,
+    };
+    let client = match (header.command, header.protocol, header.addresses) {
+        (v2::Command::Local, ..)
+        | (_, v2::Protocol::Unspecified, v2::Addresses::Unspecified)
+        | (_, v2::Protocol::Stream, v2::Addresses::Unix(_)) => None,
+        (_, v2::Protocol::Stream, v2::Addresses::IPv4(addresses)) => Some(addresses.source_address.into()),
+        (_, v2::Protocol::Stream, v2::Addresses::IPv6(addresses)) => Some(addresses.source_address.into()),
         _ => return None,
     };
-    Some(Header::Complete { length: V2_START.len() + 4 + body.len(), client })
-}
-
-/// `body` starts with two addresses and two ports.
-fn source<const BYTES: usize>(body: &[u8]) -> Option<IpAddr>
-where
-    IpAddr: From<[u8; BYTES]>,
-{
-    body.get(..2 * BYTES + 4)?.first_chunk::<BYTES>().copied().map(IpAddr::from)
+    Some(Header::Complete { length: header.len(), client })
 }
 
 #[cfg(test)]
@@ -86,6 +78,7 @@ mod proxy_protocol_header {
             (b"PROXY TCP4 192.0.2.1 192.0.2.2 1 80\r\n".to_vec(), Some("192.0.2.1")),
             (b"PROXY TCP6 2001:db8::1 ::1 1 80\r\n".to_vec(), Some("2001:db8::1")),
             (b"PROXY UNKNOWN\r\n".to_vec(), None),
+            (b"PROXY UNKNOWN ::1 ::1 1 80 more\r\n".to_vec(), None),
             (v2(b"\x21\x11\0\x10\xc0\0\x02\x01\xc0\0\x02\x02\0\x01\0\x50\x04\0\x01x"), Some("192.0.2.1")),
             (v2(&[&b"\x21\x21\0\x24"[..], &address6, &[0; 20]].concat()), Some("2001:db8::1")),
             (v2(b"\x20\0\0\0"), None),
@@ -100,6 +93,7 @@ mod proxy_protocol_header {
             [V1_START, &[b'x'; 200]].concat(),
             v2(b"\x21\x11\0\x04\xc0\0\x02\x01"),
             v2(b"\x31\x11\0\0"),
+            v2(b"\x21\x12\0\x0c\xc0\0\x02\x01\xc0\0\x02\x02\0\x01\0\x50"),
         ] {
             assert_eq!(parse(&invalid), None, "{}", invalid.escape_ascii());
         }
