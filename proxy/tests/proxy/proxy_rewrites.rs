@@ -116,3 +116,12 @@ async fn limits_count_each_source_separately() {
     read_to_end(&mut open).await;
     assert_has(&ingress.send("GET /", "X-Key: a\r\n").await, &["200 OK"]);
 }
+
+#[tokio::test]
+async fn a_cors_wildcard_repeats_the_origin_only_with_credentials() {
+    for (allow_credentials, expected) in [(false, "Allow-Origin: *\r"), (true, "Allow-Origin: https://b.test\r")] {
+        let cors = Cors { allow_origins: strings(&["*"]), allow_credentials, ..Cors::default() };
+        let (ingress, _) = Ingress::serving(vec![Middleware::Cors(cors.into())]).await;
+        assert_has(&ingress.send("GET /", "Origin: https://b.test\r\n").await, &[expected]);
+    }
+}
