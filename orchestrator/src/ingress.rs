@@ -35,7 +35,9 @@ pub(crate) async fn bundle(fleet: &Arc<Fleet>, node_id: u32) -> Option<Arc<Bundl
     if !delivery::is_recipient(&state, node_id) {
         return None;
     }
-    spawn_blocking(move || fleet.ingress_encoder.bundle(&state, &fleet.memory.routes, &fleet.vault)).await.ok()
+    spawn_blocking(move || fleet.ingress_encoder.bundle_for(node_id, &state, &fleet.memory.routes, &fleet.vault))
+        .await
+        .ok()
 }
 
 /// The latest state with its routes. Compiling many routes takes too long for an async task.

@@ -208,6 +208,7 @@ mod tests {
             plugged: true,
             health: Health::default(),
             image_health: None,
+            image_port: 0,
             gate: Default::default(),
         };
         BTreeMap::from([(WEB.to_owned(), unit)])

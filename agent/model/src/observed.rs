@@ -73,6 +73,8 @@ pub struct Unit {
     pub health: Health,
     /// What the engine finds by the image's own check (`HEALTHCHECK`); None: it runs none of this unit.
     pub image_health: Option<Health>,
+    /// The lowest TCP port that its image exposes, or 0.
+    pub image_port: u16,
     pub gate: Gate,
 }
 

@@ -141,6 +141,7 @@ impl Outcome {
             plugged: false,
             health: Health::default(),
             image_health: None,
+            image_port: 0,
             gate: Default::default(),
         }
     }

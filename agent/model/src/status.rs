@@ -92,6 +92,7 @@ fn status(
         exit_code,
         started: unit.filter(|unit| unit.started_ms != 0).map_or_else(String::new, |unit| rfc3339(unit.started_ms)),
         spec_revision: unit.map_or(0, |unit| unit.spec_revision),
+        image_port: unit.map_or(0, |unit| unit.image_port.into()),
     }
 }
 
@@ -197,6 +198,7 @@ mod tests {
             gate: Default::default(),
             health: Health::default(),
             image_health: None,
+            image_port: 0,
         };
         let assignment = crate::desired::fixtures::two_hosts();
         let mut wanted = crate::desired::desired(&assignment, &[]).expect("valid").units["shop-web-1"].clone();
@@ -230,6 +232,7 @@ mod tests {
                 gate: Default::default(),
                 health: Health { verdict, reason: reason.into() },
                 image_health: None,
+                image_port: 0,
             };
             let units = BTreeMap::from([(unit.name.clone(), unit)]);
             let status = statuses(&desired, &units, &BTreeMap::new(), &History::default()).remove(0);

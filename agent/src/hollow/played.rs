@@ -102,6 +102,7 @@ impl Actor {
             plugged: false,
             health: Health { verdict: Verdict::Healthy, reason: String::new() },
             image_health: None,
+            image_port: 0,
             gate: Default::default(),
         };
         Actor { unit, script: Script::of(&spec.labels), next: None }

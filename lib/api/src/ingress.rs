@@ -33,8 +33,82 @@ pub struct IngressSettings {
     /// CIDR ranges of clients whose forwarding headers are kept.
     pub trusted_proxies: Vec<String>,
     pub access_log: bool,
-    /// Additional names of Traefik entry points, each mapped to `http` or `https`.
+    /// Additional names of Traefik entry points. Each is mapped to `http`, `https`, `off`, a port, or `https:PORT` for a
+    /// port on which all HTTP routers use TLS.
     pub entry_points: BTreeMap<String, String>,
+    /// By the name of the entry point.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub entry_point_options: BTreeMap<String, EntryPointOptions>,
+    /// Serve Traefik routers without `entrypoints` over HTTPS, and redirect their HTTP requests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub default_tls: bool,
+    /// Traefik middlewares that run first on every HTTP and HTTPS route.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub default_middlewares: Vec<String>,
+    /// The objects of Traefik's file provider, written like labels without `traefik.`. The values are empty in
+    /// responses to callers without host access.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub definitions: BTreeMap<String, String>,
+    /// Accept any certificate from HTTPS backends that name no `serversTransport`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_backend_verification: bool,
+    /// Order certificates for a Traefik router only if it or its entry point names a resolver.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub require_resolver: bool,
+    /// Names and wildcards to order certificates for, whether or not a route uses them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tls_domains: Vec<String>,
+    /// CIDR ranges of clients that may send a PROXY protocol header.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub proxy_protocol_from: Vec<String>,
+    /// The port at which a load balancer in front of the fleet accepts HTTP.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outer_http_port: Option<u16>,
+    /// The port at which a load balancer in front of the fleet accepts HTTPS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outer_https_port: Option<u16>,
+    /// How long a client connection without a request stays open. The default is 90 seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_timeout_ms: Option<u64>,
+    /// The maximum size of a request's line and headers. The default is 32 KiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_header_bytes: Option<u32>,
+    /// Forward `//` in paths instead of merging the slashes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_repeated_slashes: bool,
+    /// How long a replaced proxy keeps its WebSockets and other streams open. The default is 25 seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_timeout_ms: Option<u64>,
+}
+
+/// What Traefik's static configuration sets for one entry point. Names that share a port share these options.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct EntryPointOptions {
+    /// Routers without `entrypoints` use it.
+    pub is_default: bool,
+    /// Traefik middlewares that run on each of its HTTP and HTTPS routes, before the route's own.
+    pub middlewares: Vec<String>,
+    pub redirect: Option<EntryPointRedirect>,
+    /// It names a certificate resolver. This and the other TLS settings apply to routers without `tls` labels.
+    pub has_resolver: bool,
+    /// The names and wildcards to order certificates for, instead of those in the routers' rules.
+    pub tls_domains: Vec<String>,
+    /// The name of TLS options in `definitions`.
+    pub tls_options: Option<String>,
+}
+
+/// A redirect of the plain HTTP requests on an entry point.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct EntryPointRedirect {
+    /// The name of an entry point, or `:PORT`.
+    pub to: String,
+    /// `http` or `https`.
+    pub scheme: String,
+    pub permanent: bool,
+    /// Routes with a higher priority are not redirected. If null, all are.
+    pub priority: Option<i64>,
 }
 
 impl Default for IngressSettings {
@@ -47,6 +121,20 @@ impl Default for IngressSettings {
             trusted_proxies: Vec::new(),
             access_log: true,
             entry_points: BTreeMap::new(),
+            entry_point_options: BTreeMap::new(),
+            default_tls: false,
+            default_middlewares: Vec::new(),
+            definitions: BTreeMap::new(),
+            skip_backend_verification: false,
+            require_resolver: false,
+            tls_domains: Vec::new(),
+            proxy_protocol_from: Vec::new(),
+            outer_http_port: None,
+            outer_https_port: None,
+            idle_timeout_ms: None,
+            max_header_bytes: None,
+            keep_repeated_slashes: false,
+            drain_timeout_ms: None,
         }
     }
 }
@@ -58,6 +146,10 @@ pub struct IngressEnable {
     pub settings: IngressSettings,
     /// Return the result without changing anything.
     pub dry_run: bool,
+    /// The DNS provider in `settings` comes from another proxy's environment. Variables that it does not use are dropped,
+    /// and so is a provider that cannot be used, each with a warning.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_dns_imported: bool,
 }
 
 /// The state of the ingress.
@@ -114,7 +206,7 @@ pub struct RouteStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct RouteTarget {
-    /// `stack/service`.
+    /// `stack/service`, or the address or DNS name of a server outside the fleet.
     pub service: String,
     pub port: u16,
     /// The containers that receive requests.

@@ -329,6 +329,9 @@ pub struct ContainerStatus {
     pub started: String,
     #[prost(uint64, tag = "9")]
     pub spec_revision: u64,
+    /// The lowest TCP port that its image exposes, or 0.
+    #[prost(uint32, tag = "10")]
+    pub image_port: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

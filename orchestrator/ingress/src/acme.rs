@@ -4,6 +4,7 @@
 
 pub mod credentials;
 mod error;
+pub mod imported;
 mod information;
 pub mod lego;
 mod providers;

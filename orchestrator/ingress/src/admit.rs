@@ -8,7 +8,11 @@ use remuda_decide::state::State;
 
 use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
+use crate::outdated;
 use crate::service::{self, Context};
+
+const PLAIN_TEXT: &str = "names no entry point and is served only in plain text: for HTTPS, run \
+    `remuda ingress enable` with `--default-tls` or `--from-traefik FILE`";
 
 /// The error for a request that would change the proxy's stack directly.
 pub fn reserved(stack: &str) -> Option<String> {
@@ -38,6 +42,7 @@ pub fn stack(
         !known.any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
     };
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
+    let outdated = outdated::hosts(state, &state.ingress.settings);
     let affected = table.services.iter().filter(|(id, service)| {
         service.stack == stack || old.services.get(id).is_none_or(|known| !Arc::ptr_eq(known, service))
     });
@@ -45,7 +50,11 @@ pub fn stack(
         let (is_own, name) = (entry.stack == stack, &entry.route.name);
         let own_error = |message| FieldError { field: format!("services.{}", entry.service), message };
         match &entry.standing {
-            Standing::Active => {}
+            Standing::Active if is_own => {
+                let hosts = outdated.as_deref().filter(|_| entry.needs_feature());
+                warnings.extend(hosts.map(|hosts| format!("route {name}: {}", outdated::reason(hosts))));
+                warnings.extend(entry.is_plain_by_default.then(|| format!("route {name} {PLAIN_TEXT}")));
+            }
             Standing::Conflict { other_source, .. } if !counts(*other_source) => {}
             Standing::Conflict { message, .. } if is_own && is_new(entry) => errors.push(own_error(message.clone())),
             Standing::Conflict { other_stack, .. } if other_stack == stack && is_new(entry) => {

@@ -11,9 +11,9 @@ use remuda_decide::state::{Certificate, Service, State};
 
 use crate::certificates::Coverage;
 use crate::index::{self, Index, Key, Topic};
-use crate::table::{ServiceRoutes, Table};
+use crate::table::{SETTINGS_ID, ServiceRoutes, Table};
 use crate::traefik::{self, Definitions};
-use crate::{conflicts, native, rancher};
+use crate::{conflicts, entry_points, native, rancher};
 
 /// Keeps the last table, with the indexes that lead to the next one.
 #[derive(Default)]
@@ -23,6 +23,7 @@ pub struct Cache(Mutex<Compiler>);
 struct Compiler {
     /// The input of `table`.
     settings: IngressSettings,
+    has_host_access: bool,
     services: BTreeMap<u32, Arc<Service>>,
     certificates: BTreeMap<String, Arc<Certificate>>,
     /// The services that define a Traefik name, that depend on a topic, and that claim a host and path.
@@ -52,10 +53,13 @@ impl Cache {
             self.0.clear_poison();
             compiler
         });
-        if compiler.settings != state.ingress.settings {
-            *compiler = Compiler { settings: state.ingress.settings.clone(), ..Compiler::default() };
+        let (settings, has_host_access) = (&state.ingress.settings, state.fleet.settings.host_access);
+        let is_reset = (&compiler.settings, compiler.has_host_access) != (settings, has_host_access);
+        if is_reset {
+            *compiler = Compiler { settings: settings.clone(), has_host_access, ..Compiler::default() };
         }
-        let stale = compiler.follow(state);
+        let mut stale = compiler.follow(state);
+        stale.extend(is_reset.then_some(SETTINGS_ID));
         if !stale.is_empty() {
             let compiled = compiler.compile(state, stale);
             compiler.install(compiled);
@@ -70,7 +74,9 @@ impl Cache {
 }
 
 fn have_same_routes(a: &Service, b: &Service) -> bool {
-    let facts = |service: &Service| (service.removing, service.rest, service.scale == 0);
+    let facts = |service: &Service| {
+        (service.removing, service.rest, service.scale == 0, service.allows_net_raw, service.image_port)
+    };
     facts(a) == facts(b) && (&a.stack, &a.name, &a.spec, &a.confined_to) == (&b.stack, &b.name, &b.spec, &b.confined_to)
 }
 
@@ -109,8 +115,14 @@ impl Compiler {
                 (routes.stack, routes.path) = (service.stack.clone(), service.path());
                 native::compile(service, &self.settings, &coverage, &mut routes.entries, &mut needs);
                 rancher::compile(state, service, &mut routes, &mut needs);
-                definitions.compile(service, &self.settings, &mut routes, &mut needs);
+                definitions.compile(service, &mut routes, &mut needs);
                 self.compiled_count += 1;
+            } else if id == SETTINGS_ID {
+                let owner = traefik::settings_owner();
+                (routes.stack, routes.path) = (owner.stack.clone(), owner.path());
+                definitions.compile(owner, &mut routes, &mut needs);
+                routes.entries.extend(entry_points::redirects(&self.settings, owner));
+                routes.tls_hosts = self.settings.tls_domains.iter().cloned().collect();
             }
             let listening = routes.entries.iter().filter(|entry| !entry.route.entry_points.is_empty());
             let claims = listening.flat_map(|entry| entry.route.rule.claims());

@@ -4,9 +4,11 @@
 
 use std::collections::HashMap;
 
+use remuda_routes::part::Targets;
 use remuda_routes::{Claim, EntryPoint, Middleware};
 
 use crate::entry::{Entry, Source, Standing};
+use crate::table::SETTINGS_ID;
 
 /// `entries` are in the order in which their services were created.
 pub(crate) fn resolve(entries: Vec<Entry>) -> Vec<Entry> {
@@ -38,7 +40,9 @@ pub(crate) fn resolve(entries: Vec<Entry>) -> Vec<Entry> {
 fn close_bypasses(entries: &mut [Entry]) {
     let Some(missing) = entries.iter().find(|entry| !entry.is_installed() && entry.is_guarded()) else { return };
     let error = format!("requests for the disabled route {} would reach it unprotected", missing.route.name);
-    for entry in entries.iter_mut().filter(|entry| entry.standing == Standing::Active) {
+    // The redirect of an entry point serves all stacks, and forwards nothing.
+    let is_redirect = |entry: &Entry| entry.service_id == SETTINGS_ID && entry.targets == Targets::default();
+    for entry in entries.iter_mut().filter(|entry| entry.standing == Standing::Active && !is_redirect(entry)) {
         entry.disable(error.clone());
     }
 }
@@ -50,6 +54,9 @@ fn can_merge(first: &Entry, second: &Entry) -> bool {
         && second.standing == Standing::Active
         && (&a.rule, &a.entry_points, &a.middlewares) == (&b.rule, &b.entry_points, &b.middlewares)
         && (&a.sticky, a.rewrite_host, first.targets.protocol) == (&b.sticky, b.rewrite_host, second.targets.protocol)
+        && (&first.helpers, &first.ordering, &first.targets.tls)
+            == (&second.helpers, &second.ordering, &second.targets.tls)
+        && (&first.targets.addresses, &first.targets.names) == (&second.targets.addresses, &second.targets.names)
         && (first.source != Source::Traefik || router(first) == router(second))
 }
 

@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use crate::certificates::{self, Cipher, Coverage, SELF_SIGNED};
 use crate::compiler::Cache;
 use crate::table::{ServiceRoutes, Table};
-use crate::{entry, index, service};
+use crate::{index, outdated, service};
 
 /// The encoded parts, in a stable order. Successive bundles share those that did not change.
 #[derive(Default)]
@@ -32,10 +32,11 @@ pub struct Encoder(Mutex<Encoded>);
 
 #[derive(Default)]
 struct Encoded {
-    /// With the revision of its state.
-    bundle: Option<(u64, Arc<Bundle>)>,
+    /// With the revision of their state: one for current agents, and one for those without [`remuda_routes::FEATURE`].
+    bundles: Option<(u64, [Arc<Bundle>; 2])>,
     services: BTreeMap<u32, Arc<ServiceRoutes>>,
-    routes: BTreeMap<u32, Arc<Blob>>,
+    /// For the same two kinds of agents.
+    routes: BTreeMap<u32, [Arc<Blob>; 2]>,
     certificates: BTreeMap<String, Arc<Certificate>>,
     default_certificate: String,
     /// By name, each with its host names and whether it is the default.
@@ -52,10 +53,22 @@ pub fn is_recipient(state: &State, node_id: u32) -> bool {
 }
 
 impl Encoder {
+    /// The bundle for current agents.
     pub fn bundle(&self, state: &State, tables: &Cache, cipher: &dyn Cipher) -> Arc<Bundle> {
+        let [current, _] = self.bundles(state, tables, cipher);
+        current
+    }
+
+    /// The bundle that the agent of a host can read.
+    pub fn bundle_for(&self, node_id: u32, state: &State, tables: &Cache, cipher: &dyn Cipher) -> Arc<Bundle> {
+        let [current, outdated] = self.bundles(state, tables, cipher);
+        if state.has_feature(node_id, remuda_routes::FEATURE) { current } else { outdated }
+    }
+
+    fn bundles(&self, state: &State, tables: &Cache, cipher: &dyn Cipher) -> [Arc<Bundle>; 2] {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, bundle)) = last.bundle.as_ref().filter(|(revision, _)| *revision == state.revision) {
-            return bundle.clone();
+        if let Some((_, bundles)) = last.bundles.as_ref().filter(|(revision, _)| *revision == state.revision) {
+            return bundles.clone();
         }
         let table = tables.table(state);
         last.follow_routes(&table);
@@ -66,27 +79,41 @@ impl Encoder {
         if last.settings != general {
             last.settings = general;
         }
-        let blobs = last.routes.values().chain([&last.settings]).chain(last.served.values().map(|(_, _, blob)| blob));
-        let bundle = Arc::new(Bundle(blobs.cloned().collect()));
-        last.bundle = Some((state.revision, bundle.clone()));
-        bundle
+        let bundles = [0, 1].map(|kind| {
+            let routes = last.routes.values().map(|blobs| &blobs[kind]);
+            let blobs = routes.chain([&last.settings]).chain(last.served.values().map(|(_, _, blob)| blob));
+            Arc::new(Bundle(blobs.cloned().collect()))
+        });
+        last.bundles = Some((state.revision, bundles.clone()));
+        bundles
     }
+}
+
+fn routes_part(service: &ServiceRoutes, has_feature: bool) -> Part {
+    let mut part = Part::default();
+    for entry in service.installed() {
+        if has_feature || !entry.needs_feature() {
+            let (route, upstreams) = entry.delivered();
+            part.routes.push(route);
+            part.upstreams.extend(upstreams);
+        } else {
+            part.routes.extend(outdated::substitute(&entry.route));
+        }
+    }
+    part
 }
 
 impl Encoded {
     fn follow_routes(&mut self, table: &Table) {
         for (id, _) in index::follow(&mut self.services, &table.services, ServiceRoutes::eq) {
-            let installed = || table.services.get(&id).into_iter().flat_map(|service| service.installed());
-            let part = Part {
-                routes: installed().map(|entry| entry.route.clone()).collect(),
-                upstreams: installed().map(|entry| (entry.route.upstream.clone(), entry.targets.clone())).collect(),
-                ..Part::default()
-            };
-            if part.routes.is_empty() {
+            let Some(service) = table.services.get(&id).filter(|service| service.installed().next().is_some()) else {
                 self.routes.remove(&id);
-            } else {
-                self.routes.insert(id, encode(&part));
-            }
+                continue;
+            };
+            let current = encode(&routes_part(service, true));
+            let differs = service.installed().any(|entry| entry.needs_feature());
+            let outdated = if differs { encode(&routes_part(service, false)) } else { current.clone() };
+            self.routes.insert(id, [current, outdated]);
         }
     }
 
@@ -137,11 +164,11 @@ fn settings(state: &State, table: &Table) -> Settings {
     let settings = &state.ingress.settings;
     let any: IpAddr =
         if state.fleet.prefix6.is_some() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+    let has_names = table.services.values().any(|service| service.has_restricted_names);
     Settings {
         listeners: table.ports(settings).into_iter().map(|port| (port, SocketAddr::new(any, port))).collect(),
-        trusted_proxies: settings.trusted_proxies.iter().filter_map(|text| entry::range(text).ok()).collect(),
-        access_log: settings.access_log,
-        ..Settings::default()
+        forbidden_ranges: if has_names { crate::settings::fleet_ranges(state) } else { Vec::new() },
+        ..crate::settings::for_proxy(settings)
     }
 }
 

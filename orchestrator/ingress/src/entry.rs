@@ -9,6 +9,8 @@ use remuda_decide::state::Service;
 use remuda_routes::part::{Target, Targets};
 use remuda_routes::{EntryPoint, Middleware, Protocol, Route, Rule};
 
+use crate::ordering::Ordering;
+
 /// Smaller responses gain nothing from compression. Traefik uses the same limit.
 pub(crate) const COMPRESS_MIN_BYTES: u32 = 1024;
 /// Above every value of [`Rule::specificity`].
@@ -18,6 +20,12 @@ pub(crate) const SPECIFICITY_END: i64 = 1 << 26;
 pub struct Entry {
     pub route: Route,
     pub targets: Targets,
+    /// The servers that its middlewares call. Until the route is delivered, a middleware's upstream is an index into this
+    /// list, so that equal routes of two services compare equal.
+    pub(crate) helpers: Vec<Targets>,
+    pub(crate) ordering: Ordering,
+    /// The domains in `ordering` are from its own labels, and not from an entry point.
+    pub(crate) has_own_domains: bool,
     pub source: Source,
     /// The stack and name of the service that declares the route.
     pub stack: String,
@@ -26,6 +34,10 @@ pub struct Entry {
     pub standing: Standing,
     /// It names middlewares or TLS options that could not be compiled, and which may restrict access.
     pub(crate) has_unknown_guard: bool,
+    /// Its first middleware is the ingress's own redirect to HTTPS, which stays ahead of the default middlewares.
+    pub(crate) requires_tls: bool,
+    /// It is a Traefik router that gets only plain HTTP, because neither it nor the settings choose an entry point.
+    pub(crate) is_plain_by_default: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,12 +78,17 @@ impl Entry {
         Entry {
             route: Route { upstream: name.clone(), name, ..Route::default() },
             targets: Targets::default(),
+            helpers: Vec::new(),
+            ordering: Ordering::default(),
+            has_own_domains: false,
             source,
             stack: owner.stack.clone(),
             service: owner.name.clone(),
             service_id: owner.id,
             standing: Standing::Active,
             has_unknown_guard: false,
+            requires_tls: false,
+            is_plain_by_default: false,
         }
     }
 
@@ -85,7 +102,7 @@ impl Entry {
 
     pub(crate) fn disable(&mut self, error: String) {
         self.standing = Standing::Disabled(error);
-        self.targets = Targets::default();
+        (self.targets, self.helpers) = (Targets::default(), Vec::new());
         (self.route.middlewares, self.route.sticky) = (Vec::new(), None);
         if self.route.validate().is_err() {
             self.route.entry_points.clear();
@@ -95,6 +112,39 @@ impl Entry {
     /// Whether it may turn away requests that another route would accept.
     pub(crate) fn is_guarded(&self) -> bool {
         self.has_unknown_guard || self.route.middlewares.iter().any(Middleware::is_guard)
+    }
+
+    /// Whether only an agent with [`remuda_routes::FEATURE`] can serve it.
+    pub(crate) fn needs_feature(&self) -> bool {
+        self.route.needs_feature() || self.targets.needs_feature()
+    }
+
+    /// Its backends, and those of its middlewares.
+    pub(crate) fn all_targets(&self) -> impl Iterator<Item = &Targets> {
+        std::iter::once(&self.targets).chain(&self.helpers)
+    }
+
+    /// The servers that `middleware`, which is one of its own, calls.
+    pub(crate) fn helper(&self, middleware: &Middleware) -> Option<&Targets> {
+        self.helpers.get(middleware.upstream()?.parse::<usize>().ok()?)
+    }
+
+    /// The route and its upstreams, as a proxy receives them.
+    pub(crate) fn delivered(&self) -> (Route, Vec<(String, Targets)>) {
+        let (mut route, mut upstreams) =
+            (self.route.clone(), vec![(self.route.upstream.clone(), self.targets.clone())]);
+        for middleware in &mut route.middlewares {
+            let targets = self.helper(middleware).cloned().unwrap_or_default();
+            let upstream = match middleware {
+                Middleware::ForwardAuth(auth) => &mut auth.upstream,
+                Middleware::ErrorPages(pages) => &mut pages.upstream,
+                _ => continue,
+            };
+            // A route's name starts with its stack, so no route has this one.
+            *upstream = format!("#{upstream} {}", self.route.name);
+            upstreams.push((upstream.clone(), targets));
+        }
+        (route, upstreams)
     }
 
     /// Whether proxies receive the route.
@@ -109,11 +159,19 @@ impl Entry {
         }
     }
 
-    /// The host names that need a certificate.
+    /// The host names that it serves with a certificate.
     pub fn tls_hosts(&self) -> Vec<String> {
+        if self.terminates_tls() { self.route.rule.hosts() } else { Vec::new() }
+    }
+
+    /// The names and wildcards that ACME is to provide for it.
+    pub(crate) fn ordered_names(&self) -> Vec<String> {
+        if self.terminates_tls() { self.ordering.names(self.route.rule.hosts()) } else { Vec::new() }
+    }
+
+    fn terminates_tls(&self) -> bool {
         let terminates = |entry: &EntryPoint| matches!(entry.protocol, Protocol::Https | Protocol::Tls);
-        let has_tls = self.standing == Standing::Active && self.route.entry_points.iter().any(terminates);
-        if has_tls { self.route.rule.hosts() } else { Vec::new() }
+        self.standing == Standing::Active && self.route.entry_points.iter().any(terminates)
     }
 }
 

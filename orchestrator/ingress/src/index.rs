@@ -13,6 +13,8 @@ pub(crate) enum Topic<'a> {
     Definition(Kind, Option<&'a str>, &'a str),
     /// By stack and name.
     Service(&'a str, &'a str),
+    /// A name in lower case under which a URL finds a service.
+    Address(&'a str),
     /// The input of a selector.
     AllServices,
     Certificate(&'a str),
@@ -21,10 +23,17 @@ pub(crate) enum Topic<'a> {
     Claim(&'a Claim),
 }
 
-#[derive(Clone, Copy, Hash)]
+/// The objects of Traefik's dynamic configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {
+    Router,
     Service,
     Middleware,
+    TcpRouter,
+    TcpService,
+    TcpMiddleware,
+    Transport,
+    TlsOptions,
 }
 
 /// The hash of a topic. A collision only causes more services to be compiled.

@@ -8,6 +8,7 @@ use remuda_routes::{BackendProtocol, Cookie, Middleware, Rule, SameSite, User};
 use crate::certificates::Coverage;
 use crate::entry::{self, Entry, Source};
 use crate::index::{Key, Topic};
+use crate::ordering::Ordering;
 
 /// One entry for each host name of each route. Adds what the entries depend on to `needs`.
 pub(crate) fn compile(
@@ -37,6 +38,10 @@ pub(crate) fn compile(
             }
             if route.tls.unwrap_or_else(|| coverage.find(&host).is_some()) {
                 entry.route.middlewares.push(entry::https_redirect(settings));
+                entry.requires_tls = true;
+            }
+            if route.skip_acme {
+                entry.ordering = Ordering::Nothing;
             }
             let compiled = fill(&mut entry, service, route, path);
             entries.push(entry.checked(compiled));

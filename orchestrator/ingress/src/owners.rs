@@ -5,14 +5,16 @@
 
 use std::sync::Arc;
 
-use remuda_api::ingress::IngressSettings;
+use remuda_api::ingress::{IngressSettings, STACK};
 use remuda_decide::ownership::{Kind, Reference, Target, overlaps};
 use remuda_routes::{CompiledRoute, EntryPoint, Matcher, Request, Route, Rule};
 
 use crate::entry::{Entry, Standing};
-use crate::table::Table;
+use crate::ordering::Ordering;
+use crate::table::{Borrowed, SETTINGS_ID, Table};
 
 const ANY_HOST: Target = Target::Environment("a route without a fixed host name on the ingress's HTTP or HTTPS port");
+const IMPORTED_SERVICE: Target = Target::Environment("a service of the imported Traefik configuration");
 /// An expression that matches this name is a fallback for all names, and owns none.
 const UNUSED_HOST: &str = "unused.invalid";
 
@@ -82,10 +84,28 @@ fn claims(entry: &Entry) -> Vec<Claim> {
     hosts(rule).into_iter().map(claim).collect()
 }
 
+/// A certificate for `tls.domains` needs the same right as a route for those names, and reserves none of them.
+fn domains(entry: &Entry) -> Vec<Claim> {
+    let Ordering::Domains(domains) = &entry.ordering else { return Vec::new() };
+    let claim = |domain: &String| Claim {
+        stack: entry.stack.clone(),
+        hosts: Hosts::Name(domain.clone()),
+        ports: Vec::new(),
+        rank: Default::default(),
+    };
+    domains.iter().filter(|_| entry.has_own_domains).map(claim).collect()
+}
+
+fn borrowed(one: &Borrowed) -> Target {
+    if one.stack == STACK { IMPORTED_SERVICE } else { Target::owned(one.kind, &one.name, &one.stack) }
+}
+
 impl Claims {
     pub fn new(table: Arc<Table>, settings: &IngressSettings) -> Claims {
         let held = table.entries().filter(|entry| !matches!(entry.standing, Standing::Conflict { .. }));
-        let all = held.flat_map(claims).collect();
+        // The redirect of an entry point does not make its port private.
+        let is_open = |claim: &Claim| claim.rank.2 == SETTINGS_ID && matches!(claim.hosts, Hosts::Any);
+        let all = held.flat_map(claims).filter(|claim| !is_open(claim)).collect();
         Claims { table, shared_ports: [settings.http_port, settings.https_port], all }
     }
 
@@ -94,15 +114,18 @@ impl Claims {
         let mut found = Vec::new();
         for routes in table.services.values().filter(|routes| routes.stack == stack) {
             let service = routes.path.rsplit('/').next().unwrap_or_default();
-            let taken = routes.entries.iter().flat_map(claims).flat_map(|claim| self.taken_by(&claim));
-            let borrowed = routes.borrowed.iter().map(|one| Target::owned(one.kind, &one.name, &one.stack));
+            let wanted = routes.entries.iter().flat_map(|entry| claims(entry).into_iter().chain(domains(entry)));
+            let taken = wanted.flat_map(|claim| self.taken_by(&claim));
+            let borrowed = routes.borrowed.iter().map(borrowed);
             found.extend(taken.chain(borrowed).map(|target| Reference { service: service.to_owned(), target }));
         }
         // A definition decides what another stack's router does. A new one is confined, so no such router finds it.
         for (id, routes) in &self.table.services {
             let remains = |one| table.services.get(id).is_some_and(|next| next.borrowed.contains(one));
-            found.extend(routes.borrowed.iter().filter(|one| one.stack == stack && remains(*one)).map(|one| {
-                Reference { service: one.service.clone(), target: Target::owned(one.kind, &one.name, &routes.stack) }
+            let definitions = routes.borrowed.iter().filter(|one| one.stack == stack && one.kind != Kind::Service);
+            found.extend(definitions.filter(|one| remains(*one)).map(|one| Reference {
+                service: one.service.clone(),
+                target: Target::owned(one.kind, &one.name, &routes.stack),
             }));
         }
         found

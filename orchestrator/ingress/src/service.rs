@@ -17,7 +17,7 @@ use remuda_decide::state::{Node, Service, State};
 use remuda_decide::{accept, declare, revisions};
 
 use crate::table::Table;
-use crate::{acme, entry};
+use crate::{acme, entry, outdated};
 
 /// Changing this variable replaces the proxies, which is how they follow an upgrade of the agents.
 const VERSION_VARIABLE: &str = "REMUDA_AGENT_VERSION";
@@ -27,6 +27,8 @@ pub(crate) const HEALTH_PORT: u16 = 8442;
 const DRAIN_MS: u64 = 5_000;
 /// Time for requests in progress to finish.
 const STOP_GRACE_MS: u64 = 35_000;
+/// After the drain time that the settings give, for the proxy to close its connections and exit.
+const STOP_MARGIN_MS: u64 = 10_000;
 
 /// What a change of the proxy's service needs besides the state.
 #[derive(Clone, Copy)]
@@ -119,6 +121,15 @@ pub(crate) fn outdated_hosts(state: &State, settings: &IngressSettings) -> Optio
     (!names.is_empty()).then(|| format!("the agents on {names} are too old to run the proxy: {advice}"))
 }
 
+/// A message about selected hosts whose agents would ignore some of the settings.
+pub(crate) fn ignoring_hosts(state: &State, settings: &IngressSettings) -> Option<String> {
+    let names = outdated::hosts(state, settings).filter(|_| crate::settings::for_proxy(settings).needs_feature())?;
+    Some(format!(
+        "the agents on {names} are too old for the settings of the PROXY protocol, outer ports, idle time, header size, \
+         slashes and drain time: upgrade them"
+    ))
+}
+
 fn has_spec(state: &State, wanted: &ServiceSpec) -> bool {
     proxy(state).is_some_and(|service| !service.removing && service.spec == *wanted)
 }
@@ -148,7 +159,7 @@ fn spec(state: &State, table: &Table) -> ServiceSpec {
         health_check: Some(check),
         may_overlap: true,
         drain_timeout_ms: DRAIN_MS,
-        stop_grace_ms: STOP_GRACE_MS,
+        stop_grace_ms: settings.drain_timeout_ms.map_or(STOP_GRACE_MS, |ms| ms.saturating_add(STOP_MARGIN_MS)),
         update: UpdateSpec { order: UpdateOrder::StartFirst, monitor_ms: 1_000, ..UpdateSpec::default() },
         ..ServiceSpec::default()
     }
@@ -183,9 +194,12 @@ fn check(state: &State, settings: &IngressSettings) -> Vec<FieldError> {
     for range in &settings.trusted_proxies {
         add("trusted_proxies", entry::range(range).err());
     }
-    for (name, kind) in &settings.entry_points {
-        let is_known = kind == "http" || kind == "https";
-        add("entry_points", (!is_known).then(|| format!("{name:?} must be mapped to http or https, not {kind:?}")));
+    for (field, message) in crate::settings::check(settings, HEALTH_PORT) {
+        add(field, Some(message));
+    }
+    // An outdated host that joins later must not block other changes.
+    if crate::settings::for_proxy(settings) != crate::settings::for_proxy(&state.ingress.settings) {
+        add("host_labels", ignoring_hosts(state, settings));
     }
     add("acme", settings.acme.as_ref().and_then(|acme| acme::check(acme).err()));
     add("host_labels", outdated_hosts(state, settings));

@@ -8,6 +8,9 @@ use remuda_decide::ownership::Kind;
 
 use crate::entry::Entry;
 
+/// Stands for the settings where a service ID is expected. They can declare routes, and no service has this ID.
+pub(crate) const SETTINGS_ID: u32 = 0;
+
 /// The routes that the ingress serves, or would serve if it were enabled. Successive tables share what did not change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Table {
@@ -26,13 +29,16 @@ pub(crate) struct ServiceRoutes {
     pub warnings: Vec<String>,
     pub default_certificate: Option<String>,
     pub borrowed: Vec<Borrowed>,
+    /// The names to order. [`ServiceRoutes::summarize`] adds those of the entries.
+    pub tls_hosts: BTreeSet<String>,
     /// The rest is derived from the entries by [`ServiceRoutes::summarize`].
     pub ports: BTreeSet<u16>,
     pub targets: BTreeSet<(u32, u16)>,
-    pub tls_hosts: BTreeSet<String>,
+    /// A route has a backend whose DNS name must not lead into the fleet.
+    pub has_restricted_names: bool,
 }
 
-/// A Traefik definition that a router takes from a service of another stack.
+/// A Traefik definition or a service of another stack that a router uses.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Borrowed {
     pub kind: Kind,
@@ -48,9 +54,12 @@ impl ServiceRoutes {
 
     pub(crate) fn summarize(&mut self) {
         self.ports = self.installed().flat_map(|entry| &entry.route.entry_points).map(|point| point.port).collect();
-        let targets = self.installed().flat_map(|entry| &entry.targets.services);
+        let targets = self.installed().flat_map(Entry::all_targets).flat_map(|targets| &targets.services);
         self.targets = targets.map(|target| (target.service_id, target.port)).collect();
-        self.tls_hosts = self.entries.iter().flat_map(Entry::tls_hosts).collect();
+        let names = self.installed().flat_map(Entry::all_targets).flat_map(|targets| &targets.names);
+        self.has_restricted_names = names.filter(|name| !name.is_unrestricted).count() > 0;
+        self.tls_hosts.extend(self.entries.iter().flat_map(Entry::ordered_names));
+        self.warnings.sort();
         self.warnings.dedup();
     }
 
@@ -58,6 +67,7 @@ impl ServiceRoutes {
         self.entries.is_empty()
             && self.warnings.is_empty()
             && self.borrowed.is_empty()
+            && self.tls_hosts.is_empty()
             && self.default_certificate.is_none()
     }
 }
@@ -68,7 +78,7 @@ impl Table {
         self.services.values().flat_map(|service| &service.entries)
     }
 
-    /// The host names that need a certificate. A name appears once for each service that uses it.
+    /// The host names and wildcards to order certificates for. A name appears once for each service that uses it.
     pub fn tls_hosts(&self) -> impl Iterator<Item = &String> {
         self.services.values().flat_map(|service| &service.tls_hosts)
     }

@@ -43,7 +43,7 @@ pub fn url(view: &View, url: &str) -> Result<RouteTrace, String> {
 
 /// Describes the handling of a request that `entry` takes. Returns whether it is redirected or forwarded.
 fn follow(view: &View, entry: &Entry, request: &Explanation, steps: &mut Vec<String>) -> bool {
-    if let Some(error) = entry.error() {
+    if let Some(error) = view.error(entry) {
         steps.push(format!("the route is disabled, so the response is 503: {error}"));
         return false;
     }
@@ -61,8 +61,16 @@ fn follow(view: &View, entry: &Entry, request: &Explanation, steps: &mut Vec<Str
                 return is_trusted;
             }
             Middleware::RedirectScheme { .. } => {}
-            other => steps.push(format!("applies {}", other.kind())),
+            other => {
+                let helpers = entry.helper(other).map(|targets| view.targets(targets)).unwrap_or_default();
+                let helpers = helpers.iter().map(|one| format!(", with {} port {}", one.service, one.port));
+                steps.push(format!("applies {}{}", other.kind(), helpers.collect::<Vec<_>>().concat()));
+            }
         }
+    }
+    if view.lacks_auth_server(entry) {
+        steps.push("the authentication server has no healthy container, so the response is 500".into());
+        return false;
     }
     let route = view.route(entry);
     for target in route.targets.iter().filter(|target| !target.backends.is_empty()) {

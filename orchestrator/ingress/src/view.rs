@@ -6,12 +6,12 @@ use remuda_api::ingress::{self, AcmeSettings, IngressStatus, ProxyStatus, RouteS
 use remuda_api::moment::rfc3339;
 use remuda_decide::state::{Container, State};
 use remuda_routes::Middleware;
-use remuda_routes::part::Target;
+use remuda_routes::part::{Target, Targets};
 
 use crate::certificates::{self, Cipher, Coverage, SELF_SIGNED};
 use crate::entry::Entry;
 use crate::table::Table;
-use crate::{renewal, service};
+use crate::{outdated, renewal, service};
 
 /// The state with the lookups that every route needs.
 pub struct View<'a> {
@@ -23,6 +23,8 @@ pub struct View<'a> {
     /// The host names that ACME provides certificates for.
     ordered: BTreeSet<&'a String>,
     pub(crate) is_running: bool,
+    /// The hosts that cannot serve the newer kinds of routes.
+    outdated: Option<String>,
 }
 
 /// Whether any proxy receives connections.
@@ -38,7 +40,8 @@ fn is_serving(state: &State, container: &Container) -> bool {
 impl<'a> View<'a> {
     pub fn new(state: &'a State, table: &'a Table, cipher: &'a dyn Cipher, now_ms: u64) -> View<'a> {
         let (coverage, ordered) = (Coverage::of(state), renewal::wanted(state, table, now_ms).collect());
-        View { state, table, now_ms, cipher, coverage, ordered, is_running: is_running(state) }
+        let outdated = outdated::hosts(state, &state.ingress.settings).filter(|_| state.ingress.is_enabled);
+        View { state, table, now_ms, cipher, coverage, ordered, is_running: is_running(state), outdated }
     }
 
     pub fn status(&self) -> IngressStatus {
@@ -69,6 +72,11 @@ impl<'a> View<'a> {
         }
         let mut warnings = self.table.warnings(None);
         warnings.extend(service::outdated_hosts(state, settings));
+        warnings.extend(service::ignoring_hosts(state, settings));
+        let is_missing = |name: &&String| !self.ordered.contains(*name) && self.coverage.find(name).is_none();
+        warnings.extend(settings.tls_domains.iter().filter(is_missing).map(|name| {
+            format!("no certificate is ordered for {name}: it needs ACME, and a DNS provider if it is a wildcard")
+        }));
         if let Some(proxy) = service::proxy(state) {
             let is_published = |port: &u16| proxy.spec.ports.iter().any(|own| own.target == *port);
             let missing = self.table.ports(settings).into_iter().filter(|port| !is_published(port));
@@ -83,14 +91,14 @@ impl<'a> View<'a> {
     }
 
     pub fn route(&self, entry: &Entry) -> RouteStatus {
-        let targets: Vec<RouteTarget> = entry.targets.services.iter().map(|target| self.target(target)).collect();
+        let (targets, error) = (self.targets(&entry.targets), self.error(entry));
         // Only a route that redirects can be declared without a target.
         let only_redirects = targets.is_empty() && !entry.route.middlewares.is_empty();
-        let state = match entry.error() {
+        let state = match error {
             Some(_) => "disabled",
             None if !self.is_running => "inactive",
-            None if only_redirects || targets.iter().any(|target| !target.backends.is_empty()) => "active",
-            None if entry.targets.services.iter().any(|target| self.wakes(target)) => "active",
+            None if self.lacks_auth_server(entry) => "no-backends",
+            None if only_redirects || self.can_answer(&entry.targets) => "active",
             None => "no-backends",
         };
         RouteStatus {
@@ -107,13 +115,41 @@ impl<'a> View<'a> {
             middlewares: entry.route.middlewares.iter().map(Middleware::kind).map(str::to_owned).collect(),
             targets,
             state: state.into(),
-            error: entry.error().map(str::to_owned),
+            error,
             certificates: entry
                 .tls_hosts()
                 .into_iter()
                 .map(|host| (host.clone(), self.condition(&host).into()))
                 .collect(),
         }
+    }
+
+    /// Why some or all proxies reject the requests of a route.
+    pub(crate) fn error(&self, entry: &Entry) -> Option<String> {
+        let outdated = || self.outdated.as_deref().filter(|_| entry.needs_feature()).map(outdated::reason);
+        entry.error().map(str::to_owned).or_else(outdated)
+    }
+
+    /// Whether a `forwardAuth` of the route has no healthy container to ask.
+    pub(crate) fn lacks_auth_server(&self, entry: &Entry) -> bool {
+        let guards = entry.route.middlewares.iter().filter(|middleware| middleware.is_guard());
+        guards.filter_map(|guard| entry.helper(guard)).any(|targets| !self.can_answer(targets))
+    }
+
+    /// The server does not know the health of backends outside the fleet.
+    fn can_answer(&self, targets: &Targets) -> bool {
+        let serves =
+            |target: &Target| self.state.containers_of(target.service_id).any(|one| is_serving(self.state, one));
+        let is_outside = !targets.addresses.is_empty() || !targets.names.is_empty();
+        is_outside || targets.services.iter().any(|target| serves(target) || self.wakes(target))
+    }
+
+    /// The services come first, in their order.
+    pub(crate) fn targets(&self, targets: &Targets) -> Vec<RouteTarget> {
+        let addresses = targets.addresses.iter().map(|one| (one.address.ip().to_string(), one.address.port()));
+        let outside = addresses.chain(targets.names.iter().map(|one| (one.name.clone(), one.port)));
+        let outside = outside.map(|(name, port)| RouteTarget { service: name.clone(), port, backends: vec![name] });
+        targets.services.iter().map(|target| self.target(target)).chain(outside).collect()
     }
 
     /// Whether the target is asleep, so that a request starts it.

@@ -12,8 +12,9 @@ use remuda_api::ingress::{
 use remuda_api::moment::rfc3339;
 use remuda_api::names;
 use remuda_api::resource::Problem;
+use remuda_decide::revisions;
 use remuda_decide::state::State;
-use remuda_ingress::acme::{credentials, lego};
+use remuda_ingress::acme::{credentials, imported, lego};
 use remuda_ingress::certificates::{self, CERTIFICATES_MAX, SELF_SIGNED};
 use remuda_ingress::service::{self, Context};
 use remuda_ingress::view::View;
@@ -29,9 +30,17 @@ use crate::http::request::query::Query;
 /// While the ingress is off, `routes` lists the routes that it would serve.
 #[utoipa::path(get, path = "/v1/ingress", tag = "ingress", operation_id = "show_ingress",
     responses((status = 200, body = IngressStatus)))]
-pub async fn show(Extension(fleet): Extension<Arc<Fleet>>) -> Json<IngressStatus> {
+pub async fn show(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+) -> Json<IngressStatus> {
     let (state, table) = crate::ingress::table(&fleet).await;
-    Json(View::new(&state, &table, &fleet.vault, fleet.now_ms()).status())
+    let mut status = View::new(&state, &table, &fleet.vault, fleet.now_ms()).status();
+    if !caller.host_access {
+        // They can contain password hashes and tokens.
+        status.settings.definitions.values_mut().for_each(String::clear);
+    }
+    Json(status)
 }
 
 /// Enable the ingress, or replace its settings
@@ -47,6 +56,7 @@ pub async fn enable(
 ) -> Result<Json<IngressStatus>, Refusal> {
     caller.require_host_access("enabling the ingress")?;
     let invalid = |error| Refusal::invalid_field("settings.acme", error);
+    let pruned = request.settings.acme.as_mut().filter(|_| request.is_dns_imported).map(imported::prune);
     if check_dns_access(&caller, &fleet.state(), &request)? {
         lego::check().await.map_err(invalid)?;
     }
@@ -62,7 +72,9 @@ pub async fn enable(
         }
         let context = Context { api_address: &owner.address, now_ms };
         let table = service::enable(state, request.settings, context).map_err(Refusal::invalid)?;
-        Ok::<_, Refusal>(View::new(state, &table, &owner.vault, now_ms).status())
+        let mut status = View::new(state, &table, &owner.vault, now_ms).status();
+        status.warnings.extend(pruned.into_iter().flatten());
+        Ok::<_, Refusal>(status)
     };
     if is_dry_run {
         return Ok(Json(apply(&mut State::clone(&fleet.state()), fleet.now_ms())?));
@@ -214,7 +226,15 @@ pub(super) fn require_user_stack(stack: &str) -> Result<(), Refusal> {
 }
 
 /// Checks the routes of a stack that was just declared in `state`. Returns warnings.
-pub(super) fn admit(fleet: &Fleet, before: &State, state: &mut State, stack: &str) -> Result<Vec<String>, Refusal> {
+pub(super) fn admit(
+    fleet: &Fleet,
+    before: &State,
+    state: &mut State,
+    stack: &str,
+    caller: &Caller,
+) -> Result<Vec<String>, Refusal> {
+    // The routes depend on the author's rights, and the revision that records them is written later.
+    revisions::grant(before, state, stack, caller.host_access);
     let context = Context { api_address: &fleet.address, now_ms: fleet.now_ms() };
     admit::stack(&fleet.memory.routes, before, state, stack, context).map_err(Refusal::invalid)
 }

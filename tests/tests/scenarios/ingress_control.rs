@@ -2,6 +2,7 @@
 
 mod authority;
 mod dns_challenge;
+mod migration;
 pub(crate) mod pebble;
 
 use std::time::Duration;
@@ -172,7 +173,6 @@ const LABELS_AND_RULES: &str = "services:
         - traefik.http.routers.admin.rule=Host(`app.test`) && PathPrefix(`/admin`)
         - traefik.http.routers.admin.tls=true
         - traefik.http.routers.admin.middlewares=sso@file
-        - traefik.http.services.app.loadbalancer.server.port=8000
   lb:
     image: rancher/lb-service-haproxy
     ports: ['8080:80']

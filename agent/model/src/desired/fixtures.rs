@@ -102,6 +102,7 @@ pub fn web_1(state: UnitState, spec_revision: u64) -> BTreeMap<String, Unit> {
         plugged,
         health,
         image_health: None,
+        image_port: 0,
         gate: Default::default(),
     };
     BTreeMap::from([(name, unit)])

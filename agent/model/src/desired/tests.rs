@@ -250,6 +250,7 @@ fn a_unit_whose_health_command_does_not_pass_takes_no_new_flows() {
             plugged: true,
             health: crate::observed::Health { verdict, reason: String::new() },
             image_health: None,
+            image_port: 0,
             gate: Default::default(),
         };
         desired.unlisted(&BTreeMap::from([(unit.name.clone(), unit)]))

@@ -147,6 +147,7 @@ mod tests {
             plugged: false,
             health: Health::default(),
             image_health: None,
+            image_port: 0,
             gate: Default::default(),
         };
         BTreeMap::from([(WEB.to_owned(), unit)])

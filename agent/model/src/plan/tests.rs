@@ -35,6 +35,7 @@ fn model(observed: &mut Observed, action: &Action) {
                 plugged: false,
                 health: Health::default(),
                 image_health: None,
+                image_port: 0,
                 gate: Default::default(),
             };
             observed.units.insert(spec.name, unit);

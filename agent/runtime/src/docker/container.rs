@@ -31,6 +31,9 @@ pub(super) struct Container {
     pub(super) stop_signal: String,
     /// By the check its image brings.
     pub(super) health: Option<Health>,
+    /// The lowest TCP port that it exposes, or 0.
+    #[serde(default)]
+    pub(super) image_port: u16,
     /// Of its log since it started, if it ended badly; oldest first.
     pub(super) last_lines: Vec<String>,
     /// Its entrypoint is the gate, and it has no holder.
@@ -91,8 +94,10 @@ impl Container {
         let phase = phase(&state);
         let pid = state.pid.and_then(|pid| u32::try_from(pid).ok()).filter(|_| phase == Phase::Running).unwrap_or(0);
         let has_gate = told.path.as_deref() == Some(gate::PATH);
+        let ports = config.exposed_ports.iter().flatten();
         let container = Container {
             id: told.id?,
+            image_port: ports.filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).min().unwrap_or(0),
             has_gate,
             is_waiting: has_gate && pid != 0 && gate::process::is_waiting(pid),
             phase,

@@ -152,6 +152,7 @@ impl Record {
             plugged: false,
             health: Health::default(),
             image_health: unit.and_then(|unit| unit.health.clone()),
+            image_port: unit.map_or(0, |unit| unit.image_port),
         }
     }
 
@@ -223,6 +224,7 @@ mod tests {
             error: String::new(),
             stop_signal: String::new(),
             health: None,
+            image_port: 0,
             last_lines: vec!["no database".into()],
             has_gate: false,
             is_waiting: false,

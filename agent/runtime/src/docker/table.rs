@@ -197,6 +197,7 @@ mod tests {
             error: String::new(),
             stop_signal: String::new(),
             health: None,
+            image_port: 0,
             last_lines: Vec::new(),
             has_gate: false,
             is_waiting: false,

@@ -274,6 +274,7 @@ impl Held {
             plugged: false,
             health: Health::default(),
             image_health: None,
+            image_port: 0,
             gate: Default::default(),
         }
     }

@@ -195,6 +195,10 @@ fn measure_service(stack: &str, name: &str, want: Want, generation: u64, seen: &
     if want != Want::Gone && service.is_some_and(|service| service.kind.starts_with("global")) {
         progress.skip_dead_hosts(&mut containers, &seen.hosts);
     }
+    if want != Want::Gone && stack == remuda_api::ingress::STACK {
+        // A replaced proxy can keep its streams open for hours.
+        containers.retain(|container| container.state != ContainerState::Stopping);
+    }
     for container in containers {
         progress.count(container, want, is_job);
     }

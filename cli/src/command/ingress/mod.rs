@@ -2,5 +2,7 @@
 
 mod acme;
 pub mod cert;
+mod import;
+mod options;
 pub mod routes;
 pub mod switch;

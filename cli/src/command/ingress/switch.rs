@@ -7,7 +7,8 @@ use remuda_api::ingress::{IngressEnable, IngressSettings, IngressStatus, STACK};
 use reqwest::Method;
 
 use super::acme::{self, AcmeArgs};
-use super::routes;
+use super::options::{ConnectionArgs, TraefikArgs, pair};
+use super::{import, routes};
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
@@ -29,6 +30,7 @@ pub enum Command {
   remuda ingress enable                                 run the proxy on every host
   remuda ingress enable --acme-email ops@example.com    also get certificates from Let's Encrypt
   remuda ingress enable --label edge=true               run it only on hosts with this label
+  remuda ingress enable --from-traefik traefik.yml      take over the settings of Traefik
   remuda ingress enable --plan                          list the routes and change nothing
 
 Every host accepts connections on the ports, and forwards them to a host that runs the proxy.
@@ -60,12 +62,6 @@ pub struct EnableArgs {
     https_port: Option<u16>,
     #[command(flatten)]
     acme: AcmeArgs,
-    /// Keep the forwarding headers of clients in this range, such as a load balancer; can be repeated
-    #[arg(long, value_name = "CIDR")]
-    trusted_proxy: Vec<String>,
-    /// Treat a Traefik entry point as `http` or `https`; can be repeated
-    #[arg(long, value_name = "NAME=KIND", value_parser = pair)]
-    entry_point: Vec<(String, String)>,
     /// Log every request [default: true]
     #[arg(long, value_name = "BOOL")]
     access_log: Option<bool>,
@@ -77,6 +73,10 @@ pub struct EnableArgs {
     plan: bool,
     #[command(flatten)]
     wait: WaitArgs,
+    #[command(flatten)]
+    traefik: TraefikArgs,
+    #[command(flatten)]
+    connections: ConnectionArgs,
 }
 
 #[derive(clap::Args)]
@@ -97,11 +97,6 @@ struct WaitArgs {
     timeout: Duration,
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
-    let parts = text.split_once('=').filter(|(key, _)| !key.is_empty());
-    parts.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or_else(|| "expected NAME=VALUE".to_owned())
-}
-
 pub async fn run(command: Command, client: &Client) -> Outcome {
     let status: IngressStatus = client.get(&["ingress"]).await?;
     match command {
@@ -112,7 +107,10 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 }
 
 async fn enable(args: &EnableArgs, current: IngressSettings, client: &Client) -> Outcome {
-    let request = IngressEnable { settings: settings(args, current)?, dry_run: args.plan };
+    let settings = settings(args, current.clone())?;
+    let dns = |settings: &IngressSettings| settings.acme.as_ref().and_then(|acme| acme.dns.clone());
+    let is_dns_imported = !args.traefik.from_traefik.is_empty() && dns(&settings) != dns(&current);
+    let request = IngressEnable { settings, dry_run: args.plan, is_dns_imported };
     let status: IngressStatus =
         client.send(Method::PUT, &["ingress"], &request).await.map_err(Refusal::into_failure)?;
     let public: Vec<_> = status.routes.iter().filter(|route| route.error.is_none()).collect();
@@ -134,15 +132,18 @@ async fn enable(args: &EnableArgs, current: IngressSettings, client: &Client) ->
 
 fn settings(args: &EnableArgs, current: IngressSettings) -> Result<IngressSettings, Failure> {
     let mut settings = if args.reset { IngressSettings::default() } else { current };
+    if !args.traefik.from_traefik.is_empty() {
+        for note in import::apply(&args.traefik.from_traefik, &mut settings)? {
+            errln!("warning: not imported: {note}");
+        }
+    }
+    args.traefik.apply(&mut settings);
+    args.connections.apply(&mut settings);
     settings.http_port = args.http_port.unwrap_or(settings.http_port);
     settings.https_port = args.https_port.unwrap_or(settings.https_port);
     settings.access_log = args.access_log.unwrap_or(settings.access_log);
-    settings.entry_points.extend(args.entry_point.iter().cloned());
     if !args.label.is_empty() {
         settings.host_labels = args.label.iter().cloned().collect();
-    }
-    if !args.trusted_proxy.is_empty() {
-        settings.trusted_proxies.clone_from(&args.trusted_proxy);
     }
     settings.acme = acme::settings(&args.acme, settings.acme.take())?;
     Ok(settings)
@@ -176,6 +177,10 @@ fn show(status: &IngressStatus, format: Format) -> Outcome {
     outln!("Ports:    {} (HTTP), {} (HTTPS)", settings.http_port, settings.https_port)?;
     outln!("Hosts:    {}", if labels.is_empty() { "all".into() } else { labels.join(", ") })?;
     outln!("ACME:     {}", settings.acme.as_ref().map_or("off", |acme| &acme.directory))?;
+    if !settings.entry_points.is_empty() {
+        let mapped: Vec<String> = settings.entry_points.iter().map(|(name, kind)| format!("{name}={kind}")).collect();
+        outln!("Traefik:  entry points {}", mapped.join(", "))?;
+    }
     outln!("Routes:   {}, of which {disabled} disabled", status.routes.len())?;
     outln!("Proxies:  {serving} of {} serving", status.proxies.len())?;
     for proxy in status.proxies.iter().filter(|proxy| !proxy.serving) {

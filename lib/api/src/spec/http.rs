@@ -29,6 +29,9 @@ pub struct HttpRoute {
     pub basic_auth: Vec<String>,
     /// Client addresses or CIDR ranges. Empty allows all clients.
     pub allow: Vec<String>,
+    /// Order no certificate for these host names. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_acme: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -221,7 +221,7 @@ tables! {
     IDENTITY, "a map with `role:` and `stacks:`": [now("role"), now("stacks")];
     HTTP_ROUTE, "a map with `host:`": [
         now("host"), now("path"), now("port"), now("tls"), now("protocol"), now("strip_prefix"), now("sticky"),
-        now("compress"), now("basic_auth"), now("allow"),
+        now("compress"), now("basic_auth"), now("allow"), now("acme"),
     ];
     POLICY, "a map with `ingress:` or `egress:`": [
         now("mode"), now_in("ingress", List(&POLICY_RULE)), now_in("egress", List(&POLICY_RULE)),

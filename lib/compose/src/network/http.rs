@@ -44,6 +44,7 @@ fn read_map(field: &Field, report: &mut Report) -> HttpRoute {
             "strip_prefix" => route.strip_prefix = entry.boolean(report).unwrap_or(false),
             "sticky" => route.sticky = entry.boolean(report).unwrap_or(false),
             "compress" => route.compress = entry.boolean(report).unwrap_or(false),
+            "acme" => route.skip_acme = entry.boolean(report) == Some(false),
             "basic_auth" => route.basic_auth = texts(&entry, "`NAME:HASH`, or a list of those", report),
             _ => route.allow = texts(&entry, "an address or CIDR range, or a list of those", report),
         }

@@ -19,6 +19,9 @@ pub(super) fn route(route: &HttpRoute) -> Value {
     printed.put_some("compress", route.compress);
     printed.put_some("basic_auth", route.basic_auth.clone());
     printed.put_some("allow", route.allow.clone());
+    if route.skip_acme {
+        printed.put("acme", false);
+    }
     printed.into()
 }
 

@@ -11,7 +11,7 @@ use remuda_api::resource::{ContainerState, HostState};
 use crate::health;
 use crate::hosts::{facts, underlay};
 use crate::replicas::select::scoped;
-use crate::state::{Container, Copies, Crashes, Live, Loss, Node, Stage, State};
+use crate::state::{Container, Copies, Crashes, Live, Loss, Node, Service, Stage, State};
 
 /// Longest text of a host's that is kept: a reason is a sentence.
 const TEXT_MAX_BYTES: usize = 1_024;
@@ -45,6 +45,7 @@ fn apply_one(state: &mut State, node_id: u32, placed: &[String], report: &Report
     for status in &report.containers {
         update_container(state, node_id, status, now_ms);
         note_image(state, node_id, &status.name);
+        note_image_port(state, node_id, status);
     }
     drop_leftovers(state, node_id, report);
     for name in gone(state, node_id, placed, report) {
@@ -176,6 +177,18 @@ fn note_image(state: &mut State, node_id: u32, container: &str) {
     let service = services.get(&held.service_id).filter(|service| held.is_current(service));
     if let (Some(image), Some(live)) = (service.and_then(|s| s.spec.image.as_ref()), live.get_mut(&node_id)) {
         live.note_image(image);
+    }
+}
+
+/// A Traefik router without a port uses that of the image, which only the hosts know.
+fn note_image_port(state: &mut State, node_id: u32, status: &ContainerStatus) {
+    let Some(port) = u16::try_from(status.image_port).ok().filter(|port| *port != 0) else { return };
+    let held = state.containers.get(&status.name).filter(|held| held.node_id == node_id);
+    let service = held.and_then(|held| state.services.get(&held.service_id));
+    let is_news =
+        |service: &&Arc<Service>| service.spec_revision == status.spec_revision && service.image_port != Some(port);
+    if let Some(id) = service.filter(is_news).map(|service| service.id) {
+        state.services.entry(id).and_modify(|service| Arc::make_mut(service).image_port = Some(port));
     }
 }
 

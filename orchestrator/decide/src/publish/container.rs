@@ -18,9 +18,14 @@ const NET_RAW: &str = "NET_RAW";
 
 /// The record of a container on its own host.
 pub(super) fn told(state: &State, container: &state::Container) -> Option<Container> {
-    let service = state.services.get(&container.service_id)?.as_of(container.spec_revision);
+    let current = state.services.get(&container.service_id)?;
+    let service = current.as_of(container.spec_revision);
     let service = service.as_ref();
     let mut body = body_at(state, service, container.seat);
+    // Every proxy drains for the time in the current settings, whatever its revision.
+    if service.stack == remuda_api::ingress::STACK {
+        body.stop_grace_ms = current.spec.stop_grace_ms;
+    }
     if let Some(expander) = Expander::of(state, service, &service.spec, container) {
         expand(&mut body, &expander);
     }

@@ -19,6 +19,14 @@ use crate::stack::declare;
 use crate::state::{About, Container, Phase, REVISIONS_MAX, Revision, Rollout, Service, State, replica_name};
 use crate::traffic::canary;
 
+/// Records in the services that a declaration changed whether its author has host access, ahead of [`remember`].
+pub fn grant(before: &State, state: &mut State, stack: &str, has_host_access: bool) {
+    let changed = state.services_of(stack).filter(|next| is_other(before, next));
+    for id in changed.map(|service| service.id).collect::<Vec<_>>() {
+        state.services.entry(id).and_modify(|service| Arc::make_mut(service).allows_net_raw = has_host_access);
+    }
+}
+
 /// Writes down what a declaration that turned `before` into `state` did to the specs of a stack's services: who they are
 /// by now, and what they were. Containers that were made of the same before need not be replaced.
 pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, cause: &str, now_ms: u64) {

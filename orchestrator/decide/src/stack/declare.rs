@@ -178,6 +178,10 @@ pub(crate) fn program(state: &State, service: &Service) -> Container {
     let mut body = publish::body(state, service);
     // A running container has its bind sources, whether or not they had to exist.
     body.engine.iter_mut().flat_map(|engine| &mut engine.mounts).for_each(|mount| mount.must_exist = false);
+    // Replacing the proxies for a new drain time would close their streams after the old one.
+    if service.stack == remuda_api::ingress::STACK {
+        body.stop_grace_ms = 0;
+    }
     Container { health_command: None, runtime, ..body }
 }
 

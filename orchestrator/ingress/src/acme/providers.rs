@@ -60,6 +60,11 @@ pub(super) fn check(dns: &DnsChallenge) -> Result<(), String> {
     }
 }
 
+/// Whether the provider may have this variable.
+pub(super) fn uses(code: &str, name: &str) -> bool {
+    all().any(|provider| provider.code == code && provider.variables.iter().any(|(allowed, _)| allowed == name))
+}
+
 /// Checks the value of a variable. The error does not contain it.
 pub(super) fn check_value(name: &str, value: &[u8]) -> Result<(), String> {
     let text = str::from_utf8(value).unwrap_or_default();

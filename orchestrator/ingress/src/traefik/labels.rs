@@ -1,7 +1,8 @@
-//! Groups the Traefik labels of one service by router, service and middleware.
+//! Groups the Traefik labels of one service, or the imported definitions, by the object that they describe.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
+use std::time::Duration;
 
 use remuda_api::spec::ServiceSpec;
 
@@ -9,12 +10,10 @@ use crate::index::Kind;
 
 #[derive(Debug, Default)]
 pub(super) struct Labels<'a> {
-    pub routers: BTreeMap<&'a str, Options<'a>>,
-    pub services: BTreeMap<&'a str, Options<'a>>,
-    pub middlewares: BTreeMap<&'a str, Options<'a>>,
-    /// TCP and UDP routers, and routes in the labels of Traefik v1, each with the reason why it is not supported.
+    objects: BTreeMap<Kind, BTreeMap<&'a str, Options<'a>>>,
+    /// UDP routers, and routes in the labels of Traefik v1, each with the reason why it is not supported.
     pub unsupported: BTreeMap<&'a str, &'static str>,
-    /// A label under `traefik.http.` that is none of the above.
+    /// A label under `traefik.http.` or `traefik.tcp.` that describes no known object.
     pub malformed: Option<&'a str>,
 }
 
@@ -31,35 +30,61 @@ impl<'a> Labels<'a> {
             return None;
         }
         let mut labels = Labels::default();
-        all().for_each(|(key, value)| labels.insert(key, value));
+        for (label, value) in all() {
+            let key = label.split_once('.').filter(|(first, _)| first.eq_ignore_ascii_case("traefik")).unzip().1;
+            if key.is_some_and(|key| !labels.insert(key, value, false)) {
+                labels.malformed = Some(label);
+            }
+        }
         Some(labels)
     }
 
-    pub fn definitions(&self, kind: Kind) -> &BTreeMap<&'a str, Options<'a>> {
-        match kind {
-            Kind::Service => &self.services,
-            Kind::Middleware => &self.middlewares,
+    /// The keys of `definitions` lack the prefix `traefik.`.
+    pub fn of_file(definitions: &'a BTreeMap<String, String>) -> Labels<'a> {
+        let mut labels = Labels::default();
+        for (key, value) in definitions {
+            if !labels.insert(key, value, true) {
+                labels.malformed = Some(key);
+            }
         }
+        labels
     }
 
-    fn insert(&mut self, key: &'a str, value: &'a str) {
-        let (parts, lower) = (key.splitn(5, '.').collect::<Vec<_>>(), key.to_ascii_lowercase());
-        let objects = match lower.splitn(5, '.').collect::<Vec<_>>()[..] {
-            ["traefik", "http", "routers", _, _] => &mut self.routers,
-            ["traefik", "http", "services", _, _] => &mut self.services,
-            ["traefik", "http", "middlewares", _, _] => &mut self.middlewares,
-            ["traefik", "http", ..] => return self.malformed = Some(key),
-            ["traefik", "tcp" | "udp", "routers", _, _] => {
-                self.unsupported.insert(parts[3], "TCP and UDP routers are not supported: publish the port instead");
-                return;
+    pub fn all(&self, kind: Kind) -> impl Iterator<Item = (&'a str, &Options<'a>)> {
+        self.objects.get(&kind).into_iter().flatten().map(|(name, options)| (*name, options))
+    }
+
+    pub fn get(&self, kind: Kind, name: &str) -> Option<Options<'a>> {
+        self.objects.get(&kind)?.get(name).cloned()
+    }
+
+    /// Returns false if the key is malformed.
+    fn insert(&mut self, key: &'a str, value: &'a str, is_file: bool) -> bool {
+        let (parts, lower) = (key.splitn(4, '.').collect::<Vec<_>>(), key.to_ascii_lowercase());
+        let kind = match lower.splitn(4, '.').collect::<Vec<_>>()[..] {
+            ["http", "routers", _, _] => Kind::Router,
+            ["http", "services", _, _] => Kind::Service,
+            ["http", "middlewares", _, _] => Kind::Middleware,
+            ["tcp", "routers", _, _] => Kind::TcpRouter,
+            ["tcp", "services", _, _] => Kind::TcpService,
+            ["tcp", "middlewares", _, _] => Kind::TcpMiddleware,
+            ["http", "serverstransports", _, _] if is_file => Kind::Transport,
+            ["tls", "options", _, _] if is_file => Kind::TlsOptions,
+            ["http" | "tcp", ..] => return false,
+            _ if is_file => return false,
+            ["udp", "routers", _, _] => {
+                self.unsupported.insert(parts[2], "UDP routers are not supported: publish the port instead");
+                return true;
             }
-            ["traefik", "frontend", "rule"] | ["traefik", _, "frontend", "rule"] => {
+            ["frontend", "rule"] | [_, "frontend", "rule"] => {
                 self.unsupported.insert("frontend", "the labels of Traefik v1 are not supported: use `x-remuda.http`");
-                return;
+                return true;
             }
-            _ => return,
+            _ => return true,
         };
-        objects.entry(parts[3]).or_default().0.insert(parts[4].to_ascii_lowercase(), value.trim());
+        let options = self.objects.entry(kind).or_default().entry(parts[2]).or_default();
+        options.0.insert(parts[3].to_ascii_lowercase(), value.trim());
+        true
     }
 }
 
@@ -95,9 +120,46 @@ impl<'a> Options<'a> {
         self.text(key).map(parse).transpose()
     }
 
-    /// A comma-separated list.
+    /// A duration such as `1m30s`, or a number of seconds.
+    pub fn duration_ms(&mut self, key: &str) -> Result<Option<u64>, String> {
+        let parse = |text: &str| {
+            let parsed = text.parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(text));
+            let parsed = parsed.map_err(|_| format!("{text:?} is not a period such as 1s or 1m"))?;
+            Ok(u64::try_from(parsed.as_millis()).unwrap_or(u64::MAX))
+        };
+        self.text(key).map(parse).transpose()
+    }
+
+    /// A comma-separated list, or the items `key[0]`, `key[1]` and so on, which can contain commas.
     pub fn list(&mut self, key: &str) -> Vec<&'a str> {
-        self.text(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+        let mut items: Vec<&str> = self.text(key).unwrap_or_default().split(',').map(str::trim).collect();
+        items.extend((0..).map_while(|index| self.text(&format!("{key}[{index}]"))));
+        items.retain(|item| !item.is_empty());
+        items
+    }
+
+    pub fn owned(&mut self, key: &str) -> Option<String> {
+        self.text(key).filter(|text| !text.is_empty()).map(str::to_owned)
+    }
+
+    pub fn owned_list(&mut self, key: &str) -> Vec<String> {
+        self.list(key).into_iter().map(str::to_owned).collect()
+    }
+
+    /// Removes the objects `key[0]`, `key[1]` and so on. The numbers can have gaps.
+    pub fn objects(&mut self, key: &str) -> Vec<Options<'a>> {
+        let (mut objects, start) = (Vec::new(), format!("{key}["));
+        let prefix = |own: &String| Some(own[..own.find("].").filter(|_| own.starts_with(&start))? + 2].to_owned());
+        while let Some(prefix) = self.0.keys().find_map(prefix) {
+            objects.push(self.section(&prefix));
+        }
+        objects
+    }
+
+    /// Removes the option `key` and all below it. Returns whether there was one.
+    pub fn discard(&mut self, key: &str) -> bool {
+        let has_more = [".", "["].map(|next| self.section(&format!("{key}{next}")).first_key().is_some());
+        self.text(key).is_some() || has_more.contains(&true)
     }
 
     /// Removes the options whose keys start with `prefix`, and returns them without it.

@@ -5,6 +5,9 @@ mod ingress_control {
     mod acme_settings;
     mod certificates;
     mod changes;
+    mod differential;
+    mod entry_points;
+    mod servers;
     mod sources;
     mod support;
     mod traefik;

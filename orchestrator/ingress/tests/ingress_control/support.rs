@@ -7,12 +7,14 @@ use remuda_api::blob::Content;
 use remuda_api::ingress::{IngressSettings, RouteStatus, RouteTrace};
 use remuda_api::spec::StackSpec;
 use remuda_compose::{SourceFile, Sources};
-use remuda_decide::state::State;
+use remuda_decide::state::{Service, State};
 use remuda_decide::{accept, declare};
 use remuda_ingress::certificates::Cipher;
+use remuda_ingress::delivery::Bundle;
 use remuda_ingress::service::{self, Context};
 use remuda_ingress::view::View;
 use remuda_ingress::{Cache, Table, admit, trace};
+use remuda_routes::part::Part;
 
 /// 2030-01-01.
 pub const NOW_MS: u64 = 1_893_456_000_000;
@@ -37,6 +39,29 @@ pub fn load(stack: &str, text: &str) -> Result<StackSpec, String> {
     let (files, env) = ([SourceFile { path: "compose.yml".into(), text: text.into() }], BTreeMap::new());
     let loaded = remuda_compose::load(&Sources::new(&files, &env, stack));
     loaded.map(|loaded| loaded.spec).map_err(|problems| format!("{problems:?}"))
+}
+
+/// A stack with one service. Labels that do not start with `traefik.` or `io.` are below `traefik.http.`.
+pub fn stack(labels: &[&str]) -> String {
+    let line = |label: &&str| {
+        let is_whole = label.starts_with("traefik.") || label.starts_with("io.");
+        format!("        - '{}{label}'\n", if is_whole { "" } else { "traefik.http." })
+    };
+    let labels: String = ["traefik.enable=true"].iter().chain(labels).map(line).collect();
+    format!("services:\n  app:\n    image: localhost/app\n    expose: [8000]\n    deploy:\n      labels:\n{labels}")
+}
+
+/// The parts of a bundle as one.
+pub fn merged(bundle: &Bundle) -> Part {
+    let mut all = Part::default();
+    for blob in bundle.blobs() {
+        let part: Part = serde_json::from_slice(&blob.content).unwrap();
+        all.settings = part.settings.or(all.settings);
+        all.routes.extend(part.routes);
+        all.upstreams.extend(part.upstreams);
+        all.certificates.extend(part.certificates);
+    }
+    all
 }
 
 #[derive(Default)]
@@ -76,6 +101,13 @@ impl Fleet {
             admit::stack(&self.cache, &self.state, &mut next, stack, CONTEXT).map_err(|e| format!("{e:?}"))?;
         self.state = next;
         Ok(warnings)
+    }
+
+    /// Changes a stored service, as admission does after a deployment.
+    pub fn edit(&mut self, stack: &str, change: impl Fn(&mut Service)) {
+        let id = self.state.service(stack, "app").unwrap().id;
+        self.state.revision += 1;
+        change(Arc::make_mut(self.state.services.get_mut(&id).unwrap()));
     }
 
     pub fn table(&self) -> Arc<Table> {

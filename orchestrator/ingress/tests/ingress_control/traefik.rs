@@ -3,16 +3,7 @@
 use remuda_api::ingress::IngressSettings;
 use remuda_routes::{BackendProtocol, Middleware};
 
-use super::support::{Fleet, USER};
-
-/// A stack with one service. Labels that do not start with `traefik.` are below `traefik.http.`.
-fn stack(labels: &[&str]) -> String {
-    let line = |label: &&str| {
-        format!("        - '{}{label}'\n", if label.starts_with("traefik.") { "" } else { "traefik.http." })
-    };
-    let labels: String = ["traefik.enable=true"].iter().chain(labels).map(line).collect();
-    format!("services:\n  app:\n    image: localhost/app\n    expose: [8000]\n    deploy:\n      labels:\n{labels}")
-}
+use super::support::{Fleet, USER, stack};
 
 /// The usual pair of routers: one redirects with a middleware from another stack, and one has TLS and a password.
 fn dashboard() -> String {
@@ -54,7 +45,11 @@ fn only_enabled_services_are_routed() {
 #[test]
 fn an_unsupported_router_is_reported_and_its_paths_do_not_reach_a_broader_route() {
     for (labels, reason) in [
-        (&["routers.admin.middlewares=sso", "middlewares.sso.forwardauth.address=http://sso"][..], "forwardauth"),
+        (
+            &["routers.admin.middlewares=sso", "middlewares.sso.forwardauth.address=http://sso"][..],
+            "no service \"sso\"",
+        ),
+        (&["routers.admin.middlewares=a", "middlewares.a.digestauth.users=ann:x:y"], "digestauth"),
         (&["routers.admin.middlewares=sso@file"], "defines it"),
         (&["routers.admin.middlewares=a", "middlewares.a.basicauth.usersfile=/users"], "usersfile"),
         (&["routers.admin.middlewares=a", "middlewares.a.basicauth.users=ann:secret"], "htpasswd"),
@@ -69,7 +64,8 @@ fn an_unsupported_router_is_reported_and_its_paths_do_not_reach_a_broader_route(
         let mut fleet = Fleet::on();
         let routers = ["routers.all.rule=Host(`a.test`)", "routers.admin.rule=Host(`a.test`) && PathPrefix(`/admin`)"];
         let warnings = fleet.deploy("s", &stack(&[&routers[..], labels].concat())).unwrap();
-        assert!(warnings.len() == 1 && warnings[0].contains(reason), "{labels:?}: {warnings:?}");
+        let disabled: Vec<_> = warnings.iter().filter(|warning| !warning.contains("--default-tls")).collect();
+        assert!(disabled.len() == 1 && disabled[0].contains(reason), "{labels:?}: {warnings:?}");
         let blocked = fleet.route("http://a.test/admin/users");
         assert_eq!(
             (blocked.name.as_str(), blocked.state.as_str(), blocked.targets.len()),
@@ -116,6 +112,7 @@ fn middlewares_and_service_options_are_converted_in_order() {
     let mut fleet = Fleet::on();
     let text = stack(&[
         "routers.r.rule=Host(`a.test`)",
+        "routers.r.entrypoints=web",
         "routers.r.middlewares=guard, strip,zip",
         "middlewares.guard.chain.middlewares=office,limit,hsts",
         "middlewares.office.ipwhitelist.sourcerange=10.0.0.0/8, 192.0.2.7",

@@ -51,6 +51,9 @@ pub struct Service {
     /// Its spec was last changed with a key that has host access, so its containers may have `NET_RAW` by default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allows_net_raw: bool,
+    /// The lowest TCP port that its image exposes, as its newest containers reported it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_port: Option<u16>,
     /// The stacks of the limited key that deployed it. Selectors and Traefik names connect it to no other stack, unless
     /// that stack shares the object.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,6 +9,7 @@ use super::{app, hook, key, ok, trigger};
 use crate::common::{Api, Fleet};
 
 const NAMESPACE: &str = "com.docker.stack.namespace";
+const AUTH_ADDRESS: &str = "middlewares.m.forwardauth.address";
 
 /// A service with these fields.
 fn with(mut fields: Value) -> Value {
@@ -132,6 +133,8 @@ fn shareable() -> Vec<(&'static str, Value)> {
         ("service.db", only(json!({"external": {"selector": "tier=db"}}))),
         ("service.db", only(with(json!({"links": [{"name": "db", "stack": "BANK", "service": "db"}]})))),
         ("service.db", only(with(json!({"policy": {"egress": [{"service": "bank/db"}]}})))),
+        ("service.db", only(traefik(&[own, ("routers.r.middlewares", "m"), (AUTH_ADDRESS, "http://db.bank:5432")]))),
+        ("service.db", only(traefik(&[own, ("services.s.loadbalancer.server.url", "http://db:5432")]))),
         ("selector.pool", only(with(json!({"labels": {"pool": "bank"}})))),
         ("host.bank.test", route(json!({"hosts": ["Bank.test"], "path": "/login"}))),
         ("host.a.branch.test", route(json!({"hosts": ["a.branch.test"]}))),
@@ -317,4 +320,29 @@ async fn selectors_and_traefik_names_do_not_reach_across_to_a_stack_that_is_depl
     deploy(&fleet.api, "late", late(&["service.web", "selector.lb", "traefik-service.late"])).await;
     assert_eq!([targets("shop"), targets("late")], [["shop/web", "late/web"]; 2]);
     assert!(route("shop.test").await.contains("late/web"));
+}
+
+#[tokio::test]
+async fn addresses_domains_and_imported_services_need_more_than_a_limited_key() {
+    let (fleet, shop) = start().await;
+    let definitions = json!({"http.services.nas.loadBalancer.servers[0].url": "http://192.0.2.9"});
+    let settings = json!({"settings": {"require_resolver": true, "definitions": definitions}});
+    ok(&fleet.api, "PUT", "/v1/ingress", settings).await;
+    let own = [("routers.r.rule", "Host(`shop.test`)"), ("routers.r.tls.certresolver", "le")];
+    for (labels, reason) in [
+        (&[("routers.r.middlewares", "m"), (AUTH_ADDRESS, "http://192.0.2.1:8443/")][..], "no host access"),
+        (&[("routers.r.service", "nas@file")], "imported Traefik configuration"),
+        (&[("routers.r.tls.domains[0].main", "*.branch.test")], "belongs to stack `bank`"),
+    ] {
+        let spec = only(traefik(&[&own[..], labels].concat()));
+        let (status, response) = put(&shop, "shop", spec.clone(), false).await;
+        assert!(status >= 400 && response.to_string().contains(reason), "{labels:?}: {response}");
+        let (status, response) = put(&fleet.api, "shop", spec, true).await;
+        assert!(status == 200 && !response.to_string().contains("disabled"), "{labels:?}: {response}");
+    }
+    let reader = key(&fleet.api, json!({"name": "reader", "role": "read-only"})).await;
+    for (api, is_shown) in [(&fleet.api, true), (&reader, false)] {
+        let status: Value = api.get("/v1/ingress").await;
+        assert_eq!(status["settings"]["definitions"] == definitions, is_shown);
+    }
 }

@@ -90,7 +90,22 @@ pub fn of(state: &State, name: &str, service: &ServiceSpec, stack: &StackSpec) -
         }
     }
     of_engine(&service.engine, &mut found);
+    for (field, labels) in [("labels", &service.labels), ("service_labels", &service.service_labels)] {
+        if state.ingress.is_enabled && labels.iter().any(|(key, value)| names_proxy_address(key, value)) {
+            let words = "makes the ingress connect to an IP address, which can be a host's or another stack's";
+            found.list.push(Privilege { field: found.at(field), words: words.into(), is_notable: false });
+        }
+    }
     found.list
+}
+
+/// Whether a Traefik label gives a server by its IP address instead of by a name.
+fn names_proxy_address(key: &str, value: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    let is_address = [".forwardauth.address", ".server.url", ".server.address"].iter().any(|end| key.ends_with(end));
+    let rest = value.trim().split_once("://").map_or(value.trim(), |(_, rest)| rest);
+    let host = rest.split([':', '/', '?', '#']).next().unwrap_or_default().trim_end_matches('.');
+    key.starts_with("traefik.") && is_address && (host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok())
 }
 
 /// A container of it is a program of its host, whatever the next ones will be: it takes new health commands while it

@@ -1,0 +1,98 @@
+//! `remuda ingress enable --from-traefik`: converts the configuration of a Traefik installation to ingress settings.
+//!
+//! `installation` finds the files, and `tree` reads each format into one flat form. The other modules take the keys that
+//! they know out of it. Whatever remains is reported, by key and never by value.
+
+mod definitions;
+mod entry_points;
+mod installation;
+mod resolvers;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use remuda_api::ingress::IngressSettings;
+
+use self::installation::Installation;
+use self::tree::Tree;
+use crate::common::failure::Failure;
+
+/// Options that tell Traefik how to find containers or to report on itself, and which need no counterpart.
+const IRRELEVANT: [&str; 4] = ["global", "log", "providers.providersThrottleDuration", "core.defaultRuleSyntax"];
+const IRRELEVANT_TO_DOCKER: [&str; 9] = [
+    "endpoint",
+    "network",
+    "watch",
+    "swarmMode",
+    "refreshSeconds",
+    "swarmModeRefreshSeconds",
+    "httpClientTimeout",
+    "tls",
+    "useBindPortIP",
+];
+/// Sections that are reported as a whole.
+const REPLACED: [(&str, &str); 6] = [
+    ("api", "the dashboard; use `remuda routes` or the web UI"),
+    ("accessLog", "the access log has one format; read it with `remuda logs remuda-ingress`"),
+    ("metrics", "each agent serves the metrics of its proxy"),
+    ("tracing", "the proxy does not trace requests"),
+    ("ping", "use `remuda ingress status`"),
+    ("experimental", "routers that use a plugin are disabled"),
+];
+
+/// Replaces the entry points and definitions in `settings`, and those other settings that the files have. Returns what
+/// could not be imported, one line each.
+pub fn apply(paths: &[PathBuf], settings: &mut IngressSettings) -> Result<Vec<String>, Failure> {
+    let mut notes = Vec::new();
+    let (installation, mut options, dynamic) = Installation::read(paths, &mut notes)?;
+    convert(&installation, &mut options, dynamic, settings, &mut notes).map_err(|error| {
+        Failure::new(format!("cannot import Traefik's configuration: {error}")).advice("nothing was changed")
+    })?;
+    for (section, reason) in REPLACED {
+        if options.discard(section) {
+            notes.push(format!("{section}: {reason}"));
+        }
+    }
+    for section in IRRELEVANT {
+        options.discard(section);
+    }
+    let keys: BTreeSet<&str> = options.keys().map(|key| key.split('[').next().unwrap_or(key)).collect();
+    notes.extend(keys.into_iter().map(|key| format!("{key}: the ingress has no such setting")));
+    Ok(notes)
+}
+
+fn convert(
+    installation: &Installation,
+    options: &mut Tree,
+    dynamic: Vec<Tree>,
+    settings: &mut IngressSettings,
+    notes: &mut Vec<String>,
+) -> Result<(), String> {
+    (settings.default_tls, settings.require_resolver) = (false, true);
+    let mut used_resolvers = entry_points::convert(installation, options, settings, notes)?;
+    settings.skip_backend_verification = options.flag("serversTransport.insecureSkipVerify")?.unwrap_or(false);
+    let authorities = options.list("serversTransport.rootCAs");
+    used_resolvers.extend(definitions::convert(installation, dynamic, &authorities, settings, notes));
+    resolvers::convert(installation, options, &used_resolvers, settings, notes)?;
+    for provider in ["providers.docker", "providers.swarm"] {
+        let is_named = options.take(provider).is_some();
+        let mut own = options.section(provider);
+        if (is_named || !own.is_empty()) && own.flag("exposedByDefault")? != Some(false) {
+            notes.push(format!("{provider}.exposedByDefault: only services with `traefik.enable=true` are routed"));
+        }
+        if own.discard("constraints") {
+            notes.push(format!("{provider}.constraints: all services with `traefik.enable=true` become public"));
+        }
+        if own.discard("defaultRule") {
+            notes.push(format!("{provider}.defaultRule: each router needs its own `rule`"));
+        }
+        for key in IRRELEVANT_TO_DOCKER {
+            own.discard(key);
+        }
+        options.restore(provider, own);
+    }
+    Ok(())
+}
