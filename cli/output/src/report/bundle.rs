@@ -17,9 +17,9 @@ use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 
 const DIRECTORY: &str = "remuda-support";
-/// The routes below `/v1` that are collected.
-const ROUTES: &str = "version status servers environment hosts stacks services containers events volumes networks \
-    addresses policy quotas encryption ingress certificates ca resync drops doctor";
+/// The routes below `/v1` that are collected. `ingress` is first, because the messages of the others can quote its settings.
+const ROUTES: &str = "ingress version status servers environment hosts stacks services containers events volumes networks \
+    addresses policy quotas encryption certificates ca resync drops doctor";
 const README: &str =
     "Each JSON file is the response of the API route with its name. specs/ has the specs of the stacks.
 bundle.json lists what could not be collected. logs/, if present, has the newest log messages of the server and the
@@ -101,6 +101,9 @@ async fn responses(
         }
         match client.get::<Value>(&path).await {
             Ok(mut response) => {
+                if name == "ingress" {
+                    redactor.ingress(&mut response);
+                }
                 match name.starts_with("specs/") {
                     true => redactor.stack_spec(&mut response),
                     false => redactor.response("", &mut response),

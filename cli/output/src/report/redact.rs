@@ -54,6 +54,13 @@ impl Redactor {
         }
     }
 
+    /// The definitions that were imported from Traefik can hold what labels can.
+    pub fn ingress(&mut self, status: &mut Value) {
+        if let Some(definitions) = status.pointer_mut("/settings/definitions") {
+            self.field("definitions", definitions);
+        }
+    }
+
     fn field(&mut self, path: &str, value: &mut Value) {
         match value {
             _ if PUBLIC_FIELDS.split_whitespace().any(|public| public == path) => {}
@@ -169,5 +176,15 @@ mod status_ui {
             redactor.response("", &mut response);
             assert!(!response.to_string().contains("PLANTED") && response.to_string().contains(kept), "{response}");
         }
+    }
+
+    #[test]
+    fn imported_definitions_are_removed_from_the_ingress_and_its_messages() {
+        let definitions = json!({"http.middlewares.a.headers.customRequestHeaders.X-Id": "PLANTED-1"});
+        let mut status = json!({"settings": {"definitions": definitions}, "warnings": ["`PLANTED-1` is not valid"]});
+        let mut redactor = Redactor::default();
+        redactor.ingress(&mut status);
+        redactor.response("", &mut status);
+        assert!(!status.to_string().contains("PLANTED") && status.to_string().contains("X-Id"), "{status}");
     }
 }
