@@ -27,6 +27,7 @@ pub fn unexplained(
         return Default::default();
     }
     theirs.retain(|line| line != "access-control-max-age: 0");
+    ours.retain(|line| request.method != "OPTIONS" || !line.starts_with("access-control-expose-headers"));
     let mut accept = |is_known: bool, their_start: &str, our_start: &str| {
         let position = |lines: &[String], start| lines.iter().position(|line| line.starts_with(start));
         if let (true, Some(a), Some(b)) = (is_known, position(&theirs, their_start), position(&ours, our_start)) {
