@@ -13,7 +13,7 @@ use crate::certificates::Coverage;
 use crate::index::{self, Index, Key, Topic};
 use crate::table::{SETTINGS_ID, ServiceRoutes, Table};
 use crate::traefik::{self, Definitions};
-use crate::{conflicts, entry_points, native, rancher};
+use crate::{conflicts, entry_points, native, rancher, streams};
 
 /// Keeps the last table, with the indexes that lead to the next one.
 #[derive(Default)]
@@ -61,6 +61,7 @@ impl Cache {
         let mut stale = compiler.follow(state);
         stale.extend(is_reset.then_some(SETTINGS_ID));
         if !stale.is_empty() {
+            stale.extend(compiler.users.get(Topic::AllRoutes.key()));
             let compiled = compiler.compile(state, stale);
             compiler.install(compiled);
         }
@@ -116,6 +117,10 @@ impl Compiler {
                 native::compile(service, &self.settings, &coverage, &mut routes.entries, &mut needs);
                 rancher::compile(state, service, &mut routes, &mut needs);
                 definitions.compile(service, &mut routes, &mut needs);
+                for entry in routes.entries.iter_mut().filter(|_| service.confined_to.is_some()) {
+                    entry.is_confined_stream = entry.route.entry_points.iter().any(|point| point.protocol.is_stream());
+                    needs.extend(entry.is_confined_stream.then(|| Topic::AllRoutes.key()));
+                }
                 self.compiled_count += 1;
             } else if id == SETTINGS_ID {
                 let owner = traefik::settings_owner();
@@ -145,7 +150,10 @@ impl Compiler {
 
     /// Resolves the conflicts among `compiled`, and replaces those services of the table that differ.
     fn install(&mut self, mut compiled: BTreeMap<u32, ServiceRoutes>) {
-        let entries = compiled.values_mut().flat_map(|routes| std::mem::take(&mut routes.entries)).collect();
+        let mut entries: Vec<_> =
+            compiled.values_mut().flat_map(|routes| std::mem::take(&mut routes.entries)).collect();
+        let others = self.table.entries().filter(|entry| !compiled.contains_key(&entry.service_id));
+        streams::confine(&mut entries, others, &self.settings);
         for entry in conflicts::resolve(entries) {
             compiled.entry(entry.service_id).or_default().entries.push(entry);
         }

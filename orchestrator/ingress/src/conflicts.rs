@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use remuda_routes::part::Targets;
-use remuda_routes::{Claim, EntryPoint, Middleware};
+use remuda_routes::{Claim, EntryPoint, Middleware, Protocol};
 
 use crate::entry::{Entry, Source, Standing};
 use crate::table::SETTINGS_ID;
@@ -18,7 +18,8 @@ pub(crate) fn resolve(entries: Vec<Entry>) -> Vec<Entry> {
         let claims = entry.route.rule.claims();
         let on = |point: &EntryPoint| claims.iter().map(|claim| (*point, claim.clone())).collect::<Vec<_>>();
         let keys: Vec<(EntryPoint, Claim)> = entry.route.entry_points.iter().flat_map(on).collect();
-        let mut rivals = keys.iter().flat_map(|key| holders.get(key).into_iter().flatten().map(move |at| (key, *at)));
+        let mut rivals =
+            keys.iter().flat_map(|key| holders.get(&contested(key)).into_iter().flatten().map(move |at| (key, *at)));
         if let Some((_, at)) = rivals.clone().find(|(_, at)| can_merge(&resolved[*at], &entry)) {
             let services = &mut resolved[at].targets.services;
             entry.targets.services.retain(|target| !services.contains(target));
@@ -27,12 +28,19 @@ pub(crate) fn resolve(entries: Vec<Entry>) -> Vec<Entry> {
         }
         match rivals.find(|(_, at)| collides(&resolved[*at], &entry)) {
             Some((key, at)) => entry.standing = conflict(key, &resolved[at]),
-            None => keys.into_iter().for_each(|key| holders.entry(key).or_default().push(resolved.len())),
+            None => keys.iter().for_each(|key| holders.entry(contested(key)).or_default().push(resolved.len())),
         }
         resolved.push(entry);
     }
     resolved.chunk_by_mut(|a, b| a.service_id == b.service_id).for_each(close_bypasses);
     resolved
+}
+
+/// All routes with TLS on one port compete for the same handshakes.
+fn contested((point, claim): &(EntryPoint, Claim)) -> (EntryPoint, Claim) {
+    let is_tls_stream = matches!(point.protocol, Protocol::Sni | Protocol::Tls);
+    let protocol = if is_tls_stream { Protocol::Https } else { point.protocol };
+    (EntryPoint { port: point.port, protocol }, claim.clone())
 }
 
 /// A protected route that the proxy does not have cannot block its requests, so the service's other routes must not
@@ -65,11 +73,12 @@ fn collides(first: &Entry, second: &Entry) -> bool {
         // Traefik's own rules decide between the routers of a stack.
         let are_routers = first.source == Source::Traefik && second.source == Source::Traefik;
         let are_ranked = first.source == Source::Rancher && first.route.priority != second.route.priority;
-        return !are_routers && !are_ranked;
+        let share_point = first.route.entry_points.iter().any(|point| second.route.entry_points.contains(point));
+        return share_point && !are_routers && !are_ranked;
     }
     // Many stacks bring the same catch-all redirect to HTTPS.
     let only_redirects = |entry: &Entry| {
-        let is_plain = entry.route.entry_points.iter().all(|point| point.protocol == remuda_routes::Protocol::Http);
+        let is_plain = entry.route.entry_points.iter().all(|point| point.protocol == Protocol::Http);
         let is_to_https =
             matches!(&entry.route.middlewares[..], [Middleware::RedirectScheme { scheme, .. }] if scheme == "https");
         is_plain && is_to_https

@@ -38,6 +38,8 @@ pub struct Entry {
     pub(crate) requires_tls: bool,
     /// It is a Traefik router that gets only plain HTTP, because neither it nor the settings choose an entry point.
     pub(crate) is_plain_by_default: bool,
+    /// It forwards whole connections, and a limited key has deployed its service.
+    pub(crate) is_confined_stream: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +91,7 @@ impl Entry {
             has_unknown_guard: false,
             requires_tls: false,
             is_plain_by_default: false,
+            is_confined_stream: false,
         }
     }
 

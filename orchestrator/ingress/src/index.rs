@@ -17,6 +17,8 @@ pub(crate) enum Topic<'a> {
     Address(&'a str),
     /// The input of a selector.
     AllServices,
+    /// The routes of all services, whatever changes them.
+    AllRoutes,
     Certificate(&'a str),
     /// A DNS name in a certificate.
     Host(&'a str),

@@ -25,6 +25,7 @@ mod rancher;
 pub mod renewal;
 pub mod service;
 mod settings;
+mod streams;
 mod table;
 pub mod trace;
 mod traefik;

@@ -33,7 +33,7 @@ struct Claim {
     rank: (bool, usize, u32),
 }
 
-enum Hosts {
+pub(crate) enum Hosts {
     /// A name or a wildcard, in lower case.
     Name(String),
     Expression(Matcher),
@@ -41,7 +41,7 @@ enum Hosts {
 }
 
 /// Covers every host that `rule` can match.
-fn hosts(rule: &Rule) -> Vec<Hosts> {
+pub(crate) fn hosts(rule: &Rule) -> Vec<Hosts> {
     match rule {
         Rule::Host(name) => vec![Hosts::Name(name.to_ascii_lowercase())],
         Rule::HostRegex(_) => {
@@ -63,7 +63,7 @@ fn hosts(rule: &Rule) -> Vec<Hosts> {
     }
 }
 
-fn matches(matcher: &Matcher, host: &str) -> bool {
+pub(crate) fn matches(matcher: &Matcher, host: &str) -> bool {
     let request = Request::bare(EntryPoint::HTTP, host, std::net::Ipv4Addr::UNSPECIFIED.into());
     matcher.find_decoded(&request, b"/").is_some()
 }

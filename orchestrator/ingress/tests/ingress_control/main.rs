@@ -3,6 +3,7 @@
 #[path = "."]
 mod ingress_control {
     mod acme_settings;
+    mod boundaries;
     mod certificates;
     mod changes;
     mod differential;

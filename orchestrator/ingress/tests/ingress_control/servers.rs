@@ -22,22 +22,22 @@ fn guarded(address: &str, more: &[&str]) -> String {
 }
 
 impl Fleet {
-    fn delivered(&self) -> Part {
+    pub fn delivered(&self) -> Part {
         merged(&Encoder::default().bundle(&self.state, &self.cache, &Inverter))
     }
 
     /// What the first middleware of the route for `a.test` calls.
-    fn helper(&self) -> Result<Targets, String> {
+    pub fn helper(&self) -> Result<Targets, String> {
         let (status, part) = (self.route("http://a.test/"), self.delivered());
         let route = part.routes.iter().find(|route| route.name == status.name).unwrap();
         status.error.map_or_else(|| Ok(part.upstreams[route.middlewares[0].upstream().unwrap()].clone()), Err)
     }
 
-    fn helper_path(&self) -> Result<String, String> {
+    pub fn helper_path(&self) -> Result<String, String> {
         self.helper().map(|targets| self.state.services[&targets.services[0].service_id].path())
     }
 
-    fn confine(&mut self, stack: &str) {
+    pub fn confine(&mut self, stack: &str) {
         self.edit(stack, |service| service.confined_to = Some([stack.to_owned()].into()));
     }
 

@@ -1,0 +1,66 @@
+//! What the routes of one stack cannot take from other stacks, or from the imported configuration.
+
+use remuda_api::ingress::IngressSettings;
+use remuda_ingress::Table;
+
+use super::support::{Fleet, stack};
+
+fn stream(host: &str, entry_point: &str, option: &str) -> String {
+    let labels = [format!("rule=HostSNI(`{host}`)"), format!("entrypoints={entry_point}"), option.to_owned()];
+    stack(&labels.map(|label| format!("traefik.tcp.routers.t.{label}")).each_ref().map(String::as_str))
+}
+
+fn site(rule: &str, entry_point: &str) -> String {
+    stack(&[&format!("routers.r.rule={rule}"), &format!("routers.r.entrypoints={entry_point}")])
+}
+
+impl Fleet {
+    fn has_installed(&self, stack: &str) -> bool {
+        assert_eq!(*self.table(), Table::compile(&self.state));
+        self.table().entries().any(|entry| entry.stack == stack && entry.is_installed())
+    }
+}
+
+#[test]
+fn a_confined_stream_route_loses_against_a_newer_route_of_another_stack() {
+    for option in ["tls.passthrough=true", "tls=true", "tls.unknown=true"] {
+        for (rule, is_kept) in [
+            ("Host(`www.bank.test`)", false),
+            ("Host(`www.bank.test`) && PathPrefix(`/pay`)", false),
+            ("HostRegexp(`^.+[.]bank[.]test$`)", false),
+            ("Host(`other.test`)", true),
+            ("PathPrefix(`/`)", true),
+        ] {
+            let mut fleet = Fleet::on();
+            fleet.deploy("shop", &stream("www.bank.test", "websecure", option)).unwrap();
+            fleet.confine("shop");
+            fleet.deploy("bank", &site(rule, "websecure")).unwrap();
+            assert_eq!((fleet.has_installed("shop"), fleet.has_installed("bank")), (is_kept, true), "{rule} {option}");
+            fleet.deploy("bank", &site("Host(`moved.test`)", "websecure")).unwrap();
+            assert!(fleet.has_installed("shop"), "{rule} {option}");
+        }
+    }
+}
+
+#[test]
+fn a_confined_stream_route_without_a_name_needs_a_port_of_its_own() {
+    for (entry_point, option) in [("websecure", "tls=true"), ("websecure", "priority=1"), ("db", "priority=1")] {
+        let mut fleet = Fleet::off();
+        fleet.enable(IngressSettings { entry_points: [("db".into(), "5432".into())].into(), ..Default::default() });
+        fleet.deploy("shop", &stream("*", entry_point, option)).unwrap();
+        assert!(fleet.has_installed("shop"));
+        fleet.confine("shop");
+        assert_eq!(fleet.has_installed("shop"), entry_point == "db");
+        fleet.deploy("bank", &site("Host(`bank.test`)", entry_point)).unwrap();
+        assert!(!fleet.has_installed("shop") && fleet.has_installed("bank"));
+    }
+}
+
+#[test]
+fn a_stream_route_conflicts_with_the_https_route_of_another_stack() {
+    for option in ["tls.passthrough=true", "tls=true"] {
+        let mut fleet = Fleet::on();
+        fleet.deploy("bank", &site("Host(`bank.test`)", "websecure")).unwrap();
+        assert!(fleet.deploy("shop", &stream("bank.test", "websecure", option)).unwrap_err().contains("conflict"));
+    }
+}
