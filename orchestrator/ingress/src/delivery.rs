@@ -167,7 +167,7 @@ fn settings(state: &State, table: &Table) -> Settings {
     let has_names = table.services.values().any(|service| service.has_restricted_names);
     Settings {
         listeners: table.ports(settings).into_iter().map(|port| (port, SocketAddr::new(any, port))).collect(),
-        forbidden_ranges: if has_names { crate::settings::fleet_ranges(state) } else { Vec::new() },
+        forbidden_ranges: if has_names { crate::settings::forbidden_ranges(state) } else { Vec::new() },
         ..crate::settings::for_proxy(settings)
     }
 }

@@ -14,6 +14,8 @@ use crate::{entry, entry_points, traefik};
 const DRAIN_MAX_MS: u64 = 23 * 3_600_000;
 /// The settings are one record, which every change of an ACME order writes again.
 const DEFINITIONS_MAX_BYTES: usize = 256 << 10;
+/// RFC 1918, RFC 6598 and RFC 4193. They contain Docker's bridges and the machines of the local network.
+const PRIVATE_RANGES: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
 
 /// The proxy's settings, without those that depend on routes and hosts.
 pub(crate) fn for_proxy(settings: &IngressSettings) -> Settings {
@@ -32,8 +34,9 @@ pub(crate) fn for_proxy(settings: &IngressSettings) -> Settings {
     }
 }
 
-/// The addresses of containers, VIPs, hosts and servers. Only a stack with host access may reach them by a DNS name.
-pub(crate) fn fleet_ranges(state: &State) -> Vec<IpNetwork> {
+/// Private addresses, and those of containers, VIPs, hosts and servers. Only a stack with host access may reach them by a
+/// DNS name.
+pub(crate) fn forbidden_ranges(state: &State) -> Vec<IpNetwork> {
     let fleet = &state.fleet;
     let pools = fleet.overlay_pools.iter().chain(&fleet.vip_pools).copied().map(IpNetwork::V4);
     let hosts = state.nodes.values().flat_map(|node| {
@@ -44,6 +47,7 @@ pub(crate) fn fleet_ranges(state: &State) -> Vec<IpNetwork> {
     let addresses = hosts.filter_map(|text| text.parse::<IpAddr>().ok()).chain(servers);
     let addresses = addresses.chain(fleet.external_ips.iter().copied()).map(IpNetwork::from);
     let mut ranges: Vec<IpNetwork> = pools.chain(fleet.prefix6.map(IpNetwork::V6)).chain(addresses).collect();
+    ranges.extend(PRIVATE_RANGES.iter().filter_map(|text| entry::range(text).ok()));
     ranges.sort();
     ranges.dedup();
     ranges

@@ -2,7 +2,7 @@
 //!
 //! The proxy can reach every routed service, so a URL must not lead where its author may not go. The name of a service
 //! follows the ownership rules. An IP address needs host access. Without host access, the proxy drops the addresses of
-//! any other name that are local or belong to the fleet.
+//! any other name that are local, are private or belong to the fleet.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -114,7 +114,8 @@ fn an_address_needs_host_access_and_a_name_cannot_lead_into_the_fleet_without_it
         (BackendProtocol::Https, 443, false)
     );
     let ranges = fleet.delivered().settings.unwrap().forbidden_ranges;
-    assert_eq!(ranges, ["10.43.0.0/16".parse().unwrap(), "192.0.2.1/32".parse().unwrap()]);
+    let expected = "10.0.0.0/8 10.43.0.0/16 100.64.0.0/10 172.16.0.0/12 192.0.2.1/32 192.168.0.0/16 fc00::/7";
+    assert_eq!(ranges.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "), expected);
 }
 
 #[test]
