@@ -15,6 +15,7 @@ use crate::table::{Borrowed, SETTINGS_ID, Table};
 
 const ANY_HOST: Target = Target::Environment("a route without a fixed host name on the ingress's HTTP or HTTPS port");
 const IMPORTED_SERVICE: Target = Target::Environment("a service of the imported Traefik configuration");
+const IMPORTED_HEADERS: Target = Target::Environment("an imported Traefik middleware that sets request headers");
 /// An expression that matches this name is a fallback for all names, and owns none.
 const UNUSED_HOST: &str = "unused.invalid";
 
@@ -97,7 +98,11 @@ fn domains(entry: &Entry) -> Vec<Claim> {
 }
 
 fn borrowed(one: &Borrowed) -> Target {
-    if one.stack == STACK { IMPORTED_SERVICE } else { Target::owned(one.kind, &one.name, &one.stack) }
+    match (one.stack == STACK, one.kind) {
+        (true, Kind::Middleware) => IMPORTED_HEADERS,
+        (true, _) => IMPORTED_SERVICE,
+        (false, kind) => Target::owned(kind, &one.name, &one.stack),
+    }
 }
 
 impl Claims {

@@ -10,6 +10,7 @@ mod labels;
 mod lookup;
 mod middleware;
 mod router;
+mod secrets;
 mod service;
 
 use std::collections::BTreeMap;

@@ -6,10 +6,10 @@ use remuda_routes::{
 };
 
 use super::address::{self, Url};
-use super::headers;
 use super::labels::Options;
 use super::lookup::{self, Found, Lookup, Scope};
 use super::service::{self, Backends};
+use super::{headers, secrets};
 use crate::entry;
 use crate::index::Kind;
 
@@ -33,34 +33,58 @@ pub(super) fn expand<'a>(
     names: &[&'a str],
     helpers: &mut Vec<Targets>,
 ) -> Result<Vec<Middleware>, String> {
-    let mut open: Vec<(Scope, &str)> = names.iter().rev().map(|name| (scope, *name)).collect();
+    // The flag says that a stack chose the middleware, and not the settings.
+    let is_chosen = scope.service().is_some();
+    let mut open: Vec<(Scope, &str, bool)> = names.iter().rev().map(|name| (scope, *name, is_chosen)).collect();
     let mut steps = Vec::new();
     for _ in 0..=EXPANSIONS_MAX {
-        let Some((scope, name)) = open.pop() else { return Ok(steps) };
-        match resolve(lookup, scope, kind, name, helpers).map_err(|error| format!("middleware {name:?}: {error}"))? {
-            Definition::Steps(more) => steps.extend(more),
-            Definition::Chain(scope, members) => open.extend(members.into_iter().rev().map(|name| (scope, name))),
+        let Some((scope, name, is_chosen)) = open.pop() else { return Ok(steps) };
+        let named = |error: String| format!("middleware {name:?}: {error}");
+        let (author, definition) = resolve(lookup, scope, kind, name, helpers).map_err(named)?;
+        let is_chosen = is_chosen && !(matches!(author, Scope::File) && secrets::is_default(lookup.settings(), name));
+        match definition {
+            Definition::Steps(more) => {
+                if is_chosen && (scope.service().is_none() || author.service().is_none()) {
+                    secrets::check_headers(lookup, name, &more).map_err(named)?;
+                }
+                steps.extend(more);
+            }
+            Definition::Chain(scope, members) => {
+                open.extend(members.into_iter().rev().map(|name| (scope, name, is_chosen)));
+            }
         }
     }
     Err(format!("it has more than {EXPANSIONS_MAX} middlewares, or a chain that contains itself"))
 }
 
+/// Returns the definition with its author.
 fn resolve<'a>(
     lookup: &mut Lookup<'_, 'a>,
     scope: Scope<'a>,
     kind: Kind,
     reference: &str,
     helpers: &mut Vec<Targets>,
-) -> Result<Definition<'a>, String> {
+) -> Result<(Scope<'a>, Definition<'a>), String> {
     let mut found = lookup.find(scope, kind, reference).into_iter();
-    let Some(Found { scope: author, options: mut all }) = found.next() else {
+    let Some(Found { scope: author, options: all }) = found.next() else {
         let is_built_in = kind == Kind::Middleware && reference.split('@').next() == Some(HTTPS_REDIRECT);
         let redirect = is_built_in.then(|| Definition::Steps(vec![entry::https_redirect(lookup.settings())]));
-        return redirect.ok_or_else(|| lookup::missing(scope, reference));
+        return redirect.map(|redirect| (scope, redirect)).ok_or_else(|| lookup::missing(scope, reference));
     };
     if let Some(second) = found.find(|other| other.options != all) {
         return Err(format!("{} and {} define it differently", author.path(), second.scope.path()));
     }
+    convert(lookup, scope, kind, Found { scope: author, options: all }, helpers).map(|definition| (author, definition))
+}
+
+fn convert<'a>(
+    lookup: &mut Lookup<'_, 'a>,
+    scope: Scope<'a>,
+    kind: Kind,
+    found: Found<'a>,
+    helpers: &mut Vec<Targets>,
+) -> Result<Definition<'a>, String> {
+    let Found { scope: author, options: mut all } = found;
     let type_name = all.first_key().and_then(|key| key.split('.').next()).unwrap_or_default().to_owned();
     let is_on = all.flag(&type_name)? != Some(false);
     let mut options = all.section(&format!("{type_name}."));

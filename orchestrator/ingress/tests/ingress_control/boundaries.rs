@@ -64,3 +64,39 @@ fn a_stream_route_conflicts_with_the_https_route_of_another_stack() {
         assert!(fleet.deploy("shop", &stream("bank.test", "websecure", option)).unwrap_err().contains("conflict"));
     }
 }
+
+fn importing(pairs: &[(&str, &str)]) -> IngressSettings {
+    let definitions = pairs.iter().map(|(key, value)| (format!("http.{key}"), (*value).to_owned())).collect();
+    IngressSettings { definitions, ..Default::default() }
+}
+
+#[test]
+fn a_confined_service_gets_imported_request_headers_only_as_defaults() {
+    let settings = importing(&[
+        ("middlewares.token.headers.customRequestHeaders.Authorization", "Bearer abc"),
+        ("middlewares.kept@docker.headers.customRequestHeaders.X-Forwarded-Token", "abc"),
+        ("middlewares.all.chain.middlewares", "token"),
+        ("middlewares.proto.headers.customRequestHeaders.X-Forwarded-Proto", "https"),
+        ("middlewares.proto.headers.customRequestHeaders.Cookie", ""),
+    ]);
+    for (name, default, is_served) in [
+        ("token@file", None, false),
+        ("kept", None, false),
+        ("all@file", None, false),
+        ("own", None, false),
+        ("own", Some("proto@file"), false),
+        ("proto@file", None, true),
+        ("proto@file", Some("token@file"), true),
+        ("all@file", Some("all@file"), true),
+    ] {
+        let mut fleet = Fleet::off();
+        let default_middlewares = default.into_iter().map(str::to_owned).collect();
+        fleet.enable(IngressSettings { default_middlewares, ..settings.clone() });
+        let used = format!("routers.r.middlewares={name}");
+        let labels = ["routers.r.rule=Host(`a.test`)", &used, "middlewares.own.chain.middlewares=all@file"];
+        fleet.deploy("s", &stack(&labels)).unwrap();
+        assert_eq!(fleet.route("http://a.test/").error, None, "{name}");
+        fleet.confine("s");
+        assert_eq!(fleet.route("http://a.test/").error.is_none(), is_served, "{name} {default:?}");
+    }
+}

@@ -325,13 +325,15 @@ async fn selectors_and_traefik_names_do_not_reach_across_to_a_stack_that_is_depl
 #[tokio::test]
 async fn addresses_domains_and_imported_services_need_more_than_a_limited_key() {
     let (fleet, shop) = start().await;
-    let definitions = json!({"http.services.nas.loadBalancer.servers[0].url": "http://192.0.2.9"});
+    let definitions = json!({"http.services.nas.loadBalancer.servers[0].url": "http://192.0.2.9",
+        "http.middlewares.token.headers.customRequestHeaders.X-Token": "abc"});
     let settings = json!({"settings": {"require_resolver": true, "definitions": definitions}});
     ok(&fleet.api, "PUT", "/v1/ingress", settings).await;
     let own = [("routers.r.rule", "Host(`shop.test`)"), ("routers.r.tls.certresolver", "le")];
     for (labels, reason) in [
         (&[("routers.r.middlewares", "m"), (AUTH_ADDRESS, "http://192.0.2.1:8443/")][..], "no host access"),
         (&[("routers.r.service", "nas@file")], "imported Traefik configuration"),
+        (&[("routers.r.middlewares", "token@file")], "sets request headers"),
         (&[("routers.r.tls.domains[0].main", "*.branch.test")], "belongs to stack `bank`"),
     ] {
         let spec = only(traefik(&[&own[..], labels].concat()));
