@@ -127,7 +127,7 @@ impl Claims {
         // A definition decides what another stack's router does. A new one is confined, so no such router finds it.
         for (id, routes) in &self.table.services {
             let remains = |one| table.services.get(id).is_some_and(|next| next.borrowed.contains(one));
-            let definitions = routes.borrowed.iter().filter(|one| one.stack == stack && one.kind != Kind::Service);
+            let definitions = routes.borrowed.iter().filter(|one| one.stack == stack && one.is_definition);
             found.extend(definitions.filter(|one| remains(*one)).map(|one| Reference {
                 service: one.service.clone(),
                 target: Target::owned(one.kind, &one.name, &routes.stack),

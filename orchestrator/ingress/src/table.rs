@@ -45,6 +45,8 @@ pub(crate) struct Borrowed {
     pub name: String,
     pub stack: String,
     pub service: String,
+    /// It is a Traefik definition, and not a service that a URL names.
+    pub is_definition: bool,
 }
 
 impl ServiceRoutes {

@@ -22,7 +22,7 @@ use remuda_routes::Rule;
 
 use self::labels::Labels;
 pub(crate) use self::lookup::Definitions;
-use self::lookup::{Lookup, Scope};
+use self::lookup::{Lookup, Rights, Scope};
 use self::router::Router;
 use crate::entry::{Entry, Source};
 use crate::index::{Key, Kind, Topic};
@@ -83,7 +83,9 @@ fn report_unusable<'a>(lookup: &mut Lookup<'_, 'a>, labels: &Labels<'a>) {
         for (name, _) in labels.all(kind) {
             let error = if matches!(kind, Kind::Service | Kind::TcpService) {
                 let found = lookup.find(Scope::File, kind, name);
-                service::Backends::of(lookup, kind, name, found).err().map(|error| format!("service {name:?}: {error}"))
+                service::Backends::of(lookup, kind, Rights::PUBLISH, name, found)
+                    .err()
+                    .map(|error| format!("service {name:?}: {error}"))
             } else {
                 middleware::expand(lookup, Scope::File, kind, &[name], &mut Vec::new()).err()
             };

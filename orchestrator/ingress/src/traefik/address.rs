@@ -7,12 +7,11 @@
 use std::net::{IpAddr, SocketAddr};
 
 use http::Uri;
-use remuda_decide::ownership::Kind;
 use remuda_decide::state::Service;
 use remuda_routes::part::Targets;
 use remuda_routes::{Backend, BackendProtocol, NamedBackend};
 
-use super::lookup::{Lookup, Scope};
+use super::lookup::{Lookup, Rights, Scope};
 use crate::entry;
 use crate::index::Topic;
 
@@ -82,6 +81,7 @@ pub(super) fn names(service: &Service) -> impl Iterator<Item = String> {
 pub(super) fn add<'a>(
     lookup: &mut Lookup<'_, 'a>,
     scope: Scope<'a>,
+    rights: Rights,
     url: &Url,
     weight: Option<u32>,
     targets: &mut Targets,
@@ -100,7 +100,7 @@ pub(super) fn add<'a>(
         targets.addresses.push(Backend { address: SocketAddr::new(ip, *port), weight: weight.unwrap_or(1) });
         return Ok(());
     }
-    let services = services(lookup, scope, host)?;
+    let services = services(lookup, scope, rights, host)?;
     if services.is_empty() {
         let (name, weight) = (host.clone(), weight.unwrap_or(1));
         targets.names.push(NamedBackend { name, port: *port, weight, is_unrestricted: has_host_access });
@@ -114,7 +114,12 @@ pub(super) fn add<'a>(
 }
 
 /// Empty for a name outside the fleet.
-fn services<'a>(lookup: &mut Lookup<'_, 'a>, scope: Scope<'a>, host: &str) -> Result<Vec<&'a Service>, String> {
+fn services<'a>(
+    lookup: &mut Lookup<'_, 'a>,
+    scope: Scope<'a>,
+    rights: Rights,
+    host: &str,
+) -> Result<Vec<&'a Service>, String> {
     let name = host.strip_prefix("tasks.").unwrap_or(host);
     let all = lookup.indexed(&Topic::Address(name));
     let is_own = |service: &&Service| scope.service().is_some_and(|user| user.stack == service.stack);
@@ -126,7 +131,7 @@ fn services<'a>(lookup: &mut Lookup<'_, 'a>, scope: Scope<'a>, host: &str) -> Re
         (true, false) => (full, false),
         (true, true) => (bare, true),
     };
-    found.retain(|holder| lookup.borrow(scope, Kind::Service, &holder.name, holder, is_bare));
+    found.retain(|holder| lookup.borrow(scope, rights, &holder.name, holder, is_bare));
     let Some(first) = found.first() else {
         let is_outside = is_bare && host.contains('.');
         let error =

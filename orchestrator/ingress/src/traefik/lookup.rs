@@ -49,6 +49,26 @@ pub(super) struct Found<'a> {
     pub options: Options<'a>,
 }
 
+/// The kinds of share that a reference across stacks needs.
+#[derive(Clone, Copy)]
+pub(super) struct Rights {
+    /// From the holder, for a confined user.
+    to_use: ownership::Kind,
+    /// From the user, for a confined holder that a bare name finds.
+    to_provide: ownership::Kind,
+}
+
+impl Rights {
+    /// For a server that a middleware calls.
+    pub const CALL: Rights = Rights::same(ownership::Kind::Service);
+    /// For a server that a router publishes, past the network policy of its stack.
+    pub const PUBLISH: Rights = Rights { to_use: ownership::Kind::TraefikService, ..Rights::CALL };
+
+    const fn same(kind: ownership::Kind) -> Rights {
+        Rights { to_use: kind, to_provide: kind }
+    }
+}
+
 impl<'a> Scope<'a> {
     pub fn service(self) -> Option<&'a Service> {
         if let Scope::Stack(service) = self { Some(service) } else { None }
@@ -123,7 +143,7 @@ impl<'a> Lookup<'_, 'a> {
                 if user.confined_to.is_some() {
                     return Vec::new();
                 }
-                self.record(user, owned, reference, STACK, "");
+                self.record(user, Rights::same(owned), reference, STACK, "");
             }
             return found.map(|options| Found { scope: Scope::File, options }).into_iter().collect();
         }
@@ -138,7 +158,7 @@ impl<'a> Lookup<'_, 'a> {
                 break;
             }
         }
-        found.retain(|(definer, _)| self.borrow(scope, owned, name, definer, true));
+        found.retain(|(definer, _)| self.borrow(scope, Rights::same(owned), name, definer, true));
         if found.is_empty() && !is_service {
             // The import keeps the middlewares in the labels of Traefik's own service.
             let kept = self.imported(kind, &format!("{name}@docker"));
@@ -151,7 +171,7 @@ impl<'a> Lookup<'_, 'a> {
     ///
     /// `is_bare` means that the reference does not name the stack. Any stack could then take it over, so a holder that a
     /// limited key has deployed also needs the consent of the user's stack.
-    pub fn borrow(&mut self, scope: Scope, kind: ownership::Kind, name: &str, holder: &Service, is_bare: bool) -> bool {
+    pub fn borrow(&mut self, scope: Scope, rights: Rights, name: &str, holder: &Service, is_bare: bool) -> bool {
         let Some(user) = scope.service() else { return !is_bare || holder.confined_to.is_none() };
         if user.stack == holder.stack {
             return true;
@@ -161,18 +181,25 @@ impl<'a> Lookup<'_, 'a> {
             self.needs.push(Topic::AllServices.key());
         }
         let state = self.state();
-        let is_allowed = may_reach(state, user, &holder.stack, kind, name)
-            && (!is_bare || may_reach(state, holder, &user.stack, kind, name));
+        let is_allowed = may_reach(state, user, &holder.stack, rights.to_use, name)
+            && (!is_bare || may_reach(state, holder, &user.stack, rights.to_provide, name));
         if is_allowed {
-            self.record(user, kind, name, &holder.stack, &holder.name);
+            self.record(user, rights, name, &holder.stack, &holder.name);
         }
         is_allowed
     }
 
     /// What a borrowed definition refers to is the business of the stack that defines it.
-    fn record(&mut self, user: &Service, kind: ownership::Kind, name: &str, stack: &str, service: &str) {
+    fn record(&mut self, user: &Service, rights: Rights, name: &str, stack: &str, service: &str) {
         if user.stack == self.owner.stack {
-            self.borrowed.push(Borrowed { kind, name: name.into(), stack: stack.into(), service: service.into() });
+            let (kind, is_definition) = (rights.to_use, rights.to_provide != ownership::Kind::Service);
+            self.borrowed.push(Borrowed {
+                kind,
+                name: name.into(),
+                stack: stack.into(),
+                service: service.into(),
+                is_definition,
+            });
         }
     }
 }

@@ -7,7 +7,7 @@ use remuda_routes::{
 
 use super::address::{self, Url};
 use super::labels::Options;
-use super::lookup::{self, Found, Lookup, Scope};
+use super::lookup::{self, Found, Lookup, Rights, Scope};
 use super::service::{self, Backends};
 use super::{headers, secrets};
 use crate::entry;
@@ -238,7 +238,7 @@ fn forward_auth<'a>(
 ) -> Result<Middleware, String> {
     let url = Url::parse(&required(options, "address")?)?;
     let mut targets = Targets { protocol: url.protocol, ..Targets::default() };
-    address::add(lookup, author, &url, None, &mut targets)?;
+    address::add(lookup, author, Rights::CALL, &url, None, &mut targets)?;
     let tls = BackendTls {
         server_name: Some(url.host.clone()),
         ca_pem: service::authorities(options.text("tls.ca").as_slice())?,
@@ -279,7 +279,7 @@ fn error_pages<'a>(
 ) -> Result<Middleware, String> {
     let reference = required(options, "service")?;
     let found = lookup.find(author, Kind::Service, &reference);
-    let Backends { targets, rewrite_host, .. } = Backends::of(lookup, Kind::Service, &reference, found)?;
+    let Backends { targets, rewrite_host, .. } = Backends::of(lookup, Kind::Service, Rights::CALL, &reference, found)?;
     let rewrite = |(range, status): (String, String)| -> Result<(StatusRange, u16), String> {
         Ok((StatusRange::parse(&range)?, status.parse().map_err(|_| format!("{status:?} is not a status"))?))
     };

@@ -4,7 +4,7 @@ use remuda_routes::traefik::{self, Syntax};
 use remuda_routes::{EntryPoint, Middleware, Protocol};
 
 use super::labels::{Labels, Options};
-use super::lookup::{Found, Lookup, Scope, without_provider};
+use super::lookup::{Found, Lookup, Rights, Scope, without_provider};
 use super::middleware;
 use super::service::Backends;
 use crate::entry::{self, Entry};
@@ -194,7 +194,7 @@ impl<'a> Router<'_, '_, 'a> {
         if found.is_empty() && implicit.contains(&without_provider(name).replace('_', "-")) {
             found.push(Found { scope: self.scope, options: Options::default() });
         }
-        let Backends { targets, sticky, rewrite_host } = Backends::of(self.lookup, kind, name, found)?;
+        let Backends { targets, sticky, rewrite_host } = Backends::of(self.lookup, kind, Rights::PUBLISH, name, found)?;
         (self.entry.targets, self.entry.route.sticky, self.entry.route.rewrite_host) = (targets, sticky, rewrite_host);
         Ok(())
     }

@@ -30,6 +30,7 @@ pub(super) fn check_headers(lookup: &mut Lookup, name: &str, steps: &[Middleware
         name: name.into(),
         stack: STACK.into(),
         service: String::new(),
+        is_definition: true,
     });
     match lookup.owner.confined_to {
         Some(_) => Err("a limited key cannot use an imported middleware that sets request headers".into()),

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::address::{self, Url};
 use super::labels::Options;
-use super::lookup::{Found, Lookup, without_provider};
+use super::lookup::{Found, Lookup, Rights, without_provider};
 use crate::entry;
 use crate::index::Kind;
 
@@ -25,6 +25,7 @@ impl Backends {
     pub fn of<'a>(
         lookup: &mut Lookup<'_, 'a>,
         kind: Kind,
+        rights: Rights,
         reference: &str,
         found: Vec<Found<'a>>,
     ) -> Result<Backends, String> {
@@ -35,7 +36,7 @@ impl Backends {
         }
         let mut backends = Backends::default();
         for definition in found {
-            backends.add(lookup, kind == Kind::TcpService, without_provider(reference), definition)?;
+            backends.add(lookup, kind == Kind::TcpService, rights, without_provider(reference), definition)?;
         }
         Ok(backends)
     }
@@ -44,6 +45,7 @@ impl Backends {
         &mut self,
         lookup: &mut Lookup<'_, 'a>,
         is_tcp: bool,
+        rights: Rights,
         name: &str,
         found: Found<'a>,
     ) -> Result<(), String> {
@@ -65,7 +67,7 @@ impl Backends {
             };
             if let Some(url) = url {
                 let url = Url::parse(&url)?;
-                address::add(lookup, scope, &url, weight, &mut self.targets)?;
+                address::add(lookup, scope, rights, &url, weight, &mut self.targets)?;
                 protocols.push(url.protocol);
             } else {
                 let service = scope.service().ok_or_else(|| format!("a server of {name:?} has no address"))?;

@@ -180,3 +180,16 @@ fn a_router_without_a_port_gets_the_one_that_the_image_exposes() {
         assert_eq!(fleet.targets("http://a.test/"), ["s/app:9091"]);
     }
 }
+
+#[test]
+fn a_limited_stack_publishes_another_service_only_with_a_traefik_share() {
+    for (kind, is_served) in [("service", false), ("traefik-service", true)] {
+        let mut fleet = Fleet::on();
+        fleet.deploy("bank", &stack(&[&format!("io.remuda.share.{kind}.app=s")])).unwrap();
+        let labels = ["routers.r.rule=Host(`a.test`)", "services.x.loadbalancer.server.url=http://app.bank:5432"];
+        fleet.deploy("s", &stack(&labels)).unwrap();
+        assert_eq!(fleet.targets("http://a.test/"), ["bank/app:5432"]);
+        fleet.confine("s");
+        assert_eq!(fleet.route("http://a.test/").error.is_none(), is_served, "{kind}");
+    }
+}

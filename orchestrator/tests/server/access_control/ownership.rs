@@ -134,7 +134,7 @@ fn shareable() -> Vec<(&'static str, Value)> {
         ("service.db", only(with(json!({"links": [{"name": "db", "stack": "BANK", "service": "db"}]})))),
         ("service.db", only(with(json!({"policy": {"egress": [{"service": "bank/db"}]}})))),
         ("service.db", only(traefik(&[own, ("routers.r.middlewares", "m"), (AUTH_ADDRESS, "http://db.bank:5432")]))),
-        ("service.db", only(traefik(&[own, ("services.s.loadbalancer.server.url", "http://db:5432")]))),
+        ("traefik-service.db", only(traefik(&[own, ("services.s.loadbalancer.server.url", "http://db:5432")]))),
         ("selector.pool", only(with(json!({"labels": {"pool": "bank"}})))),
         ("host.bank.test", route(json!({"hosts": ["Bank.test"], "path": "/login"}))),
         ("host.a.branch.test", route(json!({"hosts": ["a.branch.test"]}))),
