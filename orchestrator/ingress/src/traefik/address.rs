@@ -123,8 +123,15 @@ fn services<'a>(
     let name = host.strip_prefix("tasks.").unwrap_or(host);
     let all = lookup.indexed(&Topic::Address(name));
     let is_own = |service: &&Service| scope.service().is_some_and(|user| user.stack == service.stack);
-    let bare: Vec<&Service> = all.iter().copied().filter(|one| bare_names(one).any(|own| own == name)).collect();
-    let full: Vec<&Service> = all.iter().copied().filter(|one| full_names(one).any(|own| own == name)).collect();
+    // `STACK_SERVICE` and `STACK-SERVICE-1` can also be any other service's name, so a limited key could choose them.
+    let is_full = |one: &&Service| match one.confined_to.is_some() && !is_own(one) {
+        true => name.eq_ignore_ascii_case(&format!("{}.{}", one.name, one.stack)),
+        false => full_names(one).any(|own| own == name),
+    };
+    let is_named =
+        |one: &&Service| bare_names(one).any(|own| own == name) || (!is_full(one) && names(one).any(|own| own == name));
+    let bare: Vec<&Service> = all.iter().copied().filter(is_named).collect();
+    let full: Vec<&Service> = all.iter().copied().filter(is_full).collect();
     let own: Vec<&Service> = bare.iter().copied().filter(is_own).collect();
     let (mut found, is_bare) = match (own.is_empty(), full.is_empty()) {
         (false, _) => (own, true),

@@ -193,3 +193,19 @@ fn a_limited_stack_publishes_another_service_only_with_a_traefik_share() {
         assert_eq!(fleet.route("http://a.test/").error.is_none(), is_served, "{kind}");
     }
 }
+
+#[test]
+fn a_limited_key_cannot_take_over_a_name_that_looks_like_its_stack_and_service() {
+    for name in ["login_app", "login-app-1"] {
+        let mut fleet = Fleet::on();
+        fleet.deploy("sso", &AUTH_SERVER.replace("authelia", name)).unwrap();
+        fleet.deploy("s", &guarded(&format!("http://{name}"), &[])).unwrap();
+        fleet.deploy("login", AUTH_SERVER).unwrap();
+        fleet.confine("login");
+        assert_eq!(fleet.helper_path().as_deref(), Ok("sso/app"), "{name}");
+        fleet.deploy("sso", AUTH_SERVER).unwrap();
+        assert!(fleet.helper().is_err(), "{name}");
+        fleet.deploy("s", &guarded(&format!("http://{name}"), &["io.remuda.share.service.app=login"])).unwrap();
+        assert_eq!(fleet.helper_path().as_deref(), Ok("login/app"), "{name}");
+    }
+}
