@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use remuda_routes::part::Targets;
-use remuda_routes::{Claim, EntryPoint, Middleware, Protocol};
+use remuda_routes::{Claim, EntryPoint, Protocol};
 
 use crate::entry::{Entry, Source, Standing};
 use crate::table::SETTINGS_ID;
@@ -79,9 +79,7 @@ fn collides(first: &Entry, second: &Entry) -> bool {
     // Many stacks bring the same catch-all redirect to HTTPS.
     let only_redirects = |entry: &Entry| {
         let is_plain = entry.route.entry_points.iter().all(|point| point.protocol == Protocol::Http);
-        let is_to_https =
-            matches!(&entry.route.middlewares[..], [Middleware::RedirectScheme { scheme, .. }] if scheme == "https");
-        is_plain && is_to_https
+        is_plain && entry.only_redirects
     };
     !(only_redirects(first) && only_redirects(second))
 }

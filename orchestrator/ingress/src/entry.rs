@@ -40,6 +40,8 @@ pub struct Entry {
     pub(crate) is_plain_by_default: bool,
     /// It forwards whole connections, and a limited key has deployed its service.
     pub(crate) is_confined_stream: bool,
+    /// Apart from the default middlewares, it has only a redirect to HTTPS.
+    pub(crate) only_redirects: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +94,7 @@ impl Entry {
             requires_tls: false,
             is_plain_by_default: false,
             is_confined_stream: false,
+            only_redirects: false,
         }
     }
 
@@ -110,6 +113,12 @@ impl Entry {
         if self.route.validate().is_err() {
             self.route.entry_points.clear();
         }
+    }
+
+    /// Sets `only_redirects`. It must run before the default middlewares are added.
+    pub(crate) fn record_redirect(&mut self) {
+        self.only_redirects =
+            matches!(&self.route.middlewares[..], [Middleware::RedirectScheme { scheme, .. }] if scheme == "https");
     }
 
     /// Whether it may turn away requests that another route would accept.

@@ -105,6 +105,7 @@ pub(crate) fn redirects(settings: &IngressSettings, owner: &Service) -> Vec<Entr
         entry.route.priority = wanted.priority.unwrap_or(REDIRECT_PRIORITY);
         entry.route.entry_points.push(EntryPoint { port: port.number, protocol: Protocol::Http });
         let compiled = redirect(settings, wanted).map(|middleware| entry.route.middlewares.push(middleware));
+        entry.record_redirect();
         Some(entry.checked(compiled))
     };
     settings.entry_point_options.iter().filter_map(route).collect()

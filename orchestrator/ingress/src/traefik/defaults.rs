@@ -9,7 +9,8 @@ use crate::entry_points;
 use crate::index::Kind;
 
 /// Puts the default middlewares before the route's own. If its ports have different ones, it becomes several routes.
-pub(super) fn apply(lookup: &mut Lookup, entry: Entry) -> Vec<Entry> {
+pub(super) fn apply(lookup: &mut Lookup, mut entry: Entry) -> Vec<Entry> {
+    entry.record_redirect();
     let (settings, route) = (lookup.settings(), &entry.route);
     if entry.standing != Standing::Active {
         return vec![entry];

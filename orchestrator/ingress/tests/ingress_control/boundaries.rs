@@ -100,3 +100,17 @@ fn a_confined_service_gets_imported_request_headers_only_as_defaults() {
         assert_eq!(fleet.route("http://a.test/").error.is_none(), is_served, "{name} {default:?}");
     }
 }
+
+#[test]
+fn stacks_share_a_catch_all_redirect_behind_default_middlewares() {
+    let mut fleet = Fleet::off();
+    let settings = importing(&[("middlewares.zip.compress", "true")]);
+    fleet.enable(IngressSettings { default_middlewares: vec!["zip@file".into()], ..settings });
+    let labels =
+        ["routers.r.rule=HostRegexp(`.+`)", "routers.r.middlewares=up", "middlewares.up.redirectscheme.scheme=https"];
+    for name in ["a", "b"] {
+        fleet.deploy(name, &stack(&labels)).unwrap();
+        assert!(fleet.has_installed(name));
+    }
+    assert!(fleet.deploy("c", &stack(&labels[..1])).unwrap_err().contains("conflict"));
+}
