@@ -24,8 +24,8 @@ pub struct Entry {
     /// list, so that equal routes of two services compare equal.
     pub(crate) helpers: Vec<Targets>,
     pub(crate) ordering: Ordering,
-    /// The domains in `ordering` are from its own labels, and not from an entry point.
-    pub(crate) has_own_domains: bool,
+    /// The `tls.domains` of its own labels, even while the settings give them no effect.
+    pub(crate) own_domains: Vec<String>,
     pub source: Source,
     /// The stack and name of the service that declares the route.
     pub stack: String,
@@ -84,7 +84,7 @@ impl Entry {
             targets: Targets::default(),
             helpers: Vec::new(),
             ordering: Ordering::default(),
-            has_own_domains: false,
+            own_domains: Vec::new(),
             source,
             stack: owner.stack.clone(),
             service: owner.name.clone(),

@@ -10,7 +10,6 @@ use remuda_decide::ownership::{Kind, Reference, Target, overlaps};
 use remuda_routes::{CompiledRoute, EntryPoint, Matcher, Request, Route, Rule};
 
 use crate::entry::{Entry, Standing};
-use crate::ordering::Ordering;
 use crate::table::{Borrowed, SETTINGS_ID, Table};
 
 const ANY_HOST: Target = Target::Environment("a route without a fixed host name on the ingress's HTTP or HTTPS port");
@@ -87,14 +86,13 @@ fn claims(entry: &Entry) -> Vec<Claim> {
 
 /// A certificate for `tls.domains` needs the same right as a route for those names, and reserves none of them.
 fn domains(entry: &Entry) -> Vec<Claim> {
-    let Ordering::Domains(domains) = &entry.ordering else { return Vec::new() };
     let claim = |domain: &String| Claim {
         stack: entry.stack.clone(),
         hosts: Hosts::Name(domain.clone()),
         ports: Vec::new(),
         rank: Default::default(),
     };
-    domains.iter().filter(|_| entry.has_own_domains).map(claim).collect()
+    entry.own_domains.iter().map(claim).collect()
 }
 
 fn borrowed(one: &Borrowed) -> Target {

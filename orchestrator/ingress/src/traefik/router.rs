@@ -42,8 +42,10 @@ impl<'a> Router<'_, '_, 'a> {
         let (mut tls, switch) = (options.section("tls."), options.flag("tls"));
         let has_tls = tls.first_key().is_some() || switch == Ok(Some(true));
         let passthrough = if self.is_tcp { tls.is_set("passthrough") } else { Ok(false) };
+        // A later setting can activate the router, so admission needs its domains even if it has no entry point.
+        let domains = self.domains(&mut tls).map(|domains| self.entry.own_domains = domains);
         self.entry_points(&options.list("entrypoints"), has_tls, passthrough == Ok(true))?;
-        priority.and(switch).and(passthrough)?;
+        priority.and(switch).and(passthrough).and(domains)?;
         self.tls(tls, has_tls)?;
         if let Some(label) = self.labels.malformed {
             return Err(format!("the label {label:?} is not valid"));
@@ -113,9 +115,8 @@ impl<'a> Router<'_, '_, 'a> {
         let terminates = |point: &&EntryPoint| matches!(point.protocol, Protocol::Https | Protocol::Tls);
         let ports: Vec<u16> = self.entry.route.entry_points.iter().filter(terminates).map(|point| point.port).collect();
         let (resolver, mut domains) =
-            (tls.text("certresolver").filter(|name| !name.is_empty()), self.domains(&mut tls)?);
+            (tls.text("certresolver").filter(|name| !name.is_empty()), self.entry.own_domains.clone());
         let (mut has_resolver, mut option_names) = (resolver.is_some(), Vec::from_iter(tls.text("options")));
-        self.entry.has_own_domains = is_own;
         for inherited in ports.iter().filter(|_| !is_own).flat_map(|port| entry_points::options(settings, *port)) {
             has_resolver |= inherited.has_resolver;
             domains.extend(inherited.tls_domains.iter().cloned());

@@ -348,3 +348,16 @@ async fn addresses_domains_and_imported_services_need_more_than_a_limited_key() 
         assert_eq!(status["settings"]["definitions"] == definitions, is_shown);
     }
 }
+
+#[tokio::test]
+async fn domains_are_checked_for_a_limited_key_even_while_they_have_no_effect() {
+    let (fleet, shop) = start().await;
+    let own = [("routers.r.rule", "Host(`shop.test`)"), ("routers.r.tls.domains[0].main", "*.branch.test")];
+    for more in [("routers.r.tls", "true"), ("routers.r.tls.certresolver", "none"), ("routers.r.entrypoints", "later")]
+    {
+        let spec = only(traefik(&[own[0], own[1], more]));
+        let (status, response) = put(&shop, "shop", spec.clone(), false).await;
+        assert!(status == 403 && response.to_string().contains("belongs to stack `bank`"), "{more:?}: {response}");
+        deploy(&fleet.api, "shop", spec).await;
+    }
+}
