@@ -74,7 +74,8 @@ fn resolve<'a>(
     if let Some(second) = found.find(|other| other.options != all) {
         return Err(format!("{} and {} define it differently", author.path(), second.scope.path()));
     }
-    convert(lookup, scope, kind, Found { scope: author, options: all }, helpers).map(|definition| (author, definition))
+    let converted = convert(lookup, scope, kind, Found { scope: author, options: all }, helpers);
+    Ok((author, converted.map_err(|error| secrets::hide_values(lookup.settings(), author, error))?))
 }
 
 fn convert<'a>(

@@ -4,7 +4,7 @@ use remuda_api::ingress::{IngressSettings, STACK};
 use remuda_decide::ownership::Kind;
 use remuda_routes::Middleware;
 
-use super::lookup::Lookup;
+use super::lookup::{Lookup, Scope};
 use crate::table::Borrowed;
 use crate::{entry, entry_points};
 
@@ -43,4 +43,30 @@ fn is_public(name: &str, value: &str) -> bool {
     let is_constant =
         |word: &str| matches!(word, "http" | "https" | "ws" | "wss" | "on" | "off") || word.parse::<u16>().is_ok();
     value.is_empty() || (name.starts_with("x-forwarded-") && value.split(',').map(str::trim).all(is_constant))
+}
+
+/// Removes the values from an error about a definition of `author`, if it is imported. Every caller can see such errors.
+///
+/// Quoted text stays only if it is a part of a key, because the keys of the definitions are public.
+pub(super) fn hide_values(settings: &IngressSettings, author: Scope, error: String) -> String {
+    if author.service().is_some() {
+        return error;
+    }
+    let is_in_key = |text: &str| {
+        let part = format!(".{}.", text.strip_suffix("@file").unwrap_or(text)).to_ascii_lowercase();
+        settings.definitions.keys().any(|key| format!("{key}.").to_ascii_lowercase().contains(&part))
+    };
+    let (mut shown, mut rest) = (String::new(), error.as_str());
+    while let Some((before, quoted)) = rest.split_once('"') {
+        let mut is_escaped = false;
+        let end = quoted.find(|next: char| {
+            let is_end = next == '"' && !is_escaped;
+            is_escaped = next == '\\' && !is_escaped;
+            is_end
+        });
+        let (text, after) = end.map_or((quoted, ""), |end| (&quoted[..end], &quoted[end + 1..]));
+        shown.extend([before, "\"", if is_in_key(text) { text } else { "***" }, "\""]);
+        rest = after;
+    }
+    shown + rest
 }

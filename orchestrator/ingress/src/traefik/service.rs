@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use super::address::{self, Url};
 use super::labels::Options;
 use super::lookup::{Found, Lookup, Rights, without_provider};
+use super::secrets;
 use crate::entry;
 use crate::index::Kind;
 
@@ -36,7 +37,9 @@ impl Backends {
         }
         let mut backends = Backends::default();
         for definition in found {
-            backends.add(lookup, kind == Kind::TcpService, rights, without_provider(reference), definition)?;
+            let author = definition.scope;
+            let added = backends.add(lookup, kind == Kind::TcpService, rights, without_provider(reference), definition);
+            added.map_err(|error| secrets::hide_values(lookup.settings(), author, error))?;
         }
         Ok(backends)
     }

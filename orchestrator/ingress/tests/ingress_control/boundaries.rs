@@ -2,8 +2,9 @@
 
 use remuda_api::ingress::IngressSettings;
 use remuda_ingress::Table;
+use remuda_ingress::view::View;
 
-use super::support::{Fleet, stack};
+use super::support::{Fleet, Inverter, NOW_MS, stack};
 
 fn stream(host: &str, entry_point: &str, option: &str) -> String {
     let labels = [format!("rule=HostSNI(`{host}`)"), format!("entrypoints={entry_point}"), option.to_owned()];
@@ -113,4 +114,24 @@ fn stacks_share_a_catch_all_redirect_behind_default_middlewares() {
         assert!(fleet.has_installed(name));
     }
     assert!(fleet.deploy("c", &stack(&labels[..1])).unwrap_err().contains("conflict"));
+}
+
+#[test]
+fn errors_and_warnings_quote_no_imported_value() {
+    let mut fleet = Fleet::off();
+    fleet.enable(importing(&[
+        ("middlewares.a.ipAllowList.sourceRange", "a\"hunter2"),
+        ("middlewares.b.basicAuth.users", "hunter2"),
+        ("middlewares.c.redirectRegex.regex", "(hunter2"),
+        ("middlewares.c.redirectRegex.replacement", "/"),
+        ("middlewares.d.headers.customRequestHeaders.X-Token", "hunter2\nx"),
+        ("middlewares.e.compress.unknown", "hunter2"),
+        ("services.f.loadBalancer.servers[0].url", "hunter2://nas.test"),
+    ]));
+    let warnings =
+        fleet.deploy("s", &stack(&["routers.r.rule=Host(`a.test`)", "routers.r.middlewares=a@file"])).unwrap();
+    let status = View::new(&fleet.state, &fleet.table(), &Inverter, NOW_MS).status();
+    assert!(status.warnings.len() == 6 && status.routes[0].error.is_some(), "{:?}", status.warnings);
+    let text = format!("{warnings:?} {:?} {:?}", status.warnings, status.routes);
+    assert!(!text.contains("hunter2") && text.contains("unknown"), "{text}");
 }

@@ -187,3 +187,9 @@ fn other_files_are_rejected() {
         assert!(import(&[(name, text)], 1).is_none(), "{name}");
     }
 }
+
+#[test]
+fn a_toml_error_names_the_line_and_does_not_quote_it() {
+    let error = super::Tree::parse("a.toml", "[http]\ntoken = 'hunter2").unwrap_err();
+    assert!(error.starts_with("line 2: ") && !error.contains("hunter2"), "{error}");
+}

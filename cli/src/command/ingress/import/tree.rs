@@ -40,7 +40,12 @@ impl Tree {
     /// `name` decides between TOML and YAML.
     pub fn parse(name: &str, text: &str) -> Result<Tree, String> {
         let value = if name.to_ascii_lowercase().ends_with(".toml") {
-            from_toml(&DeValue::Table(DeTable::parse(text).map_err(|error| error.to_string())?.into_inner()))
+            // The error's own text quotes the line, which can hold a secret.
+            let describe = |error: toml::de::Error| {
+                let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+                format!("line {}: {}", before.filter(|byte| *byte == b'\n').count() + 1, error.message())
+            };
+            from_toml(&DeValue::Table(DeTable::parse(text).map_err(describe)?.into_inner()))
         } else {
             // A header value such as `off` is text.
             let options = serde_saphyr::options! { strict_booleans: true, with_snippet: false };
