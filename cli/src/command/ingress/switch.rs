@@ -132,6 +132,7 @@ async fn enable(args: &EnableArgs, current: IngressSettings, client: &Client) ->
 
 fn settings(args: &EnableArgs, current: IngressSettings) -> Result<IngressSettings, Failure> {
     let mut settings = if args.reset { IngressSettings::default() } else { current };
+    let had_acme = settings.acme.is_some();
     if !args.traefik.from_traefik.is_empty() {
         for note in import::apply(&args.traefik.from_traefik, &mut settings)? {
             errln!("warning: not imported: {note}");
@@ -145,7 +146,14 @@ fn settings(args: &EnableArgs, current: IngressSettings) -> Result<IngressSettin
     if !args.label.is_empty() {
         settings.host_labels = args.label.iter().cloned().collect();
     }
+    let is_acme_imported = !had_acme && settings.acme.is_some();
     settings.acme = acme::settings(&args.acme, settings.acme.take())?;
+    if let Some(acme) = settings.acme.as_ref().filter(|_| is_acme_imported) {
+        errln!(
+            "note: the import turns on ACME with {} and accepts its terms of service; pass --no-acme to leave it off",
+            acme.directory
+        );
+    }
     Ok(settings)
 }
 

@@ -1,5 +1,7 @@
 //! Imports one of Traefik's certificate resolvers as the ACME settings.
 
+use std::collections::BTreeMap;
+
 use remuda_api::blob::Content;
 use remuda_api::ingress::{AcmeSettings, DnsChallenge, ExternalAccount, IngressSettings};
 
@@ -9,7 +11,8 @@ use super::tree::Tree;
 /// Traefik's default.
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
-/// `used` are the resolvers that entry points and routers name. The first of them is taken, or else the first of all.
+/// `used` are the resolvers that entry points and routers name. The first of them is taken, or else the first of all,
+/// because the labels of any stack can name it. Existing ACME settings are never replaced.
 pub fn convert(
     installation: &Installation,
     all: &mut Tree,
@@ -26,8 +29,14 @@ pub fn convert(
             notes.push(format!("resolver {name}: the ingress has one ACME resolver, which every resolver name means"));
             continue;
         }
+        if settings.acme.is_some() {
+            notes.push(format!(
+                "resolver {name}: the ingress keeps its ACME and DNS settings; --reset replaces all settings"
+            ));
+            continue;
+        }
         let mut acme = tree.section("acme");
-        let converted = resolver(installation, &mut acme, settings.acme.take(), notes);
+        let converted = resolver(installation, &mut acme, notes);
         settings.acme = Some(converted.map_err(|error| format!("resolver {name}: {error}"))?);
         tree.restore("acme", acme);
         all.restore(&format!("certificatesResolvers.{name}"), tree);
@@ -35,17 +44,12 @@ pub fn convert(
     Ok(())
 }
 
-fn resolver(
-    installation: &Installation,
-    acme: &mut Tree,
-    current: Option<AcmeSettings>,
-    notes: &mut Vec<String>,
-) -> Result<AcmeSettings, String> {
+fn resolver(installation: &Installation, acme: &mut Tree, notes: &mut Vec<String>) -> Result<AcmeSettings, String> {
     if let Some(path) = acme.take("storage") {
         notes.push(format!("the certificates in {path}: run `remuda cert import` first, or they are ordered again"));
     }
     let has_http = acme.discard("httpChallenge");
-    let dns = dns(installation, acme, current.and_then(|current| current.dns), notes)?;
+    let dns = dns(installation, acme, notes)?;
     if acme.discard("tlsChallenge") && !has_http && dns.is_none() {
         notes.push("tlsChallenge: names are validated by HTTP-01 instead, so port 80 must be open".into());
     }
@@ -68,15 +72,10 @@ fn resolver(
     })
 }
 
-fn dns(
-    installation: &Installation,
-    acme: &mut Tree,
-    current: Option<DnsChallenge>,
-    notes: &mut Vec<String>,
-) -> Result<Option<DnsChallenge>, String> {
+fn dns(installation: &Installation, acme: &mut Tree, notes: &mut Vec<String>) -> Result<Option<DnsChallenge>, String> {
     acme.take("dnsChallenge");
     let Some(provider) = acme.take("dnsChallenge.provider") else { return Ok(None) };
-    let mut variables = current.filter(|current| current.provider == provider).unwrap_or_default().variables;
+    let mut variables = BTreeMap::new();
     for (name, value) in installation.variables() {
         let plain = name.strip_suffix("_FILE").unwrap_or(name);
         // The server knows which of the others the provider uses.

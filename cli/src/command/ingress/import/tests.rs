@@ -193,3 +193,15 @@ fn a_toml_error_names_the_line_and_does_not_quote_it() {
     let error = super::Tree::parse("a.toml", "[http]\ntoken = 'hunter2").unwrap_err();
     assert!(error.starts_with("line 2: ") && !error.contains("hunter2"), "{error}");
 }
+
+#[test]
+fn a_resolver_that_nothing_names_is_imported_but_replaces_no_acme_settings() {
+    let text = |email: &str| format!("certificatesResolvers: {{le: {{acme: {{email: {email}}}}}}}");
+    let (mut settings, _) = import(&[("traefik.yml", &text("old@a.test"))], 1).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("traefik.yml");
+    std::fs::write(&path, text("new@a.test")).unwrap();
+    let notes = super::apply(&[path], &mut settings).ok().unwrap();
+    assert_eq!(settings.acme.unwrap().email.as_deref(), Some("old@a.test"));
+    assert!(notes.len() == 1 && notes[0].contains("keeps its ACME and DNS settings"), "{notes:?}");
+}
