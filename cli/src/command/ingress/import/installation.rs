@@ -20,6 +20,7 @@ const DYNAMIC_SECTIONS: [&str; 4] = ["http", "tcp", "udp", "tls"];
 /// Ends a cycle of links in the file provider's directory.
 const DEPTH_MAX: usize = 8;
 const ADVICE: &str = "pass that file with another --from-traefik";
+const LOSS: &str = "If Traefik has a file there with `tls.options.default.clientAuth`, routers lose that protection";
 
 #[derive(Default)]
 pub struct Installation {
@@ -87,6 +88,9 @@ impl Installation {
         if dynamic.is_empty() {
             for path in named.iter().flatten() {
                 match found.dynamic_files(path)? {
+                    Some(trees) if trees.iter().all(Tree::is_empty) => {
+                        notes.push(format!("the file provider's {path} is empty on this machine. {LOSS}: {ADVICE}"));
+                    }
                     Some(trees) => dynamic.extend(trees),
                     None => notes.push(format!(
                         "the file provider's {path} is not on this machine, so its routers, middlewares and TLS options \
@@ -94,6 +98,11 @@ impl Installation {
                     )),
                 }
             }
+        } else {
+            let note = |path: &String| {
+                format!("the file provider's {path}, apart from the files that you passed. {LOSS}: {ADVICE}")
+            };
+            notes.extend(named.iter().flatten().map(note));
         }
         Ok((found, options, dynamic))
     }

@@ -205,3 +205,13 @@ fn a_resolver_that_nothing_names_is_imported_but_replaces_no_acme_settings() {
     assert_eq!(settings.acme.unwrap().email.as_deref(), Some("old@a.test"));
     assert!(notes.len() == 1 && notes[0].contains("keeps its ACME and DNS settings"), "{notes:?}");
 }
+
+#[test]
+fn provider_files_that_may_be_missing_are_reported_with_the_loss_of_client_certificates() {
+    let text = stack("    command: [--providers.file.directory=/dynamic]\n    volumes: ['./rules:/dynamic']");
+    let rules = "http: {middlewares: {zip: {compress: {}}}}";
+    for (file, given, is_reported) in [("rules/README", 1, true), ("rules/a.yml", 2, true), ("rules/a.yml", 1, false)] {
+        let (_, notes) = import(&[("compose.yml", &text), (file, rules)], given).unwrap();
+        assert_eq!(notes.contains("tls.options.default.clientAuth"), is_reported, "{file} {given}: {notes}");
+    }
+}
