@@ -361,3 +361,13 @@ async fn domains_are_checked_for_a_limited_key_even_while_they_have_no_effect() 
         deploy(&fleet.api, "shop", spec).await;
     }
 }
+
+#[tokio::test]
+async fn an_address_in_labels_that_the_ingress_does_not_read_needs_no_host_access() {
+    let (_fleet, shop) = start().await;
+    let mut labels = json!({format!("traefik.http.{AUTH_ADDRESS}"): "http://192.0.2.1/"});
+    deploy(&shop, "shop", only(with(json!({"labels": labels})))).await;
+    labels["traefik.enable"] = "True".into();
+    let (status, response) = put(&shop, "shop", only(with(json!({"labels": labels}))), false).await;
+    assert!(status >= 400 && response.to_string().contains("no host access"), "{response}");
+}
