@@ -61,6 +61,8 @@ fn host(node_id: u16, owner: u16, previous: [u16; 3]) -> Model {
         let at_be = ip_be(underlay(peer));
         let key = RouteKey { vni: VNI, ip_be: at_be };
         m.routes.push((32, key, Route::new(RouteKind::HostAddress, peer, at_be)));
+        let block = RouteKey { vni: VNI, ip_be: ip_be([10, 42, peer as u8, 0]) };
+        m.routes.push((24, block, Route::new(RouteKind::Block, peer, at_be)));
         if peer != node_id {
             m.nodes.insert(at_be, Node { node_id: peer, pad: 0 });
             m.node_addresses.insert(u32::from(peer), at_be);
