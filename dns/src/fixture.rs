@@ -68,6 +68,7 @@ pub(crate) fn assignment() -> Assignment {
         ],
         blobs: Vec::new(),
         copies: Vec::new(),
+        volume_tasks: Vec::new(),
     }
 }
 

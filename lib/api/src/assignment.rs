@@ -78,6 +78,10 @@ pub struct Assignment {
     #[prost(message, repeated, tag = "41")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<Policy>,
+    /// The steps of volume operations that this host runs now. Held in memory only.
+    #[prost(message, repeated, tag = "45")]
+    #[serde(skip)]
+    pub volume_tasks: Vec<crate::volume::task::VolumeTask>,
 }
 
 /// The same on every host of the fleet.

@@ -157,6 +157,24 @@ kinds! {
         VolumeRemoved = "volume-removed";
         /// A volume was assigned to a host, because the host proved that it has the data or by `remuda volume adopt`.
         VolumeAdopted = "volume-adopted";
+        /// A volume was moved to another host with its data.
+        VolumeMoved = "volume-moved";
+        /// A volume was backed up. The event names the snapshot.
+        VolumeBackedUp = "volume-backed-up";
+        /// The data of a volume was replaced from a snapshot or an archive.
+        VolumeRestored = "volume-restored";
+        /// The data of a volume was downloaded as an archive.
+        VolumeExported = "volume-exported";
+        /// The standby copy of a volume replaced its data.
+        VolumeFailedOver = "volume-failed-over";
+        /// An operation on a volume failed or was cancelled. The event states why.
+        VolumeOperationFailed = "volume-operation-failed";
+        /// Old copies of a volume were deleted.
+        VolumeCopyRemoved = "volume-copy-removed";
+        /// A backup target was added or replaced.
+        TargetAdded = "target-added";
+        /// A backup target was removed. Its repository is unchanged.
+        TargetRemoved = "target-removed";
         /// A network was created with `remuda network create`.
         NetworkCreated = "network-created";
         /// A network was removed with `remuda network rm`.

@@ -51,6 +51,7 @@ pub mod traffic;
 pub mod tunnel;
 pub mod units;
 pub mod update;
+pub mod volume;
 
 /// For `skip_serializing_if`. Omitting a new field at its default lets older builds read the record.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

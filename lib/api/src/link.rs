@@ -260,6 +260,9 @@ pub struct Report {
     /// Set if the host was inspected since the last report, and in the first report of a connection.
     #[prost(message, optional, tag = "170")]
     pub inspection: Option<crate::inspection::Inspection>,
+    /// A [`crate::volume::report::VolumeReport`] as JSON. Set if it has changed, and in the first report of a connection.
+    #[prost(string, optional, tag = "45")]
+    pub volumes: Option<String>,
 }
 
 impl Report {

@@ -75,6 +75,14 @@ kinds! {
         JobBlocked = "job-blocked";
         /// Warning: the volume of a sleeping service or scheduled job is on a host that is down or drained.
         VolumeUnavailable = "volume-unavailable";
+        /// Warning: the last backup of a volume failed, or its settings cannot be applied.
+        VolumeBackupFailed = "volume-backup-failed";
+        /// Warning: a scheduled backup of a volume is overdue.
+        VolumeBackupLate = "volume-backup-late";
+        /// Warning: the standby copy of a volume is missing or overdue, or the last attempt to update it failed.
+        VolumeStandbyLate = "volume-standby-late";
+        /// Warning: a host is drained with `--move-volumes`, and a volume could not be moved.
+        VolumeMoveFailed = "volume-move-failed";
         /// Warning: a service uses an object that a key which is limited to its stack may not use.
         ReferenceRejected = "reference-rejected";
         /// Critical: the ingress is enabled and has routes, but no proxy serves them.

@@ -19,10 +19,10 @@ use crate::update::Change;
 
 pub use crate::container_state::{ContainerState, Health};
 pub use address::{Address, AddressAdd};
-pub use drain::{DrainAction, DrainPlan, DrainedContainer};
+pub use drain::{DrainAction, DrainPlan, DrainedContainer, MoveVolumes};
 pub use history::PastContainer;
 pub use resync::{AwaitedHost, NewerContainer, Resync, ResyncAction, ResyncApplied, ResyncOrder, ResyncState};
-pub use volume::{VolumeAdopt, VolumeDetails, VolumeState};
+pub use volume::{Volume, VolumeAdopt, VolumeDetails, VolumeState};
 
 /// A container. `host`, `ip` and `pid` are null until they are assigned. Times are in RFC 3339 format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -194,20 +194,9 @@ pub enum Availability {
 pub struct HostPatch {
     pub labels: BTreeMap<String, Option<String>>,
     pub availability: Option<Availability>,
-}
-
-/// A named volume.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Volume {
-    /// Full name.
-    pub name: String,
-    /// The stack that owns it, or null.
-    pub stack: Option<String>,
-    pub driver: String,
-    /// The host that stores its data. Null if it has no data yet, or if every host that uses it has a copy.
-    pub host: Option<String>,
-    /// Names of the containers that mount it, and sleeping services and scheduled jobs as `stack/service`.
-    pub used_by: Vec<String>,
+    /// With availability `drain`: move the host's volumes to other hosts, with their containers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub move_volumes: Option<MoveVolumes>,
 }
 
 /// A volume that belongs to no stack. It is created on the first host that mounts it.

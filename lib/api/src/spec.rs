@@ -75,6 +75,12 @@ pub struct VolumeSpec {
     /// Give each replica its own volume, shared with its sidekicks and inherited by its replacement.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub per_container: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<crate::volume::spec::BackupSpec>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::volume::spec::StandbySpec>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<crate::volume::spec::SnapshotSpec>,
 }
 
 impl VolumeSpec {

@@ -61,6 +61,7 @@ pub fn assignment(state: &State, shared: &Shared, node_id: u32) -> Assignment {
             .filter_map(|blob| crate::access::identity::published(state, blob))
             .collect(),
         copies: Vec::new(),
+        volume_tasks: Vec::new(),
         containers,
         checks: shared.checks.of_host(node_id),
         rings: shared.rings.clone(),

@@ -272,6 +272,7 @@ pub fn view(state: &State, volume: &Volume) -> resource::Volume {
         driver: volume.driver.clone(),
         host: (volume.node_id != 0).then(|| volume.host.clone()),
         used_by: user_names(state, &volume.name),
+        ..resource::Volume::default()
     }
 }
 

@@ -77,6 +77,7 @@ async fn a_volume_is_listed_kept_and_removed_on_its_host() {
         driver: "local".into(),
         host: Some("h1".into()),
         used_by: vec!["shop-db-1".into()],
+        ..Volume::default()
     };
     assert_eq!(volumes, [expected]);
     let (status, body) = fleet.api.send("DELETE", "/v1/volumes/shop_data", None).await;

@@ -162,5 +162,5 @@ fn patch(args: &UpdateArgs) -> Result<HostPatch, Failure> {
             .advice("use --availability active|pause|drain, --label-add KEY=VALUE or --label-rm KEY"));
     }
     let labels: BTreeMap<String, Option<String>> = label_changes(&words)?;
-    Ok(HostPatch { labels, availability })
+    Ok(HostPatch { labels, availability, move_volumes: None })
 }

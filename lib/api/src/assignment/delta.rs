@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Assignment, Blob, Check, Container, Endpoint, Environment, Fleet, Node, Ring, Service, StateCopy};
 
 use super::{Identity, Policy};
+use crate::volume::task::VolumeTask;
 
 /// From one generation to the next.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -66,6 +67,12 @@ pub struct Delta {
     #[prost(string, repeated, tag = "43")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub removed_policies: Vec<String>,
+    #[prost(message, repeated, tag = "45")]
+    #[serde(skip)]
+    pub volume_tasks: Vec<VolumeTask>,
+    #[prost(string, repeated, tag = "46")]
+    #[serde(skip)]
+    pub removed_volume_tasks: Vec<String>,
 }
 
 /// Why a delta was not applied; the agent asks for a full assignment.
@@ -92,6 +99,7 @@ impl Assignment {
         merge(&mut self.copies, delta.copies, &delta.removed_copies);
         merge(&mut self.identities, delta.identities, &delta.removed_identities);
         merge(&mut self.policies, delta.policies, &delta.removed_policies);
+        merge(&mut self.volume_tasks, delta.volume_tasks, &delta.removed_volume_tasks);
         self.fleet = delta.fleet.or(self.fleet.take());
         self.environment = delta.environment.or(self.environment.take());
         self.generation = delta.to;
@@ -110,6 +118,7 @@ impl Assignment {
         let (copies, removed_copies) = diff(&self.copies, &next.copies);
         let (identities, removed_identities) = diff(&self.identities, &next.identities);
         let (policies, removed_policies) = diff(&self.policies, &next.policies);
+        let (volume_tasks, removed_volume_tasks) = diff(&self.volume_tasks, &next.volume_tasks);
         Delta {
             from: self.generation,
             to: next.generation,
@@ -135,6 +144,8 @@ impl Assignment {
             policies,
             removed_identities,
             removed_policies,
+            volume_tasks,
+            removed_volume_tasks,
         }
     }
 
@@ -150,6 +161,7 @@ impl Assignment {
         self.copies.sort_by_key(Keyed::key);
         self.identities.sort_by_key(Keyed::key);
         self.policies.sort_by_key(Keyed::key);
+        self.volume_tasks.sort_by_key(Keyed::key);
     }
 }
 
@@ -187,6 +199,7 @@ keyed! {
     StateCopy, key: String;
     Identity, id: u32;
     Policy, name: String;
+    VolumeTask, id: String;
 }
 
 fn merge<R: Keyed>(held: &mut Vec<R>, upserts: Vec<R>, removed: &[R::Key]) {

@@ -9,7 +9,7 @@ pub struct Order {
     /// Names the session that answers it.
     #[prost(string, tag = "1")]
     pub id: String,
-    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30, 31")]
+    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30, 31, 45")]
     pub kind: Option<OrderKind>,
 }
 
@@ -37,6 +37,9 @@ pub enum OrderKind {
     /// Answered by a [`crate::image::LoginCheck`] as JSON in `Stdout`, or by `Error` if the registry is unreachable.
     #[prost(message, tag = "31")]
     CheckLogin(crate::assignment::Registry),
+    /// A [`crate::volume::task::Request`] as JSON.
+    #[prost(string, tag = "45")]
+    Volume(String),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

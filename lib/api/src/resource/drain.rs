@@ -13,6 +13,19 @@ pub struct DrainPlan {
     pub down: Vec<String>,
     /// Services that would have no healthy container until a replacement has started, as `stack/service`.
     pub interrupted: Vec<String>,
+    /// The host's volumes, if the plan is for a drain that moves them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<crate::volume::operation::PlannedMove>,
+}
+
+/// The options of a drain that moves volumes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct MoveVolumes {
+    /// 0 means no limit.
+    pub limit_bytes_per_s: u64,
+    /// Move volumes whose containers also have anonymous volumes or writable bind mounts, which stay behind.
+    pub leave_other_data: bool,
 }
 
 /// What a drain would do with one container.

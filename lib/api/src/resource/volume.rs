@@ -1,7 +1,35 @@
-//! The details of a volume, and the request that assigns it to a host.
+//! A volume, its details, and the request that assigns it to a host.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::volume::operation::{BackupStatus, StandbyStatus, VolumeCopy};
+
+/// A named volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Volume {
+    /// Full name.
+    pub name: String,
+    /// The stack that owns it, or null.
+    pub stack: Option<String>,
+    pub driver: String,
+    /// The host that stores its data. Null if it has no data yet, or if every host that uses it has a copy.
+    pub host: Option<String>,
+    /// Names of the containers that mount it, and sleeping services and scheduled jobs as `stack/service`.
+    pub used_by: Vec<String>,
+    /// Disk usage. Null until its host has measured it.
+    #[serde(default)]
+    pub size_bytes: Option<u64>,
+    /// Null if it has no `backup` setting and has never been backed up.
+    #[serde(default)]
+    pub backup: Option<BackupStatus>,
+    /// Null if it has no `standby` setting.
+    #[serde(default)]
+    pub standby: Option<StandbyStatus>,
+    /// The ID of the operation that is running on it.
+    #[serde(default)]
+    pub operation: Option<String>,
+}
 
 /// A volume and the location of its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -24,6 +52,21 @@ pub struct VolumeDetails {
     pub also_found_on: Vec<String>,
     /// Names of the containers that mount it, and sleeping services and scheduled jobs as `stack/service`.
     pub used_by: Vec<String>,
+    /// Disk usage. Null until its host has measured it.
+    #[serde(default)]
+    pub size_bytes: Option<u64>,
+    /// Null if it has no `backup` setting and has never been backed up.
+    #[serde(default)]
+    pub backup: Option<BackupStatus>,
+    /// Null if it has no `standby` setting.
+    #[serde(default)]
+    pub standby: Option<StandbyStatus>,
+    /// The ID of the operation that is running on it.
+    #[serde(default)]
+    pub operation: Option<String>,
+    /// Its old, standby and staging copies.
+    #[serde(default)]
+    pub copies: Vec<VolumeCopy>,
 }
 
 /// Whether the host of a volume has its data.

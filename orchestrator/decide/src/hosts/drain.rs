@@ -49,6 +49,7 @@ pub fn plan(state: &State, node_id: u32, now_ms: u64, reconcile: impl Fn(&mut St
     };
     let names: BTreeMap<u32, &str> = state.nodes.values().map(|node| (node.id, node.name.as_str())).collect();
     DrainPlan {
+        volumes: Vec::new(),
         host: names.get(&node_id).copied().unwrap_or_default().to_owned(),
         containers: here.into_iter().map(|container| outcome(state, &copy, container, &names)).collect(),
         down: paths(down),

@@ -161,5 +161,10 @@ pub fn details(state: &State, volume: &Volume) -> VolumeDetails {
         stored_on: stored.iter().filter_map(|id| Some(state.nodes.get(id)?.name.clone())).collect(),
         also_found_on: others.map(|node| node.name.clone()).collect(),
         used_by: listed.used_by,
+        size_bytes: listed.size_bytes,
+        backup: listed.backup,
+        standby: listed.standby,
+        operation: listed.operation,
+        copies: Vec::new(),
     }
 }

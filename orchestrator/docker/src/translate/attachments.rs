@@ -114,7 +114,7 @@ fn volume_key(name: &str, docker: &mut Value, reader: &mut Reader) -> String {
     };
     if is_configured {
         let name = if spec.external { Some(name.to_owned()) } else { spec.name };
-        spec = VolumeSpec { name, external: false, driver, driver_options: options, per_container: spec.per_container };
+        spec = VolumeSpec { name, external: false, driver, driver_options: options, ..spec };
     }
     reader.volumes.insert(key.clone(), spec);
     key

@@ -107,7 +107,7 @@ pub async fn create(
     let fault = |message: String| Refusal::invalid(vec![FieldError { field: "name".into(), message }]);
     accept::volumes::check_name(&name).map_err(fault)?;
     let driver = driver.filter(|driver| driver != volumes::options::LOCAL);
-    let spec = VolumeSpec { per_container: false, name: Some(name.clone()), driver, driver_options, external: false };
+    let spec = VolumeSpec { name: Some(name.clone()), driver, driver_options, ..VolumeSpec::default() };
     let change = once.change(
         &fleet,
         |_, made| made,

@@ -1,0 +1,75 @@
+//! What an agent reports about its volume tasks, its copies and the sizes of its volumes.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The JSON of [`crate::link::Report::volumes`]. It replaces the host's previous one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeReport {
+    /// By task ID, for the tasks of the current assignment.
+    pub tasks: BTreeMap<String, TaskStatus>,
+    /// Absent until the agent has read its store.
+    pub copies: Option<Vec<HostCopy>>,
+    /// The disk usage of the named volumes that have been measured.
+    pub sizes_bytes: BTreeMap<String, u64>,
+    /// The free space of the file system that has the volumes.
+    pub available_bytes: Option<u64>,
+    pub has_rsync: bool,
+    pub has_restic: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TaskStatus {
+    /// `waiting_for` is set while the task retries.
+    Running {
+        done_bytes: u64,
+        total_bytes: u64,
+        waiting_for: Option<String>,
+    },
+    Done(Outcome),
+    Failed(String),
+}
+
+/// The result of a task. Each kind of work sets the fields that apply to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Outcome {
+    /// The ID of the uploaded snapshot.
+    pub snapshot: Option<String>,
+    /// How long the containers were frozen.
+    pub pause_ms: Option<u64>,
+}
+
+/// A copy in an agent's store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostCopy {
+    pub id: String,
+    /// It was the data of a volume, so only a user removes it.
+    pub is_old: bool,
+    /// It has all data of one point in time, flushed to disk.
+    pub is_complete: bool,
+    /// Its volumes, each with its disk usage if that has been measured.
+    pub volumes: BTreeMap<String, Option<u64>>,
+    /// For an old copy, the stack of the label of the Docker volume that it came from.
+    pub stack: String,
+    /// The directory on the host that has one subdirectory for each volume.
+    pub path: String,
+    /// When it was completed or set aside, by the host's clock.
+    pub time_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyKind {
+    /// The data that a move, a restore, an import or a failover has replaced.
+    Old,
+    /// The latest complete copy on the standby host.
+    Standby,
+    /// The working copy of an operation.
+    Staging,
+}
