@@ -13,7 +13,7 @@ use crate::certificates::Coverage;
 use crate::index::{self, Index, Key, Topic};
 use crate::table::{SETTINGS_ID, ServiceRoutes, Table};
 use crate::traefik::{self, Definitions};
-use crate::{conflicts, entry_points, native, rancher, streams};
+use crate::{conflicts, entry_points, foreign_names, native, rancher, streams};
 
 /// Keeps the last table, with the indexes that lead to the next one.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl Cache {
         if !stale.is_empty() {
             stale.extend(compiler.users.get(Topic::AllRoutes.key()));
             let compiled = compiler.compile(state, stale);
-            compiler.install(compiled);
+            compiler.install(state, compiled);
         }
         compiler.table.clone()
     }
@@ -119,7 +119,8 @@ impl Compiler {
                 definitions.compile(service, &mut routes, &mut needs);
                 for entry in routes.entries.iter_mut().filter(|_| service.confined_to.is_some()) {
                     entry.is_confined_stream = entry.route.entry_points.iter().any(|point| point.protocol.is_stream());
-                    needs.extend(entry.is_confined_stream.then(|| Topic::AllRoutes.key()));
+                    let depends_on_all = entry.is_confined_stream || foreign_names::is_affected(entry);
+                    needs.extend(depends_on_all.then(|| Topic::AllRoutes.key()));
                 }
                 self.compiled_count += 1;
             } else if id == SETTINGS_ID {
@@ -149,11 +150,14 @@ impl Compiler {
     }
 
     /// Resolves the conflicts among `compiled`, and replaces those services of the table that differ.
-    fn install(&mut self, mut compiled: BTreeMap<u32, ServiceRoutes>) {
+    fn install(&mut self, state: &State, mut compiled: BTreeMap<u32, ServiceRoutes>) {
         let mut entries: Vec<_> =
             compiled.values_mut().flat_map(|routes| std::mem::take(&mut routes.entries)).collect();
-        let others = self.table.entries().filter(|entry| !compiled.contains_key(&entry.service_id));
-        streams::confine(&mut entries, others, &self.settings);
+        let others = || self.table.entries().filter(|entry| !compiled.contains_key(&entry.service_id));
+        streams::confine(&mut entries, others(), &self.settings);
+        for (id, warning) in foreign_names::confine(state, &mut entries, others()) {
+            compiled.entry(id).or_default().warnings.push(warning);
+        }
         for entry in conflicts::resolve(entries) {
             compiled.entry(entry.service_id).or_default().entries.push(entry);
         }

@@ -115,6 +115,13 @@ impl Entry {
         }
     }
 
+    /// Disables a stream route and takes its ports, with which it would still take the connections and close them.
+    pub(crate) fn withdraw(&mut self, error: String) {
+        self.has_unknown_guard = self.is_guarded();
+        self.disable(error);
+        self.route.entry_points.clear();
+    }
+
     /// Sets `only_redirects`. It must run before the default middlewares are added.
     pub(crate) fn record_redirect(&mut self) {
         self.only_redirects =

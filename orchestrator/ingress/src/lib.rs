@@ -15,6 +15,7 @@ mod conflicts;
 pub mod delivery;
 mod entry;
 mod entry_points;
+mod foreign_names;
 pub mod import;
 mod index;
 mod native;

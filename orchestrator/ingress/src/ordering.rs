@@ -1,5 +1,7 @@
 //! Decides which names of a route ACME orders certificates for.
 
+use std::collections::HashSet;
+
 use remuda_api::ingress::IngressSettings;
 
 /// Limits the orders that one router or setting can cause.
@@ -29,6 +31,14 @@ impl Ordering {
                 hosts
             }
         }
+    }
+
+    /// Replaces these domains with the route's own `hosts` that they cover.
+    pub(crate) fn leave_out(&mut self, foreign: &HashSet<&str>, hosts: &[String]) {
+        let Ordering::Domains(domains) = self else { return };
+        domains.retain(|domain| !foreign.contains(domain.as_str()));
+        let is_uncovered = |host: &&String| foreign.iter().any(|domain| host == domain || is_below(host, domain));
+        domains.extend(hosts.iter().filter(is_uncovered).cloned());
     }
 }
 

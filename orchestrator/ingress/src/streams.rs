@@ -25,10 +25,7 @@ pub(crate) fn confine<'a>(entries: &mut [Entry], others: impl Iterator<Item = &'
         all[..entries.len()].iter().map(|(entry, hosts)| error(entry, hosts, &all, settings)).collect();
     for (entry, error) in entries.iter_mut().zip(errors) {
         let Some(error) = error else { continue };
-        entry.has_unknown_guard = entry.is_guarded();
-        entry.disable(error);
-        // A disabled route that kept its ports would still take the connections, and close them.
-        entry.route.entry_points.clear();
+        entry.withdraw(error);
     }
 }
 

@@ -57,6 +57,55 @@ fn a_confined_stream_route_without_a_name_needs_a_port_of_its_own() {
     }
 }
 
+fn sharing(host: &str, share: Option<&str>) -> String {
+    let mut labels = vec![format!("routers.r.rule=Host(`{host}`)"), "routers.r.tls=true".to_owned()];
+    labels.extend(share.map(|stack| format!("io.remuda.share.host.{host}={stack}")));
+    stack(&labels.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+#[test]
+fn a_confined_tls_stream_on_its_own_port_gets_no_certificate_of_another_stack() {
+    for (host, option, share, is_kept) in [
+        ("bank.test", "tls=true", None, false),
+        ("*", "tls=true", None, false),
+        ("bank.test", "tls=true", Some("shop"), true),
+        ("bank.test", "tls.passthrough=true", None, true),
+        ("shop.test", "tls=true", None, true),
+    ] {
+        let mut fleet = Fleet::off();
+        fleet.enable(IngressSettings { entry_points: [("db".into(), "5432".into())].into(), ..Default::default() });
+        fleet.deploy("bank", &sharing("bank.test", share)).unwrap();
+        fleet.deploy("shop", &stream(host, "db", option)).unwrap();
+        fleet.confine("shop");
+        assert_eq!((fleet.has_installed("shop"), fleet.has_installed("bank")), (is_kept, true), "{host} {option}");
+        fleet.edit("bank", |service| service.removing = true);
+        assert!(fleet.has_installed("shop"), "{host} {option}");
+    }
+}
+
+#[test]
+fn the_domains_of_a_confined_router_order_no_name_of_another_stack() {
+    for (share, expected) in [(None, "shop.x.test y.test"), (Some("shop"), "*.x.test bank.x.test shop.x.test y.test")] {
+        let mut fleet = Fleet::off();
+        fleet.enable(IngressSettings { require_resolver: true, ..Default::default() });
+        let labels =
+            ["rule=Host(`shop.x.test`)", "tls.certresolver=le", "tls.domains[0].sans=*.x.test,bank.x.test,y.test"];
+        fleet.deploy("bank", &sharing("bank.x.test", share)).unwrap();
+        fleet
+            .deploy("shop", &stack(&labels.map(|one| format!("routers.r.{one}")).each_ref().map(String::as_str)))
+            .unwrap();
+        fleet.confine("shop");
+        assert!(fleet.has_installed("shop"));
+        let table = fleet.table();
+        assert_eq!(table.tls_hosts().map(String::as_str).collect::<Vec<_>>().join(" "), expected);
+        let warnings = View::new(&fleet.state, &table, &Inverter, NOW_MS).status().warnings;
+        assert_eq!(
+            warnings.iter().filter(|one| one.contains("of stack bank")).count(),
+            if share.is_none() { 2 } else { 0 }
+        );
+    }
+}
+
 #[test]
 fn a_stream_route_conflicts_with_the_https_route_of_another_stack() {
     for option in ["tls.passthrough=true", "tls=true"] {
