@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use remuda_agent_volumes::{Assigned, Volumes};
 use remuda_dns::external::Zone;
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -70,8 +71,9 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
                 let identity = link::identity(&host, address, token_file.as_deref()).await?;
                 // A failed join must not fix the family, and an assignment without this record means IPv4.
                 facts::underlay::store(&host.options.data_dir, &host.uplinks);
-                let assignments = stream::follow(&host, identity.clone(), problems.clone(), freshness.clone())?;
-                serve(&host, network, assignments, (Some(identity), None), (problems, freshness)).await
+                let (assignments, volume_tasks) =
+                    stream::follow_with_tasks(&host, identity.clone(), problems.clone(), freshness.clone());
+                serve(&host, network, assignments, (Some((identity, volume_tasks)), None), (problems, freshness)).await
             }
         }
     };
@@ -114,10 +116,10 @@ async fn serve(
     host: &Host,
     network: Network,
     mut assignments: Assignments,
-    (identity, cluster): (Option<Arc<Identity>>, Option<kubernetes::Feedback>),
+    (server, cluster): (Option<(Arc<Identity>, watch::Receiver<Assigned>)>, Option<kubernetes::Feedback>),
     (problems, freshness): (Problems, Freshness),
 ) -> anyhow::Result<()> {
-    let options = &host.options;
+    let (options, (identity, volume_tasks)) = (&host.options, server.unzip());
     let metrics = match options.metrics_listen {
         Some(address) => Some(telemetry::listen(address).await?),
         None => None,
@@ -144,6 +146,7 @@ async fn serve(
     let stats = telemetry::measure(&mut tasks, shown.clone(), &parts);
     let agent = Agent {
         stats,
+        volumes: volume_tasks.and_then(|assigned| Volumes::spawn(&mut tasks, parts.runtimes.clone(), assigned)),
         node_id,
         options: Arc::new(options.clone()),
         flow_rates: options.flow_rates,
@@ -167,8 +170,7 @@ async fn serve(
         let (data_dir, problems) = (options.data_dir.clone(), agent.parts.problems.clone());
         tasks.spawn(permits::keep(identity, agent.shown.clone(), permits, data_dir, problems));
     }
-    let runtimes = agent.parts.runtimes.clone();
-    tasks.spawn(commands::run(agent.shown.clone(), runtimes, options.data_dir.clone(), verdicts));
+    tasks.spawn(commands::run(agent.shown.clone(), agent.parts.runtimes.clone(), options.data_dir.clone(), verdicts));
     match metrics {
         Some(listener) => tasks.spawn(telemetry::serve_on(listener, agent.clone())),
         None => tasks.spawn(telemetry::serve(agent.clone())),
@@ -304,6 +306,7 @@ fn spawn_link(
     let seen = Seen {
         wake: report::watch_sleepers(tasks, agent.lately.clone(), agent.parts.runtimes.clone(), agent.shown.clone()),
         inspection: crate::inspection::spawn(tasks, host, &agent),
+        volumes: agent.volumes.as_ref().map_or_else(|| watch::channel(None).1, Volumes::reports),
         connections,
         encryption,
         shown: agent.shown.clone(),

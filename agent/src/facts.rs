@@ -53,8 +53,9 @@ impl Host {
         let Some(engine) = &self.engine else { return };
         let features =
             FEATURES.iter().copied().chain([remuda_api::image::FEATURE]).chain(optional_features(&self.options));
-        facts.features = features.map(str::to_owned).collect();
         let state = engine.state().borrow().clone();
+        let volumes = (!state.version.is_empty()).then_some(remuda_api::volume::FEATURE);
+        facts.features = features.chain(volumes).map(str::to_owned).collect();
         facts.runtimes = vec!["process".to_owned()];
         facts.runtimes.extend((!state.version.is_empty()).then(|| "docker".to_owned()));
         // Without a word of its labels it is as if it did not answer: who runs there by them would have to leave.

@@ -36,6 +36,8 @@ pub struct Agent {
     /// Packets the programs told of lately.
     pub lately: Lately,
     pub stats: remuda_agent_stats::Latest,
+    /// None without Docker or without a server.
+    pub(crate) volumes: Option<remuda_agent_volumes::Volumes>,
 }
 
 impl Agent {

@@ -47,5 +47,6 @@ pub use remuda_agent_doctor::{self as doctor, preflight};
 pub use remuda_agent_health as health;
 pub use remuda_agent_model::{action, desired, netpolicy, observed, options, plan, shelf, status, told};
 pub use remuda_agent_runtime as runtime;
+pub use remuda_agent_volumes as volumes;
 pub use remuda_sys::problems;
 pub use runtime::process::hold::hold;

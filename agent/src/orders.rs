@@ -4,6 +4,7 @@ mod forward;
 mod out;
 mod promote;
 pub(crate) mod session;
+mod volume;
 
 use std::sync::Arc;
 

@@ -52,6 +52,7 @@ pub(crate) struct Seen {
     pub(crate) peers: Peers,
     pub(crate) stats: remuda_agent_stats::Latest,
     pub(crate) inspection: crate::inspection::Latest,
+    pub(crate) volumes: watch::Receiver<Option<remuda_api::volume::report::VolumeReport>>,
     pub(crate) connections: crate::connections::Connections,
     pub(crate) encryption: watch::Receiver<Option<remuda_api::encryption::HostReport>>,
     pub(crate) wake: watch::Receiver<remuda_agent_wake::Findings>,
@@ -112,6 +113,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
     let mut told = Told::default();
     seen.stats.mark_changed();
     seen.inspection.mark_changed();
+    let mut has_volume_news = true;
     let mut tick = tokio::time::interval(Duration::from_millis(REPORT_INTERVAL_MS));
     tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
@@ -138,6 +140,9 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
         if seen.inspection.has_changed().unwrap_or(false) {
             report.inspection.clone_from(&seen.inspection.borrow_and_update());
         }
+        if std::mem::take(&mut has_volume_news) || seen.volumes.has_changed().unwrap_or(false) {
+            report.volumes = seen.volumes.borrow_and_update().as_ref().and_then(|all| serde_json::to_string(all).ok());
+        }
         report.made_ms = Some(made_ms);
         if send.send(report).await.is_err() {
             return;
@@ -148,6 +153,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
             changed = seen.checks.changed() => if changed.is_err() { return },
             Ok(()) = seen.facts.changed() => {}
             Ok(()) = images.changed() => {}
+            Ok(()) = seen.volumes.changed() => has_volume_news = true,
             Ok(()) = seen.wake.changed() => {}
             () = seen.connections.backends.has_fault() => {}
             Ok(()) = seen.encryption.changed() => {}
@@ -243,6 +249,7 @@ mod tests {
             checks,
             peers: Peers::default(),
             stats: watch::channel(Arc::default()).1,
+            volumes: watch::channel(None).1,
             inspection: watch::channel(None).1,
             problems: Problems::default(),
             facts,

@@ -7,9 +7,10 @@
 FROM debian:bookworm-slim
 
 # nft writes the one table for traffic to the outside, iptables one rule into Docker's own chain where that is.
-# A base that has them needs no network.
+# rsync, restic and ssh move and back up volumes. A base that has nft and iptables needs no network.
 RUN command -v nft && command -v iptables || { apt-get update \
     && apt-get install -y --no-install-recommends nftables iptables git ca-certificates tzdata \
+        rsync restic openssh-client \
     && rm -rf /var/lib/apt/lists/*; }
 
 COPY remuda /usr/local/bin/remuda

@@ -6,8 +6,8 @@ Release: 1
 Summary: Runs Compose applications on a fleet of Linux hosts
 License: Apache-2.0 OR MIT
 Requires: nftables, findutils, util-linux
-Recommends: iptables, git, tzdata
-Suggests: etcd
+Recommends: iptables, git, openssh-clients, restic, rsync, tar, tzdata
+Suggests: etcd, lego
 
 # The binary is already stripped, and may be for another architecture.
 %global debug_package %{nil}

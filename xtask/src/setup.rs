@@ -167,11 +167,15 @@ fn demo_packages() -> Vec<Package> {
 }
 
 fn engine_packages() -> Vec<Package> {
-    vec![Package::new(
-        "docker.io",
-        "dockerd",
-        "lab and tests with runtime docker: a dockerd per host, started by the lab",
-    )]
+    vec![
+        Package::new(
+            "docker.io",
+            "dockerd",
+            "lab and tests with runtime docker: a dockerd per host, started by the lab",
+        ),
+        Package::new("rsync", "rsync", "moving and copying volumes"),
+        Package::new("restic", "restic", "backing up volumes"),
+    ]
 }
 
 fn test_packages() -> Vec<Package> {
@@ -179,6 +183,10 @@ fn test_packages() -> Vec<Package> {
         Package::new("iputils-ping", "ping", "namespace tests"),
         Package::new("procps", "ps", "namespace tests"),
         Package::new("ethtool", "ethtool", "namespace tests"),
+        Package::new("acl", "setfacl", "volume tests"),
+        Package::new("attr", "setfattr", "volume tests"),
+        Package::new("xfsprogs", "mkfs.xfs", "volume tests: a file system with reflinks"),
+        Package::new("openssh-server", "sshd", "volume tests: an SFTP server"),
         Package::new("hey", "hey", "DNS tests: Go's client"),
         Package::new("ldnsutils", "drill", "DNS tests: a client"),
         Package::new("haproxy", "haproxy", "DNS tests: a client"),

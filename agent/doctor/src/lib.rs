@@ -17,6 +17,7 @@ pub mod network;
 pub mod ports;
 pub mod preflight;
 pub mod time;
+mod volume_tools;
 
 use finding::Section;
 pub use finding::{Finding, Verdict};
@@ -32,6 +33,8 @@ pub struct Facts {
     pub time: time::Facts,
     pub engine: engine::Facts,
     pub fleet: fleet::Facts,
+    /// The programs for volume operations that are not installed.
+    pub missing_volume_tools: Vec<&'static str>,
 }
 
 /// What each fact means, in the order people read it.
@@ -44,6 +47,9 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     findings.extend(ports::judge(&facts.ports));
     findings.extend(time::judge(&facts.time));
     findings.extend(engine::judge(&facts.engine));
+    if facts.engine.socket.is_some() {
+        findings.extend(volume_tools::judge(&facts.missing_volume_tools));
+    }
     findings.extend(fleet::judge(&facts.fleet, facts.time.now_s));
     findings
 }

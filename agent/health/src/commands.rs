@@ -92,6 +92,7 @@ pub async fn run(
 /// about the unit. What still runs when its time is over is killed.
 async fn take(runtimes: &Runtimes, turn: &Turn) -> Option<Result<(), String>> {
     let mut output = Output::default();
+    let began_ms = unix_ms();
     let mut ended = execute(runtimes, turn, &mut output).await;
     if ended == Err(NotHeard::Late(Late::WeSlept)) {
         output = Output::default();
@@ -99,6 +100,7 @@ async fn take(runtimes: &Runtimes, turn: &Turn) -> Option<Result<(), String>> {
     }
     let what = match ended {
         Ok(0) => return Some(Ok(())),
+        _ if runtimes.was_paused(&turn.unit, began_ms, unix_ms()) => return None,
         Ok(code) => format!("exited with code {code}"),
         Err(NotHeard::NotStarted(NotStarted::Refused(reason))) => reason,
         Err(NotHeard::NotStarted(NotStarted::NotAsked(reason))) => {

@@ -204,6 +204,16 @@ impl Runtimes {
         self.docker.as_ref().map(DockerRuntime::images)
     }
 
+    /// The volumes of the container engine, if this agent uses one.
+    pub fn storage(&self) -> Option<docker::Storage> {
+        self.docker.as_ref().map(DockerRuntime::storage)
+    }
+
+    /// Whether a pause for a copy explains the failure of a health check that ran in this period of Unix milliseconds.
+    pub fn was_paused(&self, name: &str, from_ms: u64, to_ms: u64) -> bool {
+        self.docker.as_ref().is_some_and(|docker| docker.was_paused(name, from_ms, to_ms))
+    }
+
     /// What secrets and configs of this host's units hold, from now on.
     pub fn learn(&self, blobs: &[Blob]) {
         let changed = self.contents.learn(blobs);

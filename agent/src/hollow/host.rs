@@ -36,6 +36,7 @@ pub(super) async fn run(host: Host, facts: HostFacts, identity: Arc<Identity>) {
     let (find, checks) = watch::channel(Results::new());
     let (_, told) = watch::channel(Some(facts.clone()));
     let seen = Seen {
+        volumes: watch::channel(None).1,
         inspection: watch::channel(None).1,
         wake: watch::channel(Default::default()).1,
         connections: crate::connections::Connections::default(),

@@ -58,9 +58,8 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
         Some(OrderKind::Resolve(order)) => resolve(agent, &order, out).await,
         Some(OrderKind::CheckLogin(login)) => check_login(agent, &login, out).await,
         Some(OrderKind::Promote(order)) => super::promote::promote(&agent.options.data_dir, &order).await,
-        Some(OrderKind::Volume(_)) | None => {
-            Err("this agent does not support the request: it is older than the server".to_owned())
-        }
+        Some(OrderKind::Volume(json)) => super::volume::answer(agent.volumes.as_ref(), &json, input, out).await,
+        None => Err("this agent does not support the request: it is older than the server".to_owned()),
     }
 }
 

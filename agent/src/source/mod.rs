@@ -9,6 +9,7 @@ mod own;
 mod step;
 pub mod stored;
 pub mod stream;
+mod volume_tasks;
 
 use std::sync::Arc;
 

@@ -104,6 +104,11 @@ impl Store {
         Ok(())
     }
 
+    /// Flushes, and returns whether the newest generation is on disk.
+    pub(super) fn make_durable(&mut self) -> bool {
+        self.deltas.is_some() && self.flush().is_ok()
+    }
+
     fn open_deltas(&self) -> io::Result<File> {
         OpenOptions::new().append(true).create(true).mode(0o600).open(self.data_dir.join(DELTAS_FILE))
     }

@@ -11,11 +11,13 @@ use std::time::{Duration, Instant};
 
 use remuda_api::assignment::{Assignment, Delta};
 use remuda_api::link::{AssignRequest, HostFacts, RESYNC_HEADER, Update, UpdateKind};
+use remuda_api::volume::task::VolumeTask;
 use tokio::sync::watch;
 use tracing::Instrument;
 
 use super::copies::Copies;
 use super::stored::Store;
+use super::volume_tasks::VolumeTasks;
 use super::{Assignments, Held, own, step};
 use crate::facts::Host;
 use crate::freshness::Freshness;
@@ -33,6 +35,16 @@ pub fn follow(
     problems: Problems,
     freshness: Freshness,
 ) -> io::Result<Assignments> {
+    Ok(follow_with_tasks(host, identity, problems, freshness).0)
+}
+
+/// As [`follow`], and also returns the volume tasks.
+pub(crate) fn follow_with_tasks(
+    host: &Host,
+    identity: Arc<Identity>,
+    problems: Problems,
+    freshness: Freshness,
+) -> (Assignments, watch::Receiver<remuda_agent_volumes::Assigned>) {
     let data_dir = &host.options.data_dir;
     let (store, stored) = Store::open(data_dir);
     let mut copies = Copies::default();
@@ -45,8 +57,9 @@ pub fn follow(
     let (send, receive) = watch::channel(first.map(Arc::new));
     let played = Stream::played(host.clone(), host.facts(), identity, problems, send);
     let stream = Stream { store: Some(store), freshness, is_played: false, copies, ..played };
+    let tasks = stream.tasks.subscribe();
     tokio::spawn(stream.run());
-    Ok(receive)
+    (receive, tasks)
 }
 
 /// The same for a host that is played: it keeps what is its own, and stores nothing.
@@ -73,6 +86,7 @@ struct Stream {
     refused: u32,
     /// Of the same generation as the assignment in `send`.
     copies: Copies,
+    tasks: VolumeTasks,
     /// When the server last answered the copies, and its error, unless an update has arrived since.
     returned: Option<(Instant, Option<String>)>,
 }
@@ -121,6 +135,7 @@ impl Stream {
             resync: false,
             refused: 0,
             copies: Copies::default(),
+            tasks: VolumeTasks::default(),
             returned: None,
         }
     }
@@ -186,6 +201,11 @@ impl Stream {
                 Ok(message) => message,
                 Err(_) => {
                     self.tidy_up().await;
+                    if let Some(tasks) = self.tasks.waiting() {
+                        self.save_whole().await;
+                        self.publish(tasks);
+                        continue;
+                    }
                     updates.message().await
                 }
             };
@@ -222,6 +242,7 @@ impl Stream {
         if self.is_played {
             update.kind.iter_mut().for_each(|kind| own::reduce(kind, self.identity.node_id().into()));
         }
+        let tasks = self.tasks.take(update.kind.as_mut());
         let (held, uplinks) = (self.held(), &self.host.uplinks.names);
         let (next, delta) = match update.kind {
             Some(UpdateKind::Full(assignment)) => {
@@ -251,7 +272,14 @@ impl Stream {
         if !is_stored || is_long {
             self.save_whole().await;
         }
+        self.publish(tasks);
         Ok(())
+    }
+
+    /// A task may rely on a stopped container, which an agent that restarts from an older assignment would start.
+    fn publish(&mut self, tasks: Vec<VolumeTask>) {
+        let is_stored = !self.tasks.need_flush(&tasks) || self.store.as_mut().is_some_and(Store::make_durable);
+        self.tasks.publish(tasks, self.held().map(|held| held.desired.host.overlay_ip), is_stored);
     }
 
     /// False: the whole is to be stored.

@@ -73,8 +73,15 @@ impl Mounts {
         }
     }
 
+    /// The mount points of v2, and of the v1 hierarchies that have one of these options.
+    pub fn points(&self, wanted: &[&str]) -> Vec<PathBuf> {
+        let is_wanted = |options: &str| options.split(',').any(|option| wanted.contains(&option));
+        let mounts = self.0.iter().filter(|mount| mount.options.as_deref().is_none_or(is_wanted));
+        mounts.map(|mount| mount.point.clone()).collect()
+    }
+
     /// The container's directory in the hierarchy of a v1 controller, or else in that of v2, if it has `file`.
-    fn directory(&self, membership: &str, owner: Owner, controller: Option<&str>, file: &str) -> Option<PathBuf> {
+    pub fn directory(&self, membership: &str, owner: Owner, controller: Option<&str>, file: &str) -> Option<PathBuf> {
         let is_listed = |list: &str| controller.is_some_and(|wanted| list.split(',').any(|name| name == wanted));
         let mut lines = membership.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
         let (_, path) = lines.find(|(list, _)| if controller.is_some() { is_listed(list) } else { list.is_empty() })?;

@@ -4,6 +4,7 @@
 //! and [`metrics`] exports the result.
 
 mod cgroup;
+pub mod freezer;
 pub mod metrics;
 mod procfs;
 mod sampler;

@@ -7,4 +7,5 @@ pub mod durable;
 pub mod machine;
 pub mod metrics;
 pub mod problems;
+pub mod programs;
 pub mod watchdog;

@@ -1,6 +1,7 @@
 //! Real containers of a real engine: run with `cargo xtask test engine` (root).
 
 mod adopt;
+mod copies;
 mod daemon_settings;
 mod exec;
 mod exits;

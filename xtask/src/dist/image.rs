@@ -17,13 +17,16 @@ const REPOSITORY: &str = "localhost/remuda";
 /// and login providers, and a shell for debugging.
 const PACKAGES: [&str; 8] =
     ["libc6", "libgcc-s1", "netbase", "nftables", "iptables", "tzdata", "ca-certificates", "busybox"];
+/// The programs that move and back up volumes.
+const VOLUME_PACKAGES: [&str; 6] = ["rsync", "restic", "openssh-client", "tar", "gzip", "coreutils"];
 
 /// Writes an archive for `docker load` to `output`.
 pub fn write(binary: &Path, cni_plugin: &Path, arch: Arch, version: &str, output: &Path) -> Result<()> {
     setup::debian_trees()?;
     let root = output.with_file_name("image-stage");
     empty_dir(&root)?;
-    Tree { variant: "extract", architecture: arch.debian(), packages: &PACKAGES }.make(&root)?;
+    Tree { variant: "extract", architecture: arch.debian(), packages: &[&PACKAGES[..], &VOLUME_PACKAGES].concat() }
+        .make(&root)?;
     // The packages' own scripts, which would create these links and the bundle, did not run.
     symlink("iptables-nft", root.join("usr/sbin/iptables"))?;
     symlink("ip6tables-nft", root.join("usr/sbin/ip6tables"))?;

@@ -113,6 +113,7 @@ pub const CRATES: &[Crate] = &[
                 "remuda-agent-health",
                 "remuda-agent-metadata",
                 "remuda-agent-stats",
+                "remuda-agent-volumes",
                 "remuda-agent-wake",
                 "remuda-cni",
                 "remuda-proxy",
@@ -220,6 +221,13 @@ pub const CRATES: &[Crate] = &[
     Crate {
         directory: "agent/stats",
         rule: Rule::Own(&["remuda-api", "remuda-sys", "remuda-agent-model"], &["aya", "tonic"]),
+    },
+    Crate {
+        directory: "agent/volumes",
+        rule: Rule::Own(
+            &["remuda-api", "remuda-sys", "remuda-agent-model", "remuda-agent-runtime", "remuda-agent-stats"],
+            &["aya", "bollard", "tonic"],
+        ),
     },
     Crate {
         directory: "agent/metadata",

@@ -6,11 +6,12 @@ use super::command::run;
 
 /// Outbound connections of containers, and their replies.
 const FORWARD_RULES: [&str; 2] = ["-i remuda0 -j ACCEPT", "-o remuda0 -j ACCEPT"];
-/// Queries to the DNS server, requests to the metadata API, and probes from other hosts. All use IPv4 only.
-const INPUT_RULES: [&str; 4] = [
+/// Queries to the DNS server, requests to the metadata API, and volume copies and probes from other hosts. All use IPv4 only.
+const INPUT_RULES: [&str; 5] = [
     "-i remuda0 -p udp -m udp --dport 53 -j ACCEPT",
     "-i remuda0 -p tcp -m tcp --dport 53 -j ACCEPT",
     "-i remuda0 -p tcp -m tcp --dport 8449 -j ACCEPT",
+    "-i remuda0 -p tcp -m tcp --dport 8450 -j ACCEPT",
     "-i remuda0 -p icmp -j ACCEPT",
 ];
 const DOCKER_CHAIN: &str = "DOCKER-USER";

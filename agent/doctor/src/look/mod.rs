@@ -42,6 +42,7 @@ pub async fn look(options: &AgentOptions, pools: &[Ipv4Network]) -> Facts {
         time: time::look(),
         engine: engine::look(options.docker.as_deref()).await,
         fleet,
+        missing_volume_tools: crate::volume_tools::missing(),
     }
 }
 

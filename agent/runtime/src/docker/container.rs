@@ -172,7 +172,7 @@ fn phase(state: &ContainerState) -> Phase {
 }
 
 /// Unix milliseconds; 0 = never.
-fn unix_ms(time: Option<String>) -> u64 {
+pub(super) fn unix_ms(time: Option<String>) -> u64 {
     time.and_then(|time| unix_ns(&time)).unwrap_or(0) / 1_000_000
 }
 

@@ -167,10 +167,20 @@ pub(super) fn owner_of(labels: &HashMap<String, String>) -> Option<Owner> {
 
 /// What a volume made by us is marked with.
 pub(super) fn of_volume(spec: &UnitSpec, owner: &Owner, id: &str) -> HashMap<String, String> {
+    of_stack_volume(&spec.stack, owner, id)
+}
+
+/// The stack that the labels name, or an empty string.
+pub(super) fn stack(labels: &HashMap<String, String>) -> String {
+    labels.get(STACK).cloned().unwrap_or_default()
+}
+
+/// The labels of a new volume of `stack`.
+pub(super) fn of_stack_volume(stack: &str, owner: &Owner, id: &str) -> HashMap<String, String> {
     let ours = [
         (FLEET, owner.fleet.clone()),
         (NODE, owner.node_id.to_string()),
-        (STACK, spec.stack.clone()),
+        (STACK, stack.to_owned()),
         (VOLUME_ID, id.to_owned()),
     ];
     ours.map(|(key, value)| (key.to_owned(), value)).into()

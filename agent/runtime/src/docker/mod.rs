@@ -26,11 +26,13 @@ mod labels;
 pub mod leftovers;
 mod logging;
 mod mounts;
+mod pauses;
 mod record;
 mod removals;
 mod retention;
 mod shared;
 mod state;
+mod storage;
 mod streams;
 mod table;
 #[cfg(test)]
@@ -61,6 +63,7 @@ pub use self::retention::{leftover_keepers, remove_keeper};
 pub use self::shared::DockerOptions;
 use self::shared::{Job, Shared};
 use self::state::Kept;
+pub use self::storage::{ContainerInfo, Storage, VolumeInfo};
 use self::streams::{exec, logs};
 use self::table::Table;
 #[cfg(test)]
@@ -152,6 +155,14 @@ impl DockerRuntime {
 
     pub(super) fn images(&self) -> Images {
         self.shared.images.clone()
+    }
+
+    pub(super) fn storage(&self) -> Storage {
+        Storage(self.shared.clone())
+    }
+
+    pub(super) fn was_paused(&self, name: &str, from_ms: u64, to_ms: u64) -> bool {
+        self.shared.pauses.explain_failure(name, from_ms, to_ms)
     }
 
     pub(super) fn keep_volumes(&self, kept: Option<&remuda_api::link::KeptVolumes>) {

@@ -13,6 +13,7 @@ use super::engine::Engine;
 use super::images::Images;
 use super::labels::Owner;
 use super::logging::DaemonLogging;
+use super::pauses::Pauses;
 use super::retention::state::Retention;
 use super::state::{Kept, Looks, Placed};
 use super::table::Table;
@@ -65,6 +66,7 @@ pub(super) struct Shared {
     pub(super) importing: tokio::sync::Mutex<()>,
     pub(super) kept: Kept,
     pub(super) retention: Retention,
+    pub(super) pauses: Pauses,
     pub(super) logging: DaemonLogging,
     pub(super) places: Places,
     /// Of the work on each unit, by its name.
@@ -100,6 +102,7 @@ impl Shared {
             table,
             kept,
             retention,
+            pauses: Pauses::default(),
             logging: DaemonLogging::default(),
             images,
             contents,

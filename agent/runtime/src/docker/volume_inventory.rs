@@ -7,6 +7,7 @@ use std::time::Duration;
 use bollard::models::Volume;
 use bollard::query_parameters::ListVolumesOptions;
 use remuda_api::link::{HostVolume, VolumeInventory};
+use remuda_api::volume::STORE_VOLUME;
 
 use super::engine::{EngineError, LOOK_LIMIT};
 use super::labels;
@@ -40,6 +41,14 @@ pub(super) async fn watch(shared: Arc<Shared>) {
     }
 }
 
+/// Updates the volumes in the engine's state now.
+pub(super) async fn refresh(shared: &Shared) -> Result<(), EngineError> {
+    // An older listing must not replace this one.
+    let _round = shared.retention.begin_round().await;
+    shared.engine.set_volumes(inventory(shared, &list(shared).await?));
+    Ok(())
+}
+
 async fn list(shared: &Shared) -> Result<Vec<Volume>, EngineError> {
     let filters = Some(HashMap::from([("driver".to_owned(), vec!["local".to_owned()])]));
     let list = |docker: bollard::Docker| async move { docker.list_volumes(Some(ListVolumesOptions { filters })).await };
@@ -47,7 +56,7 @@ async fn list(shared: &Shared) -> Result<Vec<Volume>, EngineError> {
 }
 
 fn inventory(shared: &Shared, listed: &[Volume]) -> VolumeInventory {
-    let volumes = listed.iter().filter_map(|volume| {
+    let volumes = listed.iter().filter(|volume| volume.name != STORE_VOLUME).filter_map(|volume| {
         let creator_node_id = labels::volume_creator(&volume.labels, &shared.owner);
         let is_anonymous = is_generated_name(&volume.name) && creator_node_id == 0;
         let id = labels::volume_id(&volume.labels);

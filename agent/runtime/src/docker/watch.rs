@@ -176,8 +176,9 @@ impl Shared {
             let mut containers = records.iter().flat_map(|record| record.holder.iter().chain(&record.unit));
             containers.find(|container| container.id == *id)
         };
+        let ignored = self.pauses.take_ignored();
         let is_news = |(id, state): &&(String, Option<ContainerSummaryStateEnum>)| {
-            known(id).is_none_or(|container| !is_as_known(container, *state))
+            ignored.contains(id) || known(id).is_none_or(|container| !is_as_known(container, *state))
         };
         Ok(listed.iter().filter(is_news).map(|(id, _)| id.clone()).collect())
     }

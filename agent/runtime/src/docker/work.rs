@@ -83,12 +83,15 @@ impl Shared {
         let told = self.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_container(id, None).await }).await;
         match told {
             Ok(told) => {
-                let id = told.id.clone();
+                let (id, was_paused) = (told.id.clone(), self.pauses.explain_status(&told));
                 let Some((role, spec, mut container)) = Container::read(told, &self.owner, asked) else {
                     // It was ours until somebody gave it another name.
                     id.iter().for_each(|id| self.table.drop_container(id));
                     return Ok(None);
                 };
+                if was_paused && let Some(known) = self.table.get(&spec.name).and_then(|record| record.unit) {
+                    container.health = known.health;
+                }
                 if role == Role::Unit && container.has_failed() {
                     container.last_lines = self.last_lines(&spec.name, &container).await;
                 }

@@ -16,6 +16,11 @@ const LABEL: &str = "io.remuda.keeper";
 /// The volume's name follows.
 const NAME_PREFIX: &str = "remuda-keep-";
 
+/// Whether a container with these labels is a keeper.
+pub(crate) fn is_keeper(labels: &HashMap<String, String>) -> bool {
+    labels.contains_key(LABEL)
+}
+
 impl Shared {
     fn keeper_owner(&self) -> String {
         self.kept.path.parent().map(|data_dir| leftovers::label(data_dir).1).unwrap_or_default()

@@ -16,9 +16,11 @@ use bollard::models::{MountPoint, Volume};
 use bollard::query_parameters::ListContainersOptions;
 use remuda_agent_model::action::UnitSpec;
 use remuda_api::link::{AnonymousVolume, KeptVolumes};
+use remuda_api::volume::STORE_VOLUME;
 use remuda_sys::clock::now_ms;
 use remuda_sys::durable;
 
+pub(super) use self::keepers::is_keeper;
 pub use self::keepers::{leftover_keepers, remove_keeper};
 pub(super) use self::ledger::is_generated_name;
 use self::ledger::{Ledger, Mounted};
@@ -63,6 +65,21 @@ impl Shared {
         if std::mem::replace(&mut *lock(&self.retention.named), named.clone()) != named {
             self.engine.volumes_changed().notify_one();
         }
+    }
+
+    /// Whether the server has listed this named volume as one of this host's.
+    pub(super) fn is_kept(&self, name: &str) -> bool {
+        lock(&self.retention.named).iter().flatten().any(|kept| kept == name)
+    }
+
+    /// Protects a volume that the server does not list yet, until it sends its next list.
+    pub(super) async fn protect_new_volume(&self, name: &str) -> Result<(), EngineError> {
+        let _round = self.retention.has_left.lock().await;
+        if let Some(named) = lock(&self.retention.named).as_mut().filter(|named| !named.iter().any(|kept| kept == name))
+        {
+            named.push(name.to_owned());
+        }
+        self.add_keeper(name).await
     }
 
     /// The spec of a unit's own container. None for a holder, and for a container that is not ours.
@@ -138,6 +155,7 @@ impl Shared {
         let mut wanted: BTreeSet<String> =
             self.retention.ledger().names().chain(named.iter().flatten()).cloned().collect();
         wanted.retain(|name| listed.iter().any(|volume| volume.name == *name && volume.options.is_empty()));
+        wanted.extend(listed.iter().map(|volume| &volume.name).find(|name| *name == STORE_VOLUME).cloned());
         for name in wanted.iter().filter(|name| !protected.contains(*name) && !in_use.contains(*name)) {
             self.add_keeper(name).await?;
         }

@@ -1,0 +1,72 @@
+//! Checks the settings of a repository. restic has other backends, some of which run any program.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail, ensure};
+use remuda_api::volume::target::{Repository, VARIABLES};
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Location {
+    Directory(PathBuf),
+    S3,
+    Sftp,
+}
+
+pub(super) fn parse(repository: &Repository) -> Result<Location> {
+    let location = repository.location.as_str();
+    ensure!(!location.contains(char::is_control), "the repository's location contains a control character");
+    ensure!(!repository.password.is_empty(), "the repository needs a password");
+    if let Some(name) = repository.variables.keys().find(|name| !VARIABLES.contains(&name.as_str())) {
+        bail!("the variable {name:?} is not allowed; use only {}", VARIABLES.join(", "));
+    }
+    if location.starts_with('/') {
+        return Ok(Location::Directory(location.into()));
+    }
+    if let Some(address) = location.strip_prefix("s3:") {
+        ensure!(!address.contains('@'), "an S3 location must not contain credentials: pass them as variables");
+        return Ok(Location::S3);
+    }
+    let address = location.strip_prefix("sftp:").context("a repository must start with `s3:`, `sftp:` or `/`")?;
+    ensure!(is_plain_login(address), "an SFTP location must be sftp:USER@HOST:PATH or sftp://USER@HOST:PORT/PATH");
+    let has_credentials = repository.ssh_key.is_some() && repository.known_hosts.is_some();
+    ensure!(has_credentials, "an SFTP repository needs a private key and the server's known_hosts lines");
+    Ok(Location::Sftp)
+}
+
+/// Whether ssh can take neither the user nor the host for an option.
+fn is_plain_login(address: &str) -> bool {
+    let split = address.strip_prefix("//").map_or_else(|| address.split_once(':'), |url| url.split_once('/'));
+    let Some((login, path)) = split else { return false };
+    let is_plain = |word: &str| {
+        word.starts_with(|first: char| first.is_ascii_alphanumeric() || "_[".contains(first))
+            && word.chars().all(|character| character.is_ascii_alphanumeric() || "._-:[]".contains(character))
+            && !word.starts_with("[-")
+    };
+    !path.is_empty() && login.split('@').all(is_plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_directories_s3_and_plain_sftp_logins_are_accepted() {
+        let repository = |location: &str| Repository {
+            location: location.into(),
+            password: "p".into(),
+            ssh_key: Some("key".into()),
+            known_hosts: Some("host".into()),
+            ..Repository::default()
+        };
+        for good in ["/mnt/r", "s3:https://s3.example/b", "sftp:u@h.example:/r", "sftp://u@[::1]:22//r"] {
+            assert!(parse(&repository(good)).is_ok(), "{good}");
+        }
+        let logins =
+            ["sftp:-oX=y:/r", "sftp:u@-oX:/r", "sftp://u@%2doX/r", "sftp://u@[-oX]/r", "sftp:u@h x:/r", "sftp:u@h"];
+        for bad in ["r", "rclone:a:b", "local:/r", "s3:https://a:b@s3.example/b"].iter().chain(&logins) {
+            assert!(parse(&repository(bad)).is_err(), "{bad}");
+        }
+        let variables = [("RESTIC_PASSWORD_COMMAND".to_owned(), "id".to_owned())].into();
+        assert!(parse(&Repository { variables, ..repository("/r") }).is_err());
+    }
+}

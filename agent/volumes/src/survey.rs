@@ -1,0 +1,140 @@
+//! Reports the copies in the store, the free space and the installed programs, and measures sizes in the background.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use remuda_api::volume::report::HostCopy;
+use remuda_sys::programs;
+use tokio::sync::oneshot;
+
+use crate::host::Host;
+use crate::job::{Job, Stop};
+use crate::store::{self, Store};
+use crate::{space, tree};
+
+/// How soon a change is noticed that no task made.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// How soon a new volume or copy is measured.
+const MEASURE_TICK: Duration = Duration::from_secs(2);
+/// A new volume fills quickly, so the time between its measurements starts short and doubles up to this.
+const SETTLED_INTERVAL: Duration = Duration::from_secs(600);
+/// The time between two measurements is at least this multiple of their duration.
+const IDLE_FACTOR: u32 = 200;
+/// `IOPRIO_WHO_PROCESS` and the class `IOPRIO_CLASS_IDLE` of ioprio_set(2).
+const IO_PRIORITY: (libc::c_int, libc::c_int) = (1, 3 << 13);
+
+pub(crate) async fn run(host: Arc<Host>) {
+    if host.storage.state().wait_for(|state| state.is_there()).await.is_err() {
+        return;
+    }
+    let job = Job::new(host, String::new());
+    let refreshing = async {
+        loop {
+            refresh(&job).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
+        }
+    };
+    let measuring = async {
+        if let Err(error) = store::sweep(&job).await {
+            tracing::warn!("delete leftover volume copies: {error:#}");
+        }
+        let mut schedule = BTreeMap::new();
+        loop {
+            measure_volumes(&job, &mut schedule).await;
+            measure_copies(&job).await;
+            tokio::time::sleep(MEASURE_TICK).await;
+        }
+    };
+    tokio::join!(refreshing, measuring);
+}
+
+/// Reads the store again. While Docker does not respond, the last listing stays in the report.
+pub(crate) async fn refresh(job: &Job) {
+    let mut sizes = job.host.copy_sizes_bytes.lock().await;
+    let listed = list(job).await.inspect_err(|error| tracing::debug!("list volume copies: {error:#}"));
+    let Ok((mut copies, available_bytes)) = listed else { return };
+    sizes.retain(|(id, time_ms, _), _| copies.iter().any(|copy| copy.id == *id && copy.time_ms == *time_ms));
+    for copy in &mut copies {
+        for (volume, size_bytes) in &mut copy.volumes {
+            *size_bytes = size_bytes.or(sizes.get(&(copy.id.clone(), copy.time_ms, volume.clone())).copied());
+        }
+    }
+    job.host.edit_report(|report| {
+        // Small changes are not worth a report.
+        let is_close = report.available_bytes.is_some_and(|bytes| bytes.abs_diff(available_bytes) < bytes / 100);
+        if !is_close {
+            report.available_bytes = Some(available_bytes);
+        }
+        report.copies = Some(copies);
+        (report.has_rsync, report.has_restic) = (programs::find("rsync").is_some(), programs::find("restic").is_some());
+    });
+}
+
+async fn list(job: &Job) -> Result<(Vec<HostCopy>, u64)> {
+    let copies = match Store::find(job).await? {
+        Some(store) => job.in_docker(move || store.list()).await?,
+        None => Vec::new(),
+    };
+    Ok((copies, space::available_and_reserve(&job.volumes_directory().await?)?.0))
+}
+
+/// `schedule` has the time of each volume's next measurement, and the interval that led to it.
+async fn measure_volumes(job: &Job, schedule: &mut BTreeMap<(String, String), (Instant, Duration)>) {
+    let volumes = job.host.storage.fleet_volumes();
+    schedule.retain(|volume, _| volumes.contains(volume));
+    if job.host.report.borrow().is_some() {
+        job.host
+            .edit_report(|report| report.sizes_bytes.retain(|name, _| volumes.iter().any(|known| known.0 == *name)));
+    }
+    for volume in volumes {
+        let began = Instant::now();
+        let (due, interval) = schedule.get(&volume).copied().unwrap_or((began, MEASURE_TICK));
+        if due > began {
+            continue;
+        }
+        let path = job.host.storage.volume(&volume.0).await.ok().flatten().and_then(|found| found.path);
+        if let Some(path) = path
+            && let Ok(size_bytes) = measure(job, path).await
+        {
+            job.host.edit_report(|report| _ = report.sizes_bytes.insert(volume.0.clone(), size_bytes));
+        }
+        let interval = (interval * 2).min(SETTLED_INTERVAL);
+        schedule.insert(volume, (Instant::now() + interval.max(began.elapsed() * IDLE_FACTOR), interval));
+    }
+}
+
+async fn measure_copies(job: &Job) {
+    let copies = job.host.report.borrow().as_ref().and_then(|report| report.copies.clone()).unwrap_or_default();
+    for copy in copies.iter().filter(|copy| copy.is_complete || copy.is_old) {
+        for (volume, _) in copy.volumes.iter().filter(|(_, size_bytes)| size_bytes.is_none()) {
+            let Ok(size_bytes) = measure(job, PathBuf::from(&copy.path).join(volume)).await else { continue };
+            job.host.copy_sizes_bytes.lock().await.insert((copy.id.clone(), copy.time_ms, volume.clone()), size_bytes);
+            refresh(job).await;
+        }
+    }
+}
+
+/// The disk usage of a directory, measured on a thread with the lowest priority.
+async fn measure(job: &Job, path: PathBuf) -> Result<u64> {
+    let (directory, stop, (send, measured)) = (job.open(path).await?, Stop::default(), oneshot::channel());
+    let _stop_on_drop = stop.clone();
+    std::thread::Builder::new().name("remuda-measure".into()).spawn(move || {
+        // SAFETY: Both calls take only integers, and change only the calling thread.
+        unsafe {
+            libc::setpriority(libc::PRIO_PROCESS, 0, 19);
+            libc::syscall(libc::SYS_ioprio_set, IO_PRIORITY.0, 0, IO_PRIORITY.1);
+        }
+        let mut size_bytes = 0;
+        let walked = tree::walk(&directory, &stop, |entry| {
+            size_bytes += entry.usage_bytes();
+            Ok(())
+        });
+        // The part that could be read is a better estimate than none.
+        walked.unwrap_or_else(|error| tracing::debug!("measure a volume: {error:#}"));
+        let _ = send.send(size_bytes);
+    })?;
+    measured.await.context("the measurement has ended")
+}

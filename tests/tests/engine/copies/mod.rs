@@ -1,0 +1,7 @@
+//! Volume tasks and requests with real rsync, tar and restic. One host is both the sender and the receiver.
+
+mod archives;
+mod backups;
+mod rig;
+mod snapshots;
+mod transfers;
