@@ -8,6 +8,7 @@ mod deploy;
 mod engine;
 mod extension;
 mod http;
+mod protection;
 mod rancher;
 mod scaling;
 mod service;

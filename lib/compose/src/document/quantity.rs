@@ -43,8 +43,11 @@ pub(crate) fn duration_ms(field: &Field, range_ms: RangeInclusive<u64>, report: 
         0 => String::new(),
         least => format!("from {least} ms "),
     };
-    let most_h = range_ms.end() / 3_600_000;
-    let expected = format!("a duration with a unit, such as `10s` or `1m30s`, {least}up to {most_h} h");
+    let most = match range_ms.end() / 60_000 {
+        minutes @ ..60 => format!("{minutes} min"),
+        minutes => format!("{} h", minutes / 60),
+    };
+    let expected = format!("a duration with a unit, such as `10s` or `1m30s`, {least}up to {most}");
     let duration = parse_duration_ms(field.text(&expected, report)?).filter(|ms| range_ms.contains(ms));
     if duration.is_none() {
         field.expected(&expected, report);

@@ -157,6 +157,11 @@ fn elsewhere(key: &str, table: &Table) -> Option<&'static str> {
             &[("health_check", &HEALTH_CHECK), ("dns", &SERVICE_DNS), ("policy", &super::POLICY)]
         }
         () if std::ptr::eq(table, &HEALTH_CHECK) => &[("recreate_on_quorum_strategy_config", &QUORUM)],
+        () if std::ptr::eq(table, &VOLUME) => &[("x-remuda", &VOLUME_EXTENSION)],
+        () if std::ptr::eq(table, &VOLUME_EXTENSION) => {
+            &[("backup", &VOLUME_BACKUP), ("standby", &VOLUME_STANDBY), ("snapshot", &VOLUME_SNAPSHOT)]
+        }
+        () if std::ptr::eq(table, &VOLUME_BACKUP) => &[("keep", &RETENTION)],
         () => &[],
     };
     places.iter().find(|(_, table)| table.find(key).is_some()).map(|(place, _)| *place)

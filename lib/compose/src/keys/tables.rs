@@ -171,8 +171,22 @@ tables! {
     ];
     VOLUME, "a map with keys such as `driver:`, or nothing": [
         now("name"), now_in("external", Map(&EXTERNAL)), now("driver"), now("driver_opts"),
-        outside(now("per_container")),
+        outside(now("per_container")), outside(now_in("x-remuda", Map(&VOLUME_EXTENSION))),
         noted("labels", "the labels are not set on the volume"),
+    ];
+    VOLUME_EXTENSION, "a map with `backup:`, `standby:` or `snapshot:`": [
+        now_in("backup", Map(&VOLUME_BACKUP)), now_in("standby", Map(&VOLUME_STANDBY)),
+        now_in("snapshot", Map(&VOLUME_SNAPSHOT)),
+    ];
+    VOLUME_BACKUP, "a map with `target:`": [
+        now("target"), now("schedule"), now("time_zone"), now_in("keep", Map(&RETENTION)),
+    ];
+    RETENTION, "a map such as `{daily: 7, weekly: 4}`": [
+        now("last"), now("hourly"), now("daily"), now("weekly"), now("monthly"), now("yearly"),
+    ];
+    VOLUME_STANDBY, "a map with `every:`": [now("every"), now("host")];
+    VOLUME_SNAPSHOT, "a map with keys such as `mode:` or `before:`": [
+        now("mode"), now("max_pause"), now("before"), now("after"), now("service"), now("command_timeout"),
     ];
     EXTERNAL, "`true`, `false`, or a map with `name:`": [now("name")];
     HEALTHCHECK, "a map with `test:`": [

@@ -92,8 +92,18 @@ pub fn of_stack_field(field: &str) -> Vec<String> {
         Some((service, field)) => {
             of_service_field(field).iter().map(|key| format!("services.{service}.{key}")).collect()
         }
-        None if field.starts_with("volumes.") => vec![field.replace(".driver_options", ".driver_opts")],
+        None if field.starts_with("volumes.") => vec![of_volume_field(field)],
         None => vec![field.to_owned()],
+    }
+}
+
+/// The key of a volume can contain dots, so the section is the last part that has a section's name.
+fn of_volume_field(field: &str) -> String {
+    let parts: Vec<&str> = field.split('.').collect();
+    let section = parts.iter().rposition(|part| ["backup", "standby", "snapshot"].contains(part));
+    match section.filter(|at| *at > 1 && !parts.contains(&"driver_options")) {
+        Some(at) => without_unit(&[&parts[..at], &["x-remuda"], &parts[at..]].concat().join(".")),
+        None => field.replace(".driver_options", ".driver_opts"),
     }
 }
 

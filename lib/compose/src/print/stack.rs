@@ -4,8 +4,8 @@ use remuda_api::blob::{BlobKind, BlobSpec, Origin};
 use remuda_api::spec::{NetworkSpec, StackSpec, VolumeSpec};
 use serde_json::{Map, Value, json};
 
-use super::service;
 use super::words::{self, Object, escaped};
+use super::{protection, service};
 use crate::document::sources::Dialect;
 use crate::network::links;
 use crate::variables::templates;
@@ -69,16 +69,15 @@ fn print_network(network: &NetworkSpec) -> Value {
 }
 
 fn print_volume(stack: &str, key: &str, volume: &VolumeSpec) -> Value {
-    let name = volume.full_name(stack, key);
-    if volume.external {
-        return json!({"name": name, "external": true});
-    }
     let mut printed = Object::default();
-    printed.put("name", name);
-    printed.put("driver", volume.driver.as_deref().unwrap_or("local"));
-    printed.put_some("driver_opts", words::pairs(&volume.driver_options));
-    if volume.per_container {
-        printed.put("per_container", true);
+    printed.put("name", volume.full_name(stack, key));
+    if volume.external {
+        printed.put("external", true);
+    } else {
+        printed.put("driver", volume.driver.as_deref().unwrap_or("local"));
+        printed.put_some("driver_opts", words::pairs(&volume.driver_options));
+        printed.put_some("per_container", volume.per_container);
     }
+    printed.put_some("x-remuda", protection::print(volume));
     printed.into()
 }

@@ -59,10 +59,12 @@ const SERVICE: Rule = Rule::Keys(&[
     ("logging", Rule::Logging),
     ("x-remuda", Rule::Options),
 ]);
+const SNAPSHOT: Rule = Rule::Keys(&[("before", Rule::Replaced), ("after", Rule::Replaced)]);
+const VOLUME: Rule = Rule::Keys(&[("labels", Rule::Pairs), ("x-remuda", Rule::Keys(&[("snapshot", SNAPSHOT)]))]);
 const FILE: Rule = Rule::Keys(&[
     ("services", Rule::Named(&SERVICE)),
     ("networks", Rule::Named(&LABELLED)),
-    ("volumes", Rule::Named(&LABELLED)),
+    ("volumes", Rule::Named(&VOLUME)),
 ]);
 
 /// The file whose root is `over` on top of the one whose root is `under`; both are of `format`. Adds to `copied` how many

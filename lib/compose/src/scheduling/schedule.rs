@@ -12,7 +12,7 @@ use crate::document::report::Report;
 use crate::document::value::Value;
 use crate::keys;
 
-const CRON: &str = "a cron expression such as `\"30 3 * * *\"`";
+pub(crate) const CRON: &str = "a cron expression such as `\"30 3 * * *\"`";
 const OVERLAPS: &[(&str, Overlap)] =
     &[("skip", Overlap::Skip), ("queue", Overlap::Queue), ("replace", Overlap::Replace), ("allow", Overlap::Allow)];
 
@@ -46,7 +46,7 @@ pub(crate) fn read(field: &Field, report: &mut Report) -> Option<Box<Schedule>> 
 }
 
 /// An expression can start with `CRON_TZ=ZONE` or `TZ=ZONE`.
-fn of_expression(text: &str) -> Schedule {
+pub(crate) fn of_expression(text: &str) -> Schedule {
     let text = text.trim().trim_matches('"');
     let zoned = ["CRON_TZ=", "TZ="].into_iter().find_map(|prefix| text.strip_prefix(prefix)?.split_once(' '));
     match zoned {

@@ -13,6 +13,7 @@ use crate::document::value::Value;
 use crate::keys;
 use crate::project::format::Format;
 use crate::storage::mounts::is_volume_name;
+use crate::storage::protection;
 use crate::variables::{environment, templates};
 
 /// Longest name of a volume, bytes: it becomes a folder's.
@@ -35,6 +36,7 @@ fn read_volume(field: &Field, context: &mut Context) -> VolumeSpec {
             "driver" => volume.driver = read_driver(entry, &mut context.report),
             "driver_opts" => volume.driver_options = environment::read_labels(entry, context),
             "per_container" => volume.per_container = entry.boolean(&mut context.report) == Some(true),
+            "x-remuda" => protection::read(entry, &mut volume, &mut context.report),
             _ => read_external(entry, &mut volume, &mut context.report),
         }
     }

@@ -19,6 +19,7 @@ mod memory;
 mod netpolicy;
 mod partition;
 mod ports;
+mod protection;
 mod rancher;
 mod rancher_bad;
 mod selectors;

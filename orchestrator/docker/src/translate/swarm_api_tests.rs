@@ -53,7 +53,10 @@ services:
   plain: {image: "redis:7"}
   nightly: {image: "redis:7", x-remuda: {schedule: "0 4 * * *"}}
 networks: {back: {internal: true}, public: {external: true}}
-volumes: {data: {driver_opts: {type: tmpfs, device: tmpfs, o: hunter2}}}
+volumes:
+  data:
+    driver_opts: {type: tmpfs, device: tmpfs, o: hunter2}
+    x-remuda: {backup: {target: offsite}, standby: {every: 5m}, snapshot: {before: dump hunter2}}
 secrets: {db: {external: true, name: shop_db}}
 "#;
 
@@ -128,6 +131,14 @@ fn an_update_keeps_what_docker_cannot_express() {
     expected.ports[0].name = Some("http".into());
     expected.ports.remove(1);
     assert_eq!(sent.expect("valid").spec, expected);
+}
+
+#[test]
+fn an_update_keeps_the_backup_settings_of_a_volume() {
+    let (_, sent) = update("shop_web", |docker| container(docker)["Args"] = json!(["new"]));
+    let volume = &sent.expect("valid").volumes["data"];
+    assert!(volume.backup.is_some() && volume.standby.is_some() && volume.snapshot.is_some(), "{volume:?}");
+    assert_eq!(*volume, deployed().0.stacks["shop"].volumes["data"]);
 }
 
 #[test]
