@@ -54,7 +54,7 @@ pub(crate) enum Method {
 pub(crate) struct Summary {
     pub id: PassId,
     pub method: Method,
-    /// The expected amount of data to transfer. 0 if checksums decide.
+    /// The expected amount of data to transfer. It lacks the files whose checksums decide.
     pub transfer_bytes: u64,
     /// The disk usage of the source.
     pub size_bytes: u64,
@@ -122,14 +122,16 @@ impl Planner {
                 directories.push(directory_hash(entry));
             }
             let is_chosen = changes.as_mut().map_or(method == Method::Everything, |changes| changes.has(entry, self));
-            if !is_chosen || entry.kind() != FileType::RegularFile {
+            let is_sparse = entry.stat.stx_blocks * 512 + 4096 <= entry.stat.stx_size;
+            // rsync fills the holes of a file that it takes from a base.
+            if !(is_chosen || (is_sparse && method == Method::Checksums)) || entry.kind() != FileType::RegularFile {
                 return Ok(());
             }
             summary.transfer_bytes += entry.usage_bytes();
             match &mut reflinks {
                 Some(mirror) => mirror.reflink(entry),
                 // Looking for holes slows rsync down, so only files that have some get that option.
-                None if entry.stat.stx_blocks * 512 + 4096 <= entry.stat.stx_size => self.append(&mut sparse, entry),
+                None if is_sparse => self.append(&mut sparse, entry),
                 None if method == Method::Changes => self.append(&mut dense, entry),
                 None => Ok(()),
             }

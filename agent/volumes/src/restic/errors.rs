@@ -32,7 +32,10 @@ const SIGNS: [(Cause, &[&str]); 8] = [
         Cause::Unreachable,
         &["dial tcp", "connect to host", "could not resolve", "timed out", "i/o timeout", "connection reset"],
     ),
-    (Cause::Damaged, &["ciphertext verification failed", "invalid data returned", "does not match", "not found in"]),
+    (
+        Cause::Damaged,
+        &["ciphertext verification failed", "decrypting", "invalid data returned", "does not match", "not found in"],
+    ),
     (Cause::NoRepository, &["is there a repository", "repository does not exist"]),
 ];
 

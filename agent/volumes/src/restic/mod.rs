@@ -168,7 +168,7 @@ pub(crate) async fn restore(
     copy: &str,
     volumes: &[(String, String)],
 ) -> Result<()> {
-    let restic = Restic::open(job, repository).await?.with_cache().await?;
+    let restic = Restic::open(job, repository).await?;
     let found = find(&restic, snapshot).await?;
     for (name, _) in volumes {
         crate::store::check_volume_name(name)?;
@@ -179,8 +179,10 @@ pub(crate) async fn restore(
     let sparse = String::from_utf8_lossy(&help).contains("--sparse").then_some("--sparse");
     let store = Store::create(job).await?;
     let names: Vec<String> = volumes.iter().map(|(_, name)| name.clone()).collect();
+    let directories = store.begin_new(job, copy, &names).await?;
+    let restic = restic.with_cache().await?;
     // One run for each volume, so that a link in one cannot lead into another.
-    for ((name, _), directory) in volumes.iter().zip(store.begin_new(job, copy, &names).await?) {
+    for ((name, _), directory) in volumes.iter().zip(directories) {
         let path = format!("{SNAPSHOT_ROOT}/{name}");
         let call = Call::new(["restore", &found.id, "--verify", "--target", RESTORE_ROOT, "--include", &path]);
         let call =

@@ -7,7 +7,7 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -19,9 +19,12 @@ use remuda_sys::clock::now_ms;
 use crate::job::{Activity, Job};
 use crate::sandbox::find_program;
 
-/// Its output is the control file. The arguments are the two states, the deadline in seconds, `timeout` and `cat`.
-const GUARD: &str =
-    r#"trap '' HUP INT TERM; read -r go || exit; echo "$1"; "$4" --foreground -s KILL "$3" "$5" >/dev/null; echo "$2""#;
+/// After the first line, it copies its input to the control file until the deadline, and then thaws. The arguments are
+/// the deadline in seconds, the value that thaws, and the paths of `timeout` and `sh`.
+const GUARD: &str = r#"trap '' HUP INT TERM; read -r start || exit
+"$3" --foreground -s KILL "$1" "$4" -c 'while read -r state; do echo "$state"; done'; echo "$2""#;
+/// With cgroup v1, freezing can get stuck on a process that is being created. As in runc, it starts again after this.
+const FREEZE_ATTEMPT: Duration = Duration::from_millis(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Dropping it ends the pause.
@@ -49,13 +52,46 @@ fn control(freezer: &Freezer) -> (PathBuf, [&'static str; 2]) {
 }
 
 impl Frozen {
-    fn is_frozen(&self) -> Result<bool> {
-        let (path, frozen) = match &self.freezer {
-            Freezer::V1(directory) => (directory.join("freezer.state"), "FROZEN"),
-            Freezer::V2(directory) => (directory.join("cgroup.events"), "frozen 1"),
-        };
-        let state = fs::read_to_string(path).with_context(|| format!("container {} has stopped", self.name))?;
-        Ok(state.lines().any(|line| line == frozen))
+    fn read(&self, path: &Path) -> Result<String> {
+        fs::read_to_string(path).with_context(|| format!("container {} has stopped", self.name))
+    }
+
+    /// A process that joins the cgroup makes it report "freezing" again, but does not run.
+    fn is_thawed(&self) -> Result<bool> {
+        let (path, [_, thawed]) = control(&self.freezer);
+        Ok(self.read(&path)?.trim() == thawed)
+    }
+
+    fn has_stopped(&self) -> Result<bool> {
+        Ok(match &self.freezer {
+            Freezer::V1(directory) => self.read(&directory.join("freezer.state"))?.trim() == "FROZEN",
+            Freezer::V2(directory) => self.read(&directory.join("cgroup.events"))?.contains("frozen 1"),
+        })
+    }
+
+    /// Only the guard freezes, so that nothing can do it after the deadline.
+    async fn freeze(&self) -> Result<()> {
+        let (path, [frozen, thawed]) = control(&self.freezer);
+        let mut patience = FREEZE_ATTEMPT;
+        loop {
+            if let Some(mut guard) = self.guard.as_ref() {
+                guard.write_all(format!("{frozen}\n").as_bytes()).context("the guard of the pause has ended")?;
+            }
+            while self.is_thawed()? {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            let (began, can_retry) = (Instant::now(), self.guard.is_some() && matches!(self.freezer, Freezer::V1(_)));
+            while !can_retry || began.elapsed() < patience {
+                if self.has_stopped()? {
+                    return Ok(());
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            // A process may also be waiting for the disk.
+            patience += FREEZE_ATTEMPT;
+            fs::write(&path, thawed)?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 
@@ -88,11 +124,7 @@ impl<'a> Pause<'a> {
             container.guard.iter_mut().try_for_each(|guard| guard.write_all(b"\n")).context("start the pause")?;
         }
         let frozen_work = async {
-            for container in &self.containers {
-                while !container.is_frozen()? {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-            }
+            futures::future::try_join_all(self.containers.iter().map(Frozen::freeze)).await?;
             work.await
         };
         let outcome = tokio::time::timeout(limit, frozen_work).await;
@@ -106,7 +138,7 @@ impl<'a> Pause<'a> {
         };
         let value = outcome?;
         for container in &self.containers {
-            ensure!(container.is_frozen()?, "container {} was resumed during the copy: try again", container.name);
+            ensure!(!container.is_thawed()?, "container {} was resumed during the copy: try again", container.name);
         }
         drop(self);
         Ok((value, began.elapsed()))
@@ -129,11 +161,11 @@ impl Drop for Pause<'_> {
 }
 
 fn start_guard(freezer: &Freezer, limit: Duration, activity: Activity) -> Result<ChildStdin> {
-    let (path, states) = control(freezer);
+    let (path, [_, thawed]) = control(freezer);
     let output = File::options().write(true).open(&path).with_context(|| format!("open {}", path.display()))?;
     let mut command = Command::new(find_program("sh")?);
-    command.args(["-c", GUARD, "remuda-pause"]).args(states).arg(format!("{:.3}", limit.as_secs_f64()));
-    command.args([find_program("timeout")?, find_program("cat")?]).env_clear().current_dir("/");
+    command.args(["-c", GUARD, "remuda-pause", &format!("{:.3}", limit.as_secs_f64()), thawed]);
+    command.args([find_program("timeout")?, find_program("sh")?]).env_clear().current_dir("/");
     command.stdin(Stdio::piped()).stdout(output).stderr(Stdio::null()).process_group(0);
     let mut guard = command.spawn().context("start the guard of the pause")?;
     // Docker kills everything in the cgroup of an agent's container when the agent ends.
@@ -155,12 +187,12 @@ mod tests {
     /// The guard writes to a plain file here. An agent that dies closes the input, and one that is stopped keeps it open.
     #[tokio::test]
     async fn the_guard_thaws_when_its_input_closes_and_at_its_deadline() {
-        for (limit, closes_input) in [(Duration::from_secs(3600), true), (Duration::from_millis(20), false)] {
+        for (limit, closes_input) in [(Duration::from_secs(3600), true), (Duration::from_secs(1), false)] {
             let (dir, activities) = (tempfile::tempdir().unwrap(), tokio::sync::watch::Sender::new(()));
             let freezer = Freezer::V1(dir.path().to_owned());
             fs::write(control(&freezer).0, "").unwrap();
             let mut input = start_guard(&freezer, limit, activities.subscribe()).unwrap();
-            input.write_all(b"\n").unwrap();
+            input.write_all(b"\nFROZEN\n").unwrap();
             let _open = (!closes_input).then_some(input);
             activities.closed().await;
             assert_eq!(fs::read_to_string(control(&freezer).0).unwrap(), "FROZEN\nTHAWED\n");
