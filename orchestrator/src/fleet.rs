@@ -192,6 +192,13 @@ impl Fleet {
         self.current.borrow().clone()
     }
 
+    /// The state with the hosts' latest reports about their volumes, such as sizes and progress.
+    pub fn observed_state(&self) -> Arc<State> {
+        let mut state = State::clone(&self.state());
+        self.memory.observe(&mut state, self.now_ms());
+        Arc::new(state)
+    }
+
     /// The time every change goes by (unix ms).
     pub fn now_ms(&self) -> u64 {
         self.clock.now_ms()

@@ -9,6 +9,7 @@ use remuda_api::traffic::BackendCounts;
 use remuda_decide::permits::Permits;
 use remuda_decide::state::State;
 use remuda_decide::traffic::ejection;
+use remuda_decide::volumes::operations::reports::{self, Reports};
 use remuda_decide::{scaling, traffic};
 
 /// How often the traffic of containers that are gone is dropped.
@@ -26,6 +27,7 @@ pub struct Memory {
     pub(crate) awaited: Mutex<BTreeMap<u32, u32>>,
     /// The proxy's service is not changed before this time, because the last attempt was rejected.
     pub(crate) proxy_retry_ms: AtomicU64,
+    volumes: Mutex<Reports>,
 }
 
 impl Memory {
@@ -39,6 +41,7 @@ impl Memory {
             faults: Mutex::default(),
             awaited: Mutex::default(),
             proxy_retry_ms: AtomicU64::new(0),
+            volumes: Mutex::default(),
         }
     }
 
@@ -51,8 +54,24 @@ impl Memory {
         lock(&self.scaler)
     }
 
+    /// Gives a state the hosts' latest reports about their volumes. Returns their [`Memory::volume_news`].
+    pub fn observe(&self, state: &mut State, now_ms: u64) -> u64 {
+        lock(&self.volumes).copy_to(state, now_ms)
+    }
+
+    /// Counts the reports about volumes that called for a change.
+    pub(crate) fn volume_news(&self) -> u64 {
+        lock(&self.volumes).news()
+    }
+
     /// Takes the measurements from a host's report. Returns true if they call for a change at once.
     pub fn report(&self, state: &State, node_id: u32, report: &Report, now_ms: u64) -> bool {
+        let volumes = report.volumes.as_deref().and_then(reports::parse);
+        let is_news = volumes.is_some_and(|volumes| lock(&self.volumes).insert(state, node_id, volumes));
+        self.report_traffic(state, node_id, report, now_ms) || is_news
+    }
+
+    fn report_traffic(&self, state: &State, node_id: u32, report: &Report, now_ms: u64) -> bool {
         if let Some(measured) = &report.open_connections {
             self.scaler().report(node_id, measured, now_ms);
         }

@@ -15,6 +15,8 @@ pub struct Runner {
     slots: Vec<Slot>,
     hosts: Hosts,
     deadline_ms: Option<u64>,
+    /// [`Memory::volume_news`] in the last change.
+    volume_news: u64,
 }
 
 #[derive(Clone)]
@@ -39,7 +41,7 @@ impl Runner {
     pub fn new(state: &State) -> Runner {
         let slot = |controller| Slot { controller, seen: None, planned: None, deadline_ms: None, due_ms: 0 };
         let slots = crate::controllers().map(slot).collect();
-        let mut runner = Runner { slots, hosts: Hosts::default(), deadline_ms: None };
+        let mut runner = Runner { slots, hosts: Hosts::default(), deadline_ms: None, volume_news: 0 };
         runner.plan(state);
         runner
     }
@@ -52,6 +54,7 @@ impl Runner {
     /// Whether a change is needed now.
     pub fn is_due(&self, memory: &Memory, now_ms: u64) -> bool {
         self.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms)
+            || self.volume_news != memory.volume_news()
             || self.slots.iter().any(|slot| slot.controller.has_input(memory))
     }
 
@@ -63,12 +66,15 @@ impl Runner {
         edit: impl FnOnce(&mut State, u64) -> Result<T, E>,
     ) -> Result<Outcome<T>, Unchanged<E>> {
         let (mut runner, mut effects) = (self.clone(), Vec::new());
+        let mut volume_news = 0;
         let edit = |state: &mut State, now_ms| {
+            volume_news = inputs.memory.observe(state, now_ms);
             inputs.memory.permits.look_up(state);
             edit(state, now_ms)
         };
         let changed =
             change::change_with(old, inputs.now_ms, edit, |state| runner.run(old, state, inputs, &mut effects))?;
+        runner.volume_news = volume_news;
         if changed.next.restore.is_waiting {
             inputs.memory.discard_inputs();
         }

@@ -173,7 +173,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         leaving: service.removing,
         host_firewall: service.spec.traffic.host_firewall,
         images: images(service),
-        prefetch: prefetch(service),
+        prefetch: prefetch(state, service),
         cluster_names: None,
         wakes: crate::scaling::idle::holds_connections(state, service),
         counts_connections: service.wakes()
@@ -189,9 +189,10 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
     }
 }
 
-/// The image that an update needs hosts to pull.
-fn prefetch(service: &state::Service) -> Option<Prefetch> {
-    let pull = service.rollout.pull.as_ref().filter(|_| service.rollout.is_under_way())?;
+/// The image that an update or a move of volumes needs hosts to pull.
+fn prefetch(state: &State, service: &state::Service) -> Option<Prefetch> {
+    let pull = service.rollout.pull.clone().filter(|_| service.rollout.is_under_way());
+    let pull = pull.or_else(|| crate::volumes::operations::images::pull(state, service))?;
     let spec = &service.spec;
     Some(Prefetch {
         image: spec.image.clone()?,

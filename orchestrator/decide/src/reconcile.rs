@@ -20,7 +20,7 @@ use crate::scaling::idle;
 use crate::state::State;
 use crate::table::Version;
 use crate::traffic::ejection;
-use crate::volumes::{self, seats};
+use crate::volumes::{self, operations, seats};
 use crate::{blobs, encryption, health, restore};
 
 pub use crate::replicas::leave::CONFIRM_TIMEOUT_MS;
@@ -70,6 +70,7 @@ pub static RULES: &[Rule] = &[
     rule("unfit", workloads, lifecycle::retire_unfit),
     rule("failing", workloads, failing::follow).timed(failing::next_deadline_ms),
     rule("schedules", workloads, cron::follow).timed(cron::next_deadline_ms),
+    rule("volume-operations", volume_reports, operations::follow).timed(operations::next_deadline_ms),
     rule("start-moves", workloads, moving::start_moving).timed(moving::next_deadline_ms),
     rule("surplus", workloads, surplus::retire_surplus),
     rule("missing", workloads, numbers::create_missing),
@@ -104,6 +105,14 @@ fn workloads(state: &State, hosts: Version) -> Vec<Version> {
     versions.extend([state.stacks.version(), state.services.version(), state.containers.version()]);
     versions.extend([state.histories.version(), state.volumes.version(), state.networks.version()]);
     versions.extend([state.rings.version(), Version::of(&state.restore), Version::of(&state.checkers)]);
+    versions.push(state.volume_operations.version());
+    versions
+}
+
+/// The same, and all else that volume operations depend on.
+fn volume_reports(state: &State, hosts: Version) -> Vec<Version> {
+    let mut versions = workloads(state, hosts);
+    versions.extend([state.volume_reports.version(), state.volume_discards.version(), state.volume_targets.version()]);
     versions
 }
 

@@ -103,6 +103,7 @@ fn begin(state: &mut State, known: Roster, hosts: BTreeSet<u32>, now_ms: u64) {
     for node in state.nodes.values_mut().filter(|node| node.ahead_generation > 0) {
         Arc::make_mut(node).ahead_generation = 0;
     }
+    crate::volumes::operations::forget_after_restore(state, now_ms);
     let earlier = Restore::clone(&state.restore);
     let described_until = known.generation;
     let mut awaited = earlier.awaited.clone();

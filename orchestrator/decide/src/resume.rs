@@ -38,6 +38,7 @@ pub fn resume(state: &mut State, now_ms: u64) {
             *service = Arc::new(resumed);
         }
     }
+    crate::volumes::operations::resume(state, now_ms);
     if state.fleet.gossip_rotation.since_ms > now_ms {
         Arc::make_mut(&mut state.fleet).gossip_rotation.since_ms = now_ms;
     }

@@ -13,6 +13,7 @@ pub mod copies;
 pub(crate) mod handover;
 pub mod identity;
 pub(crate) mod mounts;
+pub mod operations;
 pub mod options;
 pub(crate) mod seats;
 pub mod writers;
@@ -156,7 +157,9 @@ fn remember<'a>(state: &'a mut State, stack: &str, name: String, spec: &VolumeSp
     let mentioned = || Arc::new(Volume { name: name.clone(), is_external: true, ..Volume::default() });
     let held = state.volumes.entry(name.clone()).or_insert_with(mentioned);
     let driver = spec.driver.clone().unwrap_or_else(|| LOCAL.into());
-    if held.driver.is_empty() || (held.is_external && !spec.external) {
+    // A restore or an import can create a volume before a stack declares it.
+    let is_unowned = held.is_external || (held.stack.is_empty() && held.created.is_none());
+    if held.driver.is_empty() || (is_unowned && !spec.external) {
         let volume = Arc::make_mut(held);
         volume.stack = if spec.external { String::new() } else { stack.to_owned() };
         (volume.driver, volume.is_external) = (driver, spec.external);
@@ -231,7 +234,8 @@ pub fn follow_hosts(state: &mut State) {
         }
     }
     volumes.retain(|name, held| {
-        held.created.is_some() || held.node_id != 0 || !held.copies.is_empty() || used.contains(name)
+        let has_data = held.node_id != 0 || !held.copies.is_empty() || !held.retirements.is_empty();
+        held.created.is_some() || has_data || used.contains(name)
     });
 }
 
@@ -272,7 +276,10 @@ pub fn view(state: &State, volume: &Volume) -> resource::Volume {
         driver: volume.driver.clone(),
         host: (volume.node_id != 0).then(|| volume.host.clone()),
         used_by: user_names(state, &volume.name),
-        ..resource::Volume::default()
+        size_bytes: operations::view::size_bytes(state, volume),
+        backup: operations::view::backup(state, volume, state.observed_ms),
+        standby: operations::view::standby(state, volume, state.observed_ms),
+        operation: operations::view::current(state, &volume.name),
     }
 }
 

@@ -3,13 +3,16 @@
 
 pub mod copies;
 mod packed;
+mod volume_tasks;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use remuda_api::blob::Content;
 use remuda_decide::publish::{Encoded, Ledger};
 use remuda_decide::state::State;
+use remuda_decide::volumes::operations::tasks::{self, Task};
 use tokio::sync::Mutex;
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep_until};
@@ -41,6 +44,7 @@ pub struct Publisher {
 pub struct Sent {
     pub generation: u64,
     copies: HostCopies,
+    volume_tasks: Vec<Task>,
     /// Whether the last message was a full assignment.
     pub is_full: bool,
     /// The configuration of the host's ingress proxy.
@@ -50,6 +54,8 @@ pub struct Sent {
 struct Published {
     ledger: Ledger,
     copies: Copies,
+    /// By node ID.
+    volume_tasks: BTreeMap<u32, Vec<Task>>,
     packed: packed::Cache,
     /// What the ledger followed last.
     state: Arc<State>,
@@ -68,6 +74,7 @@ impl Publisher {
         let published = Published {
             ledger: Ledger::default(),
             copies: Copies::default(),
+            volume_tasks: BTreeMap::new(),
             packed: packed::Cache::default(),
             state: Arc::default(),
             until: Instant::now(),
@@ -94,6 +101,7 @@ impl Publisher {
                 let followed = tokio::task::spawn_blocking(move || {
                     published.ledger.follow(&state);
                     published.copies.follow(&state, &encrypt);
+                    published.volume_tasks = tasks::by_host(&state);
                     published.packed = packed::Cache::default();
                     published.until = now + pause_per_host(&published.state, &state) * state.nodes.len() as u32;
                     published.state = state;
@@ -110,20 +118,25 @@ impl Publisher {
     pub async fn tell(&self, node_id: u32, sent: Option<&Sent>, vault: &Vault) -> Option<(Sent, Encoded)> {
         let held = sent.map(|sent| sent.generation);
         let mut published = self.published.lock().await;
-        let Published { ledger, copies, packed, state, .. } = &mut *published;
+        let Published { ledger, copies, volume_tasks, packed, state, .. } = &mut *published;
         state.nodes.get(&node_id)?;
         let (generation, mut message) = ledger.tell(node_id, held, |blobs| vault.reveal(state, blobs));
         if state.has_feature(node_id, remuda_api::link::PACKED_FEATURE) {
             message.shared = packed.packed(message.shared);
         }
         let (copies, is_full) = (copies.of_host(node_id), ledger.is_full(held));
+        let volume_tasks = volume_tasks.get(&node_id).cloned().unwrap_or_default();
+        let sent_tasks = sent.filter(|_| !is_full).map(|sent| sent.volume_tasks.as_slice());
+        if let Some(update) = volume_tasks::update(state, vault, sent_tasks, &volume_tasks) {
+            message.own = [message.own, update].concat().into();
+        }
         drop(published);
         let before = sent.filter(|_| !is_full).map(|sent| &sent.copies);
         if !copies.is_empty() || before.is_some_and(|before| !before.is_empty()) {
             message.own = [message.own, copies::update(before, &copies)].concat().into();
         }
         self.take_turn(message.own.len() + message.shared.len()).await;
-        Some((Sent { generation, copies, is_full, ingress: None }, message))
+        Some((Sent { generation, copies, volume_tasks, is_full, ingress: None }, message))
     }
 
     async fn take_turn(&self, bytes: usize) {

@@ -24,7 +24,9 @@ mod names;
 mod network;
 mod node;
 mod notifier;
+mod operation;
 mod problem;
+mod protection;
 mod registry;
 mod restore;
 mod ring;
@@ -44,6 +46,7 @@ use std::sync::Arc;
 use remuda_api::event::EventKind;
 use remuda_api::moment::rfc3339;
 use remuda_api::resource::{Event, HostState};
+use remuda_api::volume::report::VolumeReport;
 
 use crate::table::{Map, tables};
 
@@ -68,7 +71,9 @@ pub use names::replica_name;
 pub use network::Network;
 pub use node::{Leftover, Loss, Node};
 pub use notifier::{Notified, Notifier};
+pub use operation::{Capture, CaptureCommand, Discard, Ending, Operation, OperationVolume, Origin, Running};
 pub use problem::ProblemStart;
+pub use protection::{Attempts, BackupRecord, BackupTarget, Evacuation, Pause, Retirement, StandbyCopy, StandbyRecord};
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
 pub use restore::{AwaitCause, Awaited, Inventory, Restore, Roster};
@@ -98,6 +103,12 @@ tables! {
         pub catalogs: Map<String, Arc<CatalogSource>>,
         /// By full name.
         pub volumes: Map<String, Arc<Volume>>,
+        /// By ID.
+        pub volume_operations: Map<String, Arc<Operation>>,
+        /// By node ID and copy ID.
+        pub volume_discards: Map<String, Arc<Discard>>,
+        /// By name.
+        pub volume_targets: Map<String, Arc<BackupTarget>>,
         /// Networks that belong to no stack, by name.
         pub networks: Map<String, Arc<Network>>,
         /// Secrets and configs, by id ([`Blob::id`]).
@@ -142,6 +153,10 @@ tables! {
         pub revision: u64,
         /// What is known of each host since this server started.
         pub live: Map<u32, Live>,
+        /// The hosts' reports about their volumes, as they were at `observed_ms`.
+        pub volume_reports: Map<u32, Arc<VolumeReport>>,
+        /// In Unix milliseconds.
+        pub observed_ms: u64,
         /// This is a follower's copy, which has no reports from hosts.
         pub is_stale: bool,
         /// Which hosts check which containers.

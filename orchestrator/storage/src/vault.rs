@@ -64,6 +64,11 @@ impl Vault {
         pki::hex(&hmac::sign(&self.naming, b"fingerprint").as_ref()[..VERSION_BYTES])
     }
 
+    /// The secret of the transfer into one copy of volumes: 32 bytes in hex, which only a server can compute.
+    pub fn grant(&self, copy: &str) -> String {
+        pki::hex(hmac::sign(&self.naming, format!("volume-grant/{copy}").as_bytes()).as_ref())
+    }
+
     pub fn of(key: &[u8; KEY_BYTES]) -> Vault {
         let fresh = hkdf::Salt::new(hkdf::HKDF_SHA256, b"remuda secrets").extract(key);
         let expect = "a key's length is within HKDF's limit of 255 hashes";

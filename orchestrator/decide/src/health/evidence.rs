@@ -103,13 +103,15 @@ impl Outside {
                     outside.undecided_ms = outside.undecided_ms.max(decided_ms);
                 }
                 CheckOutcome::Failing => {
+                    outside.undecided_ms = outside.undecided_ms.max(recovered_ms(container, check, vote));
                     outside.failing.push(Failure { node_id, why: vote.reason.clone(), counts_ms });
                 }
                 CheckOutcome::Passing if vote.since_ms < since_ms => outside.is_early = true,
                 CheckOutcome::Passing => outside.passing += 1,
             }
         }
-        outside.heard_ms = outside.heard_ms.filter(|_| !outside.is_waiting);
+        let resumed_ms = container.pause.map_or(0, |pause| pause.until_ms);
+        outside.heard_ms = outside.heard_ms.filter(|_| !outside.is_waiting).map(|heard_ms| heard_ms.max(resumed_ms));
         outside
     }
 
@@ -178,6 +180,14 @@ fn counts_ms(state: &State, check: &HealthCheck, hosts: [u32; 2]) -> u64 {
         None | Some(0) => 0,
         Some(since_ms) => noticed_ms(check, check.healthy_threshold.max(check.unhealthy_threshold), since_ms),
     }
+}
+
+/// If a pause for a point-in-time copy may have caused a failing vote, when later checks will have passed (unix ms).
+/// Otherwise 0, so that frequent copies do not hide a real failure.
+fn recovered_ms(container: &Container, check: &HealthCheck, vote: &Vote) -> u64 {
+    let Some(pause) = container.pause else { return 0 };
+    let recovered_ms = noticed_ms(check, check.healthy_threshold.saturating_add(1), pause.until_ms);
+    if (pause.since_ms..recovered_ms).contains(&vote.since_ms) { recovered_ms } else { 0 }
 }
 
 /// It was there before this server started, and may still come: it is ready or gone within seconds.

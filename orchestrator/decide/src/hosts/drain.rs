@@ -7,17 +7,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::link::ContainerStatus;
-use remuda_api::resource::{Availability, DrainAction, DrainPlan, DrainedContainer, Health};
+use remuda_api::resource::{Availability, DrainAction, DrainPlan, DrainedContainer, Health, MoveVolumes};
 
 use crate::replicas::leave::leave;
 use crate::state::{Container, Stage, State, Verdict, replica_name};
 use crate::volumes;
+use crate::volumes::operations::evacuate;
 
 /// Replicas that take turns need about three rounds each, and a host runs at most a few hundred containers.
 const ROUNDS_MAX: usize = 2_000;
 
 /// What draining this host would do. `reconcile` is the control plane's reconciler.
 pub fn plan(state: &State, node_id: u32, now_ms: u64, reconcile: impl Fn(&mut State, u64)) -> DrainPlan {
+    plan_with_volumes(state, node_id, None, now_ms, reconcile)
+}
+
+/// The same for a drain that also moves the host's volumes, if `moves` is set.
+pub fn plan_with_volumes(
+    state: &State,
+    node_id: u32,
+    moves: Option<MoveVolumes>,
+    now_ms: u64,
+    reconcile: impl Fn(&mut State, u64),
+) -> DrainPlan {
     let mut here: Vec<&Arc<Container>> = state.containers.values().filter(|c| is_to_leave(c, node_id)).collect();
     here.sort_by_key(|container| (&container.stack, &container.service, container.replica()));
     let services: BTreeSet<u32> = here.iter().map(|container| container.service_id).collect();
@@ -27,18 +39,21 @@ pub fn plan(state: &State, node_id: u32, now_ms: u64, reconcile: impl Fn(&mut St
     }
     copy.live.values_mut().for_each(|live| live.generation = u64::MAX);
     let mut unserved = BTreeSet::new();
-    let mut was_idle = false;
-    for _ in 0..ROUNDS_MAX {
-        copy.revision += 1;
-        reconcile(&mut copy, now_ms);
-        unserved.extend(services.iter().filter(|id| !is_served(&copy, **id)));
-        let is_idle = !run_agents(state, &mut copy, &services);
-        // A real drain stops what is left when its replacement times out.
-        if is_idle && was_idle && !stop_remaining(&mut copy, node_id, now_ms) {
-            break;
+    let mut settle = |copy: &mut State| {
+        let mut was_idle = false;
+        for _ in 0..ROUNDS_MAX {
+            copy.revision += 1;
+            reconcile(copy, now_ms);
+            unserved.extend(services.iter().filter(|id| !is_served(copy, **id)));
+            let is_idle = !run_agents(state, copy, &services);
+            // A real drain stops what is left when its replacement times out.
+            if is_idle && was_idle && !stop_remaining(copy, node_id, now_ms) {
+                break;
+            }
+            was_idle = is_idle;
         }
-        was_idle = is_idle;
-    }
+    };
+    let volumes = evacuate::predict(&mut copy, node_id, moves, now_ms, &mut settle);
     // A job does not serve clients, so it has no outage.
     let was_served = |id: &&u32| is_served(state, **id) && state.services.get(*id).is_some_and(|held| !held.spec.job);
     let (interrupted, down): (Vec<u32>, Vec<u32>) =
@@ -49,7 +64,7 @@ pub fn plan(state: &State, node_id: u32, now_ms: u64, reconcile: impl Fn(&mut St
     };
     let names: BTreeMap<u32, &str> = state.nodes.values().map(|node| (node.id, node.name.as_str())).collect();
     DrainPlan {
-        volumes: Vec::new(),
+        volumes,
         host: names.get(&node_id).copied().unwrap_or_default().to_owned(),
         containers: here.into_iter().map(|container| outcome(state, &copy, container, &names)).collect(),
         down: paths(down),
@@ -106,6 +121,7 @@ fn make_healthy(container: &mut Container) {
 /// Returns whether the host still had a container to stop.
 fn stop_remaining(copy: &mut State, node_id: u32, now_ms: u64) -> bool {
     let remaining = copy.containers.values().filter(|container| is_to_leave(container, node_id));
+    let remaining = remaining.filter(|container| !evacuate::waits_for_move(copy, container, node_id));
     let names: Vec<String> = remaining.map(|container| container.name.clone()).collect();
     for name in &names {
         leave(copy, name, now_ms);
@@ -121,11 +137,16 @@ fn outcome(real: &State, copy: &State, container: &Container, hosts: &BTreeMap<u
         None if primary.pinned_node != 0 => (DrainAction::Stop, None, Some("its service is global".to_owned())),
         None => (DrainAction::Stop, None, Some("it is not replaced".to_owned())),
         Some(next) if next.node_id == 0 => (DrainAction::Wait, None, Some(next.pending_reason.clone())),
+        Some(next) if next.node_id == container.node_id => {
+            (DrainAction::Wait, None, Some("it keeps running on this host, because its volumes cannot move".to_owned()))
+        }
         Some(next) => (DrainAction::Move, hosts.get(&next.node_id).map(|name| (*name).to_owned()), None),
     };
     let service = real.services.get(&container.service_id);
     let left = service.map(|service| volumes::left_behind(real, service, container.seat, action == DrainAction::Move));
     let mut left = left.unwrap_or_default();
+    let moved = service.map(|service| evacuate::moved_targets(real, copy, service, container.seat)).unwrap_or_default();
+    left.retain(|target| !moved.contains(target));
     let anonymous = volumes::anonymous::of_replica(real, container.node_id, &container.name);
     for volume in anonymous.filter(|volume| action == DrainAction::Move && !volume.is_unused) {
         if !left.contains(&volume.target) {

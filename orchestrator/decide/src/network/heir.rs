@@ -58,17 +58,22 @@ pub(crate) fn outlive_hosts(state: &mut State) {
     };
     for name in crate::replicas::select::names_where(state, is_orphan) {
         let Some(held) = state.containers.get(&name) else { continue };
-        let waiting = Container {
-            name: held.name.clone(),
-            stack: held.stack.clone(),
-            service: held.service.clone(),
-            service_id: held.service_id,
-            seat: held.seat,
-            heir_of: held.ip,
-            spec_revision: held.spec_revision,
-            created_ms: held.created_ms,
-            ..Container::default()
-        };
+        let waiting = waiting(held);
         state.containers.insert(name, Arc::new(waiting));
+    }
+}
+
+/// The record of a container that has lost its host and keeps its address.
+pub(crate) fn waiting(held: &Container) -> Container {
+    Container {
+        name: held.name.clone(),
+        stack: held.stack.clone(),
+        service: held.service.clone(),
+        service_id: held.service_id,
+        seat: held.seat,
+        heir_of: held.ip,
+        spec_revision: held.spec_revision,
+        created_ms: held.created_ms,
+        ..Container::default()
     }
 }

@@ -19,6 +19,7 @@ use crate::placement::whole::Whole;
 use crate::replicas::select::{number, scoped};
 use crate::replicas::{depends, numbers, single};
 use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};
+use crate::volumes::operations::hold;
 use crate::volumes::{self, handover, seats};
 
 /// What may still be given away.
@@ -85,7 +86,10 @@ fn place_round(state: &mut State, now_ms: u64) -> bool {
         is_any_placed |= outcome.is_ok();
         if let Err(why) = outcome {
             if container.pending_reason != why {
-                state.edit_container(&container.name, |c| c.pending_reason.clone_from(&why));
+                state.edit_container(&container.name, |c| {
+                    c.pending_reason.clone_from(&why);
+                    c.was_held |= hold::is_reason(&why);
+                });
             }
             // A host that still has a container of this name refuses this one only, and an address is one's own.
             let is_its_own = || room.hosts.iter().any(|host| host.leftovers.contains(replica_name(&container.name)));
@@ -129,6 +133,7 @@ fn place_one(
     container: &Container,
     now_ms: u64,
 ) -> Result<(), String> {
+    hold::require_released(state, service, container.seat)?;
     if !service.released
         && let Some(why) = depends::waits_for(state, service)
     {
@@ -169,7 +174,7 @@ fn place_one(
         c.decision = Some(Arc::new(Decided { at_ms: now_ms, decision }));
         c.pending_reason.clear();
         c.is_waiting = !service.spec.depends_on.is_empty();
-        (c.heir_of, c.toward) = (None, 0);
+        (c.heir_of, c.toward, c.was_held) = (None, 0, false);
         c.spec_revision = service.spec_revision;
         if container.node_id != 0 {
             (c.status, c.failing) = (None, None);

@@ -21,6 +21,7 @@ use crate::placement::place;
 use crate::replicas::leave::leave;
 use crate::state::{Container, Service, State};
 use crate::traffic::analysis;
+use crate::volumes::operations::evacuate;
 
 /// A replacement that is not in service after this, or after the time its health check gives it, holds up a drain no
 /// longer.
@@ -133,6 +134,7 @@ pub(crate) fn advance_moving(state: &mut State, now_ms: u64) {
 
 fn is_drained(state: &State, container: &Container) -> bool {
     state.nodes.get(&container.node_id).is_some_and(|node| node.availability == Availability::Drain)
+        && !evacuate::waits_for_move(state, container, container.node_id)
 }
 
 /// It has a place, and a better one elsewhere.

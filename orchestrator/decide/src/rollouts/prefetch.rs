@@ -57,7 +57,7 @@ fn first_pull(state: &State, service: &Service) -> Pull {
     Pull { request: state.revision, node_ids: hosts.filter(|node_id| can_answer(state, *node_id)).collect() }
 }
 
-fn unanswered(state: &State, service: &Service, request: u64, hosts: &[u32]) -> Result<Vec<u32>, String> {
+pub(crate) fn unanswered(state: &State, service: &Service, request: u64, hosts: &[u32]) -> Result<Vec<u32>, String> {
     let mut missing = Vec::new();
     for node_id in hosts {
         let mut answers = state.live.get(node_id).into_iter().flat_map(|live| &live.prefetched);

@@ -17,6 +17,7 @@ mod policy;
 mod ports;
 pub mod privileges;
 mod program;
+mod protection;
 pub mod registry;
 mod service;
 mod sidekicks;
@@ -56,6 +57,7 @@ pub fn stack(state: &State, name: &str, spec: &StackSpec, prune: bool) -> Vec<Fi
     service_names(state, name, spec, &mut faults);
     networks(spec, &mut faults);
     volumes::check(spec, &mut faults);
+    protection::check(state, spec, prune, &mut faults);
     for (service_name, service) in &spec.services {
         service::check(
             service_name,

@@ -19,6 +19,7 @@ use crate::network::alloc;
 use crate::placement::runtime;
 use crate::replicas::sidekicks;
 use crate::state::{Phase, Rest, Rollout, Service, Stack, State};
+use crate::volumes::operations::settings;
 use crate::{publish, volumes};
 
 /// What a change did, one line each; services that run although the spec does not name them; and what to know of it.
@@ -52,6 +53,8 @@ pub fn stack(state: &mut State, spec: &StackSpec, prune: bool) -> Result<Declare
         }
     }
     volumes::declare(state, &spec.name);
+    settings::drop_unused(state, spec);
+    declared.changes.extend(settings::changes(&before, state, &spec.name));
     declared.warnings.extend(networks::missing(state, spec));
     declared.warnings.extend(data::warnings(&before, state, spec));
     declared.warnings.extend(room::warnings(state, &spec.name));

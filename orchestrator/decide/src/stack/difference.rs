@@ -21,13 +21,18 @@ pub fn stack(before: &State, after: &State, stack: &str, spec: &StackSpec) -> Ve
     let names: BTreeSet<&str> = after.services_of(stack).map(|service| service.name.as_str()).collect();
     let of = |name: &&str| {
         let (old, new) = (before.service(stack, name), after.service(stack, name)?);
-        service(old.map(|old| &**old), new, spec.services.contains_key(*name))
+        service(old.map(|old| &**old), new, spec.services.contains_key(*name), volume_fields(before, after, new))
     };
     names.iter().filter_map(of).collect()
 }
 
 /// None = it was on its way out before, and still is.
-fn service(old: Option<&Service>, new: &Service, is_named: bool) -> Option<ServiceChange> {
+fn service(
+    old: Option<&Service>,
+    new: &Service,
+    is_named: bool,
+    of_volumes: Vec<FieldChange>,
+) -> Option<ServiceChange> {
     let change = |action, replaces_containers, fields| {
         let opened_ports = opened_ports(old, new);
         Some(ServiceChange { service: new.name.clone(), action, replaces_containers, fields, opened_ports })
@@ -36,7 +41,7 @@ fn service(old: Option<&Service>, new: &Service, is_named: bool) -> Option<Servi
         Some(old) if old.removing && new.removing => None,
         Some(_) if new.removing => change(ChangeAction::Removed, false, Vec::new()),
         Some(old) if !old.removing => {
-            let fields = fields(old, new);
+            let fields = [fields(old, new), of_volumes].concat();
             let is_replaced = old.spec_revision != new.spec_revision;
             let action = match (fields.is_empty() && !is_replaced, is_named) {
                 (true, true) => ChangeAction::Unchanged,
@@ -47,6 +52,20 @@ fn service(old: Option<&Service>, new: &Service, is_named: bool) -> Option<Servi
         }
         _ => change(ChangeAction::Created, false, Vec::new()),
     }
+}
+
+/// The differences in the `backup`, `standby` and `snapshot` settings of the volumes that a service mounts.
+fn volume_fields(before: &State, after: &State, service: &Service) -> Vec<FieldChange> {
+    let mut found = Vec::new();
+    for key in crate::volumes::keys(&service.spec) {
+        let [old, new] = [before, after].map(|state| {
+            let spec = state.stacks.get(&service.stack).and_then(|stack| stack.volumes.get(key)).cloned();
+            let spec = spec.unwrap_or_default();
+            serde_json::json!({"backup": spec.backup, "standby": spec.standby, "snapshot": spec.snapshot})
+        });
+        compare(&format!("volumes.{key}"), &old, &new, 0, &mut found);
+    }
+    found
 }
 
 /// The published ports of `new` that `old` did not publish in the same way.

@@ -36,6 +36,10 @@ pub fn candidate<'a>(
     }
     let members = members(state, counts.service_id);
     let container = *members.iter().find(|member| member.endpoint_id == counts.endpoint_id && !member.is_ejected())?;
+    // A container that is frozen for a point-in-time copy accepts no connections.
+    if container.pause.is_some_and(|pause| (pause.since_ms..pause.until_ms + SLOW_MS).contains(&now_ms)) {
+        return None;
+    }
     let is_slow = |member: &Container| {
         let last_ms = record.backend(member.endpoint_id).map_or(0, |backend| backend.last_unanswered_ms);
         last_ms != 0 && now_ms < last_ms + SLOW_MS

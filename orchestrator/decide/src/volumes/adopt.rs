@@ -7,6 +7,7 @@ use remuda_api::event::EventKind;
 use remuda_api::resource::{VolumeDetails, VolumeState};
 
 use super::identity::{self, condition, inventory, placed_users, reports};
+use super::operations;
 use super::options::LOCAL;
 use crate::state::{Node, State, Volume};
 use crate::volumes;
@@ -45,14 +46,26 @@ pub fn adopt(state: &mut State, name: &str, host: Option<&str>, by: &str, now_ms
         return Err(Rejected::Conflict(format!("host {} has no volume {name}; {next}", node.name)));
     }
     require_stopped(state, name, |node_id| node_id != node.id)?;
+    if operations::is_retiring(state, name, node.id) {
+        return Err(Rejected::Conflict(format!(
+            "the data of volume {name} on {} was replaced and is becoming an old copy. To use it again, export that \
+             copy and import the archive; `remuda volume inspect {name}` lists the copies",
+            node.name
+        )));
+    }
     if recorded.is_some_and(|volume| volume.node_id == node.id && condition(state, &volume) == VolumeState::Present) {
         return Ok(());
     }
+    release(state, name, now_ms)?;
     // It stays external until a stack declares it.
     let unowned = || Volume { name: name.to_owned(), driver: LOCAL.into(), is_external: true, ..Volume::default() };
     state.volumes.entry(name.to_owned()).or_insert_with(|| Arc::new(unowned()));
     identity::assign(state, name, node.id, &format!("adopted by {by}"), now_ms);
     Ok(())
+}
+
+fn release(state: &mut State, name: &str, now_ms: u64) -> Result<(), Rejected> {
+    operations::request::release(state, name, now_ms).map_err(|error| Rejected::Conflict(error.to_string()))
 }
 
 fn has_no_single_host(volume: &Volume) -> bool {
@@ -113,6 +126,7 @@ pub fn abandon(state: &mut State, name: &str, now_ms: u64) -> Result<(), Rejecte
         )));
     }
     require_stopped(state, name, |node_id| node_id == volume.node_id)?;
+    release(state, name, now_ms)?;
     identity::evict(state, name, |node_id| node_id == volume.node_id, now_ms);
     identity::mark_abandoned(state, name);
     volumes::forget_data(state, name);
@@ -165,6 +179,6 @@ pub fn details(state: &State, volume: &Volume) -> VolumeDetails {
         backup: listed.backup,
         standby: listed.standby,
         operation: listed.operation,
-        copies: Vec::new(),
+        copies: operations::copies::of(state, &volume.name).into_iter().map(|found| found.copy).collect(),
     }
 }

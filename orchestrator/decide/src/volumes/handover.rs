@@ -9,7 +9,7 @@ use remuda_api::resource::{Availability, HostState};
 use crate::placement::place::{self, Candidate, Choice, Shortlist, Wish};
 use crate::replicas::leave::leave;
 use crate::state::{Container, Service, State, replica_name};
-use crate::volumes::{anonymous, copies, writers};
+use crate::volumes::{anonymous, copies, operations, writers};
 
 /// Prefers the host with the replica's anonymous volumes, and avoids hosts with abandoned data. Stops a predecessor that
 /// would otherwise write beside the new container.
@@ -33,6 +33,11 @@ pub(crate) fn choose_host(
     let pinned = hosts.iter().filter(|_| !container.beside.is_empty()).find(|host| host.node_id == wish.pinned_node);
     if let Some(paused) = pinned.filter(|host| host.availability == Availability::Pause) {
         hosts = Cow::Owned(vec![Candidate { availability: Availability::Active, ..paused.clone() }]);
+    }
+    let needed = wish.data.as_ref().map_or(wish.pinned_node, |pin| pin.node_id);
+    let closed = hosts.iter().find(|host| host.node_id == needed && host.availability != Availability::Active);
+    if let Some(host) = closed.filter(|host| operations::may_return(state, container, host.node_id)) {
+        hosts = Cow::Owned(vec![Candidate { availability: Availability::Active, ..host.clone() }]);
     }
     let home = anonymous::home(state, service, container).and_then(|id| hosts.iter().find(|host| host.node_id == id));
     if let Some(home) = home.and_then(|home| anonymous::as_candidate(state, wish, home)) {

@@ -152,6 +152,7 @@ pub(super) fn assign(state: &mut State, name: &str, node_id: u32, why: &str, now
         volume.clones.remove(&node_id);
         (volume.node_id, volume.host, volume.must_exist) = (node_id, node.name.clone(), id.is_none());
         volume.id = id.unwrap_or_default();
+        volume.standby.is_outdated = volume.standby.copy.is_some();
     });
     evict(state, name, |host| host != node_id, now_ms);
     republish(state, &BTreeSet::from([node_id]));
@@ -198,7 +199,9 @@ fn republish(state: &mut State, hosts: &BTreeSet<u32>) {
 pub(super) fn mark_abandoned(state: &mut State, name: &str) {
     let found = state.nodes.values().filter_map(|node| node.facts.volumes.as_ref()?.get(name));
     let recorded = state.volumes.get(name).map(|volume| &volume.id).filter(|id| !id.is_empty());
-    let keys: BTreeSet<String> = found.map(|found| &found.id).chain(recorded).map(|id| key(name, id)).collect();
+    let replaced = state.volumes.get(name).into_iter().flat_map(|volume| &volume.retirements).map(|one| &one.id);
+    let ids = found.map(|found| &found.id).chain(recorded).chain(replaced);
+    let keys: BTreeSet<String> = ids.map(|id| key(name, id)).collect();
     if keys.is_empty() {
         return;
     }
@@ -209,7 +212,8 @@ pub(super) fn mark_abandoned(state: &mut State, name: &str) {
 }
 
 pub(super) fn is_abandoned(state: &State, found: &HostVolume) -> bool {
-    state.fleet.abandoned_volumes.contains(&key(&found.name, &found.id))
+    let mut replaced = state.volumes.get(&found.name).into_iter().flat_map(|volume| &volume.retirements);
+    replaced.any(|one| one.id == found.id) || state.fleet.abandoned_volumes.contains(&key(&found.name, &found.id))
 }
 
 /// The volumes that one host created under release 0.1.0 share an ID, so the name is part of the key.
@@ -217,7 +221,7 @@ fn key(name: &str, id: &str) -> String {
     format!("{name}/{id}")
 }
 
-fn edit(state: &mut State, name: &str, change: impl FnOnce(&mut Volume)) {
+pub(super) fn edit(state: &mut State, name: &str, change: impl FnOnce(&mut Volume)) {
     if let Some(volume) = state.volumes.get_mut(name) {
         change(Arc::make_mut(volume));
     }

@@ -81,6 +81,11 @@ pub struct Container {
     pub crashes: Option<Box<Crashes>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ejection: Option<super::Ejection>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause: Option<super::Pause>,
+    /// It was pending because of a volume operation, so it may return to its data on a paused host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_held: bool,
 }
 
 /// What a replacement inherits from the container that it replaces.

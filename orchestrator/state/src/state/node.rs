@@ -8,7 +8,7 @@ use remuda_api::link::HostFacts;
 use remuda_api::resource::Availability;
 use serde::{Deserialize, Serialize};
 
-use super::FamilyChoice;
+use super::{Evacuation, FamilyChoice};
 use crate::table::{RestoreRule, Schema, Stored};
 
 /// A host that joined.
@@ -43,6 +43,9 @@ pub struct Node {
     /// With which dual-stack peers it uses IPv6.
     #[serde(skip_serializing_if = "FamilyChoice::is_unused")]
     pub family: FamilyChoice,
+    /// Set while it is drained together with its volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub evacuation: Option<Evacuation>,
 }
 
 /// What becomes of what ran on a host that is gone; over when the host reports again.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use remuda_api::spec::VolumeSpec;
 use serde::{Deserialize, Serialize};
 
+use super::{BackupRecord, Retirement, StandbyRecord};
 use crate::table::{RestoreRule, Schema, Stored};
 
 /// A named volume that a service mounts or once did; kept when its stack goes, as its data is.
@@ -41,6 +42,16 @@ pub struct Volume {
     /// Other hosts whose volume with this ID is a copy. It is out of date, so it is never used automatically.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub clones: BTreeSet<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub backup: BackupRecord,
+    #[serde(skip_serializing_if = "is_default")]
+    pub standby: StandbyRecord,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub retirements: Vec<Retirement>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// The entry of a stack's `volumes:` section that a volume was created from.

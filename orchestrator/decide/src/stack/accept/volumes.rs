@@ -3,6 +3,7 @@
 use remuda_api::engine::Mount;
 use remuda_api::spec::{ServiceSpec, StackSpec};
 use remuda_api::template;
+use remuda_api::volume::STORE_VOLUME;
 
 use super::{Faults, shown};
 
@@ -78,6 +79,9 @@ fn fault(mount: &Mount, spec: &StackSpec) -> Option<(&'static str, String)> {
 
 /// As docker wants it.
 pub fn check_name(name: &str) -> Result<(), String> {
+    if name == STORE_VOLUME {
+        return Err(format!("`{name}` is reserved for the copies that hosts keep of volumes: choose another name"));
+    }
     let is_inner = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     let is_good = name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(is_inner);
     let why = "a volume name must start with a letter or digit, contain only letters, digits, `_`, `.` and `-`, and be \

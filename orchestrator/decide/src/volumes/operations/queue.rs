@@ -1,0 +1,57 @@
+//! Decides when an operation may start, and when it may use its repository.
+
+use remuda_api::volume::operation::{OperationKind, OperationStep};
+
+use super::{hosts, is_retiring, request, view};
+use crate::state::{Operation, Origin, State};
+
+/// Scheduled backups that one host makes at a time. Each has a staging copy and a restic process.
+const BACKUPS_PER_HOST: usize = 2;
+/// The same for standby updates, and for requested operations. Each group has its own limit, so none starves another.
+const OTHERS_PER_HOST: usize = 4;
+
+/// What a queued operation has to wait for.
+pub(super) fn obstacle(state: &State, operation: &Operation) -> Option<String> {
+    let is_given_up = |other: &Operation| operation.is_forced && other.is_irrevocable();
+    let is_ahead =
+        |other: &Operation| other.step != OperationStep::Queued && other.uses_volumes() && !is_given_up(other);
+    let others = request::overlapping(state, operation);
+    if let Some(other) = others.iter().find(|other| operation.uses_volumes() && is_ahead(other)) {
+        return Some(format!("waiting for the {}", view::title(other)));
+    }
+    let is_in_the_way = |name: &&String| operation.is_replacing() && is_retiring(state, name, operation.to);
+    if let Some(name) = operation.all_names().find(is_in_the_way) {
+        return Some(format!("waiting for {} to set aside its earlier data of volume {name}", operation.to_host));
+    }
+    let class = |one: &Operation| (one.origin == Origin::Schedule).then_some(one.kind);
+    let limit = if class(operation) == Some(OperationKind::Backup) { BACKUPS_PER_HOST } else { OTHERS_PER_HOST };
+    let is_working = |other: &Operation| {
+        !matches!(other.step, OperationStep::Queued | OperationStep::Pruning | OperationStep::Starting)
+    };
+    let is_full = |node_id: &u32| {
+        let here = state.running_operations().all.iter().filter(|other| [other.from, other.to].contains(node_id));
+        here.filter(|other| is_working(other) && class(other) == class(operation)).count() >= limit
+    };
+    // A service is down until its data has left a lost host.
+    let full = [operation.from, operation.to].into_iter().filter(|id| *id != 0 && !operation.is_forced).find(is_full);
+    full.map(|node_id| format!("waiting for other operations on {}", hosts::name(state, node_id)))
+}
+
+fn needs_repository(operation: &Operation) -> bool {
+    let steps = [OperationStep::Uploading, OperationStep::Receiving, OperationStep::Pruning];
+    !operation.target.is_empty() && steps.contains(&operation.step)
+}
+
+pub(super) fn waits_for_repository(operation: &Operation) -> bool {
+    needs_repository(operation) && !operation.is_assigned
+}
+
+/// What keeps an operation from using its repository. Pruning needs it alone, and lets all others go first.
+pub(super) fn repository_obstacle(state: &State, operation: &Operation) -> Option<String> {
+    let location = |one: &Operation| state.volume_targets.get(&one.target).map(|target| &target.location);
+    let is_pruning = |one: &Operation| one.step == OperationStep::Pruning;
+    let excludes = |other: &Operation| if is_pruning(other) { other.is_assigned } else { is_pruning(operation) };
+    let others = state.running_operations().all.iter().filter(|other| other.id != operation.id);
+    let mut users = others.filter(|other| needs_repository(other) && location(other) == location(operation));
+    users.any(|other| excludes(other)).then(|| format!("waiting for other operations on target {}", operation.target))
+}
