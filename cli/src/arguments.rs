@@ -181,6 +181,8 @@ same file does not start a service that was stopped with this command.")]
         arg_required_else_help = true,
         after_help = "Examples:
   remuda volume ls
+  remuda volume move shop_data h2      move the data and its containers to h2
+  remuda volume backup shop_data       back up to a target
   remuda volume adopt shop_data h2     use the data that h2 has
   remuda volume rm shop_data           delete the volume and its data"
     )]

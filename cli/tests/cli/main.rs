@@ -4,6 +4,8 @@
 mod common;
 mod config;
 mod context;
+mod scripted;
 mod swarm;
 mod usage;
+mod volumes;
 mod with_server;

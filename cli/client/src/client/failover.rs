@@ -17,7 +17,7 @@ use crate::common::escape::errln;
 use crate::common::failure::Failure;
 
 /// Marks a response from a server that has no leader.
-const STALE_HEADER: &str = "remuda-stale";
+pub(super) const STALE_HEADER: &str = "remuda-stale";
 /// While a response is outstanding, the server is probed this often. A paused or isolated one resets no connection.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// In the first round over the servers. Each further round adds as much, so a slow link still works.

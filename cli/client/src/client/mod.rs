@@ -10,6 +10,7 @@ pub mod fault;
 mod login;
 pub mod name;
 pub mod packets;
+mod patient;
 mod relay;
 pub mod session;
 pub mod sse;
@@ -33,6 +34,8 @@ use crate::client::failover::{Sent, Servers};
 use crate::client::sse::{SseEvent, SseParser};
 use crate::common::compose_keys;
 use crate::common::failure::{Context, Failure};
+
+pub use patient::PollError;
 
 /// A server in reach answers a handshake within this.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
@@ -195,7 +198,16 @@ impl Client {
     }
 
     pub async fn delete_query(&self, path: &[&str], query: &[(&str, &str)]) -> Result<serde_json::Value, Refusal> {
-        let request = self.http.delete(self.url(path)?).query(query).timeout(ANSWER_LIMIT);
+        self.delete_within(path, query, ANSWER_LIMIT).await
+    }
+
+    async fn delete_within(
+        &self,
+        path: &[&str],
+        query: &[(&str, &str)],
+        limit: Duration,
+    ) -> Result<serde_json::Value, Refusal> {
+        let request = self.http.delete(self.url(path)?).query(query).timeout(limit);
         let sent = self.send_request(request).await?;
         if sent.is_repeated && sent.response.status() == StatusCode::NOT_FOUND {
             // The attempt whose response was lost has deleted it.

@@ -6,6 +6,11 @@ use std::time::Duration;
 pub use remuda_compose::quantity::parse_duration as duration;
 pub use remuda_compose::quantity::parse_size as memory_bytes;
 
+/// A bandwidth: `50MB` or `50MB/s`.
+pub fn bytes_per_s(text: &str) -> Result<u64, String> {
+    memory_bytes(text.strip_suffix("/s").unwrap_or(text))
+}
+
 /// Cores: `2`, `0.5`; above 0.
 pub fn cpu_cores(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {

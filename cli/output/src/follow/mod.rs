@@ -3,6 +3,8 @@
 pub mod converge;
 pub mod display;
 pub mod emptying;
+pub mod evacuation;
+pub mod operation;
 pub mod patience;
 pub mod progress;
 pub mod requests;

@@ -41,6 +41,19 @@ impl Confirm {
             Err(failure) if self.is_interactive() => return Err(failure),
             Err(_) => return Ok(false),
         };
+        self.ask(&impact, question)
+    }
+
+    /// Like [`Confirm::check`], but a script may cause a destructive impact only with `--yes`.
+    pub fn require(self, impact: &Impact, question: &str) -> Result<(), Failure> {
+        if self.ask(impact, question)? || self.yes || !impact.is_destructive {
+            return Ok(());
+        }
+        Err(Failure::new("there is no terminal to ask for confirmation; nothing was changed")
+            .advice("confirm with --yes"))
+    }
+
+    fn ask(self, impact: &Impact, question: &str) -> Result<bool, Failure> {
         for line in &impact.lines {
             errln!("{line}");
         }

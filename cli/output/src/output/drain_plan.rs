@@ -4,6 +4,7 @@ use remuda_api::link::RETIRED_VOLUME_DAYS;
 use remuda_api::resource::{DrainAction, DrainPlan, DrainedContainer};
 
 use crate::common::failure::Failure;
+use crate::common::quantity::memory_words;
 use crate::output::confirm::{Impact, listed};
 use crate::output::listing::{Format, Row, json, or_dash, out, outln, print, word};
 
@@ -21,10 +22,14 @@ pub fn show(plan: &DrainPlan, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return out(&json(plan)?);
     }
-    if plan.containers.is_empty() {
-        return outln!("{} has no containers to move", plan.host);
+    match plan.containers.is_empty() {
+        true => outln!("{} has no containers to move", plan.host)?,
+        false => print(&plan.containers, format)?,
     }
-    print(&plan.containers, format)?;
+    if !plan.volumes.is_empty() {
+        out("\n")?;
+        print(&plan.volumes, format)?;
+    }
     losses(plan).iter().try_for_each(|line| outln!("{line}"))
 }
 
@@ -44,8 +49,17 @@ pub fn impact(plan: &DrainPlan) -> Impact {
         (DrainAction::Wait, "will stop and leave pending"),
         (DrainAction::Stop, "will stop"),
     ];
+    let moves = plan.volumes.iter().map(|planned| {
+        let names = listed(&planned.volumes);
+        let size = planned.size_bytes.map(|bytes| format!(" ({})", memory_words(bytes))).unwrap_or_default();
+        match &planned.to {
+            Some(host) => format!("will move the data of {names}{size} to {host}"),
+            None => format!("cannot move the data of {names}: {}", planned.reason.as_deref().unwrap_or_default()),
+        }
+    });
     let losses = losses(plan);
-    Impact { is_destructive: !losses.is_empty(), lines: groups.into_iter().filter_map(group).chain(losses).collect() }
+    let is_destructive = !losses.is_empty();
+    Impact { is_destructive, lines: groups.into_iter().filter_map(group).chain(moves).chain(losses).collect() }
 }
 
 /// One line for each kind of outage or data loss.

@@ -32,6 +32,8 @@ pub trait Row: Serialize {
     const COLUMNS: &'static [&'static str];
     /// Columns that `-o wide` adds.
     const WIDE: &'static [&'static str];
+    /// Columns that come last in both formats, so that adding them moves no other column. Their cells follow the wide ones.
+    const LAST: &'static [&'static str] = &[];
     /// Fields that the API has beyond the listing's contract (DESIGN.md section 5); `inspect` shows them.
     const BEYOND: &'static [&'static str] = &[];
     /// Columns whose cells may span several lines. In all other columns, line breaks are escaped.
@@ -95,14 +97,16 @@ fn table<R: Row>(rows: &[R], is_wide: bool, columns: Option<u16>) -> String {
     if let Some(columns) = columns {
         table.set_content_arrangement(ContentArrangement::Dynamic).set_width(columns);
     }
-    let wide = if is_wide { R::WIDE } else { &[] };
+    let names = || R::COLUMNS.iter().chain(R::WIDE).chain(R::LAST);
+    let is_shown = |at: usize| is_wide || !(R::COLUMNS.len()..R::COLUMNS.len() + R::WIDE.len()).contains(&at);
     let escaped = |(column, cell): (&&str, String)| match R::MULTILINE.contains(column) {
         true => cell.lines().map(escape::line).collect::<Vec<_>>().join("\n"),
         false => escape::line(&cell),
     };
-    table.set_header(R::COLUMNS.iter().chain(wide).copied());
+    table.set_header(names().enumerate().filter(|(at, _)| is_shown(*at)).map(|(_, name)| *name));
     for row in rows {
-        table.add_row(R::COLUMNS.iter().chain(wide).zip(row.cells(is_wide)).map(escaped));
+        let cells = names().zip(row.cells(is_wide)).enumerate();
+        table.add_row(cells.filter(|(at, _)| is_shown(*at)).map(|(_, cell)| escaped(cell)));
     }
     let count = table.column_count();
     for column in 0..count {

@@ -21,6 +21,7 @@ pub mod servers;
 pub mod status;
 pub mod swarm_rows;
 pub mod tables;
+pub mod volume_rows;
 pub mod yaml;
 
 pub use crate::common::terminal;

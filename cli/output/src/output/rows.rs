@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::common::quantity::memory_words;
 use crate::output::listing::{Row, first_line, or_dash, plain, word};
-use crate::output::status;
+use crate::output::{status, volume_rows};
 
 impl Row for Container {
     const COLUMNS: &'static [&'static str] = &["NAME", "HOST", "IP", "STATE", "HEALTH", "REASON"];
@@ -170,12 +170,22 @@ fn problems(problems: &[String]) -> String {
 impl Row for Volume {
     const COLUMNS: &'static [&'static str] = &["NAME", "HOST", "USED BY"];
     const WIDE: &'static [&'static str] = &["STACK", "DRIVER"];
+    const LAST: &'static [&'static str] = &["SIZE", "LAST BACKUP", "STANDBY"];
     fn cells(&self, is_wide: bool) -> Vec<String> {
         let used = match self.used_by.as_slice() {
             [first, _, others @ ..] if !is_wide => format!("{first} and {} more", others.len() + 1),
             all => all.join(", "),
         };
-        vec![self.name.clone(), or_dash(&self.host), used, or_dash(&self.stack), self.driver.clone()]
+        vec![
+            self.name.clone(),
+            or_dash(&self.host),
+            used,
+            or_dash(&self.stack),
+            self.driver.clone(),
+            volume_rows::size(self.size_bytes),
+            volume_rows::backup(self.backup.as_ref()),
+            volume_rows::standby(self.standby.as_ref()),
+        ]
     }
 }
 

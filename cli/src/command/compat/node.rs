@@ -74,7 +74,8 @@ The hosts and the existing server need etcd (`apt install etcd-server`).")]
   remuda node rm h3            rejected if the host is ready (same as `remuda host rm --dead`)
   remuda node rm --force h3    remove the host, whatever its state (same as `remuda host rm`)
 
-The data of its local volumes does not move. Their containers are pending until a host with that data joins.")]
+The data of its local volumes does not move. Their containers are pending until a host with that data joins. To keep
+them running, first run `remuda host drain HOST --move-volumes`.")]
     Rm {
         /// Full name (prefixes are not accepted)
         name: String,
@@ -142,7 +143,7 @@ async fn list(options: &ListOptions, client: &Client) -> Outcome {
 async fn update(typed: &str, patch: &HostPatch, confirm: Confirm, client: &Client) -> Outcome {
     let name = host_named(client, typed).await?;
     if patch.availability == Some(Availability::Drain) {
-        drain::announce(&name, confirm, client).await?;
+        drain::announce(&name, &[], confirm, client).await?;
     }
     let host: Host = client.send(Method::PATCH, &["hosts", &name], patch).await.map_err(Refusal::into_failure)?;
     outln!("{}", host.name)?;

@@ -85,8 +85,8 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Leave(_) => refuse(
             "swarm leave",
             "a host leaves the fleet through its agent",
-            "move its containers with `remuda host drain HOST`, then run `remuda leave` on that host; the data of its \
-             volumes does not move",
+            "move its containers and volumes with `remuda host drain HOST --move-volumes`, then run `remuda leave` on \
+             that host",
         ),
         Command::Update(_) => refuse(
             "swarm update",

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use remuda_api::resource::{Address, Availability, DrainPlan, Host, HostPatch, HostState};
+use remuda_api::resource::{Address, Availability, DrainPlan, Host, HostPatch, HostState, MoveVolumes};
 use reqwest::Method;
 
 use super::host::host_named;
@@ -13,6 +13,7 @@ use crate::common::failure::{EXIT_USAGE, Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::converge::{Aim, End, Goal, look, pursue};
 use crate::follow::emptying::Emptying;
+use crate::follow::evacuation::Evacuation;
 use crate::follow::progress::containers;
 use crate::output::confirm::{Confirm, Impact};
 use crate::output::drain_plan;
@@ -28,7 +29,7 @@ pub struct DrainArgs {
     /// Return immediately instead of waiting for the change to finish
     #[arg(short, long)]
     detach: bool,
-    /// Maximum time to wait for the change to finish
+    /// Maximum time to wait for the change to finish, not counting the time in which volumes move
     #[arg(long, default_value = DRAIN_TIMEOUT, value_name = "TIME", value_parser = quantity::duration)]
     timeout: Duration,
     /// Show what would move and what would go down, without draining; the exit code is 2 if the host has containers, and 1 on an error
@@ -37,8 +38,29 @@ pub struct DrainArgs {
     /// Output format of the plan [default: table]
     #[arg(short, long, value_enum, value_name = "FORMAT", requires = "plan")]
     output: Option<Format>,
+    /// Also move the host's volumes, each with its containers
+    #[arg(long)]
+    move_volumes: bool,
+    /// Maximum bytes per second of a move, such as 50MB
+    #[arg(long, value_name = "RATE", value_parser = quantity::bytes_per_s, requires = "move_volumes")]
+    limit: Option<u64>,
+    /// Move volumes although their containers have anonymous volumes or writable bind mounts, which stay behind
+    #[arg(long, requires = "move_volumes")]
+    leave_other_data: bool,
     #[command(flatten)]
     confirm: Confirm,
+}
+
+impl DrainArgs {
+    fn moves(&self) -> Option<MoveVolumes> {
+        let (limit_bytes_per_s, leave_other_data) = (self.limit.unwrap_or(0), self.leave_other_data);
+        self.move_volumes.then_some(MoveVolumes { limit_bytes_per_s, leave_other_data })
+    }
+
+    fn plan_query(&self) -> Vec<(&'static str, &'static str)> {
+        let flags = [("move_volumes", self.move_volumes), ("leave_other_data", self.leave_other_data)];
+        flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (name, "true")).collect()
+    }
 }
 
 #[derive(clap::Args)]
@@ -49,16 +71,25 @@ pub struct NameArgs {
 
 /// Gives every container away and follows until none is left.
 pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
-    let name = host_named(client, &args.name).await?;
+    let (name, query) = (host_named(client, &args.name).await?, args.plan_query());
+    // An older server has no operations, so this fails before it could return a plan that ignores the volumes.
+    let evacuation = match args.move_volumes {
+        true => Some(Evacuation::prepare(&name, &query, client).await?),
+        false => None,
+    };
     if args.plan {
-        let plan: DrainPlan = client.get(&["hosts", &name, "drain-plan"]).await?;
+        let plan = client.look_up_query(&["hosts", &name, "drain-plan"], &query).await;
+        let plan: DrainPlan = plan.map_err(Refusal::into_failure)?;
         drain_plan::show(&plan, args.output.unwrap_or_default())?;
-        return Ok(if plan.containers.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_USAGE) });
+        let is_empty = plan.containers.is_empty() && plan.volumes.is_empty();
+        return Ok(if is_empty { ExitCode::SUCCESS } else { ExitCode::from(EXIT_USAGE) });
     }
-    announce(&name, args.confirm, client).await?;
+    announce(&name, &query, args.confirm, client).await?;
     // These only serve a warning, and older servers have none.
     let addresses: Vec<Address> = client.get(&["addresses"]).await.unwrap_or_default();
-    let host = set(&name, Availability::Drain, client).await?;
+    let patch =
+        HostPatch { availability: Some(Availability::Drain), move_volumes: args.moves(), ..HostPatch::default() };
+    let host: Host = client.send(Method::PATCH, &["hosts", &name], &patch).await.map_err(Refusal::into_failure)?;
     let seen = look(client).await?;
     let emptying = Emptying::of(&host.name, &seen);
     errln!("{}: draining, {}", host.name, containers(emptying.before));
@@ -69,6 +100,15 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
     if host.state == HostState::ControlLost {
         for warning in addresses.iter().filter_map(|address| stuck_address(&host.name, address)) {
             errln!("warning: {warning}");
+        }
+    }
+    if let Some(evacuation) = evacuation.filter(|_| !args.detach) {
+        tokio::select! {
+            moved = evacuation.follow(args.timeout, client) => moved?,
+            _ = tokio::signal::ctrl_c() => {
+                errln!("detached: the drain continues; see `remuda volume operations`, or end it with `remuda host activate {name}`");
+                return Ok(ExitCode::FAILURE);
+            }
         }
     }
     if args.detach || emptying.before == 0 {
@@ -97,8 +137,8 @@ fn stuck_address(host: &str, Address { address, announce }: &Address) -> Option<
 }
 
 /// Shows what draining this host moves and stops, and asks if a service goes down or data stays behind.
-pub async fn announce(name: &str, confirm: Confirm, client: &Client) -> Result<(), Failure> {
-    let impact = match client.look_up::<DrainPlan>(&["hosts", name, "drain-plan"]).await {
+pub async fn announce(name: &str, query: &[(&str, &str)], confirm: Confirm, client: &Client) -> Result<(), Failure> {
+    let impact = match client.look_up_query::<DrainPlan>(&["hosts", name, "drain-plan"], query).await {
         // Release 0.1.0 makes no plans.
         Err(Refusal::Other(_)) if confirm.is_interactive() => {
             Ok(Impact::unknown(format!("the server has no plan for {name}: services with data on it will stop")))

@@ -52,6 +52,7 @@ pub enum Command {
     #[command(after_help = "Examples:
   remuda host drain h2                 wait until the host is empty
   remuda host drain h2 --plan          show what would move and what would go down
+  remuda host drain h2 --move-volumes  also move its volumes, to retire the host
   remuda host drain h2 --detach        return immediately
   remuda host drain h2 && ssh h2 reboot
   remuda host activate h2              return the host to service
@@ -59,6 +60,7 @@ pub enum Command {
 Each replacement starts before the old container is removed from DNS and load balancing. The old container then has
 up to the service's drain_timeout_ms to finish its connections before it is stopped. A container that fits on no
 other host stays pending, and `remuda ps` shows why. Containers of global services are stopped and not replaced.
+Without --move-volumes, containers with a local volume stop until the host is active again.
 On a terminal, the command asks first if a service would go down or data would stay behind.
 If you press Ctrl-C, the drain continues and the exit code is 1.")]
     Drain(DrainArgs),
@@ -83,7 +85,8 @@ failed at once (see `remuda hosts -o wide`). If the host comes back, it is no lo
 `remuda leave` on it to stop its containers, and then join it again.
 
 The data of its local volumes does not move. Their containers are pending until a host with that data joins, under
-any name. Anonymous volumes stay too, but are not used again.")]
+any name. Anonymous volumes stay too, but are not used again. Move the data first with `remuda host drain HOST
+--move-volumes`. If the host is lost, use `remuda volume failover` or `remuda volume restore`.")]
     Rm {
         /// Full name (prefixes are not accepted)
         name: String,
@@ -220,6 +223,7 @@ async fn confirm(name: &str, client: &Client) -> Result<(), Failure> {
     let here: Vec<String> = here.map(|volume| volume.name).collect();
     if !here.is_empty() {
         errln!("{name} has the data of {}; containers that need it will be pending until it rejoins", listed(&here));
+        errln!("to keep them running, first run `remuda host drain {name} --move-volumes`");
     }
     eprint!("{name} is ready and runs {}, which will be rescheduled. Remove it? [y/N] ", containers(host.containers));
     let mut answer = String::new();

@@ -1,8 +1,16 @@
 //! `remuda volume …`: named volumes, and the hosts that have their data.
 
+mod archive;
+mod copies;
+mod operations;
+mod relocate;
+mod snapshots;
+mod target;
+
 use std::process::ExitCode;
 
 use remuda_api::resource::{Volume, VolumeAdopt, VolumeCreate, VolumeDetails, VolumeState};
+use remuda_api::volume::operation::VolumeCopy;
 use reqwest::Method;
 
 use crate::client::name;
@@ -43,7 +51,7 @@ first mounted.")]
         /// Volume name: letters, digits, `_`, `.` and `-`
         name: String,
     },
-    /// Show a volume's ID, and which hosts have its data
+    /// Show a volume's ID, its backups and copies, and which hosts have its data
     #[command(after_help = "Examples:
   remuda volume inspect shop_data
   remuda volume inspect shop_data | jq .state")]
@@ -58,7 +66,7 @@ first mounted.")]
 
 A host that rejoins with its volumes is recognized automatically. Use this command if the data was copied or restored
 by hand, or if Remuda did not create the volume. It copies and deletes nothing. Data on the volume's previous host
-stays there, and is no longer used.")]
+stays there, and is no longer used. To take the data to another host, use `remuda volume move`.")]
     Adopt {
         /// Full name of the volume
         name: String,
@@ -76,22 +84,41 @@ stays there, and is no longer used.")]
         after_help = "Examples:
   remuda volume rm shop_data
   remuda volume rm shop_data shop_cache
+  remuda volume rm --old-copies shop_data      delete only the data that a move or a restore has replaced
   remuda volume rm --force-move shop_data      abandon the data on a dead host
 
 A volume cannot be removed while a container mounts it or while its host is unreachable. If its host has left the
 fleet, the data there is abandoned, and containers that mount the volume start with an empty one. On a terminal, the
-command asks before it deletes or abandons data."
+command asks before it deletes or abandons data. Old and standby copies are deleted with the volume, but backups are
+not. If a host is lost, try `remuda volume failover` or `remuda volume restore` before you abandon its data."
     )]
     Rm {
         /// Abandon the data if its host is dead or no longer has it, so that containers that mount the volume restart with an empty one
         #[arg(long)]
         force_move: bool,
+        /// Keep the volume, and delete the old copies that moves, restores, imports and failovers have left
+        #[arg(long, conflicts_with = "force_move")]
+        old_copies: bool,
+        /// Delete only this old copy
+        #[arg(long, value_name = "ID", requires = "old_copies")]
+        copy: Option<String>,
         #[command(flatten)]
         confirm: Confirm,
         /// Volumes to remove (prefixes are not accepted)
         #[arg(required = true, value_name = "VOLUME")]
         names: Vec<String>,
     },
+    #[command(flatten)]
+    Relocate(relocate::Command),
+    #[command(flatten)]
+    Archive(archive::Command),
+    #[command(flatten)]
+    Snapshots(snapshots::Command),
+    #[command(flatten)]
+    Operations(operations::Command),
+    /// Manage the targets that backups go to
+    #[command(subcommand, arg_required_else_help = true, after_help = target::EXAMPLES)]
+    Target(target::Command),
 }
 
 #[derive(clap::Args)]
@@ -122,7 +149,15 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
         Command::Adopt { name, host, host_option, output } => {
             adopt(&name, host.or(host_option), output.output, client).await
         }
-        Command::Rm { force_move, confirm, names } => {
+        Command::Relocate(command) => relocate::run(command, client).await,
+        Command::Archive(command) => archive::run(command, client).await,
+        Command::Snapshots(command) => snapshots::run(command, client).await,
+        Command::Operations(command) => operations::run(command, client).await,
+        Command::Target(command) => target::run(command, client).await,
+        Command::Rm { old_copies: true, copy, confirm, names, .. } => {
+            copies::remove(&names, copy.as_deref(), confirm, client).await
+        }
+        Command::Rm { force_move, confirm, names, .. } => {
             confirm.check(impact(&names, force_move, client).await, &format!("Remove {}?", listed(&names)))?;
             remove(&names, force_move, client).await
         }
@@ -169,8 +204,10 @@ fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failu
     let has_data = volume.host.is_some() || !volume.stored_on.is_empty();
     let is_abandoned = has_data && (force_move || volume.state == VolumeState::HostLeft);
     if force_move && matches!(volume.state, VolumeState::Present | VolumeState::Unverified) {
-        return Err(Failure::new(format!("volume {name} is on {hosts}, which is not lost"))
-            .advice("--force-move abandons the data, and is only allowed if the host is dead or no longer has it"));
+        return Err(Failure::new(format!("volume {name} is on {hosts}, which is not lost")).advice(format!(
+            "--force-move abandons the data, and is only allowed if the host is dead or no longer has it; \
+             to keep the data, run `remuda volume move {name} HOST`"
+        )));
     }
     let replaced_on = volume.host.as_ref().filter(|_| volume.state == VolumeState::Replaced);
     if let Some(other) = replaced_on.or(volume.also_found_on.first()).filter(|_| force_move && volume.host.is_some()) {
@@ -201,7 +238,15 @@ fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failu
             "a volume of this name is on {found}; to use it instead, run `remuda volume adopt {name} HOST`"
         ));
     }
-    Ok(Impact { lines, is_destructive: is_abandoned || (has_data && !volume.external) })
+    if is_abandoned && volume.standby.as_ref().is_some_and(|standby| standby.copy.is_some()) {
+        lines.push(format!("it has a standby copy; to use that instead, run `remuda volume failover {name}`"));
+    }
+    if is_abandoned && volume.backup.as_ref().is_some_and(|backup| backup.last.is_some()) {
+        lines.push(format!("it has a backup; to use that instead, run `remuda volume restore {name} --host HOST`"));
+    }
+    let deleted = if force_move { &[][..] } else { &volume.copies };
+    lines.extend(deleted.iter().map(|copy| format!("will delete the {}", copies::describe(name, copy))));
+    Ok(Impact { lines, is_destructive: is_abandoned || (has_data && !volume.external) || !deleted.is_empty() })
 }
 
 /// A stack that is gone may have left volumes: its name is not looked up.
@@ -219,9 +264,16 @@ async fn list(args: ListArgs, client: &Client) -> Outcome {
 async fn remove(names: &[String], force_move: bool, client: &Client) -> Outcome {
     let query: &[(&str, &str)] = if force_move { &[("force_move", "true")] } else { &[] };
     for name in names {
-        match client.delete_query(&["volumes", name], query).await {
-            Ok(_) => outln!("{name}: removed")?,
+        let left: Vec<VolumeCopy> = match client.delete_patiently(&["volumes", name], query).await {
+            Ok(response) => serde_json::from_value(response).unwrap_or_default(),
             Err(refusal) => return Err(explained(refusal, name, client).await),
+        };
+        outln!("{name}: removed")?;
+        for copy in &left {
+            errln!("warning: could not delete the {}", copies::describe(name, copy));
+        }
+        if !left.is_empty() {
+            errln!("once those hosts are ready, run `remuda volume rm --old-copies {name}`");
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -1,17 +1,14 @@
 //! Summaries and confirmation prompts on a pseudo-terminal, and the plan of a drain, with simulated hosts.
 
-use std::fs::File;
-use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use nix::pty::openpty;
 use remuda_lab::wait_for;
 use serde_json::{Value, json};
 
 use super::Fleet;
+use crate::common::terminal::{QUESTION, run_on_terminal};
 
-const QUESTION: &str = "[y/N]";
 const SHOP: &str = "services:
   db: {image: 'localhost/db', volumes: ['data:/data'], deploy: {placement: {constraints: ['node.hostname == h-1']}}}
   log: {image: 'localhost/log', deploy: {mode: global}}
@@ -56,25 +53,8 @@ fn deployed(compose: &str) -> (Fleet, Hosts) {
     (fleet, hosts)
 }
 
-/// Runs a command on a terminal and types `answer` if it asks. Returns the exit code and the terminal's output.
 fn on_terminal(fleet: &Fleet, words: &[&str], answer: &str) -> (i32, String) {
-    let terminal = openpty(None, None).expect("a pseudo-terminal");
-    // These descriptors are closed on exec. Those of `openpty` would stay open in the processes of other tests.
-    let (mut master, slave) = (File::from(terminal.master.try_clone().expect("a copy")), terminal.slave.try_clone());
-    let slave = slave.expect("a copy");
-    drop(terminal);
-    let end = || slave.try_clone().expect("a copy");
-    let mut child = command(fleet, words).stdin(end()).stdout(end()).stderr(end()).spawn().expect("remuda starts");
-    drop(slave);
-    let (mut output, mut buffer, mut has_answered) = (String::new(), [0; 4096], false);
-    // The read fails with EIO once the command has ended.
-    while let Ok(count @ 1..) = master.read(&mut buffer) {
-        output.push_str(&String::from_utf8_lossy(&buffer[..count]));
-        if output.contains(QUESTION) && !std::mem::replace(&mut has_answered, true) {
-            master.write_all(answer.as_bytes()).expect("the answer is typed");
-        }
-    }
-    (child.wait().expect("it ends").code().unwrap_or(-1), output)
+    run_on_terminal(command(fleet, words), answer)
 }
 
 /// The command shows `summary`, asks, and fails if the user types `answer`.

@@ -1,0 +1,223 @@
+//! The commands that move, copy and replace the data of volumes, against a scripted server.
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::Stdio;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use crate::common::terminal::{QUESTION, run_on_terminal};
+use crate::scripted::{Reply, Server};
+
+const SHOW: &str = "GET volume-operations/op1";
+const CANCEL: &str = "DELETE volume-operations/op1";
+const TIME: &str = "2001-02-03T04:05:06.000Z";
+
+fn ok(body: Value) -> Reply {
+    Reply::Json(200, body)
+}
+
+fn operation(kind: &str, state: &str, step: &str) -> Value {
+    json!({
+        "id": "op1", "kind": kind, "volumes": ["shop_data"], "state": state, "step": step, "from": "h1", "to": "h2",
+        "done_bytes": 1024, "total_bytes": 4096, "by": "key admin", "started": TIME,
+        "message": (state == "failed").then_some("the disk is full\u{1b}[2J"),
+    })
+}
+
+fn volume(name: &str) -> Value {
+    json!({
+        "name": name, "stack": "shop", "driver": "local", "external": false, "state": "present", "host": "h1",
+        "stored_on": ["h1"], "also_found_on": [], "used_by": ["shop-db-1"], "size_bytes": 3_u64 << 30,
+        "standby": {"host": "h2", "copy": "c7", "time": TIME, "is_late": true},
+    })
+}
+
+fn json_body(server: &Server, route: &str) -> Value {
+    let bodies = server.received(route);
+    assert_eq!(bodies.len(), 1, "{route}: {bodies:?}");
+    serde_json::from_str(&bodies[0]).unwrap()
+}
+
+#[test]
+fn a_move_is_followed_through_an_outage_of_the_server() {
+    let server = Server::start(&[
+        ("POST volumes/shop_data/move", ok(operation("move", "running", "copying"))),
+        (SHOW, Reply::Hangup),
+        (SHOW, Reply::Json(503, json!({"title": "Service Unavailable", "status": 503}))),
+        (SHOW, ok(operation("move", "running", "stopping"))),
+        (SHOW, ok(operation("move", "succeeded", "done"))),
+    ]);
+    let moved = server.run(&["volume", "move", "shop_data", "h2", "--limit", "50MB"], "");
+    assert_eq!((moved.code, moved.out.as_str()), (0, "shop_data: moved from h1 to h2\n"), "{}", moved.err);
+    for part in ["copying to h2 while the containers run, 1.0 KiB of 4.0 KiB", "retrying", "stopping the containers"] {
+        assert_eq!(moved.err.matches(part).count(), 1, "{part}: {}", moved.err);
+    }
+    assert_eq!(json_body(&server, "POST")["limit_bytes_per_s"], 50 << 20);
+    assert_eq!(server.run(&["volume", "move", "shop_data", "h2", "--detach"], "").out, "op1\n");
+}
+
+#[test]
+fn a_failed_operation_fails_the_command_in_either_format() {
+    let server = Server::start(&[(SHOW, ok(operation("backup", "failed", "uploading")))]);
+    let text = server.run(&["volume", "wait", "op1"], "");
+    assert_eq!(
+        (text.code, text.err.as_str()),
+        (1, "error: the backup of shop_data failed: the disk is full\\u001b[2J\n")
+    );
+    let object = server.run(&["volume", "wait", "op1", "-o", "json"], "");
+    assert_eq!(
+        (object.code, serde_json::from_str::<Value>(&object.out).unwrap()["state"].clone()),
+        (1, json!("failed"))
+    );
+}
+
+#[test]
+fn an_interrupt_leaves_a_move_running_but_cancels_an_export() {
+    for (kind, last, part, cancellations) in
+        [("move", "h2", "remuda volume wait op1", 0), ("export", "-", "cancelled", 1)]
+    {
+        let running = ok(operation(kind, "running", "copying"));
+        let route = format!("POST volumes/shop_data/{kind}");
+        let server = Server::start(&[(&route, running.clone()), (SHOW, running), (CANCEL, ok(Value::Null))]);
+        let mut command = server.command(&["volume", kind, "shop_data", last]);
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let (mut errors, mut text) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+        errors.read_line(&mut text).unwrap();
+        kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
+        errors.read_to_string(&mut text).unwrap();
+        assert!(child.wait().unwrap().code() == Some(1) && text.contains(part), "{text}");
+        assert_eq!(server.received(CANCEL).len(), cancellations, "{kind}");
+    }
+}
+
+#[test]
+fn an_export_replaces_its_file_only_with_a_complete_archive() {
+    let archive = "GET volume-operations/op1/archive";
+    let server = Server::start(&[
+        ("POST volumes/shop_data/export", ok(operation("export", "running", "ready"))),
+        (archive, Reply::Stream("half", false)),
+        (archive, Reply::Stream("whole", true)),
+        (SHOW, ok(operation("export", "failed", "ready"))),
+        (SHOW, ok(operation("export", "succeeded", "done"))),
+    ]);
+    let file = server.folder.file("shop.tar", "yesterday");
+    let broken = server.run(&["volume", "export", "shop_data", &file], "");
+    assert!(broken.code == 1 && broken.err.contains("the disk is full"), "{}", broken.err);
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "yesterday");
+    assert_eq!(std::fs::read_dir(server.folder.path()).unwrap().count(), 3, "no temporary file is left");
+    assert_eq!(server.run(&["volume", "export", "shop_data", &file], "").code, 0);
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "whole");
+    let piped = server.run(&["volume", "export", "shop_data"], "");
+    assert_eq!((piped.code, piped.out.as_str()), (0, "whole"));
+}
+
+#[test]
+fn an_archive_does_not_go_to_or_come_from_a_terminal() {
+    let server = Server::start(&[]);
+    for action in ["export", "import"] {
+        let (code, output) = run_on_terminal(server.command(&["volume", action, "shop_data"]), "");
+        assert!(code == 2 && output.contains("a terminal"), "{output}");
+    }
+    assert_eq!(server.run(&["volume", "export", "shop_data", "-o", "json"], "").code, 2);
+    assert!(server.received("").is_empty());
+}
+
+#[test]
+fn an_import_over_data_needs_yes_in_a_script() {
+    let (receiving, upload) = (ok(operation("import", "running", "receiving")), "PUT volume-operations/op1/archive");
+    let server = Server::start(&[
+        ("GET volumes/shop_data", ok(volume("shop_data"))),
+        ("POST volumes/shop_data/import", receiving.clone()),
+        ("POST volumes/new/import", receiving),
+        (upload, ok(Value::Null)),
+        (SHOW, ok(operation("import", "succeeded", "done"))),
+    ]);
+    let unconfirmed = server.run(&["volume", "import", "shop_data"], "one");
+    assert!(unconfirmed.code == 1 && unconfirmed.err.contains("--yes"), "{}", unconfirmed.err);
+    assert!(server.received("POST").is_empty());
+    assert_eq!(server.run(&["volume", "import", "shop_data", "--yes"], "two").code, 0);
+    assert_eq!(server.run(&["volume", "import", "new", &server.folder.file("a.tar", "three")], "").code, 0);
+    assert_eq!(server.received(upload), ["two", "three"]);
+}
+
+#[test]
+fn a_restore_states_what_it_replaces_and_sends_the_snapshot_that_it_showed() {
+    let snapshot = |id: &str| {
+        json!({"id": id, "target": "offsite", "time": TIME, "environment": "default", "stack": "shop",
+            "volumes": ["shop_data", "shop_log"], "host": "h1", "is_scheduled": true})
+    };
+    let server = Server::start(&[
+        ("GET volumes/shop_data/snapshots", ok(json!([snapshot("aa00000000"), snapshot("aa11111111")]))),
+        ("GET volumes/shop_data", ok(volume("shop_data"))),
+        ("GET volumes/shop_log", ok(volume("shop_log"))),
+        ("POST volumes/shop_data/restore", ok(operation("restore", "succeeded", "done"))),
+    ]);
+    let restore = ["volume", "restore", "shop_data"];
+    let (code, output) = run_on_terminal(server.command(&restore), "n\n");
+    let before = output.split_once(QUESTION).unwrap().0;
+    let parts = [TIME, "aa111111", "replace the data of shop_data on h1", "replace the data of shop_log on h1"];
+    assert!(code == 1 && parts.iter().all(|part| before.contains(part)), "{output}");
+    assert_eq!(server.run(&restore, "y\n").code, 1, "a pipe cannot confirm");
+    assert!(
+        server.run(&["volume", "restore", "shop_data", "aa", "--yes"], "").err.contains("the start of 2 snapshot IDs")
+    );
+    assert_eq!(run_on_terminal(server.command(&restore), "y\n").0, 0);
+    let sent = json_body(&server, "POST");
+    assert_eq!((&sent["snapshot"], &sent["target"]), (&json!("aa11111111"), &json!("offsite")));
+    assert_eq!(server.run(&["volume", "restore", "shop_data", "--name", "new"], "").code, 0, "it replaces nothing");
+}
+
+#[test]
+fn a_failover_states_the_age_of_the_copy_and_warns_of_a_partition() {
+    let server = Server::start(&[
+        ("GET volumes/shop_data", ok(volume("shop_data"))),
+        ("GET volumes", ok(json!([volume("shop_data"), volume("shop_log")]))),
+        ("POST volumes/shop_data/failover", ok(operation("failover", "succeeded", "done"))),
+    ]);
+    let failover = ["volume", "failover", "shop_data"];
+    let (code, output) = run_on_terminal(server.command(&failover), "\n");
+    let before = output.split_once(QUESTION).unwrap().0;
+    let parts = ["shop_data, shop_log on h2", "years ago", "may still accept writes"];
+    assert!(code == 1 && parts.iter().all(|part| before.contains(part)), "{output}");
+    assert_eq!(server.run(&failover, "").code, 1);
+    assert_eq!(server.run(&["volume", "failover", "shop_data", "--yes"], "").code, 0);
+    assert_eq!(json_body(&server, "POST")["copy"], "c7");
+}
+
+#[test]
+fn new_columns_come_after_the_released_ones() {
+    let server = Server::start(&[("GET volumes", ok(json!([volume("shop_data")])))]);
+    for (format, released) in [("table", "NAME HOST USED BY"), ("wide", "NAME HOST USED BY STACK DRIVER")] {
+        let table = server.run(&["volume", "ls", "-o", format], "").out;
+        let lines: Vec<String> =
+            table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        assert_eq!(lines[0], format!("{released} SIZE LAST BACKUP STANDBY"));
+        assert!(lines[1].contains("3.0 GiB - h2, ") && lines[1].ends_with("years ago (late)"), "{table}");
+    }
+}
+
+#[test]
+fn a_generated_password_is_printed_even_if_the_response_is_lost() {
+    let server = Server::start(&[("GET volume-targets", ok(json!([]))), ("POST volume-targets", Reply::Hangup)]);
+    let variables = server.folder.file("s3.env", "AWS_ACCESS_KEY_ID=id\nexport AWS_SECRET_ACCESS_KEY='a$b'\n");
+    let lost = server.run(&["volume", "target", "add", "offsite", "s3:host/bucket", "--env-file", &variables], "");
+    let sent = &json_body(&server, "POST")["repository"];
+    assert_eq!((lost.code, lost.out), (1, format!("password: {}\n", sent["password"].as_str().unwrap())));
+    assert_eq!(sent["variables"]["AWS_SECRET_ACCESS_KEY"], "a$b");
+    let variables = server.folder.file("bad.env", "hunter2\n");
+    let bad = server.run(&["volume", "target", "add", "offsite", "s3:host/bucket", "--env-file", &variables], "");
+    assert!(bad.code == 1 && bad.out.is_empty() && !bad.err.contains("hunter2"), "{bad:?}");
+}
+
+#[test]
+fn a_removal_names_the_copies_that_remain() {
+    let copy = json!({"id": "c1", "kind": "old", "host": "h3", "path": "/c1", "time": TIME});
+    let server = Server::start(&[("DELETE volumes/shop_data", ok(json!([copy])))]);
+    let removed = server.run(&["volume", "rm", "shop_data"], "");
+    assert!(
+        removed.code == 0 && removed.err.contains("could not delete the old copy c1 of shop_data on h3"),
+        "{removed:?}"
+    );
+}
