@@ -18,7 +18,16 @@ use super::workloads::{catalog, containers, placement, rebalance, rollout, servi
 use super::{docker, ingress, login, openapi};
 
 pub(super) fn all() -> impl Iterator<Item = Route> {
-    let groups = [server(), access_control(), login::routes(), workloads(), data(), infrastructure(), observation()];
+    let groups = [
+        server(),
+        access_control(),
+        login::routes(),
+        workloads(),
+        data(),
+        volume_data(),
+        infrastructure(),
+        observation(),
+    ];
     groups.into_iter().flatten()
 }
 
@@ -121,7 +130,7 @@ fn data() -> Vec<Route> {
     vec![
         get("/v1/volumes", "volume.list", Read, volumes::list).scope(Scope::Open),
         post("/v1/volumes", "volume.create", Deploy, volumes::create),
-        get("/v1/volumes/{name}", "volume.read", Read, volumes::show),
+        get("/v1/volumes/{name}", "volume.read", Read, volumes::show).scope(Scope::Open),
         delete("/v1/volumes/{name}", "volume.remove", Deploy, volumes::remove),
         post("/v1/volumes/{name}/adopt", "volume.adopt", Manage, volumes::adopt),
         get("/v1/networks", "network.list", Read, networks::list).scope(Scope::Open),
@@ -147,6 +156,32 @@ fn data() -> Vec<Route> {
         patch("/v1/configs/{name}", "config.change", Deploy, blob_update::config),
         delete("/v1/configs/{name}", "config.remove", Deploy, configs::remove),
     ]
+}
+
+fn volume_data() -> Vec<Route> {
+    use volumes::{archive, copies, operations, snapshots, targets};
+    let checked_by_handler = [
+        post("/v1/volumes/{name}/move", "volume.move", Deploy, operations::relocate),
+        post("/v1/volumes/{name}/backup", "volume.backup", Deploy, operations::backup),
+        post("/v1/volumes/{name}/restore", "volume.restore", Deploy, operations::restore),
+        post("/v1/volumes/{name}/export", "volume.export", Deploy, operations::export),
+        post("/v1/volumes/{name}/import", "volume.import", Deploy, operations::import),
+        post("/v1/volumes/{name}/failover", "volume.failover", Deploy, operations::failover),
+        get("/v1/volumes/{name}/snapshots", "volume.snapshots", Deploy, snapshots::of_volume),
+        delete("/v1/volumes/{name}/copies", "volume.remove-copies", Deploy, copies::remove),
+        get("/v1/volume-operations", "volume.operations", Read, operations::list),
+        get("/v1/volume-operations/{id}", "volume.operations", Read, operations::show),
+        delete("/v1/volume-operations/{id}", "volume.cancel", Deploy, operations::cancel),
+        get("/v1/volume-operations/{id}/archive", "volume.download", Deploy, archive::download).audited(),
+        put("/v1/volume-operations/{id}/archive", "volume.upload", Deploy, archive::upload),
+        get("/v1/volume-targets", "target.list", Deploy, targets::list),
+        get("/v1/volume-targets/{name}/snapshots", "volume.snapshots", Deploy, snapshots::of_target),
+    ];
+    let administered = [
+        post("/v1/volume-targets", "target.add", Admin, targets::add),
+        delete("/v1/volume-targets/{name}", "target.remove", Admin, targets::remove),
+    ];
+    checked_by_handler.into_iter().map(|route| route.scope(Scope::Open)).chain(administered).collect()
 }
 
 fn infrastructure() -> Vec<Route> {

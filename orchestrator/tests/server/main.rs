@@ -34,3 +34,4 @@ mod store;
 mod tls;
 mod unreachable;
 mod version;
+mod volume_data;

@@ -15,6 +15,8 @@ use remuda_api::see::doctor::Checkup;
 use remuda_api::see::{Answers, AskedName, Drop, Flow, Trace, Traffic};
 use remuda_api::spec::{ServiceSpec, StackSpec};
 use remuda_api::update::{Revision, RolloutOrder};
+use remuda_api::volume::operation::*;
+use remuda_api::volume::target::{Snapshot, Target, TargetAdd};
 use remuda_orchestrator::http::{document, paths};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -159,6 +161,17 @@ const TYPES: &[(&str, Check)] = &[
     ("VolumeAdopt", check::<VolumeAdopt>),
     ("VolumeCreate", check::<VolumeCreate>),
     ("VolumeDetails", check::<VolumeDetails>),
+    ("VolumeBackup", check::<VolumeBackup>),
+    ("VolumeCopy", check::<VolumeCopy>),
+    ("VolumeExport", check::<VolumeExport>),
+    ("VolumeFailover", check::<VolumeFailover>),
+    ("VolumeImport", check::<VolumeImport>),
+    ("VolumeMove", check::<VolumeMove>),
+    ("VolumeOperation", check::<VolumeOperation>),
+    ("VolumeRestore", check::<VolumeRestore>),
+    ("Snapshot", check::<Snapshot>),
+    ("Target", check::<Target>),
+    ("TargetAdd", check::<TargetAdd>),
     ("Why", check::<Why>),
 ];
 

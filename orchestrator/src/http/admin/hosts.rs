@@ -9,12 +9,14 @@ use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::link::{LeaveOrder, OrderKind};
-use remuda_api::resource::{Availability, DrainPlan, FieldError, Host, HostPatch, HostState, Problem};
+use remuda_api::resource::{Availability, DrainPlan, FieldError, Host, HostPatch, HostState, MoveVolumes, Problem};
 use remuda_decide::detector::tunnel;
+use remuda_decide::volumes::operations::evacuate;
 use remuda_decide::{drain, reconcile, state, view};
 
 use crate::environments::Environments;
 use crate::fleet::Fleet;
+use crate::http::request::auth::Caller;
 use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Body;
 use crate::http::request::problem::Refusal;
@@ -75,15 +77,25 @@ pub async fn show(
 ///
 /// Runs the scheduler on a copy of the state, and assumes that every replacement becomes healthy. Changes nothing.
 #[utoipa::path(get, path = "/v1/hosts/{name}/drain-plan", tag = "hosts", operation_id = "plan_host_drain",
-    params(("name" = String, Path,)),
+    params(("name" = String, Path,),
+        ("move_volumes" = Option<bool>, Query, description = "Plan a drain that moves the host's volumes."),
+        ("leave_other_data" = Option<bool>, Query, description = "With `move_volumes`: anonymous volumes and writable bind mounts may stay behind.")),
     responses((status = 200, body = DrainPlan), (status = 404, body = Problem)))]
 pub async fn drain_plan(
     Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
+    query: Query,
 ) -> Result<Json<DrainPlan>, Refusal> {
-    let (state, now_ms) = (fleet.state(), fleet.now_ms());
+    let query = query.only(&["move_volumes", "leave_other_data"])?;
+    let options = MoveVolumes { leave_other_data: query.flag("leave_other_data")?, ..MoveVolumes::default() };
+    let moves = query.flag("move_volumes")?.then_some(options);
+    if options.leave_other_data && moves.is_none() {
+        return Err(Refusal::invalid_field("leave_other_data", "applies only with `move_volumes`".into()));
+    }
+    let (state, now_ms) = (fleet.observed_state(), fleet.now_ms());
     let node_id = find(&state, &name)?.id;
-    let planned = tokio::task::spawn_blocking(move || drain::plan(&state, node_id, now_ms, reconcile::reconcile)).await;
+    let plan = move || drain::plan_with_volumes(&state, node_id, moves, now_ms, reconcile::reconcile);
+    let planned = tokio::task::spawn_blocking(plan).await;
     planned.map(Json).map_err(|fault| {
         Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, format!("internal error while planning the drain: {fault}"))
     })
@@ -91,13 +103,14 @@ pub async fn drain_plan(
 
 /// Change a host's labels or availability
 ///
-/// A null value removes a label.
+/// A null value removes a label. A drain with `move_volumes` moves the host's volumes with their containers.
 #[utoipa::path(patch, path = "/v1/hosts/{name}", tag = "hosts", operation_id = "change_host",
     params(("name" = String, Path,), IfMatch),
     request_body = HostPatch, responses((status = 200, body = Host), (status = 404, body = Problem),
         (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn change(
     Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     known: Known,
     Body(patch): Body<HostPatch>,
@@ -106,6 +119,10 @@ pub async fn change(
         let held = find(state, &name)?;
         known.check(&Tag::host(&held))?;
         let next = patched(&held, &patch)?;
+        for volume in state.volumes.values().filter(|volume| patch.move_volumes.is_some() && volume.node_id == held.id)
+        {
+            remuda_access::scope::require_manager(&caller, &volume.stack, "moving a volume")?;
+        }
         if *held != next {
             state.record(now_ms, EventKind::HostChanged, held.name.clone(), changes(&held, &next));
             state.nodes.insert(next.id, Arc::new(next));
@@ -128,6 +145,10 @@ fn changes(held: &state::Node, next: &state::Node) -> String {
     let availability = format!("availability {:?} -> {:?}", held.availability, next.availability).to_lowercase();
     let parts = [
         (held.availability != next.availability).then_some(availability),
+        (held.evacuation != next.evacuation).then(|| match next.evacuation {
+            Some(_) => "its volumes move to other hosts".to_owned(),
+            None => "its volumes no longer move".to_owned(),
+        }),
         (held.labels != next.labels).then(|| format!("labels set to {labels}")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
@@ -156,6 +177,9 @@ fn patched(held: &state::Node, patch: &HostPatch) -> Result<state::Node, Refusal
         });
     }
     next.availability = patch.availability.unwrap_or(next.availability);
+    if let Err(message) = evacuate::apply_patch(&mut next, patch) {
+        faults.push(FieldError { field: "move_volumes".into(), message });
+    }
     if faults.is_empty() { Ok(next) } else { Err(Refusal::invalid(faults)) }
 }
 
@@ -238,8 +262,8 @@ fn confirm_dead(state: &state::State, node_id: u32, name: &str) -> Result<(), Re
     Err(Refusal::new(
         StatusCode::CONFLICT,
         format!(
-            "host {name} is {held}, not dead: move its containers with `remuda host drain {name}`, or remove it \
-             anyway with `remuda host rm {name}`. Either way, the data of its local volumes does not move"
+            "host {name} is {held}, not dead: move its containers with `remuda host drain {name}`, and its volumes \
+             too with `--move-volumes`, or remove it anyway with `remuda host rm {name}`, which moves no data"
         ),
     ))
 }

@@ -1,16 +1,27 @@
 //! `/v1/volumes`: named volumes and the hosts that have their data.
 
+mod agent;
+pub(in crate::http) mod archive;
+pub(in crate::http) mod copies;
+pub(in crate::http) mod operations;
+mod repository;
+pub(in crate::http) mod snapshots;
+pub(in crate::http) mod targets;
+
 use std::sync::Arc;
 
 use axum::extract::Path;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use http::StatusCode;
+use remuda_access::volumes as access;
 use remuda_api::event::EventKind;
-use remuda_api::link::{FrameKind, OrderKind, RemoveVolumeOrder};
+use remuda_api::link::{OrderKind, RemoveVolumeOrder};
 use remuda_api::resource::{FieldError, HostState, Problem, Volume, VolumeAdopt, VolumeCreate, VolumeDetails};
 use remuda_api::spec::{StackSpec, VolumeSpec};
+use remuda_api::volume::operation::VolumeCopy;
 use remuda_decide::volumes::adopt::{self as decisions, Rejected};
+use remuda_decide::volumes::operations::request;
 use remuda_decide::{accept, state, volumes};
 
 use crate::fleet::Fleet;
@@ -20,7 +31,6 @@ use crate::http::request::page::{Paged, Place, page};
 use crate::http::request::problem::Body;
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
-use crate::orders::Session;
 
 /// Containers named in a refusal; the rest is counted.
 const SHOWN_MAX: usize = 5;
@@ -35,7 +45,7 @@ pub async fn list(
     query: Query,
 ) -> Result<Response, Refusal> {
     let query = query.only(&["stack", "limit", "after"])?;
-    let (state, stack) = (fleet.state(), query.text("stack"));
+    let (state, stack) = (fleet.observed_state(), query.text("stack"));
     let chosen = state.volumes.values().filter(|volume| stack.is_none_or(|stack| volume.stack == stack));
     let chosen = chosen.filter(|volume| caller.may_see(&volume.stack));
     page(&query, chosen, |volume| Place::named(&volume.name), |volume| volumes::view(&state, volume))
@@ -47,9 +57,14 @@ pub async fn list(
     responses((status = 200, body = VolumeDetails), (status = 404, body = Problem)))]
 pub async fn show(
     Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<Json<VolumeDetails>, Refusal> {
-    details(&fleet.state(), &name).map(Json)
+    let state = fleet.observed_state();
+    access::require_name(&caller, &state, &name)?;
+    let mut details = details(&state, &name)?;
+    access::limit_details(&caller, &state, &mut details);
+    Ok(Json(details))
 }
 
 /// Use the data that a host has for a volume
@@ -133,26 +148,34 @@ pub async fn create(
 /// Remove a volume and its data
 ///
 /// Fails while a container mounts it or a host with its data is not ready. Data on hosts that left the fleet is not
-/// deleted.
+/// deleted. Its old and standby copies are deleted too, which needs the rights of `exec`. If some of them remain, the
+/// response lists them.
 #[utoipa::path(delete, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "remove_volume",
     params(("name" = String, Path,), ("force_move" = Option<bool>, Query,
     description = "Abandon the data if its host is lost or no longer has it, so that its containers start with an empty volume.")),
-    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem), (status = 503, body = Problem)))]
+    responses((status = 200, body = [VolumeCopy]), (status = 204), (status = 404, body = Problem), (status = 409, body = Problem), (status = 503, body = Problem)))]
 pub async fn remove(
     Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<StatusCode, Refusal> {
+) -> Result<Response, Refusal> {
     if query.only(&["force_move"])?.flag("force_move")? {
         let abandon = move |state: &mut state::State, now_ms| {
             decisions::abandon(state, &name, now_ms).map_err(|why| rejected(why, &name))
         };
         fleet.change(abandon).await?;
-        return Ok(StatusCode::NO_CONTENT);
+        return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let state = fleet.state();
+    let state = fleet.observed_state();
     let volume = state.volumes.get(&name).cloned().ok_or_else(|| Refusal::not_found("volume", &name))?;
     may_go(&state, &volume)?;
+    let chosen = copies::choose(&state, &caller, &name, None)?;
+    if !chosen.is_empty() {
+        access::require_copies(&caller, &state, &name, &chosen)?;
+    }
+    let released = name.clone();
+    fleet.change(move |state, now_ms| request::release(state, &released, now_ms).map_err(Refusal::from)).await?;
     let hosts = decisions::stored_on(&state, &volume);
     for node_id in &hosts {
         remove_there(&fleet, &state, *node_id, &name).await?;
@@ -165,7 +188,8 @@ pub async fn remove(
         Ok::<_, Refusal>(())
     });
     outcome.await?;
-    Ok(StatusCode::NO_CONTENT)
+    let left = copies::delete(&fleet, &volume.name, chosen).await?.left;
+    Ok(if left.is_empty() { StatusCode::NO_CONTENT.into_response() } else { Json(left).into_response() })
 }
 
 /// Nobody mounts it and every host that has data of it is there; or its host left the fleet and took the data along.
@@ -203,19 +227,7 @@ async fn remove_there(fleet: &Fleet, state: &state::State, node_id: u32, name: &
     let mut session =
         opened.map_err(|error| unreachable(state, node_id, name, &format!("is unreachable ({error})")))?;
     let host = state.nodes.get(&node_id).map(|node| node.name.clone()).unwrap_or_default();
-    outcome(&mut session)
-        .await
-        .map_err(|why| Refusal::new(StatusCode::CONFLICT, format!("host {host} failed to remove volume {name}: {why}")))
-}
-
-async fn outcome(session: &mut Session) -> Result<(), String> {
-    loop {
-        match session.next().await {
-            Some(FrameKind::Exit(0)) => return Ok(()),
-            Some(FrameKind::Exit(code)) => return Err(format!("exit code {code}")),
-            Some(FrameKind::Error(why)) => return Err(why),
-            Some(_) => {}
-            None => return Err("the connection to the host was lost before its response was complete".into()),
-        }
-    }
+    let failed = |why| Refusal::new(StatusCode::CONFLICT, format!("host {host} failed to remove volume {name}: {why}"));
+    while agent::next(&mut session).await.map_err(failed)?.is_some() {}
+    Ok(())
 }

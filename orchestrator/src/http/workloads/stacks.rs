@@ -120,6 +120,7 @@ pub(super) async fn deploy(
         let confirmed = prepare(&mut draft, &name, &wish, fleet.now_ms())?;
         let mut declared = declare_stack(&mut draft, &name, &mut wish, &inputs, &caller)?;
         declared.changes.splice(..0, confirmed);
+        remuda_access::volumes::require_settings(&caller, &held, &draft, &name)?;
         declared.warnings.extend(ingress::admit(&fleet, &held, &mut draft, &name, &caller)?);
         fleet.admit::<Refusal>(caller.grant.stacks.as_ref(), &held, &draft)?;
         let services = difference::stack(&held, &draft, &name, &wish.spec);
@@ -140,6 +141,7 @@ pub(super) async fn deploy(
         let before = state.clone();
         let mut declared = declare_stack(state, &name, &mut wish, &inputs, &caller)?;
         declared.changes.splice(..0, confirmed);
+        remuda_access::volumes::require_settings(&caller, &before, state, &name)?;
         declared.warnings.extend(ingress::admit(&owner, &before, state, &name, &caller)?);
         let cause = if wish.cause.is_empty() { declared.changes.join("; ") } else { wish.cause.clone() };
         revisions::remember(&before, state, &name, &caller.key, &cause, now_ms);

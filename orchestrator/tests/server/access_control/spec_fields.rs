@@ -25,18 +25,20 @@ const CHECKED: [(&str, &str); 13] = [
 ];
 
 /// These name something in the same stack, or the server sets them.
-const WITHIN_THE_STACK: [(&str, &str); 5] = [
+const WITHIN_THE_STACK: [(&str, &str); 6] = [
     ("BlobFile", "blob source"),
     ("Link", "name"),
     ("Mount", "driver driver_options source volume_id"),
     ("ServiceSpec", "depends_on image_digest image_platforms sidekicks"),
+    ("SnapshotSpec", "service"),
     ("StackSpec", "services"),
 ];
 
 /// These name what all stacks share: hosts, images, certificates, addresses, and names on a network that the service may
 /// join. A policy or affinity rule that matches other stacks restricts only the service that has it.
-const SHARED: [(&str, &str); 10] = [
+const SHARED: [(&str, &str); 12] = [
     ("AttachmentSpec", "aliases"),
+    ("BackupSpec", "target"),
     ("Beside", "label name value"),
     ("Constraint", "key value"),
     ("ExternalSpec", "addresses hostname"),
@@ -45,11 +47,13 @@ const SHARED: [(&str, &str); 10] = [
     ("ProxySpec", "certificates"),
     ("ServiceRule", "cidr dns except selector stack"),
     ("ServiceSpec", "hostname image"),
+    ("StandbySpec", "host"),
     ("VolumeSpec", "driver driver_options"),
 ];
 
 /// These name no object of the fleet. Those that name something on a host need host access.
-const PLAIN: [(&str, &str); 16] = [
+const PLAIN: [(&str, &str); 18] = [
+    ("BackupSpec", "schedule time_zone"),
     ("BlobFile", "target"),
     ("BlobSpec", "content labels"),
     ("Device", "container host permissions"),
@@ -69,6 +73,8 @@ const PLAIN: [(&str, &str); 16] = [
     ("ServiceRule", "name ports"),
     ("ServiceSpec", "command entrypoint environment metadata"),
     ("ServiceSpec", "stop_signal user working_dir"),
+    // `remuda_access::volumes::require_settings` treats them like `exec`.
+    ("SnapshotSpec", "after before"),
     ("TrafficSpec", "source_ranges"),
     ("Ulimit", "name"),
 ];

@@ -12,7 +12,7 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 
 use super::wire::{Identity, client, path, server_stream};
-use super::{Fleet, LIMIT};
+use super::{Fleet, LIMIT, disk};
 
 /// A joined host: applies every update and reports what it was told to run as running.
 pub struct Host {
@@ -27,6 +27,8 @@ pub struct Host {
     pub finds: watch::Sender<Findings>,
     /// Whom it says to hear, with every report.
     pub sees: watch::Sender<Vec<PeerSeen>>,
+    /// Used if its facts have the feature for volume tasks.
+    pub disk: disk::Shared,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -52,17 +54,28 @@ impl Host {
         let (sees, sees_seen) = watch::channel(Vec::new());
         let node_id = identity.node_id;
         let (address, ca, own) = (fleet.address(), fleet.ca(), identity.clone());
+        let disk = disk::Shared::default();
+        let (own_disk, own_facts) = (disk.clone(), facts.clone());
         let task = tokio::spawn(async move {
+            let add_volumes =
+                |held: &Assignment, report| own_disk.lock().unwrap().follow(held, &own_facts, node_id, report);
             loop {
                 if let Ok(client) = client(address, &ca, Some(&own)).await {
                     let follow = follow(client.clone(), facts.clone(), held.clone(), updates.clone());
-                    let tell = tell(client, held.subscribe(), mode_seen.clone(), finds_seen.clone(), sees_seen.clone());
+                    let tell = tell(
+                        client,
+                        held.subscribe(),
+                        mode_seen.clone(),
+                        finds_seen.clone(),
+                        sees_seen.clone(),
+                        &add_volumes,
+                    );
                     tokio::select! { () = follow => {}, () = tell => {} }
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         });
-        Host { node_id, identity, held: held_seen, updates: updates_seen, mode, finds, sees, task }
+        Host { node_id, identity, held: held_seen, updates: updates_seen, mode, finds, sees, disk, task }
     }
 
     pub fn assignment(&self) -> Assignment {
@@ -119,6 +132,7 @@ async fn tell(
     mut mode: watch::Receiver<Mode>,
     mut finds: watch::Receiver<Findings>,
     sees: watch::Receiver<Vec<PeerSeen>>,
+    add_volumes: &(dyn Fn(&Assignment, Report) -> Report + Sync),
 ) {
     let (reports, stream) = mpsc::channel(4);
     let send = async {
@@ -132,7 +146,7 @@ async fn tell(
                 (Mode::Running, Some(assignment)) => Some(Report {
                     checks: checks(&assignment, &finds.borrow_and_update()),
                     peers: sees.borrow().clone(),
-                    ..report(&assignment, std::mem::take(&mut is_first))
+                    ..add_volumes(&assignment, report(&assignment, std::mem::take(&mut is_first)))
                 }),
             };
             if let Some(report) = report

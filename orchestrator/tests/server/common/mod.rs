@@ -2,6 +2,7 @@
 //! only say that they run what they are told.
 #![allow(dead_code, unused_imports, reason = "each test file uses its part")]
 
+pub mod disk;
 pub mod host;
 pub mod wire;
 

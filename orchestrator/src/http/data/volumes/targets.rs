@@ -1,0 +1,81 @@
+//! `/v1/volume-targets`: the restic repositories that backups go to.
+
+use std::sync::Arc;
+
+use axum::extract::Path;
+use axum::{Extension, Json};
+use http::StatusCode;
+use remuda_access::{trail, volumes as access};
+use remuda_api::resource::Problem;
+use remuda_api::volume::target::{Target, TargetAdd};
+use remuda_api::volume::task::Request;
+use remuda_decide::volumes::operations::targets;
+
+use super::{agent, repository};
+use crate::fleet::Fleet;
+use crate::http::request::auth::Caller;
+use crate::http::request::once::{Answer, Once};
+use crate::http::request::problem::{Body, Refusal};
+
+/// List backup targets
+///
+/// `repository` is empty unless the caller is an administrator. Passwords and credentials are never returned.
+#[utoipa::path(get, path = "/v1/volume-targets", tag = "volumes", operation_id = "list_volume_targets",
+    responses((status = 200, body = [Target])))]
+pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, Extension(caller): Extension<Caller>) -> Json<Vec<Target>> {
+    let state = fleet.state();
+    let mut all: Vec<Target> = state.volume_targets.values().map(|target| targets::view(&state, target)).collect();
+    for target in all.iter_mut().filter(|_| !caller.is_admin) {
+        target.repository.clear();
+        target.used_by.retain(|name| access::require_name(&caller, &state, name).is_ok());
+    }
+    Json(all)
+}
+
+/// Add a backup target
+///
+/// A host opens the repository first, and creates it if it does not exist. Nothing is stored if that fails.
+#[utoipa::path(post, path = "/v1/volume-targets", tag = "volumes", operation_id = "add_volume_target",
+    request_body = TargetAdd,
+    responses((status = 200, body = Target), (status = 409, body = Problem), (status = 422, body = Problem)))]
+pub async fn add(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    once: Once,
+    Body(request): Body<TargetAdd>,
+) -> Result<Answer<Target>, Refusal> {
+    let state = fleet.observed_state();
+    trail::set_environment(&state.fleet.environment);
+    if let Some(answer) = once.before(&fleet)? {
+        return Ok(answer);
+    }
+    let mut errors = targets::check(&request);
+    if errors.is_empty() {
+        errors = repository::errors(&request.repository);
+    }
+    if !errors.is_empty() {
+        return Err(Refusal::invalid(errors));
+    }
+    trail::set_object(&request.name);
+    // A target that cannot be stored must not leave a new repository behind.
+    targets::add(&mut (*state).clone(), &request, &fleet.vault, fleet.now_ms())?;
+    let node_id = targets::host(&state, request.host.as_deref(), None)?;
+    let open = Request::OpenRepository { repository: request.repository.clone() };
+    agent::ask(&fleet, node_id, &open).await.map_err(|why| {
+        Refusal::new(StatusCode::CONFLICT, format!("cannot open the repository of target {}: {why}", request.name))
+    })?;
+    let owner = fleet.clone();
+    once.change(&fleet, |_, added| added, move |state, now_ms| Ok(targets::add(state, &request, &owner.vault, now_ms)?))
+        .await
+}
+
+/// Remove a backup target
+///
+/// Its repository is not changed.
+#[utoipa::path(delete, path = "/v1/volume-targets/{name}", tag = "volumes", operation_id = "remove_volume_target",
+    params(("name" = String, Path,)),
+    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn remove(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<StatusCode, Refusal> {
+    trail::set_environment(&fleet.state().fleet.environment);
+    fleet.change(move |state, now_ms| targets::remove(state, &name, now_ms).map_err(Refusal::from)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
