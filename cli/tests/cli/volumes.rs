@@ -221,3 +221,44 @@ fn a_removal_names_the_copies_that_remain() {
         "{removed:?}"
     );
 }
+
+/// A server on which the drain of h1 starts the move of `shop_data`, which ends in `state`.
+fn draining(state: &str) -> Server {
+    let examples: Value = serde_json::from_str(include_str!("../../../orchestrator/src/http/examples.json")).unwrap();
+    let (mut host, mut after) = (examples["Host"].clone(), volume("shop_data"));
+    (host["name"], host["availability"]) = ("h1".into(), "drain".into());
+    let plan = |volumes| ok(json!({"host": "h1", "containers": [], "down": [], "interrupted": [], "volumes": volumes}));
+    let planned = json!([{"volumes": ["shop_data"], "size_bytes": 3_u64 << 30, "to": "h2"}]);
+    let left = if state == "succeeded" { json!([]) } else { planned.clone() };
+    after["host"] = if state == "succeeded" { "h2" } else { "h1" }.into();
+    let mut replies = vec![
+        ("GET hosts", ok(json!([host]))),
+        ("GET hosts/h1", ok(host.clone())),
+        ("PATCH hosts/h1", ok(host)),
+        ("GET hosts/h1/drain-plan", plan(planned)),
+        ("GET hosts/h1/drain-plan", plan(left)),
+        ("GET volumes", ok(json!([after]))),
+        ("GET volume-operations", ok(json!([]))),
+        ("GET volume-operations", ok(json!([operation("move", "running", "copying")]))),
+        ("GET volume-operations", ok(json!([operation("move", state, "done")]))),
+    ];
+    replies.extend(["GET containers", "GET services", "GET stacks"].map(|route| (route, ok(json!([])))));
+    Server::start(&replies)
+}
+
+#[test]
+fn a_drain_shows_the_sizes_follows_its_moves_and_fails_if_a_volume_stays() {
+    let plan = draining("succeeded").run(&["host", "drain", "h1", "--move-volumes", "--plan"], "");
+    assert!(plan.code == 2 && plan.out.contains("shop_data  3.0 GiB  h2"), "{plan:?}");
+
+    let (server, drain) = (draining("succeeded"), ["host", "drain", "h1", "--move-volumes", "--limit", "1MB"]);
+    let moved = server.run(&drain, "");
+    assert!(moved.code == 0 && moved.err.contains("shop_data: moved from h1 to h2"), "{moved:?}");
+    assert_eq!(json_body(&server, "PATCH")["move_volumes"]["limit_bytes_per_s"], 1 << 20);
+
+    let failed = draining("failed").run(&drain, "");
+    assert!(
+        failed.code == 1 && failed.err.contains("h1 still has volumes\n  the move of shop_data failed"),
+        "{failed:?}"
+    );
+}

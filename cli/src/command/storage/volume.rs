@@ -11,6 +11,7 @@ use std::process::ExitCode;
 
 use remuda_api::resource::{Volume, VolumeAdopt, VolumeCreate, VolumeDetails, VolumeState};
 use remuda_api::volume::operation::VolumeCopy;
+use remuda_api::volume::report::CopyKind;
 use reqwest::Method;
 
 use crate::client::name;
@@ -244,7 +245,7 @@ fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failu
     if is_abandoned && volume.backup.as_ref().is_some_and(|backup| backup.last.is_some()) {
         lines.push(format!("it has a backup; to use that instead, run `remuda volume restore {name} --host HOST`"));
     }
-    let deleted = if force_move { &[][..] } else { &volume.copies };
+    let deleted: Vec<_> = volume.copies.iter().filter(|copy| !force_move && copy.kind != CopyKind::Staging).collect();
     lines.extend(deleted.iter().map(|copy| format!("will delete the {}", copies::describe(name, copy))));
     Ok(Impact { lines, is_destructive: is_abandoned || (has_data && !volume.external) || !deleted.is_empty() })
 }
