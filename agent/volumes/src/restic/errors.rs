@@ -19,10 +19,12 @@ pub(super) enum Cause {
     NoRepository,
     #[error("its data is damaged; run `restic check`, or use another snapshot")]
     Damaged,
+    #[error("the SFTP connection failed; check the target's address, key and known_hosts lines")]
+    Sftp,
 }
 
 /// In lower case. An earlier cause wins, because restic asks whether there is a repository after any failure to open one.
-const SIGNS: [(Cause, &[&str]); 8] = [
+const SIGNS: [(Cause, &[&str]); 9] = [
     (Cause::WrongPassword, &["wrong password"]),
     (Cause::Full, &["no space left", "quota exceeded", "minimum free", "insufficient storage"]),
     (Cause::Locked, &["already locked"]),
@@ -36,7 +38,9 @@ const SIGNS: [(Cause, &[&str]); 8] = [
         Cause::Damaged,
         &["ciphertext verification failed", "decrypting", "invalid data returned", "does not match", "not found in"],
     ),
-    (Cause::NoRepository, &["is there a repository", "repository does not exist"]),
+    // restic may exit before it has printed the message of ssh.
+    (Cause::Sftp, &["unable to start the sftp session"]),
+    (Cause::NoRepository, &["is there a repository", "repository does not exist", "bucket does not exist"]),
 ];
 
 /// The cause, and the line that shows it.

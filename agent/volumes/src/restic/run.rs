@@ -172,11 +172,19 @@ impl<'a> Restic<'a> {
                 bytes => (progressed, progress_bytes) = (Instant::now(), bytes.unwrap_or(0)),
             }
             let is_late = limit.is_some_and(|limit| began.elapsed() > limit) || progressed.elapsed() > STALL.1;
-            match errors::cause(&child.stderr()) {
+            let stderr = child.stderr();
+            match errors::cause(&stderr) {
                 Some((cause, line)) if is_late || matches!(cause, Cause::Full | Cause::Untrusted) => {
                     return Err(self.error(cause, line));
                 }
-                None if is_late => return Err(self.error(Cause::Unreachable, "restic makes no progress")),
+                // A long run may get past one rejected request.
+                Some((cause @ (Cause::Denied | Cause::NoRepository), line)) if limit.is_some() => {
+                    return Err(self.error(cause, line));
+                }
+                None if is_late => {
+                    let detail = stderr.lines().next_back().unwrap_or("restic makes no progress");
+                    return Err(self.error(Cause::Unreachable, detail));
+                }
                 _ => {}
             }
         }
