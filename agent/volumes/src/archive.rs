@@ -18,14 +18,17 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Longer lines of tar's listing are read in parts.
 const LINE_MAX_BYTES: u64 = 32 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// Docker sets SELinux labels itself.
-const PRESERVE: [&str; 7] = [
+/// Docker sets SELinux labels itself, and Linux cannot store the attributes of other systems.
+const PRESERVE: [&str; 10] = [
     "--directory=/volume",
     "--file=-",
     "--numeric-owner",
     "--acls",
     "--xattrs",
-    "--xattrs-include=*",
+    "--xattrs-include=user.*",
+    "--xattrs-include=trusted.*",
+    "--xattrs-include=security.*",
+    "--xattrs-include=system.posix_acl_*",
     "--xattrs-exclude=security.selinux",
 ];
 

@@ -4,15 +4,15 @@
 //! [`Activity`], and the job's locks are released only when none is left.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use remuda_api::volume::report::TaskStatus;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::host::{Host, lock};
 use crate::locks::{Access, Key};
+use crate::stop::Stop;
 use crate::tree::Directory;
 
 #[derive(Clone)]
@@ -39,23 +39,6 @@ pub(crate) struct State {
 
 /// Proof that a thread or process of a job may still be running.
 pub(crate) type Activity = watch::Receiver<()>;
-
-/// Tells a thread that its result is no longer needed.
-#[derive(Clone, Default)]
-pub(crate) struct Stop(Arc<AtomicBool>);
-
-impl Stop {
-    pub fn check(&self) -> Result<()> {
-        ensure!(!self.0.load(Ordering::Relaxed), "cancelled");
-        Ok(())
-    }
-}
-
-impl Drop for Stop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
 
 impl Job {
     pub fn new(host: Arc<Host>, id: String) -> Job {

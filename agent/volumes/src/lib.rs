@@ -17,6 +17,7 @@ mod sandbox;
 mod snapshot;
 mod source;
 mod space;
+mod stop;
 mod store;
 mod survey;
 mod transfer;

@@ -11,7 +11,8 @@ use remuda_sys::programs;
 use tokio::sync::oneshot;
 
 use crate::host::Host;
-use crate::job::{Job, Stop};
+use crate::job::Job;
+use crate::stop::Stop;
 use crate::store::{self, Store};
 use crate::{space, tree};
 

@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 use super::history::{Baseline, History, PassId};
 use super::mapped;
 use super::rsync::Step;
-use crate::job::{Job, Stop};
+use crate::job::Job;
 use crate::space;
+use crate::stop::Stop;
 use crate::tree::mirror::Mirror;
 use crate::tree::{self, Directory, Entry};
 

@@ -147,7 +147,11 @@ pub(super) fn unexpected() -> anyhow::Error {
 }
 
 impl Link {
-    pub fn new(connection: Connection) -> Link {
+    pub fn new(mut connection: Connection) -> Link {
+        // The default limit would split each frame into several writes.
+        if let Connection::Client(stream) = &mut connection {
+            stream.get_mut().1.set_buffer_limit(Some(2 * PAYLOAD_MAX_BYTES));
+        }
         let (stream, writer) = tokio::io::split(connection);
         let writer = Writer(Arc::new(Mutex::new(writer)));
         let beating = writer.clone();

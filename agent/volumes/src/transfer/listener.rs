@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use remuda_api::volume::TRANSFER_PORT;
 use remuda_api::volume::task::Grant;
 use rustls::ServerConfig;
+use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -22,8 +23,9 @@ const HANDSHAKES_PER_ADDRESS_MAX: usize = 8;
 pub(super) const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 /// The pause after a failure to accept, for example for lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const READ_BUFFER_BYTES: usize = 128 << 10;
 
-pub(super) type Connection = TlsStream<TcpStream>;
+pub(super) type Connection = TlsStream<BufReader<TcpStream>>;
 /// By the ID of the copy.
 type Grants = Arc<Mutex<BTreeMap<String, (Arc<ServerConfig>, mpsc::Sender<Connection>)>>>;
 
@@ -79,6 +81,12 @@ impl Listeners {
     }
 }
 
+/// rustls alone would read 4 KiB with each system call.
+pub(super) fn buffered(stream: TcpStream) -> std::io::Result<BufReader<TcpStream>> {
+    stream.set_nodelay(true)?;
+    Ok(BufReader::with_capacity(READ_BUFFER_BYTES, stream))
+}
+
 async fn accept(socket: TcpListener, grants: Grants) {
     let (mut handshakes, mut peers) = (JoinSet::new(), Vec::<(IpAddr, AbortHandle)>::new());
     loop {
@@ -97,7 +105,7 @@ async fn accept(socket: TcpListener, grants: Grants) {
 }
 
 async fn authenticate(stream: TcpStream, grants: Grants) -> Option<()> {
-    stream.set_nodelay(true).ok()?;
+    let stream = buffered(stream).ok()?;
     let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await.ok()?;
     let (config, sender) = lock(&grants).get(tls::copy_of(start.client_hello().server_name()?)?)?.clone();
     sender.send(start.into_stream(config).await.ok()?.into()).await.ok()

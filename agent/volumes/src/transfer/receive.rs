@@ -98,9 +98,9 @@ async fn pass(job: &Job, link: &mut Link, target: &Target) -> Result<()> {
     let Message::Plan(summaries) = link.ask(&Message::Ready(Some(contents))).await? else { return Err(unexpected()) };
     ensure!(summaries.len() == volumes.len(), unexpected());
     let received = async {
-        accept(job, target, &mut volumes, &summaries).await?;
+        accept(job, &mut volumes, &summaries).await?;
         link.send(&Message::Accepted).await?;
-        run_steps(job, link, &volumes).await
+        run_steps(job, link, &target.copy, &volumes, &summaries).await
     };
     // Only a lost connection leaves something to continue with. A full disk needs the space back.
     let time_ms = received.await.inspect_err(|error| {
@@ -147,7 +147,7 @@ async fn open(job: &Job, store: &Store, target: &Target, names: Vec<String>) -> 
 }
 
 /// Checks the free space, and links the files of the base if the sender knows which of them have changed.
-async fn accept(job: &Job, target: &Target, volumes: &mut [Volume], summaries: &[Summary]) -> Result<()> {
+async fn accept(job: &Job, volumes: &mut [Volume], summaries: &[Summary]) -> Result<()> {
     let mut needed_bytes = 0u64;
     for (volume, summary) in volumes.iter_mut().zip(summaries) {
         needed_bytes = needed_bytes.saturating_add(match (summary.method, volume.base.is_some()) {
@@ -156,10 +156,6 @@ async fn accept(job: &Job, target: &Target, volumes: &mut [Volume], summaries: &
             (_, false) => 0,
         });
         space::require(&volume.directory, needed_bytes)?;
-        if summary.method == Method::Everything {
-            // Whatever arrives is at least this new, even if the pass is interrupted.
-            job.host.history.set_last_pass(&target.copy, &volume.name, summary.id);
-        }
         if let Some(base) = volume.base.take_if(|_| summary.method != Method::Checksums) {
             let directory = volume.directory.clone();
             job.blocking(move |stop| mirror::link_all(&base, &directory, stop)).await?;
@@ -169,11 +165,21 @@ async fn accept(job: &Job, target: &Target, volumes: &mut [Volume], summaries: &
 }
 
 /// Returns the time of the data if the pass completes the copy.
-async fn run_steps(job: &Job, link: &mut Link, volumes: &[Volume]) -> Result<Option<u64>> {
+async fn run_steps(
+    job: &Job,
+    link: &mut Link,
+    copy: &str,
+    volumes: &[Volume],
+    summaries: &[Summary],
+) -> Result<Option<u64>> {
     loop {
         match link.receive().await? {
             Message::Run { volume, step, uses_deltas } => {
-                let volume = volumes.get(volume).ok_or_else(unexpected)?;
+                let (volume, summary) = volumes.get(volume).zip(summaries.get(volume)).ok_or_else(unexpected)?;
+                if (summary.method, step) == (Method::Everything, Step::Tree) {
+                    // The sparse files are there, so an interrupted first pass can be continued like any other.
+                    job.host.history.set_last_pass(copy, &volume.name, summary.id);
+                }
                 let exit = space::guard(&volume.directory, run_step(job, link, volume, step, uses_deltas)).await?;
                 link.send(&Message::Exited(exit)).await?;
             }

@@ -10,7 +10,7 @@ use tokio::net::TcpSocket;
 use tokio_rustls::TlsConnector;
 
 use super::link::{Broken, Link, Message, unexpected};
-use super::listener::HANDSHAKE_LIMIT;
+use super::listener::{HANDSHAKE_LIMIT, buffered};
 use super::tls;
 use crate::job::Job;
 use crate::pass::plan::Planner;
@@ -71,8 +71,7 @@ async fn connect(route: &Route) -> Result<Link> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((route.address, 0).into())?;
         let stream = socket.connect((route.peer, TRANSFER_PORT).into()).await?;
-        stream.set_nodelay(true)?;
-        connector.connect(name, stream).await
+        connector.connect(name, buffered(stream)?).await
     };
     let connected = tokio::time::timeout(HANDSHAKE_LIMIT, connecting).await.map_err(|_| Broken("timed out".into()))?;
     Ok(Link::new(connected.map_err(Broken::from)?.into()))

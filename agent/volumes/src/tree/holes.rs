@@ -8,7 +8,7 @@ use rustix::fs::{FallocateFlags, FileType, OFlags};
 use rustix::io::Errno;
 
 use super::{Directory, set_times, walk};
-use crate::job::Stop;
+use crate::stop::Stop;
 
 /// Shorter runs of zeros are not worth the fragmentation.
 const BLOCK_BYTES: usize = 64 << 10;

@@ -8,7 +8,7 @@ use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Uid};
 use rustix::io::Errno;
 
 use super::{Directory, Entry, open_directory, present, set_times, walk};
-use crate::job::Stop;
+use crate::stop::Stop;
 
 /// A copy that nothing else changes meanwhile.
 pub(crate) struct Mirror {

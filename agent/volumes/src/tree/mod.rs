@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Statx, StatxFlags, Timespec, Timestamps};
 use rustix::io::Errno;
 
-use crate::job::Stop;
+use crate::stop::Stop;
 
 /// rsync and restic cannot handle longer paths. It also limits the number of open directories.
 const PATH_MAX_BYTES: usize = 4000;
