@@ -79,6 +79,9 @@ fn resumed(held: &Container, now_ms: u64) -> Container {
         ejection.first_ms = ejection.first_ms.min(now_ms);
         move_back([&mut ejection.since_ms, &mut ejection.until_ms], now_ms);
     }
+    if let Some(pause) = &mut container.pause {
+        move_back([&mut pause.since_ms, &mut pause.until_ms], now_ms);
+    }
     if let Stage::Draining { revision, since_ms } = held.stage {
         container.stage = Stage::Draining { revision, since_ms: since_ms.min(now_ms) };
     }

@@ -89,12 +89,15 @@ pub fn next_deadline_ms(state: &State) -> Option<u64> {
 pub(crate) fn resume(state: &mut State, now_ms: u64) {
     for stored in state.running_operations().all.clone() {
         let mut operation = Operation { step_ms: now_ms, give_up_ms: None, ..Operation::clone(&stored) };
+        operation.point_ms = operation.point_ms.min(now_ms);
         // A stream passes through the server, so it has ended.
         if advance::is_stream(&operation) {
             (operation.is_assigned, operation.limit_ms) = (false, Some(advance::STREAM_START_MS));
         }
         store(state, operation);
     }
+    schedule::resume(state, now_ms);
+    evacuate::resume(state, now_ms);
 }
 
 /// Ends the operations of a restored store without a rollback, because they may have been committed since the backup.

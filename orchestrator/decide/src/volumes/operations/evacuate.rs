@@ -20,7 +20,7 @@ const MOVES_MAX: usize = 2;
 /// Each attempt can stop the containers, so their number is limited. Repeating the drain starts again.
 const ATTEMPTS_MAX: u32 = 3;
 const RETRY_MS: u64 = 20_000;
-/// How soon a move is planned again if it has to wait for a host or another operation. That does not count as a failure.
+/// How soon a move is planned again if it has to wait for another operation, or for the first time for a host.
 const WAIT_MS: u64 = 5_000;
 
 /// A volume that a drain has failed to move.
@@ -80,9 +80,10 @@ pub fn failures(state: &State) -> Vec<Failure> {
 
 /// Cancels the moves of hosts that are no longer drained with their volumes.
 pub(super) fn cancel_ended(state: &mut State, now_ms: u64) {
-    for operation in state.running_operations().all.clone() {
+    let all = state.running_operations().all.iter().filter(|operation| operation.origin == Origin::Drain);
+    for operation in all.cloned().collect::<Vec<_>>() {
         let has_ended = state.nodes.contains_key(&operation.from) && evacuation(state, operation.from).is_none();
-        if operation.origin == Origin::Drain && has_ended && !operation.is_committed() {
+        if has_ended && !operation.is_committed() {
             end::cancel(
                 state,
                 &operation,
@@ -90,6 +91,16 @@ pub(super) fn cancel_ended(state: &mut State, now_ms: u64) {
                 now_ms,
             );
         }
+    }
+}
+
+/// Keeps a clock that was set back from postponing moves.
+pub(super) fn resume(state: &mut State, now_ms: u64) {
+    for node in state.nodes.values().filter(|node| node.evacuation.is_some()).cloned().collect::<Vec<_>>() {
+        let all = node.evacuation.iter().flat_map(|evacuation| &evacuation.attempts);
+        let ahead: Names =
+            all.filter(|(_, attempts)| attempts.retry_ms > now_ms).map(|(name, _)| name.clone()).collect();
+        edit(state, node.id, &ahead, |attempts| attempts.retry_ms = now_ms);
     }
 }
 
@@ -130,12 +141,14 @@ pub(super) fn follow(state: &mut State, now_ms: u64) {
             }
             planned => planned.and_then(|operation| request::start(state, operation, "drain", now_ms)),
         };
+        let attempts = evacuation(state, volume.node_id).and_then(|evacuation| evacuation.attempts.get(&volume.name));
+        let is_repeated = |why: &str| attempts.is_some_and(|attempts| attempts.error == why);
         match started {
             Ok(_) => {}
-            // A volume that no container has created yet would keep the drain waiting for ever.
-            Err(Error::Unavailable(why)) if why.is_empty() || !volume.id.is_empty() => {
-                edit(state, volume.node_id, &names, |attempts| attempts.retry_ms = now_ms + WAIT_MS);
-            }
+            Err(_) if is_busy => edit(state, volume.node_id, &names, |attempts| attempts.retry_ms = now_ms + WAIT_MS),
+            Err(Error::Unavailable(why)) if !is_repeated(&why) => edit(state, volume.node_id, &names, |attempts| {
+                (attempts.retry_ms, attempts.error) = (now_ms + WAIT_MS, why.clone());
+            }),
             Err(error) => {
                 let message = format!("the drain cannot move it: {error}");
                 state.record(now_ms, EventKind::VolumeOperationFailed, &volume.name, message);

@@ -222,8 +222,10 @@ pub(super) fn require_movable(state: &State, room: &Room, operation: &Operation)
         if let Some(what) = units.find_map(|unit| group::other_data(state, unit, leaving.node_id))
             && !operation.leave_other_data
         {
-            let why = "would stay behind: put that data in a named volume, or accept this with `--leave-other-data`";
-            return Err(Error::Conflict(format!("{what}, which {why}")));
+            let flag = if operation.kind == OperationKind::Import { "" } else { ", or use `--leave-other-data`" };
+            return Err(Error::Conflict(format!(
+                "{what}, which would stay behind: put that data in a named volume{flag}"
+            )));
         }
     }
     Ok(())

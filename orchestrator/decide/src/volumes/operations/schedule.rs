@@ -55,6 +55,22 @@ pub(super) fn follow(state: &mut State, now_ms: u64) {
     }
 }
 
+/// Keeps a clock that was set back from postponing backups and standby updates.
+pub(super) fn resume(state: &mut State, now_ms: u64) {
+    let latest_ms = |volume: &Volume| {
+        let copy_ms = volume.standby.copy.as_ref().map_or(0, |copy| copy.time_ms);
+        copy_ms.max(volume.backup.last_ms).max(volume.backup.attempts.retry_ms).max(volume.standby.attempts.retry_ms)
+    };
+    let ahead = state.volumes.values().filter(|volume| latest_ms(volume) > now_ms);
+    for name in ahead.map(|volume| volume.name.clone()).collect::<Vec<_>>() {
+        identity::edit(state, &name, |Volume { backup, standby, .. }| {
+            let copy_ms = standby.copy.as_mut().map(|copy| &mut copy.time_ms);
+            let others = [&mut backup.last_ms, &mut backup.attempts.retry_ms, &mut standby.attempts.retry_ms];
+            others.into_iter().chain(copy_ms).for_each(|time_ms| *time_ms = now_ms.min(*time_ms));
+        });
+    }
+}
+
 fn has_data(volume: &Volume) -> bool {
     volume.node_id != 0 || !volume.copies.is_empty()
 }

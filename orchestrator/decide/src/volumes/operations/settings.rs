@@ -33,6 +33,11 @@ impl Entry<'_> {
         let is_declared = volume.stack == self.stack && volume.declaration.as_ref().is_some_and(|one| one.name == name);
         is_declared || volume.name == name
     }
+
+    /// A mount is what admission checks, so only a mount lets a stack configure a volume that it does not own.
+    fn is_mounted(&self, state: &State) -> bool {
+        state.services_of(self.stack).any(|one| !one.removing && volumes::keys(&one.spec).contains(self.key))
+    }
 }
 
 /// The entry of the volume's own stack, with or without settings.
@@ -40,12 +45,16 @@ pub(super) fn declared<'a>(state: &'a State, volume: &Volume) -> Option<Entry<'a
     entries(state.stacks.get(&volume.stack)?).find(|entry| entry.describes(volume))
 }
 
-/// The entry whose settings apply: that of the volume's own stack, or of any stack if it has none.
+/// The entry whose settings apply: that of the volume's own stack, or if it has none, of a stack that mounts it.
 pub(crate) fn of<'a>(state: &'a State, volume: &Volume) -> Option<Entry<'a>> {
     let applies = |entry: &Entry| has_any(entry.spec) && entry.describes(volume);
     match state.stacks.get(&volume.stack) {
         Some(stack) => entries(stack).find(applies),
-        None => state.stacks.values().flat_map(|stack| entries(stack)).find(applies),
+        None => state
+            .stacks
+            .values()
+            .flat_map(|stack| entries(stack))
+            .find(|entry| applies(entry) && entry.is_mounted(state)),
     }
 }
 
@@ -56,7 +65,7 @@ pub(super) fn all(state: &State) -> impl Iterator<Item = (&Arc<Volume>, Option<E
     state.volumes.values().map(move |volume| match () {
         () if set.is_empty() => (volume, None),
         () if state.stacks.contains_key(&volume.stack) => (volume, of(state, volume)),
-        () => (volume, set.iter().copied().find(|entry| entry.describes(volume))),
+        () => (volume, set.iter().copied().find(|entry| entry.describes(volume) && entry.is_mounted(state))),
     })
 }
 
@@ -76,11 +85,9 @@ pub(crate) fn calendar(backup: &BackupSpec) -> Option<Result<Calendar, (&'static
 
 /// Removes the settings of the entries that a deployment omits and no service mounts. A stack keeps such entries.
 pub(crate) fn drop_unused(state: &mut State, spec: &StackSpec) {
-    let is_mounted =
-        |key| state.services_of(&spec.name).any(|one| !one.removing && volumes::keys(&one.spec).contains(key));
     let all = state.stacks.get(&spec.name).into_iter().flat_map(|stack| entries(stack));
     let unused =
-        all.filter(|entry| has_any(entry.spec) && !spec.volumes.contains_key(entry.key) && !is_mounted(entry.key));
+        all.filter(|entry| has_any(entry.spec) && !spec.volumes.contains_key(entry.key) && !entry.is_mounted(state));
     for key in unused.map(|entry| entry.key.to_owned()).collect::<Vec<_>>() {
         let stack = state.stacks.get_mut(&spec.name).map(Arc::make_mut);
         if let Some(volume) = stack.and_then(|stack| stack.volumes.get_mut(&key)) {
