@@ -23,6 +23,7 @@ mod release;
 mod server;
 mod settings;
 mod step;
+mod store;
 mod told;
 mod unit;
 mod wish;

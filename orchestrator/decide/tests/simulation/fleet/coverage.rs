@@ -11,7 +11,7 @@ use super::audit::Audit;
 use super::judge::events;
 
 /// Decisions that are reached only if the generated settings, programs and clients work together.
-const EVENTS: [EventKind; 16] = [
+const EVENTS: [EventKind; 21] = [
     EventKind::CertStored,
     EventKind::ContainerEjected,
     EventKind::ContainerReadmitted,
@@ -28,6 +28,11 @@ const EVENTS: [EventKind; 16] = [
     EventKind::ServiceUpdatePaused,
     EventKind::ServiceWoken,
     EventKind::StoreResynced,
+    EventKind::VolumeBackedUp,
+    EventKind::VolumeFailedOver,
+    EventKind::VolumeMoved,
+    EventKind::VolumeOperationFailed,
+    EventKind::VolumeRestored,
 ];
 
 /// Lists each field of [`ServiceSpec`] as generated or as ignored. A field that is in neither list does not compile.

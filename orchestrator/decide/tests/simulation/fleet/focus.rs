@@ -38,6 +38,11 @@ impl Focus {
         }
     }
 
+    /// A restore of the server ends all operations, which the tests of `volumes::operations` cover.
+    pub fn has_operations(self) -> bool {
+        self.has_volumes && !self.has_restores
+    }
+
     pub fn has_clients(self) -> bool {
         self.has_traffic || self.has_scaling
     }

@@ -8,12 +8,14 @@ use remuda_api::encryption::{HostReport, Plan, PublicKey};
 use remuda_api::image::ImageStatus;
 use remuda_api::link::{CheckResult, ContainerStatus, HostFacts, Report, VolumeInventory};
 use remuda_api::resource::HostState;
+use remuda_api::volume::report::VolumeReport;
 use remuda_decide::report::Standing;
 use remuda_decide::state::Loss;
 
 use super::copies::Copies;
 use super::disk::Disk;
 use super::server::Server;
+use super::store::Store;
 use super::unit::{NEVER_MS, Next, Phase, Unit};
 use crate::random::Random;
 
@@ -49,6 +51,7 @@ pub struct Host {
     /// Stored with `held`.
     pub copies: Option<Arc<Copies>>,
     pub disk: Disk,
+    pub store: Store,
     facts: HostFacts,
     /// The results of its health checks of other hosts' containers.
     pub checks: Vec<CheckResult>,
@@ -86,6 +89,7 @@ struct Details {
     plan: Option<Plan>,
     images: Vec<ImageStatus>,
     checks: Vec<CheckResult>,
+    volumes: Option<VolumeReport>,
 }
 
 impl Host {
@@ -101,6 +105,7 @@ impl Host {
             held: None,
             copies: None,
             disk: Disk::default(),
+            store: Store::default(),
             facts,
             checks: Vec::new(),
             finished: BTreeSet::new(),
@@ -131,7 +136,9 @@ impl Host {
         let pulls = pulls.filter(|(_, pull)| pull.node_ids.contains(&self.node_id));
         let images =
             pulls.map(|(service_id, pull)| ImageStatus { service_id, request: pull.request, error: String::new() });
-        Details { disk: self.disk.clone(), plan: self.plan(), images: images.collect(), checks: self.checks.clone() }
+        let runs_tasks = self.facts.features.iter().any(|feature| feature == remuda_api::volume::FEATURE);
+        let (checks, volumes) = (self.checks.clone(), runs_tasks.then(|| self.store.report()));
+        Details { disk: self.disk.clone(), plan: self.plan(), images: images.collect(), checks, volumes }
     }
 
     pub fn is_off(&self) -> bool {
@@ -144,6 +151,7 @@ impl Host {
         if trouble == Trouble::Off {
             self.reached = 0;
             self.permits.clear();
+            self.store.crash();
             let alive = self.units.values_mut().filter(|unit| unit.is_alive() || unit.phase == Phase::Starting);
             alive.for_each(|unit| unit.crash(now_ms));
         }
@@ -180,7 +188,7 @@ impl Host {
     pub fn due_ms(&self, now_ms: u64) -> u64 {
         let trouble_ms = self.trouble.map_or(NEVER_MS, |(_, until_ms)| until_ms);
         let units_ms = self.units.values().map(|unit| unit.due_ms(now_ms)).min().unwrap_or(NEVER_MS);
-        let units_ms = if self.is_off() { NEVER_MS } else { units_ms };
+        let units_ms = if self.is_off() { NEVER_MS } else { units_ms.min(self.store.due_ms()) };
         let stream_ms = match &self.stream {
             Some(stream) => {
                 let report_ms = stream.under_way.front().map_or(NEVER_MS, |(at_ms, _)| *at_ms);
@@ -278,7 +286,9 @@ impl Host {
         });
         let Some(stream) = &mut self.stream else { return };
         let (_, said) = stream.said.take().unwrap_or_default();
+        let volumes = details.volumes.as_ref().filter(|_| details.volumes != stream.said_details.volumes);
         let report = Report {
+            volumes: volumes.map(|report| serde_json::to_string(report).expect("JSON")),
             generation: reached,
             containers: now.values().filter(|status| said.get(&status.name) != Some(status)).cloned().collect(),
             gone: said.keys().filter(|name| !now.contains_key(*name)).cloned().collect(),

@@ -7,6 +7,7 @@
 //! - [`single`]: what must not run twice never does
 //! - [`link`]: deltas lead to what a full assignment says, rings to containers that serve
 //! - [`data`]: a volume has one writer, and no container starts without its data
+//! - [`operations`]: moves, restores and failovers lose no data, and end
 //! - [`canary`]: a container that only fails never passes
 //! - [`rollback`]: a rollback takes the sidekick along and avoids failed revisions; [`sidekicks`]: they stay with their primary
 //! - [`scaling`]: jobs, `autoscale` and `idle` keep their limits
@@ -19,6 +20,7 @@ mod data;
 mod leave;
 mod link;
 mod network;
+mod operations;
 mod pace;
 mod rest;
 mod restore;
@@ -48,6 +50,7 @@ pub struct Judge {
     specs: specs::Specs,
     single: single::Single,
     volumes: data::Volumes,
+    pub operations: operations::Operations,
     canaries: canary::Canaries,
     rollbacks: rollback::Rollbacks,
     scaling: scaling::Scaling,
@@ -75,6 +78,7 @@ impl Judge {
         pace::check(before, after, now_ms)?;
         network::changed(before, after, hosts)?;
         self.volumes.changed(before, after)?;
+        self.operations.changed(before, after, hosts)?;
         self.canaries.changed(before, after)?;
         self.rollbacks.changed(before, after)?;
         self.scaling.changed(before, after, hosts, real_ms)?;
@@ -107,7 +111,7 @@ impl Judge {
     /// After each look at the hosts: what is really there.
     pub fn looked(&mut self, state: &State, hosts: &[Host]) -> Result<(), String> {
         self.single.check(hosts)?;
-        self.volumes.looked(state, hosts)?;
+        self.volumes.looked(state, hosts, &self.operations.given_up)?;
         room::check_addresses(state, hosts, self.retains)
     }
 
@@ -126,6 +130,7 @@ impl Judge {
     }
 
     pub fn rested(&self, state: &State, hosts: &[Host]) -> Result<(), String> {
+        operations::rested(state, hosts)?;
         rest::check(state, hosts)
     }
 }

@@ -108,6 +108,13 @@ impl Server {
         }
     }
 
+    /// Takes a host's report about its volumes, which is not part of a change.
+    pub fn observe(&self, node_id: u32, report: &Report, now_ms: u64) {
+        if report.volumes.is_some() {
+            self.memory.report(&self.state, node_id, report, self.now_ms(now_ms));
+        }
+    }
+
     /// Whether a controller is due, or has an input to act on.
     pub fn has_work(&self, now_ms: u64) -> bool {
         self.runner.is_due(&self.memory, self.now_ms(now_ms))

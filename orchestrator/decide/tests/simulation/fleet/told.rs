@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use remuda_decide::state::{Container, State};
+use remuda_decide::state::{Container, Operation, State};
 
 use super::world::BEGIN_MS;
 
@@ -45,6 +45,11 @@ pub fn changes(before: &State, after: &State, now_ms: u64) -> Vec<String> {
         if was.as_ref() != Some(&line(service)) {
             lines.push(format!("  {}", line(service)));
         }
+    }
+    for (id, _, operation) in after.volume_operations.differences(&before.volume_operations) {
+        let line =
+            |one: &Arc<Operation>| format!("  {:?} {id} {:?} {:?} {}", one.kind, one.state, one.step, one.message);
+        lines.extend(operation.map(line));
     }
     let revision = after.revision;
     lines.iter().map(|line| at(now_ms, &format!("{revision:>4} {line}"))).collect()

@@ -4,6 +4,7 @@ mod ending;
 mod happen;
 mod restore;
 mod unplaced;
+mod volumes;
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use remuda_decide::join;
 use remuda_decide::report::{self, Standing};
 use remuda_decide::state::{Service, State};
 use remuda_decide::traffic::analysis;
+use remuda_decide::volumes::operations::tasks;
 
 use super::coverage::Coverage;
 use super::focus::Focus;
@@ -105,6 +107,9 @@ impl World {
 
     pub fn run(&mut self) -> Result<(), String> {
         self.pass(2_000)?;
+        if self.focus.has_operations() {
+            self.protect_volumes()?;
+        }
         let file = self.story.as_ref().and_then(|_| serde_json::to_string(&self.file).ok()).unwrap_or_default();
         self.order(format!("up {file}"), |world| world.up(operator::Up::default())?.map(Ok))?;
         if self.focus.has_ingress {
@@ -121,6 +126,10 @@ impl World {
             self.pass(pause_ms)?;
             let step = step::draw(self.focus, &mut self.random);
             self.take(step)?;
+            if self.focus.has_operations() && one_in(&mut self.random, 2) {
+                self.turn()?;
+                self.operate()?;
+            }
             self.turn()?;
         }
         self.mend()?;
@@ -248,6 +257,9 @@ impl World {
         }
         self.hosts.retain(|host| !host.is_rejected);
         self.judge.looked(&self.server.state, &self.hosts)?;
+        if self.focus.has_operations() {
+            self.judge.operations.write(&mut self.hosts)?;
+        }
         let is_measured = self.measures_ms() <= now_ms;
         if is_measured {
             self.measure()?;
@@ -265,6 +277,7 @@ impl World {
             let standing = standing.filter(|_| !state.restore.is_waiting && state.nodes.contains_key(&host.node_id));
             standings.extend(standing.map(|standing| (host.node_id, standing)));
         }
+        reports.iter().for_each(|(node_id, report)| self.server.observe(*node_id, report, now_ms));
         let is_due = self.server.due_ms().is_some_and(|due_ms| due_ms <= now_ms);
         if reports.is_empty() && standings.is_empty() && !is_due && !(is_measured && self.server.has_work(now_ms)) {
             return Ok(());
@@ -302,7 +315,10 @@ impl World {
             let shared = self.server.shared();
             self.judge.told(&self.server.state, &shared, host)?;
             host.copies = self.server.copies();
+            let tasks = tasks::by_host(&self.server.state).remove(&host.node_id);
+            host.store.assign(tasks.unwrap_or_default(), now_ms, &mut self.random);
         }
+        self.run_tasks(at)?;
         self.hosts[at].checks = clients::check(&self.hosts, &self.hosts[at], now_ms);
         self.hosts[at].ask_for_permits(&self.server, now_ms);
         self.hosts[at].look(now_ms, &mut self.random);
@@ -327,8 +343,9 @@ impl World {
         self.joined += 1;
         let n = self.joined;
         let cni = one_in(&mut self.random, 10).then_some(remuda_api::network::CNI_FEATURE);
+        let volumes = self.focus.has_operations().then_some(remuda_api::volume::FEATURE);
         let facts = HostFacts {
-            features: FEATURES.into_iter().chain(cni).map(str::to_owned).collect(),
+            features: FEATURES.into_iter().chain(cni).chain(volumes).map(str::to_owned).collect(),
             runtimes: vec!["process".into(), "docker".into()],
             arch: if n.is_multiple_of(3) { "aarch64".into() } else { "x86_64".into() },
             name: format!("h{n}"),

@@ -42,6 +42,9 @@ impl Volumes {
                 }
             }
         }
+        for name in super::operations::committed(before, after).flat_map(|operation| operation.names()) {
+            self.homes.insert(name.clone(), (after.volumes[&name].host.clone(), after.revision));
+        }
         after.containers.values().try_for_each(|container| announced(before, after, container))
     }
 
@@ -51,14 +54,17 @@ impl Volumes {
         self.homes.retain(|_, (_, generation)| *generation <= known);
     }
 
-    /// Checks what really runs.
-    pub fn looked(&mut self, state: &State, hosts: &[Host]) -> Result<(), String> {
+    /// Checks what really runs, except on the volumes that are `given_up` on a host.
+    pub fn looked(&mut self, state: &State, hosts: &[Host], given_up: &BTreeSet<(u32, String)>) -> Result<(), String> {
         let mut writers: Vec<(&Data, &Host, &String, &String)> = Vec::new();
         for host in hosts {
             for (name, unit) in host.units.iter().filter(|(_, unit)| unit.is_alive()) {
                 // Only `on_partition` stops a container on a host that the server has given up.
                 let is_placed = state.containers.get(name).is_some_and(|record| record.node_id == host.node_id);
                 for data in unit.data.iter().filter(|data| is_placed || !matches!(data, Data::Network(_))) {
+                    if matches!(data, Data::Local(volume) if given_up.contains(&(host.node_id, volume.clone()))) {
+                        continue;
+                    }
                     self.has_its_data(host, name, data)?;
                     let is_rival = |(other, at, _, service): &&(&Data, &Host, &String, &String)| {
                         *other == data

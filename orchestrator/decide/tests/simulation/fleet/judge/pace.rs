@@ -96,6 +96,9 @@ fn unavailable(before: &State, after: &State, was: &Service, service: &Service, 
     let ordinal = |c: &Container| if c.seat == 0 && service.spec.templates { c.replica() } else { c.seat };
     out.retain(|container| ordinal(container) <= service.wanted() || service.wanted() >= was.wanted());
     out.retain(|container| !is_duplicate(before, after, container));
+    let holds = after.running_operations().all.iter().filter(|operation| operation.is_holding);
+    let held: Vec<u32> = holds.flat_map(|operation| &operation.volumes).map(|volume| volume.node_id).collect();
+    out.retain(|container| !held.contains(&container.node_id));
     let serving = after.containers_of(service.id).filter(|c| serves(after, c) || has_finished(c)).count() as u32;
     // A replacement that needs its predecessor's address or lease starts when that one has ended.
     let allowed_gap = u32::from(service.spec.retain_ip || service.spec.on_partition.stop_after_ms().is_some());

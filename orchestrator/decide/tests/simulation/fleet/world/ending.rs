@@ -36,6 +36,9 @@ impl World {
                 self.edit_host(node_id, |node| node.availability = Availability::Active)?;
             }
         }
+        if self.focus.has_operations() {
+            self.end_schedules()?;
+        }
         self.version += 1;
         wish::mend(&mut self.file, self.version);
         for service in self.server.state.services.values().cloned().collect::<Vec<_>>() {
