@@ -13,6 +13,7 @@ pub mod copies;
 pub(crate) mod handover;
 pub mod identity;
 pub(crate) mod mounts;
+pub(crate) mod name;
 pub mod operations;
 pub mod options;
 pub(crate) mod seats;
@@ -22,13 +23,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::engine::Mount;
-use remuda_api::resource;
 use remuda_api::spec::{ServiceSpec, VolumeSpec};
 
 use crate::placement::place::Pin;
 use crate::replicas::sidekicks;
 use crate::replicas::templates::{self, Scope};
 use crate::state::{Container, Service, State, Volume};
+pub use adopt::view;
 pub use changed::changed_options;
 pub(crate) use mounts::meant;
 pub use mounts::told;
@@ -266,21 +267,6 @@ pub fn user_names(state: &State, volume: &str) -> Vec<String> {
     let dormant = state.services.values().filter(|service| is_dormant(state, service)).filter(will_mount);
     let names = containers.iter().map(|container| state.public_name(container).into_owned());
     names.chain(dormant.map(|service| service.path())).collect()
-}
-
-/// As people see it.
-pub fn view(state: &State, volume: &Volume) -> resource::Volume {
-    resource::Volume {
-        name: volume.name.clone(),
-        stack: Some(volume.stack.clone()).filter(|stack| !stack.is_empty()),
-        driver: volume.driver.clone(),
-        host: (volume.node_id != 0).then(|| volume.host.clone()),
-        used_by: user_names(state, &volume.name),
-        size_bytes: operations::view::size_bytes(state, volume),
-        backup: operations::view::backup(state, volume, state.observed_ms),
-        standby: operations::view::standby(state, volume, state.observed_ms),
-        operation: operations::view::current(state, &volume.name),
-    }
 }
 
 #[cfg(test)]

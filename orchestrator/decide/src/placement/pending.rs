@@ -16,6 +16,7 @@ use crate::network::heir;
 use crate::placement::place::{self, Candidate, Shortlist, Wish};
 use crate::placement::runtime;
 use crate::placement::whole::Whole;
+pub(crate) use crate::replicas::select::waits_for_another;
 use crate::replicas::select::{number, scoped};
 use crate::replicas::{depends, numbers, single};
 use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};
@@ -47,11 +48,6 @@ fn waiting(state: &State) -> Vec<&Arc<Container>> {
     let mut lost = state.live.iter().filter(|(_, live)| live.is_lost);
     let is_any_stranded = lost.any(|(id, _)| state.census().hosts.contains(id));
     scoped(state, |_, _| is_any_stranded, |container| needs_host(state, container))
-}
-
-/// Whether a pending container waits for another one to start or stop, and not for room.
-pub(crate) fn waits_for_another(container: &Container) -> bool {
-    container.pending_reason.starts_with("waiting for ") || container.pending_reason.contains(": waiting until ")
 }
 
 /// Asks once for each that has no place; whether any got one.

@@ -57,3 +57,8 @@ pub(crate) fn keys<'a>(containers: impl IntoIterator<Item = &'a Arc<Container>>)
 pub(crate) fn names_where(state: &State, keep: impl Fn(&Container) -> bool) -> Vec<String> {
     keys(state.containers.values().filter(|container| keep(container)))
 }
+
+/// Whether a pending container waits for another one to start or stop, and not for room.
+pub(crate) fn waits_for_another(container: &Container) -> bool {
+    container.pending_reason.starts_with("waiting for ") || container.pending_reason.contains(": waiting until ")
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
-use remuda_api::resource::{VolumeDetails, VolumeState};
+use remuda_api::resource::{self, VolumeDetails, VolumeState};
 
 use super::identity::{self, condition, inventory, placed_users, reports};
 use super::operations;
@@ -158,9 +158,24 @@ pub fn remove(state: &mut State, name: &str, deleted_on: &BTreeSet<u32>, now_ms:
     state.record(now_ms, EventKind::VolumeRemoved, name, message);
 }
 
+/// As people see it.
+pub fn view(state: &State, volume: &Volume) -> resource::Volume {
+    resource::Volume {
+        name: volume.name.clone(),
+        stack: Some(volume.stack.clone()).filter(|stack| !stack.is_empty()),
+        driver: volume.driver.clone(),
+        host: (volume.node_id != 0).then(|| volume.host.clone()),
+        used_by: volumes::user_names(state, &volume.name),
+        size_bytes: operations::view::size_bytes(state, volume),
+        backup: operations::view::backup(state, volume, state.observed_ms),
+        standby: operations::view::standby(state, volume, state.observed_ms),
+        operation: operations::view::current(state, &volume.name),
+    }
+}
+
 /// A volume as `remuda volume inspect` shows it.
 pub fn details(state: &State, volume: &Volume) -> VolumeDetails {
-    let listed = volumes::view(state, volume);
+    let listed = view(state, volume);
     let stored = stored_on(state, volume);
     let others = reports(state, &volume.name).map(|(node, _)| node);
     let others = others.filter(|node| node.id != volume.node_id && !volume.copies.contains(&node.id));

@@ -7,10 +7,10 @@ use remuda_api::volume::target::Snapshot;
 use super::group::{self, Names};
 use super::hosts::{self, Room, Tool};
 use super::{Error, hold, images, plan, reports, targets};
-use crate::stack::accept::volumes::check_name;
 use crate::state::{Operation, OperationVolume, State};
 use crate::text::shown;
 use crate::volumes::identity;
+use crate::volumes::name::check_name;
 use crate::volumes::options::Place;
 
 /// A snapshot's tags come from a repository that any host can write to.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use remuda_api::volume::report::{HostCopy, Outcome, TaskStatus, VolumeReport};
 use remuda_api::volume::task::is_copy_id;
 
-use crate::stack::accept::volumes::check_name;
 use crate::state::State;
 use crate::table::Map;
+use crate::volumes::name::check_name;
 
 /// Bounds the memory for one host. It has room for thousands of volumes and copies.
 const REPORT_MAX_BYTES: usize = 2 << 20;

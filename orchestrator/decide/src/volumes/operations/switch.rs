@@ -6,7 +6,7 @@ use remuda_api::volume::operation::{OperationKind, OperationStep};
 use super::advance::{Flow, STEP_MAX_MS, STREAM_START_MS, Step, TRANSFER_MAX_MS, run_task};
 use super::hosts::Room;
 use super::{cleanup, end, group, hold, images, replace};
-use crate::placement::pending::waits_for_another;
+use crate::replicas::select::waits_for_another;
 use crate::state::{Container, Operation, State};
 use crate::volumes::identity::inventory;
 
