@@ -15,6 +15,7 @@ tests:
       - {series: 'remuda_host_cpu_seconds_total{host="h1"}', values: 0+120x30}
       - {series: 'remuda_host_cpu_cores{host="h1"}', values: 4x30}
       - {series: 'remuda_certificate_expiry_timestamp_seconds{certificate="shop"}', values: 9000000x30}
+      - {series: 'remuda_volume_backup_timestamp_seconds{volume="shop_data"}', values: 60x30}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 30m, exp_samples: []}
 
@@ -28,6 +29,8 @@ tests:
       - {series: 'remuda_problems{host="h1"}', values: 1x70}
       - {series: remuda_snapshot_failures_total, values: 0 1x69}
       - {series: 'remuda_certificate_expiry_timestamp_seconds{certificate="shop"}', values: 90000x70}
+      - {series: 'remuda_status_problems{kind="volume-backup-late", object="shop_data", severity="warning"}', values: 1x70}
+      - {series: 'remuda_volume_backup_timestamp_seconds{volume="shop_data"}', values: -800000x70}
       - {series: 'remuda_service_replicas_desired{stack="shop", service="db"}', values: 1x70}
       - {series: 'remuda_service_replicas_healthy{stack="shop", service="db"}', values: 0x70}
       - {series: 'remuda_service_replicas_desired{stack="shop", service="web"}', values: 3x70}
@@ -44,4 +47,4 @@ tests:
     promql_expr_test:
       - expr: count(count by (alertname) (ALERTS{alertstate="firing"}) == 1)
         eval_time: 70m
-        exp_samples: [{labels: "{}", value: 14}]
+        exp_samples: [{labels: "{}", value: 16}]

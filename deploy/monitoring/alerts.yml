@@ -47,7 +47,7 @@ groups:
         expr: increase(remuda_snapshot_failures_total[6h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "A scheduled snapshot could not be written"
+          summary: "A scheduled snapshot could not be written or uploaded"
           description: "Check the server's log and disk."
       - alert: RemudaCertificateExpiring
         expr: remuda_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -87,6 +87,22 @@ groups:
         annotations:
           summary: "More than 5% of the connections to {{ $labels.stack }}/{{ $labels.service }} fail"
           description: "Open the service map, or run `remuda policy connections`."
+  - name: remuda-volumes
+    rules:
+      - alert: RemudaVolumeCopyFailing
+        expr: remuda_status_problems{kind=~"volume-(backup-failed|backup-late|standby-late)"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup or standby copy of volume {{ $labels.object }} has failed or is late"
+          description: "Run `remuda volume inspect {{ $labels.object }}`."
+      # It allows for a weekly schedule, and also notices a schedule that was removed.
+      - alert: RemudaVolumeBackupOld
+        expr: time() - (remuda_volume_backup_timestamp_seconds != 0) > 8 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of volume {{ $labels.volume }} is more than 8 days old"
+          description: "Run `remuda volume backup {{ $labels.volume }}`."
   - name: remuda-resources
     rules:
       - alert: RemudaOomKill

@@ -26,7 +26,7 @@ use crate::servers::health;
 
 /// The status with all problems, or with those of `stacks`. It reads the whole state, so it must not run in an async task.
 pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<BTreeSet<String>>) -> FleetStatus {
-    let (state, now_ms) = (fleet.state(), fleet.now_ms());
+    let (state, now_ms) = (fleet.observed_state(), fleet.now_ms());
     let table = fleet.memory.routes.table(&state);
     let ingress = View::new(&state, &table, &fleet.vault, now_ms);
     let scope = stacks.map_or_else(|| Scope::Environment(facts(environments, fleet, &state, &ingress)), Scope::Stacks);
@@ -38,11 +38,13 @@ pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<
     status
 }
 
-/// The Prometheus metrics of the problems and the disks. Like [`assess`], it must not run in an async task.
+/// The Prometheus metrics of the problems, the disks and the volumes. Like [`assess`], it must not run in an async task.
 pub(crate) fn metrics(environments: &Environments, fleet: &Fleet) -> String {
-    let (status, state, inspections) = (assess(environments, fleet, None), fleet.state(), inspections(fleet).clone());
+    let (status, state, inspections) =
+        (assess(environments, fleet, None), fleet.observed_state(), inspections(fleet).clone());
     let servers = health::recent(environments, &state);
     remuda_status::metrics::encode(
+        &state,
         &status,
         &servers,
         &overview::disks::all(&state, &servers, &inspections, fleet.now_ms()),
@@ -80,6 +82,7 @@ fn facts(environments: &Environments, fleet: &Fleet, state: &State, ingress: &Vi
             snapshot_ms: Some(backups.snapshot_ms.load(Relaxed)).filter(|ms| *ms != 0),
             is_snapshot_failing: backups.is_snapshot_failing.load(Relaxed),
             are_snapshots_off: backups.are_snapshots_off.load(Relaxed),
+            uploads: Vec::new(),
         },
     }
 }

@@ -8,6 +8,8 @@ use remuda_api::servers::{Server, ServerState, ServerStore};
 use remuda_decide::state::{Container, Copies, Node, Service, State};
 use remuda_decide::{balancer, reconcile, sidekicks, view, volumes};
 
+use crate::protection;
+
 /// Sidekicks and replicas that take turns get their place one round after the others.
 const ROUNDS: usize = 3;
 
@@ -34,7 +36,7 @@ pub fn of_host(state: &State, node: &Node, servers: &[Server], now_ms: u64) -> H
         host: node.name.clone(),
         services: ranked.collect::<BTreeMap<_, _>>().into_values().collect(),
         volumes: state.volumes.values().filter(|volume| volume.node_id == node.id).map(|v| v.name.clone()).collect(),
-        notes: server_note.into_iter().chain(ports).collect(),
+        notes: server_note.into_iter().chain(ports).chain(protection::without_host(state, node.id, now_ms)).collect(),
     }
 }
 

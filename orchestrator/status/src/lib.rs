@@ -14,4 +14,5 @@ pub mod inspections;
 pub mod metrics;
 pub mod notify;
 pub mod overview;
+mod protection;
 pub mod tracker;

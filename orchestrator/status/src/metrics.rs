@@ -1,10 +1,12 @@
-//! The problems, the disks and the etcd of an environment as Prometheus metrics.
+//! The problems, the disks, the volumes and the etcd of an environment as Prometheus metrics.
 
 use std::collections::BTreeMap;
 
 use remuda_api::inspection::Disk;
 use remuda_api::resource::status::FleetStatus;
 use remuda_api::servers::Server;
+use remuda_decide::state::{State, Volume};
+use remuda_decide::volumes::operations::view;
 use remuda_sys::metrics::{Metric, Scrape};
 
 use crate::overview::disks::Located;
@@ -46,13 +48,45 @@ const ETCD_SIZE: Metric =
 const ETCD_QUOTA: Metric =
     Metric::gauge("remuda_etcd_quota_bytes", &["server"], "The limit of that size, if it is known.");
 
+/// A metric, and its value for a volume that has one.
+type OfVolume = (Metric, fn(&State, &Volume) -> Option<u64>);
+const VOLUME: &[&str] = &["volume", "stack"];
+const VOLUMES: [OfVolume; 3] = [
+    (
+        Metric::gauge("remuda_volume_size_bytes", VOLUME, "Disk usage of a volume, once its host has measured it."),
+        view::size_bytes,
+    ),
+    (
+        Metric::gauge(
+            "remuda_volume_backup_timestamp_seconds",
+            VOLUME,
+            "Unix time of the data in the last backup of a volume. It is 0 if the volume has a `backup` setting and no backup yet.",
+        ),
+        |state, volume| {
+            Some(view::backup(state, volume, state.observed_ms)?.last.map_or(0, |_| volume.backup.last_ms / 1000))
+        },
+    ),
+    (
+        Metric::gauge(
+            "remuda_volume_standby_timestamp_seconds",
+            VOLUME,
+            "Unix time of the data in the standby copy of a volume. It is 0 if the volume has a `standby` setting and no copy.",
+        ),
+        |state, volume| {
+            let copy = view::standby(state, volume, state.observed_ms)?.copy.and(volume.standby.copy.as_ref());
+            Some(copy.map_or(0, |copy| copy.time_ms / 1000))
+        },
+    ),
+];
+
 /// Every metric that [`encode`] writes.
 pub fn all() -> Vec<Metric> {
-    [SEVERITY, PROBLEMS, ETCD_SIZE, ETCD_QUOTA].into_iter().chain(DISKS.map(|(metric, _)| metric)).collect()
+    let all = [SEVERITY, PROBLEMS, ETCD_SIZE, ETCD_QUOTA].into_iter();
+    all.chain(DISKS.map(|(metric, _)| metric)).chain(VOLUMES.map(|(metric, _)| metric)).collect()
 }
 
 /// `status` has all problems.
-pub fn encode(status: &FleetStatus, servers: &[Server], disks: &[Located]) -> String {
+pub fn encode(state: &State, status: &FleetStatus, servers: &[Server], disks: &[Located]) -> String {
     let (mut scrape, mut counts) = (Scrape::default(), BTreeMap::<_, u64>::new());
     for problem in &status.problems {
         let cause = problem.caused_by.as_deref().unwrap_or_default();
@@ -67,6 +101,10 @@ pub fn encode(status: &FleetStatus, servers: &[Server], disks: &[Located]) -> St
         // Two servers can share a host.
         let measured = disks.iter().filter(|one| one.disk.error.is_empty());
         let rows: BTreeMap<_, _> = measured.map(|one| ([one.owner, &one.disk.role], value(one.disk))).collect();
+        scrape.family(metric, rows);
+    }
+    for (metric, value) in &VOLUMES {
+        let rows = state.volumes.values().filter_map(|one| Some(([&one.name, &one.stack], value(state, one)?)));
         scrape.family(metric, rows);
     }
     scrape.encode()

@@ -9,6 +9,7 @@ mod ports;
 mod security;
 mod servers;
 mod services;
+mod volumes;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -23,7 +24,7 @@ use remuda_decide::view;
 
 use crate::inspections::Inspections;
 use findings::Findings;
-pub use servers::Backups;
+pub use servers::{Backups, Upload};
 
 /// These limits keep the response small, whatever the size of the fleet.
 pub const PROBLEMS_MAX: usize = 50;
@@ -104,7 +105,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     }
     if let Scope::Environment(facts) = scope {
         servers::check(state, &facts.servers, &mut findings);
-        hosts::check(state, &all_hosts, status.hosts, &mut findings);
+        hosts::check(state, &all_hosts, status.hosts, now_ms, &mut findings);
         disks::check(state, &facts.servers, &observations.inspections, now_ms, &mut findings);
         hosts::check_tunnels(state, &all_hosts, &mut findings);
         security::check_encryption(state, &mut findings);
@@ -118,6 +119,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     if let Some(ingress) = &observations.ingress {
         ingress::check(state, ingress, &is_visible, matches!(scope, Scope::Stacks(_)), now_ms, &mut findings);
     }
+    volumes::check(state, &is_visible, now_ms, &mut findings);
     if let Scope::Environment(facts) = scope {
         security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
         servers::check_backups(&facts.backups, now_ms, &mut findings);

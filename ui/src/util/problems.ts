@@ -33,7 +33,10 @@ const SHOWN_BY_OBJECT = [
 /** The problems of a host, a service or a stack's services that the object itself does not show. */
 export function problemsOf(all: StatusProblem[], name: string, isStack = false): StatusProblem[] {
   const matches = (object: string) => (isStack ? object.startsWith(`${name}/`) : object === name);
-  return all.filter(({ object, kind = "" }) => matches(object) && !SHOWN_BY_OBJECT.includes(kind));
+  // A volume can have the name of a host.
+  return all.filter(
+    ({ object, area, kind = "" }) => matches(object) && area !== "volumes" && !SHOWN_BY_OBJECT.includes(kind),
+  );
 }
 
 /** An object with a problem is not shown as healthy or ready. */

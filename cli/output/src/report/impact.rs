@@ -40,7 +40,7 @@ pub fn show(impact: &HostImpact, format: Format) -> Result<(), Failure> {
         print(&impact.services, format)?;
     }
     let volumes = Some(impact.volumes.join(", ")).filter(|names| !names.is_empty());
-    let volumes = volumes.map(|names| format!("the data of these volumes is only on this host: {names}"));
+    let volumes = volumes.map(|names| format!("the current data of these volumes is only on this host: {names}"));
     let notes: Vec<&String> = volumes.iter().chain(&impact.notes).collect();
     out(if notes.is_empty() { "" } else { "\n" })?;
     notes.iter().try_for_each(|note| outln!("note: {note}"))

@@ -36,7 +36,8 @@ pub fn text(status: &FleetStatus) -> String {
     ];
     let check = |check: &StatusCheck| {
         let is_unknown = check.is_unknown && check.severity != Severity::Critical;
-        format!("  {:13}  {:8}  {}", check.area, label(check.severity, is_unknown), check.summary)
+        let area = if check.area == "backup" { "server backup" } else { &check.area };
+        format!("  {area:13}  {:8}  {}", label(check.severity, is_unknown), check.summary)
     };
     lines.extend(status.checks.iter().map(check));
     if total > 0 {

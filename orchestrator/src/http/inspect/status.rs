@@ -62,7 +62,7 @@ pub async fn host_impact(
     Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
 ) -> Result<Json<HostImpact>, Refusal> {
-    let state = fleet.state();
+    let state = fleet.observed_state();
     let node = state.node_by_name(&name).cloned().ok_or_else(|| Refusal::not_found("host", &name))?;
     let servers = health::recent(&environments, &state);
     computed(move || impact::of_host(&state, &node, &servers, fleet.now_ms())).await.map(Json)

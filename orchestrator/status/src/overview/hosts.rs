@@ -12,8 +12,8 @@ use remuda_api::units::counted;
 use remuda_decide::hosts::underlay;
 use remuda_decide::state::{Live, State};
 
-use super::LISTED_MAX;
 use super::findings::{Findings, tally};
+use super::{LISTED_MAX, volumes};
 
 pub(super) fn count(hosts: &[Host]) -> HostCounts {
     let count = |test: fn(&Host) -> bool| hosts.iter().filter(|host| test(host)).count() as u32;
@@ -41,7 +41,7 @@ fn kind(state: HostState) -> ProblemKind {
     if state == HostState::Dead { ProblemKind::HostDead } else { ProblemKind::HostNotReady }
 }
 
-pub(super) fn check(state: &State, hosts: &[Host], counts: HostCounts, findings: &mut Findings) {
+pub(super) fn check(state: &State, hosts: &[Host], counts: HostCounts, now_ms: u64, findings: &mut Findings) {
     if state.is_stale {
         return findings.conclude_unknown("hosts");
     }
@@ -65,7 +65,10 @@ pub(super) fn check(state: &State, hosts: &[Host], counts: HostCounts, findings:
             HostState::Joining => ("joining", format!("if it does not become ready, {log}")),
             HostState::Suspect => ("suspect", format!("check its network; `remuda why {name}` shows what is at risk")),
             HostState::ControlLost => ("control-lost", format!("check that it can reach the server, and {log}")),
-            HostState::Dead => ("dead", format!("bring it back, or remove it with `remuda host rm --dead {name}`")),
+            HostState::Dead => {
+                let recovery = volumes::recovery_of_host(state, host.node_id, now_ms);
+                ("dead", format!("bring it back, or remove it with `remuda host rm --dead {name}`{recovery}"))
+            }
         };
         let reason = host.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
         let added = findings.add(kind(host.state), severity(host), name, &format!("the host is {word}{reason}"), fix);

@@ -4,12 +4,13 @@ use remuda_api::notify::Notifier;
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::servers::{EtcdMember, Server, ServerState, ServerStore};
-use remuda_api::units::{bytes, counted};
+use remuda_api::units::bytes;
 use remuda_decide::restore;
 use remuda_decide::state::State;
 
 use super::findings::{Findings, tally};
 use super::hosts;
+use crate::protection::age;
 
 /// Without scheduled snapshots, an older backup is a problem.
 const BACKUP_AGE_MAX_MS: u64 = 7 * 24 * 3600 * 1000;
@@ -22,6 +23,17 @@ pub struct Backups {
     pub snapshot_ms: Option<u64>,
     pub is_snapshot_failing: bool,
     pub are_snapshots_off: bool,
+    pub uploads: Vec<Upload>,
+}
+
+/// The uploads of the server's backup to a target, since this server became the leader.
+#[derive(Clone, Debug, Default)]
+pub struct Upload {
+    pub target: String,
+    /// The Unix time of the last successful one.
+    pub last_ms: Option<u64>,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
 }
 
 /// A follower answers only if it cannot reach a leader.
@@ -111,13 +123,25 @@ pub(super) fn check_backups(backups: &Backups, now_ms: u64, findings: &mut Findi
         let message = "snapshots are off, and no backup was taken in the last 7 days";
         findings.add(ProblemKind::BackupMissing, Warning, "", message, fix);
     }
-    let backup = backups.downloaded_ms.map(|ms| format!("last backup {} ago", age(now_ms.saturating_sub(ms))));
+    let backup = backups.downloaded_ms.map(|ms| format!("last backup {} ago", age(ms, now_ms)));
     let snapshot = match backups.snapshot_ms {
         _ if backups.are_snapshots_off => "snapshots are off".to_owned(),
-        Some(ms) => format!("last snapshot {} ago", age(now_ms.saturating_sub(ms))),
+        Some(ms) => format!("last snapshot {} ago", age(ms, now_ms)),
         None => "no snapshot yet".to_owned(),
     };
-    findings.conclude("backup", format!("{}; {snapshot}", backup.unwrap_or_else(|| "no backup downloaded".into())));
+    let mut parts = vec![backup.unwrap_or_else(|| "no backup downloaded".into()), snapshot];
+    for Upload { target, last_ms, error } in &backups.uploads {
+        if let Some(error) = error {
+            let message = format!("the server cannot upload its snapshot to target {target}: {error}");
+            let fix = "remove the cause on the leader, which retries within five minutes".into();
+            findings.add(ProblemKind::SnapshotFailed, Warning, "", &message, fix).part(target);
+        }
+        parts.push(match last_ms {
+            Some(ms) => format!("uploaded to {target} {} ago", age(*ms, now_ms)),
+            None => format!("not uploaded to {target} yet"),
+        });
+    }
+    findings.conclude("backup", format!("server only, no volume data: {}", parts.join("; ")));
 }
 
 /// An environment without notifiers does not get this area.
@@ -134,14 +158,5 @@ pub(super) fn check_notifiers(notifiers: &[Notifier], findings: &mut Findings) {
     }
     if !notifiers.is_empty() {
         findings.conclude("notifications", tally(working, notifiers.len() as u32, "without errors", &[]));
-    }
-}
-
-fn age(ms: u64) -> String {
-    match ms / 1000 {
-        s @ ..120 => counted(s, "second"),
-        s @ ..7_200 => counted(s / 60, "minute"),
-        s @ ..172_800 => counted(s / 3600, "hour"),
-        s => counted(s / 86_400, "day"),
     }
 }

@@ -15,6 +15,7 @@ use remuda_decide::{sidekicks, view, volumes};
 
 use super::LISTED_MAX;
 use super::findings::{Findings, tally};
+use super::volumes::{explain, interruption, recovery, recovery_of_service};
 
 /// For this long, a new container may pull its image, or run without listening or passing its health check.
 const START_MS: u64 = 120_000;
@@ -55,12 +56,13 @@ pub(super) fn check(
             let cause = findings.host_faults.get(&node_id).cloned();
             findings.add(kind, Warning, &path, &message, fix).caused_by(cause).id()
         });
-        if let Some((kind, message, fix)) = problem(state, record, &service, condition) {
+        if let Some((kind, message, fix)) = problem(state, record, &service, condition, now_ms) {
             let cause = crashing.or_else(|| host_fault(state, record, findings));
             let severity = if condition == Condition::Down { Critical } else { Warning };
             findings.add(kind, severity, &path, &message, fix).caused_by(cause);
         }
-        let others = [schedule_problem(record, &service), ejection(state, record), blocked_start(state, record)];
+        let others =
+            [schedule_problem(record, &service), ejection(state, record), blocked_start(state, record, now_ms)];
         for (kind, message, fix) in others.into_iter().flatten() {
             findings.add(kind, Warning, &path, &message, fix);
         }
@@ -135,6 +137,8 @@ fn condition(state: &State, service: &Service, record: &state::Service, now_ms: 
         _ if service.healthy > 0 && is_changing && is_on_course() => Condition::Updating,
         _ if service.healthy > 0 => Condition::Degraded,
         _ if service.health == Health::Initializing && !is_changing && may_start() => Condition::Starting,
+        // An operation that replaces a lost host does not end the outage that preceded it.
+        _ if interruption(state, record).is_some_and(|operation| !operation.is_forced) => Condition::Starting,
         _ => Condition::Down,
     }
 }
@@ -153,13 +157,23 @@ fn count(counts: &mut ServiceCounts, condition: Condition) {
 /// The kind, the message and the next step.
 type Problem = (ProblemKind, String, String);
 
-fn problem(state: &State, record: &state::Service, service: &Service, condition: Condition) -> Option<Problem> {
+fn problem(
+    state: &State,
+    record: &state::Service,
+    service: &Service,
+    condition: Condition,
+    now_ms: u64,
+) -> Option<Problem> {
     let (kind, word) = match condition {
         Condition::Down => (ProblemKind::ServiceDown, "down"),
         Condition::Degraded => (ProblemKind::ServiceDegraded, "degraded"),
         Condition::Starting => (ProblemKind::ServiceStarting, "starting"),
         Condition::Healthy | Condition::Updating | Condition::Inactive => return None,
     };
+    if let Some((reason, fix)) = interruption(state, record).map(explain) {
+        let counts = format!("{} of {} containers healthy", service.healthy, service.desired);
+        return Some((kind, if record.spec.has_containers() { format!("{counts}: {reason}") } else { reason }, fix));
+    }
     let (path, reason) = (record.path(), service.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default());
     if !record.spec.has_containers() {
         return Some((kind, format!("{word}{reason}"), format!("check its targets with `remuda inspect {path}`")));
@@ -170,6 +184,7 @@ fn problem(state: &State, record: &state::Service, service: &Service, condition:
         Condition::Starting => format!("follow it with `remuda wait {path}`"),
         _ => format!("run `remuda ps {path}` and `remuda logs {path}`"),
     };
+    let fix = recovery_of_service(state, record, now_ms).unwrap_or(fix);
     let counts = match service.completed {
         Some(completed) => format!("{completed} of {} containers complete", service.desired),
         None => format!("{} of {} containers healthy", service.healthy, service.desired),
@@ -239,7 +254,7 @@ fn ejection(state: &State, record: &state::Service) -> Option<Problem> {
 }
 
 /// A sleeping service or a job between two runs has no container that could show that its data is out of reach.
-fn blocked_start(state: &State, record: &state::Service) -> Option<Problem> {
+fn blocked_start(state: &State, record: &state::Service, now_ms: u64) -> Option<Problem> {
     if !volumes::is_dormant(state, record) {
         return None;
     }
@@ -253,10 +268,8 @@ fn blocked_start(state: &State, record: &state::Service) -> Option<Problem> {
             Some(_) => return None,
         };
         let message = format!("it cannot start: volume {} is on {}, which {why}", pin.volume, pin.host);
-        Some((
-            ProblemKind::VolumeUnavailable,
-            message,
-            format!("check the host with `remuda hosts`, or run `remuda volume inspect {}`", pin.volume),
-        ))
+        let fix = state.volumes.get(&pin.volume).and_then(|volume| recovery(state, volume, now_ms));
+        let check = || format!("check the host with `remuda hosts`, or run `remuda volume inspect {}`", pin.volume);
+        Some((ProblemKind::VolumeUnavailable, message, fix.unwrap_or_else(check)))
     })
 }

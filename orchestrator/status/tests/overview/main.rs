@@ -4,6 +4,7 @@ mod causes;
 mod families;
 mod inspections;
 mod restarts;
+mod volumes;
 
 mod status_ui {
     use std::sync::Arc;

@@ -1,0 +1,196 @@
+//! The problems of volumes, and the ways to recover a volume whose host is down.
+
+use std::collections::BTreeMap;
+
+use remuda_api::problem::ProblemKind;
+use remuda_api::resource::status::Severity::Warning;
+use remuda_api::units::counted;
+use remuda_api::volume::operation::{OperationKind, OperationState, OperationStep, StandbyStatus};
+use remuda_decide::state::{Container, Operation, Service, State, Volume};
+use remuda_decide::volumes::operations::{evacuate, view};
+use remuda_decide::{balancer, sidekicks, volumes};
+
+use super::findings::Findings;
+use crate::protection::{self, Protection, age};
+
+/// The next step of a dead host is one line.
+const RECOVERIES_LISTED_MAX: usize = 3;
+
+/// A caller without volumes does not get this area.
+pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u64, findings: &mut Findings) {
+    let (failed, mut total, mut unprotected) = (failed_backups(state), 0, 0);
+    for volume in state.volumes.values().filter(|volume| is_visible(&volume.stack)) {
+        let Protection { backup_ms, standby, .. } = Protection::of(state, volume, now_ms);
+        total += 1;
+        unprotected += u64::from(backup_ms.is_none() && standby.is_none());
+        check_backup(state, volume, failed.get(volume.name.as_str()).copied(), now_ms, findings);
+        if let Some(standby) = view::standby(state, volume, now_ms) {
+            check_standby(state, volume, &standby, now_ms, findings);
+        }
+    }
+    for evacuate::Failure { host, volume, error, is_final } in evacuate::failures(state) {
+        if !is_visible(state.volumes.get(&volume).map_or("", |volume| &volume.stack)) {
+            continue;
+        }
+        let next = if is_final { "and run" } else { "and wait for the next attempt, or run" };
+        let fix = format!("remove the cause {next} `remuda host drain {host} --move-volumes` again");
+        let message = format!("it could not be moved off the drained host {host}: {error}");
+        findings.add(ProblemKind::VolumeMoveFailed, Warning, &volume, &message, fix);
+    }
+    if total > 0 {
+        let summary = match unprotected {
+            0 => "each has a backup or a standby copy".to_owned(),
+            1 => "1 has neither a backup nor a standby copy".to_owned(),
+            _ => format!("{unprotected} have neither a backup nor a standby copy"),
+        };
+        findings.conclude("volumes", format!("{}; {summary}", counted(total, "volume")));
+    }
+}
+
+/// By volume, the last backup if it failed. A volume's record has only the failures in the target of its `backup` setting.
+fn failed_backups(state: &State) -> BTreeMap<&str, &Operation> {
+    let mut failed = BTreeMap::new();
+    for operation in view::operations(state, None).into_iter().rev().filter(|one| one.kind == OperationKind::Backup) {
+        match operation.state {
+            OperationState::Failed if state.volume_targets.contains_key(&operation.target) => {
+                failed.insert(operation.volume(), operation);
+            }
+            OperationState::Succeeded => failed.retain(|name, _| operation.all_names().all(|own| own != name)),
+            _ => {}
+        }
+    }
+    failed
+}
+
+fn check_backup(state: &State, volume: &Volume, failed: Option<&Operation>, now_ms: u64, findings: &mut Findings) {
+    let (name, backup) = (&volume.name, view::backup(state, volume, now_ms).unwrap_or_default());
+    let failed = failed.filter(|one| one.stack == volume.stack && one.started_ms > volume.backup.last_ms);
+    let error = backup.error.as_ref().map(|error| (&backup.target, error));
+    let (kind, message, fix) = match error.or(failed.map(|operation| (&operation.target, &operation.message))) {
+        Some((target, error)) => (
+            ProblemKind::VolumeBackupFailed,
+            format!("its last backup to {target} failed: {error}"),
+            format!("remove the cause, and run `remuda volume backup {name} --target {target}`"),
+        ),
+        None if backup.is_late => {
+            let last = match backup.last {
+                Some(_) => format!("the last one is {} old", age(volume.backup.last_ms, now_ms)),
+                None => "it has none yet".to_owned(),
+            };
+            let fix = format!("`remuda volume inspect {name}` shows its host and any running operation");
+            (ProblemKind::VolumeBackupLate, format!("its scheduled backup is overdue; {last}"), fix)
+        }
+        None => return,
+    };
+    let cause = findings.host_faults.get(&volume.node_id).cloned();
+    findings.add(kind, Warning, name, &message, recovery(state, volume, now_ms).unwrap_or(fix)).caused_by(cause);
+}
+
+fn check_standby(state: &State, volume: &Volume, standby: &StandbyStatus, now_ms: u64, findings: &mut Findings) {
+    if !standby.is_late && standby.error.is_none() {
+        return;
+    }
+    let copy = volume.standby.copy.as_ref().filter(|_| standby.copy.is_some());
+    let mut message = match copy {
+        Some(copy) if state.is_down(copy.node_id) => format!("its standby copy is on {}, which is down", copy.host),
+        Some(copy) => format!("its standby copy on {} is {} old", copy.host, age(copy.time_ms, now_ms)),
+        None => "it has no standby copy".to_owned(),
+    };
+    message.extend(standby.error.as_ref().map(|error| format!("; the last update failed: {error}")));
+    let fix = recovery(state, volume, now_ms).unwrap_or_else(|| {
+        format!("`remuda volume inspect {}` shows the details; the server retries by itself", volume.name)
+    });
+    let cause = findings.host_faults.get(&volume.node_id).cloned();
+    findings.add(ProblemKind::VolumeStandbyLate, Warning, &volume.name, &message, fix).caused_by(cause);
+}
+
+/// The command that replaces the data of a volume whose host is down, if a standby copy or a backup exists.
+fn recovery_command(state: &State, volume: &Volume, now_ms: u64) -> Option<String> {
+    if volume.node_id == 0 || protection::is_up(state, volume.node_id) {
+        return None;
+    }
+    let (name, Protection { backup_ms, standby, .. }) = (&volume.name, Protection::of(state, volume, now_ms));
+    let failover = standby.filter(|copy| protection::is_up(state, copy.node_id)).map(|copy| {
+        format!("`remuda volume failover {name}` (a standby copy that is {} old)", age(copy.time_ms, now_ms))
+    });
+    failover.or_else(|| {
+        Some(format!("`remuda volume restore {name} --host HOST` (a backup that is {} old)", age(backup_ms?, now_ms)))
+    })
+}
+
+/// The next step for a volume whose host is down, if a standby copy or a backup exists.
+pub(super) fn recovery(state: &State, volume: &Volume, now_ms: u64) -> Option<String> {
+    Some(format!("bring {} back, or run {}", volume.host, recovery_command(state, volume, now_ms)?))
+}
+
+/// The same for the first such volume of a service.
+pub(super) fn recovery_of_service(state: &State, service: &Service, now_ms: u64) -> Option<String> {
+    let ordinals = 0..=sidekicks::primary(state, service).scale;
+    let mut pins = ordinals.filter_map(|ordinal| volumes::pin(state, service, ordinal).ok().flatten());
+    pins.find_map(|pin| recovery(state, state.volumes.get(&pin.volume)?, now_ms))
+}
+
+/// The end of the next step of a dead host. It is empty if none of its volumes can be recovered.
+pub(super) fn recovery_of_host(state: &State, node_id: u32, now_ms: u64) -> String {
+    let here = state.volumes.values().filter(|volume| volume.node_id == node_id);
+    let mut commands = here.filter_map(|volume| recovery_command(state, volume, now_ms));
+    let listed: Vec<String> = commands.by_ref().take(RECOVERIES_LISTED_MAX).collect();
+    if listed.is_empty() {
+        return String::new();
+    }
+    let more = if commands.next().is_some() { "; `remuda volume ls` shows the others" } else { "" };
+    format!("; to use its volumes on another host, run {}{more}", listed.join(", "))
+}
+
+/// The operation that accounts for every missing container of a service, or of the targets of a load balancer.
+pub(super) fn interruption<'a>(state: &'a State, service: &Service) -> Option<&'a Operation> {
+    if state.running_operations().all.is_empty() {
+        return None;
+    }
+    if service.spec.has_containers() {
+        return interruption_of_containers(state, service);
+    }
+    let targets = balancer::targets(state, service);
+    let all = targets.into_iter().map(|id| interruption_of_containers(state, state.services.get(&id)?));
+    all.collect::<Option<Vec<_>>>()?.pop()
+}
+
+fn interruption_of_containers<'a>(state: &'a State, service: &Service) -> Option<&'a Operation> {
+    let mut found = None;
+    for container in state.containers_of(service.id).filter(|container| !container.is_done) {
+        let is_missing = container.is_wanted() && (!container.is_serving() || state.is_down(container.node_id));
+        match holder(state, service, container) {
+            None if is_missing => return None,
+            operation => found = found.or(operation),
+        }
+    }
+    found
+}
+
+/// The operation that keeps a container stopped, or is starting it again.
+fn holder<'a>(state: &'a State, service: &Service, container: &Container) -> Option<&'a Operation> {
+    let pin = |service: &Service| volumes::pin(state, service, container.seat).ok().flatten();
+    let volume = pin(service).or_else(|| pin(sidekicks::primary(state, service))).map(|pin| pin.volume);
+    let holds = |operation: &&Operation| {
+        let is_starting = operation.step == OperationStep::Starting && container.crashes.is_none();
+        let is_mounted = operation.all_names().any(|name| Some(name) == volume.as_ref());
+        (is_mounted && (operation.is_holding || is_starting)) || container.pending_reason.contains(&operation.id)
+    };
+    state.running_operations().all.iter().map(|operation| &**operation).find(holds)
+}
+
+/// The reason and the next step for a service that an operation has interrupted.
+pub(super) fn explain(operation: &Operation) -> (String, String) {
+    let kind = match operation.kind {
+        OperationKind::Move => "a move",
+        OperationKind::Backup => "a backup",
+        OperationKind::Restore => "a restore",
+        OperationKind::Export => "an export",
+        OperationKind::Import => "an import",
+        OperationKind::Standby => "a standby update",
+        OperationKind::Failover => "a failover",
+    };
+    let name = operation.volume();
+    let fix = format!("it starts again by itself; follow it with `remuda volume wait {}`", operation.id);
+    (format!("interrupted by {kind} of volume {name}"), fix)
+}
