@@ -12,6 +12,7 @@ import { base64, bytes, parsePairs } from "../../util/format";
 import { path } from "../../util/url";
 import { HostLink } from "../../widgets/Containers";
 import { AddButton, nameColumn, RemoveButton, ResourceList } from "../../widgets/ResourceList";
+import { CopyAge, RunningOperation } from "./VolumeCells";
 
 const USERS_SHOWN = 3;
 
@@ -163,6 +164,21 @@ export function Volumes() {
         textColumn("Driver", (volume) => volume.driver, { secondary: true }),
         textColumn("Host", (volume) => volume.host, { cell: (volume) => <HostLink name={volume.host} /> }),
         textColumn("Used by", usedBy, { secondary: true }),
+        textColumn("Size", (volume) => volume.size_bytes, {
+          secondary: true,
+          cell: ({ size_bytes: size }) => (size == null ? <span className="muted">–</span> : bytes(size)),
+        }),
+        textColumn("Last backup", (volume) => volume.backup?.last, {
+          cell: ({ backup }) => <CopyAge status={backup} time={backup?.last} place={backup?.target} />,
+        }),
+        textColumn("Standby copy", (volume) => volume.standby?.time, {
+          cell: ({ standby }) => <CopyAge status={standby} time={standby?.time} place={standby?.host} />,
+        }),
+        {
+          title: "Operation",
+          secondary: true,
+          cell: ({ operation }) => (operation ? <RunningOperation id={operation} /> : <span className="muted">–</span>),
+        },
       ]}
       rowActions={({ name }) =>
         canDeploy && (
