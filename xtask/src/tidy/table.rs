@@ -27,6 +27,7 @@ pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf/object", rule: Rule::Only(&["miniz_oxide"]) },
     Crate { directory: "ebpf/build", rule: Rule::Own(&[], &["aya", "tokio"]) },
     Crate { directory: "lib/backup", rule: Rule::Own(&[], &["tokio", "aya", "redb"]) },
+    Crate { directory: "lib/restic", rule: Rule::Only(&["remuda-api", "anyhow", "thiserror"]) },
     Crate { directory: "lib/throttle", rule: Rule::Only(&["backon"]) },
     Crate { directory: "lib/tls", rule: Rule::Only(&["rustls", "sha2"]) },
     Crate { directory: "lib/sys", rule: Rule::Own(&[], &["aya", "tonic", "hyper", "rtnetlink"]) },
@@ -194,6 +195,7 @@ pub const CRATES: &[Crate] = &[
                 "remuda-ingress",
                 "remuda-policy",
                 "remuda-backup",
+                "remuda-restic",
                 "remuda-decide",
                 "remuda-sys",
             ],
@@ -225,7 +227,14 @@ pub const CRATES: &[Crate] = &[
     Crate {
         directory: "agent/volumes",
         rule: Rule::Own(
-            &["remuda-api", "remuda-sys", "remuda-agent-model", "remuda-agent-runtime", "remuda-agent-stats"],
+            &[
+                "remuda-api",
+                "remuda-restic",
+                "remuda-sys",
+                "remuda-agent-model",
+                "remuda-agent-runtime",
+                "remuda-agent-stats",
+            ],
             &["aya", "bollard", "tonic"],
         ),
     },

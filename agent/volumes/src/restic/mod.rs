@@ -1,7 +1,5 @@
-//! Backups in restic repositories. [`location`] checks where one is, [`run`] runs restic, and [`errors`] explains failures.
+//! Backups in restic repositories. [`run`] runs restic, with the settings of [`remuda_restic`].
 
-mod errors;
-mod location;
 mod run;
 
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,9 +8,9 @@ use anyhow::{Context, Result, bail, ensure};
 use remuda_api::volume::spec::Retention;
 use remuda_api::volume::target::{Repository, SNAPSHOT_ROOT, Snapshot, tag};
 use remuda_api::volume::task::Source;
+use remuda_restic::errors::Cause;
 use serde::Deserialize;
 
-use self::errors::Cause;
 use self::run::{Call, Restic};
 use crate::job::Job;
 use crate::locks::Access;

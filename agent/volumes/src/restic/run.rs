@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use remuda_api::volume::target::Repository;
+use remuda_restic::errors::{self, Cause};
+use remuda_restic::location::{self, Location};
+use remuda_restic::settings;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 
-use super::errors::{self, Cause};
-use super::location::{self, Location};
 use crate::job::Job;
 use crate::locks::Access;
 use crate::sandbox::{Child, Exit, Sandbox, find_program, socket_pair};
@@ -22,9 +23,6 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 const LOCK_INTERVAL: Duration = Duration::from_secs(5);
 /// A list of 100,000 snapshots is one line of about this length.
 const OUTPUT_MAX_BYTES: usize = 64 << 20;
-const SSH_CONFIG: &str = "BatchMode yes\nIdentitiesOnly yes\nIdentityFile /secrets/key\nStrictHostKeyChecking yes\n\
-    UserKnownHostsFile /secrets/known_hosts\nUpdateHostKeys no\nCheckHostIP no\nConnectTimeout 15\n\
-    ServerAliveInterval 15\nServerAliveCountMax 4\n";
 
 /// The arguments and directories of one run.
 #[derive(Default)]
@@ -191,14 +189,12 @@ impl<'a> Restic<'a> {
     }
 
     fn sandbox(&self, call: &Call) -> Sandbox {
-        let Repository { location, password, variables, ca_certificate, ssh_key, known_hosts } = self.repository;
+        let Repository { location, ca_certificate, ssh_key, known_hosts, .. } = self.repository;
         let mut restic = Sandbox::new(if self.is_sftp { &["restic", "ssh"] } else { &["restic"] });
         restic.is_network_client = true;
         restic.args(&call.args);
         let location = if self.directory.is_some() { "/repository" } else { location };
-        let own = [("RESTIC_REPOSITORY", location), ("RESTIC_PASSWORD", password), ("RESTIC_PROGRESS_FPS", "1")];
-        restic.environment.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        restic.environment.extend(variables.clone());
+        restic.environment.extend(settings::environment(self.repository, location));
         if let Some(directory) = &self.directory {
             restic.mount(location, directory, if call.is_read_only { Access::Read } else { Access::Write });
         }
@@ -206,17 +202,16 @@ impl<'a> Restic<'a> {
         self.cache.iter().for_each(|cache| restic.mount("/cache", cache, Access::Write));
         call.mounts.iter().for_each(|(path, directory, access)| restic.mount(path, directory, *access));
         restic.args(ca_certificate.as_ref().map(|_| "--cacert=/secrets/ca.pem"));
-        let config = self.is_sftp.then(|| SSH_CONFIG.to_owned());
+        let config = self.is_sftp.then(|| settings::ssh_config("/secrets/key", "/secrets/known_hosts"));
         let files = [
             ("/secrets/ca.pem", ca_certificate),
             ("/secrets/key", ssh_key),
             ("/secrets/known_hosts", known_hosts),
             ("/root/.ssh/config", &config),
         ];
-        // ssh rejects a key without a final newline.
         restic
             .files
-            .extend(files.into_iter().filter_map(|(path, text)| Some((path, format!("{}\n", text.as_ref()?.trim())))));
+            .extend(files.into_iter().filter_map(|(path, text)| Some((path, settings::file_content(text.as_ref()?)))));
         restic
     }
 }

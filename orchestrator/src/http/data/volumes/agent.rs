@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use http::StatusCode;
 use remuda_api::link::{FrameKind, OrderKind};
-use remuda_api::volume::target::Repository;
 use remuda_api::volume::task::Request;
 use remuda_decide::volumes::operations::Error;
+use remuda_restic::errors::without_secrets;
 
 use crate::fleet::Fleet;
 use crate::http::request::problem::Refusal;
@@ -18,8 +18,6 @@ const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(120);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(600);
 /// About 100,000 snapshots.
 const OUTPUT_MAX_BYTES: usize = 32 << 20;
-/// A shorter value would match ordinary words.
-const SECRET_MIN_BYTES: usize = 6;
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
@@ -77,13 +75,4 @@ pub(super) async fn ask(fleet: &Fleet, node_id: u32, request: &Request) -> Resul
         let why = repository.into_iter().fold(why, without_secrets);
         format!("host {}: {why}", host_name(fleet, node_id))
     })
-}
-
-/// A storage server may repeat a credential in its error.
-fn without_secrets(text: String, repository: &Repository) -> String {
-    let credentials = repository.variables.iter().filter(|(name, _)| *name != "AWS_DEFAULT_REGION");
-    let secrets = credentials.map(|(_, value)| value).chain([&repository.password]).chain(&repository.ssh_key);
-    secrets
-        .filter(|secret| secret.len() >= SECRET_MIN_BYTES)
-        .fold(text, |text, secret| text.replace(secret, "[hidden]"))
 }

@@ -6,13 +6,16 @@ use anyhow::{Context, Result, bail, ensure};
 use remuda_api::volume::target::{Repository, VARIABLES};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Location {
+pub enum Location {
     Directory(PathBuf),
     S3,
     Sftp,
 }
 
-pub(super) fn parse(repository: &Repository) -> Result<Location> {
+/// # Errors
+///
+/// If restic must not be run with these settings.
+pub fn parse(repository: &Repository) -> Result<Location> {
     let location = repository.location.as_str();
     ensure!(!location.contains(char::is_control), "the repository's location contains a control character");
     ensure!(!repository.password.is_empty(), "the repository needs a password");
