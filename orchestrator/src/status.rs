@@ -73,6 +73,8 @@ fn rejected(state: &State, table: &Arc<Table>) -> Vec<Rejected> {
 
 fn facts(environments: &Environments, fleet: &Fleet, state: &State, ingress: &View) -> Facts {
     let backups = &environments.backups;
+    let is_own = |(id, _): &&(u32, String)| *id == state.fleet.environment_id;
+    let uploads = backups.uploads().iter().filter(|(key, _)| is_own(key)).map(|(_, one)| one.clone()).collect();
     Facts {
         servers: health::recent(environments, state),
         certificates: ingress.certificates(),
@@ -82,7 +84,7 @@ fn facts(environments: &Environments, fleet: &Fleet, state: &State, ingress: &Vi
             snapshot_ms: Some(backups.snapshot_ms.load(Relaxed)).filter(|ms| *ms != 0),
             is_snapshot_failing: backups.is_snapshot_failing.load(Relaxed),
             are_snapshots_off: backups.are_snapshots_off.load(Relaxed),
-            uploads: Vec::new(),
+            uploads,
         },
     }
 }

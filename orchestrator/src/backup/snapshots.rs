@@ -22,7 +22,7 @@ use crate::environments::Environments;
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// A server that keeps crashing soon after its start must not replace the snapshots from before.
 const START_DELAY: Duration = Duration::from_secs(60);
-const RETRY_DELAY: Duration = Duration::from_secs(5 * 60);
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(5 * 60);
 /// Snapshots leave this much disk space for the store.
 const FREE_MIN_BYTES: u64 = 64 << 20;
 const PARTIAL_FILE: &str = "snapshot.partial";
@@ -90,7 +90,7 @@ pub(crate) async fn run(environments: Arc<Environments>, schedule: Schedule) {
     }
 }
 
-async fn record_failure(environments: &Environments, message: String) -> bool {
+pub(super) async fn record_failure(environments: &Environments, message: String) -> bool {
     let recorded = environments.default.change(move |state, now_ms| {
         state.record(now_ms, EventKind::SnapshotFailed, "server", message);
         Ok::<(), Infallible>(())

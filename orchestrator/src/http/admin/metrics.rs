@@ -54,8 +54,11 @@ const SNAPSHOT_TIME: Metric = Metric::gauge(
     &[],
     "Unix time of the newest scheduled snapshot. It is 0 if there is none.",
 );
-const SNAPSHOT_FAILURES: Metric =
-    Metric::counter("remuda_snapshot_failures_total", &[], "Number of scheduled snapshots that could not be written.");
+const SNAPSHOT_FAILURES: Metric = Metric::counter(
+    "remuda_snapshot_failures_total",
+    &[],
+    "Number of scheduled snapshots that could not be written or uploaded.",
+);
 
 /// Read Prometheus metrics
 ///

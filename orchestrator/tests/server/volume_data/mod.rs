@@ -3,6 +3,7 @@
 mod archives;
 mod moves;
 mod permissions;
+mod server_backups;
 mod targets;
 
 use std::sync::{Arc, Mutex};

@@ -54,7 +54,10 @@ async fn an_invalid_target_is_rejected_before_a_host_sees_it() {
 async fn a_target_is_stored_only_if_it_opens_and_its_secrets_are_never_returned() {
     let site = Site::start().await;
     let variables = json!({"AWS_ACCESS_KEY_ID": "backup", "AWS_SECRET_ACCESS_KEY": "hunter2-s3"});
-    let mut body = request("s3:storage/bucket", json!({"variables": variables}));
+    // The server tries to upload its own backup there.
+    let storage = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let location = format!("s3:http://{}/bucket", storage.local_addr().unwrap());
+    let mut body = request(&location, json!({"variables": variables}));
     body["server_password"] = "hunter2-server".into();
     site.script(|script| script.error = Some("the signature of hunter2-s3 is wrong".into()));
     let (status, problem) = site.api.send("POST", PATH, Some(body.clone())).await;
@@ -72,7 +75,7 @@ async fn a_target_is_stored_only_if_it_opens_and_its_secrets_are_never_returned(
     assert_eq!(backup.state, OperationState::Succeeded, "{backup:?}");
     let other = key(&site.api, json!({"name": "other", "stacks": ["blog"]})).await;
     let (listed, limited) = (site.api.get::<Value>(PATH).await, other.get::<Value>(PATH).await);
-    assert_eq!((&listed[0]["repository"], &listed[0]["used_by"]), (&json!("s3:storage/bucket"), &json!(["shop_data"])));
+    assert_eq!((&listed[0]["repository"], &listed[0]["used_by"]), (&json!(location), &json!(["shop_data"])));
     assert_eq!(
         [&limited[0]["name"], &limited[0]["repository"], &limited[0]["used_by"]],
         [&json!("offsite"), &json!(""), &json!([])]

@@ -1,0 +1,155 @@
+//! Runs restic on the server, to store a backup in the server's repository of a target.
+
+use std::fs::{File, Permissions};
+use std::io::Write;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use remuda_api::volume::target::{Repository, SERVER_REPOSITORY};
+use remuda_restic::errors::{self, Cause};
+use remuda_restic::location::{self, Location};
+use remuda_restic::settings;
+use rustix::fs::{MemfdFlags, memfd_create};
+
+/// The name of the backup in each snapshot.
+const FILE_NAME: &str = "server.backup";
+/// Opening a repository takes a few requests and one key derivation. restic would retry for a quarter of an hour.
+const PROBE_LIMIT: Duration = Duration::from_secs(60);
+/// A backup without images has at most some hundred megabytes.
+const RUN_LIMIT: Duration = Duration::from_secs(15 * 60);
+/// By time, so that a server which keeps restarting does not displace the backups from before.
+const RETENTION: [&str; 4] = ["--keep-last=3", "--keep-hourly=24", "--keep-daily=7", "--keep-weekly=4"];
+
+/// A file that is never on a disk. Processes of the server's user can open it by its path.
+pub(super) struct MemoryFile(pub File);
+
+impl MemoryFile {
+    pub fn new(content: &str) -> Result<MemoryFile> {
+        let mut file = File::from(memfd_create("restic", MemfdFlags::CLOEXEC).context("create a file in memory")?);
+        // ssh rejects a key that others can read.
+        file.set_permissions(Permissions::from_mode(0o600))?;
+        file.write_all(content.as_bytes())?;
+        Ok(MemoryFile(file))
+    }
+
+    /// Not below `/proc/self`, because ssh closes the descriptors that it inherits.
+    fn path(&self) -> String {
+        format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
+    }
+}
+
+/// Stores `backup` below `target`, and applies the retention to the snapshots that have `tag`.
+pub(super) async fn upload(target: &Repository, password: String, tag: &str, backup: &MemoryFile) -> Result<()> {
+    let separator = if target.location.ends_with('/') { "" } else { "/" };
+    let location = format!("{}{separator}{SERVER_REPOSITORY}", target.location);
+    let restic = Restic::new(Repository { location, password, ..target.clone() })?;
+    match restic.probe().await {
+        Err(error) if error.downcast_ref() == Some(&Cause::NoRepository) => {
+            // Otherwise the backups would go to the mount point of a file system that is not mounted.
+            Restic::new(target.clone())?.probe().await?;
+            restic.run(&["init"], None, RUN_LIMIT).await?;
+        }
+        probed => probed?,
+    }
+    let tag = format!("--tag={tag}");
+    restic.run_locked(&["backup", "--stdin", "--stdin-filename", FILE_NAME, &tag], Some(backup)).await?;
+    // One group, because the leader changes.
+    let forget = [["forget", "--prune", "--group-by=", &tag], RETENTION].concat();
+    restic.run_locked(&forget, None).await.context("the backup is stored, but older ones were not removed")
+}
+
+struct Restic {
+    program: PathBuf,
+    repository: Repository,
+    options: Vec<String>,
+    /// The files to which the options refer.
+    files: Vec<MemoryFile>,
+}
+
+impl Restic {
+    fn new(repository: Repository) -> Result<Restic> {
+        let find = |name: &str, package: &str| {
+            remuda_sys::programs::find(name)
+                .with_context(|| format!("{name} is not installed on the server: install the package {package}"))
+        };
+        let (program, options) = (find("restic", "restic")?, vec!["--no-cache".into(), "--quiet".into()]);
+        let mut restic = Restic { program, repository: repository.clone(), options, files: Vec::new() };
+        if let Some(certificate) = &repository.ca_certificate {
+            let path = restic.add_file(certificate)?;
+            restic.options.push(format!("--cacert={path}"));
+        }
+        if location::parse(&repository)? == Location::Sftp {
+            let key = restic.add_file(repository.ssh_key.as_deref().unwrap_or_default())?;
+            let known_hosts = restic.add_file(repository.known_hosts.as_deref().unwrap_or_default())?;
+            let config = restic.add_file(&settings::ssh_config(&key, &known_hosts))?;
+            let (ssh, login) = (find("ssh", "openssh-client")?, ssh_login(&repository.location));
+            restic.options.push(format!("--option=sftp.command={} -F {config} {login} -s sftp", ssh.display()));
+        }
+        Ok(restic)
+    }
+
+    fn add_file(&mut self, text: &str) -> Result<String> {
+        let file = MemoryFile::new(&settings::file_content(text))?;
+        let path = file.path();
+        self.files.push(file);
+        Ok(path)
+    }
+
+    async fn probe(&self) -> Result<()> {
+        self.run(&["cat", "config", "--no-lock"], None, PROBE_LIMIT).await
+    }
+
+    /// Removes the stale lock of a server that was stopped during an upload.
+    async fn run_locked(&self, args: &[&str], input: Option<&MemoryFile>) -> Result<()> {
+        match self.run(args, input, RUN_LIMIT).await {
+            Err(error) if error.downcast_ref() == Some(&Cause::Locked) => {
+                self.run(&["unlock"], None, PROBE_LIMIT).await?;
+                self.run(args, input, RUN_LIMIT).await
+            }
+            result => result,
+        }
+    }
+
+    async fn run(&self, args: &[&str], input: Option<&MemoryFile>, limit: Duration) -> Result<()> {
+        let (stderr, mut command) = (MemoryFile::new("")?, tokio::process::Command::new(&self.program));
+        command.args(&self.options).args(args).env_clear().kill_on_drop(true);
+        command.envs(settings::environment(&self.repository, &self.repository.location));
+        command.stdin(input.map(|file| File::open(file.path())).transpose()?.map_or_else(Stdio::null, Stdio::from));
+        let mut child = command.stdout(Stdio::null()).stderr(stderr.0.try_clone()?).spawn().context("start restic")?;
+        let status = tokio::time::timeout(limit, child.wait()).await.ok().transpose()?;
+        if status.is_some_and(|status| status.success()) {
+            return Ok(());
+        }
+        let output = String::from_utf8_lossy(&tokio::fs::read(stderr.path()).await?).into_owned();
+        let output = errors::without_secrets(output, &self.repository);
+        tracing::warn!(repository = self.repository.location, "restic failed: {:?}", output.trim());
+        // Every reader sees this error, but only an administrator may see the location, which restic's messages have.
+        Err(match errors::cause(&output) {
+            Some((cause, _)) => cause.into(),
+            None if status.is_none() => Cause::Unreachable.into(),
+            None => anyhow!("restic failed; the server's log has its output"),
+        })
+    }
+}
+
+/// The arguments of ssh for an SFTP location that [`location::parse`] has accepted.
+fn ssh_login(location: &str) -> String {
+    let address = location.trim_start_matches("sftp:");
+    let (address, separator) = address.strip_prefix("//").map_or((address, ':'), |url| (url, '/'));
+    let login = address.split(separator).next().unwrap_or_default();
+    let (login, port) = login.rsplit_once(':').filter(|_| !login.ends_with(']')).unwrap_or((login, "22"));
+    format!("-p {port} {}", login.replace(['[', ']'], ""))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn both_forms_of_an_sftp_location_become_arguments_of_ssh() {
+        let locations = ["sftp:u@nas:/a:b", "sftp://u@nas:2222//b", "sftp://u@[::1]/b", "sftp://u@[::1]:23/b"];
+        assert_eq!(locations.map(super::ssh_login), ["-p 22 u@nas", "-p 2222 u@nas", "-p 22 u@::1", "-p 23 u@::1"]);
+    }
+}
