@@ -122,7 +122,13 @@ fn every_volume_is_still_attached_after_a_restore() {
         };
         ["h1", "h2", "h3"].map(list)
     };
-    let before = (running(&fleet), fleet.list(&["volume", "ls"]).unwrap(), on_engines(&fleet));
+    // Hosts measure sizes at their own times.
+    let volumes = |fleet: &Fleet| {
+        let mut all = fleet.list(&["volume", "ls"]).unwrap();
+        all.iter_mut().for_each(|volume| volume["size_bytes"] = serde_json::Value::Null);
+        all
+    };
+    let before = (running(&fleet), volumes(&fleet), on_engines(&fleet));
     assert_eq!(before.1.len(), 2);
 
     let address = restore_on_h2(&mut fleet, &backup);
@@ -130,7 +136,7 @@ fn every_volume_is_still_attached_after_a_restore() {
     wait_resynced(&fleet, &["h1", "h2", "h3"]);
     fleet.deploy("shop", &file(2)).unwrap();
     fleet.deploy("crm", &file(1)).unwrap();
-    assert_eq!((running(&fleet), fleet.list(&["volume", "ls"]).unwrap(), on_engines(&fleet)), before);
+    assert_eq!((running(&fleet), volumes(&fleet), on_engines(&fleet)), before);
     let name = fleet.lab.name.clone();
     drop(fleet);
     assert_eq!(residue(&name), Vec::<String>::new());
