@@ -18,6 +18,7 @@ mod plan;
 mod queue;
 mod replace;
 pub mod reports;
+mod repository;
 pub mod request;
 mod schedule;
 pub(crate) mod settings;

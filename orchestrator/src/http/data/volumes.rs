@@ -1,12 +1,11 @@
 //! `/v1/volumes`: named volumes and the hosts that have their data.
 
 mod agent;
-pub(in crate::http) mod archive;
-pub(in crate::http) mod copies;
-pub(in crate::http) mod operations;
-mod repository;
-pub(in crate::http) mod snapshots;
-pub(in crate::http) mod targets;
+pub(crate) mod archive;
+pub(crate) mod copies;
+pub(crate) mod operations;
+pub(crate) mod snapshots;
+pub(crate) mod targets;
 
 use std::sync::Arc;
 

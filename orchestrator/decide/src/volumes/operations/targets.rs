@@ -36,10 +36,6 @@ pub fn check(request: &TargetAdd) -> Vec<FieldError> {
     let forms =
         "must be `s3:HOST/BUCKET`, `sftp:USER@HOST:PATH`, `sftp://USER@HOST:PORT/PATH` or an absolute directory";
     require(is_line(location) && (is_s3 || is_sftp || location.starts_with('/')), "repository.location", forms);
-    // The location is shown to users, and is stored without encryption.
-    let user = location.split_once("://").and_then(|(_, rest)| rest.split('/').next()?.rsplit_once('@'));
-    let has_secret = user.is_some_and(|(user, _)| is_s3 || user.contains(':'));
-    require(!has_secret, "repository.location", "must not contain credentials: pass them separately");
     require(is_line(password), "repository.password", &line);
     for (name, value) in variables {
         let field = format!("repository.variables.{}", shown(name));
@@ -57,7 +53,7 @@ pub fn check(request: &TargetAdd) -> Vec<FieldError> {
         require(is_line(server_password), "server_password", &line);
         require(server_password != password, "server_password", "must differ from the password that agents receive");
     }
-    faults
+    if faults.is_empty() { super::repository::errors(&request.repository) } else { faults }
 }
 
 /// Stores a target with its secrets encrypted.

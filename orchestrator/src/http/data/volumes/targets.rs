@@ -11,7 +11,7 @@ use remuda_api::volume::target::{Target, TargetAdd};
 use remuda_api::volume::task::Request;
 use remuda_decide::volumes::operations::targets;
 
-use super::{agent, repository};
+use super::agent;
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::once::{Answer, Once};
@@ -48,10 +48,7 @@ pub async fn add(
     if let Some(answer) = once.before(&fleet)? {
         return Ok(answer);
     }
-    let mut errors = targets::check(&request);
-    if errors.is_empty() {
-        errors = repository::errors(&request.repository);
-    }
+    let errors = targets::check(&request);
     if !errors.is_empty() {
         return Err(Refusal::invalid(errors));
     }
