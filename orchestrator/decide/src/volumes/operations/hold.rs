@@ -24,9 +24,12 @@ pub(crate) fn require_released(state: &State, service: &Service, ordinal: u32) -
         return Ok(());
     }
     for name in group::of_service(state, service, ordinal) {
-        if let Some(operation) =
-            running.on(&name).iter().find(|one| one.is_holding || one.step == OperationStep::LastPass)
-        {
+        // A container would create an empty volume where the operation is about to put the first data.
+        let is_filling = |one: &Operation| {
+            !one.is_committed() && one.volumes.iter().any(|volume| volume.name == name && volume.node_id == 0)
+        };
+        let blocks = |one: &Operation| one.is_holding || one.step == OperationStep::LastPass || is_filling(one);
+        if let Some(operation) = running.on(&name).iter().find(|one| blocks(one)) {
             return Err(format!("{REASON_PREFIX}{name}: its {} is in progress", view::title(operation)));
         }
     }

@@ -69,8 +69,6 @@ pub fn start(state: &mut State, mut operation: Operation, by: &str, now_ms: u64)
     for other in others.iter().filter(|other| operation.is_replacing() && other.uses_volumes()) {
         end::cancel(state, other, &reason, now_ms);
     }
-    // Without data there is nothing to serve, and a container would create an empty volume.
-    operation.is_holding = operation.volumes.iter().any(|volume| volume.node_id == 0);
     if operation.kind == OperationKind::Standby {
         operation.copy = tasks::staging_copy(&operation);
         for name in operation.names() {

@@ -191,6 +191,17 @@ fn a_stack_that_is_deployed_during_a_restore_into_a_new_fleet_waits_for_its_data
 }
 
 #[test]
+fn a_service_runs_during_the_download_of_a_snapshot_that_also_has_a_removed_volume() {
+    let (mut fleet, mut spec) = (Fleet::empty(), stack(VolumeSpec::default()));
+    spec.services.insert("db".into(), mounting(&["data"]));
+    fleet.deploy(&spec);
+    let id = fleet.start(restore(&fleet.state, VolumeRestore::default()));
+    assert_eq!((fleet.operation(&id).step, fleet.running()), (OperationStep::Receiving, vec![1]));
+    fleet.run();
+    fleet.assert_ended(&id, Succeeded, "");
+}
+
+#[test]
 fn data_that_was_installed_before_a_rollback_is_never_adopted() {
     let mut fleet = Fleet::empty();
     let id = fleet.start(restore(&fleet.state, VolumeRestore { host: Some("h3".into()), ..Default::default() }));
