@@ -16,6 +16,10 @@ use crate::table::Cipher;
 pub(super) const DATA_SUFFIX: &str = "-data";
 pub(super) const STAGING_SUFFIX: &str = "-staging";
 pub(super) const STANDBY_SUFFIX: &str = "-standby";
+/// Keeps the retention of one fleet away from the snapshots of another that uses the same repository and names.
+const FLEET_TAG: &str = "fleet:";
+/// Replaces the stack's tag, because a filter without one would match the snapshots of every stack.
+const UNOWNED_TAG: &str = "unowned";
 const DIGEST_HEX_DIGITS: usize = 12;
 
 /// A task without its grant and its repository.
@@ -144,9 +148,13 @@ fn work(state: &State, operation: &Operation) -> Option<Work> {
 
 /// The tags that select the snapshots to which one retention setting applies.
 fn owner_tags(state: &State, operation: &Operation) -> Vec<String> {
+    let is_own = |stack: &String| stack.is_empty() || *stack == operation.stack;
+    let has_owner = !operation.stack.is_empty() && operation.volumes.iter().all(|volume| is_own(&volume.stack));
     let tags = [
+        // The seed is random, never changes, and is part of the server's backups.
+        Some(format!("{FLEET_TAG}{}", digest(&format!("{FLEET_TAG}{}", state.fleet.hash_seed)))),
         Some(format!("{}{}", tag::ENVIRONMENT, state.fleet.environment)),
-        (!operation.stack.is_empty()).then(|| format!("{}{}", tag::STACK, operation.stack)),
+        Some(if has_owner { format!("{}{}", tag::STACK, operation.stack) } else { UNOWNED_TAG.to_owned() }),
         (operation.origin == Origin::Schedule).then(|| format!("{}{}", tag::SCHEDULE, operation.volume())),
     ];
     tags.into_iter().flatten().collect()

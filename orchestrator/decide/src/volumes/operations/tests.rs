@@ -1,6 +1,7 @@
 //! A fleet of three hosts whose agents finish their tasks on request, for the tests in this folder.
 
 mod drain;
+mod isolation;
 mod rejections;
 mod schedules;
 mod steps;

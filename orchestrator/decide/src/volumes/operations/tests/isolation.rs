@@ -1,0 +1,30 @@
+//! What keeps the data and the operations of fleets, stacks and callers apart.
+
+use super::*;
+
+/// Stack `t` mounts `s_data` beside its own volume `t_log`.
+fn share(fleet: &mut Fleet, log: VolumeSpec) {
+    let shared = VolumeSpec { name: Some(DATA.into()), external: true, ..VolumeSpec::default() };
+    let mut spec = StackSpec { name: "t".into(), ..stack(shared) };
+    spec.volumes.insert("log".into(), log);
+    fleet.deploy(&spec);
+}
+
+fn backup_tags(fleet: &mut Fleet) -> Vec<String> {
+    let id = fleet.start_backup();
+    fleet.run_until(&id, OperationStep::Uploading);
+    let Work::Backup { tags, .. } = fleet.tasks().remove(0).1.work else { panic!("no backup task") };
+    fleet.run();
+    tags
+}
+
+#[test]
+fn a_snapshot_names_its_fleet_and_has_a_stack_only_if_no_other_owns_a_volume() {
+    let (mut fleet, mut other) = (Fleet::new(), Fleet::new());
+    Arc::make_mut(&mut other.state.fleet).hash_seed ^= 1;
+    let own = backup_tags(&mut fleet);
+    assert!(own[0].starts_with("fleet:") && own[0] != backup_tags(&mut other)[0] && own[2] == "stack:s", "{own:?}");
+    share(&mut fleet, VolumeSpec::default());
+    let mixed = backup_tags(&mut fleet);
+    assert_eq!((&mixed[0], mixed[2].as_str()), (&own[0], "unowned"));
+}
