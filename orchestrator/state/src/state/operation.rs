@@ -172,9 +172,10 @@ impl Operation {
         self.is_replacing() && matches!(self.step, OperationStep::Starting | OperationStep::Done)
     }
 
-    /// Whether a host may be exchanging data in place, which cannot be rolled back.
+    /// Whether a host may be exchanging data in place or using up a standby copy, which cannot be rolled back.
     pub fn is_irrevocable(&self) -> bool {
-        self.step == OperationStep::Switching && self.volumes.iter().any(|volume| volume.is_exchanged)
+        self.step == OperationStep::Switching
+            && (self.kind == OperationKind::Failover || self.volumes.iter().any(|volume| volume.is_exchanged))
     }
 
     /// False once it only reads a copy, so that other operations can use the volumes.

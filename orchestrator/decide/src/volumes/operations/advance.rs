@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use remuda_api::event::EventKind;
 use remuda_api::units::duration_ms;
 use remuda_api::volume::operation::{OperationKind, OperationState, OperationStep};
 use remuda_api::volume::report::{Outcome, TaskStatus};
 
-use super::{capture, end, group, hold, hosts, queue, reports, store, switch, tasks};
+use super::{capture, end, group, hold, hosts, queue, reports, store, switch, tasks, view};
 use crate::state::{Operation, State};
 
 const MINUTE_MS: u64 = 60_000;
@@ -15,7 +16,7 @@ const HELD_STALL_MS: u64 = 30_000;
 /// How long a host may be away while the service runs. It outlasts a reboot.
 const AWAY_MS: u64 = 3 * MINUTE_MS;
 /// How long a task may retry while the service runs.
-const RETRYING_MS: u64 = 5 * MINUTE_MS;
+pub(super) const RETRYING_MS: u64 = 5 * MINUTE_MS;
 /// The limit of a step whose duration depends on the data and the bandwidth.
 pub(super) const TRANSFER_MAX_MS: u64 = 7 * 24 * 60 * MINUTE_MS;
 /// The limit of a step that normally takes seconds.
@@ -51,6 +52,7 @@ pub(super) fn advance(state: &mut State, id: &str, now_ms: u64) {
         }
         let checked = require_hosts(state, &operation).and_then(|()| require_volumes(state, &operation));
         let flow = checked.and_then(|()| step(state, &mut operation, now_ms)).err().unwrap_or(Flow::Next);
+        report_if_stuck(state, &mut operation, &flow, now_ms);
         match with_deadlines(&mut operation, flow, now_ms) {
             Flow::Failed(why) => end::abort(state, &mut operation, OperationState::Failed, why, now_ms),
             Flow::Succeeded => end::succeed(state, &mut operation, now_ms),
@@ -87,6 +89,23 @@ fn step(state: &mut State, operation: &mut Operation, now_ms: u64) -> Step {
         _ if operation.is_replacing() => switch::step(state, operation, now_ms),
         _ => capture::step(state, operation, now_ms),
     }
+}
+
+/// A step that cannot be rolled back records an event at its deadline, and then waits without one.
+fn report_if_stuck(state: &mut State, operation: &mut Operation, flow: &Flow, now_ms: u64) {
+    let (Flow::Wait(what) | Flow::Stalled(what, _)) = flow else { return };
+    let is_late = operation.limit_ms.is_some_and(|limit_ms| operation.step_ms.saturating_add(limit_ms) <= now_ms);
+    if !is_late || !operation.is_irrevocable() {
+        return;
+    }
+    operation.limit_ms = None;
+    let (title, volume, host) = (view::title(operation), operation.volume(), &operation.to_host);
+    let what = if what.is_empty() { "waiting for the host" } else { what.as_str() };
+    let message = format!(
+        "the {title} of volume {volume} keeps its containers stopped and cannot be rolled back ({what}): repair the \
+         host, or stop its agent and run `remuda volume restore {volume} --host HOST`"
+    );
+    state.record(now_ms, EventKind::HostProblem, host.clone(), message);
 }
 
 /// Turns a wait that has lasted too long into a failure.

@@ -3,7 +3,7 @@
 use remuda_api::resource::{ContainerState, Health};
 use remuda_api::volume::operation::{OperationKind, OperationStep};
 
-use super::advance::{Flow, STEP_MAX_MS, STREAM_START_MS, Step, TRANSFER_MAX_MS, run_task};
+use super::advance::{Flow, RETRYING_MS, STEP_MAX_MS, STREAM_START_MS, Step, TRANSFER_MAX_MS, run_task};
 use super::hosts::Room;
 use super::{cleanup, end, group, hold, images, replace};
 use crate::replicas::select::waits_for_another;
@@ -139,7 +139,7 @@ fn enter_switching(state: &State, operation: &mut Operation, now_ms: u64) -> Ste
     }
     operation.enter(OperationStep::Switching, Some(STEP_MAX_MS), now_ms);
     if operation.is_irrevocable() {
-        operation.limit_ms = None;
+        operation.limit_ms = Some(RETRYING_MS);
     }
     Ok(())
 }

@@ -243,6 +243,21 @@ fn a_failover_does_not_wait_for_the_old_host_and_retires_its_data_when_it_return
 }
 
 #[test]
+fn a_failover_that_installs_the_standby_copy_only_rolls_forward_and_reports_a_long_wait() {
+    let mut fleet = Fleet::with(with_standby());
+    fleet.run();
+    lose(&mut fleet.state, 1);
+    let id = fleet.start(request::plan_failover(&fleet.state, DATA, &VolumeFailover::default()));
+    assert_rejected(request::cancel(&mut fleet.state, &id, "bob", 0), "can no longer be cancelled");
+    fleet.set_state(2, HostState::Suspect);
+    (0..3).for_each(|_| fleet.wait(3_600_000));
+    assert_eq!(format!("{:?}", fleet.state.events).matches("cannot be rolled back").count(), 1);
+    fleet.set_state(2, HostState::Ready);
+    fleet.run();
+    fleet.assert_ended(&id, Succeeded, "");
+}
+
+#[test]
 fn an_import_and_an_export_end_with_their_stream_or_without_a_client() {
     let mut fleet = Fleet::new();
     for (result, state, text) in [(Some(Err("damaged".to_owned())), Failed, "damaged"), (None, Failed, "timed out")] {
