@@ -20,6 +20,8 @@ use crate::volumes::options::Place;
 
 /// Limits the table, because an import or a restore can name any volume.
 const REQUESTED_MAX: usize = 256;
+/// Keeps one caller from filling the table.
+const REQUESTED_PER_CALLER_MAX: usize = 32;
 /// 48 bits, which makes a repetition in the life of a fleet improbable.
 const ID_HEX_DIGITS: usize = 12;
 
@@ -55,9 +57,10 @@ pub fn start(state: &mut State, mut operation: Operation, by: &str, now_ms: u64)
         if let Some(other) = others.iter().find(|other| other.origin != Origin::Schedule) {
             return Err(busy(other));
         }
-        if state.running_operations().all.iter().filter(|one| one.origin == Origin::User).count() >= REQUESTED_MAX {
-            return Err(Error::Unavailable(format!("{REQUESTED_MAX} volume operations are running: try again later")));
-        }
+    }
+    // The others need a volume that exists, and a recovery or a drain must not wait for other callers.
+    if operation.origin == Origin::User && !operation.is_forced {
+        require_below_limits(state, by)?;
     }
     (operation.id, operation.by) = (new_id(state, now_ms), by.to_owned());
     (operation.revision, operation.started_ms, operation.step_ms) = (state.revision, now_ms, now_ms);
@@ -80,6 +83,16 @@ pub fn start(state: &mut State, mut operation: Operation, by: &str, now_ms: u64)
     let id = operation.id.clone();
     store(state, operation);
     Ok(id)
+}
+
+fn require_below_limits(state: &State, by: &str) -> Result<(), Error> {
+    let requested = || state.running_operations().all.iter().filter(|one| one.origin == Origin::User);
+    let why = match (requested().count(), requested().filter(|one| one.by == by).count()) {
+        (_, own @ REQUESTED_PER_CALLER_MAX..) => format!("{own} volume operations of {by} are running"),
+        (all @ REQUESTED_MAX.., _) => format!("{all} volume operations are running"),
+        _ => return Ok(()),
+    };
+    Err(Error::Unavailable(format!("{why}: try again later")))
 }
 
 /// The other running operations that share a volume with this one.

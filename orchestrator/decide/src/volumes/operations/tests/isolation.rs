@@ -1,5 +1,7 @@
 //! What keeps the data and the operations of fleets, stacks and callers apart.
 
+use remuda_api::volume::operation::VolumeImport;
+
 use super::*;
 
 /// Stack `t` mounts `s_data` beside its own volume `t_log`.
@@ -27,4 +29,18 @@ fn a_snapshot_names_its_fleet_and_has_a_stack_only_if_no_other_owns_a_volume() {
     share(&mut fleet, VolumeSpec::default());
     let mixed = backup_tags(&mut fleet);
     assert_eq!((&mixed[0], mixed[2].as_str()), (&own[0], "unowned"));
+}
+
+#[test]
+fn one_caller_cannot_fill_the_table_and_a_recovery_ignores_the_limit() {
+    let mut fleet = Fleet::new();
+    let mut import = |n: u32, by: &str| {
+        let planned = request::plan_import(&fleet.state, &format!("v{n}"), &VolumeImport::default(), None)?;
+        request::start(&mut fleet.state, planned, by, 0)
+    };
+    (0..32).for_each(|n| drop(import(n, "ann").unwrap()));
+    assert_rejected(import(32, "ann"), "32 volume operations of ann");
+    import(32, "bob").unwrap();
+    lose(&mut fleet.state, 1);
+    fleet.start(restore(&fleet.state, VolumeRestore { host: Some("h2".into()), ..Default::default() }));
 }
