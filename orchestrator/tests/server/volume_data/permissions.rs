@@ -165,5 +165,5 @@ async fn a_stack_that_takes_the_name_of_a_volume_gets_none_of_its_past() {
     assert_eq!(post(&shop, "data", "restore", json!({})).await, 403);
     complete(&shop, "data", "restore", json!({"name": "rescued"})).await;
     assert_eq!(site.details("rescued").await.stack.as_deref(), Some("shop"));
-    assert_eq!(shop.send("DELETE", "/v1/volumes/data/copies", None).await.1[0]["id"], "c1");
+    assert_eq!(shop.send("DELETE", "/v1/volumes/data/copies", None).await.0, 403);
 }
