@@ -16,6 +16,7 @@ mod hosts;
 pub(crate) mod images;
 mod plan;
 mod queue;
+pub mod redact;
 mod replace;
 pub mod reports;
 mod repository;

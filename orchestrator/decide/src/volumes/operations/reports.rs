@@ -11,7 +11,7 @@ use crate::table::Map;
 use crate::volumes::name::check_name;
 
 /// Bounds the memory for one host. It has room for thousands of volumes and copies.
-const REPORT_MAX_BYTES: usize = 2 << 20;
+pub(super) const REPORT_MAX_BYTES: usize = 2 << 20;
 /// An error ends up in the store and in events.
 const TEXT_MAX_CHARS: usize = 1_024;
 /// The length of a restic snapshot ID.

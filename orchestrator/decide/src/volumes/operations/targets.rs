@@ -73,7 +73,7 @@ pub fn add(state: &mut State, request: &TargetAdd, cipher: &dyn Cipher, now_ms: 
     if before.is_none() && state.volume_targets.len() >= TARGETS_MAX {
         return Err(Error::Conflict(format!("an environment can have {TARGETS_MAX} backup targets: remove one first")));
     }
-    let message = format!("{} with repository {location}", if before.is_some() { "replaced" } else { "added" });
+    let message = if before.is_some() { "replaced" } else { "added" }.to_owned();
     let created_ms = before.map_or(now_ms, |before| before.created_ms);
     let mut target = BackupTarget { name: name.clone(), location, created_ms, ..BackupTarget::default() };
     let json = serde_json::to_vec(&request.repository).map_err(|error| Error::Invalid(error.to_string()))?;
@@ -97,7 +97,7 @@ pub fn add(state: &mut State, request: &TargetAdd, cipher: &dyn Cipher, now_ms: 
 ///
 /// If a stack or a running operation uses it.
 pub fn remove(state: &mut State, name: &str, now_ms: u64) -> Result<(), Error> {
-    let location = resolve(state, "", Some(name))?.location.clone();
+    resolve(state, "", Some(name))?;
     for stack in state.stacks.values() {
         let mut users =
             stack.volumes.iter().filter(|(_, spec)| spec.backup.as_ref().is_some_and(|one| one.target == name));
@@ -113,7 +113,7 @@ pub fn remove(state: &mut State, name: &str, now_ms: u64) -> Result<(), Error> {
         return Err(Error::Conflict(format!("the {title} uses backup target {name}: wait for it, or cancel it")));
     }
     state.volume_targets.remove(name);
-    state.record(now_ms, EventKind::TargetRemoved, name, format!("removed; repository {location} is unchanged"));
+    state.record(now_ms, EventKind::TargetRemoved, name, "removed; its repository is unchanged".to_owned());
     Ok(())
 }
 

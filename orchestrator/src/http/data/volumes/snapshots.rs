@@ -12,7 +12,7 @@ use remuda_api::volume::operation::VolumeRestore;
 use remuda_api::volume::target::{Snapshot, tag};
 use remuda_api::volume::task::Request;
 use remuda_decide::accept;
-use remuda_decide::volumes::operations::targets;
+use remuda_decide::volumes::operations::{redact, targets};
 
 use super::agent;
 use crate::fleet::Fleet;
@@ -56,6 +56,7 @@ impl<'a> Search<'a> {
         let tags = tags.into_iter().filter_map(|(tag, value)| Some(format!("{tag}{}", value?))).collect();
         let request = Request::Snapshots { repository: targets::repository(target, &fleet.vault)?, tags };
         let unreadable = |why: String| {
+            let why = if caller.is_admin { why } else { redact::without_location(&why, target) };
             Refusal::new(StatusCode::CONFLICT, format!("cannot list the snapshots of target {}: {why}", target.name))
         };
         let output = agent::ask(fleet, node_id, &request).await.map_err(unreadable)?;

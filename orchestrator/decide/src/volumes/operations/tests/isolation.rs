@@ -3,6 +3,7 @@
 use remuda_api::volume::operation::VolumeImport;
 
 use super::*;
+use crate::volumes::operations::{redact, reports};
 
 /// Stack `t` mounts `s_data` beside its own volume `t_log`.
 fn share(fleet: &mut Fleet, log: VolumeSpec) {
@@ -43,4 +44,18 @@ fn one_caller_cannot_fill_the_table_and_a_recovery_ignores_the_limit() {
     import(32, "bob").unwrap();
     lose(&mut fleet.state, 1);
     fleet.start(restore(&fleet.state, VolumeRestore { host: Some("h2".into()), ..Default::default() }));
+}
+
+#[test]
+fn the_error_of_a_backup_has_neither_the_credentials_nor_the_location() {
+    let mut fleet = Fleet::new();
+    let id = fleet.start_backup();
+    fleet.run_until(&id, OperationStep::Uploading);
+    let task = fleet.tasks().remove(0).1.id;
+    fleet.report(1).tasks.insert(task, TaskStatus::Failed("repository /backups: hunter2 is wrong".into()));
+    let json = serde_json::to_string(&*fleet.report(1)).unwrap();
+    let redacted = redact::report(&fleet.state, &Reversed, 1, &json).unwrap();
+    *fleet.report(1) = reports::parse(&redacted).unwrap();
+    fleet.settle();
+    fleet.assert_ended(&id, OperationState::Failed, "h1: target t: [hidden] is wrong");
 }
