@@ -160,6 +160,13 @@ pub fn plan_export(state: &State, name: &str, request: &VolumeExport) -> Result<
         return Err(Error::Invalid("`live` reads the volume and `copy` reads a copy: choose one of them".into()));
     }
     let found = copies::kept(state, name, id)?;
+    // Any host can list any ID.
+    if let Some(other) = copies::of(state, name).iter().find(|one| one.copy.id == *id && one.node_id != found.node_id) {
+        return Err(Error::Conflict(format!(
+            "both {} and {} list a copy {id} of volume {name}, but only one can have made it: check those hosts",
+            found.copy.host, other.copy.host
+        )));
+    }
     hosts::require(state, found.node_id, &[])?;
     let stack = if state.volumes.contains_key(name) { group::locate(state, name).stack } else { found.stack };
     let volume = OperationVolume { name: name.to_owned(), stack, node_id: found.node_id, ..OperationVolume::default() };

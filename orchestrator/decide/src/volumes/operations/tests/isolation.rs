@@ -1,6 +1,6 @@
 //! What keeps the data and the operations of fleets, stacks and callers apart.
 
-use remuda_api::volume::operation::VolumeImport;
+use remuda_api::volume::operation::{VolumeExport, VolumeImport};
 
 use super::*;
 use crate::volumes::operations::{redact, reports};
@@ -58,4 +58,13 @@ fn the_error_of_a_backup_has_neither_the_credentials_nor_the_location() {
     *fleet.report(1) = reports::parse(&redacted).unwrap();
     fleet.settle();
     fleet.assert_ended(&id, OperationState::Failed, "h1: target t: [hidden] is wrong");
+}
+
+#[test]
+fn a_copy_that_two_hosts_list_is_not_exported() {
+    let (mut fleet, export) = (Fleet::new(), VolumeExport { copy: Some("a-old".into()), ..Default::default() });
+    fleet.add_copy(2, "a-old", vec![DATA.into()], true);
+    assert_eq!(request::plan_export(&fleet.state, DATA, &export).unwrap().from, 2);
+    fleet.add_copy(3, "a-old", vec![DATA.into()], true);
+    assert_rejected(request::plan_export(&fleet.state, DATA, &export), "both h2 and h3");
 }
