@@ -177,6 +177,7 @@ pub fn plan_export(state: &State, name: &str, request: &VolumeExport) -> Result<
 pub(super) fn standby(state: &State, name: &str, spec: &StandbySpec) -> Result<Operation, Error> {
     let room = Room::of(state);
     let (volumes, tmpfs) = readable_group(state, &room.units, name)?;
+    require_consent(state, name, &volumes)?;
     let from = volumes[0].node_id;
     hosts::require(state, from, &[Tool::Rsync])?;
     let mut planned =
@@ -209,6 +210,18 @@ pub(super) fn standby(state: &State, name: &str, spec: &StandbySpec) -> Result<O
     let base = previous.filter(|copy| copy.node_id == to).map(|copy| copy.id.clone()).unwrap_or_default();
     let capture = Some(capture(state, &volumes)?);
     Ok(Operation { origin: Origin::Schedule, base, capture, ..operation(state, OperationKind::Standby, volumes, to) })
+}
+
+/// The schedule of one stack must not copy the data of another, or run its commands, unless that one asks for a copy too.
+fn require_consent(state: &State, name: &str, volumes: &[OperationVolume]) -> Result<(), Error> {
+    let own = state.volumes.get(name).and_then(|volume| settings::of(state, volume)).map_or("", |entry| entry.stack);
+    let is_foreign = |volume: &OperationVolume| !volume.stack.is_empty() && volume.stack != own;
+    match volumes.iter().find(|volume| is_foreign(volume) && !settings::has_standby(state, &volume.name)) {
+        None => Ok(()),
+        Some(_) => Err(Error::Conflict(format!(
+            "another stack mounts volume {name} beside a volume without `standby`: set it there too, or remove that mount"
+        ))),
+    }
 }
 
 /// The standby host that the settings of a group's volumes name.

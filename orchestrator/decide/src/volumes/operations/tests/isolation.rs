@@ -3,7 +3,7 @@
 use remuda_api::volume::operation::{VolumeExport, VolumeImport};
 
 use super::*;
-use crate::volumes::operations::{redact, reports};
+use crate::volumes::operations::{plan, redact, reports};
 
 /// Stack `t` mounts `s_data` beside its own volume `t_log`.
 fn share(fleet: &mut Fleet, log: VolumeSpec) {
@@ -67,4 +67,14 @@ fn a_copy_that_two_hosts_list_is_not_exported() {
     assert_eq!(request::plan_export(&fleet.state, DATA, &export).unwrap().from, 2);
     fleet.add_copy(3, "a-old", vec![DATA.into()], true);
     assert_rejected(request::plan_export(&fleet.state, DATA, &export), "both h2 and h3");
+}
+
+#[test]
+fn a_standby_update_includes_the_volume_of_another_stack_only_if_that_has_the_setting_too() {
+    let (mut fleet, spec) = (Fleet::with(with_standby()), with_standby().standby.unwrap());
+    fleet.run();
+    share(&mut fleet, VolumeSpec::default());
+    assert_rejected(plan::standby(&fleet.state, DATA, &spec), "another stack mounts volume s_data");
+    share(&mut fleet, with_standby());
+    assert_eq!(plan::standby(&fleet.state, DATA, &spec).unwrap().volumes.len(), 3);
 }
