@@ -91,7 +91,8 @@ stays there, and is no longer used. To take the data to another host, use `remud
 A volume cannot be removed while a container mounts it or while its host is unreachable. If its host has left the
 fleet, the data there is abandoned, and containers that mount the volume start with an empty one. On a terminal, the
 command asks before it deletes or abandons data. Old and standby copies are deleted with the volume, but backups are
-not. If a host is lost, try `remuda volume failover` or `remuda volume restore` before you abandon its data."
+not. If a host is lost, try `remuda volume failover` or `remuda volume restore` before you abandon its data. The
+standby copy of lost data is kept."
     )]
     Rm {
         /// Abandon the data if its host is dead or no longer has it, so that containers that mount the volume restart with an empty one
@@ -245,7 +246,9 @@ fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failu
     if is_abandoned && volume.backup.as_ref().is_some_and(|backup| backup.last.is_some()) {
         lines.push(format!("it has a backup; to use that instead, run `remuda volume restore {name} --host HOST`"));
     }
-    let deleted: Vec<_> = volume.copies.iter().filter(|copy| !force_move && copy.kind != CopyKind::Staging).collect();
+    let is_lost = matches!(volume.state, VolumeState::HostLeft | VolumeState::Missing | VolumeState::Replaced);
+    let is_deleted = |copy: &&VolumeCopy| copy.kind == CopyKind::Old || (copy.kind == CopyKind::Standby && !is_lost);
+    let deleted: Vec<_> = volume.copies.iter().filter(|copy| !force_move && is_deleted(copy)).collect();
     lines.extend(deleted.iter().map(|copy| format!("will delete the {}", copies::describe(name, copy))));
     Ok(Impact { lines, is_destructive: is_abandoned || (has_data && !volume.external) || !deleted.is_empty() })
 }
@@ -270,6 +273,11 @@ async fn remove(names: &[String], force_move: bool, client: &Client) -> Outcome 
             Err(refusal) => return Err(explained(refusal, name, client).await),
         };
         outln!("{name}: removed")?;
+        let (standby, left): (Vec<_>, Vec<_>) = left.into_iter().partition(|copy| copy.kind == CopyKind::Standby);
+        for copy in &standby {
+            let copy = copies::describe(name, copy);
+            errln!("note: kept the {copy}; to delete it, run `remuda volume rm --old-copies {name}`");
+        }
         for copy in &left {
             errln!("warning: could not delete the {}", copies::describe(name, copy));
         }

@@ -16,9 +16,12 @@ use http::StatusCode;
 use remuda_access::volumes as access;
 use remuda_api::event::EventKind;
 use remuda_api::link::{OrderKind, RemoveVolumeOrder};
-use remuda_api::resource::{FieldError, HostState, Problem, Volume, VolumeAdopt, VolumeCreate, VolumeDetails};
+use remuda_api::resource::{
+    FieldError, HostState, Problem, Volume, VolumeAdopt, VolumeCreate, VolumeDetails, VolumeState,
+};
 use remuda_api::spec::{StackSpec, VolumeSpec};
 use remuda_api::volume::operation::VolumeCopy;
+use remuda_api::volume::report::CopyKind;
 use remuda_decide::volumes::adopt::{self as decisions, Rejected};
 use remuda_decide::volumes::operations::request;
 use remuda_decide::{accept, state, volumes};
@@ -169,7 +172,11 @@ pub async fn remove(
     let state = fleet.observed_state();
     let volume = state.volumes.get(&name).cloned().ok_or_else(|| Refusal::not_found("volume", &name))?;
     may_go(&state, &volume)?;
-    let chosen = copies::choose(&state, &caller, &name, None)?;
+    // The standby copy of lost data is all that remains of it.
+    let condition = volumes::identity::condition(&state, &volume);
+    let is_lost = matches!(condition, VolumeState::HostLeft | VolumeState::Missing | VolumeState::Replaced);
+    let all = copies::choose(&state, &caller, &name, None)?.into_iter();
+    let (kept, chosen): (Vec<_>, Vec<_>) = all.partition(|found| is_lost && found.copy.kind == CopyKind::Standby);
     if !chosen.is_empty() {
         access::require_copies(&caller, &state, &name, &chosen)?;
     }
@@ -187,7 +194,8 @@ pub async fn remove(
         Ok::<_, Refusal>(())
     });
     outcome.await?;
-    let left = copies::delete(&fleet, &volume.name, chosen).await?.left;
+    let mut left = copies::delete(&fleet, &volume.name, chosen).await?.left;
+    left.extend(kept.into_iter().map(|found| found.copy));
     Ok(if left.is_empty() { StatusCode::NO_CONTENT.into_response() } else { Json(left).into_response() })
 }
 
