@@ -114,6 +114,9 @@ impl<'a> Finder<'a> {
             return vec![VOLUME_PATTERN];
         }
         let mut targets = self.owned(Kind::Volume, &name);
+        if targets.is_empty() && self.owners.is_unclaimed_data(&name) {
+            return vec![Target::Environment("a restored or imported volume that belongs to no stack")];
+        }
         // Declaring an external volume without `external` would take it from the stacks that mount it.
         if !volume.external && self.state.volumes.get(&name).is_some_and(|stored| stored.is_external) {
             let users = self.state.stacks.values();

@@ -167,3 +167,20 @@ async fn a_stack_that_takes_the_name_of_a_volume_gets_none_of_its_past() {
     assert_eq!(site.details("rescued").await.stack.as_deref(), Some("shop"));
     assert_eq!(shop.send("DELETE", "/v1/volumes/data/copies", None).await.0, 403);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limited_key_mounts_a_restored_volume_without_a_stack_only_if_the_name_has_its_prefix() {
+    let site = Site::start().await;
+    site.add_target().await;
+    site.script(|script| script.snapshots = vec![snapshot(1, "default", "bank", &["bank_data"])]);
+    let shop = limited(&site, "shop").await;
+    start(&site.api, "dump", "import", json!({})).await;
+    for name in ["check", "shop_check"] {
+        complete(&site.api, "bank_data", "restore", json!({"name": name})).await;
+    }
+    for (name, expected) in [("dump", 403), ("check", 403), ("shop_check", 200)] {
+        let mounting = spec("shop", json!({}), json!({"name": name}));
+        let (status, body) = shop.send("PUT", "/v1/stacks/shop", Some(mounting)).await;
+        assert_eq!(status, expected, "{name}: {body}");
+    }
+}

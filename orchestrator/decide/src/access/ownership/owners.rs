@@ -89,6 +89,12 @@ impl<'a> Owners<'a> {
                 self.add(Kind::Volume, &volume.name, None);
             }
         }
+        // A restore or an import creates its record only at the commit.
+        for volume in state.running_operations().all.iter().flat_map(|operation| &operation.volumes) {
+            if !volume.stack.is_empty() && !state.volumes.contains_key(&volume.name) {
+                self.add(Kind::Volume, &volume.name, Some(&volume.stack));
+            }
+        }
         for stack in state.stacks.values() {
             for (key, volume) in stack.volumes.iter().filter(|(_, volume)| !volume.external) {
                 let name = volume_pattern(&stack.name, key, volume);
@@ -99,6 +105,15 @@ impl<'a> Owners<'a> {
                     self.add(Kind::Volume, &name, Some(&stack.name));
                 }
             }
+        }
+    }
+
+    /// Whether a restore or an import has created this volume without a stack, or is doing so. Unlike a volume from
+    /// `volume create`, it is not open to all stacks, because the data can be that of any of them.
+    pub fn is_unclaimed_data(&self, name: &str) -> bool {
+        match self.state.volumes.get(name) {
+            Some(one) => one.stack.is_empty() && one.created.is_none() && !one.is_external && one.node_id != 0,
+            None => self.state.running_operations().on(name).iter().any(|operation| operation.is_replacing()),
         }
     }
 
