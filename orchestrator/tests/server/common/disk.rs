@@ -55,7 +55,13 @@ impl Disk {
         let running = TaskStatus::Running { done_bytes: 0, total_bytes: 0, waiting_for: None };
         match work {
             _ if self.is_slow => return running,
-            Work::Receive { .. } => return running,
+            Work::Receive { copy, volumes, .. } => {
+                if copy.ends_with("-standby") && self.copies.iter().all(|other| other.id != copy) {
+                    let volumes = volumes.into_iter().map(|name| (name, None)).collect();
+                    self.copies.push(HostCopy { id: copy, is_complete: true, volumes, ..HostCopy::default() });
+                }
+                return running;
+            }
             Work::Backup { .. } => return TaskStatus::Done(Outcome { snapshot: Some("b".repeat(64)), pause_ms: None }),
             Work::Install { volumes, .. } => self.volumes.extend(volumes.into_iter().map(|one| (one.name, one.id))),
             Work::Retire { volume, old } if self.volumes.get(&volume.name) == Some(&volume.id) => {

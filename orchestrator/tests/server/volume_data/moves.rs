@@ -71,3 +71,17 @@ async fn removing_a_volume_deletes_its_copies_and_names_those_on_a_host_that_is_
     assert_eq!(site.api.send("DELETE", "/v1/volumes/shop_data/copies", None).await.0, 200);
     assert!(site.hosts[1].disk.lock().unwrap().copies.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_volume_whose_host_has_left_keeps_its_standby_copy() {
+    let site = Site::start().await;
+    site.deploy("shop", json!({}), json!({"standby": {"every_ms": 3_600_000}})).await;
+    let copy = async || site.details("shop_data").await.standby.and_then(|standby| standby.copy);
+    eventually("the standby copy", async || copy().await.is_some()).await;
+    site.hosts[0].mode.send_replace(Mode::Silent);
+    eventually("h1 is missed", async || site.api.hosts().await[0].state != HostState::Ready).await;
+    assert_eq!(site.api.send("DELETE", "/v1/hosts/h1", None).await.0, 204);
+    let (status, left) = site.api.send("DELETE", "/v1/volumes/shop_data", None).await;
+    assert_eq!((status, &left[0]["kind"]), (200, &json!("standby")), "{left}");
+    assert!(site.script(|script| script.requests.is_empty()));
+}
