@@ -136,6 +136,15 @@ pub fn may_see_snapshot(caller: &Caller, state: &State, snapshot: &Snapshot) -> 
     caller.is_admin || (is_here && caller.may_see(snapshot.stack.as_deref().unwrap_or_default()))
 }
 
+/// The host that lists a target's snapshots gets its credentials, so it must have one of the caller's volumes.
+pub fn require_reading_host(caller: &Caller, state: &State, host: &str) -> Result<(), Denied> {
+    let mut there = state.volumes.values().filter(|one| one.node_id != 0 && one.host.eq_ignore_ascii_case(host));
+    if there.any(|volume| caller.may_see(&volume.stack)) {
+        return Ok(());
+    }
+    caller.require_admin("reading a backup target on a host that has none of your volumes")
+}
+
 /// The rights on the source of a restore.
 ///
 /// The tag of a snapshot names the owner of only one of its volumes. If it has no other, a stack that has since taken that

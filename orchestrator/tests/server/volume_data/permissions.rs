@@ -123,6 +123,8 @@ async fn snapshots_belong_to_their_environment_and_stack() {
     let path = "/v1/volume-targets/offsite/snapshots";
     assert_eq!([listed(&shop, path).await, listed(&owner, path).await], ["12", "1234"]);
     assert_eq!(listed(&site.api, "/v1/volumes/shop_data/snapshots?all_environments=true").await, "1235");
+    assert_eq!(listed(&shop, &format!("{path}?host=h1")).await, "12");
+    assert_eq!(shop.send("GET", &format!("{path}?host=h2"), None).await.0, 403);
     assert_eq!(owner.send("GET", &format!("{path}?all_environments=true"), None).await.0, 403);
     for (api, volume, body, status) in [
         (&shop, "shop_data", json!({"snapshot": "3"}), 404),

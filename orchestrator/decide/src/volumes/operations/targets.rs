@@ -176,18 +176,21 @@ pub fn server_password(target: &BackupTarget, cipher: &dyn Cipher) -> Result<Opt
     target.encrypted_server_password.as_ref().map(|one| decrypt(one).ok_or_else(|| unreadable(target))).transpose()
 }
 
-/// The node ID of a host that can open a repository: the requested one, or else that of the volume, or else any.
+/// The node ID of a host that can open a repository: the requested one, or else that of the volume, or else one that
+/// gets the target's credentials anyway, or else any.
 ///
 /// # Errors
 ///
 /// If that host, or every host, is not ready or lacks restic.
-pub fn host(state: &State, requested: Option<&str>, volume: Option<&str>) -> Result<u32, Error> {
+pub fn host(state: &State, target: &str, requested: Option<&str>, volume: Option<&str>) -> Result<u32, Error> {
     let check = |node_id: u32| hosts::require(state, node_id, &[Tool::Restic]).map(|()| node_id);
     if let Some(host) = requested {
         return check(hosts::named(state, host)?);
     }
-    let own = volume.map(|name| group::locate(state, name).node_id);
-    own.into_iter().chain(state.nodes.keys().copied()).find_map(|node_id| check(node_id).ok()).ok_or_else(|| {
+    let users = used_by(state, target);
+    let known =
+        volume.into_iter().chain(users.iter().map(String::as_str)).map(|name| group::locate(state, name).node_id);
+    known.chain(state.nodes.keys().copied()).find_map(|node_id| check(node_id).ok()).ok_or_else(|| {
         let ready = state.nodes.keys().find(|node_id| hosts::is_ready(state, **node_id));
         let none = || Error::Unavailable("no host is ready to open the repository: add one, or try again later".into());
         ready.and_then(|node_id| check(*node_id).err()).unwrap_or_else(none)

@@ -49,7 +49,8 @@ impl<'a> Search<'a> {
         // The settings and the host of another stack's volume are not the caller's to learn.
         let own = self.volume.filter(|name| access::require_name(caller, &state, name).is_ok());
         let target = targets::resolve(&state, own.unwrap_or_default(), self.target)?;
-        let node_id = targets::host(&state, self.host, own)?;
+        self.host.map_or(Ok(()), |host| access::require_reading_host(caller, &state, host))?;
+        let node_id = targets::host(&state, &target.name, self.host, own)?;
         let is_everywhere = self.all_environments || (caller.is_admin && self.id.is_some());
         let environment = Some(state.fleet.environment.as_str()).filter(|_| !is_everywhere);
         let tags = [(tag::ENVIRONMENT, environment), (tag::VOLUME, self.volume)];
@@ -82,6 +83,8 @@ pub(super) async fn choose(
     request: &VolumeRestore,
 ) -> Result<Snapshot, Refusal> {
     let (target, host, id) = (request.target.as_deref(), request.host.as_deref(), request.snapshot.as_deref());
+    // The destination gets the credentials only with a restore that the caller may start.
+    let host = host.filter(|host| access::require_reading_host(caller, &fleet.state(), host).is_ok());
     let mut found =
         Search { volume: Some(volume), target, host, id, all_environments: false }.run(fleet, caller).await?;
     match (found.pop(), id) {

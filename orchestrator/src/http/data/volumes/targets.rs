@@ -55,7 +55,7 @@ pub async fn add(
     trail::set_object(&request.name);
     // A target that cannot be stored must not leave a new repository behind.
     targets::add(&mut (*state).clone(), &request, &fleet.vault, fleet.now_ms())?;
-    let node_id = targets::host(&state, request.host.as_deref(), None)?;
+    let node_id = targets::host(&state, &request.name, request.host.as_deref(), None)?;
     let open = Request::OpenRepository { repository: request.repository.clone() };
     agent::ask(&fleet, node_id, &open).await.map_err(|why| {
         Refusal::new(StatusCode::CONFLICT, format!("cannot open the repository of target {}: {why}", request.name))
