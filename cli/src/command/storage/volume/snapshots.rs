@@ -155,8 +155,13 @@ async fn restore(args: RestoreArgs, client: &Client) -> Outcome {
 /// The server lists the oldest snapshot first.
 async fn choose(args: &RestoreArgs, client: &Client) -> Result<Snapshot, Failure> {
     let (volume, id) = (&args.volume, args.snapshot.as_deref().filter(|id| *id != "latest"));
-    let query = [("target", args.target.as_deref()), ("host", args.host.as_deref()), ("id", id)];
-    let mut found = fetch(&["volumes", volume, "snapshots"], &query, client).await?;
+    let path = ["volumes", volume.as_str(), "snapshots"];
+    let query = [("host", args.host.as_deref()), ("target", args.target.as_deref()), ("id", id)];
+    let mut found = match fetch(&path, &query, client).await {
+        // Only an administrator may list snapshots on a host that has none of the caller's volumes yet.
+        Err(failure) if args.host.is_some() => fetch(&path, &query[1..], client).await.map_err(|_| failure)?,
+        result => result?,
+    };
     let advice = "list the snapshots with `remuda volume snapshots -o wide`";
     match (found.pop(), id) {
         (None, None) => Err(Failure::new(format!("there is no snapshot of volume {volume}")).advice(advice)),
