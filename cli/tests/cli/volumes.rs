@@ -159,6 +159,8 @@ fn a_restore_states_what_it_replaces_and_sends_the_snapshot_that_it_showed() {
     let before = output.split_once(QUESTION).unwrap().0;
     let parts = [TIME, "aa111111", "replace the data of shop_data on h1", "replace the data of shop_log on h1"];
     assert!(code == 1 && parts.iter().all(|part| before.contains(part)), "{output}");
+    let elsewhere = run_on_terminal(server.command(&["volume", "restore", "shop_data", "--host", "h2"]), "n\n").1;
+    assert!(elsewhere.contains("if h1 is only partitioned") && !output.contains("partitioned"), "{elsewhere}");
     assert_eq!(server.run(&restore, "y\n").code, 1, "a pipe cannot confirm");
     assert!(
         server.run(&["volume", "restore", "shop_data", "aa", "--yes"], "").err.contains("the start of 2 snapshot IDs")

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use remuda_api::resource::VolumeDetails;
+use remuda_api::resource::{Host, HostState, VolumeDetails};
 use remuda_api::volume::operation::{VolumeBackup, VolumeRestore};
 use remuda_api::volume::target::{Snapshot, Target};
 
@@ -203,8 +203,17 @@ pub async fn replacement(name: &str, new_host: Option<&str>, client: &Client) ->
         let place = new_host.map(|host| format!(" on {host}")).unwrap_or_default();
         return Ok(Impact { lines: vec![format!("will create {name}{place}")], is_destructive: false });
     }
+    let warning = if new_host.is_some() { partition_warning(&hosts, client).await } else { None };
     let (hosts, place) = (listed(&hosts), new_host.map(|new| format!(" with a copy on {new}")).unwrap_or_default());
     let restart = if has_users { ", and restart its containers" } else { "" };
     let line = format!("will replace the data of {name} on {hosts}{place}{restart}; that data is kept as an old copy");
-    Ok(Impact { lines: vec![line], is_destructive: true })
+    Ok(Impact { lines: [line].into_iter().chain(warning).collect(), is_destructive: true })
+}
+
+/// The server does not wait for the containers on a host that is down to stop.
+async fn partition_warning(hosts: &[String], client: &Client) -> Option<String> {
+    let all: Vec<Host> = client.get(&["hosts"]).await.unwrap_or_default();
+    let is_ready = |name: &String| all.iter().any(|host| host.name == *name && host.state == HostState::Ready);
+    let host = hosts.iter().find(|name| !is_ready(name))?;
+    Some(format!("warning: if {host} is only partitioned from the server, its containers may still accept writes"))
 }
