@@ -53,10 +53,10 @@ pub fn start(state: &mut State, mut operation: Operation, by: &str, now_ms: u64)
         operation.is_forced && advance::needed_hosts(state, other).into_iter().any(|id| hosts::is_gone(state, id))
     };
     let (stuck, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|other| is_stuck(other));
-    if operation.origin != Origin::Schedule {
-        if let Some(other) = others.iter().find(|other| other.origin != Origin::Schedule) {
-            return Err(busy(other));
-        }
+    if operation.origin != Origin::Schedule
+        && let Some(other) = others.iter().find(|other| other.origin != Origin::Schedule)
+    {
+        return Err(busy(other));
     }
     // The others need a volume that exists, and a recovery or a drain must not wait for other callers.
     if operation.origin == Origin::User && !operation.is_forced {
