@@ -44,7 +44,9 @@ where
                     continue;
                 };
                 // The stream's own connection may have a certificate that has been replaced since.
-                let answered = answer(identity.client(), order);
+                // An archive must not delay the reports on it.
+                let bulk = matches!(order.kind, Some(OrderKind::Volume(_))).then(|| identity.bulk_client().ok());
+                let answered = answer(bulk.flatten().unwrap_or_else(|| identity.client()), order);
                 tokio::spawn(async move {
                     answered.await;
                     drop(place);

@@ -203,7 +203,7 @@ impl Stream {
                     self.tidy_up().await;
                     if let Some(tasks) = self.tasks.waiting() {
                         self.save_whole().await;
-                        self.publish(tasks);
+                        self.publish(tasks).await;
                         continue;
                     }
                     updates.message().await
@@ -272,13 +272,18 @@ impl Stream {
         if !is_stored || is_long {
             self.save_whole().await;
         }
-        self.publish(tasks);
+        self.publish(tasks).await;
         Ok(())
     }
 
     /// A task may rely on a stopped container, which an agent that restarts from an older assignment would start.
-    fn publish(&mut self, tasks: Vec<VolumeTask>) {
-        let is_stored = !self.tasks.need_flush(&tasks) || self.store.as_mut().is_some_and(Store::make_durable);
+    async fn publish(&mut self, tasks: Vec<VolumeTask>) {
+        let mut is_stored = !self.tasks.need_flush(&tasks);
+        if let Some(mut store) = self.store.take_if(|_| !is_stored)
+            && let Ok(flushed) = tokio::task::spawn_blocking(move || (store.make_durable(), Some(store))).await
+        {
+            (is_stored, self.store) = flushed;
+        }
         self.tasks.publish(tasks, self.held().map(|held| held.desired.host.overlay_ip), is_stored);
     }
 

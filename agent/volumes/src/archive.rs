@@ -69,7 +69,7 @@ pub(crate) async fn import(job: &Job, copy: &str, volume: &str, input: mpsc::Rec
     ensure!(listing.has_entries, "the archive is empty");
     ensure!(listing.has_end_marker, "the archive is truncated: it has no end marker");
     let record = Record { lacks_root: !listing.has_root, time_ms: remuda_sys::clock::now_ms(), ..Record::default() };
-    store.complete(job, copy, record).await
+    store.complete(job, copy, Some(&directory), record).await
 }
 
 async fn extract(job: &Job, directory: &Directory, mut input: mpsc::Receiver<Input>) -> Result<Listing> {

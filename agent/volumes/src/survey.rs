@@ -96,7 +96,9 @@ async fn measure_volumes(job: &Job, schedule: &mut BTreeMap<(String, String), (I
         if due > began {
             continue;
         }
-        let path = job.host.storage.volume(&volume.0).await.ok().flatten().and_then(|found| found.path);
+        // A host path can be the whole host, or a network share that hangs.
+        let found = job.host.storage.volume(&volume.0).await.ok().flatten();
+        let path = found.filter(|found| found.is_plain).and_then(|found| found.path);
         if let Some(path) = path
             && let Ok(size_bytes) = measure(job, path).await
         {

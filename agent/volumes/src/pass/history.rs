@@ -68,6 +68,11 @@ impl History {
         Some(baseline)
     }
 
+    /// The pass after this one then compares checksums.
+    pub fn remove_baseline(&self, id: PassId) {
+        self.tables().baselines.retain(|baseline| baseline.id != id);
+    }
+
     pub fn last_pass(&self, copy: &str, volume: &str) -> Option<PassId> {
         self.tables().received.get(&(copy.to_owned(), volume.to_owned())).copied()
     }

@@ -39,6 +39,9 @@ const PERSISTENT: [&str; 7] = [
     "Read-only",
 ];
 
+/// Errors that a change of the source causes.
+const CHANGED: [&str; 3] = ["No such file", "Not a directory", "No data available"];
+
 /// One run of rsync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Step {
@@ -143,9 +146,29 @@ pub(crate) fn check(exit: &Exit, is_live: bool) -> Result<()> {
     }
 }
 
+/// Whether a run may have skipped a file that only a list or a checksum would choose again. One that has vanished or
+/// shrunk has a new change time.
+pub(crate) fn may_have_skipped(exit: &Exit, step: Step) -> bool {
+    let is_explained = |line: &str| CHANGED.iter().any(|text| line.contains(text));
+    exit.code != 0
+        && step != Step::Tree
+        && !exit.stderr.lines().filter(|line| line.starts_with("rsync: ")).all(is_explained)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_listed_file_that_fails_without_having_changed_is_not_forgotten() {
+        let skipped = |stderr: &str, step| may_have_skipped(&Exit { code: 23, stderr: stderr.into() }, step);
+        let unread = "rsync: [sender] send_files failed to open \"/source/a\": Too many open files (24)";
+        assert!(skipped(unread, Step::Listed) && !skipped(unread, Step::Tree));
+        assert!(!skipped(
+            "rsync: [sender] link_stat \"/source/a\" failed: No such file or directory (2)",
+            Step::Listed
+        ));
+    }
 
     #[test]
     fn only_a_live_pass_may_lose_files_and_never_to_a_full_disk() {

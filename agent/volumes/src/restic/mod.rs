@@ -180,7 +180,7 @@ pub(crate) async fn restore(
     let directories = store.begin_new(job, copy, &names).await?;
     let restic = restic.with_cache().await?;
     // One run for each volume, so that a link in one cannot lead into another.
-    for ((name, _), directory) in volumes.iter().zip(directories) {
+    for ((name, _), directory) in volumes.iter().zip(directories.clone()) {
         let path = format!("{SNAPSHOT_ROOT}/{name}");
         let call = Call::new(["restore", &found.id, "--verify", "--target", RESTORE_ROOT, "--include", &path]);
         let call =
@@ -191,5 +191,6 @@ pub(crate) async fn restore(
             job.blocking(move |stop| holes::punch_all(&directory, stop)).await?;
         }
     }
-    store.complete(job, copy, Record { time_ms: remuda_sys::clock::now_ms(), ..Record::default() }).await
+    let record = Record { time_ms: remuda_sys::clock::now_ms(), ..Record::default() };
+    store.complete(job, copy, directories.first(), record).await
 }

@@ -71,7 +71,8 @@ pub(crate) async fn take(
     };
     source::ensure_none_started(&before, &staging.containers(paused).await?)?;
     job.host.edit_report(|report| report.sizes_bytes.extend(sizes_bytes.clone()));
-    staging.store.complete(job, copy, Record::at(time_ms, sizes_bytes)).await?;
+    let opened = staging.pairs.first().map(|pair| &pair.copy);
+    staging.store.complete(job, copy, opened, Record::at(time_ms, sizes_bytes)).await?;
     Ok(pause_ms)
 }
 
@@ -144,7 +145,11 @@ impl<'a> Staging<'a> {
             (false, _) => &[],
         };
         for (step, list) in plan.steps {
-            rsync::check(&rsync::local(step, list, &pair.source, &pair.copy, options).run(job).await?, is_live)?;
+            let exit = rsync::local(step, list, &pair.source, &pair.copy, options).run(job).await?;
+            rsync::check(&exit, is_live)?;
+            if rsync::may_have_skipped(&exit, step) {
+                history.remove_baseline(plan.summary.id);
+            }
         }
         history.set_last_pass(self.id, &pair.name, plan.summary.id);
         job.edit(|state| state.done_bytes += plan.summary.transfer_bytes);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -147,6 +147,15 @@ impl Store {
         Ok(names(&self.copy_path(copy)?)?.into_iter().filter(|name| check_volume_name(name).is_ok()).collect())
     }
 
+    /// Whether the copy still has all of its data. An installation that ended before its first rename has taken none.
+    pub(super) fn is_untouched(&self, copy: &str, record: &Record) -> bool {
+        let is_staged = |(volume, incoming): (&String, &Incoming)| {
+            let found = self.volume_path(copy, volume).ok().and_then(|path| path.symlink_metadata().ok());
+            found.is_some_and(|found| found.ino() == incoming.inode)
+        };
+        !record.is_installed && record.installing.iter().all(is_staged)
+    }
+
     pub(super) fn begin_staging(&self, copy: &str) -> Result<()> {
         match self.read(copy)? {
             Some(record) if record.is_old => bail!("copy {copy} was the data of a volume, and cannot be changed"),
@@ -182,7 +191,7 @@ impl Store {
     /// Returns the time of a complete copy, and opens these volumes of it.
     pub fn open_complete(&self, copy: &str, volumes: Vec<String>) -> Result<(u64, Vec<(String, Directory)>)> {
         let record = self.read(copy)?.with_context(|| format!("this host has no copy {copy}"))?;
-        ensure!(record.installing.is_empty(), "copy {copy} has been installed");
+        ensure!(self.is_untouched(copy, &record), "copy {copy} has been installed");
         ensure!(record.is_complete || record.is_old, "copy {copy} is not complete");
         let open = |volume: String| {
             let path = self.volume_path(copy, &volume)?;
@@ -213,7 +222,7 @@ impl Store {
             copies.push(HostCopy {
                 id: id.to_owned(),
                 is_old: record.is_old,
-                is_complete: record.is_complete && record.installing.is_empty(),
+                is_complete: record.is_complete && self.is_untouched(id, &record),
                 volumes: self.volumes(id)?.into_iter().map(with_size).collect(),
                 stack: record.stack,
                 path: self.copy_path(id)?.to_string_lossy().into_owned(),

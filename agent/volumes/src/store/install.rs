@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use remuda_api::volume::task::VolumeRef;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags, renameat_with, statx};
 
 use super::files::{Incoming, if_present, sync_parent};
 use super::{Record, Store, check_copy_id, check_volume_name};
@@ -37,12 +37,11 @@ pub(crate) async fn run(job: &Job, order: Order) -> Result<()> {
     // Until the record has been read, an earlier agent may have changed something.
     let found = retry(job, || read(job, &order.copy)).await;
     let (store, mut record) = found.with_context(|| format!("this host has no copy {}", order.copy))?;
-    if record.installing.is_empty() {
-        record = begin(job, &store, &order, record).await?;
-    }
     let is_same =
         |volume: &VolumeRef| record.installing.get(&volume.name).is_some_and(|new| new.volume_id == volume.id);
-    ensure!(order.volumes.iter().all(is_same), "copy {} has been installed into other volumes", order.copy);
+    if !order.volumes.iter().all(is_same) {
+        record = begin(job, &store, &order, record).await?;
+    }
     if !record.is_installed {
         // A cancellation does not interrupt an attempt.
         let attempt = || {
@@ -87,6 +86,8 @@ async fn begin(job: &Job, store: &Store, order: &Arc<Order>, mut record: Record)
     let (store, order) = (store.clone(), order.clone());
     job.in_docker(move || {
         let Order { copy, old, volumes, .. } = &*order;
+        ensure!(store.is_untouched(copy, &record), "copy {copy} has been installed into other volumes");
+        record.installing.clear();
         ensure!(store.read(old)?.is_none_or(|record| record.is_old), "copy {old} exists, and is not an old copy");
         for VolumeRef { name, id } in volumes {
             let path = store.volume_path(copy, name)?;
@@ -95,8 +96,11 @@ async fn begin(job: &Job, store: &Store, order: &Arc<Order>, mut record: Record)
             ensure!(!store.volume_path(old, name)?.exists(), "the old copy {old} already has a volume {name}");
             if let Some(data) = existing.get(name) {
                 let current = data.symlink_metadata().with_context(|| format!("inspect {}", data.display()))?;
-                let can_move = current.is_dir() && current.dev() == new.dev();
-                ensure!(can_move, "{} is a link or a mount point, so its data cannot be replaced", data.display());
+                ensure!(
+                    current.is_dir() && current.dev() == new.dev() && can_exchange(data, &path)?,
+                    "{} is a link, a mount point or immutable, so its data cannot be replaced",
+                    data.display()
+                );
                 if record.lacks_root {
                     std::os::unix::fs::chown(&path, Some(current.uid()), Some(current.gid()))?;
                     fs::set_permissions(&path, current.permissions())?;
@@ -109,6 +113,14 @@ async fn begin(job: &Job, store: &Store, order: &Arc<Order>, mut record: Record)
         Ok(record)
     })
     .await
+}
+
+/// A bind mount has the device number of its source, but no rename crosses it.
+fn can_exchange(data: &Path, staged: &Path) -> Result<bool> {
+    let inspect = |path: &Path| statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID);
+    let (data, staged) = (inspect(data)?, inspect(staged)?);
+    let is_fixed = data.stx_attributes.intersects(StatxAttributes::IMMUTABLE | StatxAttributes::APPEND);
+    Ok(data.stx_mnt_id == staged.stx_mnt_id && !is_fixed)
 }
 
 /// The data directory and the stack of a volume that can be replaced. None if the volume does not exist.
@@ -174,6 +186,26 @@ fn switch(store: &Store, order: &Order, name: &str, incoming: &Incoming, data: &
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_stays_complete_until_an_installation_has_taken_data() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::beside(dir.path(), 1);
+        store.create_directory().unwrap();
+        store.begin_staging("standby").unwrap();
+        let inode = store.create_volume("standby", "db").unwrap().identity().unwrap().1;
+        let installing = [("db".to_owned(), Incoming { inode, ..Incoming::default() })].into();
+        store.write("standby", &Record { is_complete: true, installing, ..Record::default() }).unwrap();
+        assert!(store.list().unwrap()[0].is_complete && store.open_complete("standby", vec!["db".into()]).is_ok());
+        fs::rename(store.volume_path("standby", "db").unwrap(), dir.path().join("_data")).unwrap();
+        assert!(!store.list().unwrap()[0].is_complete);
+    }
+
+    #[test]
+    fn directories_on_two_mounts_cannot_be_exchanged() {
+        assert!(can_exchange("/usr/bin".as_ref(), "/usr/lib".as_ref()).unwrap());
+        assert!(!can_exchange("/proc".as_ref(), "/usr/lib".as_ref()).unwrap());
+    }
 
     #[test]
     fn a_switch_continues_after_each_of_its_steps_and_keeps_the_replaced_data() {

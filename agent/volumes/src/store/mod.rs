@@ -57,11 +57,12 @@ impl Store {
         self.begin(job, copy, volumes).await
     }
 
-    /// Flushes a copy to disk, and then stores its record.
-    pub async fn complete(&self, job: &Job, copy: &str, record: Record) -> Result<()> {
-        let (store, copy) = (self.clone(), copy.to_owned());
+    /// Flushes a copy to disk, and then stores its record. `opened` is one of its directories from before the writes,
+    /// because a later descriptor misses the errors that another flush has seen.
+    pub async fn complete(&self, job: &Job, copy: &str, opened: Option<&Directory>, record: Record) -> Result<()> {
+        let (store, copy, opened) = (self.clone(), copy.to_owned(), opened.context("the copy has no volume")?.clone());
         job.in_docker(move || {
-            Directory::open(&store.copy_path(&copy)?)?.flush()?;
+            opened.flush()?;
             store.write(&copy, &Record { is_complete: true, ..record })
         })
         .await

@@ -107,10 +107,11 @@ async fn pass(job: &Job, link: &mut Link, target: &Target) -> Result<()> {
         job.edit(|state| state.partial_copy = (!error.is::<Broken>()).then(|| target.copy.clone()));
     })?;
     match (time_ms, volumes.first().map(|volume| volume.directory.clone())) {
-        (Some(time_ms), _) => {
+        (Some(time_ms), directory) => {
             let sizes =
                 volumes.iter().zip(&summaries).map(|(volume, summary)| (volume.name.clone(), summary.size_bytes));
-            store.complete(job, &target.copy, Record { sent_by: task, ..Record::at(time_ms, sizes.collect()) }).await?;
+            let record = Record { sent_by: task, ..Record::at(time_ms, sizes.collect()) };
+            store.complete(job, &target.copy, directory.as_ref(), record).await?;
         }
         (None, directory) => job.blocking(move |_| directory.iter().try_for_each(Directory::flush)).await?,
     }

@@ -47,7 +47,9 @@ pub(crate) async fn run(job: &Job, source: &Source, route: &Route) -> Result<()>
             Ok(mut link) => {
                 job.set_progress(0, 0);
                 let Err(error) = pass(job, &mut link, source, &opened, route).await else { return Ok(()) };
-                heard = link.heard().unwrap_or(heard);
+                // Nothing reads the link while a pass is planned, which can take longer than the limit.
+                let earliest = Instant::now().checked_sub(OUTAGE_LIMIT / 2).unwrap_or(heard);
+                heard = link.heard().map_or(heard, |last| last.max(earliest));
                 breaks = if job.edit(|state| state.done_bytes) < PROGRESS_BYTES { breaks + 1 } else { 0 };
                 error
             }
@@ -107,6 +109,9 @@ async fn pass(job: &Job, link: &mut Link, source: &Source, opened: &Opened, rout
             remote.stderr.clone_from(&local.stderr);
             let checked = rsync::check(&local, is_live).and_then(|()| rsync::check(&remote, is_live));
             checked.with_context(|| format!("send volume {name}"))?;
+            if rsync::may_have_skipped(&local, step) {
+                job.host.history.remove_baseline(plan.summary.id);
+            }
         }
     }
     opened.verify(job).await?;
