@@ -108,8 +108,10 @@ pub fn package_tests() -> Result<()> {
     [debian::HOST, debian::APPLICATIONS].iter().try_for_each(|tree| tree.cached().map(drop))
 }
 
-/// The Debian trees that the images of WordPress, MariaDB, PostgreSQL and etcd are made from.
+/// The Debian trees that the images of WordPress, MariaDB, PostgreSQL and etcd are made from, and what their backups need.
 pub fn application_tests() -> Result<()> {
+    apt::install(&[Package::new("xfsprogs", "mkfs.xfs", "volume tests: a file system with reflinks")])?;
+    conda::S3_SERVER.install()?;
     debian_trees()?;
     [debian::WORDPRESS, debian::MARIADB, debian::POSTGRES, debian::ETCD]
         .iter()

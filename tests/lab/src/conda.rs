@@ -22,6 +22,14 @@ pub const PEERS: Prefix = Prefix {
     needed_for: "comparisons with Traefik and Docker Compose",
 };
 
+/// The target of the volume backup that `--full` restores in a new fleet.
+pub const S3_SERVER: Prefix = Prefix {
+    dir: "/var/cache/remuda/s3",
+    packages: &["minio-server"],
+    programs: &["minio"],
+    needed_for: "backups to S3",
+};
+
 impl Prefix {
     /// `PATH`, followed by the directory that [`Prefix::install`] fills.
     pub fn path(&self) -> OsString {

@@ -3,5 +3,5 @@
 mod database;
 mod etcd;
 mod ingress_wordpress;
-mod support;
-mod wordpress;
+pub mod support;
+pub mod wordpress;

@@ -17,6 +17,7 @@ mod secrets;
 mod semantics;
 mod swarm_app;
 mod trouble;
+mod volume_data;
 
 use remuda_lab::{residue, wait_for};
 use remuda_tests::stack::Fleet;

@@ -83,7 +83,7 @@ fn curl(fleet: &Fleet, args: &[&str]) -> Result<String> {
 }
 
 /// Submits WordPress's installation form.
-fn install(fleet: &Fleet, site: &str) -> Result<()> {
+pub fn install(fleet: &Fleet, site: &str) -> Result<()> {
     wait_for_text(fleet, &format!("{site}/wp-admin/install.php"), "Installation")?;
     let title = format!("weblog_title={TITLE}");
 
@@ -95,7 +95,7 @@ fn install(fleet: &Fleet, site: &str) -> Result<()> {
     Ok(())
 }
 
-fn wait_for_text(fleet: &Fleet, url: &str, expected: &str) -> Result<()> {
+pub fn wait_for_text(fleet: &Fleet, url: &str, expected: &str) -> Result<()> {
     wait_for(&format!("{url} shows {expected:?}"), LIMIT, || {
         let page = curl(fleet, &[url])?;
         ensure!(page.contains(expected), "the page starts with {:?}", page.chars().take(500).collect::<String>());
