@@ -25,6 +25,7 @@ mod scale;
 mod schedule;
 mod updates;
 mod vip;
+mod volumes;
 mod xdp_pass;
 
 use anyhow::{Result, bail};
@@ -34,7 +35,7 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 22] = [
+const ALL: [(&str, Bench); 23] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
     ("wire", overlay::wire::run),
@@ -56,6 +57,7 @@ const ALL: [(&str, Bench); 22] = [
     ("disruption", faults::disruption),
     ("faults", faults::run),
     ("docker", docker::run),
+    ("volumes", volumes::run),
     ("kubernetes", kubernetes::run),
 ];
 /// Names the optimised binary of another release, which `http` and `scale` then measure in the same run.
@@ -67,7 +69,7 @@ const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// Benchmarks to run: lb, overlay, wire, mss, encryption, policy, requests, egress, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, kubernetes (default: all)
+    /// Benchmarks to run: lb, overlay, wire, mss, encryption, policy, requests, egress, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, volumes, kubernetes (default: all)
     names: Vec<String>,
     /// Use the existing binaries of this profile. The dev profile is enough for benchmarks that measure only the kernel
     /// programs, with an external load generator: lb, overlay, wire, mss, requests and published
