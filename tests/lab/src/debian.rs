@@ -22,7 +22,19 @@ pub struct Tree<'a> {
 pub const HOST: Tree = Tree {
     variant: "minbase",
     architecture: crate::image::ARCHITECTURE,
-    packages: &["systemd-sysv", "dbus", "iproute2", "nftables", "iptables", "procps", "curl", "docker.io", "rpm"],
+    packages: &[
+        "systemd-sysv",
+        "dbus",
+        "iproute2",
+        "nftables",
+        "iptables",
+        "procps",
+        "curl",
+        "docker.io",
+        "rpm",
+        "rsync",
+        "restic",
+    ],
 };
 
 /// The contents of the nginx and Redis images that the manual's commands run.

@@ -1,4 +1,4 @@
-//! Runs the commands of the production guide, and then those of the volume guide on the resulting fleet.
+//! Runs the commands of the production guide, and then those of the volume guides on the resulting fleet.
 
 use crate::manual::follow_on;
 use crate::site::Site;
@@ -48,27 +48,27 @@ fn go_to_production(site: &Site) {
     assert!(transcript.contains("/v1/hosts/h3/metrics"), "Prometheus has no target for h3: {transcript}");
 }
 
-fn move_a_volume(site: &Site) {
-    let page = guide("data/volumes.md");
-    let (deployment, adoption) = page.split_once("\n## Adopt a volume\n").expect("the section on adoption");
+fn back_up_and_move_a_volume(site: &Site) {
     let h1 = &site.hosts[0];
-    // The guide moves the data from h1, so it has to start there.
+    // Only h1 has the backup guide's directory, so the data has to start there.
     h1.sh("remuda host pause h2; remuda host pause h3").unwrap();
-    follow_on(site, deployment, "");
+    follow_on(site, &guide("data/volumes.md"), "");
     h1.sh("remuda host activate h2; remuda host activate h3").unwrap();
     h1.eventually("remuda exec shop/db -- redis-cli set greeting hello | grep OK").unwrap();
 
-    follow_on(site, adoption, "");
+    follow_on(site, &guide("data/back-up-volumes.md"), "");
+    h1.sh("grep -r hello restored/volumes/shop_data").unwrap();
+    follow_on(site, &guide("data/move-volumes.md"), "");
     h1.eventually("remuda exec shop/db -- redis-cli get greeting | grep hello").unwrap();
-    assert_eq!(site.list("ps shop --host h2").unwrap().len(), 1);
+    assert_eq!(site.list("ps shop --host h3").unwrap().len(), 1);
 }
 
-/// One test follows both guides, because starting the fleet takes much of its time.
+/// One test follows all these guides, because starting the fleet takes much of its time.
 #[test]
 fn the_production_guide_secures_a_fleet_and_the_volume_guide_moves_data_on_it() {
     let site = Site::fleet(3).unwrap();
     site.wait_ready(3).unwrap();
     install_programs(&site);
     go_to_production(&site);
-    move_a_volume(&site);
+    back_up_and_move_a_volume(&site);
 }
