@@ -174,9 +174,15 @@ fn holder<'a>(state: &'a State, service: &Service, container: &Container) -> Opt
     let holds = |operation: &&Operation| {
         let is_starting = operation.step == OperationStep::Starting && container.crashes.is_none();
         let is_mounted = operation.all_names().any(|name| Some(name) == volume.as_ref());
-        (is_mounted && (operation.is_holding || is_starting)) || container.pending_reason.contains(&operation.id)
+        let is_cause = is_mounted && (operation.is_holding || is_starting);
+        (is_cause || container.pending_reason.contains(&operation.id)) && !is_stuck(state, operation)
     };
     state.running_operations().all.iter().map(|operation| &**operation).find(holds)
+}
+
+/// Whether a step that cannot be rolled back has lost its host or passed its deadline, so that it may never end.
+fn is_stuck(state: &State, operation: &Operation) -> bool {
+    operation.is_irrevocable() && (state.is_down(operation.to) || operation.limit_ms.is_none())
 }
 
 /// The reason and the next step for a service that an operation has interrupted.

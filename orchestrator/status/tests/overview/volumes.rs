@@ -123,6 +123,22 @@ fn a_service_that_an_operation_holds_is_a_warning_that_names_the_operation() {
 }
 
 #[test]
+fn an_exchange_past_its_deadline_is_an_outage() {
+    for (limit_ms, expected) in [(Some(1), "service-starting"), (None, "service-down")] {
+        let mut state = protected();
+        for container in state.containers.values_mut().map(Arc::make_mut) {
+            (container.node_id, container.status, container.verdict) = (0, None, Default::default());
+            container.pending_reason = "waiting for its volume".into();
+        }
+        add_operation(&mut state, OperationKind::Restore, |one| {
+            (one.is_holding, one.volumes[0].is_exchanged, one.limit_ms) = (true, true, limit_ms);
+            one.step = remuda_api::volume::operation::OperationStep::Switching;
+        });
+        assert_eq!(kinds(&problems(&state)), [expected]);
+    }
+}
+
+#[test]
 fn a_dead_host_and_its_services_name_the_best_recovery() {
     let mut state = protected();
     state.live.get_mut(&1).unwrap().state = HostState::Dead;
