@@ -147,7 +147,7 @@ pub(crate) fn check(exit: &Exit, is_live: bool) -> Result<()> {
 }
 
 /// Whether a run may have skipped a file that only a list or a checksum would choose again. One that has vanished or
-/// shrunk has a new change time.
+/// shrunk has a new change time, unless it was only its directory that was renamed.
 pub(crate) fn may_have_skipped(exit: &Exit, step: Step) -> bool {
     let is_explained = |line: &str| CHANGED.iter().any(|text| line.contains(text));
     exit.code != 0
