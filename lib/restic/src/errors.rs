@@ -1,10 +1,5 @@
 //! Finds the cause of a failure in restic's error output. Its exit codes do not distinguish them before version 0.17.
 
-use remuda_api::volume::target::Repository;
-
-/// A shorter value would match ordinary words.
-const SECRET_MIN_BYTES: usize = 6;
-
 /// Each is displayed as a problem of the repository, with the next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
@@ -54,13 +49,4 @@ pub fn cause(stderr: &str) -> Option<(Cause, &str)> {
         let line = stderr.lines().find(|line| signs.iter().any(|sign| line.to_lowercase().contains(sign)))?;
         Some((*cause, line.trim()))
     })
-}
-
-/// Hides the secrets of a repository. A storage server may repeat a credential in its error.
-pub fn without_secrets(text: String, repository: &Repository) -> String {
-    let credentials = repository.variables.iter().filter(|(name, _)| *name != "AWS_DEFAULT_REGION");
-    let secrets = credentials.map(|(_, value)| value).chain([&repository.password]).chain(&repository.ssh_key);
-    secrets
-        .filter(|secret| secret.len() >= SECRET_MIN_BYTES)
-        .fold(text, |text, secret| text.replace(secret, "[hidden]"))
 }

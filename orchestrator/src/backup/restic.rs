@@ -24,6 +24,16 @@ const RUN_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// By time, so that a server which keeps restarting does not displace the backups from before.
 const RETENTION: [&str; 4] = ["--keep-last=3", "--keep-hourly=24", "--keep-daily=7", "--keep-weekly=4"];
 
+/// The context of an error after which the upload must not be repeated.
+#[derive(Debug)]
+pub(super) struct NotPruned;
+
+impl std::fmt::Display for NotPruned {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the backup is stored, but older ones were not removed")
+    }
+}
+
 /// A file that is never on a disk. Processes of the server's user can open it by its path.
 pub(super) struct MemoryFile(pub File);
 
@@ -59,7 +69,7 @@ pub(super) async fn upload(target: &Repository, password: String, tag: &str, bac
     restic.run_locked(&["backup", "--stdin", "--stdin-filename", FILE_NAME, &tag], Some(backup)).await?;
     // One group, because the leader changes.
     let forget = [["forget", "--prune", "--group-by=", &tag], RETENTION].concat();
-    restic.run_locked(&forget, None).await.context("the backup is stored, but older ones were not removed")
+    restic.run_locked(&forget, None).await.context(NotPruned)
 }
 
 struct Restic {
@@ -125,7 +135,7 @@ impl Restic {
             return Ok(());
         }
         let output = String::from_utf8_lossy(&tokio::fs::read(stderr.path()).await?).into_owned();
-        let output = errors::without_secrets(output, &self.repository);
+        let output = self.repository.hide_secrets(output);
         tracing::warn!(repository = self.repository.location, "restic failed: {:?}", output.trim());
         // Every reader sees this error, but only an administrator may see the location, which restic's messages have.
         Err(match errors::cause(&output) {

@@ -13,7 +13,7 @@ use remuda_status::overview::Upload;
 use tokio::time::Instant;
 
 use super::capture::{self, Images};
-use super::restic::{self, MemoryFile};
+use super::restic::{self, MemoryFile, NotPruned};
 use super::snapshots::{self, RETRY_DELAY, Schedule};
 use crate::clock::now_ms;
 use crate::environments::Environments;
@@ -53,8 +53,9 @@ pub(crate) async fn run(environments: Arc<Environments>, schedule: Schedule) {
                 last => last.map_or(0, |last| last.failures),
             };
             let result = upload(&environments, &fleet, &target, schedule).await;
-            let (delay, next_failures) = match result {
+            let (delay, next_failures) = match &result {
                 Ok(()) => (schedule.interval, 0),
+                Err(error) if error.is::<NotPruned>() => (schedule.interval, failures.saturating_add(1)),
                 Err(_) => {
                     ((FIRST_RETRY_DELAY * (1u32 << failures.min(16))).min(RETRY_DELAY), failures.saturating_add(1))
                 }
@@ -99,6 +100,7 @@ async fn upload(
 
 /// One event stands for a series of failures.
 async fn record(environments: &Environments, key: (u32, String), result: Result<()>, is_first: bool) {
+    let is_stored = result.as_ref().err().is_none_or(|error| error.is::<NotPruned>());
     let (target, error) = (key.1.clone(), result.err().map(|error| format!("{error:#}")));
     if let Some(error) = &error {
         environments.backups.snapshot_failures.fetch_add(1, Ordering::Relaxed);
@@ -109,6 +111,6 @@ async fn record(environments: &Environments, key: (u32, String), result: Result<
         }
     }
     let mut uploads = environments.backups.uploads();
-    let last_ms = if error.is_none() { Some(now_ms()) } else { uploads.get(&key).and_then(|last| last.last_ms) };
+    let last_ms = if is_stored { Some(now_ms()) } else { uploads.get(&key).and_then(|last| last.last_ms) };
     uploads.insert(key, Upload { target, last_ms, error });
 }

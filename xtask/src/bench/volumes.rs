@@ -194,9 +194,7 @@ impl Site {
     /// Returns the downtime. The empty volume is created and reported beforehand.
     fn stop_tar_and_start(&self, from: &str, to: &str) -> Result<Duration> {
         self.lab.engine(to)?.docker(&["volume", "create", VOLUME])?;
-        wait_for("the new volume is reported", LIMIT, || {
-            Ok((self.volume()?["also_found_on"][0] == to).then_some(()))
-        })?;
+        wait_for("the new volume is reported", LIMIT, || Ok((self.volume()?["also_found_on"][0] == to).then_some(())))?;
         let (source, target, address) = (self.path(from)?, self.path(to)?, &self.lab.host(to)?.underlay_ip);
         let mut receiver = netns::command(&self.lab.netns(to)?, "sh")?;
         let script = "nc.openbsd -d -l 7000 | tar -x --numeric-owner && sync";

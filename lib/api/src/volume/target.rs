@@ -13,6 +13,8 @@ pub const VARIABLES: &[&str] =
 pub const SNAPSHOT_ROOT: &str = "/volumes";
 /// The server's backups go to a second repository with this path below the target's.
 pub const SERVER_REPOSITORY: &str = "server";
+/// A shorter secret is not hidden in errors, because it would match ordinary words.
+pub const HIDDEN_MIN_BYTES: usize = 6;
 
 /// Followed by a name, these are the tags of a snapshot.
 pub mod tag {
@@ -40,6 +42,16 @@ pub struct Repository {
     pub ssh_key: Option<String>,
     /// SFTP: the server's lines of a `known_hosts` file.
     pub known_hosts: Option<String>,
+}
+
+impl Repository {
+    /// Hides the secrets in a text. A storage server may repeat a credential in its error.
+    pub fn hide_secrets(&self, text: String) -> String {
+        let credentials = self.variables.iter().filter(|(name, _)| *name != "AWS_DEFAULT_REGION");
+        let secrets = credentials.map(|(_, value)| value).chain([&self.password]).chain(&self.ssh_key);
+        let secrets = secrets.filter(|secret| secret.len() >= HIDDEN_MIN_BYTES);
+        secrets.fold(text, |text, secret| text.replace(secret, "[hidden]"))
+    }
 }
 
 impl fmt::Debug for Repository {

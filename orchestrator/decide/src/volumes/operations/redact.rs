@@ -1,30 +1,18 @@
 //! Removes the credentials and the location of a backup target from a host's errors, which any role can read.
 
 use remuda_api::volume::report::{TaskStatus, VolumeReport};
-use remuda_api::volume::target::Repository;
+use remuda_api::volume::target::HIDDEN_MIN_BYTES;
 
 use super::reports::REPORT_MAX_BYTES;
 use super::{targets, tasks};
 use crate::state::{BackupTarget, State};
 use crate::table::Cipher;
 
-/// A shorter value would match ordinary words.
-const SECRET_MIN_BYTES: usize = 6;
-
-/// A storage server may repeat a credential in its error.
-pub fn without_secrets(text: String, repository: &Repository) -> String {
-    let credentials = repository.variables.iter().filter(|(name, _)| *name != "AWS_DEFAULT_REGION");
-    let secrets = credentials.map(|(_, value)| value).chain([&repository.password]).chain(&repository.ssh_key);
-    secrets
-        .filter(|secret| secret.len() >= SECRET_MIN_BYTES)
-        .fold(text, |text, secret| text.replace(secret, "[hidden]"))
-}
-
 /// Names the target instead of its location.
 pub fn without_location(text: &str, target: &BackupTarget) -> String {
     let BackupTarget { name, location, .. } = target;
     let text = text.replace(&format!("repository {location}"), &format!("target {name}"));
-    if location.len() >= SECRET_MIN_BYTES { text.replace(location, &format!("[{name}]")) } else { text }
+    if location.len() >= HIDDEN_MIN_BYTES { text.replace(location, &format!("[{name}]")) } else { text }
 }
 
 /// The JSON of a host's report with its tasks' errors redacted, or None if it needs no change or is unreadable.
@@ -40,7 +28,7 @@ pub fn report(state: &State, cipher: &dyn Cipher, node_id: u32, json: &str) -> O
             report.tasks.get_mut(&id)
         {
             let repository = targets::repository(target, cipher).unwrap_or_default();
-            *text = without_location(&without_secrets(std::mem::take(text), &repository), target);
+            *text = without_location(&repository.hide_secrets(std::mem::take(text)), target);
         }
     }
     serde_json::to_string(&report).ok()

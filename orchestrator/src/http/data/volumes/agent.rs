@@ -6,7 +6,6 @@ use http::StatusCode;
 use remuda_api::link::{FrameKind, OrderKind};
 use remuda_api::volume::task::Request;
 use remuda_decide::volumes::operations::Error;
-use remuda_restic::errors::without_secrets;
 
 use crate::fleet::Fleet;
 use crate::http::request::problem::Refusal;
@@ -72,7 +71,7 @@ pub(super) async fn ask(fleet: &Fleet, node_id: u32, request: &Request) -> Resul
     };
     let result = tokio::time::timeout(limit, collect).await;
     result.unwrap_or_else(|_| Err(format!("no result within {} s", limit.as_secs()))).map_err(|why| {
-        let why = repository.into_iter().fold(why, without_secrets);
+        let why = repository.into_iter().fold(why, |why, repository| repository.hide_secrets(why));
         format!("host {}: {why}", host_name(fleet, node_id))
     })
 }
