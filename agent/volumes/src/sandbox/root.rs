@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -30,6 +31,8 @@ const FILES: [(&str, &str); 3] = [
 ];
 /// restic assembles a few packs of 16 MiB at a time.
 const TMP_OPTIONS: &str = "mode=700,size=1g";
+/// Far longer than a busy host needs between a fork and the start of the program.
+const BUSY_LIMIT: Duration = Duration::from_secs(5);
 /// Flags of open_tree(2) and move_mount(2).
 const OPEN_TREE_CLONE: libc::c_int = 1;
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_int = 4;
@@ -122,7 +125,7 @@ impl Root {
             Err(_) => chroot(".")?,
         }
         chdir("/")?;
-        Ok(change(Path::new("/"), MsFlags::MS_REMOUNT | MsFlags::MS_BIND | READ_ONLY)?)
+        make_root_read_only().context("make the root read-only")
     }
 
     /// The mounts and links that come from the agent's own root.
@@ -157,6 +160,20 @@ fn below(path: &str) -> io::Result<&Path> {
 
 fn change(target: &Path, flags: MsFlags) -> nix::Result<()> {
     mount(None::<&str>, target, None::<&str>, flags, None::<&str>)
+}
+
+/// A process that another thread has just forked may still have one of the root's files open for writing. It closes
+/// that descriptor when it starts its program.
+fn make_root_read_only() -> nix::Result<()> {
+    let began = Instant::now();
+    loop {
+        match change(Path::new("/"), MsFlags::MS_REMOUNT | MsFlags::MS_BIND | READ_ONLY) {
+            Err(nix::errno::Errno::EBUSY) if began.elapsed() < BUSY_LIMIT => {
+                std::thread::sleep(Duration::from_millis(1))
+            }
+            result => return result,
+        }
+    }
 }
 
 fn mount_memory(target: &str, options: &str) -> nix::Result<()> {
