@@ -30,7 +30,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 const MOVE_DOWN: &str = "downtime: remuda volume move";
 const TAR_DOWN: &str = "downtime: stop, tar and start";
-const MOVE_SPEED: &str = "first copy: remuda volume move";
+const MOVE_SPEED: &str = "all live passes: remuda volume move";
 const RSYNC_SPEED: &str = "first copy: plain rsync";
 
 pub fn run() -> Result<()> {
@@ -57,7 +57,7 @@ pub fn run() -> Result<()> {
         report.sample(TAR_DOWN, "s", site.stop_tar_and_start(to, from)?.as_secs_f64());
     }
     report.ratio("downtime: remuda / stop, tar and start", MOVE_DOWN, TAR_DOWN);
-    report.ratio("speed of the first copy: remuda / plain rsync", MOVE_SPEED, RSYNC_SPEED);
+    report.ratio("speed: all live passes of remuda / first copy of plain rsync", MOVE_SPEED, RSYNC_SPEED);
     (0..FILES)
         .try_for_each(|number| fs::remove_file(site.path(from)?.join(number.to_string())).context("removing a file"))?;
     small_files(&site, &mut report)?;
@@ -86,6 +86,10 @@ fn small_files(site: &Site, report: &mut Report) -> Result<()> {
         }
         written = count;
         shell("sync")?;
+        for host in [from, to] {
+            // This resets the peak resident size; see proc(5).
+            fs::write(format!("/proc/{}/clear_refs", site.lab.pid(host)?), "5")?;
+        }
         let begin = Instant::now();
         let (down, _) = downtime(&site.lab, &[], || site.move_to(to))?;
         report.sample(&format!("{name} files: time of a move"), "s", begin.elapsed().as_secs_f64());
