@@ -104,7 +104,7 @@ async fn record(environments: &Environments, key: (u32, String), result: Result<
     let (target, error) = (key.1.clone(), result.err().map(|error| format!("{error:#}")));
     if let Some(error) = &error {
         environments.backups.snapshot_failures.fetch_add(1, Ordering::Relaxed);
-        let message = format!("cannot upload a snapshot to target {target}: {error}");
+        let message = format!("the upload of a snapshot to target {target} had an error: {error}");
         tracing::error!("{message}");
         if is_first {
             snapshots::record_failure(environments, message).await;

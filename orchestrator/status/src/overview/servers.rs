@@ -132,8 +132,8 @@ pub(super) fn check_backups(backups: &Backups, now_ms: u64, findings: &mut Findi
     let mut parts = vec![backup.unwrap_or_else(|| "no backup downloaded".into()), snapshot];
     for Upload { target, last_ms, error } in &backups.uploads {
         if let Some(error) = error {
-            let message = format!("the server cannot upload its snapshot to target {target}: {error}");
-            let fix = "remove the cause on the leader, which retries within five minutes".into();
+            let message = format!("the upload of the server's snapshot to target {target} had an error: {error}");
+            let fix = "remove the cause on the leader, which retries by the time of the next snapshot".into();
             findings.add(ProblemKind::SnapshotFailed, Warning, "", &message, fix).part(target);
         }
         parts.push(match last_ms {
