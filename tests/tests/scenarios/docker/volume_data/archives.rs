@@ -21,7 +21,9 @@ pub fn export_and_import(site: &Site, sample: &str) -> Result<()> {
 
     site.shell("touch /data/newer")?;
     let whole = fs::read(&archive)?;
-    for damaged in [&whole[..0], &whole[..1536], &whole[..whole.len() / 2], b"not an archive"] {
+    // Most of a small archive is padding.
+    let middle = whole.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
+    for damaged in [&whole[..0], &whole[..1536], &whole[..middle], b"not an archive"] {
         fs::write(&cut, damaged)?;
         let error = site.rejected(&["volume", "import", VOLUME, &cut, "--yes"])?;
         assert!(error.contains("archive"), "{error}");

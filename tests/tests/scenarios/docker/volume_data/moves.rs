@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use remuda_lab::fault::Frozen;
 use remuda_lab::wait_for;
 use remuda_tests::stack::text;
 use serde_json::json;
@@ -131,26 +130,25 @@ fn interrupted(site: &mut Site, step: &str, fault: Fault) -> Result<()> {
     let start = ["volume", "move", VOLUME, to, "--limit", "1MB", "--detach"];
     // The hosts may still be recovering from the previous fault.
     let id = text(&wait_for("the move starts", LIMIT, || site.json(&start).map(Some))?, "id").to_owned();
-    // Switching needs Docker, and would otherwise be too short to hit.
-    let mut docker = None;
-    if step == "switching" {
-        reach(site, &id, "last-pass")?;
-        docker = Some(Frozen::begin(site.fleet.lab.engine(to)?.pid().context("no dockerd")?)?);
-    }
+    // Switching would be too short to hit, but it retries while a file keeps Docker from creating the volume.
+    let obstacle = site.fleet.lab.dir().join(to).join("docker/data/volumes").join(VOLUME);
+    let obstacle = (step == "switching").then_some(obstacle);
+    obstacle.iter().try_for_each(|file| std::fs::File::create_new(file).map(drop))?;
+    let resume = || obstacle.iter().try_for_each(std::fs::remove_file);
     reach(site, &id, step)?;
     let lab = &mut site.fleet.lab;
     match fault {
         Fault::KillSource | Fault::KillDestination | Fault::KillLeader => {
             let who = [from, to, &leader][fault as usize];
             lab.kill(who)?;
-            drop(docker);
+            resume()?;
             lab.start(who)?;
         }
         Fault::Partition | Fault::CutSource => {
             let is_partition = matches!(fault, Fault::Partition);
             let filter = is_partition.then(|| lab.part(from, to)).transpose()?;
             let cut = (!is_partition).then(|| lab.cut_off(&[from])).transpose()?;
-            drop(docker);
+            resume()?;
             // It may also wait for the link.
             let _ = site.wait_ended(&id, CUT_FOR);
             drop((filter, cut));
