@@ -61,9 +61,23 @@ fn end_processes(name: &str, underlay: &Underlay) -> Result<()> {
         if pids.is_empty() {
             return Ok(());
         }
-        process::kill_all(&pids);
+        let (contained, others): (Vec<u32>, Vec<u32>) = pids.iter().partition(|pid| is_contained(**pid));
+        process::kill_all(&others);
+        thaw_containers(name);
+        process::kill_all(&contained);
     }
     bail!("processes of lab {name} do not end: {:?}", processes(name, underlay))
+}
+
+fn is_contained(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|cgroups| cgroups.contains(&format!("/{CGROUP}/")))
+}
+
+/// An agent may have paused a container for a copy, and a process that cgroup v1 has frozen cannot be killed.
+fn thaw_containers(name: &str) {
+    for container in engine_cgroups(name).iter().flat_map(|cgroup| children(cgroup)) {
+        let _ = fs::write(container.join("freezer.state"), "THAWED");
+    }
 }
 
 /// Processes in the lab's namespaces, marked by it, working on its files, or below one that is.
