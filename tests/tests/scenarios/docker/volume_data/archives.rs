@@ -11,7 +11,9 @@ use super::site::{Site, VOLUME, describe_sample};
 pub fn export_and_import(site: &Site, sample: &str) -> Result<()> {
     let (dir, host) = (site.fleet.lab.dir(), site.hosts()?.0);
     let (archive, cut) = (dir.join("data.tar").display().to_string(), dir.join("cut.tar").display().to_string());
-    let (exported, incarnation) = (site.wait_for_writes()?, site.incarnation()?);
+    // An earlier restore may have taken back some of these rows.
+    let earlier = site.acknowledged()?;
+    let (exported, incarnation) = (&site.wait_for_writes()? - &earlier, site.incarnation()?);
     site.remuda(&["volume", "export", VOLUME, &archive])?;
     fs::create_dir(dir.join("unpacked"))?;
     let tar =
