@@ -84,9 +84,10 @@ pub async fn show(
 pub async fn drain_plan(
     Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
-    query: Query,
+    uri: http::Uri,
 ) -> Result<Json<DrainPlan>, Refusal> {
-    let query = query.only(&["move_volumes", "leave_other_data"])?;
+    // Clients may send any other parameters, because this route has always ignored them.
+    let query = Query::lenient(&uri);
     let options = MoveVolumes { leave_other_data: query.flag("leave_other_data")?, ..MoveVolumes::default() };
     let moves = query.flag("move_volumes")?.then_some(options);
     if options.leave_other_data && moves.is_none() {

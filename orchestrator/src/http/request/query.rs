@@ -36,6 +36,12 @@ impl Query {
         pairs.map(|pairs| Query { path: String::new(), pairs }).ok_or_else(fault)
     }
 
+    /// The query of a request, without the pairs that are not percent-encoded UTF-8.
+    pub fn lenient(uri: &http::Uri) -> Query {
+        let parts = uri.query().unwrap_or("").split('&').filter_map(|part| Query::parse(part).ok());
+        Query { path: uri.path().to_owned(), pairs: parts.flat_map(|part| part.pairs).collect() }
+    }
+
     /// Refuses keys other than these, all at once.
     pub fn only(self, known: &[&str]) -> Result<Query, Refusal> {
         let strange =

@@ -40,7 +40,9 @@ async fn a_move_can_be_cancelled_and_leaves_an_old_copy_that_a_user_deletes() {
 async fn a_drain_plans_and_moves_volumes_only_on_request() {
     let site = Site::start().await;
     site.deploy("shop", json!({}), json!({})).await;
-    assert_eq!(site.api.get::<DrainPlan>("/v1/hosts/h1/drain-plan").await.volumes, []);
+    for ignored in ["", "?_=123&other", "?a=%ff&b=%"] {
+        assert_eq!(site.api.get::<DrainPlan>(&format!("/v1/hosts/h1/drain-plan{ignored}")).await.volumes, []);
+    }
     let plan: DrainPlan = site.api.get("/v1/hosts/h1/drain-plan?move_volumes=true").await;
     let (volumes, size_bytes) = (vec!["shop_data".into()], Some(disk::SIZE_BYTES));
     assert_eq!(plan.volumes, [PlannedMove { volumes, size_bytes, to: Some("h2".into()), reason: None }]);
