@@ -39,8 +39,8 @@ pub(crate) async fn run(job: &Job, work: Work, address: Option<Ipv4Addr>) -> Res
         Work::Restore { copy, repository, snapshot, volumes } => {
             restic::restore(job, &repository, &snapshot, &copy, &volumes).await?;
         }
-        Work::Install { copy, volumes, stack, old } => {
-            install::run(job, install::Order { copy, volumes, stack, old }).await?;
+        Work::Install { copy, volumes, stack, other_stacks, old } => {
+            install::run(job, install::Order { copy, volumes, stack, other_stacks, old }).await?;
         }
         Work::Retire { volume, old } => retire::run(job, &volume, &old).await?,
         Work::Discard { copy } => store::discard(job, &copy).await?,

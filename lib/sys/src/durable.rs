@@ -12,6 +12,11 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     file.write_all(bytes)?;
     file.sync_all()?;
     std::fs::rename(&beside, path)?;
+    sync_parent(path)
+}
+
+/// Makes the creation, rename or removal of `path` durable.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
     let folder = path.parent().ok_or_else(|| io::Error::other("a file has a folder"))?;
     File::open(folder)?.sync_all()
 }

@@ -180,7 +180,6 @@ pub fn visible_copies(caller: &Caller, state: &State, name: &str) -> Vec<Found> 
 /// The rights to read or delete these visible copies of a volume.
 pub fn require_copies(caller: &Caller, state: &State, name: &str, chosen: &[Found]) -> Result<(), Denied> {
     chosen.iter().try_for_each(|found| require_manager(caller, &found.stack, "using a copy of a volume"))?;
-    // An old copy names one stack, but has all volumes of its operation, which can belong to several.
     require(caller, state, name, Need::Exec)
 }
 

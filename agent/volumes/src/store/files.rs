@@ -1,7 +1,7 @@
 //! The paths and records of the store. Everything here must run in Docker's mount namespace.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use remuda_api::volume::STORE_VOLUME;
 use remuda_api::volume::report::HostCopy;
 use remuda_api::volume::task::is_copy_id;
 use remuda_sys::clock::now_ms;
+use remuda_sys::durable::{self, sync_parent};
 use serde::{Deserialize, Serialize};
 
 use crate::tree::Directory;
@@ -31,7 +32,9 @@ pub(crate) struct Store {
 pub(crate) struct Record {
     pub is_old: bool,
     pub is_complete: bool,
+    /// See [`HostCopy`].
     pub stack: String,
+    pub other_stacks: BTreeMap<String, String>,
     pub time_ms: u64,
     pub sizes_bytes: BTreeMap<String, u64>,
     /// The ID of the task on another host that completed it.
@@ -72,11 +75,6 @@ pub(super) fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
     }
-}
-
-/// Makes the creation, rename or removal of `path` durable.
-pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 fn create_private(path: &Path) -> Result<()> {
@@ -132,10 +130,9 @@ impl Store {
         Ok(record.or_else(|| path.exists().then(|| Record { is_old: true, ..Record::default() })))
     }
 
-    pub(super) fn write(&self, copy: &str, record: &Record) -> Result<()> {
+    pub fn write(&self, copy: &str, record: &Record) -> Result<()> {
         let path = self.copy_path(copy)?.with_extension("json");
-        remuda_sys::durable::write(&path, &serde_json::to_vec(record)?, 0o600)
-            .with_context(|| format!("write {}", path.display()))
+        durable::write(&path, &serde_json::to_vec(record)?, 0o600).with_context(|| format!("write {}", path.display()))
     }
 
     pub(super) fn remove_record(&self, copy: &str) -> Result<()> {
@@ -166,15 +163,15 @@ impl Store {
         create_private(&self.copy_path(copy)?)
     }
 
-    /// Creates an old copy, unless it exists.
-    pub(super) fn begin_old(&self, copy: &str, stack: &str) -> Result<()> {
-        match self.read(copy)? {
-            Some(record) => ensure!(record.is_old, "copy {copy} exists, and is not an old copy"),
-            None => {
-                let (stack, time_ms) = (stack.to_owned(), now_ms());
-                self.write(copy, &Record { is_old: true, is_complete: true, stack, time_ms, ..Record::default() })?;
-            }
+    /// Creates an old copy, unless it exists, and records the stack of a volume that is about to go there.
+    pub(super) fn begin_old(&self, copy: &str, volume: &str, stack: &str) -> Result<()> {
+        let new = Record { is_old: true, is_complete: true, stack: stack.into(), ..Record::at(now_ms(), [].into()) };
+        let mut record = self.read(copy)?.unwrap_or(new);
+        ensure!(record.is_old, "copy {copy} exists, and is not an old copy");
+        if record.stack != stack {
+            record.other_stacks.insert(volume.to_owned(), stack.to_owned());
         }
+        self.write(copy, &record)?;
         create_private(&self.copy_path(copy)?)
     }
 
@@ -225,6 +222,7 @@ impl Store {
                 is_complete: record.is_complete && self.is_untouched(id, &record),
                 volumes: self.volumes(id)?.into_iter().map(with_size).collect(),
                 stack: record.stack,
+                other_stacks: record.other_stacks,
                 path: self.copy_path(id)?.to_string_lossy().into_owned(),
                 time_ms: record.time_ms,
             });

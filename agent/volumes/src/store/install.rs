@@ -13,19 +13,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use remuda_api::volume::task::VolumeRef;
+use remuda_sys::durable::sync_parent;
 use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags, renameat_with, statx};
 
-use super::files::{Incoming, if_present, sync_parent};
+use super::files::{Incoming, if_present};
 use super::{Record, Store, check_copy_id, check_volume_name};
 use crate::job::Job;
 use crate::source::stopped_users;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+#[derive(Default)]
 pub(crate) struct Order {
     pub copy: String,
     pub volumes: Vec<VolumeRef>,
     pub stack: String,
+    pub other_stacks: BTreeMap<String, String>,
     pub old: String,
 }
 
@@ -141,7 +144,8 @@ async fn data_of(job: &Job, name: &str, id: &str) -> Result<Option<(PathBuf, Str
 async fn finish(job: &Job, store: Store, order: Arc<Order>, record: Record) -> Result<()> {
     let mut targets = Vec::new();
     for (name, incoming) in &record.installing {
-        let created = job.host.storage.create_volume(name, &incoming.volume_id, &order.stack).await;
+        let stack = order.other_stacks.get(name).unwrap_or(&order.stack);
+        let created = job.host.storage.create_volume(name, &incoming.volume_id, stack).await;
         created.with_context(|| format!("create volume {name}"))?;
         targets.push(data_of(job, name, &incoming.volume_id).await?.context("the new volume has been removed")?);
     }
@@ -169,7 +173,7 @@ fn switch(store: &Store, order: &Order, name: &str, incoming: &Incoming, data: &
         let _ = fs::rename(&staged, data);
     }
     if has_new_data(&staged) {
-        store.begin_old(&order.old, stack)?;
+        store.begin_old(&order.old, name, stack)?;
         renameat_with(CWD, &staged, CWD, &old, RenameFlags::NOREPLACE)?;
         sync_parent(&old)?;
     }
@@ -222,13 +226,13 @@ mod tests {
             // A volume that was expected to be new has received data.
             let incoming = Incoming { inode: staged.metadata().unwrap().ino(), is_new: true, ..Incoming::default() };
             if steps_done > 0 {
-                store.begin_old("old", "shop").unwrap();
+                store.begin_old("old", "db", "shop").unwrap();
                 fs::rename(&staged, &old).unwrap();
             }
             if steps_done > 1 {
                 renameat_with(CWD, &old, CWD, &data, RenameFlags::EXCHANGE).unwrap();
             }
-            let order = Order { copy: "new".into(), volumes: Vec::new(), stack: String::new(), old: "old".into() };
+            let order = Order { copy: "new".into(), old: "old".into(), ..Order::default() };
             switch(&store, &order, "db", &incoming, &data, "shop").unwrap();
             assert_eq!([&data, &old].map(|path| fs::read_to_string(path.join("file")).unwrap()), ["new", "old"]);
             assert!(store.read("old").unwrap().unwrap().is_old);

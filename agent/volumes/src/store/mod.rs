@@ -84,7 +84,7 @@ impl Store {
         let trash = self.trash_path();
         if files::if_present(std::fs::rename(path, &trash))?.is_some() {
             job.edit(|state| state.trash.push(trash));
-            files::sync_parent(path)?;
+            remuda_sys::durable::sync_parent(path)?;
         }
         Ok(())
     }

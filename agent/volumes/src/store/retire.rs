@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use remuda_agent_model::action::Action;
 use remuda_api::volume::task::VolumeRef;
+use remuda_sys::durable::sync_parent;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::files::{if_present, sync_parent};
+use super::files::if_present;
 use super::{Store, check_copy_id, check_volume_name};
 use crate::job::Job;
 use crate::source::users;
@@ -56,7 +57,7 @@ async fn attempt(job: &Job, name: &str, data: &Path, stack: &str, old: &str, rem
     let store = Store::create(job).await?;
     let (volume, data, stack, old) = (name.to_owned(), data.to_owned(), stack.to_owned(), old.to_owned());
     let moved = job.in_docker(move || {
-        store.begin_old(&old, &stack)?;
+        store.begin_old(&old, &volume, &stack)?;
         let target = store.volume_path(&old, &volume)?;
         if target.exists() {
             // Docker may have created the directory again. It is removed only if it is empty.

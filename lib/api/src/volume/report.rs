@@ -55,8 +55,10 @@ pub struct HostCopy {
     pub is_complete: bool,
     /// Its volumes, each with its disk usage if that has been measured.
     pub volumes: BTreeMap<String, Option<u64>>,
-    /// For an old copy, the stack of the label of the Docker volume that it came from.
+    /// For an old copy, the stack in the label of the first Docker volume that it came from.
     pub stack: String,
+    /// By volume, the stacks that differ from `stack`.
+    pub other_stacks: BTreeMap<String, String>,
     /// The directory on the host that has one subdirectory for each volume.
     pub path: String,
     /// When it was completed or set aside, by the host's clock.

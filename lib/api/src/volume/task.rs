@@ -4,6 +4,7 @@
 //! a restarted agent runs the tasks of its assignment again. A task that leaves the assignment is cancelled. Tasks that
 //! use the same copy never run at the same time, so a cancelled one has ended before its successor starts.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -98,7 +99,15 @@ pub enum Work {
     /// Moves the data of a complete copy into volumes. A missing volume is created with the given ID. If one exists with
     /// that ID, its data is exchanged and goes to the old copy `old`. The task fails without a change if a volume has
     /// another ID or a running container mounts it. Once it has changed something, it retries instead of failing.
-    Install { copy: String, volumes: Vec<VolumeRef>, stack: String, old: String },
+    Install {
+        copy: String,
+        volumes: Vec<VolumeRef>,
+        stack: String,
+        /// By volume, the stacks that differ from `stack`.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        other_stacks: BTreeMap<String, String>,
+        old: String,
+    },
     /// Moves the data of a volume to the old copy `old`, and removes the Docker volume. It waits while a container
     /// mounts it. It is done at once if the host has no volume with this name and ID.
     Retire { volume: VolumeRef, old: String },

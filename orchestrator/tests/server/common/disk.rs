@@ -83,6 +83,7 @@ impl Disk {
             stack,
             path: "/c".into(),
             time_ms: 1,
+            ..HostCopy::default()
         });
     }
 }

@@ -64,7 +64,13 @@ pub fn snapshot(copy: &str, volumes: &[VolumeRef], pause: &[&str], max_pause_ms:
 }
 
 pub fn install(copy: &str, volume: VolumeRef, old: &str) -> Work {
-    Work::Install { copy: copy.into(), volumes: vec![volume], stack: "shop".into(), old: old.into() }
+    Work::Install {
+        copy: copy.into(),
+        volumes: vec![volume],
+        stack: "shop".into(),
+        other_stacks: [].into(),
+        old: old.into(),
+    }
 }
 
 #[track_caller]

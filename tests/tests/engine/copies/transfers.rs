@@ -152,3 +152,20 @@ async fn many_files_do_not_grow_the_agent() -> Result<()> {
     assert!(peaks_kib[1] < peaks_kib[0] + (8 << 10), "{peaks_kib:?}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_volume_of_an_old_copy_has_its_own_stack() -> Result<()> {
+    let rig = Rig::start(Options::default()).await?;
+    rig.run(snapshot("new", &[rig.create("aa", "touch a")?, rig.create("bb", "touch b")?], &[], 1_000)).await?;
+    rig.engine.docker(&["volume", "rm", "aa", "bb"])?;
+    let (volumes, other_stacks) = (vec![volume("aa", "2"), volume("bb", "3")], [("bb".into(), "blog".into())]);
+    let (copy, stack, old) = ("new".into(), "shop".into(), "unused".into());
+    rig.run(Work::Install { copy, volumes: volumes.clone(), stack, other_stacks: other_stacks.clone().into(), old })
+        .await?;
+    for volume in volumes {
+        rig.run(Work::Retire { volume, old: "old".into() }).await?;
+    }
+    let old = rig.copies().remove(0);
+    assert_eq!((old.volumes.len(), old.stack.as_str(), old.other_stacks), (2, "shop", other_stacks.into()));
+    Ok(())
+}

@@ -34,7 +34,7 @@ pub fn of(state: &State, name: &str) -> Vec<Found> {
         let time = rfc3339(recorded.map_or(copy.time_ms, |standby| standby.time_ms));
         let (host, path) = (hosts::name(state, node_id), format!("{}/{name}", copy.path));
         let view = VolumeCopy { id: copy.id.clone(), kind, host, path, time, size_bytes: copy.volumes[name] };
-        Found { node_id, stack: copy.stack.clone(), copy: view }
+        Found { node_id, stack: copy.other_stacks.get(name).unwrap_or(&copy.stack).clone(), copy: view }
     };
     let mut all = Vec::new();
     for node_id in state.volume_reports.keys().filter(|id| state.nodes.contains_key(id)) {

@@ -78,6 +78,8 @@ pub fn parse(json: &str) -> Option<VolumeReport> {
     report.copies.iter_mut().for_each(|copies| copies.retain(|copy| is_copy_id(&copy.id)));
     for copy in report.copies.iter_mut().flatten() {
         keep_valid_names(&mut copy.volumes);
+        keep_valid_names(&mut copy.other_stacks);
+        copy.other_stacks.values_mut().for_each(|stack| *stack = clean(stack));
         (copy.stack, copy.path, copy.time_ms) = (clean(&copy.stack), clean(&copy.path), copy.time_ms.min(TIME_MAX_MS));
     }
     keep_valid_names(&mut report.sizes_bytes);

@@ -140,7 +140,10 @@ fn work(state: &State, operation: &Operation) -> Option<Work> {
         }
         (_, Step::Switching) => {
             let new = operation.volumes.iter().map(|one| VolumeRef { name: one.name.clone(), id: one.new_id.clone() });
-            Work::Install { copy, volumes: new.collect(), stack: operation.stack.clone(), old: old_copy(&operation.id) }
+            let others = operation.volumes.iter().filter(|one| one.stack != operation.stack);
+            let other_stacks = others.map(|one| (one.name.clone(), one.stack.clone())).collect();
+            let (stack, old) = (operation.stack.clone(), old_copy(&operation.id));
+            Work::Install { copy, volumes: new.collect(), stack, other_stacks, old }
         }
         _ => return None,
     })
