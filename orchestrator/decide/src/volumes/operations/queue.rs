@@ -7,8 +7,27 @@ use crate::state::{Operation, Origin, State};
 
 /// Scheduled backups that one host makes at a time. Each has a staging copy and a restic process.
 const BACKUPS_PER_HOST: usize = 2;
-/// The same for standby updates, and for requested operations. Each group has its own limit, so none starves another.
+/// The same for each other class.
 const OTHERS_PER_HOST: usize = 4;
+
+/// Each class of operations has its own limit, so that none starves another.
+#[derive(PartialEq)]
+enum Class {
+    ScheduledBackup,
+    Standby,
+    /// An import or an export, which lasts for as long as its client likes.
+    Archive,
+    Other,
+}
+
+fn class(operation: &Operation) -> Class {
+    match operation.kind {
+        OperationKind::Backup if operation.origin == Origin::Schedule => Class::ScheduledBackup,
+        OperationKind::Standby => Class::Standby,
+        OperationKind::Import | OperationKind::Export => Class::Archive,
+        _ => Class::Other,
+    }
+}
 
 /// What a queued operation has to wait for.
 pub(super) fn obstacle(state: &State, operation: &Operation) -> Option<String> {
@@ -23,8 +42,7 @@ pub(super) fn obstacle(state: &State, operation: &Operation) -> Option<String> {
     if let Some(name) = operation.all_names().find(is_in_the_way) {
         return Some(format!("waiting for {} to set aside its earlier data of volume {name}", operation.to_host));
     }
-    let class = |one: &Operation| (one.origin == Origin::Schedule).then_some(one.kind);
-    let limit = if class(operation) == Some(OperationKind::Backup) { BACKUPS_PER_HOST } else { OTHERS_PER_HOST };
+    let limit = if class(operation) == Class::ScheduledBackup { BACKUPS_PER_HOST } else { OTHERS_PER_HOST };
     let is_working = |other: &Operation| {
         !matches!(other.step, OperationStep::Queued | OperationStep::Pruning | OperationStep::Starting)
     };

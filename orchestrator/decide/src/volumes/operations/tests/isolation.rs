@@ -3,7 +3,7 @@
 use remuda_api::volume::operation::{VolumeExport, VolumeImport};
 
 use super::*;
-use crate::volumes::operations::{plan, redact, reports};
+use crate::volumes::operations::{copies, plan, redact, reports};
 
 /// Stack `t` mounts `s_data` beside its own volume `t_log`.
 fn share(fleet: &mut Fleet, log: VolumeSpec) {
@@ -77,4 +77,33 @@ fn a_standby_update_includes_the_volume_of_another_stack_only_if_that_has_the_se
     assert_rejected(plan::standby(&fleet.state, DATA, &spec), "another stack mounts volume s_data");
     share(&mut fleet, with_standby());
     assert_eq!(plan::standby(&fleet.state, DATA, &spec).unwrap().volumes.len(), 3);
+}
+
+#[test]
+fn idle_imports_delay_other_archives_but_no_backup_and_no_move() {
+    let mut fleet = Fleet::new();
+    let on_h1 = VolumeImport { host: Some("h1".into()) };
+    let imports =
+        [0, 1, 2, 3, 4].map(|n| fleet.start(request::plan_import(&fleet.state, &format!("v{n}"), &on_h1, None)));
+    assert_eq!(fleet.operation(&imports[4]).message, "waiting for other operations on h1");
+    for start in [Fleet::start_backup, Fleet::start_move] {
+        let id = start(&mut fleet);
+        fleet.run();
+        fleet.assert_ended(&id, OperationState::Succeeded, "");
+    }
+    assert_eq!(fleet.operation(&imports[0]).step, OperationStep::Receiving);
+}
+
+#[test]
+fn each_volume_of_a_group_keeps_its_stack_on_the_new_host_and_in_the_old_copy() {
+    let mut fleet = Fleet::new();
+    share(&mut fleet, VolumeSpec::default());
+    let id = fleet.start_move();
+    fleet.run_until(&id, OperationStep::Switching);
+    let Work::Install { stack, other_stacks, .. } = fleet.tasks().remove(0).1.work else { panic!("no install task") };
+    assert_eq!((stack.as_str(), &other_stacks), ("s", &[("t_log".into(), "t".into())].into()));
+    fleet.run();
+    let old = &mut fleet.report(1).copies.as_mut().unwrap()[0];
+    (old.stack, old.other_stacks) = (stack, other_stacks);
+    assert_eq!([DATA, "t_log"].map(|name| copies::of(&fleet.state, name).remove(0).stack), ["s", "t"]);
 }
