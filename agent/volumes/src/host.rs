@@ -1,12 +1,12 @@
 //! The state that the tasks and requests of one host share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use remuda_agent_runtime::Runtimes;
 use remuda_agent_runtime::docker::Storage;
 use remuda_api::volume::report::VolumeReport;
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 
 use crate::locks::Locks;
 use crate::pass::history::History;
@@ -24,28 +24,40 @@ pub(crate) struct Host {
     pub copy_sizes_bytes: tokio::sync::Mutex<BTreeMap<(String, u64, String), u64>>,
     /// Distinguishes this agent's temporary directories from those that an earlier one left.
     pub run_id: u64,
+    /// Set when the pauses of earlier agents have been ended.
+    pub recovered: OnceCell<()>,
 }
 
 impl Host {
     pub fn new(storage: Storage, runtimes: Arc<Runtimes>) -> Host {
-        let (locks, history, listeners, report, copy_sizes_bytes) = Default::default();
-        Host { storage, runtimes, locks, history, listeners, report, copy_sizes_bytes, run_id: rand::random() }
+        let (locks, history, listeners, report, copy_sizes_bytes, recovered) = Default::default();
+        Host {
+            storage,
+            runtimes,
+            locks,
+            history,
+            listeners,
+            report,
+            copy_sizes_bytes,
+            run_id: rand::random(),
+            recovered,
+        }
     }
 
     /// Changes the report, which is sent if it differs.
     pub fn edit_report(&self, edit: impl FnOnce(&mut VolumeReport)) {
         self.report.send_if_modified(|report| {
             let before = report.clone();
-            edit(report.get_or_insert_with(|| VolumeReport {
-                has_rsync: remuda_sys::programs::find("rsync").is_some(),
-                has_restic: remuda_sys::programs::find("restic").is_some(),
-                ..VolumeReport::default()
-            }));
+            let report_now = report.get_or_insert_default();
+            if before.is_none() {
+                find_programs(report_now);
+            }
+            edit(report_now);
             *report != before
         });
     }
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn find_programs(report: &mut VolumeReport) {
+    [report.has_rsync, report.has_restic] = ["rsync", "restic"].map(|name| remuda_sys::programs::find(name).is_some());
 }

@@ -10,8 +10,8 @@ use anyhow::{Context, Result};
 use remuda_api::volume::report::TaskStatus;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
-use crate::host::{Host, lock};
-use crate::locks::{Access, Key};
+use crate::host::Host;
+use crate::locks::{Access, Key, lock};
 use crate::stop::Stop;
 use crate::tree::Directory;
 

@@ -7,17 +7,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use remuda_api::volume::report::HostCopy;
-use remuda_sys::programs;
 use tokio::sync::oneshot;
 
-use crate::host::Host;
+use crate::host::{Host, find_programs};
 use crate::job::Job;
 use crate::stop::Stop;
 use crate::store::{self, Store};
-use crate::{space, tree};
+use crate::{snapshot, space, tree};
 
 /// How soon a change is noticed that no task made.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// The time between two attempts to thaw the containers that an earlier agent froze.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
 /// How soon a new volume or copy is measured.
 const MEASURE_TICK: Duration = Duration::from_secs(2);
 /// A new volume fills quickly, so the time between its measurements starts short and doubles up to this.
@@ -38,10 +39,17 @@ pub(crate) async fn run(host: Arc<Host>) {
             tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     };
-    let measuring = async {
+    let cleaning = async {
+        while let Err(error) = snapshot::recover(&job).await {
+            tracing::warn!("{error:#}");
+            tokio::time::sleep(RECOVERY_INTERVAL).await;
+        }
+        refresh(&job).await;
         if let Err(error) = store::sweep(&job).await {
             tracing::warn!("delete leftover volume copies: {error:#}");
         }
+    };
+    let measuring = async {
         let mut schedule = BTreeMap::new();
         loop {
             measure_volumes(&job, &mut schedule).await;
@@ -49,7 +57,7 @@ pub(crate) async fn run(host: Arc<Host>) {
             tokio::time::sleep(MEASURE_TICK).await;
         }
     };
-    tokio::join!(refreshing, measuring);
+    tokio::join!(cleaning, refreshing, measuring);
 }
 
 /// Reads the store again. While Docker does not respond, the last listing stays in the report.
@@ -70,7 +78,7 @@ pub(crate) async fn refresh(job: &Job) {
             report.available_bytes = Some(available_bytes);
         }
         report.copies = Some(copies);
-        (report.has_rsync, report.has_restic) = (programs::find("rsync").is_some(), programs::find("restic").is_some());
+        find_programs(report);
     });
 }
 

@@ -43,7 +43,10 @@ pub(crate) async fn run(job: &Job, work: Work, address: Option<Ipv4Addr>) -> Res
             install::run(job, install::Order { copy, volumes, stack, other_stacks, old }).await?;
         }
         Work::Retire { volume, old } => retire::run(job, &volume, &old).await?,
-        Work::Discard { copy } => store::discard(job, &copy).await?,
+        Work::Discard { copy } => {
+            snapshot::recover(job).await?;
+            store::discard(job, &copy).await?;
+        }
     }
     Ok(outcome)
 }

@@ -1,7 +1,7 @@
 //! What is known about earlier passes. It is only in memory, because unflushed data does not survive a reboot either.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Instant, SystemTime};
 
 /// A source can have a pass in progress and a finished one for a move, a standby copy and a backup.
@@ -46,7 +46,7 @@ struct Tables {
 
 impl History {
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::locks::lock(&self.0)
     }
 
     pub fn add(&self, baseline: Baseline) {

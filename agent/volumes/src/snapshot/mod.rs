@@ -1,6 +1,7 @@
 //! Makes a point-in-time copy on this host: passes while the containers run, and a last one while they are frozen.
 
 mod pause;
+mod recovery;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,6 +11,7 @@ use remuda_agent_runtime::docker::ContainerInfo;
 use remuda_api::volume::task::{Source, VolumeRef};
 
 use self::pause::Pause;
+pub(crate) use self::recovery::recover;
 use crate::job::Job;
 use crate::pass::plan::{Contents, Method, Planner};
 use crate::pass::rsync;
@@ -62,6 +64,7 @@ pub(crate) async fn take(
     let (sizes_bytes, pause_ms) = if running.is_empty() {
         (staging.pass(&planner, false).await?, None)
     } else {
+        recovery::record(job, &staging.store, copy, &running).await?;
         let last_pass = async {
             time_ms = remuda_sys::clock::now_ms();
             staging.pass(&planner, false).await
@@ -78,6 +81,7 @@ pub(crate) async fn take(
 
 impl<'a> Staging<'a> {
     async fn open(job: &'a Job, id: &'a str, volumes: Vec<VolumeRef>) -> Result<Staging<'a>> {
+        recover(job).await?;
         let opened = source::open(job, &Source::Live(volumes)).await?;
         let store = Store::create(job).await?;
         let copies = store.begin(job, id, &opened.names()).await?;

@@ -5,7 +5,7 @@
 //! input, as happens when the agent dies.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Command, Stdio};
@@ -51,6 +51,13 @@ fn control(freezer: &Freezer) -> (PathBuf, [&'static str; 2]) {
     }
 }
 
+/// Returns whether the cgroup was frozen.
+pub(super) fn thaw(freezer: &Freezer) -> io::Result<bool> {
+    let (path, [_, thawed]) = control(freezer);
+    let was_frozen = fs::read_to_string(&path)?.trim() != thawed;
+    fs::write(path, thawed).map(|()| was_frozen)
+}
+
 impl Frozen {
     fn read(&self, path: &Path) -> Result<String> {
         fs::read_to_string(path).with_context(|| format!("container {} has stopped", self.name))
@@ -71,7 +78,7 @@ impl Frozen {
 
     /// Only the guard freezes, so that nothing can do it after the deadline.
     async fn freeze(&self) -> Result<()> {
-        let (path, [frozen, thawed]) = control(&self.freezer);
+        let (_, [frozen, _]) = control(&self.freezer);
         let mut patience = FREEZE_ATTEMPT;
         loop {
             if let Some(mut guard) = self.guard.as_ref() {
@@ -89,7 +96,7 @@ impl Frozen {
             }
             // A process may also be waiting for the disk.
             patience += FREEZE_ATTEMPT;
-            fs::write(&path, thawed)?;
+            thaw(&self.freezer)?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -150,8 +157,7 @@ impl Drop for Pause<'_> {
         let Some(started_ms) = self.started_ms else { return };
         for container in self.containers.iter().filter(|container| container.guard.is_some()) {
             // The guard does the same a moment later, unless it has been killed.
-            let (path, [_, thawed]) = control(&container.freezer);
-            let _ = fs::write(path, thawed);
+            let _ = thaw(&container.freezer);
         }
         let ended_ms = now_ms().min(started_ms + self.limit.as_millis() as u64);
         for container in &self.containers {

@@ -44,6 +44,8 @@ pub(crate) struct Record {
     /// Its volumes from the moment that their installation begins.
     pub installing: BTreeMap<String, Incoming>,
     pub is_installed: bool,
+    /// The containers that may be frozen for its last pass, each with the time of its start.
+    pub frozen: BTreeMap<String, String>,
 }
 
 /// A volume that is being installed.

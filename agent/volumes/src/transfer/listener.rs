@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -16,6 +16,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
 use super::tls;
+use crate::locks::lock;
 
 /// Containers can reach the port too, so one address cannot occupy all places.
 const HANDSHAKES_MAX: usize = 128;
@@ -55,10 +56,6 @@ impl Drop for Incoming {
         self.connections.close();
         lock(&self.listener.grants).retain(|_, (_, sender)| !sender.is_closed());
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Listeners {

@@ -1,10 +1,12 @@
 //! An engine with the volume tasks of an agent, and the files that the tests copy.
 
+use std::mem::ManuallyDrop;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use remuda_agent::runtime::Runtimes;
@@ -97,6 +99,28 @@ impl Rig {
         self.volumes =
             Volumes::spawn(&mut self.tasks, self.runtimes.clone(), self.assigned.subscribe()).context("no engine")?;
         Ok(())
+    }
+
+    /// Runs one task until `find` has a result, and then stops without any clean-up, as a killed agent does.
+    pub async fn crash<T: Send>(&mut self, work: &Work, find: impl Fn() -> Option<T> + Send) -> Result<T> {
+        self.tasks.shutdown().await;
+        let tasks = vec![VolumeTask::new("crash".into(), work)];
+        let (assigned, runtimes) = (Assigned { tasks, ..self.assigned.borrow().clone() }, self.runtimes.clone());
+        let agent = move || {
+            let runtime = ManuallyDrop::new(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
+            let (mut tasks, assigned) = (ManuallyDrop::new(JoinSet::new()), watch::Sender::new(assigned));
+            let found = async {
+                Volumes::spawn(&mut tasks, runtimes, assigned.subscribe()).context("no engine")?;
+                loop {
+                    match find() {
+                        Some(found) => return Ok(found),
+                        None => tokio::time::sleep(Duration::from_millis(1)).await,
+                    }
+                }
+            };
+            runtime.block_on(async { tokio::time::timeout(LIMIT, found).await? })
+        };
+        std::thread::scope(|scope| scope.spawn(agent).join()).expect("the agent does not panic")
     }
 
     /// Creates a volume with the ID `1`, and runs a script in it.
