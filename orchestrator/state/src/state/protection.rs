@@ -74,7 +74,11 @@ pub struct BackupRecord {
     pub next_ms: Option<u64>,
     /// Set while a scheduled backup is due: the time from which it is late.
     pub late_ms: Option<u64>,
+    /// The attempts in the target of the volume's `backup` setting.
     pub attempts: Attempts,
+    /// The target and the error of a requested backup that failed, until a backup to any target succeeds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_request: Option<(String, String)>,
 }
 
 /// The standby copy of a volume.

@@ -56,7 +56,7 @@ pub(super) fn check(
             let cause = findings.host_faults.get(&node_id).cloned();
             findings.add(kind, Warning, &path, &message, fix).caused_by(cause).id()
         });
-        if let Some((kind, message, fix)) = problem(state, record, &service, condition, now_ms) {
+        if let Some((kind, message, fix)) = problem(state, record, &service, condition, is_visible, now_ms) {
             let cause = crashing.or_else(|| host_fault(state, record, findings));
             let severity = if condition == Condition::Down { Critical } else { Warning };
             findings.add(kind, severity, &path, &message, fix).caused_by(cause);
@@ -162,6 +162,7 @@ fn problem(
     record: &state::Service,
     service: &Service,
     condition: Condition,
+    is_visible: &dyn Fn(&str) -> bool,
     now_ms: u64,
 ) -> Option<Problem> {
     let (kind, word) = match condition {
@@ -170,7 +171,7 @@ fn problem(
         Condition::Starting => (ProblemKind::ServiceStarting, "starting"),
         Condition::Healthy | Condition::Updating | Condition::Inactive => return None,
     };
-    if let Some((reason, fix)) = interruption(state, record).map(explain) {
+    if let Some((reason, fix)) = interruption(state, record).map(|operation| explain(operation, is_visible)) {
         let counts = format!("{} of {} containers healthy", service.healthy, service.desired);
         return Some((kind, if record.spec.has_containers() { format!("{counts}: {reason}") } else { reason }, fix));
     }

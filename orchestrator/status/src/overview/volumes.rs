@@ -1,11 +1,9 @@
 //! The problems of volumes, and the ways to recover a volume whose host is down.
 
-use std::collections::BTreeMap;
-
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::Warning;
 use remuda_api::units::counted;
-use remuda_api::volume::operation::{OperationKind, OperationState, OperationStep, StandbyStatus};
+use remuda_api::volume::operation::{OperationKind, OperationStep, StandbyStatus};
 use remuda_decide::state::{Container, Operation, Service, State, Volume};
 use remuda_decide::volumes::operations::{evacuate, view};
 use remuda_decide::{balancer, sidekicks, volumes};
@@ -18,13 +16,15 @@ const RECOVERIES_LISTED_MAX: usize = 3;
 
 /// A caller without volumes does not get this area.
 pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u64, findings: &mut Findings) {
-    let (failed, mut total, mut unprotected) = (failed_backups(state), 0, 0);
+    let (mut total, mut unprotected) = (0, 0);
+    let conceal = |error: &str| conceal(state, is_visible, error);
     for volume in state.volumes.values().filter(|volume| is_visible(&volume.stack)) {
         let Protection { backup_ms, standby, .. } = Protection::of(state, volume, now_ms);
         total += 1;
         unprotected += u64::from(backup_ms.is_none() && standby.is_none());
-        check_backup(state, volume, failed.get(volume.name.as_str()).copied(), now_ms, findings);
-        if let Some(standby) = view::standby(state, volume, now_ms) {
+        check_backup(state, volume, &conceal, now_ms, findings);
+        if let Some(mut standby) = view::standby(state, volume, now_ms) {
+            standby.error = standby.error.as_deref().map(conceal);
             check_standby(state, volume, &standby, now_ms, findings);
         }
     }
@@ -34,7 +34,7 @@ pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u6
         }
         let next = if is_final { "and run" } else { "and wait for the next attempt, or run" };
         let fix = format!("remove the cause {next} `remuda host drain {host} --move-volumes` again");
-        let message = format!("it could not be moved off the drained host {host}: {error}");
+        let message = format!("it could not be moved off the drained host {host}: {}", conceal(&error));
         findings.add(ProblemKind::VolumeMoveFailed, Warning, &volume, &message, fix);
     }
     if total > 0 {
@@ -47,29 +47,35 @@ pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u6
     }
 }
 
-/// By volume, the last backup if it failed. A volume's record has only the failures in the target of its `backup` setting.
-fn failed_backups(state: &State) -> BTreeMap<&str, &Operation> {
-    let mut failed = BTreeMap::new();
-    for operation in view::operations(state, None).into_iter().rev().filter(|one| one.kind == OperationKind::Backup) {
-        match operation.state {
-            OperationState::Failed if state.volume_targets.contains_key(&operation.target) => {
-                failed.insert(operation.volume(), operation);
-            }
-            OperationState::Succeeded => failed.retain(|name, _| operation.all_names().all(|own| own != name)),
-            _ => {}
+/// An error can come from an operation on the volumes of several stacks. This removes the names that the caller may not see.
+fn conceal(state: &State, is_visible: &dyn Fn(&str) -> bool, error: &str) -> String {
+    let mut parts = error.split("volume ");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let name = part.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).next().unwrap_or_default();
+        let find = |name| state.volumes.get(name);
+        match find(name).or_else(|| find(name.trim_end_matches('.'))).filter(|volume| !is_visible(&volume.stack)) {
+            Some(volume) => text.extend(["volume [hidden]", &part[volume.name.len()..]]),
+            None => text.extend(["volume ", part]),
         }
     }
-    failed
+    text
 }
 
-fn check_backup(state: &State, volume: &Volume, failed: Option<&Operation>, now_ms: u64, findings: &mut Findings) {
+fn check_backup(
+    state: &State,
+    volume: &Volume,
+    conceal: &dyn Fn(&str) -> String,
+    now_ms: u64,
+    findings: &mut Findings,
+) {
     let (name, backup) = (&volume.name, view::backup(state, volume, now_ms).unwrap_or_default());
-    let failed = failed.filter(|one| one.stack == volume.stack && one.started_ms > volume.backup.last_ms);
-    let error = backup.error.as_ref().map(|error| (&backup.target, error));
-    let (kind, message, fix) = match error.or(failed.map(|operation| (&operation.target, &operation.message))) {
+    let requested =
+        volume.backup.failed_request.clone().filter(|(target, _)| state.volume_targets.contains_key(target));
+    let (kind, message, fix) = match backup.error.map(|error| (backup.target, error)).or(requested) {
         Some((target, error)) => (
             ProblemKind::VolumeBackupFailed,
-            format!("its last backup to {target} failed: {error}"),
+            format!("its last backup to {target} failed: {}", conceal(&error)),
             format!("remove the cause, and run `remuda volume backup {name} --target {target}`"),
         ),
         None if backup.is_late => {
@@ -186,7 +192,7 @@ fn is_stuck(state: &State, operation: &Operation) -> bool {
 }
 
 /// The reason and the next step for a service that an operation has interrupted.
-pub(super) fn explain(operation: &Operation) -> (String, String) {
+pub(super) fn explain(operation: &Operation, is_visible: &dyn Fn(&str) -> bool) -> (String, String) {
     let kind = match operation.kind {
         OperationKind::Move => "a move",
         OperationKind::Backup => "a backup",
@@ -196,6 +202,9 @@ pub(super) fn explain(operation: &Operation) -> (String, String) {
         OperationKind::Standby => "a standby update",
         OperationKind::Failover => "a failover",
     };
+    if operation.volumes.iter().any(|volume| !is_visible(&volume.stack)) {
+        return (format!("interrupted by {kind} that includes another stack"), "it starts again by itself".into());
+    }
     let name = operation.volume();
     let fix = format!("it starts again by itself; follow it with `remuda volume wait {}`", operation.id);
     (format!("interrupted by {kind} of volume {name}"), fix)

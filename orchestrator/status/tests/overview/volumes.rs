@@ -6,7 +6,7 @@ use remuda_api::engine::Mount;
 use remuda_api::resource::status::{Severity, StatusProblem};
 use remuda_api::resource::{Availability, HostState};
 use remuda_api::spec::VolumeSpec;
-use remuda_api::volume::operation::{OperationKind, OperationState};
+use remuda_api::volume::operation::OperationKind;
 use remuda_decide::state::{
     Attempts, BackupTarget, Evacuation, Operation, OperationVolume, StandbyCopy, State, Volume,
 };
@@ -97,15 +97,38 @@ fn late_copies_and_failed_moves_are_shown_only_to_keys_of_their_stack() {
 }
 
 #[test]
-fn a_failed_manual_backup_is_a_problem_until_one_succeeds() {
+fn a_failed_manual_backup_is_a_problem_without_its_operation_while_its_target_exists() {
     let mut state = protected();
-    add_operation(&mut state, OperationKind::Backup, |one| {
-        (one.state, one.message) = (OperationState::Failed, "a disk is full".into());
-    });
-    add_operation(&mut state, OperationKind::Backup, |one| one.state = OperationState::Cancelled);
+    volume(&mut state).backup.failed_request = Some(("nas".into(), "a disk is full".into()));
     assert_eq!(problems(&state)[0].message, "its last backup to nas failed: a disk is full");
-    add_operation(&mut state, OperationKind::Backup, |one| one.state = OperationState::Succeeded);
+    state.volume_targets.clear();
     assert_eq!(problems(&state), []);
+}
+
+#[test]
+fn a_limited_key_sees_no_volume_of_another_stack_in_errors_or_interruptions() {
+    let (mut state, name, stack) = (protected(), "other_secret".to_owned(), "other".to_owned());
+    let other = Volume { name: name.clone(), stack: stack.clone(), ..Volume::default() };
+    state.volumes.insert(name.clone(), Arc::new(other));
+    let error = format!("copy volume {NAME} and volume {name}: no space");
+    volume(&mut state).backup.failed_request = Some(("nas".into(), error.clone()));
+    volume(&mut state).standby.attempts.error = error.clone();
+    let attempts = [(NAME.to_owned(), Attempts { failures: 3, error, retry_ms: 0 })].into();
+    let node = Arc::make_mut(state.nodes.get_mut(&1).unwrap());
+    (node.availability, node.evacuation) = (Availability::Drain, Some(Evacuation { attempts, ..Default::default() }));
+    for container in state.containers.values_mut().map(Arc::make_mut) {
+        (container.node_id, container.status, container.verdict) = (0, None, Default::default());
+        container.pending_reason = "waiting for its volume".into();
+    }
+    add_operation(&mut state, OperationKind::Move, |one| {
+        one.is_holding = true;
+        one.volumes.insert(0, OperationVolume { name, stack, ..OperationVolume::default() });
+    });
+    assert_eq!(problems(&state).iter().filter(|one| one.message.contains("other_secret")).count(), 4);
+    let seen = overview::status(&state, &Scope::Stacks(["stack0".to_owned()].into()), NOW_MS);
+    assert!(seen.problems.len() == 4 && !format!("{seen:?}").contains("other_secret"), "{seen:#?}");
+    let expected = "copy volume stack0_data and volume [hidden]: no space";
+    assert_eq!(seen.problems.iter().filter(|one| one.message.ends_with(expected)).count(), 3);
 }
 
 #[test]

@@ -81,8 +81,8 @@ fn planned(volume: &Volume, spec: Option<&BackupSpec>, now_ms: u64) -> Option<Ba
     let scheduled = spec.filter(|_| has_data(volume)).and_then(|spec| Some((spec, spec.schedule.as_ref()?)));
     let Some((spec, schedule)) = scheduled else {
         let is_stale = !record.planned_for.is_empty() || (spec.is_none() && record.attempts != Attempts::default());
-        let BackupRecord { target, last_ms, snapshot, .. } = Some(record).filter(|_| is_stale)?.clone();
-        return Some(BackupRecord { target, last_ms, snapshot, ..BackupRecord::default() });
+        let BackupRecord { target, last_ms, snapshot, failed_request, .. } = Some(record).filter(|_| is_stale)?.clone();
+        return Some(BackupRecord { target, last_ms, snapshot, failed_request, ..BackupRecord::default() });
     };
     let key = format!("{schedule} {} {}", spec.time_zone, spec.target);
     let due_ms = record.next_ms.filter(|next_ms| record.planned_for == key && *next_ms <= now_ms);
@@ -196,11 +196,13 @@ fn unchanged(state: &State, operation: &Operation) -> Vec<String> {
 /// Records an uploaded snapshot with the volumes whose `backup` setting does not name another target.
 pub(super) fn note_backup(state: &mut State, operation: &Operation) {
     for name in operation.names() {
-        if settings::backup(state, &name).is_some_and(|spec| spec.target != operation.target) {
-            continue;
-        }
+        let has_other_target = settings::backup(state, &name).is_some_and(|spec| spec.target != operation.target);
         identity::edit(state, &name, |volume| {
             let record = &mut volume.backup;
+            record.failed_request = None;
+            if has_other_target {
+                return;
+            }
             if record.last_ms <= operation.point_ms {
                 (record.target, record.snapshot) = (operation.target.clone(), operation.snapshot.clone());
                 record.last_ms = operation.point_ms;
@@ -216,6 +218,10 @@ pub(super) fn note_backup(state: &mut State, operation: &Operation) {
 /// Records the end of a backup or a standby update.
 pub(super) fn note_result(state: &mut State, operation: &Operation, now_ms: u64) {
     let (kind, first) = (operation.kind, operation.volume().to_owned());
+    if (kind, operation.origin, operation.state) == (OperationKind::Backup, Origin::User, OperationState::Failed) {
+        let failure = (operation.target.clone(), operation.message.clone());
+        identity::edit(state, &first, |volume| volume.backup.failed_request = Some(failure));
+    }
     let names = match kind {
         OperationKind::Standby => unchanged(state, operation),
         OperationKind::Backup

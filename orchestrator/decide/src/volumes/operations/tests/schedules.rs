@@ -130,3 +130,16 @@ fn a_stack_configures_a_volume_without_an_owner_only_if_it_mounts_it() {
         assert_eq!(fleet.run(), tasks);
     }
 }
+
+#[test]
+fn the_failure_of_a_requested_backup_outlasts_the_history_and_ends_with_a_success() {
+    let mut fleet = Fleet::new();
+    fleet.start_backup();
+    fleet.fail_task();
+    fleet.state.volume_operations.clear();
+    fleet.wait(600_000);
+    assert_eq!(fleet.state.volumes[DATA].backup.failed_request, Some(("t".into(), "h1: disk full".into())));
+    fleet.start_backup();
+    fleet.run();
+    assert_eq!(fleet.state.volumes[DATA].backup.failed_request, None);
+}
