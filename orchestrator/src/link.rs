@@ -26,7 +26,6 @@ use remuda_decide::health;
 use remuda_decide::hosts::underlay;
 use remuda_decide::join::{self, JoinError};
 use remuda_decide::state::State;
-use remuda_decide::volumes::operations::redact;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -122,9 +121,8 @@ impl AgentLink for Link {
             fleet.liveness.reported(node_id, &report);
             let state = fleet.state();
             fleet.connections.report(&state, node_id, &report.connections, fleet.now_ms());
-            let redacted = report.volumes.as_ref().and_then(|json| redact::report(&state, &fleet.vault, node_id, json));
-            report.volumes = redacted.or(report.volumes.take());
-            if fleet.memory.report(&state, node_id, &report, fleet.now_ms()) {
+            let has_news = fleet.memory.report_volumes(&state, &fleet.vault, node_id, &report);
+            if fleet.memory.report(&state, node_id, &report, fleet.now_ms()) || has_news {
                 fleet.wake.notify_one();
             }
             fleet.stats.report(&state, node_id, report.stats.take().as_ref(), fleet.now_ms());

@@ -26,22 +26,31 @@ use crate::servers::health;
 
 /// The status with all problems, or with those of `stacks`. It reads the whole state, so it must not run in an async task.
 pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<BTreeSet<String>>) -> FleetStatus {
-    let (state, now_ms) = (fleet.observed_state(), fleet.now_ms());
-    let table = fleet.memory.routes.table(&state);
-    let ingress = View::new(&state, &table, &fleet.vault, now_ms);
-    let scope = stacks.map_or_else(|| Scope::Environment(facts(environments, fleet, &state, &ingress)), Scope::Stacks);
+    assess_state(environments, fleet, &fleet.observed_state(), stacks)
+}
+
+fn assess_state(
+    environments: &Environments,
+    fleet: &Fleet,
+    state: &State,
+    stacks: Option<BTreeSet<String>>,
+) -> FleetStatus {
+    let (table, now_ms) = (fleet.memory.routes.table(state), fleet.now_ms());
+    let ingress = View::new(state, &table, &fleet.vault, now_ms);
+    let scope = stacks.map_or_else(|| Scope::Environment(facts(environments, fleet, state, &ingress)), Scope::Stacks);
     let (ingress, inspections) = (state.ingress.is_enabled.then(|| ingress.status()), inspections(fleet).clone());
-    let notifiers = fleet.deliveries.list(&state);
-    let observations = Observations { notifiers, rejected: &rejected(&state, &table), ingress, inspections };
-    let mut status = overview::assess(&state, &scope, &observations, now_ms);
+    let notifiers = fleet.deliveries.list(state);
+    let observations = Observations { notifiers, rejected: &rejected(state, &table), ingress, inspections };
+    let mut status = overview::assess(state, &scope, &observations, now_ms);
     tracker(fleet).stamp(&mut status.problems, now_ms);
     status
 }
 
 /// The Prometheus metrics of the problems, the disks and the volumes. Like [`assess`], it must not run in an async task.
 pub(crate) fn metrics(environments: &Environments, fleet: &Fleet) -> String {
-    let (status, state, inspections) =
-        (assess(environments, fleet, None), fleet.observed_state(), inspections(fleet).clone());
+    let state = fleet.observed_state();
+    let status = assess_state(environments, fleet, &state, None);
+    let inspections = inspections(fleet).clone();
     let servers = health::recent(environments, &state);
     remuda_status::metrics::encode(
         &state,

@@ -8,7 +8,9 @@ use remuda_api::link::Report;
 use remuda_api::traffic::BackendCounts;
 use remuda_decide::permits::Permits;
 use remuda_decide::state::State;
+use remuda_decide::table::Cipher;
 use remuda_decide::traffic::ejection;
+use remuda_decide::volumes::operations::redact;
 use remuda_decide::volumes::operations::reports::{self, Reports};
 use remuda_decide::{scaling, traffic};
 
@@ -64,14 +66,15 @@ impl Memory {
         lock(&self.volumes).news()
     }
 
-    /// Takes the measurements from a host's report. Returns true if they call for a change at once.
-    pub fn report(&self, state: &State, node_id: u32, report: &Report, now_ms: u64) -> bool {
-        let volumes = report.volumes.as_deref().and_then(reports::parse);
-        let is_news = volumes.is_some_and(|volumes| lock(&self.volumes).insert(state, node_id, volumes));
-        self.report_traffic(state, node_id, report, now_ms) || is_news
+    /// Takes the volumes from a host's report. Returns true if they call for a change at once.
+    pub fn report_volumes(&self, state: &State, cipher: &dyn Cipher, node_id: u32, report: &Report) -> bool {
+        let parse = |json| reports::parse(json, |volumes| redact::report(state, cipher, node_id, volumes));
+        let volumes = report.volumes.as_deref().and_then(parse);
+        volumes.is_some_and(|volumes| lock(&self.volumes).insert(state, node_id, volumes))
     }
 
-    fn report_traffic(&self, state: &State, node_id: u32, report: &Report, now_ms: u64) -> bool {
+    /// Takes the measurements from a host's report. Returns true if they call for a change at once.
+    pub fn report(&self, state: &State, node_id: u32, report: &Report, now_ms: u64) -> bool {
         if let Some(measured) = &report.open_connections {
             self.scaler().report(node_id, measured, now_ms);
         }

@@ -246,7 +246,7 @@ fn consequence(volume: &VolumeDetails, force_move: bool) -> Result<Impact, Failu
     if is_abandoned && volume.backup.as_ref().is_some_and(|backup| backup.last.is_some()) {
         lines.push(format!("it has a backup; to use that instead, run `remuda volume restore {name} --host HOST`"));
     }
-    let is_lost = matches!(volume.state, VolumeState::HostLeft | VolumeState::Missing | VolumeState::Replaced);
+    let is_lost = volume.state.is_lost();
     let is_deleted = |copy: &&VolumeCopy| copy.kind == CopyKind::Old || (copy.kind == CopyKind::Standby && !is_lost);
     let deleted: Vec<_> = volume.copies.iter().filter(|copy| !force_move && is_deleted(copy)).collect();
     lines.extend(deleted.iter().map(|copy| format!("will delete the {}", copies::describe(name, copy))));

@@ -89,6 +89,13 @@ pub enum VolumeState {
     HostLeft,
 }
 
+impl VolumeState {
+    /// Whether the data is gone from the fleet, and not merely out of reach.
+    pub fn is_lost(self) -> bool {
+        matches!(self, VolumeState::HostLeft | VolumeState::Missing | VolumeState::Replaced)
+    }
+}
+
 /// Request body of `POST /v1/volumes/{name}/adopt`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]

@@ -16,7 +16,6 @@ use crate::network::heir;
 use crate::placement::place::{self, Candidate, Shortlist, Wish};
 use crate::placement::runtime;
 use crate::placement::whole::Whole;
-pub(crate) use crate::replicas::select::waits_for_another;
 use crate::replicas::select::{number, scoped};
 use crate::replicas::{depends, numbers, single};
 use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};

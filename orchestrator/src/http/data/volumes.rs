@@ -16,9 +16,7 @@ use http::StatusCode;
 use remuda_access::volumes as access;
 use remuda_api::event::EventKind;
 use remuda_api::link::{OrderKind, RemoveVolumeOrder};
-use remuda_api::resource::{
-    FieldError, HostState, Problem, Volume, VolumeAdopt, VolumeCreate, VolumeDetails, VolumeState,
-};
+use remuda_api::resource::{FieldError, HostState, Problem, Volume, VolumeAdopt, VolumeCreate, VolumeDetails};
 use remuda_api::spec::{StackSpec, VolumeSpec};
 use remuda_api::volume::operation::VolumeCopy;
 use remuda_api::volume::report::CopyKind;
@@ -173,8 +171,7 @@ pub async fn remove(
     let volume = state.volumes.get(&name).cloned().ok_or_else(|| Refusal::not_found("volume", &name))?;
     may_go(&state, &volume)?;
     // The standby copy of lost data is all that remains of it.
-    let condition = volumes::identity::condition(&state, &volume);
-    let is_lost = matches!(condition, VolumeState::HostLeft | VolumeState::Missing | VolumeState::Replaced);
+    let is_lost = volumes::identity::condition(&state, &volume).is_lost();
     let all = copies::choose(&state, &caller, &name, None)?.into_iter();
     let (kept, chosen): (Vec<_>, Vec<_>) = all.partition(|found| is_lost && found.copy.kind == CopyKind::Standby);
     if !chosen.is_empty() {

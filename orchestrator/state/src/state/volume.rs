@@ -1,11 +1,12 @@
 //! A named volume: whose it is, and which hosts have data of it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use remuda_api::spec::VolumeSpec;
 use serde::{Deserialize, Serialize};
 
-use super::{BackupRecord, Retirement, StandbyRecord};
+use super::{BackupRecord, Retirement, StandbyRecord, State};
 use crate::table::{RestoreRule, Schema, Stored};
 
 /// A named volume that a service mounts or once did; kept when its stack goes, as its data is.
@@ -66,4 +67,11 @@ pub struct Declaration {
 
 impl Stored for Volume {
     const SCHEMA: Schema<Self> = Schema { prefix: "volume", encrypted: None, restore: RestoreRule::Merged };
+}
+
+impl State {
+    /// The volumes that have retirements. The list is built again only after a volume has changed.
+    pub fn retiring_volumes(&self) -> &[Arc<Volume>] {
+        self.volumes.index::<Vec<_>>(|all| all.values().filter(|one| !one.retirements.is_empty()).cloned().collect())
+    }
 }

@@ -1,7 +1,8 @@
 //! Rancher's `scale_policy`: start with `min`, and add `increment` replicas at a time while the hosts have room.
 
 use crate::placement::whole::Whole;
-use crate::placement::{pending, place, runtime};
+use crate::placement::{place, runtime};
+use crate::replicas::select::waits_for_another;
 use crate::state::{Phase, Service, State};
 use remuda_api::scaling::Autoscale;
 use remuda_api::units;
@@ -20,7 +21,7 @@ pub(super) fn next(
     let from = service.scale;
     let staying = || state.containers_of(service.id).filter(|container| container.is_staying());
     let unplaced = staying().filter(|c| c.node_id == 0 || state.is_lost(c.node_id));
-    let unplaced = unplaced.filter(|container| !pending::waits_for_another(container)).count() as u32;
+    let unplaced = unplaced.filter(|container| !waits_for_another(container)).count() as u32;
     let step = increment.min(settings.max.saturating_sub(from));
     match () {
         () if service.rollout.phase != Phase::Settled => (from, "waiting for the update to finish".to_owned()),

@@ -47,7 +47,7 @@ fn retirement_status<'a>(state: &'a State, volume: &Volume, retirement: &Retirem
 }
 
 pub(super) fn follow_retirements(state: &mut State, now_ms: u64) {
-    let pending: Vec<Arc<Volume>> = state.volumes.values().filter(|one| !one.retirements.is_empty()).cloned().collect();
+    let pending = state.retiring_volumes().to_vec();
     for volume in pending {
         let mut next = Vec::new();
         for retirement in &volume.retirements {
@@ -160,7 +160,7 @@ pub(super) fn follow_discards(state: &mut State, now_ms: u64) {
 /// When a failed task is assigned again (unix ms).
 pub(super) fn deadline_ms(state: &State) -> Option<u64> {
     let discards = state.volume_discards.values().filter(|discard| has_ended(state, discard)).map(|one| one.issued_ms);
-    let retirements = state.volumes.values().flat_map(|volume| {
+    let retirements = state.retiring_volumes().iter().flat_map(|volume| {
         let has_failed =
             move |one: &&Retirement| matches!(retirement_status(state, volume, one), Some(TaskStatus::Failed(_)));
         volume.retirements.iter().filter(has_failed).filter_map(|retirement| retirement.issued_ms)

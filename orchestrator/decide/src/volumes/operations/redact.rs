@@ -3,7 +3,6 @@
 use remuda_api::volume::report::{TaskStatus, VolumeReport};
 use remuda_api::volume::target::HIDDEN_MIN_BYTES;
 
-use super::reports::REPORT_MAX_BYTES;
 use super::{targets, tasks};
 use crate::state::{BackupTarget, State};
 use crate::table::Cipher;
@@ -15,21 +14,15 @@ pub fn without_location(text: &str, target: &BackupTarget) -> String {
     if location.len() >= HIDDEN_MIN_BYTES { text.replace(location, &format!("[{name}]")) } else { text }
 }
 
-/// The JSON of a host's report with its tasks' errors redacted, or None if it needs no change or is unreadable.
-pub fn report(state: &State, cipher: &dyn Cipher, node_id: u32, json: &str) -> Option<String> {
-    let own = state.running_operations().all.iter().filter(|one| tasks::host(one) == node_id);
-    let used: Vec<_> = own.filter_map(|one| Some((tasks::id(one), state.volume_targets.get(&one.target)?))).collect();
-    if used.is_empty() || json.len() > REPORT_MAX_BYTES {
-        return None;
-    }
-    let mut report: VolumeReport = serde_json::from_str(json).ok()?;
-    for (id, target) in used {
-        if let Some(TaskStatus::Failed(text) | TaskStatus::Running { waiting_for: Some(text), .. }) =
-            report.tasks.get_mut(&id)
+/// Redacts the errors of the tasks in a host's report.
+pub fn report(state: &State, cipher: &dyn Cipher, node_id: u32, report: &mut VolumeReport) {
+    for operation in state.running_operations().all.iter().filter(|one| tasks::host(one) == node_id) {
+        if let Some(target) = state.volume_targets.get(&operation.target)
+            && let Some(TaskStatus::Failed(text) | TaskStatus::Running { waiting_for: Some(text), .. }) =
+                report.tasks.get_mut(&tasks::id(operation))
         {
             let repository = targets::repository(target, cipher).unwrap_or_default();
             *text = without_location(&repository.hide_secrets(std::mem::take(text)), target);
         }
     }
-    serde_json::to_string(&report).ok()
 }

@@ -11,7 +11,7 @@ use crate::table::Map;
 use crate::volumes::name::check_name;
 
 /// Bounds the memory for one host. It has room for thousands of volumes and copies.
-pub(super) const REPORT_MAX_BYTES: usize = 2 << 20;
+const REPORT_MAX_BYTES: usize = 2 << 20;
 /// An error ends up in the store and in events.
 const TEXT_MAX_CHARS: usize = 1_024;
 /// The length of a restic snapshot ID.
@@ -66,8 +66,10 @@ fn essentials(report: &VolumeReport) -> Essentials<'_> {
 }
 
 /// The report in this JSON without its invalid parts, or None if it is unreadable or too large.
-pub fn parse(json: &str) -> Option<VolumeReport> {
+/// `redact` gets the texts before they are shortened, which could cut a secret in two.
+pub fn parse(json: &str, redact: impl FnOnce(&mut VolumeReport)) -> Option<VolumeReport> {
     let mut report: VolumeReport = serde_json::from_str(Some(json).filter(|_| json.len() <= REPORT_MAX_BYTES)?).ok()?;
+    redact(&mut report);
     for status in report.tasks.values_mut() {
         match status {
             TaskStatus::Running { waiting_for, .. } => *waiting_for = waiting_for.as_deref().map(clean),

@@ -7,8 +7,7 @@ use remuda_api::volume::FEATURE;
 use remuda_api::volume::operation::{OperationKind, OperationState};
 use remuda_api::volume::spec::{BackupSpec, StandbySpec};
 
-use super::settings::{self, Entry};
-use super::{Error, cleanup, group, hosts, plan, reports, request, tasks};
+use super::{Error, cleanup, group, hosts, plan, reports, request, settings, tasks};
 use crate::state::{Attempts, BackupRecord, Operation, Origin, StandbyCopy, State, Volume};
 use crate::volumes::identity;
 
@@ -42,9 +41,11 @@ pub(super) fn follow(state: &mut State, now_ms: u64) {
             }
         });
     }
-    for _ in 0..STARTS_MAX {
-        let Some((_, kind, volume, entry)) = due(state).find(|(due_ms, ..)| *due_ms <= now_ms) else { return };
-        let name = volume.name.clone();
+    let candidates = due(state).filter(|(due_ms, ..)| *due_ms <= now_ms).take(STARTS_MAX);
+    for (name, kind) in candidates.map(|(_, kind, volume)| (volume.name.clone(), kind)).collect::<Vec<_>>() {
+        let volume = &state.volumes[&name];
+        // An operation that has just started may include this volume.
+        let Some(entry) = settings::of(state, volume).filter(|_| !is_blocked(state, &name, kind)) else { continue };
         let planned = match &entry.spec.standby {
             Some(spec) if kind == OperationKind::Standby => plan::standby(state, &name, spec),
             _ => plan::scheduled_backup(state, &name, entry),
@@ -122,7 +123,7 @@ fn standby_due_ms(state: &State, volume: &Volume, spec: &StandbySpec) -> u64 {
 }
 
 /// The operations that can start as soon as their time (unix ms) has come.
-fn due(state: &State) -> impl Iterator<Item = (u64, OperationKind, &Volume, Entry<'_>)> {
+fn due(state: &State) -> impl Iterator<Item = (u64, OperationKind, &Volume)> {
     let configured = settings::all(state).filter_map(|(volume, entry)| Some((&**volume, entry?)));
     configured.flat_map(move |(volume, entry)| {
         let found = group::locate(state, &volume.name);
@@ -132,15 +133,15 @@ fn due(state: &State) -> impl Iterator<Item = (u64, OperationKind, &Volume, Entr
         let backup = volume.backup.late_ms.map(|_| (volume.backup.attempts.retry_ms, OperationKind::Backup));
         let standby =
             entry.spec.standby.as_ref().map(|spec| (standby_due_ms(state, volume, spec), OperationKind::Standby));
-        let is_blocked = move |kind: OperationKind| {
-            state.running_operations().on(&volume.name).iter().any(|other| {
-                let is_own = other.origin == Origin::Schedule
-                    && (kind == OperationKind::Standby || other.volume() == volume.name);
-                other.is_replacing() || (other.kind == kind && is_own)
-            })
-        };
-        let open = backup.into_iter().chain(standby).filter(move |(_, kind)| can_start && !is_blocked(*kind));
-        open.map(move |(due_ms, kind)| (due_ms, kind, volume, entry))
+        let all = backup.into_iter().chain(standby).map(move |(due_ms, kind)| (due_ms, kind, volume));
+        all.filter(move |(_, kind, _)| can_start && !is_blocked(state, &volume.name, *kind))
+    })
+}
+
+fn is_blocked(state: &State, name: &str, kind: OperationKind) -> bool {
+    state.running_operations().on(name).iter().any(|other| {
+        let is_own = other.origin == Origin::Schedule && (kind == OperationKind::Standby || other.volume() == name);
+        other.is_replacing() || (other.kind == kind && is_own)
     })
 }
 

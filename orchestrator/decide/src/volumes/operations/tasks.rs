@@ -64,7 +64,7 @@ pub fn by_host(state: &State) -> BTreeMap<u32, Vec<Task>> {
             add(host(operation), id(operation), work, &operation.target);
         }
     }
-    for volume in state.volumes.values() {
+    for volume in state.retiring_volumes() {
         for retirement in volume.retirements.iter().filter(|one| (one.node_id, &one.id) != (volume.node_id, &volume.id))
         {
             let Some(id) = retire_id(&volume.name, retirement) else { continue };

@@ -109,10 +109,8 @@ impl Server {
     }
 
     /// Takes a host's report about its volumes, which is not part of a change.
-    pub fn observe(&self, node_id: u32, report: &Report, now_ms: u64) {
-        if report.volumes.is_some() {
-            self.memory.report(&self.state, node_id, report, self.now_ms(now_ms));
-        }
+    pub fn observe(&self, node_id: u32, report: &Report) {
+        self.memory.report_volumes(&self.state, &self.platform, node_id, report);
     }
 
     /// Whether a controller is due, or has an input to act on.

@@ -277,7 +277,7 @@ impl World {
             let standing = standing.filter(|_| !state.restore.is_waiting && state.nodes.contains_key(&host.node_id));
             standings.extend(standing.map(|standing| (host.node_id, standing)));
         }
-        reports.iter().for_each(|(node_id, report)| self.server.observe(*node_id, report, now_ms));
+        reports.iter().for_each(|(node_id, report)| self.server.observe(*node_id, report));
         let is_due = self.server.due_ms().is_some_and(|due_ms| due_ms <= now_ms);
         if reports.is_empty() && standings.is_empty() && !is_due && !(is_measured && self.server.has_work(now_ms)) {
             return Ok(());

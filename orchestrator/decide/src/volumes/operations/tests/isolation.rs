@@ -54,8 +54,7 @@ fn the_error_of_a_backup_has_neither_the_credentials_nor_the_location() {
     let task = fleet.tasks().remove(0).1.id;
     fleet.report(1).tasks.insert(task, TaskStatus::Failed("repository /backups: hunter2 is wrong".into()));
     let json = serde_json::to_string(&*fleet.report(1)).unwrap();
-    let redacted = redact::report(&fleet.state, &Reversed, 1, &json).unwrap();
-    *fleet.report(1) = reports::parse(&redacted).unwrap();
+    *fleet.report(1) = reports::parse(&json, |report| redact::report(&fleet.state, &Reversed, 1, report)).unwrap();
     fleet.settle();
     fleet.assert_ended(&id, OperationState::Failed, "h1: target t: [hidden] is wrong");
 }

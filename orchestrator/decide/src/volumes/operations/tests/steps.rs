@@ -306,10 +306,10 @@ fn a_task_gets_the_repository_but_never_the_server_password() {
 fn reports_are_cleaned_and_progress_causes_no_change() {
     let json = r#"{"tasks": {"a": {"failed": "x\u001by"}, "b": {"done": {"snapshot": "--help"}}},
         "copies": [{"id": "../x"}], "sizes_bytes": {"a/b": 1}}"#;
-    let report = reports::parse(json).unwrap();
+    let report = reports::parse(json, |_| {}).unwrap();
     assert_eq!(report.tasks["a"], TaskStatus::Failed("x y".into()));
     assert_eq!(report.tasks["b"], TaskStatus::Done(Outcome::default()));
-    assert_eq!((report.copies, report.sizes_bytes.len(), reports::parse("[")), (Some(Vec::new()), 0, None));
+    assert_eq!((report.copies, report.sizes_bytes.len(), reports::parse("[", |_| {})), (Some(Vec::new()), 0, None));
 
     let (fleet, mut all) = (Fleet::new(), Reports::default());
     let with = |status| VolumeReport { tasks: [("a".into(), status)].into(), ..VolumeReport::default() };
