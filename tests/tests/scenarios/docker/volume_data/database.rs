@@ -45,10 +45,11 @@ pub const MARIADB: Database = Database {
     tree: Some(debian::MARIADB),
     start: "install -d -o mysql /run/mysqld /data/my && \
             { test -e /data/my/mysql || mariadb-install-db --user=mysql --datadir=/data/my; } && \
-            { mariadbd --user=mysql --datadir=/data/my --bind-address=0.0.0.0 --skip-name-resolve & } && \
+            { mariadbd --user=mysql --datadir=/data/my --bind-address=0.0.0.0 --skip-name-resolve & server=$!; } && \
             until mariadb-admin ping; do sleep 0.2; done && \
-            mariadb -e 'CREATE DATABASE IF NOT EXISTS d; CREATE TABLE IF NOT EXISTS d.t (v int PRIMARY KEY); GRANT ALL ON d.* TO app'",
-    stop: "mariadb-admin shutdown; wait",
+            mariadb -e 'CREATE DATABASE IF NOT EXISTS d; CREATE TABLE IF NOT EXISTS d.t (v int PRIMARY KEY)' && \
+            mariadb -e 'CREATE USER IF NOT EXISTS app; GRANT ALL ON d.* TO app'",
+    stop: "mariadb-admin shutdown; wait $server",
     insert: "timeout 2 mariadb -h db -u app -e \"INSERT INTO d.t VALUES ($row)\"",
     select: "mariadb -N -e 'SELECT v FROM d.t'",
     check: "mariadb-check --extended d | grep -x 'd.t  *OK'",
