@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::history::{ClientRecord, EpisodeRecord, History, Problem, Request, Status};
+use super::clients::DATABASE;
+use super::history::{ClientRecord, EpisodeRecord, Failover, History, Problem, Request, Status};
 
 /// After clients have failed for this long, `status` must name the cause.
 const OUTAGE_S: f64 = 15.0;
@@ -17,21 +18,54 @@ const MEMORY_SLACK_BYTES: u64 = 32 << 20;
 
 type Check = fn(&History) -> Vec<String>;
 
-pub const CHECKS: [(&str, Check); 5] = [
+pub const CHECKS: [(&str, Check); 7] = [
     ("no acknowledged write is lost", writes),
     ("no denied connection and no clear text passes", boundaries),
     ("no request fails during a planned operation", planned_operations),
     ("status agrees with the clients", status),
     ("the fleet converges and leaks nothing", convergence),
+    ("every backup has the rows from before it", backups),
+    ("the database never has two writers", writers),
 ];
 
 fn writes(history: &History) -> Vec<String> {
-    let lost = history.stores.iter().flat_map(|(name, store)| {
+    let mut found = Vec::new();
+    for (name, store) in &history.stores {
         let is_absent = |key: &String| store.present.as_ref().is_some_and(|present| !present.contains(key));
-        let is_lost = move |key: &&String| is_absent(key) && !store.reported_lost.contains(*key);
-        store.acknowledged.iter().filter(is_lost).map(move |key| format!("the {name} has lost {key}"))
-    });
-    lost.collect()
+        for (key, times_s) in store.acknowledged.iter().filter(|(key, _)| is_absent(key)) {
+            let is_given_up = *name == DATABASE && may_be_lost(history, *times_s, f64::MAX);
+            if !is_given_up && !store.reported_lost.contains(key) {
+                found.push(format!("the {name} has lost {key}"));
+            }
+        }
+    }
+    found
+}
+
+/// Whether a failover before `until_s` may have lost a row: one that the former host acknowledged after the standby copy.
+fn may_be_lost(history: &History, (start_s, end_s): (f64, f64), until_s: f64) -> bool {
+    history
+        .failovers
+        .iter()
+        .any(|&Failover { copy_s, lost_s }| end_s >= copy_s && start_s <= lost_s && lost_s < until_s)
+}
+
+fn backups(history: &History) -> Vec<String> {
+    let mut found = Vec::new();
+    for backup in &history.backups {
+        let rows = history.stores.get(DATABASE).into_iter().flat_map(|store| &store.acknowledged);
+        let due = rows
+            .filter(|(_, times_s)| times_s.1 < backup.started_s && !may_be_lost(history, **times_s, backup.started_s));
+        let absent = due.filter(|(key, _)| !backup.rows.contains(*key));
+        found.extend(absent.map(|(key, _)| format!("{}: the backup lacks {key}", when(history, backup.started_s))));
+    }
+    found
+}
+
+/// The client writes one row at a time, so an older server must never respond after a newer one.
+fn writers(history: &History) -> Vec<String> {
+    let reversals = history.writers.windows(2).filter(|pair| pair[1].1 < pair[0].1);
+    reversals.map(|pair| format!("{} went to an older server than {}", pair[1].0, pair[0].0)).collect()
 }
 
 fn boundaries(history: &History) -> Vec<String> {
@@ -156,6 +190,7 @@ fn when(history: &History, at_s: f64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::super::history::Backup;
     use super::*;
 
     fn fail(history: &mut History, seconds: std::ops::Range<usize>) {
@@ -188,8 +223,20 @@ mod tests {
         history.statuses[45..60].iter_mut().for_each(|status| status.problems = problem("host-dead:h2"));
         history.statuses[60..68].iter_mut().for_each(|status| status.problems = problem("service-down:shop/web"));
         let store = history.stores.entry("API").or_default();
-        store.acknowledged = ["a", "b"].map(String::from).into();
+        store.acknowledged = ["a", "b"].map(|key| (key.to_owned(), (25.0, 26.0))).into();
         (store.present, store.reported_lost) = (Some(["a", "c"].map(String::from).into()), ["b".to_owned()].into());
+        // A failover has lost the row `new`, between two backups.
+        let rows = |keys: &[&str]| keys.iter().map(|key| (*key).to_owned()).collect();
+        let store = history.stores.entry(DATABASE).or_default();
+        store.acknowledged =
+            [("old", 10.0), ("new", 25.0), ("late", 70.0)].map(|(key, s)| (key.into(), (s, s + 1.0))).into();
+        store.present = Some(rows(&["old", "late"]));
+        history.failovers.push(Failover { copy_s: 20.0, lost_s: 30.0 });
+        history.backups = vec![
+            Backup { started_s: 28.0, rows: rows(&["old", "new"]) },
+            Backup { started_s: 68.0, rows: rows(&["old"]) },
+        ];
+        history.writers = vec![("old".into(), 1.0), ("new".into(), 1.0), ("late".into(), 2.0)];
         history.resources[1].descriptors.insert("h1 agent".into(), DESCRIPTOR_SLACK);
         history
     }
@@ -209,6 +256,10 @@ mod tests {
         let status_is_just_ahead = |history: &mut History| history.statuses[63].problems.clear();
         assert!(failing(status_is_just_ahead).is_empty());
         assert_eq!(failing(|history| history.stores.get_mut("API").unwrap().reported_lost.clear()), [0]);
+        assert_eq!(failing(|history| history.failovers[0].copy_s = 27.0), [0, 5]);
+        assert_eq!(failing(|history| history.failovers[0].lost_s = 24.0), [0, 5]);
+        assert_eq!(failing(|history| history.backups[0].rows.retain(|key| key != "new")), [5]);
+        assert_eq!(failing(|history| history.writers.push(("later".into(), 1.0))), [6]);
         assert_eq!(failing(|history| history.denied_successes.push((40.0, "api".into()))), [1]);
         assert_eq!(failing(|history| history.clear_frames = 1), [1]);
         assert_eq!(failing(|history| fail(history, 5..6)), [2]);

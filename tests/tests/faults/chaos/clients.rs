@@ -25,6 +25,8 @@ pub const NO_SERVER: &str = "no server responds";
 
 /// The question mark turns the slash that `via` appends into a query.
 const SLOW_API: &str = "api/cgi-bin/slow?";
+/// Identifies one run of PostgreSQL.
+const WRITER: &str = "extract(epoch FROM pg_postmaster_start_time())";
 const TIMEOUT: Duration = Duration::from_secs(5);
 const WAKE_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_PAUSE: Duration = Duration::from_millis(200);
@@ -138,7 +140,13 @@ impl Clients {
         let (psql, marker) = (Psql::new(site)?, String::from_utf8_lossy(MARKER));
         psql.run("CREATE TABLE writes (key text, payload text)")?;
         clients.request(DATABASE, single(&["shop/db"]), COMMAND_PAUSE / 2, move |recorder| {
-            write(recorder, DATABASE, |key| psql.run(&format!("INSERT INTO writes VALUES ('{key}', '{marker}')")))
+            write(recorder, DATABASE, |key| {
+                let output =
+                    psql.run(&format!("INSERT INTO writes VALUES ('{key}', '{marker}') RETURNING {WRITER}"))?;
+                let writer = output.lines().next().unwrap_or_default().parse()?;
+                recorder.history().writers.push((key.to_owned(), writer));
+                Ok(output)
+            })
         });
         let (cli, file) = (site.cli.clone(), site.fleet.file("value", "value")?.display().to_string());
         // A write that is rejected is not a violation: there may be no leader.
@@ -204,9 +212,10 @@ impl Drop for Clients {
 
 /// Writes a new key. It ends with a letter, so that no key contains another.
 fn write(recorder: &Recorder, store: &'static str, write: impl FnOnce(&str) -> Result<String>) -> Result<()> {
-    let key = format!("write-{}s", recorder.now_s());
+    let start_s = recorder.now_s();
+    let key = format!("write-{start_s}s");
     write(&key)?;
-    recorder.history().stores.entry(store).or_default().acknowledged.insert(key);
+    recorder.history().stores.entry(store).or_default().acknowledged.insert(key, (start_s, recorder.now_s()));
     Ok(())
 }
 

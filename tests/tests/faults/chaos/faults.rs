@@ -70,7 +70,11 @@ pub fn begin(lab: &Lab, fault: Fault, host: &str, is_alone: bool) -> Result<Guar
         Fault::KillHost => {
             let cut = lab.cut_off(&[host])?;
             // The sleeping process is the lab's, and holds the mounts of Docker.
-            kill(process::trees(&processes(lab, host, |program| program != "sleep")?))?;
+            let (all, contained) = (processes(lab, host, |program| program != "sleep")?, containers(lab, host)?);
+            let (all, contained) = (process::trees(&all), process::trees(&contained));
+            kill(all.into_iter().filter(|pid| !contained.contains(pid)).collect())?;
+            contained.iter().for_each(|pid| thaw(*pid));
+            process::kill_all(&contained);
             Box::new(cut)
         }
         Fault::PauseAgent => pause(vec![lab.pid(host)?])?,
@@ -92,6 +96,14 @@ pub fn begin(lab: &Lab, fault: Fault, host: &str, is_alone: bool) -> Result<Guar
             Box::new((0..count).map(|_| spin()).collect::<Result<Vec<_>>>()?)
         }
     })
+}
+
+/// An agent may have paused a container for a copy, and a process that cgroup v1 has frozen cannot be killed.
+fn thaw(pid: u32) {
+    let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+    if let Some((_, path)) = cgroups.lines().find_map(|line| line.split_once(":freezer:")) {
+        let _ = fs::write(format!("/sys/fs/cgroup/freezer{path}/freezer.state"), "THAWED");
+    }
 }
 
 /// Does the work of an init system: starts each engine, server and agent that does not run.

@@ -14,6 +14,10 @@ pub struct History {
     pub clients: BTreeMap<&'static str, ClientRecord>,
     pub statuses: Vec<Status>,
     pub stores: BTreeMap<&'static str, Store>,
+    /// For each acknowledged row, its key and the Unix time at which the database server that stored it had started.
+    pub writers: Vec<(String, f64)>,
+    pub backups: Vec<Backup>,
+    pub failovers: Vec<Failover>,
     /// When a connection succeeded that policy denies, and its target.
     pub denied_successes: Vec<(f64, String)>,
     /// The number of frames between hosts that showed a container's payload.
@@ -82,11 +86,28 @@ impl Problem {
 /// The keys that were written to the API or the database.
 #[derive(Debug, Default, Serialize)]
 pub struct Store {
-    pub acknowledged: BTreeSet<String>,
+    /// With the times of the request and of its acknowledgement.
+    pub acknowledged: BTreeMap<String, (f64, f64)>,
     /// A restore has named these as lost.
     pub reported_lost: BTreeSet<String>,
     /// At the end of the run, if it got that far.
     pub present: Option<BTreeSet<String>>,
+}
+
+/// A backup of the database that has succeeded.
+#[derive(Debug, Serialize)]
+pub struct Backup {
+    pub started_s: f64,
+    /// What PostgreSQL found after a restore.
+    pub rows: BTreeSet<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Failover {
+    /// The point in time that the server gave for the standby copy.
+    pub copy_s: f64,
+    /// The former host of the database could not be reached after this.
+    pub lost_s: f64,
 }
 
 /// Counts by names such as `h1 agent`.

@@ -9,6 +9,7 @@ mod operations;
 mod resources;
 mod schedule;
 mod site;
+mod volumes;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use remuda_tests::stack::text;
 use self::clients::{API, Clients, DATABASE, NO_SERVER, Page, Psql};
 use self::history::{EpisodeRecord, Recorder};
 use self::schedule::{Episode, HOSTS, Kind, Operation};
-use self::site::{CLIENT_IPV6, Site, server_on};
+use self::site::{CLIENT_IPV6, DATABASE_HOSTS, Site, server_on};
 
 /// After this, an operation or a recovery is stuck.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -34,8 +35,8 @@ const INGRESS: &str = "remuda-ingress/proxy";
 /// The fleet has converged when it has had no problem and no failed request for this long.
 const CALM_S: f64 = 3.0;
 const VIOLATIONS_SHOWN: usize = 10;
-/// Without `REMUDA_CHAOS_MINUTES`, the run has one episode for each of these.
-const SHORT_RUN: &str = "update-web,kill-host";
+/// Without `REMUDA_CHAOS_MINUTES`, the run has one round of each of these. A fault is combined only with its own round.
+const SHORT_RUN: [&str; 2] = ["update-web,kill-host", "move-volume,back-up-volume"];
 
 #[test]
 fn a_fleet_with_every_feature_passes_all_checks() -> Result<()> {
@@ -44,15 +45,24 @@ fn a_fleet_with_every_feature_passes_all_checks() -> Result<()> {
         return Ok(());
     }
     let (seed, minutes) = (super::number("REMUDA_CHAOS_SEED").unwrap_or(1), super::number("REMUDA_CHAOS_MINUTES"));
-    let names = env::var("REMUDA_CHAOS_ONLY").ok().or(minutes.is_none().then(|| SHORT_RUN.to_owned()));
     let parse = |name: &str| serde_json::from_value::<Kind>(name.into()).with_context(|| format!("--only {name}"));
-    let kinds = names.map_or(Ok(schedule::all_kinds()), |names| names.split(',').map(parse).collect())?;
-    let count = if minutes.is_some() { usize::MAX } else { kinds.len() };
+    let parse_all = |names: &str| names.split(',').map(parse).collect::<Result<Vec<_>>>();
+    let rounds = match env::var("REMUDA_CHAOS_ONLY") {
+        Ok(names) => vec![parse_all(&names)?],
+        Err(_) if minutes.is_some() => vec![schedule::all_kinds()],
+        Err(_) => SHORT_RUN.into_iter().map(parse_all).collect::<Result<_>>()?,
+    };
+    let has = |operation| rounds.concat().contains(&Kind::Operation(operation));
+    let count = |kinds: &[Kind]| if minutes.is_some() { usize::MAX } else { kinds.len() };
+    let episodes = rounds.iter().flat_map(|kinds| schedule::episodes(seed, kinds.clone()).take(count(kinds)));
 
     println!("seed {seed}: starting three hosts with Docker and a server each");
-    let site = Site::up(under_test())?;
+    let site = Site { has_standby: has(Operation::FailOver), ..Site::up(under_test())? };
+    if has(Operation::BackUpVolume) {
+        volumes::add_target(&site)?;
+    }
     let mut run = Run { site, recorder: Arc::new(Recorder::start()), web_version_min: 1 };
-    let outcome = run.all(schedule::episodes(seed, kinds).take(count), minutes.map_or(f64::MAX, |m| m as f64 * 60.0));
+    let outcome = run.all(episodes, minutes.map_or(f64::MAX, |m| m as f64 * 60.0));
     let saved = run.save(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("../chaos/seed-{seed}")));
     let violations = run.report(outcome.is_ok());
     println!("the history and the logs are in {}", saved?.display());
@@ -76,7 +86,9 @@ impl Run {
         let capture = Capture::start(&lab.netns("switch")?, &[lab.state.client.ip.parse()?, CLIENT_IPV6.into()])?;
         self.site.cli.run(&["ingress", "enable", "--no-acme"])?;
         self.site.deploy_guest("--detach")?;
+        self.site.allow_database_on(DATABASE_HOSTS[0])?;
         self.site.deploy_shop(WAIT)?;
+        self.site.allow_database_on(DATABASE_HOSTS[1])?;
         self.site.cli.run(&["wait", "guest", WAIT])?;
         let psql = Psql::new(&self.site)?;
         wait_for("PostgreSQL accepts connections", LIMIT, || psql.run("SELECT 1").map(Some))?;
@@ -85,7 +97,7 @@ impl Run {
 
         let end_s = self.recorder.now_s() + duration_s;
         for episode in episodes {
-            if self.recorder.now_s() >= end_s || !self.episode(&episode)? {
+            if self.recorder.now_s() >= end_s || !self.episode(episode)? {
                 break;
             }
         }
@@ -114,7 +126,11 @@ impl Run {
     }
 
     /// Returns whether the fleet has converged afterwards.
-    fn episode(&mut self, episode: &Episode) -> Result<bool> {
+    fn episode(&mut self, mut episode: Episode) -> Result<bool> {
+        let is_failover = matches!(episode.operation, Some((Operation::FailOver, _)));
+        if is_failover {
+            episode.faults[0].1 = volumes::await_standby(&self.site)?;
+        }
         let (name, start_s, is_planned) = (episode.to_string(), self.recorder.now_s(), episode.faults.is_empty());
         println!("{start_s:5.0} s  {name}");
         let mut causes: Vec<_> = episode.faults.iter().flat_map(|(fault, host)| faults::causes(*fault, host)).collect();
@@ -137,7 +153,15 @@ impl Run {
         let healed_s = self.recorder.now_s();
         let restarted = if is_planned { Ok(()) } else { faults::restart_services(&mut self.site.fleet.lab) };
         let may_pause = !is_planned && matches!(episode.operation, Some((Operation::RestartIngress, _)));
-        let convergence_error = restarted.and_then(|()| self.converge(may_pause)).err().map(|e| format!("{e:#}"));
+        let converged = restarted.and_then(|()| {
+            // Other requests may be rejected during a fault, but a failover exists for it.
+            ensure!(!is_failover || operation_error.is_none(), "the failover failed: {operation_error:?}");
+            if let Some((operation, _)) = episode.operation {
+                volumes::follow_up(&self.site, &self.recorder, operation, start_s)?;
+            }
+            self.converge(may_pause)
+        });
+        let convergence_error = converged.err().map(|error| format!("{error:#}"));
         let (end_s, has_converged) = (self.recorder.now_s(), convergence_error.is_none());
         self.recorder.history().episodes.push(EpisodeRecord {
             name,
@@ -210,7 +234,7 @@ impl Run {
         self.site.cli.run(&["ingress", "disable"])?;
         self.site.cli.run(&["down", "guest", "--detach"])?;
         self.site.cli.run(&["down", "shop", WAIT])?;
-        self.site.cli.run(&["volume", "rm", "shop_data"])?;
+        self.site.cli.run(&["volume", "rm", volumes::VOLUME])?;
         // The checker reports what is left after the limit.
         let _ = wait_for("nothing is left", LIMIT / 3, || {
             sleep(Duration::from_millis(500));

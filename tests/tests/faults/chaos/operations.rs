@@ -12,7 +12,7 @@ use super::faults::processes;
 use super::history::Recorder;
 use super::schedule::{HOSTS, Operation};
 use super::site::{Site, server_on};
-use super::{INGRESS, LIMIT, WAIT};
+use super::{INGRESS, LIMIT, WAIT, volumes};
 
 /// How long a host stays drained, or a process stopped.
 const MAINTENANCE: Duration = Duration::from_secs(5);
@@ -47,6 +47,9 @@ pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &st
         Operation::RestartServer => restart(site, &server_on(host)),
         Operation::Surge => surge(site),
         Operation::Restore => restore(site, recorder),
+        Operation::MoveVolume => volumes::start_move(site, is_planned),
+        Operation::BackUpVolume => volumes::start_backup(site, is_planned),
+        Operation::FailOver => volumes::fail_over(site, recorder),
     }
 }
 
@@ -97,7 +100,7 @@ fn restore(site: &mut Site, recorder: &Recorder) -> Result<()> {
     })?;
     let mut history = recorder.history();
     let store = history.stores.entry(API).or_default();
-    store.reported_lost.extend(store.acknowledged.iter().filter(|key| report.contains(*key)).cloned());
+    store.reported_lost.extend(store.acknowledged.keys().filter(|key| report.contains(*key)).cloned());
     drop(history);
     site.cli.run(&["resync", "keep", "--all"])?;
     lab.replace_further_servers(&site.options)

@@ -24,6 +24,9 @@ pub enum Operation {
     RestartServer,
     Surge,
     Restore,
+    MoveVolume,
+    BackUpVolume,
+    FailOver,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -55,10 +58,16 @@ pub enum Kind {
 }
 
 /// Operations that are a single request, and can therefore be tried during a fault.
-const REQUESTS: [Operation; 5] =
-    [Operation::UpdateWeb, Operation::UpdateApi, Operation::ScaleApi, Operation::RestartIngress, Operation::RotateKeys];
-const PROCEDURES: [Operation; 5] =
-    [Operation::Drain, Operation::RestartAgent, Operation::RestartServer, Operation::Surge, Operation::Restore];
+const REQUESTS: [Operation; 7] = {
+    use Operation::*;
+    [UpdateWeb, UpdateApi, ScaleApi, RestartIngress, RotateKeys, MoveVolume, BackUpVolume]
+};
+const PROCEDURES: [Operation; 6] = {
+    use Operation::*;
+    [Drain, RestartAgent, RestartServer, Surge, Restore, FailOver]
+};
+/// One of these takes away the database's host before a failover.
+const HOST_LOSSES: [Fault; 2] = [Fault::CutHost, Fault::KillHost];
 const FAULTS: [Fault; 16] = {
     use Fault::*;
     [
@@ -88,7 +97,7 @@ pub fn all_kinds() -> Vec<Kind> {
 /// One step of a run. The fleet has to converge after each. An episode without faults is a planned operation.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Episode {
-    /// Each with its host.
+    /// Each with its host. For a failover, the run replaces it with the host of the database.
     pub faults: Vec<(Fault, &'static str)>,
     pub fault_duration: Duration,
     pub operation: Option<(Operation, &'static str)>,
@@ -106,6 +115,11 @@ pub fn episodes(seed: u64, kinds: Vec<Kind>) -> impl Iterator<Item = Episode> {
         }
         let [host, other_host] = [(); 2].map(|()| HOSTS[random.random_range(0..HOSTS.len())]);
         Some(match round.pop()? {
+            Kind::Operation(Operation::FailOver) => Episode {
+                faults: vec![(*HOST_LOSSES.choose(&mut random)?, host)],
+                operation: Some((Operation::FailOver, host)),
+                ..Episode::default()
+            },
             Kind::Operation(operation) => Episode { operation: Some((operation, host)), ..Episode::default() },
             Kind::Fault(fault) => {
                 let other = faults.choose(&mut random).filter(|other| **other != fault && random.random_bool(0.3));
@@ -127,7 +141,8 @@ fn name(kind: impl Serialize) -> String {
 impl fmt::Display for Episode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.fault_duration.as_secs();
-        let faults = self.faults.iter().map(|(fault, host)| format!("{} {host} for {seconds} s", name(fault)));
+        let length = if seconds == 0 { String::new() } else { format!(" for {seconds} s") };
+        let faults = self.faults.iter().map(|(fault, host)| format!("{} {host}{length}", name(fault)));
         let operation = self.operation.map(|(operation, host)| match operation {
             Operation::Drain | Operation::RestartAgent | Operation::RestartServer => {
                 format!("{} {host}", name(operation))
@@ -144,8 +159,8 @@ fn a_seed_repeats_its_schedule_and_a_round_has_every_kind() {
     assert_eq!(round(7), round(7));
     assert_ne!(round(7), round(8));
     let first = |episode: &Episode| match episode.faults.first() {
-        Some((fault, _)) => Kind::Fault(*fault),
-        None => Kind::Operation(episode.operation.unwrap().0),
+        Some((fault, _)) if !episode.fault_duration.is_zero() => Kind::Fault(*fault),
+        _ => Kind::Operation(episode.operation.unwrap().0),
     };
     let kinds: Vec<Kind> = round(7).iter().map(first).collect();
     assert!(all_kinds().iter().all(|kind| kinds.contains(kind)), "{kinds:?}");

@@ -53,7 +53,7 @@ services:
     stop_signal: SIGINT
     ports: ["5432:5432"]
     volumes: ["data:/var/lib/postgresql"]
-    deploy: {placement: {constraints: [node.hostname == h3]}}
+    deploy: {placement: {constraints: [node.labels.database == allowed]}}
 
-volumes: {data: {}}
+volumes: {data: {x-remuda: @DATA@}}
 configs: {app: {file: ./app.sh}}

@@ -16,8 +16,9 @@ const OVERLAY_PREFIX: Ipv6Addr = Ipv6Addr::new(0xfd52, 0x454d, 0x5544, 0, 0, 0, 
 pub const CLIENT_IPV6: Ipv6Addr = underlay_ipv6(250);
 pub const FLOATING_IPV6: Ipv6Addr = underlay_ipv6(200);
 pub const DISK_BYTES: u64 = 8 << 30;
-/// As in shop.yaml.
-pub const DATABASE_HOST: &str = "h3";
+/// The database starts on the first, and can move to the second.
+pub const DATABASE_HOSTS: [&str; 2] = ["h3", "h2"];
+pub const DATABASE_IMAGE: &str = "localhost/db:1";
 pub const POSTGRES_BIN: &str = "/usr/lib/postgresql/15/bin";
 /// Three quarters of the tree are not needed to run the server.
 const UNUSED_BY_POSTGRES: [&str; 10] = [
@@ -45,6 +46,8 @@ pub struct Site {
     /// In the last file that was deployed, or tried.
     pub web_version: u32,
     pub api_version: u32,
+    /// Whether the database's volume asks for a standby copy.
+    pub has_standby: bool,
 }
 
 /// The command-line client, with the addresses of all servers.
@@ -83,7 +86,15 @@ impl Site {
         let apis: Result<Vec<String>> = lab.server_names().iter().map(|server| lab.server_api(server)).collect();
         let env = [lab.state.env(), vec![("REMUDA_API", apis?.join(","))]].concat();
         let (cli, floating_ip) = (Cli { program: options.remuda.clone(), env }, Ipv4Addr::new(a, b, c, 200));
-        let site = Site { fleet: Fleet { lab }, options, cli, floating_ip, web_version: 1, api_version: 1 };
+        let site = Site {
+            fleet: Fleet { lab },
+            options,
+            cli,
+            floating_ip,
+            web_version: 1,
+            api_version: 1,
+            has_standby: false,
+        };
         site.load_images()?;
         site.cli.run(&["env", "set", "encryption=wireguard"])?;
         site.cli.run(&["policy", "set", "--default", "deny", "--allow", "within=stack"])?;
@@ -102,12 +113,18 @@ impl Site {
         HOSTS.iter().try_for_each(|host| self.fleet.lab.engine(host)?.load(&app))?;
         let env = [format!("PATH={POSTGRES_BIN}:/usr/bin:/bin"), "PGDATA=/var/lib/postgresql/data".into()];
         let layer = debian::archive(&debian::POSTGRES.cached()?, &UNUSED_BY_POSTGRES)?;
-        self.fleet.lab.engine(DATABASE_HOST)?.load(&image("localhost/db:1", &env, &layer)?)
+        let database = image(DATABASE_IMAGE, &env, &layer)?;
+        DATABASE_HOSTS.iter().try_for_each(|host| self.fleet.lab.engine(host)?.load(&database))
+    }
+
+    pub fn allow_database_on(&self, host: &str) -> Result<()> {
+        self.cli.run(&["host", "label", host, "database=allowed"]).map(drop)
     }
 
     /// `wait` is `--detach` or a `--timeout`.
     pub fn deploy_shop(&self, wait: &str) -> Result<()> {
         let file = include_str!("shop.yaml").replace("@WEB@", &self.web_version.to_string());
+        let file = file.replace("@DATA@", if self.has_standby { "{standby: {every: 15s}}" } else { "{}" });
         self.deploy("shop", &file.replace("@API@", &self.api_version.to_string()), wait)
     }
 
