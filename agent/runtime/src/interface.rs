@@ -49,6 +49,8 @@ pub(crate) struct Command<'a> {
     pub(crate) terminal: Option<(u16, u16)>,
     /// Nobody types: when its output is dropped it is killed with all it started, instead of being hung up.
     pub(crate) is_check: bool,
+    /// Only a container engine receives any.
+    pub(crate) settings: Option<&'a remuda_api::link::ExecSettings>,
 }
 
 /// The number of the last thing that changed; clones share it.

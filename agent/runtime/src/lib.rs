@@ -177,13 +177,27 @@ impl Runtimes {
         argv: &[String],
         terminal: Option<(u16, u16)>,
     ) -> Result<ExecSession, RuntimeError> {
-        let command = Command { argv, terminal, is_check: false };
+        self.exec_with(name, argv, terminal, None).await
+    }
+
+    /// Like [`Self::exec`], with another user, directory or variables.
+    pub async fn exec_with(
+        &self,
+        name: &str,
+        argv: &[String],
+        terminal: Option<(u16, u16)>,
+        settings: Option<&remuda_api::link::ExecSettings>,
+    ) -> Result<ExecSession, RuntimeError> {
+        if settings.is_some() && !self.docker.as_ref().is_some_and(|docker| docker.holds(name)) {
+            return Err(RuntimeError::new(name, "only Docker can set the user, directory or variables of a command"));
+        }
+        let command = Command { argv, terminal, is_check: false, settings };
         self.of(name).exec(name, command).await.map_err(|error| RuntimeError::new(name, error.reason()))
     }
 
     /// ... without input, and kills it with all it started when its output is dropped or the command ends: for health.
     pub async fn check(&self, name: &str, argv: &[String]) -> Result<mpsc::Receiver<ExecOutput>, NotStarted> {
-        let command = Command { argv, terminal: None, is_check: true };
+        let command = Command { argv, terminal: None, is_check: true, settings: None };
         Ok(self.of(name).exec(name, command).await?.output)
     }
 

@@ -50,7 +50,8 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
         Some(OrderKind::Dns(order)) => dns(agent, &order, out).await,
         Some(OrderKind::Leave(order)) => leave(agent, &order).await,
         Some(OrderKind::Logs(order)) => logs(agent, &order, out).await,
-        Some(OrderKind::Exec(order)) => exec(agent, &order, input, out).await,
+        Some(OrderKind::Exec(order)) => exec(agent, &order, None, input, out).await,
+        Some(OrderKind::ExecWith(order)) => exec(agent, &order.exec, Some(&order.settings), input, out).await,
         Some(OrderKind::RemoveVolume(order)) => remove_volume(agent, &order).await,
         Some(OrderKind::See(order)) if order.question == METRICS_QUESTION => metrics(agent, out).await,
         Some(OrderKind::See(order)) => see(agent, &order, out).await,
@@ -121,35 +122,49 @@ async fn logs(agent: &Agent, order: &LogsOrder, out: &Out) -> Result<i32, String
     }
 }
 
-async fn exec(agent: &Agent, order: &ExecOrder, mut input: Streaming<Frame>, out: &Out) -> Result<i32, String> {
+async fn exec(
+    agent: &Agent,
+    order: &ExecOrder,
+    settings: Option<&remuda_api::link::ExecSettings>,
+    mut input: Streaming<Frame>,
+    out: &Out,
+) -> Result<i32, String> {
     let side = |cells: u32| u16::try_from(cells).unwrap_or(u16::MAX);
     let terminal = (order.rows != 0 && order.columns != 0).then(|| (side(order.rows), side(order.columns)));
-    let session = agent.parts.runtimes.exec(&order.container, &order.argv, terminal).await;
+    let session = agent.parts.runtimes.exec_with(&order.container, &order.argv, terminal, settings).await;
     let mut session = session.map_err(|error| error.to_string())?;
-    let (mut is_input_open, mut is_user_there) = (true, true);
-    while is_user_there {
-        tokio::select! {
-            frame = input.message(), if is_input_open => {
-                let input = frame.ok().flatten().and_then(|frame| frame.kind);
-                is_input_open = input.is_some();
-                let input = match input {
-                    Some(FrameKind::Stdin(bytes)) => ExecInput::Bytes(bytes),
-                    Some(FrameKind::Resize(size)) => ExecInput::Resize(side(size.rows), side(size.columns)),
-                    Some(FrameKind::StdinEnd(_)) | None => ExecInput::End,
-                    Some(_) => continue,
-                };
-                let _ = session.input.send(input).await;
-            }
-            output = session.output.recv() => match output {
-                Some(ExecOutput::Stdout(bytes)) => is_user_there = out.send(FrameKind::Stdout(bytes)).await,
-                Some(ExecOutput::Stderr(bytes)) => is_user_there = out.send(FrameKind::Stderr(bytes)).await,
+    // The directions are independent, because a command may not read until its output has been read.
+    let copy_input = async {
+        while let Some(kind) = input.message().await.ok().flatten().and_then(|frame| frame.kind) {
+            let input = match kind {
+                FrameKind::Stdin(bytes) => ExecInput::Bytes(bytes),
+                FrameKind::Resize(size) => ExecInput::Resize(side(size.rows), side(size.columns)),
+                FrameKind::StdinEnd(_) => ExecInput::End,
+                _ => continue,
+            };
+            let _ = session.input.send(input).await;
+        }
+        let _ = session.input.send(ExecInput::End).await;
+        std::future::pending().await
+    };
+    let copy_output = async {
+        loop {
+            let frame = match session.output.recv().await {
+                Some(ExecOutput::Stdout(bytes)) => FrameKind::Stdout(bytes),
+                Some(ExecOutput::Stderr(bytes)) => FrameKind::Stderr(bytes),
                 Some(ExecOutput::Exited(code)) => return Ok(code),
                 None => return Err(format!("{} disappeared before the command finished", order.container)),
-            },
-            () = out.0.closed() => is_user_there = false,
+            };
+            if !out.send(frame).await {
+                return Ok(0);
+            }
         }
+    };
+    tokio::select! {
+        outcome = copy_output => outcome,
+        outcome = copy_input => outcome,
+        () = out.0.closed() => Ok(0), // dropping the session hangs the command up
     }
-    Ok(0) // dropping the session hangs the command up
 }
 
 async fn dns(agent: &Agent, order: &DnsOrder, out: &Out) -> Result<i32, String> {

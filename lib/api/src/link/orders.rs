@@ -9,7 +9,7 @@ pub struct Order {
     /// Names the session that answers it.
     #[prost(string, tag = "1")]
     pub id: String,
-    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30, 31, 45")]
+    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30, 31, 45, 61")]
     pub kind: Option<OrderKind>,
 }
 
@@ -40,6 +40,9 @@ pub enum OrderKind {
     /// A [`crate::volume::task::Request`] as JSON.
     #[prost(string, tag = "45")]
     Volume(String),
+    /// A separate kind, so that an older agent rejects it instead of ignoring the settings.
+    #[prost(message, tag = "61")]
+    ExecWith(ExecWithOrder),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -76,6 +79,26 @@ pub struct ExecOrder {
     pub rows: u32,
     #[prost(uint32, tag = "4")]
     pub columns: u32,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ExecWithOrder {
+    #[prost(message, required, tag = "1")]
+    pub exec: ExecOrder,
+    #[prost(message, required, tag = "2")]
+    pub settings: ExecSettings,
+}
+
+/// Where a command differs from the container's own process. An empty field changes nothing.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ExecSettings {
+    /// Additional variables, as `NAME=VALUE`.
+    #[prost(string, repeated, tag = "1")]
+    pub environment: Vec<String>,
+    #[prost(string, tag = "2")]
+    pub working_dir: String,
+    #[prost(string, tag = "3")]
+    pub user: String,
 }
 
 /// A TCP connection to a port of a container, as a program inside would make it to localhost. `Stdin` and `Stdout` carry its

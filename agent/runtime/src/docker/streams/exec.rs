@@ -64,7 +64,11 @@ pub(crate) async fn open(engine: &Engine, id: &str, command: Command<'_>) -> Res
 }
 
 async fn create(engine: &Engine, id: &str, command: Command<'_>) -> Result<String, EngineError> {
+    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     let config = ExecConfig {
+        env: command.settings.map(|settings| settings.environment.clone()),
+        working_dir: command.settings.and_then(|settings| given(&settings.working_dir)),
+        user: command.settings.and_then(|settings| given(&settings.user)),
         attach_stdin: Some(!command.is_check),
         attach_stdout: Some(true),
         attach_stderr: Some(true),
