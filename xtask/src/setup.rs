@@ -111,6 +111,7 @@ pub fn package_tests() -> Result<()> {
 /// The Debian trees that the images of WordPress, MariaDB, PostgreSQL and etcd are made from, and what their backups need.
 pub fn application_tests() -> Result<()> {
     apt::install(&[Package::new("xfsprogs", "mkfs.xfs", "volume tests: a file system with reflinks")])?;
+    apt::install(&[Package::new("ansible", "/usr/share/doc/ansible", "Docker API tests: a playbook")])?;
     conda::S3_SERVER.install()?;
     debian_trees()?;
     [debian::WORDPRESS, debian::MARIADB, debian::POSTGRES, debian::ETCD]
@@ -209,6 +210,7 @@ fn test_packages() -> Vec<Package> {
         Package::new("knot", "knotd", "certificate tests: a DNS server with dynamic updates"),
         Package::new("tinyproxy-bin", "tinyproxy", "certificate tests: an HTTP proxy"),
         Package::new("prometheus", "prometheus", "Docker API tests: service discovery"),
+        Package::new("python3-docker", "/usr/lib/python3/dist-packages/docker", "Docker API tests: the Python SDK"),
         Package::new("bird2", "bird", "floating address tests: announcing over BGP"),
         Package::new("chromium", "chromium", "web UI tests: the browser"),
         Package::new("systemd", "systemd-analyze", "checking the unit files"),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures::future::BoxFuture;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{Extensions, HeaderValue, Method, Request, Response, StatusCode, header};
 use remuda_decide::state::State;
 use serde_json::Value;
 
@@ -29,11 +29,12 @@ pub(crate) struct Call {
     path: String,
     body: Option<String>,
     if_match: Option<HeaderValue>,
+    extensions: Extensions,
 }
 
 impl Call {
     pub fn new(method: Method, path: String) -> Call {
-        Call { method, path, body: None, if_match: None }
+        Call { method, path, body: None, if_match: None, extensions: Extensions::new() }
     }
 
     pub fn body(self, body: &Value) -> Call {
@@ -42,6 +43,12 @@ impl Call {
 
     pub fn if_match(self, tag: Option<HeaderValue>) -> Call {
         Call { if_match: tag, ..self }
+    }
+
+    /// Passes a value to the route's handler.
+    pub fn with(mut self, extension: impl Clone + Send + Sync + 'static) -> Call {
+        self.extensions.insert(extension);
+        self
     }
 
     /// Returns a successful response, or the REST API's error in Docker's form.
@@ -54,7 +61,9 @@ impl Call {
             request = request.header(header::IF_MATCH, tag);
         }
         let request = request.body(self.body.map_or_else(Body::empty, Body::from));
-        let response = backend.call(request.map_err(|why| Error::invalid(format!("invalid name: {why}")))?).await;
+        let mut request = request.map_err(|why| Error::invalid(format!("invalid name: {why}")))?;
+        *request.extensions_mut() = self.extensions;
+        let response = backend.call(request).await;
         match response.status() {
             status if status.is_success() => Ok(response),
             status => Err(error_of(status, &read_json(response).await?)),

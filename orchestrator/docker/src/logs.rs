@@ -1,9 +1,12 @@
-//! Service and task logs, converted from the REST API's text to Docker's multiplexed stream.
+//! The logs of services, tasks and containers, converted from the REST API's text to Docker's multiplexed stream.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use futures::StreamExt;
+use futures::future::{BoxFuture, Shared};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use http::{Method, Response, StatusCode};
 use remuda_api::moment::{rfc3339, unix_ns};
 use remuda_decide::state::{Container, Service, State};
@@ -12,58 +15,99 @@ use crate::backend::{Backend, Call};
 use crate::error::{Error, Result, with_headers};
 use crate::names;
 use crate::request::Target;
-use crate::view::View;
+use crate::stream::{Lines, STDERR, STDOUT, content_type, frame};
 use crate::view::task::{self, Task};
+use crate::view::{View, task_container};
+use crate::wait::{Condition, Waiter};
 
-/// Stream numbers in the header of a frame.
-const STDOUT: u8 = 1;
-const STDERR: u8 = 2;
+/// After a container has exited, its followed log ends once nothing has arrived for this long.
+const LINGER: Duration = Duration::from_secs(2);
+
+type Chunks = BoxStream<'static, std::result::Result<Bytes, axum::Error>>;
 
 struct Converter {
     service: Arc<Service>,
-    /// Only this task's lines are wanted.
-    task_id: Option<String>,
+    source: Source,
+    has_tty: bool,
     has_details: bool,
     has_timestamps: bool,
-    /// The start of a line. The REST API limits the length of lines.
-    partial: Vec<u8>,
+    until_ms: Option<u64>,
+    lines: Lines,
 }
 
-/// `kind` is `services` or `tasks`.
+enum Source {
+    Service,
+    /// The service's log, of which only the lines of the task with this ID are wanted.
+    Task(String),
+    /// The log of one container, whose lines do not start with its name.
+    Container,
+}
+
+/// `kind` is `services`, `tasks` or `containers`.
 pub(crate) async fn open(
     backend: Arc<dyn Backend>,
     kind: &str,
     wanted: &str,
     target: &Target<'_>,
 ) -> Result<Response<Body>> {
-    let state = backend.state();
-    let view = View { state: &state, caller: Some(&*backend) };
-    let (service, task_id) = match kind {
-        "tasks" => task::find(view, wanted).map(|task| (Arc::new(task.service.clone()), Some(task.id)))?,
-        _ => (view.service(wanted)?.clone(), None),
+    let (state, now_ms, until_ms) = (backend.state(), backend.now_ms(), target.time_ms("until")?);
+    let view = View::of(&state, &*backend);
+    let task = match kind {
+        "tasks" => Some(task::find(view, wanted)?),
+        "containers" => Some(task_container::find(view, wanted)?),
+        _ => None,
     };
-    let path = format!("/v1/services/{}/logs?{}", service.path(), query(target, backend.now_ms())?);
-    let lines = Call::new(Method::GET, path).open(&*backend).await?.into_body().into_data_stream();
-    let content_type = match service.spec.engine.tty {
-        true => "application/vnd.docker.raw-stream",
-        false => "application/vnd.docker.multiplexed-stream",
+    let service = match &task {
+        Some(task) => Arc::new(task.service.clone()),
+        None => view.service(wanted)?.clone(),
     };
-    let (has_details, has_timestamps) = (target.flag("details"), target.flag("timestamps"));
-    let mut converter = Converter { service, task_id, has_details, has_timestamps, partial: Vec::new() };
-    let frames = lines.map(move |chunk| chunk.map(|chunk| converter.convert(&backend.state(), &chunk)));
-    Ok(with_headers(StatusCode::OK, content_type, Body::from_stream(frames)))
+    let of_container = task.as_ref().filter(|_| kind == "containers");
+    let (source, object) = match (&task, of_container.and_then(Task::current_record)) {
+        (_, Some(container)) => (Source::Container, format!("containers/{}", state.public_name(container))),
+        (Some(task), None) => (Source::Task(task.id.clone()), format!("services/{}", service.path())),
+        (None, None) => (Source::Service, format!("services/{}", service.path())),
+    };
+    let follows = target.flag("follow")
+        && until_ms.is_none_or(|until_ms| until_ms > now_ms)
+        && of_container.is_none_or(|task| task.status(&state) != "exited");
+    let call = Call::new(Method::GET, format!("/v1/{object}/logs?follow={follows}&{}", query(target, now_ms)?));
+    let mut chunks: Chunks = call.open(&*backend).await?.into_body().into_data_stream().boxed();
+    if let Some(task) = of_container.filter(|_| follows) {
+        let exit = Waiter::new(&state, task, Condition::NotRunning).start(backend.clone()).await?;
+        chunks = until_exit(chunks, exit.map(drop).boxed().shared());
+    }
+    if let Some(until_ms) = until_ms.filter(|_| follows) {
+        chunks = chunks.take_until(tokio::time::sleep(Duration::from_millis(until_ms - now_ms))).boxed();
+    }
+    let has_tty = of_container.map_or(&service.spec, Task::spec).engine.tty;
+    let (has_details, has_timestamps) = (target.flag("details") && of_container.is_none(), target.flag("timestamps"));
+    let lines = Lines::default();
+    let mut converter = Converter { service, source, has_tty, has_details, has_timestamps, until_ms, lines };
+    let server = backend.clone();
+    let frames = chunks.map_ok(move |chunk| converter.convert(&server.state(), &chunk));
+    Ok(with_headers(StatusCode::OK, content_type(has_tty), Body::from_stream(frames)))
+}
+
+/// The REST API follows a container until it is removed, but Docker only until it exits.
+fn until_exit(chunks: Chunks, exit: Shared<BoxFuture<'static, ()>>) -> Chunks {
+    let limited = stream::unfold(chunks, move |mut chunks| {
+        let silence = exit.clone().then(|()| tokio::time::sleep(LINGER));
+        async move {
+            let chunk = tokio::select! {
+                chunk = chunks.next() => chunk?,
+                () = silence => return None,
+            };
+            Some((chunk, chunks))
+        }
+    });
+    limited.boxed()
 }
 
 fn query(target: &Target, now_ms: u64) -> Result<String> {
     if !target.flag("stdout") {
         return Err(Error::invalid("pass stdout=1: a container's stdout and stderr are stored as one stream"));
     }
-    let since_ms = target.text("since").map(|text| {
-        let seconds = text.parse::<f64>().ok().filter(|seconds| seconds.is_finite() && *seconds >= 0.0);
-        let invalid = || Error::invalid(format!("since must be a Unix time, not {text:?}"));
-        seconds.map(|seconds| (seconds * 1_000.0) as u64).ok_or_else(invalid)
-    });
-    let mut since_ms = since_ms.transpose()?.unwrap_or(0);
+    let mut since_ms = target.time_ms("since")?.unwrap_or(0);
     let tail = match target.text("tail").filter(|text| *text != "all").map(str::parse::<i32>) {
         Some(Err(_)) => return Err(Error::invalid("tail must be a number or `all`")),
         // For the REST API, 0 means all lines.
@@ -74,39 +118,40 @@ fn query(target: &Target, now_ms: u64) -> Result<String> {
         Some(Ok(count)) => count.max(0),
         None => 0,
     };
-    Ok(format!("timestamps=true&follow={}&tail={tail}&since={}", target.flag("follow"), rfc3339(since_ms)))
+    Ok(format!("timestamps=true&tail={tail}&since={}", rfc3339(since_ms)))
 }
 
 impl Converter {
     fn convert(&mut self, state: &State, chunk: &[u8]) -> Bytes {
-        self.partial.extend_from_slice(chunk);
-        let whole = self.partial.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        let lines: Vec<u8> = self.partial.drain(..whole).collect();
-        let frames = lines.split_inclusive(|byte| *byte == b'\n').filter_map(|line| self.frame(state, line));
-        frames.flatten().collect()
+        self.lines.push(chunk).iter().filter_map(|line| self.frame(state, line)).flatten().collect()
     }
 
     /// A line is `REPLICA | TIME TEXT`. An old agent sends no time, and a notice of the server has neither prefix.
     fn frame(&self, state: &State, line: &[u8]) -> Option<Vec<u8>> {
-        let named = word(line).and_then(|(replica, rest)| Some((replica, rest.strip_prefix(b"| ")?)));
+        let is_single = matches!(self.source, Source::Container);
+        let named = word(line).filter(|_| !is_single).and_then(|(name, rest)| Some((name, rest.strip_prefix(b"| ")?)));
         let (replica, rest) = named.unwrap_or(("", line));
         let dated = word(rest).and_then(|(time, text)| Some((unix_ns(time)? / 1_000_000, text)));
         let (time_ms, text) = dated.unwrap_or((0, rest));
-        // The CLI stops at a line whose task it cannot look up.
-        let task = writer(state, &self.service, replica, time_ms)?;
-        if self.task_id.as_ref().is_some_and(|wanted| *wanted != task.id) {
+        if self.until_ms.is_some_and(|until_ms| time_ms > until_ms) {
             return None;
         }
         let mut prefix = if self.has_timestamps { rfc3339(time_ms) + " " } else { String::new() };
-        if self.has_details {
-            let (node, service, task) = (task.node_id, names::service_id(&self.service), task.id);
-            prefix += &format!(
-                "com.docker.swarm.node.id={node},com.docker.swarm.service.id={service},com.docker.swarm.task.id={task} "
-            );
+        if !is_single {
+            // The CLI stops at a line whose task it cannot look up.
+            let task = writer(state, &self.service, replica, time_ms)?;
+            if matches!(&self.source, Source::Task(wanted) if *wanted != task.id) {
+                return None;
+            }
+            if self.has_details {
+                let (node, service, task) = (task.node_id, names::service_id(&self.service), task.id);
+                prefix += &format!(
+                    "com.docker.swarm.node.id={node},com.docker.swarm.service.id={service},com.docker.swarm.task.id={task} "
+                );
+            }
         }
-        let len_bytes = u32::try_from(prefix.len() + text.len()).ok()?;
-        let header = [[if named.is_some() { STDOUT } else { STDERR }, 0, 0, 0], len_bytes.to_be_bytes()].concat();
-        Some([if self.service.spec.engine.tty { &[] } else { &header[..] }, prefix.as_bytes(), text].concat())
+        let stream = if named.is_some() || dated.is_some() { STDOUT } else { STDERR };
+        Some(frame(self.has_tty, stream, &[prefix.as_bytes(), text].concat()))
     }
 }
 

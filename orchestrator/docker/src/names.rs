@@ -30,6 +30,11 @@ pub(crate) fn id(kind: &str, name: &str) -> String {
     hashed(&format!("{kind} {name}"))
 }
 
+/// As long as Docker's, because clients cut it to 12 characters.
+pub(crate) fn container_id(task_id: &str) -> String {
+    format!("{:x}", Sha256::digest(format!("container {task_id}")))
+}
+
 pub(crate) fn is_full_id(text: &str) -> bool {
     text.len() == ID_LEN_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
@@ -44,10 +49,11 @@ pub(crate) fn service_number(id: &str) -> Option<u32> {
 }
 
 pub(crate) fn service_name(service: &Service) -> String {
-    match namespace(&service.stack) {
-        Some(stack) => format!("{stack}_{}", service.name),
-        None => service.name.clone(),
-    }
+    full_name(&service.stack, &service.name)
+}
+
+pub(crate) fn full_name(stack: &str, service: &str) -> String {
+    namespace(stack).map_or_else(|| service.to_owned(), |stack| format!("{stack}_{service}"))
 }
 
 /// The stack's name in Docker, if it has one.

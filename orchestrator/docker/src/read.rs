@@ -22,7 +22,11 @@ pub fn read_only(state: &State, method: &Method, uri: &Uri) -> Response<Vec<u8>>
             ["secrets" | "configs", ..] | ["services" | "tasks", _, "logs"] => {
                 Err(forbidden("is read-only, and does not serve secrets, configs or logs"))
             }
-            _ => read(View { state, caller: None }, &Managers::new(), &target),
+            ["containers" | "exec" | "events" | "volumes", ..] => Err(Error {
+                status: StatusCode::NOT_IMPLEMENTED,
+                message: format!("/{} is not supported by this read-only Docker socket", target.segments[0]),
+            }),
+            _ => read(View::redacted(state), &Managers::new(), &target),
         }
     };
     answer().unwrap_or_else(Error::into_reply)
@@ -36,7 +40,7 @@ pub(crate) fn read(view: View, managers: &Managers, target: &Target) -> Result<R
         ["info"] => system::info(view),
         ["swarm"] => system::swarm(state),
         ["services"] => service::list(view, target)?,
-        ["services", name] => service::service(view, view.service(name)?).into(),
+        ["services", name] => service::show(view, name, target)?,
         ["tasks"] => task::list(view, target)?,
         ["tasks", name] => task::task(view, &task::find(view, name)?),
         ["nodes"] => node::list(state, managers, target)?,

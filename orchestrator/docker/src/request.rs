@@ -34,6 +34,14 @@ impl<'a> Target<'a> {
         self.text(key).is_some_and(|text| !["0", "no", "false", "none"].contains(&text.to_ascii_lowercase().as_str()))
     }
 
+    /// A Unix time with an optional fraction, in milliseconds. Like Docker, it treats 0 as absent.
+    pub fn time_ms(&self, key: &str) -> Result<Option<u64>> {
+        let Some(text) = self.text(key) else { return Ok(None) };
+        let seconds = text.parse::<f64>().ok().filter(|seconds| seconds.is_finite());
+        let seconds = seconds.ok_or_else(|| Error::invalid(format!("{key} must be a Unix time, not {text:?}")))?;
+        Ok(Some((seconds * 1_000.0) as u64).filter(|ms| *ms != 0))
+    }
+
     /// The `Version.Index` on which an update is based.
     pub fn version(&self) -> Result<u64> {
         let version = self.text("version").and_then(|text| text.parse().ok());
@@ -44,7 +52,8 @@ impl<'a> Target<'a> {
     /// Parses `filters`, which is `{"KEY": {"VALUE": true}}` or `{"KEY": ["VALUE"]}`.
     pub fn filters(&self, known: &[&str]) -> Result<Filters> {
         let malformed = || Error::invalid(r#"invalid filters: expected JSON such as {"label":["a=b"]}"#);
-        let parsed: Value = serde_json::from_str(self.text("filters").unwrap_or("{}")).map_err(|_| malformed())?;
+        let parsed: Value = serde_json::from_str(self.text("filters").filter(|text| *text != "null").unwrap_or("{}"))
+            .map_err(|_| malformed())?;
         let mut filters = BTreeMap::new();
         for (key, values) in parsed.as_object().ok_or_else(malformed)? {
             if !known.contains(&key.as_str()) {
@@ -62,13 +71,12 @@ impl<'a> Target<'a> {
 
     pub fn unsupported(&self, method: &Method) -> Error {
         let advice = match self.segments.first().copied().unwrap_or_default() {
-            "containers" | "exec" => "use `docker service ps`, `remuda ps` or `remuda exec`",
+            "containers" | "exec" => "containers belong to services, so use `docker service` or `remuda restart`",
             "images" | "build" | "session" => "use a Docker Engine, and `remuda image push`",
             "volumes" => "use `remuda volume`",
-            "events" => "use `remuda events`",
             "auth" => "use `remuda registry login`",
             "swarm" => "use `remuda init`, `remuda join` or `remuda token create`",
-            _ => "it serves services, tasks, nodes, networks, secrets and configs",
+            _ => "it serves services, tasks, nodes, networks, secrets, configs, containers, volumes and events",
         };
         let message =
             format!("{method} /{} is not supported by Remuda's Docker API: {advice}", self.segments.join("/"));

@@ -3,26 +3,44 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use serde_json::{Value, json};
 
 use crate::backend::{Backend, Call};
 use crate::change::{node, registry, service, shared};
 use crate::error::{Error, Reply, Result, reply};
-use crate::logs;
+use crate::exec::{self, Execs};
 use crate::read::read;
 use crate::request::Target;
 use crate::view::node::Managers;
-use crate::view::{View, blob};
+use crate::view::{View, blob, task_container};
+use crate::{body, events, logs, stats, volumes, wait};
 
 /// Answers one request. `path` is Docker's own, such as `/v1.44/services`, and the query is that of the request.
-pub async fn serve(backend: Arc<dyn Backend>, path: &str, request: Request<Vec<u8>>) -> Response<Body> {
+pub async fn serve(backend: Arc<dyn Backend>, path: &str, mut request: Request<Vec<u8>>) -> Response<Body> {
+    let upgrade = request.headers().contains_key(header::UPGRADE).then(|| hyper::upgrade::on(&mut request));
+    let execs = || request.extensions().get::<Execs>().ok_or_else(|| Error::internal("the server has no exec table"));
     let answer = async {
         let target = Target::new(path, request.uri())?;
         let reply = match (request.method().as_str(), &target.segments[..]) {
-            ("GET", [kind @ ("services" | "tasks"), name, "logs"]) => {
+            ("GET", [kind @ ("services" | "tasks" | "containers"), name, "logs"]) => {
                 return logs::open(backend, kind, name, &target).await;
             }
+            ("GET", ["events"]) => return events::open(backend, &target).await,
+            ("GET", ["containers", name, "stats"]) => return stats::open(backend, name, &target).await,
+            ("POST", ["containers", name, "wait"]) => return wait::open(backend, name, &target).await,
+            ("POST", ["containers", name, "exec"]) => {
+                let created = exec::create(&*backend, execs()?, name, &body::parse(request.body())?).await?;
+                reply(StatusCode::CREATED, &created)
+            }
+            ("POST", ["exec", id, "start"]) => {
+                return exec::start(backend, execs()?.clone(), id, &body::parse(request.body())?, upgrade).await;
+            }
+            ("POST", ["exec", id, "resize"]) => {
+                exec::resize(&*backend, execs()?, id, &target).await?;
+                reply(StatusCode::OK, &Value::Null)
+            }
+            ("GET", ["exec", id, "json"]) => reply(StatusCode::OK, &exec::inspect(&*backend, execs()?, id)?),
             ("GET" | "HEAD", _) => get(&*backend, &target).await?,
             ("POST", _) => post(&*backend, &target, request.headers(), request.body()).await?,
             ("DELETE", _) => delete(&*backend, &target).await?,
@@ -35,7 +53,14 @@ pub async fn serve(backend: Arc<dyn Backend>, path: &str, request: Request<Vec<u
 
 async fn get(backend: &dyn Backend, target: &Target<'_>) -> Result<Reply> {
     let (state, mut managers) = (backend.state(), Managers::new());
+    let (view, found) = (View::of(&state, backend), |body: Value| reply(StatusCode::OK, &body));
     match target.segments[..] {
+        ["containers", "json"] => return task_container::list(view, target, backend.now_ms()).map(found),
+        ["containers", name, "json"] => {
+            return Ok(found(task_container::inspect(view, &task_container::find(view, name)?)));
+        }
+        ["volumes"] => return volumes::list(backend, target).await.map(found),
+        ["volumes", name] => return volumes::show(backend, name).await.map(found),
         // The CLI asks for an image's digest, and warns if it gets an error. Without a digest it sends the tag, which the
         // server resolves itself.
         ["distribution", _, .., "json"] => {
@@ -57,15 +82,11 @@ async fn get(backend: &dyn Backend, target: &Target<'_>) -> Result<Reply> {
         }
         _ => {}
     }
-    read(View { state: &state, caller: Some(backend) }, &managers, target)
+    read(view, &managers, target)
 }
 
 async fn post(backend: &dyn Backend, target: &Target<'_>, headers: &HeaderMap, body: &[u8]) -> Result<Reply> {
-    let parsed = || match serde_json::from_slice::<Value>(body) {
-        Ok(object) if object.is_object() => Ok(object),
-        Ok(_) => Err(Error::invalid("the request body must be a JSON object")),
-        Err(why) => Err(Error::invalid(format!("the request body is not valid JSON: {why}"))),
-    };
+    let parsed = || body::parse(body);
     let (status, body) = match target.segments[..] {
         ["services", "create"] => {
             let docker = parsed()?;
@@ -105,6 +126,11 @@ async fn delete(backend: &dyn Backend, target: &Target<'_>) -> Result<Reply> {
         ["networks", name] => shared::remove_network(backend, name).await.map(|()| StatusCode::NO_CONTENT)?,
         [kind @ ("secrets" | "configs"), name] => {
             shared::remove_blob(backend, blob::kind_of(kind), name).await.map(|()| StatusCode::NO_CONTENT)?
+        }
+        // Terraform removes the containers of a removed service, and expects that they are gone.
+        ["containers", name] => {
+            task_container::find(View::of(&backend.state(), backend), name)?;
+            return Err(target.unsupported(&Method::DELETE));
         }
         _ => return Err(target.unsupported(&Method::DELETE)),
     };

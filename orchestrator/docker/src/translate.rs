@@ -57,7 +57,10 @@ pub(crate) fn new_service(state: &State, stack: &str, name: &str, mut docker: Va
 }
 
 pub(crate) fn updated_service(view: View, service: &Service, mut docker: Value) -> Result<Translated> {
-    let mut shown = view::spec::service_spec(view, service, &service.spec);
+    let derived = view::spec::service_spec(view, service, &service.spec);
+    let mut shown = view::spelling::apply(view, service, &service.spec, derived.clone());
+    // A service that labels schedule is shown with the mode that was sent, but its replica count depends on the real one.
+    shown["Mode"] = derived["Mode"].clone();
     restore_image_spelling(&mut docker);
     let requested = docker.pointer(IMAGE_POINTER).and_then(Value::as_str).unwrap_or_default().to_owned();
     let stored = service.spec.image.as_deref().unwrap_or_default();

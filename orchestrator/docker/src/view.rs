@@ -6,8 +6,10 @@ pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod service;
 pub(crate) mod spec;
+pub(crate) mod spelling;
 pub(crate) mod system;
 pub(crate) mod task;
+pub(crate) mod task_container;
 
 use std::sync::Arc;
 
@@ -22,19 +24,37 @@ use crate::names;
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub state: &'a State,
-    /// None for the read-only socket, which has no key.
-    pub caller: Option<&'a dyn Backend>,
+    /// None if all stacks are visible.
+    caller: Option<&'a dyn Backend>,
+    is_redacted: bool,
 }
 
 impl<'a> View<'a> {
+    pub fn of(state: &'a State, caller: &'a dyn Backend) -> View<'a> {
+        View { state, caller: Some(caller), is_redacted: false }
+    }
+
+    /// For the read-only socket, which has no key.
+    pub fn redacted(state: &'a State) -> View<'a> {
+        View { state, caller: None, is_redacted: true }
+    }
+
+    pub fn complete(state: &'a State) -> View<'a> {
+        View { state, caller: None, is_redacted: false }
+    }
+
     /// Whether to leave out everything that can contain a password: variables, arguments, options and error texts.
     pub fn is_redacted(self) -> bool {
-        self.caller.is_none()
+        self.is_redacted
+    }
+
+    fn may_see(self, stack: &str) -> bool {
+        self.caller.is_none_or(|caller| caller.may_see(stack))
     }
 
     /// As in Swarm, a removed service disappears at once, while its containers are still stopping.
     fn shows(self, service: &Service) -> bool {
-        !service.removing && self.caller.is_none_or(|caller| caller.may_see(&service.stack))
+        !service.removing && self.may_see(&service.stack)
     }
 
     /// Returns a test of whether the caller sees the secret, config or network of a name.

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, header};
 use remuda_api::resource::Problem;
 use remuda_decide::state::State;
-use remuda_docker_api::Backend;
+use remuda_docker_api::{Backend, ExecTable};
 use remuda_login::Source;
 use tower::ServiceExt;
 
@@ -26,7 +26,7 @@ pub struct Rest(Router);
 
 /// Lets [`serve`] call the routes of `router`.
 pub(super) fn attach(router: Router) -> Router {
-    router.clone().layer(Extension(Rest(router)))
+    router.clone().layer(Extension(Rest(router))).layer(Extension(ExecTable::default()))
 }
 
 /// Call the Docker Engine API
@@ -40,15 +40,18 @@ pub async fn serve(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Extension(Rest(router)): Extension<Rest>,
+    Extension(execs): Extension<ExecTable>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let mut headers = parts.headers.clone();
     for name in [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::TRANSFER_ENCODING, header::IF_MATCH] {
         headers.remove(name);
     }
     // One Docker request can cause several calls.
     headers.remove("idempotency-key");
+    headers.remove(header::UPGRADE);
+    parts.extensions.insert(execs.of(format!("{} {}", caller.identity.digest, fleet.state().fleet.environment)));
     let server = Server { fleet, caller, router, headers, source: parts.extensions.get::<Source>().copied() };
     let path = parts.uri.path().strip_prefix(PREFIX).unwrap_or_default().to_owned();
     let request = http::Request::from_parts(parts, read_in_time(body).await?);

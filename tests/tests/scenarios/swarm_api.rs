@@ -1,5 +1,8 @@
 //! The real `docker` CLI against a fleet: progress, tasks, logs and nodes.
 
+mod containers;
+mod tools;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -10,6 +13,15 @@ use remuda_tests::stack::Fleet;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
+/// Gives every host the image `localhost/box`, which has a shell.
+fn load_busybox(fleet: &Fleet) {
+    let archive = fleet.lab.dir().join("busybox.tar");
+    std::fs::write(&archive, remuda_tests::image::busybox().unwrap()).unwrap();
+    for host in fleet.lab.host_names() {
+        fleet.lab.engine(host).unwrap().docker(&["import", archive.to_str().unwrap(), "localhost/box"]).unwrap();
+    }
+}
+
 struct Docker {
     relay: Child,
     socket: PathBuf,
@@ -17,18 +29,39 @@ struct Docker {
 
 impl Docker {
     fn start(fleet: &Fleet) -> Docker {
-        let socket = fleet.file("config.json", "{}").unwrap().with_file_name("api.sock");
+        Docker::with_key(fleet, "api", fleet.lab.state.key_file.clone().unwrap())
+    }
+
+    /// With a new key, which `options` of `remuda key create` limit.
+    fn limited(fleet: &Fleet, name: &str, options: &[&str]) -> Docker {
+        let key = fleet.remuda(&[&["key", "create", name], options].concat()).unwrap();
+        Docker::with_key(fleet, name, fleet.file(&format!("{name}.key"), key.trim()).unwrap())
+    }
+
+    fn with_key(fleet: &Fleet, name: &str, key_file: PathBuf) -> Docker {
+        let socket = fleet.file("config.json", "{}").unwrap().with_file_name(format!("{name}.sock"));
         let listen = format!("unix://{}", socket.display());
-        let relay = fleet.lab.command(&["docker-api", "--listen", &listen]).unwrap().spawn().unwrap();
+        let mut command = fleet.lab.command(&["docker-api", "--listen", &listen]).unwrap();
+        let relay = command.env("REMUDA_KEY_FILE", key_file).spawn().unwrap();
         wait_until("the socket exists", LIMIT, || socket.exists()).unwrap();
         Docker { relay, socket }
     }
 
+    fn url(&self) -> String {
+        format!("unix://{}", self.socket.display())
+    }
+
+    /// A program whose Docker client uses this socket.
+    fn command(&self, argv: &[&str]) -> Command {
+        let mut command = Command::new("timeout");
+        command.arg("120").args(argv).env("DOCKER_CONFIG", self.socket.parent().unwrap());
+        command.env("DOCKER_HOST", self.url());
+        command
+    }
+
     /// Whether the command succeeded, its standard output and its standard error.
     fn run(&self, args: &[&str]) -> (bool, String, String) {
-        let mut command = Command::new("timeout");
-        command.args(["60", "docker"]).args(args).env("DOCKER_CONFIG", self.socket.parent().unwrap());
-        let output = command.env("DOCKER_HOST", format!("unix://{}", self.socket.display())).output().unwrap();
+        let output = self.command(&["docker"]).args(args).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         (output.status.success(), text(&output.stdout), text(&output.stderr))
     }

@@ -13,7 +13,8 @@ use futures::{StreamExt, TryStreamExt};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue, UPGRADE};
+use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use nix::sys::stat::{Mode, umask};
@@ -30,9 +31,11 @@ pub const EXAMPLES: &str = "Examples:
   export DOCKER_HOST=unix:///tmp/remuda.sock
   docker stack deploy -c docker-compose.yml shop
   docker service scale shop_web=3
+  docker exec -it shop-web-1 sh
 
 The socket has mode 0600, and every request uses your key and its permissions. It serves Docker's commands for stacks,
-services, nodes, networks, secrets and configs. Press Ctrl-C to stop.";
+services, nodes, networks, secrets and configs, and ps, logs, exec, stats, wait, events and volume ls for all hosts.
+Press Ctrl-C to stop.";
 
 /// The server's own limit.
 const BODY_MAX_BYTES: usize = 4 << 20;
@@ -40,8 +43,11 @@ const BODY_MAX_BYTES: usize = 4 << 20;
 const CONNECTIONS_MAX: usize = 256;
 /// The pause after a failed `accept`, which usually means that no descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Docker's Python SDK loses output that it reads together with the headers of an upgrade.
+const UPGRADE_PAUSE: Duration = Duration::from_millis(100);
 const REQUEST_HEADERS: [&str; 2] = ["content-type", "x-registry-auth"];
 const RESPONSE_HEADERS: [&str; 5] = ["content-type", "api-version", "ostype", "docker-experimental", "swarm"];
+const UPGRADE_HEADERS: [&str; 2] = ["connection", "upgrade"];
 
 type Body = UnsyncBoxBody<Bytes, reqwest::Error>;
 
@@ -111,19 +117,32 @@ async fn serve(stream: UnixStream, client: &Client) {
         Ok::<_, Infallible>(relay(request, client).await.unwrap_or_else(|(status, why)| error(status, &why)))
     });
     // A client that stops following logs just closes its connection.
-    drop(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
+    drop(
+        hyper::server::conn::http1::Builder::new()
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades()
+            .await,
+    );
 }
 
-async fn relay(request: Request<Incoming>, client: &Client) -> Result<Response<Body>, (StatusCode, String)> {
+async fn relay(mut request: Request<Incoming>, client: &Client) -> Result<Response<Body>, (StatusCode, String)> {
+    let upgrade = hyper::upgrade::on(&mut request);
     let (parts, body) = request.into_parts();
     let body = Limited::new(body, BODY_MAX_BYTES).collect().await.map_err(|why| {
         (StatusCode::BAD_REQUEST, format!("cannot read the request, whose size is limited to 4 MiB: {why}"))
     })?;
-    let (target, headers) = ((parts.uri.path(), parts.uri.query()), copied(&parts.headers, &REQUEST_HEADERS));
+    let (target, mut headers) = ((parts.uri.path(), parts.uri.query()), copied(&parts.headers, &REQUEST_HEADERS));
+    if parts.headers.contains_key(UPGRADE) {
+        headers.extend(copied(&parts.headers, &UPGRADE_HEADERS));
+    }
     let sent = client.relay_docker(parts.method.clone(), target, headers, body.to_bytes()).await;
     let answer = sent.map_err(|failure| (StatusCode::BAD_GATEWAY, failure.to_string()))?;
-    let (status, headers) = (answer.status(), copied(answer.headers(), &RESPONSE_HEADERS));
-    let body = if status.is_success() && parts.method == Method::GET {
+    let (status, mut headers) = (answer.status(), copied(answer.headers(), &RESPONSE_HEADERS));
+    let body = if status == StatusCode::SWITCHING_PROTOCOLS {
+        headers.extend(copied(answer.headers(), &UPGRADE_HEADERS));
+        tokio::spawn(join(upgrade, answer));
+        whole(Bytes::new())
+    } else if status.is_success() && (parts.method == Method::GET || answer.content_length().is_none()) {
         StreamBody::new(answer.bytes_stream().map_ok(Frame::data)).boxed_unsync()
     } else {
         let lost = |why| (StatusCode::BAD_GATEWAY, format!("cannot read the server's response: {why}"));
@@ -138,6 +157,14 @@ async fn relay(request: Request<Incoming>, client: &Client) -> Result<Response<B
     let mut response = Response::new(body);
     (*response.status_mut(), *response.headers_mut()) = (status, headers);
     Ok(response)
+}
+
+/// Copies an upgraded connection in both directions. Each one ends separately, because the output follows the input's end.
+async fn join(client: OnUpgrade, server: reqwest::Response) {
+    let (Ok(client), Ok(mut server)) = tokio::join!(client, server.upgrade()) else { return };
+    tokio::time::sleep(UPGRADE_PAUSE).await;
+    // An error means that one side has gone away.
+    drop(tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut server).await);
 }
 
 /// `docker stack deploy` and `docker network create` do not print the warnings about what they create.

@@ -124,7 +124,9 @@ fn a_stack_is_deployed_twice_and_removed() {
         docker.done("stack deploy -c shop.yml shop");
         let first = docker.inspect("service", "shop_web");
         docker.done("stack deploy -c shop.yml shop");
-        assert_eq!(docker.inspect("service", "shop_web"), first);
+        let second = docker.inspect("service", "shop_web");
+        assert_eq!((&second["Spec"], replacements(fleet)), (&first["Spec"], 0));
+        assert!(second["PreviousSpec"].is_object() && first["PreviousSpec"].is_null());
         assert_eq!(first["Spec"]["TaskTemplate"]["ContainerSpec"]["Args"], json!(["serve", "$HOME"]));
         assert_eq!(docker.done("stack ls --format {{.Name}}:{{.Services}}"), "shop:2");
         let services = docker.done("stack services shop --format {{.Name}}:{{.Mode}}:{{.Replicas}}:{{.Ports}}");
@@ -200,10 +202,42 @@ fn a_service_is_created_updated_and_rolled_back() {
 }
 
 #[test]
+fn keys_are_read_in_any_case_and_what_was_sent_is_returned() {
+    with_each_docker(|fleet, docker| {
+        let post = |path: &str, body: Value| {
+            let response = docker.raw(&format!("POST /v1.41/{path}"), &body);
+            assert!(response.starts_with("HTTP/1.1 20"), "{path}: {response}");
+        };
+        post("networks/create", json!({"name": "front", "attachable": true, "options": {"name": "a"}, "IPAM": null}));
+        let network = docker.inspect("network", "front");
+        assert_eq!([&network["Attachable"], &network["Options"]], [&json!(true), &json!({"name": "a"})]);
+        post("secrets/create", json!({"name": "word", "data": "YQ==", "labels": {"data": "b"}}));
+        assert_eq!(docker.inspect("secret", "word")["Spec"]["Labels"], json!({"data": "b"}));
+
+        let container = json!({"image": "localhost/web", "args": ["serve"], "env": null});
+        let task = json!({"containerspec": container, "placement": {"constraints": ["node.role==manager"]}});
+        post("services/create", json!({"name": "all", "tasktemplate": task, "mode": {"global": {}}}));
+        post("services/create", json!({"name": "web", "tasktemplate": task, "networks": [{"target": "front"}]}));
+        let mut web = docker.inspect("service", "web");
+        web["Spec"]["Mode"]["replicated"] = json!({"replicas": 0});
+        post(&format!("services/web/update?version={}", web["Version"]["Index"]), web["Spec"].take());
+        assert_eq!(docker.done("service ls --format {{.Mode}}:{{.Replicas}}"), "global:0/0\nreplicated:0/0");
+        assert_eq!(docker.inspect("service", "web")["PreviousSpec"]["Mode"]["Replicated"]["Replicas"], 1);
+
+        fleet.done(&["scale", "-d", "standalone/web=3"]);
+        docker.done("service update -d --label-add a=b web");
+        let spec = docker.inspect("service", "web")["Spec"].take();
+        assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 3);
+        assert_eq!(spec["TaskTemplate"]["Placement"]["Constraints"], json!(["node.role==manager"]));
+        assert_eq!((&spec["TaskTemplate"]["Networks"][0]["Target"], replacements(fleet)), (&network["Id"], 0));
+    });
+}
+
+#[test]
 fn the_socket_is_private_and_serves_only_the_swarm_api() {
     with_each_docker(|fleet, docker| {
         assert_eq!(docker.socket.metadata().expect("a socket").permissions().mode() & 0o777, 0o600);
-        docker.fails("ps", "is not supported");
+        docker.fails("images", "is not supported");
         docker.fails("network create bridged", "only overlay networks");
         docker.fails("service create -d --network nope localhost/web serve", "nope");
         assert!(docker.raw("GET /../keys", &Value::Null).contains("is not supported"));

@@ -30,5 +30,5 @@ pub(crate) async fn store(backend: &dyn Backend, headers: &HeaderMap, docker: &V
 fn decode(header: &str) -> Option<Value> {
     let padding = "=".repeat(header.len().next_multiple_of(4) - header.len());
     let text = header.replace('-', "+").replace('_', "/") + &padding;
-    serde_json::from_slice(&serde_json::from_value::<Content>(Value::String(text)).ok()?.0).ok()
+    crate::body::parse(&serde_json::from_value::<Content>(Value::String(text)).ok()?.0).ok()
 }

@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 
 use crate::backend::{Backend, Call};
 use crate::error::{Error, Result};
-use crate::names::{self, STANDALONE_STACK};
+use crate::names;
 use crate::request::Target;
+use crate::sent::Sent;
 use crate::translate::{self, Translated};
 use crate::view::View;
 use crate::view::spec::{DEFAULT_NETWORK, force_update};
@@ -39,14 +40,14 @@ fn tag(service: &Service) -> Option<HeaderValue> {
 /// Returns the new service's ID, and warnings.
 pub(crate) async fn create(backend: &dyn Backend, docker: Value) -> Result<(String, Vec<String>)> {
     let (stack, name) = translate::place_of(&docker, backend.now_ms())?;
-    let full_name = if stack == STANDALONE_STACK { name.clone() } else { format!("{stack}_{name}") };
+    let full_name = names::full_name(&stack, &name);
     for _ in 0..ATTEMPTS_MAX {
         let state = backend.state();
         if state.services.values().any(|other| !other.removing && names::service_name(other) == full_name) {
             return Err(Error::conflict(format!("service {full_name} already exists")));
         }
         let translated = translate::new_service(&state, &stack, &name, docker.clone())?;
-        let outcome = apply(backend, &state, &stack, &name, translated).await;
+        let outcome = apply(backend, &state, (&stack, &name), translated, docker.clone()).await;
         if !is_raced(&outcome) {
             let (warnings, _) = outcome?;
             let id = backend.state().service(&stack, &name).map(|service| names::service_id(service));
@@ -66,7 +67,7 @@ pub(crate) async fn update(
     let version = target.version()?;
     for _ in 0..ATTEMPTS_MAX {
         let state = backend.state();
-        let view = View { state: &state, caller: Some(backend) };
+        let view = View::of(&state, backend);
         let service = view.service(wanted)?;
         if service.generation != version {
             return Err(Error::out_of_sequence("service", &names::service_name(service)));
@@ -97,16 +98,18 @@ async fn change(backend: &dyn Backend, view: View<'_>, service: &Service, docker
         let why = "is a load balancer or an external service, which Docker cannot describe: change it with `remuda up`";
         return Err(Error::invalid(format!("service {full_name} {why}")));
     }
-    let mut translated = translate::updated_service(view, service, docker)?;
+    let mut translated = translate::updated_service(view, service, docker.clone())?;
     if let Some(replicas) = scale_only(view.state, service, &translated) {
         // Unlike a deployment, this needs no host access, and cannot touch the image.
         let body = json!({"services": {service.path(): replicas}});
-        Call::new(Method::POST, "/v1/scale".to_owned()).body(&body).if_match(tag(service)).send(backend).await?;
+        let call = Call::new(Method::POST, "/v1/scale".to_owned()).body(&body).if_match(tag(service));
+        call.with(Sent::service(&service.stack, &service.name, docker)).send(backend).await?;
         return Ok(translated.warnings);
     }
     translated.warnings.extend(ignored_replicas(service, &translated.spec));
     let is_forced = force_update(&translated.spec) != force_update(&service.spec);
-    let (warnings, is_replaced) = apply(backend, view.state, &service.stack, &service.name, translated).await?;
+    let (warnings, is_replaced) =
+        apply(backend, view.state, (&service.stack, &service.name), translated, docker).await?;
     if is_forced && !is_replaced {
         // `force` of a deployment would also restart the services that this one depends on.
         Call::new(Method::POST, format!("{}/restart", rest_path(service))).send(backend).await?;
@@ -148,9 +151,9 @@ fn ignored_replicas(service: &Service, spec: &ServiceSpec) -> Option<String> {
 async fn apply(
     backend: &dyn Backend,
     state: &State,
-    stack: &str,
-    name: &str,
+    (stack, name): (&str, &str),
     translated: Translated,
+    docker: Value,
 ) -> Result<(Vec<String>, bool)> {
     let Translated { spec, networks, volumes, resolves_image, mut warnings } = translated;
     let stored = remuda_decide::view::stack_spec(state, stack).unwrap_or_default();
@@ -163,7 +166,8 @@ async fn apply(
     let body = StackApply { spec, check_index, publish_private_ports: true, ..StackApply::default() };
     // No service is called `.`, so then every service keeps its image.
     let path = format!("/v1/stacks/{stack}?resolve={}", if resolves_image { name } else { "." });
-    let applied = Call::new(Method::PUT, path).body(&json!(body)).send(backend).await?;
+    let applied =
+        Call::new(Method::PUT, path).body(&json!(body)).with(Sent::service(stack, name, docker)).send(backend).await?;
     warnings.extend(warnings_of(&applied));
     let mut changes = applied["services"].as_array().into_iter().flatten();
     Ok((warnings, changes.any(|change| change["service"] == name && change["replaces_containers"] == true)))
@@ -205,7 +209,7 @@ fn warnings_of(applied: &Value) -> Vec<String> {
 
 pub(crate) async fn remove(backend: &dyn Backend, wanted: &str) -> Result<()> {
     let state = backend.state();
-    let path = rest_path(View { state: &state, caller: Some(backend) }.service(wanted)?);
+    let path = rest_path(View::of(&state, backend).service(wanted)?);
     Call::new(Method::DELETE, path).send(backend).await.map(drop)
 }
 
@@ -248,7 +252,7 @@ mod tests {
         Arc::make_mut(&mut state.fleet).vip_pools = vec!["10.43.0.0/16".parse().expect("a pool")];
         remuda_decide::declare::stack(&mut state, &stack, false).expect("room");
         let backend = Accepting(Arc::new(state));
-        let view = View { state: &backend.0, caller: Some(&backend) };
+        let view = View::of(&backend.0, &backend);
         let service = view.service(name).expect("a service");
         let mut docker = crate::view::spec::service_spec(view, service, &service.spec);
         docker["Mode"]["Replicated"]["Replicas"] = replicas.into();

@@ -1,5 +1,6 @@
 //! Creates, updates and removes networks, secrets and configs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
@@ -14,11 +15,14 @@ use crate::error::{Error, Result};
 use crate::json::is_empty;
 use crate::names::{self, HOST_NETWORK, NAMESPACE_LABEL};
 use crate::request::Target;
+use crate::sent::Sent;
 use crate::view::{blob, network};
 
 /// How long a removal waits for the containers of removed services. It covers a drain and a long grace period.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(120);
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The size of a network's options as JSON. The same limit applies to its labels.
+const OPTIONS_MAX_BYTES: usize = 16 << 10;
 
 fn labels(docker: &Value) -> Value {
     if docker["Labels"].is_null() { json!({}) } else { docker["Labels"].clone() }
@@ -27,9 +31,17 @@ fn labels(docker: &Value) -> Value {
 pub(crate) async fn create_network(backend: &dyn Backend, docker: &Value) -> Result<Value> {
     let warnings = check_network(&backend.state(), docker)?;
     let body = json!({"name": docker["Name"], "internal": docker["Internal"] == true, "labels": labels(docker)});
-    Call::new(Method::POST, "/v1/networks".to_owned()).body(&body).send(backend).await?;
-    let id = names::id("network", docker["Name"].as_str().unwrap_or_default());
-    Ok(json!({"Id": id, "Warning": warnings.join("; ")}))
+    let name = docker["Name"].as_str().unwrap_or_default();
+    let sent = Sent::network(name, docker["Attachable"] == true, options(docker)?);
+    Call::new(Method::POST, "/v1/networks".to_owned()).body(&body).with(sent).send(backend).await?;
+    Ok(json!({"Id": names::id("network", name), "Warning": warnings.join("; ")}))
+}
+
+fn options(docker: &Value) -> Result<BTreeMap<String, String>> {
+    let Some(options) = docker.get("Options") else { return Ok(BTreeMap::new()) };
+    let parsed =
+        serde_json::from_value(options.clone()).ok().filter(|_| options.to_string().len() <= OPTIONS_MAX_BYTES);
+    parsed.ok_or_else(|| Error::invalid("Options must be an object of strings, and at most 16 KiB long"))
 }
 
 /// Rejects the settings that a network cannot work without, and returns warnings for the other unsupported ones.
@@ -45,7 +57,10 @@ fn check_network(state: &State, docker: &Value) -> Result<Vec<String>> {
         (is_other(&docker["Driver"], "overlay"), "only overlay networks are supported: pass `--driver overlay`"),
         (is_other(&docker["Scope"], "swarm"), "only the scope `swarm` is supported"),
         (docker["Ingress"] == true, "an ingress network is not supported: published ports work without one"),
-        (docker["ConfigOnly"] == true || !is_empty(&docker["ConfigFrom"]), "configuration networks are not supported"),
+        (
+            docker["ConfigOnly"] == true || !is_empty(&docker["ConfigFrom"]["Network"]),
+            "configuration networks are not supported",
+        ),
         (has_addresses && !is_in_stack, "IPAM settings are not supported: addresses come from the fleet's pool"),
         (docker["EnableIPv4"] == false, "a network without IPv4 is not supported"),
         (docker["EnableIPv6"] == true && state.fleet.prefix6.is_none(), "IPv6 is not enabled for this fleet"),

@@ -15,20 +15,20 @@ use crate::view::{blob, network};
 /// Adds `networks` or `network_mode` to `service`.
 pub(super) fn networks(service: Object, docker: &mut Value, reader: &mut Reader) -> Result<Object> {
     let (mut joined, mut is_on_host) = (Map::new(), false);
-    // The second is the place before API 1.29.
-    for path in ["TaskTemplate.Networks", "Networks"] {
-        for attachment in items(docker, path) {
-            let name = network::find(reader.state, &text(attachment, "Target").unwrap_or_default())?.name;
-            let mut aliases = texts(attachment, "Aliases");
-            // The service's own name resolves anyway.
-            aliases.retain(|alias| alias != reader.name);
-            if name != HOST_NETWORK {
-                joined.insert(network_key(&name, reader), Object::new().with("aliases", aliases).into());
-            } else if !aliases.is_empty() {
-                reader.warn("Aliases", "the host network has none");
-            }
-            is_on_host |= name == HOST_NETWORK;
+    // `Networks` is the place before API 1.29. As in Swarm, the task's list takes precedence.
+    let has_own = !items(docker, "TaskTemplate.Networks").is_empty();
+    take_if(docker, "Networks", if has_own { Value::is_array } else { Value::is_null });
+    for attachment in items(docker, if has_own { "TaskTemplate.Networks" } else { "Networks" }) {
+        let name = network::find(reader.state, &text(attachment, "Target").unwrap_or_default())?.name;
+        let mut aliases = texts(attachment, "Aliases");
+        // The service's own name resolves anyway.
+        aliases.retain(|alias| alias != reader.name);
+        if name != HOST_NETWORK {
+            joined.insert(network_key(&name, reader), Object::new().with("aliases", aliases).into());
+        } else if !aliases.is_empty() {
+            reader.warn("Aliases", "the host network has none");
         }
+        is_on_host |= name == HOST_NETWORK;
     }
     if is_on_host && !joined.is_empty() {
         return Err(Error::invalid("a service on the host network cannot join another network"));

@@ -93,7 +93,7 @@ fn deployed() -> Admin {
 /// The stored spec of a service, and the result of sending its Docker spec back after `edit`.
 fn update(name: &str, edit: impl FnOnce(&mut Value)) -> (ServiceSpec, Result<Translated>) {
     let admin = deployed();
-    let view = View { state: &admin.0, caller: Some(&admin) };
+    let view = View::of(&admin.0, &admin);
     let service = view.service(name).expect("a service");
     let mut docker = view::spec::service_spec(view, service, &service.spec);
     edit(&mut docker);
@@ -228,7 +228,7 @@ fn a_service_of_swarm_cronjob_runs_the_replicas_of_its_label() {
     let stack = remuda_api::spec::StackSpec { name: "shop".into(), services, ..Default::default() };
     declare::stack(&mut state, &stack, false).expect("room");
     let admin = Admin(Arc::new(state));
-    let view = View { state: &admin.0, caller: Some(&admin) };
+    let view = View::of(&admin.0, &admin);
     let service = view.service("shop_cron").expect("a service");
     let mode_after = |docker: Value| updated_service(view, service, docker).expect("valid").spec.mode;
     assert_eq!(mode_after(file), replicas(2));

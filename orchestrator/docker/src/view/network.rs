@@ -43,7 +43,7 @@ fn scope(network: &Network) -> &'static str {
 
 pub(crate) fn show(view: View, wanted: &str) -> Result<Value> {
     let found = Some(find(view.state, wanted)?).filter(|found| view.visible(Kind::Network)(&found.name));
-    found.map(|found| network(view.state, &found)).ok_or_else(|| Error::not_found("network", wanted))
+    found.map(|found| network(view, &found)).ok_or_else(|| Error::not_found("network", wanted))
 }
 
 pub(crate) fn list(view: View, target: &Target) -> Result<Value> {
@@ -61,10 +61,13 @@ pub(crate) fn list(view: View, target: &Target) -> Result<Value> {
             && filters.any("name", &|part| network.name.contains(part))
             && filters.has_labels("label", &labels(network))
     };
-    Ok(all(state).iter().filter(matches).map(|one| network(state, one)).collect())
+    Ok(all(state).iter().filter(matches).map(|one| network(view, one)).collect())
 }
 
-pub(crate) fn network(state: &State, network: &Network) -> Value {
+fn network(view: View, network: &Network) -> Value {
+    let state = view.state;
+    let created = state.networks.get(&network.name);
+    let options = created.filter(|_| !view.is_redacted()).map_or(json!({}), |created| map(&created.driver_options));
     let pools = state.fleet.overlay_pools.iter().filter(|_| network.name != HOST_NETWORK);
     let subnets: Value = pools.map(|pool| json!({"Subnet": pool.to_string()})).collect();
     Object::new()
@@ -77,10 +80,12 @@ pub(crate) fn network(state: &State, network: &Network) -> Value {
         .always("EnableIPv6", state.fleet.prefix6.is_some().into())
         .with("IPAM", json!({"Driver": "default", "Config": subnets}))
         .always("Internal", network.internal.into())
-        .always("Attachable", false.into())
+        .always("Attachable", created.is_some_and(|created| created.attachable).into())
         .always("Ingress", false.into())
+        .always("ConfigFrom", json!({"Network": ""}))
+        .always("ConfigOnly", false.into())
         .always("Containers", json!({}))
-        .always("Options", json!({}))
+        .always("Options", options)
         .always("Labels", map(&labels(network)))
         .into()
 }

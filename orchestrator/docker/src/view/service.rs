@@ -6,7 +6,7 @@ use remuda_api::moment::rfc3339;
 use remuda_decide::state::{Phase, Service};
 use serde_json::{Value, json};
 
-use super::{View, spec};
+use super::{View, spec, spelling};
 use crate::error::Result;
 use crate::json::Object;
 use crate::names;
@@ -28,11 +28,27 @@ pub(crate) fn list(view: View, target: &Target) -> Result<Value> {
     Ok(view.services().filter(|one| matches(one)).map(|one| with_status(one)).collect())
 }
 
-pub(crate) fn service(view: View, service: &Service) -> Object {
+pub(crate) fn show(view: View, wanted: &str, target: &Target) -> Result<Value> {
+    let found = view.service(wanted)?;
+    let mut shown = Value::from(service(view, found));
+    if target.flag("insertDefaults") {
+        spelling::insert_defaults(&mut shown["Spec"], &spec::service_spec(view, found, &found.spec));
+    }
+    Ok(shown)
+}
+
+/// The spec before the last update through this API, unless there has been another revision since.
+fn previous_spec(view: View, service: &Service) -> Option<Value> {
+    let record = service.docker.as_ref().filter(|record| record.revision == service.about.number);
+    let stored = record.map(|record| record.previous_spec.clone()).filter(Value::is_object);
+    stored.or_else(|| Some(spec::shown_spec(view, service, &service.history.last()?.spec)))
+}
+
+fn service(view: View, service: &Service) -> Object {
     let created_ms = service.history.first().map_or(service.about.created_ms, |first| first.about.created_ms);
-    let previous = service.history.last().filter(|_| !view.is_redacted());
-    let current = spec::service_spec(view, service, &service.spec);
-    let endpoint = endpoint(view, service).with("Spec", current["EndpointSpec"].clone());
+    let updated_ms = service.docker.as_ref().map_or(0, |record| record.updated_ms).max(service.about.created_ms);
+    let current = spec::shown_spec(view, service, &service.spec);
+    let endpoint = endpoint(view, service).always("Spec", current.get("EndpointSpec").cloned().unwrap_or(json!({})));
     let job = service.spec.job.then(|| {
         json!({"JobIteration": {"Index": service.spec_revision}, "LastExecution": rfc3339(service.about.created_ms)})
     });
@@ -40,9 +56,9 @@ pub(crate) fn service(view: View, service: &Service) -> Object {
         .with("ID", names::service_id(service))
         .with("Version", json!({"Index": service.generation}))
         .with("CreatedAt", rfc3339(created_ms))
-        .with("UpdatedAt", rfc3339(service.about.created_ms))
+        .with("UpdatedAt", rfc3339(updated_ms))
         .with("Spec", current)
-        .with("PreviousSpec", previous.map(|previous| spec::service_spec(view, service, &previous.spec)))
+        .with("PreviousSpec", if view.is_redacted() { None } else { previous_spec(view, service) })
         .with("Endpoint", endpoint)
         .with("UpdateStatus", update_status(view, service))
         .with("JobStatus", job)

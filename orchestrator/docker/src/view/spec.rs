@@ -16,6 +16,11 @@ use crate::names::{self, FORCE_UPDATE_KEY, HOST_NETWORK, IMAGE_LABEL};
 /// The key of a stack's own network.
 pub(crate) const DEFAULT_NETWORK: &str = "default";
 
+/// [`service_spec`] as a client wrote it.
+pub(crate) fn shown_spec(view: View, service: &Service, spec: &ServiceSpec) -> Value {
+    super::spelling::apply(view, service, spec, service_spec(view, service, spec))
+}
+
 /// `spec` is the service's current spec or an earlier one.
 pub(crate) fn service_spec(view: View, service: &Service, spec: &ServiceSpec) -> Value {
     let requested = |one: &PortSpec| port(one, one.published.filter(|_| !one.auto_publish));

@@ -9,7 +9,7 @@ use remuda_api::spec::PublishMode;
 use remuda_decide::state::{Container, Past, Service, State};
 use serde_json::{Value, json};
 
-use super::{View, node, spec};
+use super::{View, node, spec, spelling, task_container};
 use crate::error::{Error, Result};
 use crate::json::{Object, nonzero};
 use crate::names;
@@ -18,18 +18,19 @@ use crate::request::Target;
 /// `_up-to-date` is how the CLI follows the progress of an update.
 const FILTERS: [&str; 8] = ["id", "name", "service", "node", "label", "desired-state", "runtime", "_up-to-date"];
 
+#[derive(Clone)]
 pub(crate) struct Task<'a> {
     pub id: String,
     pub service: &'a Service,
     pub node_id: u32,
     replica: u32,
-    spec_revision: u64,
-    created_ms: u64,
-    record: Record<'a>,
+    pub spec_revision: u64,
+    pub created_ms: u64,
+    pub record: Record<'a>,
 }
 
 #[derive(Clone, Copy)]
-enum Record<'a> {
+pub(crate) enum Record<'a> {
     Current(&'a Container),
     Past(&'a Past),
 }
@@ -76,14 +77,20 @@ impl<'a> Task<'a> {
         is_wanted && self.spec_revision == self.service.spec_revision
     }
 
-    fn name(&self) -> String {
+    /// It differs from the task's ID, because `docker inspect` tries containers first.
+    pub fn container_id(&self) -> String {
+        names::container_id(&self.id)
+    }
+
+    /// Also the name of its container.
+    pub fn name(&self) -> String {
         let slot = if self.service.is_global() { self.node_id } else { self.replica };
         format!("{}.{slot}.{}", names::service_name(self.service), self.id)
     }
 }
 
 /// The current containers of a service, and then the past ones, newest first. A rollback can repeat an ID.
-fn tasks_of<'a>(state: &'a State, service: &'a Service) -> Vec<Task<'a>> {
+pub(super) fn tasks_of<'a>(state: &'a State, service: &'a Service) -> Vec<Task<'a>> {
     let current = state.containers_of(service.id).map(|container| Task::current(service, container));
     let past = state.past_of(service).into_iter().rev().map(|(replica, past)| Task::past(service, replica, past));
     let mut seen = std::collections::BTreeSet::new();
@@ -125,8 +132,10 @@ pub(crate) fn find<'a>(view: View<'a>, wanted: &str) -> Result<Task<'a>> {
 
 pub(crate) fn task(view: View, task: &Task) -> Value {
     let service = task.service;
-    let mut template = spec::task_spec(view, service, service.spec_as_of(task.spec_revision));
-    let (status, attachments) = match task.record {
+    let made_from = service.spec_as_of(task.spec_revision);
+    let derived = Object::new().with("TaskTemplate", spec::task_spec(view, service, made_from));
+    let mut template = spelling::apply(view, service, made_from, derived.into())["TaskTemplate"].take();
+    let (mut status, attachments) = match task.record {
         Record::Current(container) => {
             (current_status(view, service, container), container.ip.map(|ip| attachments(view, task, ip)))
         }
@@ -138,6 +147,10 @@ pub(crate) fn task(view: View, task: &Task) -> Value {
             (past_status(view, past), None)
         }
     };
+    // The read-only socket has no routes for containers, so it shows the name that `remuda` commands accept.
+    if !view.is_redacted() && task_container::exists(task) {
+        status["ContainerStatus"]["ContainerID"] = task.container_id().into();
+    }
     let updated = status["Timestamp"].clone();
     // Swarm numbers the slots of a job from 0, and the CLI would never count the last one as completed.
     let slot = task.replica.saturating_sub(u32::from(service.spec.job));

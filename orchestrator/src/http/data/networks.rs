@@ -55,6 +55,7 @@ pub async fn create(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
+    sent: Option<Extension<remuda_docker_api::Sent>>,
     Body(wanted): Body<NetworkCreate>,
 ) -> Result<Answer<Network>, Refusal> {
     let faults = networks::check(&wanted);
@@ -65,7 +66,9 @@ pub async fn create(
         &fleet,
         |_, network| network,
         move |state, now_ms| {
+            let before = state.clone();
             let network = networks::create(state, wanted, now_ms).map_err(conflict)?;
+            sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
             state.record(now_ms, EventKind::NetworkCreated, network.name.clone(), format!("by {caller}"));
             Ok(network)
         },

@@ -8,10 +8,11 @@ use axum::extract::Path;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::response::Response;
 use http::StatusCode;
-use remuda_api::link::{ExecOrder, FrameKind, OrderKind, Resize};
+use remuda_api::link::{ExecOrder, Frame, FrameKind, OrderKind, Resize};
 use remuda_api::spec::{RuntimeKind, StackSpec};
 use remuda_decide::accept::privileges;
 use remuda_decide::state;
+use remuda_docker_api::{ExecCall, ExecPipes};
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -45,29 +46,97 @@ pub async fn open(
     Extension(lease): Extension<Lease>,
     Path(name): Path<String>,
     query: Query,
+    call: Option<Extension<ExecCall>>,
     upgrade: Result<WebSocketUpgrade, axum::extract::ws::rejection::WebSocketUpgradeRejection>,
 ) -> Result<Response, Refusal> {
-    let query = query.only(&["argv", "rows", "columns"])?;
-    // Arguments can contain secrets, and so can a first word that is not the name of a program.
-    let program = query.required("argv")?;
-    if program.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
-        remuda_access::trail::set_detail(program);
+    if let Some(Extension(call)) = call {
+        return open_for_docker(&fleet, &caller, lease, &name, call).await;
     }
+    let query = query.only(&["argv", "rows", "columns"])?;
+    audit_program(query.required("argv")?);
     let argv = query.all("argv").map(str::to_owned).collect();
     let (rows, columns) = (query.number::<u16>("rows")?.into(), query.number::<u16>("columns")?.into());
     let upgrade = upgrade.map_err(|why| Refusal::new(StatusCode::UPGRADE_REQUIRED, why.body_text()))?;
-    if let Some(container) = fleet.state().container_named(&name) {
-        caller.require_identity_of(&fleet.state(), container.service_id)?;
-    }
-    if has_power(&fleet.state(), &name) {
-        caller.require_host_access(&format!("running a command in {name}"))?;
-        if !fleet.state().fleet.settings.host_access {
-            caller.require_admin(&format!("with host_access=false, running a command in {name}"))?;
-        }
-    }
+    authorize(&fleet.state(), &caller, &name)?;
     let order = |container| OrderKind::Exec(ExecOrder { container, argv, rows, columns });
     let session = ask(&fleet, &name, order).await?;
     Ok(upgrade.max_message_size(MESSAGE_MAX_BYTES).on_upgrade(|socket| pump(socket, session, lease)))
+}
+
+/// Arguments can contain secrets, and so can a first word that is not the name of a program.
+fn audit_program(program: &str) {
+    if program.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
+        remuda_access::trail::set_detail(program);
+    }
+}
+
+fn authorize(state: &state::State, caller: &Caller, name: &str) -> Result<(), Refusal> {
+    if let Some(container) = state.container_named(name) {
+        caller.require_identity_of(state, container.service_id)?;
+    }
+    if has_power(state, name) {
+        caller.require_host_access(&format!("running a command in {name}"))?;
+        if !state.fleet.settings.host_access {
+            caller.require_admin(&format!("with host_access=false, running a command in {name}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// The Docker API passes the command and a pair of channels with its request.
+async fn open_for_docker(
+    fleet: &Fleet,
+    caller: &Caller,
+    lease: Lease,
+    name: &str,
+    ExecCall { mut order, pipes }: ExecCall,
+) -> Result<Response, Refusal> {
+    order.exec.argv.iter().take(1).for_each(|program| audit_program(program));
+    authorize(&fleet.state(), caller, name)?;
+    let Some(pipes) = pipes else {
+        remuda_access::trail::skip();
+        return Ok(Response::default());
+    };
+    let order = |container| {
+        order.exec.container = container;
+        // An older agent knows only the first kind.
+        if order.settings == Default::default() { OrderKind::Exec(order.exec) } else { OrderKind::ExecWith(order) }
+    };
+    tokio::spawn(pump_pipes(pipes, ask(fleet, name, order).await?, lease));
+    Ok(Response::default())
+}
+
+/// Like [`pump`]. The directions are independent, because a command may not read until its output has been read.
+async fn pump_pipes(ExecPipes { input, output }: ExecPipes, mut session: Session, lease: Lease) {
+    let to_host = session.to_host.clone();
+    let copy_input = async move {
+        let mut input = input.lock().await;
+        while let Some(kind) = input.recv().await {
+            // The output reports a lost connection.
+            drop(to_host.send(Ok(Frame { order_id: String::new(), kind: Some(kind) })).await);
+        }
+        std::future::pending().await
+    };
+    let copy_output = async {
+        loop {
+            match session.next().await.unwrap_or_else(lost) {
+                last @ (FrameKind::Exit(_) | FrameKind::Error(_)) => return last,
+                frame => drop(output.send(frame).await),
+            }
+        }
+    };
+    let last = tokio::select! {
+        last = copy_output => last,
+        () = lease.ended() => FrameKind::Error(lease::ENDED.into()),
+        () = output.closed() => return,
+        () = copy_input => return,
+    };
+    drop(session);
+    drop(output.send(last).await);
+}
+
+fn lost() -> FrameKind {
+    FrameKind::Error("the connection to the container's host was lost".into())
 }
 
 /// A container from where its host can be reached.
@@ -98,7 +167,6 @@ async fn copy(socket: &mut WebSocket, mut session: Session) {
         tokio::select! {
             frame = session.next() => {
                 let is_last = matches!(frame, None | Some(FrameKind::Exit(_) | FrameKind::Error(_)));
-                let lost = || FrameKind::Error("the connection to the container's host was lost".into());
                 let Some(message) = to_user(frame.unwrap_or_else(lost)) else { continue };
                 if socket.send(Message::Binary(message)).await.is_err() {
                     return;

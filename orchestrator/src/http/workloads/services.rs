@@ -204,6 +204,7 @@ pub async fn scale(
     Extension(caller): Extension<Caller>,
     once: Once,
     known: Known,
+    sent: Option<Extension<remuda_docker_api::Sent>>,
     Body(wish): Body<Scale>,
 ) -> Result<Answer<StackApplied>, Refusal> {
     remuda_access::trail::set_object(&wish.services.keys().cloned().collect::<Vec<_>>().join(","));
@@ -216,7 +217,7 @@ pub async fn scale(
         let named = wish.services.keys().filter_map(|path| path.split_once('/'));
         let named = named.filter_map(|(stack, name)| state.service(stack, name)).map(|service| &**service);
         known.check(&Tag::services(state, named))?;
-        let mut changes = Vec::new();
+        let (before, mut changes) = (state.clone(), Vec::new());
         for (path, replicas) in &wish.services {
             let id =
                 path.split_once('/').and_then(|(stack, name)| state.service(stack, name)).map(|service| service.id);
@@ -225,6 +226,7 @@ pub async fn scale(
                 changes.push(line);
             }
         }
+        sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
         Ok(declare::Declared { changes, ..declare::Declared::default() })
     });
     change.await

@@ -79,10 +79,18 @@ pub async fn apply(
     Path(name): Path<String>,
     known: Known,
     query: Query,
+    sent: Option<Extension<remuda_docker_api::Sent>>,
     Body(wish): Body<StackApply>,
 ) -> Result<Answer<StackApplied>, Refusal> {
     let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
-    deploy(fleet, caller, name, wish, Deployment { known, only, ..Deployment::default() }).await
+    deploy(
+        fleet,
+        caller,
+        name,
+        wish,
+        Deployment { known, only, sent: sent.map(|sent| sent.0), ..Deployment::default() },
+    )
+    .await
 }
 
 /// What a route adds to a [`StackApply`].
@@ -95,6 +103,8 @@ pub(super) struct Deployment {
     pub warnings: Vec<String>,
     /// The catalog version that the spec was made from.
     pub origin: Option<state::CatalogOrigin>,
+    /// The request of the Docker API that the spec was made from.
+    pub sent: Option<remuda_docker_api::Sent>,
 }
 
 /// Creates or updates a stack, or reports what that would change.
@@ -103,7 +113,7 @@ pub(super) async fn deploy(
     caller: Caller,
     name: String,
     mut wish: StackApply,
-    Deployment { known, only, once, warnings, origin }: Deployment,
+    Deployment { known, only, once, warnings, origin, sent }: Deployment,
 ) -> Result<Answer<StackApplied>, Refusal> {
     ingress::require_user_stack(&name)?;
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
@@ -149,6 +159,7 @@ pub(super) async fn deploy(
         if let Some(origin) = origin {
             remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
         }
+        sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
         let services = difference::stack(&before, state, &name, &wish.spec);
         if !declared.changes.is_empty() {
             for (service, power) in accept::powers(state, &wish.spec) {

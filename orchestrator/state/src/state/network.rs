@@ -13,6 +13,12 @@ pub struct Network {
     pub internal: bool,
     pub labels: BTreeMap<String, String>,
     pub created_ms: u64,
+    /// As a client of the Docker API sent it. It has no effect.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub attachable: bool,
+    /// As a client of the Docker API sent them. They have no effect.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub driver_options: BTreeMap<String, String>,
 }
 
 impl Stored for Network {

@@ -44,6 +44,9 @@ pub struct Service {
     pub about: About,
     /// Those it had before, oldest first.
     pub history: Vec<Revision>,
+    /// None if it was never created or updated through the Docker API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub docker: Option<std::sync::Arc<super::DockerRecord>>,
     pub rollout: Rollout,
     /// Hosts that are ranked down for it, by node id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -88,7 +88,8 @@ pub fn create(state: &mut State, wanted: NetworkCreate, now_ms: u64) -> Result<N
     if state.networks.len() >= NETWORKS_MAX {
         return Err(format!("the limit of {NETWORKS_MAX} networks is reached: remove one first"));
     }
-    state.networks.insert(name.clone(), Arc::new(state::Network { internal, labels, created_ms: now_ms }));
+    let network = state::Network { internal, labels, created_ms: now_ms, ..state::Network::default() };
+    state.networks.insert(name.clone(), Arc::new(network));
     Ok(all(state).remove(&name).unwrap_or_default())
 }
 
