@@ -73,7 +73,14 @@ type Outgoing<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 impl AgentLink for Link {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<Credentials>, Status> {
         let JoinRequest { token_secret, csr_pem, facts } = request.into_inner();
-        let facts = facts.ok_or_else(|| Status::invalid_argument("the join request has no host facts"))?;
+        let Some(facts) = facts else {
+            if !csr_pem.is_empty() {
+                return Err(Status::invalid_argument("the join request has no host facts"));
+            }
+            // `remuda join` checks the port before it spends its token.
+            let tunnel_port = tunnel_port(&self.environments.default);
+            return Ok(Response::new(Credentials { tunnel_port, ..Credentials::default() }));
+        };
         let joined = self.environments.alone(|all| let_in(all, token_secret, csr_pem, facts));
         joined.await.map(Response::new)
     }
@@ -308,7 +315,12 @@ fn credentials(fleet: &Fleet, node_id: u32, certificate: NodeCertificate) -> Cre
         ca_pem: fleet.ca.keys().signing_pem().to_owned(),
         not_after: rfc3339(certificate.not_after_ms),
         warnings: Vec::new(),
+        tunnel_port: tunnel_port(fleet),
     }
+}
+
+fn tunnel_port(fleet: &Fleet) -> u32 {
+    fleet.state().fleet.tunnel_port.unwrap_or(crate::server::DEFAULT_TUNNEL_PORT).into()
 }
 
 async fn refused(fleet: &Arc<Fleet>, object: String, error: ChangeError<Refusal>) -> Status {

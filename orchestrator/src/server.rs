@@ -45,6 +45,7 @@ use crate::replicated::gateway::Gateway;
 use crate::replicated::{Replication, migration};
 use crate::store::{STORE_FILE, StoreError};
 
+pub(crate) use self::network::DEFAULT_TUNNEL_PORT;
 pub use self::network::NetworkOptions;
 pub use crate::data_dir::ADMIN_KEY_FILE;
 pub use crate::pki::token::join_command;

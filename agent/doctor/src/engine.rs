@@ -80,8 +80,8 @@ fn running(engine: &Engine) -> Vec<Finding> {
     if engine.is_swarm {
         findings.push(SECTION.warn(
             "swarm",
-            "Docker is part of a swarm: its overlay uses UDP 4789 and its routing mesh intercepts published ports",
-            "migrate its stacks (docs/guides/migrate/from-swarm.md), then run `docker swarm leave`",
+            "Docker is part of a swarm, whose services keep their published ports until they are imported",
+            "take them over with `remuda swarm import`, then run `docker swarm leave`",
         ));
     }
     findings
@@ -108,12 +108,9 @@ fn two_numbers(text: &str) -> Option<(u32, u32)> {
 fn live_restore(engine: &Engine) -> Finding {
     match engine.has_live_restore {
         true => SECTION.ok("live-restore", "containers keep running while Docker restarts"),
-        false if engine.is_swarm => SECTION.warn(
-            "live-restore",
-            "off, as Swarm mode requires: containers stop while Docker restarts",
-            "run `docker swarm leave`, set {\"live-restore\": true} in /etc/docker/daemon.json, then run \
-             `systemctl reload docker`",
-        ),
+        false if engine.is_swarm => {
+            SECTION.ok("live-restore", "off, as Swarm mode requires: containers stop while Docker restarts")
+        }
         false => SECTION.warn(
             "live-restore",
             "off: containers stop while Docker restarts and are started again afterwards",
@@ -200,7 +197,7 @@ mod tests {
             (Engine { warnings: vec!["WARNING: No swap limit support".into()], ..good() }, (Verdict::Warn, "cgroups")),
             (Engine { security: vec!["name=rootless".into()], ..good() }, (Verdict::Fail, "rootless")),
             (Engine { security: vec!["name=userns".into()], ..good() }, (Verdict::Warn, "userns")),
-            (Engine { is_swarm: true, ..good() }, (Verdict::Warn, "swarm")),
+            (Engine { is_swarm: true, has_live_restore: false, ..good() }, (Verdict::Warn, "swarm")),
         ] {
             assert_eq!(troubles(&of(engine)), [trouble]);
         }

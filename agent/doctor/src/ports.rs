@@ -82,8 +82,8 @@ fn cure(port: u16, protocol: &str) -> String {
     match port {
         DNS_PORT => "bind that program to specific addresses (dnsmasq: bind-interfaces; unbound: interface:)".into(),
         TUNNEL_PORT => {
-            "find the device with `ip -d link show type vxlan`, then leave that overlay (docker swarm leave) or \
-             delete the device; or give `remuda init` and `remuda join` another port with --tunnel-port"
+            "`remuda init` chooses a free port for a new fleet; for an existing fleet, restart its server with another \
+             --tunnel-port, or find the device with `ip -d link show type vxlan` and delete it"
                 .into()
         }
         API_PORT => "stop it, or start the server with --listen ADDRESS:PORT".into(),

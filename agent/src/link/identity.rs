@@ -63,7 +63,7 @@ pub(super) async fn join(data_dir: &Path, facts: HostFacts, server: &str, token:
     let key = KeyPair::generate().context("generate a key")?;
     let request =
         JoinRequest { token_secret: token.secret().to_owned(), csr_pem: signing_request(&key)?, facts: Some(facts) };
-    let (credentials, known) = ask_to_join(server, token, request).await?;
+    let (credentials, known) = ask_to_join(server, token.ca_digest, request).await?;
     // The token's CA vouches for the server, so it may name that CA's successor.
     let trust = Trust::new(credentials.ca_pem, credentials.certificate_pem).context("parse the server's CA")?;
     // Addresses that an earlier membership left behind would lead away from this fleet.
@@ -76,14 +76,20 @@ pub(super) async fn join(data_dir: &Path, facts: HostFacts, server: &str, token:
     Ok(Identity { join_warnings: credentials.warnings, ..identity })
 }
 
+/// The fleet's UDP port for the tunnel. None if the server does not answer, or is too old to report it.
+pub async fn tunnel_port(server: &str, ca_digest: [u8; 32]) -> Option<u16> {
+    let (credentials, _) = ask_to_join(server, ca_digest, JoinRequest::default()).await.ok()?;
+    u16::try_from(credentials.tunnel_port).ok().filter(|port| *port != 0)
+}
+
 /// Tries the `configured` servers in turn, and follows a follower's answer to the leader. Also returns the servers that
 /// followers named.
 async fn ask_to_join(
     configured: &str,
-    token: &Token,
+    ca_digest: [u8; 32],
     request: JoinRequest,
 ) -> anyhow::Result<(Credentials, Vec<String>)> {
-    let config = tls::config(token.ca_digest, None)?;
+    let config = tls::config(ca_digest, None)?;
     let config: connection::Tls = Arc::new(move || Ok(config.clone()));
     let (started, mut patience) = (tokio::time::Instant::now(), Patience::default());
     let (mut learned, mut leader, mut turn) = (Vec::new(), None, 0);

@@ -30,7 +30,7 @@ use self::keys::Trust;
 use crate::facts::Host;
 
 pub use connection::address_in_pool;
-pub use identity::Identity;
+pub use identity::{Identity, tunnel_port};
 pub use token::{Token, TokenError};
 
 /// The generated client.

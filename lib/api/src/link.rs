@@ -169,6 +169,9 @@ pub struct Credentials {
     /// What will not work on the host that has just joined, each with its fix.
     #[prost(string, repeated, tag = "180")]
     pub warnings: Vec<String>,
+    /// The fleet's UDP port for the tunnel. It is the only field in the answer to a [`JoinRequest`] without facts.
+    #[prost(uint32, tag = "181")]
+    pub tunnel_port: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -13,7 +13,7 @@ use remuda_decide::state::{FleetRecord, State};
 use crate::environments::Environments;
 use crate::fleet::Fleet;
 
-pub(super) const DEFAULT_TUNNEL_PORT: u16 = 4789;
+pub(crate) const DEFAULT_TUNNEL_PORT: u16 = 4789;
 const GOSSIP_PORT: u16 = 8445;
 const DNS_PORT: u16 = 53;
 

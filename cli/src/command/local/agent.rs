@@ -58,7 +58,7 @@ pub struct HostArgs {
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(MTU_MIN_BYTES..=65_535))]
     pub mtu: Option<u32>,
     /// UDP port of the tunnel. The server sets it for the whole fleet and stores it; on other hosts, the flag only
-    /// selects the port to check [default: 4789]
+    /// selects the port to check. `init` chooses a free port, and `join` learns the fleet's [default: 4789]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub tunnel_port: Option<u16>,
     /// XDP mode for published ports: `native` runs in the driver, `generic` in the network stack, `off` uses only tc,

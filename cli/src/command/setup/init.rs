@@ -21,7 +21,7 @@ use super::decide::{self, Start};
 use super::host::{self, SetupArgs};
 use super::record::Record;
 use super::systemd::{self, AGENT, SERVER};
-use super::{env_file, readiness};
+use super::{env_file, readiness, tunnel_port};
 use crate::client::Client;
 use crate::client::connection::context::Store;
 use crate::client::connection::{CA_FILE, ConnectionArgs, DEFAULT_DATA_DIR, INIT_FILE, KEY_FILE};
@@ -83,7 +83,7 @@ async fn set_up(args: Args, token: Option<&str>) -> Outcome {
         }
         _ => failure,
     })?;
-    let env = env(server, &data_dir, &options)?;
+    let (env, options) = env_with_tunnel_port(server, &data_dir, options, &cluster).await?;
     let warnings = if server.no_agent { Vec::new() } else { args.setup.check(&options, &pools).await? };
     let advertise = server.advertise()?;
     check_addresses(server, advertise, installation.server_unit.is_active)?;
@@ -140,6 +140,24 @@ impl Args {
             is_complete: false,
         }
     }
+}
+
+/// The text of the environment file, and the options with the tunnel port that the host checks must use.
+async fn env_with_tunnel_port(
+    server: &Forwarded<server::Args>,
+    data_dir: &Path,
+    mut options: AgentOptions,
+    cluster: &Options,
+) -> Result<(String, AgentOptions), Failure> {
+    let Some(join) = &cluster.join else {
+        let server = tunnel_port::choose(server, data_dir, &options).await?;
+        options.tunnel_port = server.host.tunnel_port;
+        return Ok((env(&server, data_dir, &options)?, options));
+    };
+    if let Some(token) = &join.token {
+        tunnel_port::learn(&mut options, &join.address, token.ca_digest).await?;
+    }
+    Ok((env(server, data_dir, &options)?, options))
 }
 
 /// The text of the server unit's environment file.

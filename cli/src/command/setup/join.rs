@@ -17,7 +17,7 @@ use super::decide::{self, Start};
 use super::host::{self, SetupArgs};
 use super::record::{JOIN_FILE, Record};
 use super::systemd::AGENT;
-use super::{env_file, readiness};
+use super::{env_file, readiness, tunnel_port};
 use crate::command::local::{agent, membership, supervisor};
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::forwarded::{Forwarded, flag};
@@ -61,7 +61,7 @@ pub async fn run(args: Args) -> Outcome {
     let token = parse_token(&text)?;
     let data_dir = host::absolute(&args.agent.data_dir)?;
     let source = AssignmentSource::Server { address: address.clone(), token_file: None };
-    let options = args.agent.host.options(data_dir.clone(), source)?;
+    let mut options = args.agent.host.options(data_dir.clone(), source)?;
     let name = options.name.clone();
     let fleet = u64::from_be_bytes(std::array::from_fn(|index| token.ca_digest[index]));
     let record = Record {
@@ -72,9 +72,13 @@ pub async fn run(args: Args) -> Outcome {
     };
     let start = decide::join(&host::installation(None, &data_dir)?, &record)?;
     let env = args.env(&address, &options)?;
+    let reachable = check_reachable(&address).await;
+    if reachable.is_ok() {
+        tunnel_port::learn(&mut options, &address, token.ca_digest).await?;
+    }
     // The server compares its pools with this host's routes when the host joins.
     let mut warnings = args.setup.check(&options, &[]).await?;
-    check_reachable(&address).await?;
+    reachable?;
 
     match start {
         Start::Fresh => eprintln!("Joining the fleet at {address}"),

@@ -19,3 +19,4 @@ mod record;
 pub mod recover;
 pub mod restore;
 mod systemd;
+mod tunnel_port;
