@@ -103,6 +103,7 @@ const FEATURES: &[&str] = &[
     remuda_api::ingress::FEATURE,
     remuda_routes::FEATURE,
     remuda_api::link::docker_api::FEATURE,
+    remuda_api::swarm::FEATURE,
     remuda_api::rotation::FEATURE,
     remuda_api::login::identity::FEATURE,
     remuda_api::network::HOST_IP_FEATURE,

@@ -223,6 +223,11 @@ impl Runtimes {
         self.docker.as_ref().map(DockerRuntime::storage)
     }
 
+    /// The Swarm tasks of the container engine, if this agent uses one.
+    pub fn swarm(&self) -> Option<docker::Swarm> {
+        self.docker.as_ref().map(DockerRuntime::swarm)
+    }
+
     /// Whether a pause for a copy explains the failure of a health check that ran in this period of Unix milliseconds.
     pub fn was_paused(&self, name: &str, from_ms: u64, to_ms: u64) -> bool {
         self.docker.as_ref().is_some_and(|docker| docker.was_paused(name, from_ms, to_ms))

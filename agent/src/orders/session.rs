@@ -60,6 +60,7 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
         Some(OrderKind::CheckLogin(login)) => check_login(agent, &login, out).await,
         Some(OrderKind::Promote(order)) => super::promote::promote(&agent.options.data_dir, &order).await,
         Some(OrderKind::Volume(json)) => super::volume::answer(agent.volumes.as_ref(), &json, input, out).await,
+        Some(OrderKind::Swarm(json)) => swarm(agent, &json, out).await,
         None => Err("this agent does not support the request: it is older than the server".to_owned()),
     }
 }
@@ -67,6 +68,19 @@ async fn carry_out(agent: &Agent, order: Option<OrderKind>, input: Streaming<Fra
 async fn metrics(agent: &Agent, out: &Out) -> Result<i32, String> {
     let text = crate::telemetry::scrape(agent).await.encode();
     for piece in text.as_bytes().chunks(METRICS_FRAME_BYTES) {
+        out.send(FrameKind::Stdout(piece.to_vec())).await;
+    }
+    Ok(0)
+}
+
+async fn swarm(agent: &Agent, json: &str, out: &Out) -> Result<i32, String> {
+    let swarm = agent.parts.runtimes.swarm().ok_or("the agent does not use Docker")?;
+    let request = serde_json::from_str(json).map_err(|error| format!("cannot parse the request: {error}"))?;
+    let answer = tokio::select! {
+        answer = swarm.answer(request) => answer?,
+        () = out.closed() => return Ok(0),
+    };
+    for piece in answer.chunks(METRICS_FRAME_BYTES) {
         out.send(FrameKind::Stdout(piece.to_vec())).await;
     }
     Ok(0)

@@ -46,6 +46,7 @@ pub mod selector;
 pub mod servers;
 pub mod spec;
 pub mod stats;
+pub mod swarm;
 pub mod template;
 pub mod traffic;
 pub mod tunnel;

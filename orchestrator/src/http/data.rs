@@ -8,4 +8,5 @@ pub(super) mod networks;
 pub(super) mod policy;
 pub(super) mod registries;
 pub(super) mod secrets;
+pub(super) mod swarm;
 pub(super) mod volumes;

@@ -34,6 +34,7 @@ mod shared;
 mod state;
 mod storage;
 mod streams;
+mod swarm;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -65,6 +66,7 @@ use self::shared::{Job, Shared};
 use self::state::Kept;
 pub use self::storage::{ContainerInfo, Storage, VolumeInfo};
 use self::streams::{exec, logs};
+pub use self::swarm::Swarm;
 use self::table::Table;
 #[cfg(test)]
 pub(super) use self::tests::spec as test_spec;
@@ -159,6 +161,10 @@ impl DockerRuntime {
 
     pub(super) fn storage(&self) -> Storage {
         Storage(self.shared.clone())
+    }
+
+    pub(super) fn swarm(&self) -> Swarm {
+        Swarm(self.shared.clone())
     }
 
     pub(super) fn was_paused(&self, name: &str, from_ms: u64, to_ms: u64) -> bool {

@@ -9,7 +9,7 @@ pub struct Order {
     /// Names the session that answers it.
     #[prost(string, tag = "1")]
     pub id: String,
-    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30, 31, 45, 61")]
+    #[prost(oneof = "OrderKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 30, 31, 45, 46, 61")]
     pub kind: Option<OrderKind>,
 }
 
@@ -40,6 +40,9 @@ pub enum OrderKind {
     /// A [`crate::volume::task::Request`] as JSON.
     #[prost(string, tag = "45")]
     Volume(String),
+    /// A [`crate::swarm::Request`] as JSON.
+    #[prost(string, tag = "46")]
+    Swarm(String),
     /// A separate kind, so that an older agent rejects it instead of ignoring the settings.
     #[prost(message, tag = "61")]
     ExecWith(ExecWithOrder),

@@ -1,6 +1,6 @@
 //! `/v1/volumes`: named volumes and the hosts that have their data.
 
-mod agent;
+pub(super) mod agent;
 pub(crate) mod archive;
 pub(crate) mod copies;
 pub(crate) mod operations;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 use remuda_api::names::replica_name;
+use remuda_api::swarm::GLOBAL_REPLICA;
 
 use crate::docker::record::Record;
 use crate::docker::shared::Job;
@@ -14,7 +15,9 @@ impl Job {
     pub(in crate::docker) async fn inherit_volumes(&self, body: &mut ContainerCreateBody) -> Result<(), Trouble> {
         let replica = replica_name(&self.spec.name);
         let mut volumes = self.shared.retention.ledger().current.clone();
-        volumes.retain(|volume| volume.replica == replica);
+        // The volumes of a global Swarm service were adopted before this host's replica had a number.
+        let global = replica.rsplit_once('-').map(|(prefix, _)| format!("{prefix}-{GLOBAL_REPLICA}"));
+        volumes.retain(|volume| volume.replica == replica || global.as_ref() == Some(&volume.replica));
         // A server that does not know the volumes lets two containers overlap. They must not share their files.
         let is_writer = |other: &Record| replica_name(&other.spec.name) == replica && other.is_running();
         if volumes.is_empty() || self.shared.table.all().iter().any(is_writer) {

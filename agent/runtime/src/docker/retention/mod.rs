@@ -82,6 +82,18 @@ impl Shared {
         self.add_keeper(name).await
     }
 
+    /// Gives the anonymous volume of a Swarm task to a replica. The keeper stops Swarm from deleting it with the task.
+    pub(super) async fn adopt_anonymous(&self, volume: AnonymousVolume) -> Result<(), EngineError> {
+        let _round = self.retention.has_left.lock().await;
+        self.add_keeper(&volume.name).await?;
+        self.edit_ledger(|ledger| {
+            ledger.remove(&volume.name);
+            ledger.retire(|other| other.replica == volume.replica && other.target == volume.target, now_ms());
+            ledger.current.push(volume);
+        });
+        Ok(())
+    }
+
     /// The spec of a unit's own container. None for a holder, and for a container that is not ours.
     fn unit_spec(&self, name: Option<&str>, all: Option<&HashMap<String, String>>) -> Option<UnitSpec> {
         labels::read(name?, all?, &self.owner).filter(|(role, _)| *role == Role::Unit).map(|(_, spec)| spec)

@@ -39,7 +39,7 @@ pub(super) async fn open(fleet: &Fleet, node_id: u32, request: &Request) -> Resu
 }
 
 /// The next piece of the agent's output, or `None` once it has succeeded.
-pub(super) async fn next(session: &mut Session) -> Result<Option<Vec<u8>>, String> {
+pub(crate) async fn next(session: &mut Session) -> Result<Option<Vec<u8>>, String> {
     loop {
         match session.next().await {
             Some(FrameKind::Stdout(bytes)) => return Ok(Some(bytes)),

@@ -1,0 +1,86 @@
+//! The requests with which `remuda swarm import` reaches the Swarm tasks on a host, through that host's agent.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// In [`crate::link::HostFacts::features`]: the agent answers a [`Request`].
+pub const FEATURE: &str = "swarm-import";
+/// The replica number that stands for the one container of a global service on a host.
+pub const GLOBAL_REPLICA: u32 = 0;
+
+/// A request to an agent. It is answered in `Stdout`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Request {
+    /// Answered by a [`SwarmNode`] as JSON.
+    Inspect { tasks_only: bool },
+    /// Answered by the content of the file.
+    ReadSecret { task: String, path: String },
+    /// Answered by the names of the anonymous volumes, as JSON.
+    Prepare(SwarmPrepare),
+}
+
+/// A host's Docker Engine as a node of a Swarm.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct SwarmNode {
+    /// Swarm's ID of the node. Empty if the engine is in no Swarm.
+    pub node_id: String,
+    /// The tasks whose containers are running or paused.
+    pub tasks: Vec<SwarmTask>,
+    /// The tags of the engine's images.
+    pub images: Vec<String>,
+    /// The anonymous volumes that belong to the fleet's replicas on this host.
+    pub replica_volumes: Vec<String>,
+}
+
+/// A task of a Swarm service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct SwarmTask {
+    pub id: String,
+    pub service_id: String,
+    pub volumes: Vec<SwarmVolume>,
+}
+
+/// A volume that a task mounts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct SwarmVolume {
+    pub name: String,
+    /// Its path in the container.
+    pub target: String,
+    /// The ID that the fleet reports for its data.
+    pub id: String,
+    /// Whether Docker chose its name.
+    pub is_anonymous: bool,
+    /// Whether its data is outside the host, as with NFS or a volume plugin.
+    pub is_shared: bool,
+}
+
+/// Request body of `POST /v1/hosts/{name}/swarm/secrets`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SwarmSecretImport {
+    /// The name under which the secret is stored.
+    pub name: String,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// The ID of a running task that mounts it.
+    pub task: String,
+    /// Its absolute path in that task.
+    pub path: String,
+}
+
+/// Request body of `POST /v1/hosts/{name}/swarm/prepare`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct SwarmPrepare {
+    /// By task ID, the replica that gets the task's anonymous volumes, such as `shop-db-1`. Its service must exist. For
+    /// a global service, the number is 0.
+    pub replicas: BTreeMap<String, String>,
+    /// Images to pull if the host does not have them.
+    pub images: Vec<String>,
+}
