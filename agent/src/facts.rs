@@ -112,6 +112,8 @@ const FEATURES: &[&str] = &[
     remuda_api::resource::history::FEATURE,
     remuda_api::assignment::COPIES_FEATURE,
     remuda_api::inspection::FEATURE,
+    remuda_api::engine::PRE_START_FEATURE,
+    remuda_api::traffic::PORT_HANDOVER_FEATURE,
 ];
 /// The server keeps no more than this.
 const ROUTES_MAX: usize = 1_000;

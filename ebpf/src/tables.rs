@@ -15,6 +15,7 @@ use remuda_abi::{
     event::EventKind,
     flow::{Conntrack, FlowKey, Fragment, FragmentKey, Original, VipFlow},
     frontend::{Backend, Frontend, FrontendKey, LocalsKey, OwnerKey, RingSlot, ServedKey},
+    handover::HandoverKey,
     host::Host,
     netpolicy::{Identity, PolicyFlow, PolicyFlowKey, RuleKey, Ruling},
     next_hop::NextHop,
@@ -118,7 +119,16 @@ pub trait OutcomeTables {
     fn note_outcome(&self, key: &remuda_abi::outcome::OutcomeKey, outcome: remuda_abi::outcome::Outcome);
 }
 
-pub trait Tables: OutcomeTables + NativeTables + Tunnel6Tables + Addresses<V4> + Addresses<V6> + PolicyTables {
+/// The owners of TCP connections to a port that another program of the host also serves.
+pub trait HandoverTables {
+    /// Whether the connection belongs to the host's stack; `None` if it is not recorded.
+    fn is_of_host(&self, key: &HandoverKey) -> Option<bool>;
+    fn set_of_host(&self, key: &HandoverKey, is_of_host: bool);
+}
+
+pub trait Tables:
+    HandoverTables + OutcomeTables + NativeTables + Tunnel6Tables + Addresses<V4> + Addresses<V6> + PolicyTables
+{
     /// `None` until the agent has described this host. A reference into the live value: fields may
     /// change between two reads, each field is written whole.
     fn host(&self) -> Option<&Host>;

@@ -276,6 +276,8 @@ pub fn members(told: &Ring) -> Vec<Member> {
     told.members.iter().map(|member| Member { id: member.id, weight: member.weight }).collect()
 }
 
+pub use remuda_api::traffic::PortHandover;
+
 /// What a service asks of its frontends beside who serves them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FrontendSettings {
@@ -302,6 +304,8 @@ pub struct FrontendSettings {
     pub is_off_overlay: bool,
     /// Without a backend, clients wait for the service to start.
     pub wakes: bool,
+    /// Set while another program of the host also serves the port.
+    pub port_handover: Option<PortHandover>,
 }
 
 /// Backend ids, sorted.

@@ -15,6 +15,7 @@
 //! - [`native`]: peers that are reached without the tunnel
 //! - [`frontend`]: frontends, backends, lists, rings, owners
 //! - [`port_ring`], [`port_rules`], [`own`]: what XDP knows of a published port, its clients and its addresses
+//! - [`handover`]: the owners of connections to a port that another program also serves
 //! - [`flow`]: conntrack entries and per-packet VIP translations
 //! - [`policy`]: clients' last backends, whom a frontend serves, open connections
 //! - [`clients`]: where those of outside clients are kept
@@ -56,14 +57,14 @@ pub mod stage;
 pub mod tunnel;
 pub mod tunnel6;
 
-pub use lb::{admission, clients, frontend, outcome, own, policy, port_ring, port_rules, rescue, traffic};
+pub use lb::{admission, clients, frontend, handover, outcome, own, policy, port_ring, port_rules, rescue, traffic};
 
 /// The version of everything in this crate. Raised when a layout, a number or a meaning changes. Agents take over what
 /// another build pinned if they know it ([`ABI_OLDEST`]), and refuse it otherwise: nothing is reinterpreted.
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 15;
+pub const ABI_VERSION: u32 = 16;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;

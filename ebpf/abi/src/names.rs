@@ -64,6 +64,8 @@ pub mod map {
     pub const VIPFLOWS4: &str = "VIPFLOWS4";
     /// Hash: [`crate::flow::FlowKey`] of the reply to an outbound flow whose source port is now published -> u32 (1).
     pub const OUTBOUND4: &str = "OUTBOUND4";
+    /// LRU hash: [`crate::handover::HandoverKey`] -> u32, 1 = the connection belongs to the host's stack.
+    pub const HANDOVER: &str = "HANDOVER";
     /// Array of [`crate::flow::VIP_USERS`]: endpoint id modulo that -> u32, 1 = has had VIPFLOWS4 entries.
     pub const VIPUSERS: &str = "VIPUSERS";
     /// Hash: network namespace cookie (u64) -> [`crate::socket::SocketEndpoint`].
@@ -191,6 +193,7 @@ pub mod map {
         ORIGINALS4,
         VIPFLOWS4,
         OUTBOUND4,
+        HANDOVER,
         VIPUSERS,
         NETNS,
         SEEN,

@@ -2,6 +2,7 @@
 //! ([`FRONTEND_GUARDED`](remuda_abi::frontend::FRONTEND_GUARDED)).
 
 use crate::{
+    lb::handover,
     packet::{ETH_IPV4, parse::Flow, width::Width},
     tables::Tables,
 };
@@ -19,7 +20,7 @@ pub(crate) fn answers_at<W: Width>(frontend: &Frontend, ip_be: W::Addr) -> bool 
 /// Does a packet from outside belong to the host's stack, although it has the frontend's port number?
 #[inline(always)]
 pub(crate) fn is_for_host<W: Width, T: Tables>(t: &T, vni: u32, frontend: &Frontend, flow: &Flow<W>) -> bool {
-    if !answers_at::<W>(frontend, flow.ip.dst_be) {
+    if !answers_at::<W>(frontend, flow.ip.dst_be) || handover::is_for_host(t, frontend, flow) {
         return true;
     }
     // Outbound IPv6 flows use ports that cannot be published.

@@ -2,6 +2,7 @@
 
 mod eject;
 pub(crate) mod guard;
+pub(crate) mod handover;
 pub(crate) mod outside;
 pub mod policy;
 pub mod socket;

@@ -106,6 +106,7 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
     }
     let key = lb::published_key(e.vni, proto, port_be, route);
     match lb::at_address::<V4, T>(t, key, ip_be).filter(|f| guard::answers_at::<V4>(f, ip_be)) {
+        Some(f) if f.flags & remuda_abi::frontend::FRONTEND_NEW_TO_HOST != 0 => To::Leave,
         Some(f) if is_loopback || t.host().is_some_and(|host| lb::is_meant(host, &f, route)) => {
             // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
             let is_asleep = f.list_count == 0 && f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0;

@@ -1,12 +1,12 @@
-//! The stages for packets to a published port that is bound to one address, is behind the host's firewall, or is
-//! still the source port of an outbound flow.
+//! The stages for packets to a published port that is bound to one address, is behind the host's firewall, is
+//! still the source port of an outbound flow, or is shared with another program of the host.
 //!
 //! For a firewalled port, a packet that can start a flow goes up the host's stack. If the firewall accepts it, the agent's
 //! nftables table sends it out through `remuda0`, and the `endpoint` program hands it back here.
 
 use crate::{
     conntrack::{client::Sockets, fragment},
-    lb::{self, guard},
+    lb::{self, guard, handover},
     packet::{
         ETH_BYTES, ETH_IPV4,
         hook::Hook,
@@ -43,7 +43,11 @@ pub(crate) fn arrives<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Re
     // Of all endpoints, only `remuda0` sends packets here.
     let is_accepted = t.endpoint(p.ifindex()).is_some();
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
-    let frontend = match lb::published_here(t, host, &flow, dst) {
+    let found = lb::published_here(t, host, &flow, dst);
+    if let Some(frontend) = found.as_ref().filter(|frontend| handover::is_recorded(frontend, &flow)) {
+        handover::record(t, frontend, &flow, published::begins(&flow, parse::segment(p, &flow)?));
+    }
+    let frontend = match found {
         Some(frontend) if !guard::is_for_host(t, host.vni, &frontend, &flow) => frontend,
         _ if is_accepted => return Err(DropReason::HostLoop.into()),
         _ => return uplink::to_host(p, t, host, &flow, dst),

@@ -70,6 +70,7 @@ pub struct Model {
     /// The backends that fail.
     pub avoided: HashSet<remuda_abi::outcome::OutcomeKey>,
     pub outbound: HashMap<FlowKey, u32>,
+    pub handover: RefCell<HashMap<remuda_abi::handover::HandoverKey, bool>>,
     /// Sockets of this host's backends.
     pub sockets: Vec<Socket>,
     /// The flow maps take nothing new.

@@ -42,6 +42,10 @@ pub struct StackApply {
     /// Let `auto_publish` publish a port that is stored as private.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub publish_private_ports: bool,
+    /// The services that this request creates leave their published ports to the hosts' other programs, until
+    /// `PUT /v1/port-handover` switches them. Requires host access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold_ports: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

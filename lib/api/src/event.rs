@@ -93,6 +93,8 @@ kinds! {
         StackRemoved = "stack-removed";
         /// A service's replica count changed.
         ServiceScaled = "service-scaled";
+        /// A service's published ports were switched between it and another program of the hosts.
+        PortHandover = "port-handover";
         /// A service was scaled to zero because it had no connections.
         ServiceAsleep = "service-asleep";
         /// A sleeping service is being started. The event states why.

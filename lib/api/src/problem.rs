@@ -65,6 +65,8 @@ kinds! {
         ServiceRestarting = "service-restarting";
         /// Warning: a container does not listen on a published or routed TCP port. Critical if no container listens on a routed port, or on any published one.
         PortClosed = "port-closed";
+        /// Warning: a service shares its published ports with another program, because a Swarm import or its undo has not finished.
+        PortHandover = "port-handover";
         /// Warning: an update or a rollback is paused.
         UpdatePaused = "update-paused";
         /// Warning: a container is ejected.

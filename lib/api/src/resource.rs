@@ -89,6 +89,9 @@ pub struct Service {
     /// The container paths of its anonymous volumes, including those that its image declares. Omitted if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anonymous_volumes: Vec<String>,
+    /// Omitted unless it shares its published ports with another program of the hosts, as during a Swarm import.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port_handover: Option<crate::traffic::PortHandover>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

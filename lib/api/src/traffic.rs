@@ -1,11 +1,13 @@
 //! How connections to a service are spread over its containers, how these answer clients outside, and who those may be.
 
 mod backends;
+mod port_handover;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use backends::*;
+pub use port_handover::*;
 
 /// Load balancing options for a service's VIP and published ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -6,6 +6,7 @@
 pub mod analysis;
 pub mod canary;
 pub mod ejection;
+pub mod port_handover;
 mod record;
 pub mod view;
 

@@ -158,6 +158,7 @@ pub fn service(state: &State, service: &state::Service) -> Service {
                 .clone()
                 .find_map(|c| reason(state, c).filter(|_| shown_health(state, c) != Health::Healthy))
                 .or_else(|| pulling(state, service))
+                .or_else(|| service.port_handover.map(|step| crate::traffic::port_handover::describe(step).to_owned()))
                 .or_else(|| contended(state, service))
                 .or_else(|| crate::scaling::view::reason(service)),
         },
@@ -165,6 +166,7 @@ pub fn service(state: &State, service: &state::Service) -> Service {
         labels: service.spec.service_labels.clone(),
         scaling: crate::scaling::view::summary(service),
         anonymous_volumes: volumes::anonymous::targets(state, service),
+        port_handover: service.port_handover,
     }
 }
 

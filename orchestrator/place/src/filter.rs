@@ -88,7 +88,10 @@ pub fn lack_of_room(wish: &Wish, host: &Candidate) -> Option<Lack> {
     if wish.max_per_host != 0 && host.count_of(wish.service_id) >= wish.max_per_host {
         return Some(Lack::MaxPerHost);
     }
-    if let Some(port) = wish.claim.host_ports.iter().find(|port| host.holder(port).is_some()) {
+    let is_taken = |port: &&HostPort| {
+        if wish.shares_ports { host.used_ports.contains_key(port) } else { host.holder(port).is_some() }
+    };
+    if let Some(port) = wish.claim.host_ports.iter().find(is_taken) {
         return Some(Lack::Port(*port));
     }
     if wish.claim.cpu_milli > host.free_cpu_milli() {

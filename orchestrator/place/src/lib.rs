@@ -77,6 +77,8 @@ pub struct Wish<'a> {
     pub needs_docker_api: bool,
     /// Hosts on which containers of the service keep failing. They are chosen only if no other host fits.
     pub penalized: Vec<u32>,
+    /// Its host ports may be in use by other programs of the host.
+    pub shares_ports: bool,
 }
 
 impl<'a> Wish<'a> {
@@ -102,6 +104,7 @@ impl<'a> Wish<'a> {
             is_image_pushed: false,
             needs_docker_api: false,
             penalized: Vec::new(),
+            shares_ports: false,
         }
     }
 }

@@ -63,6 +63,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         rebalance::rebalance,
         super::workloads::scaling::show,
         super::workloads::scaling::run,
+        super::workloads::port_handover::set,
         logs::container,
         exec::open,
         forward::open,

@@ -114,6 +114,7 @@ fn workloads() -> Vec<Route> {
         get("/v1/services/{stack}/{service}/scaling", "service.read", Read, super::workloads::scaling::show),
         post("/v1/services/{stack}/{service}/run", "service.run", Deploy, super::workloads::scaling::run),
         post("/v1/scale", "service.scale", Deploy, services::scale).scope(Scope::Open),
+        put("/v1/port-handover", "service.port-handover", HostAccess, super::workloads::port_handover::set),
         post("/v1/rebalance", "container.rebalance", Manage, rebalance::rebalance),
         get("/v1/containers", "container.list", Read, containers::list).scope(Scope::Open),
         get("/v1/containers/{name}", "container.read", Read, containers::show),

@@ -5,6 +5,7 @@ pub(super) mod compose;
 pub(super) mod containers;
 pub(super) mod placement;
 mod plan;
+pub(super) mod port_handover;
 pub(super) mod rebalance;
 pub(super) mod rollout;
 pub(super) mod scaling;

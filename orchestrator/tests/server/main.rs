@@ -21,6 +21,7 @@ mod logs;
 mod metrics;
 mod netpolicy;
 mod openapi;
+mod port_handover;
 mod recovery;
 mod reference;
 mod requests;

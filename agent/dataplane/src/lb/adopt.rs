@@ -94,6 +94,7 @@ fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings)
             outside: None,
             dedicated6: None,
             wakes: value.flags & remuda_abi::frontend::FRONTEND_WAKES != 0,
+            port_handover: super::port_handover::step(value.flags),
             is_elsewhere: value.flags & FRONTEND_ELSEWHERE != 0,
             is_off_overlay: value.flags & FRONTEND_OFF_OVERLAY != 0,
             is_local: value.flags & FRONTEND_HERE != 0 && !matches!(key, FrontendKey::HostPort { .. }),

@@ -184,6 +184,7 @@ pub(crate) fn put_frontends(kernel: &mut LbState, frontends: &[&Frontend]) -> Re
 fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results, KernelError> {
     let vni = kernel.maps.vni()?;
     let mut lists = Lists::default();
+    super::port_handover::clear_stale(kernel, frontends)?;
     let in_use = outbound::protect(kernel, vni, frontends);
     let placed: Vec<_> =
         frontends.iter().map(|frontend| place(kernel, frontend, in_use.contains(&frontend.key), &mut lists)).collect();

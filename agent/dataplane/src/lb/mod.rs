@@ -15,6 +15,7 @@ pub(crate) mod locals;
 pub(crate) mod nft;
 pub(crate) mod outbound;
 pub(crate) mod outcomes;
+mod port_handover;
 mod ports;
 pub mod refusals;
 pub(crate) mod rescues;

@@ -37,7 +37,8 @@ pub(super) fn flags_of(frontend: &Frontend) -> u16 {
     let elsewhere = if frontend.settings.is_elsewhere { FRONTEND_ELSEWHERE } else { 0 };
     let wakes = if frontend.settings.wakes { remuda_abi::frontend::FRONTEND_WAKES } else { 0 };
     let off_overlay = if frontend.settings.is_off_overlay { FRONTEND_OFF_OVERLAY } else { 0 };
-    wakes | off_overlay | by_port | dsr | ranges | here | bound | firewall | dedicated | elsewhere
+    let handover = frontend.settings.port_handover.map_or(0, super::port_handover::flags);
+    handover | wakes | off_overlay | by_port | dsr | ranges | here | bound | firewall | dedicated | elsewhere
 }
 
 /// The frontend with only the backends that outside clients reach.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use remuda_api::assignment::{Assignment, Container, Service, ServicePort};
+use remuda_api::traffic::PortHandover;
 
 use super::addresses;
 use super::check::{Checker, Name};
@@ -85,7 +86,12 @@ fn settings(service: &Service, name: Name, check: &mut Checker) -> FrontendSetti
     let mut at = check.record(name);
     let affinity_s = at.range("affinity_s", service.affinity_s, 0..=u32::from(u16::MAX)) as u16;
     let (policy, host_firewall) = (policy(&service.balance), service.host_firewall);
-    FrontendSettings { policy, affinity_s, dsr: service.dsr, ranges, host_firewall, ..FrontendSettings::default() }
+    let (dsr, port_handover) = (service.dsr, port_handover(service));
+    FrontendSettings { policy, affinity_s, dsr, ranges, host_firewall, port_handover, ..FrontendSettings::default() }
+}
+
+fn port_handover(service: &Service) -> Option<PortHandover> {
+    PortHandover::ALL.into_iter().find(|step| step.name() == service.port_handover)
 }
 
 fn ranges(texts: &[String], name: Name, check: &mut Checker) -> Vec<IpNetwork> {
@@ -115,7 +121,7 @@ fn host_port_settings(service: Option<&Service>) -> FrontendSettings {
     ranges.sort_unstable();
     ranges.dedup();
     let host_firewall = service.is_some_and(|service| service.host_firewall);
-    FrontendSettings { ranges, host_firewall, ..FrontendSettings::default() }
+    FrontendSettings { ranges, host_firewall, port_handover: service.and_then(port_handover), ..Default::default() }
 }
 
 fn policy(word: &str) -> Policy {

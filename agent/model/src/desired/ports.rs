@@ -24,15 +24,16 @@ pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Fronte
         FrontendKey::External { ip, protocol, port } => Some((ip, protocol, port)),
         _ => None,
     };
-    let is_relayed = |one: &Frontend| !one.settings.host_firewall && one.settings.host_ip.is_none();
+    let is_firewalled = |one: &Frontend| one.settings.host_firewall && is_serving(one);
+    let is_relayed = |one: &Frontend| !one.settings.host_firewall && one.settings.host_ip.is_none() && is_serving(one);
     let udp_host_port = |one: &Frontend| match one.key {
         FrontendKey::HostPort { protocol: PROTO_UDP, port } if is_relayed(one) && !one.by_port => Some(port),
         _ => None,
     };
     HostConfig {
         published: ports(&|_| true),
-        firewalled: ports(&|one| one.settings.host_firewall && at_address(one).is_none()),
-        firewalled_at: all().filter(|one| one.settings.host_firewall).filter_map(at_address).collect(),
+        firewalled: ports(&|one| is_firewalled(one) && at_address(one).is_none()),
+        firewalled_at: all().filter(|one| is_firewalled(one)).filter_map(at_address).collect(),
         relayed: ports(&is_relayed),
         udp_host_ports: all().filter_map(udp_host_port).collect(),
         dedicated6: all()
@@ -43,6 +44,11 @@ pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Fronte
             .collect(),
         ..host
     }
+}
+
+/// Whether new connections reach the frontend, and not another program of the host.
+fn is_serving(frontend: &Frontend) -> bool {
+    frontend.settings.port_handover.is_none_or(|step| step.is_serving())
 }
 
 /// Returns `routes` with the dedicated IPv4 addresses of `frontends`. An address that has another use keeps that.
@@ -65,7 +71,8 @@ pub(super) fn with_dedicated(
 pub(super) fn differ(one: &Shelf<FrontendKey, Frontend>, other: &Shelf<FrontendKey, Frontend>) -> bool {
     let summary = |frontends: &Shelf<FrontendKey, Frontend>| -> Vec<_> {
         let settings = |key| {
-            frontends.get(key).map(|f| (f.by_port, f.settings.host_firewall, f.settings.host_ip, f.settings.dedicated6))
+            let f = frontends.get(key)?;
+            Some((f.by_port, f.settings.host_firewall, f.settings.host_ip, f.settings.dedicated6, is_serving(f)))
         };
         frontends.keys_from(&FIRST).map(|key| (*key, settings(key))).collect()
     };

@@ -272,6 +272,7 @@ mod tests {
             labels: Default::default(),
             scaling: None,
             anonymous_volumes: Vec::new(),
+            port_handover: None,
         }
     }
 

@@ -197,6 +197,7 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         force: args.force_upgrade || args.force_recreate,
         cause: args.cause.clone(),
         publish_private_ports: args.publish_private_ports,
+        hold_ports: false,
         resolve_image: args.images.resolve_image.into(),
     };
     match client.send(Method::PUT, &["stacks", &stack], &body).await {

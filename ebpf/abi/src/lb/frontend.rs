@@ -136,10 +136,16 @@ pub const FRONTEND_DEDICATED: u16 = 128;
 pub const FRONTEND_ELSEWHERE: u16 = 256;
 /// A backend is in a host's own network or outside the fleet. Per-packet translation does not lead there from a host.
 pub const FRONTEND_OFF_OVERLAY: u16 = 512;
+/// New connections and all datagrams go to the host's stack.
+pub const FRONTEND_NEW_TO_HOST: u16 = 1 << 10;
+/// TCP connections that map HANDOVER does not list go to the host's stack.
+pub const FRONTEND_UNKNOWN_TO_HOST: u16 = 1 << 11;
+/// With either flag, another program of the host also serves the port, and map HANDOVER records each connection's owner.
+pub const FRONTEND_HANDOVER: u16 = FRONTEND_NEW_TO_HOST | FRONTEND_UNKNOWN_TO_HOST;
 /// The service starts on demand. While it has no backend, its packets are dropped and not rejected, so that clients wait.
 pub const FRONTEND_WAKES: u16 = 1 << 14;
 /// Any of these flags sends a port's packets to [`crate::stage::Stage::UplinkGuarded`].
-pub const FRONTEND_GUARDED: u16 = FRONTEND_BOUND | FRONTEND_FIREWALL | FRONTEND_OUTBOUND;
+pub const FRONTEND_GUARDED: u16 = FRONTEND_BOUND | FRONTEND_FIREWALL | FRONTEND_OUTBOUND | FRONTEND_HANDOVER;
 
 /// Size of map OUTBOUND4. A source port has one flow per destination, so this is the number of destinations.
 pub const OUTBOUND_MAX: usize = 16_384;

@@ -79,6 +79,10 @@ pub struct Service {
     #[prost(bool, tag = "151")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub counts_connections: bool,
+    /// A [`crate::traffic::PortHandover`] by name; empty = none.
+    #[prost(string, tag = "152")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub port_handover: String,
 
     /// See [`crate::traffic::TrafficSpec::eject`].
     #[prost(bool, tag = "140")]

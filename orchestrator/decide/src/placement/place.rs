@@ -32,6 +32,7 @@ pub fn wish<'a>(
         is_image_pushed: runtime == RuntimeKind::Docker && service.spec.image_is_pushed,
         needs_docker_api: service.spec.has_read_only_socket(),
         penalized: service.penalties.keys().copied().collect(),
+        shares_ports: service.port_handover.is_some(),
         ..Wish::of(service.id, claim)
     }
 }

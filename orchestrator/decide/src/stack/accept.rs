@@ -44,6 +44,17 @@ pub const SERVICES_MAX: usize = 1_000;
 /// Everything wrong with `spec` as the new content of stack `name`; empty = accepted. `prune` = services it does not name
 /// are to go.
 pub fn stack(state: &State, name: &str, spec: &StackSpec, prune: bool) -> Vec<FieldError> {
+    stack_sharing_ports(state, name, spec, prune, &[])
+}
+
+/// The same, but the `sharing` services (`stack/service`) may publish ports on which programs of the hosts listen.
+pub fn stack_sharing_ports(
+    state: &State,
+    name: &str,
+    spec: &StackSpec,
+    prune: bool,
+    sharing: &[String],
+) -> Vec<FieldError> {
     let mut faults = Faults::default();
     stack_name(state, name, spec, &mut faults);
     if spec.services.is_empty() {
@@ -77,7 +88,7 @@ pub fn stack(state: &State, name: &str, spec: &StackSpec, prune: bool) -> Vec<Fi
     policy::check(state, spec, &mut faults);
     sidekicks::check(spec, &mut faults);
     depends::check(spec, &mut faults);
-    ports::check(state, name, spec, prune, &mut faults);
+    ports::check(state, name, spec, prune, sharing, &mut faults);
     faults.list
 }
 

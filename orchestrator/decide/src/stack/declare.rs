@@ -146,7 +146,8 @@ fn service(
         Some(Rest::NotStarted) => rest_of(spec),
         rest => rest,
     };
-    let mut next = Service { spec: stored(spec), scale, rest, removing: false, ..(*held).clone() };
+    let port_handover = held.port_handover.filter(|_| !held.removing);
+    let mut next = Service { spec: stored(spec), scale, rest, port_handover, removing: false, ..(*held).clone() };
     let must_restart = next.spec.has_containers() && program(before, &held) != program(state, &next);
     if *held == next && !must_restart {
         return Ok(None);

@@ -25,6 +25,7 @@ pub(super) fn service(state: &State, service: &state::Service) -> Service {
         healthy,
         completed: None,
         anonymous_volumes: Vec::new(),
+        port_handover: service.port_handover,
         state: match (service.removing, service.rest) {
             (true, _) => ServiceState::Removing,
             (false, Some(_)) => ServiceState::Inactive,

@@ -244,7 +244,8 @@ fn declare_stack(
         faults.extend(rejected);
         Vec::new()
     });
-    faults.extend(accept::stack(state, name, &wish.spec, wish.prune));
+    let sharing = super::port_handover::held_services(state, wish, caller)?;
+    faults.extend(accept::stack_sharing_ports(state, name, &wish.spec, wish.prune, &sharing));
     faults.extend(accept::unconfirmed(state, &wish.spec));
     faults.extend(remuda_login::identity::exceeding(caller, &wish.spec));
     faults.extend(remuda_decide::volumes::changed_options(state, &wish.spec));
@@ -254,6 +255,7 @@ fn declare_stack(
     }
     let mut warnings = accept::warnings(state, &wish.spec);
     let mut declared = declare::stack(state, &wish.spec, wish.prune).map_err(Refusal::invalid)?;
+    super::port_handover::hold(state, &sharing)?;
     if wish.force {
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
     }

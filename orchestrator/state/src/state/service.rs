@@ -63,6 +63,9 @@ pub struct Service {
     pub confined_to: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "super::ScalingRecord::is_empty")]
     pub scaling: super::ScalingRecord,
+    /// Set while it shares its published ports with another program. It is not in the spec, so no rollback restores it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port_handover: Option<remuda_api::traffic::PortHandover>,
 }
 
 fn is_zero(id: &u32) -> bool {

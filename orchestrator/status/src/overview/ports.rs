@@ -26,6 +26,11 @@ pub(super) fn check(
 ) {
     let (mut total, mut closed, mut unchecked) = (0, 0, 0);
     for service in state.services.values().filter(|service| is_visible(&service.stack) && !service.spec.job) {
+        if let Some(step) = service.port_handover.filter(|_| !service.removing) {
+            let fix = "finish the import with `remuda swarm import`, or switch back with `remuda swarm import --undo`";
+            let message = remuda_decide::traffic::port_handover::describe(step);
+            findings.add(ProblemKind::PortHandover, Warning, &service.path(), message, fix.to_owned());
+        }
         let tcp = service.spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp && port.published.is_some());
         let published: BTreeSet<u16> = tcp.map(|port| port.target).collect();
         let routed = state.ingress.targets.get(&service.id).cloned().unwrap_or_default();

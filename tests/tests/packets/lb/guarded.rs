@@ -1,5 +1,5 @@
-//! Published ports that are bound to one address, are behind the host's firewall, or are in use by outbound flows; and
-//! the relay address.
+//! Published ports that are bound to one address, are behind the host's firewall, are in use by outbound flows, or are
+//! shared with another program; and the relay address.
 
 use crate::{datapath::*, frame::*, frame6::*, world::*};
 use remuda_abi::{
@@ -132,4 +132,39 @@ fn replies_to_an_outbound_flow_reach_the_host_although_its_source_port_is_publis
     let too_big = icmp_error(STRANGER, H1, (3, 4), 1300, &tcp(H1, AT_C1, OUTSIDE, 5432).ip());
     d.arrives(too_big).passed();
     d.arrives(syn(H1, AT_C1)).counters(NEW_LOCAL_FLOW);
+}
+
+fn set_flags(d: &mut Datapath, flags: u16) {
+    let is_chosen = |key: &FrontendKey| key.addr_be == 0 && [AT_C1, AT_H2].contains(&u16::from_be(key.port_be));
+    d.model.frontends.iter_mut().filter(|(key, _)| is_chosen(key)).for_each(|(_, frontend)| frontend.flags = flags);
+    d.write_tables().unwrap();
+}
+
+#[test]
+fn during_a_handover_each_connection_stays_with_the_owner_that_it_began_with() {
+    const PUSHED: [Counter; 2] = [Counter::Pushed, Counter::PublishedPushed];
+    let segment = |client_port| tcp(OUTSIDE, client_port, H1, AT_H2);
+    let mut d = guarded(FRONTEND_NEW_TO_HOST | FRONTEND_UNKNOWN_TO_HOST, [0; 4]);
+    d.arrives(segment(1).flags(SYN)).passed();
+    d.arrives(udp(OUTSIDE, 1, H1, AT_C1)).passed();
+
+    set_flags(&mut d, FRONTEND_UNKNOWN_TO_HOST);
+    d.arrives(segment(1)).passed();
+    d.arrives(segment(2)).passed();
+    d.arrives(icmp_error(STRANGER, H1, (3, 4), 1300, &tcp(H1, AT_H2, OUTSIDE, 2).ip())).passed();
+    d.arrives(segment(3).flags(SYN)).counters(PUSHED);
+    d.arrives(segment(3)).counters(PUSHED);
+    d.meets_xdp(segment(3)).verdict(XDP_PASSED).untouched();
+    d.arrives(udp(OUTSIDE, 1, H1, AT_C1)).counters(NEW_LOCAL_FLOW);
+    d.arrives(syn6(H1_6, AT_H2)).counters(PUSHED);
+    d.arrives(tcp6(OUTSIDE6, 50_001, H1_6, AT_H2).flags(0x10)).passed();
+
+    set_flags(&mut d, FRONTEND_NEW_TO_HOST);
+    d.arrives(segment(2)).passed();
+    d.arrives(segment(3)).counters(PUSHED);
+    d.arrives(segment(4)).counters(PUSHED);
+    d.arrives(tcp6(OUTSIDE6, 50_000, H1_6, AT_H2).flags(0x10)).counters(PUSHED);
+    // The client reuses its port for a new connection.
+    d.arrives(segment(3).flags(SYN)).passed();
+    d.arrives(segment(3)).passed();
 }

@@ -15,6 +15,7 @@ fn service(name: &str, desired: u32) -> Service {
         healthy: 0,
         completed: None,
         anonymous_volumes: Vec::new(),
+        port_handover: None,
         state: ServiceState::Active,
         image: None,
         generation: 7,

@@ -17,7 +17,14 @@ use crate::state::{HostPort, Node, Service, State};
 /// The ports that use each number, with their services.
 type Holders<'a> = BTreeMap<HostPort, Vec<(String, &'a PortSpec)>>;
 
-pub(super) fn check(state: &State, stack: &str, spec: &StackSpec, prune: bool, faults: &mut Faults) {
+pub(super) fn check(
+    state: &State,
+    stack: &str,
+    spec: &StackSpec,
+    prune: bool,
+    sharing: &[String],
+    faults: &mut Faults,
+) {
     let foreign = published_elsewhere(state, stack, spec, prune);
     let held = held_by_hosts(state);
     let mut seen = Holders::new();
@@ -59,6 +66,7 @@ pub(super) fn check(state: &State, stack: &str, spec: &StackSpec, prune: bool, f
             let is_affected = |node: &Node| address(port).is_none_or(|ip| has_address(state, node, ip));
             if port.mode == PublishMode::Ingress
                 && !is_ours
+                && !sharing.contains(&format!("{stack}/{name}"))
                 && let Some((node, process)) =
                     held.get(&published).into_iter().flatten().find(|held| is_affected(held.0))
             {

@@ -1,0 +1,43 @@
+//! The frontend flags of a port handover, and the cleanup of map HANDOVER before one starts.
+
+use std::collections::BTreeSet;
+
+use remuda_abi::frontend::{FRONTEND_HANDOVER, FRONTEND_NEW_TO_HOST, FRONTEND_UNKNOWN_TO_HOST};
+use remuda_agent_model::action::{Frontend, PortHandover};
+
+use super::ports::bit_of;
+use super::state::LbState;
+use crate::bpf::entries::gone;
+use crate::error::{Attempt, KernelError};
+
+pub(super) fn flags(step: PortHandover) -> u16 {
+    match step {
+        PortHandover::Held => FRONTEND_NEW_TO_HOST | FRONTEND_UNKNOWN_TO_HOST,
+        PortHandover::Taking => FRONTEND_UNKNOWN_TO_HOST,
+        PortHandover::Releasing => FRONTEND_NEW_TO_HOST,
+    }
+}
+
+/// The reverse of [`flags`].
+pub(super) fn step(frontend_flags: u16) -> Option<PortHandover> {
+    PortHandover::ALL.into_iter().find(|step| flags(*step) == frontend_flags & FRONTEND_HANDOVER)
+}
+
+/// Removes what an earlier handover recorded for the ports whose handover starts now. Connections between the two were
+/// not recorded, and may have reused those addresses.
+pub(super) fn clear_stale(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<(), KernelError> {
+    let starts = |frontend: &&&Frontend| {
+        frontend.settings.port_handover.is_some()
+            && kernel.balance.held.value(frontend.key).is_none_or(|old| old.flags & FRONTEND_HANDOVER == 0)
+    };
+    let starting = frontends.iter().filter(starts).filter_map(|frontend| bit_of(frontend.key));
+    let ports: BTreeSet<u16> = starting.map(|(_, port)| port).collect();
+    if ports.is_empty() {
+        return Ok(());
+    }
+    let recorded: Vec<_> = kernel.maps.handover.keys().flatten().collect();
+    for key in recorded.iter().filter(|key| ports.contains(&u16::from_be(key.0.dst_port_be))) {
+        gone(kernel.maps.handover.remove(key)).attempt(|| "remove a connection of an earlier port handover")?;
+    }
+    Ok(())
+}
