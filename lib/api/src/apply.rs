@@ -110,7 +110,7 @@ impl ChangeAction {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FieldChange {
     /// Path of the field, such as `ports[0].published`. Both values are null for fields that may contain secrets
-    /// (`environment`, `log_options`, `driver_options`).
+    /// (`environment`, `log_options`, `driver_options`, `pre_start`).
     pub field: String,
     /// Previous value, or null if the field was not set.
     #[schema(value_type = Object)]

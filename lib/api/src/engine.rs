@@ -117,17 +117,49 @@ pub struct EngineSpec {
     /// Storage driver options, as `key=value`.
     #[prost(string, repeated, tag = "40")]
     pub storage_options: Vec<String>,
+    /// Containers that must succeed, in this order, before the service starts. Omitted if empty.
+    #[prost(message, repeated, tag = "41")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pre_start: Vec<PreStartHook>,
 }
 
-/// A host path, volume or tmpfs that is mounted in a container.
+/// The agent runs [`EngineSpec::pre_start`], and knows mounts of the kind `image`.
+pub const PRE_START_FEATURE: &str = "pre-start";
+
+/// A temporary container with the mounts, network and variables of a service's container.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct PreStartHook {
+    /// Empty means the service's image.
+    #[prost(string, tag = "1")]
+    pub image: String,
+    /// Empty means the image's command.
+    #[prost(string, repeated, tag = "2")]
+    pub command: Vec<String>,
+    /// Variables that add to or replace the service's, as `KEY=value`.
+    #[prost(string, repeated, tag = "3")]
+    pub environment: Vec<String>,
+    /// Empty means the image's user.
+    #[prost(string, tag = "4")]
+    pub user: String,
+    #[prost(string, tag = "5")]
+    pub working_dir: String,
+    #[prost(bool, tag = "6")]
+    pub privileged: bool,
+    /// Run it before every container, and not only before the first.
+    #[prost(bool, tag = "7")]
+    pub per_replica: bool,
+}
+
+/// A host path, volume, tmpfs or image that is mounted in a container.
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Mount {
-    /// `bind`, `volume` or `tmpfs`.
+    /// `bind`, `volume`, `tmpfs` or `image`.
     #[prost(string, tag = "1")]
     pub kind: String,
     /// For a bind mount, an absolute host path. For a volume, its key under `volumes` (its full name in an assignment),
-    /// or empty for an anonymous volume. Empty for tmpfs.
+    /// or empty for an anonymous volume. Empty for tmpfs. For an image, its reference.
     #[prost(string, tag = "2")]
     pub source: String,
     /// Absolute path in the container.
@@ -171,6 +203,10 @@ pub struct Mount {
     #[prost(string, tag = "15")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub relabel: String,
+    /// Images: the directory to mount, relative to the image's root. Omitted if empty.
+    #[prost(string, tag = "16")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub subpath: String,
 }
 
 impl EngineSpec {

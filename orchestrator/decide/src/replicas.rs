@@ -7,6 +7,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod moving;
 pub(crate) mod numbers;
 pub(crate) mod overlap;
+pub(crate) mod pre_start;
 pub(crate) mod select;
 pub mod sidekicks;
 pub mod single;
@@ -19,6 +20,7 @@ pub(crate) mod tests {
     pub(crate) mod failing;
     pub(crate) mod misplaced;
     pub(crate) mod numbers;
+    pub(crate) mod pre_start;
     pub(crate) mod restart;
     pub(crate) mod sidekicks;
     pub(crate) mod single;

@@ -101,6 +101,7 @@ impl Job {
             Some(_) => return Ok(()),
             None => {}
         }
+        self.ensure_other_images().await?;
         let created = match self.create_container(Role::Unit, self.unit_body(has_gate).await?).await {
             Err(error) if is_image_missing(&error) => {
                 self.pull_missing().await?;
@@ -111,6 +112,11 @@ impl Job {
         };
         let id = created.map_err(|error| self.refused(error))?;
         self.shared.record_new_container(&id).await.map_err(Trouble::of("inspect the container's volumes"))?;
+        if let Err(trouble) = self.create_pre_start(&id).await {
+            // With the container there, the creation would not be repeated.
+            let _ = self.shared.remove_container(&id).await;
+            return Err(trouble);
+        }
         self.look_at(Role::Unit).await
     }
 

@@ -38,6 +38,9 @@ impl Job {
             Some(_) => self.place_gate().await?,
             None => {}
         }
+        if let Some(unit) = self.record().and_then(|record| record.unit).filter(|unit| unit.started_ms == 0) {
+            self.run_pre_start(&unit).await?;
+        }
         let _place = self.shared.place().await;
         let unit = self.record().and_then(|record| record.unit);
         let unit = unit.ok_or_else(|| Trouble::new("the container was removed outside Remuda"))?;
@@ -50,6 +53,8 @@ impl Job {
         if has_run {
             self.shared.table.update(name, |record| record.restarts += 1);
         }
+        // What remains is removed with the unit.
+        let _ = self.remove_pre_start(true).await;
         Ok(())
     }
 
@@ -142,6 +147,7 @@ impl Job {
 
     async fn remove_once(&self) -> Result<(), EngineError> {
         let _place = self.shared.place().await;
+        self.remove_pre_start(false).await?;
         for role in [Role::Unit, Role::Holder] {
             // Work that was given up may have made one that nobody has seen yet.
             let known = self.record().and_then(|record| record.container(role).map(|container| container.id.clone()));

@@ -179,6 +179,11 @@ impl Engine {
         }
     }
 
+    /// Engine 28 added them, with API version 1.48.
+    pub(super) fn has_image_mounts(&self) -> bool {
+        *self.api() >= (1, 48)
+    }
+
     /// For what is streamed: the caller watches its time.
     pub(super) fn client(&self, limit: Duration) -> Result<Docker, EngineError> {
         let (major_version, minor_version) = *self.api();

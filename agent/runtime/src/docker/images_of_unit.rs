@@ -40,6 +40,26 @@ impl Job {
         Ok(found.map_err(Trouble::of(format!("inspect image {image}")))?.config.unwrap_or_default())
     }
 
+    /// Gets the images of the unit's hooks and image mounts.
+    pub(super) async fn ensure_other_images(&self) -> Result<(), Trouble> {
+        let engine = &self.spec.engine;
+        let mut images: Vec<&String> =
+            engine.mounts.iter().filter(|one| one.kind == "image").map(|one| &one.source).collect();
+        if !images.is_empty() && !self.shared.engine.has_image_mounts() {
+            let version = self.shared.engine.state().borrow().version.clone();
+            let advice = "upgrade it, or place the service on other hosts";
+            return Err(Trouble::new(format!(
+                "image mounts need Docker Engine 28, and this host has {version}: {advice}"
+            )));
+        }
+        images.extend(engine.pre_start.iter().map(|hook| &hook.image).filter(|image| !image.is_empty()));
+        for image in images {
+            let request = ImageRequest { image, platform: "", pull: &engine.pull };
+            self.shared.images.ensure(request, |status| self.say(status)).await?;
+        }
+        Ok(())
+    }
+
     async fn ensure_image(&self, pull: &str) -> Result<(), Trouble> {
         let request = ImageRequest { image: &self.spec.image, platform: &self.spec.engine.platform, pull };
         self.shared.images.ensure(request, |status| self.say(status)).await

@@ -76,7 +76,8 @@ pub(super) fn labels(spec: &UnitSpec, owner: &Owner, role: Role) -> HashMap<Stri
 /// What has to be known of a unit that was made. Its revision says whether it is as it should be; its environment,
 /// where passwords are, is not needed again, nor is what its program is by the holder.
 pub(super) fn remembered(spec: &UnitSpec, role: Role) -> UnitSpec {
-    let spec = UnitSpec { environment: Vec::new(), labels: Vec::new(), ..spec.clone() };
+    let mut spec = UnitSpec { environment: Vec::new(), labels: Vec::new(), ..spec.clone() };
+    spec.engine.pre_start.iter_mut().for_each(|hook| hook.environment.clear());
     match role {
         Role::Unit => spec,
         Role::Holder => UnitSpec {

@@ -27,6 +27,7 @@ pub mod leftovers;
 mod logging;
 mod mounts;
 mod pauses;
+mod pre_start;
 mod record;
 mod removals;
 mod retention;

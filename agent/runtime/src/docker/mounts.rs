@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use bollard::models::{
-    Mount as EngineMount, MountBindOptions, MountBindOptionsPropagationEnum, MountTmpfsOptions, MountType,
-    MountVolumeOptions,
+    Mount as EngineMount, MountBindOptions, MountBindOptionsPropagationEnum, MountImageOptions, MountTmpfsOptions,
+    MountType, MountVolumeOptions,
 };
 use remuda_api::engine::Mount;
 
@@ -62,6 +62,7 @@ fn long(mount: &Mount) -> EngineMount {
     let typ = match mount.kind.as_str() {
         "bind" => MountType::BIND,
         "tmpfs" => MountType::TMPFS,
+        "image" => MountType::IMAGE,
         _ => MountType::VOLUME,
     };
     EngineMount {
@@ -79,6 +80,7 @@ fn long(mount: &Mount) -> EngineMount {
             mode: Some(mount.tmpfs_mode).filter(|mode| *mode > 0).map(i64::from),
             ..MountTmpfsOptions::default()
         }),
+        image_options: (!mount.subpath.is_empty()).then(|| MountImageOptions { subpath: Some(mount.subpath.clone()) }),
         ..EngineMount::default()
     }
 }
@@ -122,6 +124,16 @@ mod tests {
         let converted = mounts(&[shared, private]);
         assert_eq!(converted.binds, ["/srv/a:/data:ro,z", "shop_db:/data:rw,nocopy,Z"]);
         assert!(converted.mounts.is_empty());
+    }
+
+    #[test]
+    fn an_image_mount_has_its_reference_and_subpath() {
+        let image = Mount { read_only: true, subpath: "usr/share".into(), ..mount("image", "localhost/assets:2") };
+        let expected = serde_json::json!([{
+            "Type": "image", "Source": "localhost/assets:2", "Target": "/data", "ReadOnly": true,
+            "ImageOptions": {"Subpath": "usr/share"},
+        }]);
+        assert_eq!(serde_json::json!(mounts(&[image]).mounts), expected);
     }
 
     #[test]

@@ -20,7 +20,7 @@ use super::streams::logs;
 use super::trouble::Trouble;
 
 /// The engine dates a start when it is done; a quick program has said something by then, and a busy host is slow.
-const DATED_LATE_MS: u64 = 5_000;
+pub(super) const DATED_LATE_MS: u64 = 5_000;
 /// How much of a log goes into the reason of an exit.
 const LAST_LINES: usize = 10;
 /// They are worth this much waiting; without them the end is told as well.

@@ -15,6 +15,7 @@ pub(crate) mod host_name;
 pub(crate) mod image;
 mod logging;
 pub(crate) mod namespace;
+mod pre_start;
 pub(crate) mod resolver;
 pub(crate) mod security;
 pub(crate) mod sysctl;
@@ -29,6 +30,7 @@ pub(crate) fn read(entry: &Field, engine: &mut EngineSpec, context: &mut Context
     match entry.key() {
         "volumes" => mounts::read(entry, &mut engine.mounts, context),
         "tmpfs" => mounts::read_tmpfs(entry, &mut engine.mounts, context),
+        "pre_start" => engine.pre_start = pre_start::read(entry, context),
         "cgroup" => namespace::read_cgroup(entry, report),
         "logging" => logging::read(entry, engine, context),
         "log_driver" => engine.log_driver = logging::read_driver(entry, report),

@@ -40,7 +40,6 @@ macro_rules! tables {
 }
 
 const NOT_PASSED: &str = "it is not passed to `docker build` (build the image yourself, and use `remuda image push`)";
-const NOTHING_MOUNTED: &str = "the image is not mounted in the container";
 const NO_MODEL: &str = "no model is started, and services receive no model endpoint";
 const NOT_RUN: &str = "the hook command does not run";
 const NO_DEVICE: &str = "the container does not get these devices, and they do not affect scheduling";
@@ -100,7 +99,7 @@ tables! {
         noted("mem_swappiness", SWAPPINESS),
         noted_in("models", Named(&SERVICE_MODEL), NO_MODEL),
         noted_in("post_start", List(&HOOK), NOT_RUN), noted_in("pre_stop", List(&HOOK), NOT_RUN),
-        noted_in("pre_start", List(&PRE_START), NOT_RUN),
+        now_in("pre_start", List(&PRE_START)),
         noted_in("provider", Map(&PROVIDER), "the provider is not called, so it creates nothing"),
         noted("pull_refresh_after", "the image is pulled only if the host does not have it, and is never refreshed"),
         noted("use_api_socket", "the Docker socket is not mounted, so the container cannot use the Docker API"),
@@ -197,7 +196,7 @@ tables! {
     MOUNT, "a volume such as `data:/var/lib/data`, or a map with `type:` and `target:`": [
         now("type"), now("source"), now("target"), now("read_only"), now("consistency"), now_in("bind", Map(&BIND)),
         now_in("volume", Map(&VOLUME_MOUNT)), now_in("tmpfs", Map(&TMPFS)),
-        noted_in("image", Map(&IMAGE_MOUNT), NOTHING_MOUNTED),
+        now_in("image", Map(&IMAGE_MOUNT)),
     ];
     BIND, "a map with keys such as `create_host_path:`": [
         now("create_host_path"), now("propagation"), now("selinux"),
@@ -280,8 +279,8 @@ tables! {
     ];
     HOOK, "a map": [part("command"), part("environment"), part("privileged"), part("user"), part("working_dir")];
     PRE_START, "a map": [
-        part("command"), part("environment"), part("image"), part("per_replica"), part("privileged"), part("user"),
-        part("working_dir"),
+        now("command"), now("environment"), now("image"), now("per_replica"), now("privileged"), now("user"),
+        now("working_dir"),
     ];
     EXTENDS, "the name of a service, or a map with `service:`": [now("file"), now("service")];
     GPU, "a map": [part("capabilities"), part("count"), part("device_ids"), part("driver"), part("options")];
@@ -289,7 +288,7 @@ tables! {
     DISCRETE, "a map": [part("kind"), part("value")];
     SERVICE_MODEL, "a map": [part("endpoint_var"), part("model_var")];
     PROVIDER, "a map": [part("options"), part("type")];
-    IMAGE_MOUNT, "a map": [part("subpath")];
+    IMAGE_MOUNT, "a map": [now("subpath")];
     PREFERENCE, "a map with `spread:`": [now("spread")];
     IPAM, "a map": [part_in("config", List(&SUBNET)), part("driver"), part("options")];
     SUBNET, "a map": [part("aux_addresses"), part("gateway"), part("ip_range"), part("subnet")];

@@ -51,6 +51,7 @@ const SERVICE_KEYS: &[(&str, &[&str])] = &[
     ("external", &["x-remuda"]),
     ("links", &["links", "external_links"]),
     ("engine.mounts", &["volumes", "tmpfs", "volumes_from"]),
+    ("engine.pre_start", &["pre_start"]),
     ("engine.log_driver", &["logging.driver", "log_driver"]),
     ("engine.log_options", &["logging.options", "log_opt"]),
     ("engine.memory_reservation_bytes", &["mem_reservation"]),

@@ -1,6 +1,6 @@
 //! What only a container engine can give, key by key: [`print()`].
 
-use remuda_api::engine::{EngineSpec, Mount};
+use remuda_api::engine::{EngineSpec, Mount, PreStartHook};
 use remuda_api::spec::ServiceSpec;
 use serde_json::Value;
 
@@ -22,6 +22,19 @@ pub(super) fn print(service: &ServiceSpec, printed: &mut Object) {
         Err(_) => printed.put("memswap_limit", -1),
     }
     printed.put_rows(PRIORITY, service);
+    printed.put_some("pre_start", engine.pre_start.iter().map(hook).collect::<Vec<_>>());
+}
+
+fn hook(hook: &PreStartHook) -> Value {
+    let mut printed = Object::default();
+    printed.put_some("image", hook.image.as_str());
+    printed.put_some("command", hook.command.clone());
+    printed.put_some("environment", hook.environment.clone());
+    printed.put_some("user", hook.user.as_str());
+    printed.put_some("working_dir", hook.working_dir.as_str());
+    printed.put_some("privileged", hook.privileged);
+    printed.put_some("per_replica", hook.per_replica);
+    printed.into()
 }
 
 fn tmpfs(mount: &Mount) -> String {
@@ -53,6 +66,7 @@ fn mount(mount: &Mount) -> Value {
             options.put_some("propagation", mount.propagation.as_str());
             options.put_some("selinux", mount.relabel.as_str());
         }
+        "image" => options.put_some("subpath", mount.subpath.as_str()),
         "volume" => options.put_some("nocopy", mount.no_copy),
         _ => {
             options.put_some("size", size(mount.tmpfs_bytes));

@@ -10,7 +10,6 @@ use crate::container::{engine, resources};
 use crate::document::context::Context;
 use crate::document::field::Field;
 use crate::document::limits::ATTEMPTS_MAX;
-use crate::document::problem::shown;
 use crate::document::report::Report;
 use crate::document::sources::Dialect;
 use crate::document::value::Value;
@@ -22,9 +21,6 @@ use crate::stack::extension;
 use crate::storage::{blobs, volumes, volumes_from};
 use crate::variables::{env_file, environment};
 use crate::{keys, plain};
-
-/// Longest image reference, bytes (a registry's name, path, tag and digest fit).
-const IMAGE_MAX_BYTES: usize = 512;
 
 const RESTARTS: &[(&str, RestartPolicy)] = &[
     ("always", RestartPolicy::Always),
@@ -103,7 +99,7 @@ fn drop_overridden(entries: &mut Vec<Field>, context: &mut Context) {
 fn read_key(entry: &Field, name: &str, service: &mut ServiceSpec, context: &mut Context) {
     let report = &mut context.report;
     match entry.key() {
-        "image" => service.image = read_image(entry, report),
+        "image" => service.image = engine::image::read_reference(entry, report),
         "labels" => service.labels = environment::read_labels(entry, context),
         "ports" => service.ports = ports::read(entry, name, context),
         "networks" => networks::read_attachments(entry, service, context),
@@ -193,26 +189,6 @@ fn leave_no_engine(entries: &[Field], service: &mut ServiceSpec, context: &mut C
         }
     }
     service.engine = EngineSpec::default();
-}
-
-fn read_image(entry: &Field, report: &mut Report) -> Option<String> {
-    let expected = "an image such as `nginx:1.27`";
-    let image = entry.line(expected, report)?;
-    if image.ends_with([':', '@', '/']) || image.starts_with(['/', ':']) {
-        let message = format!(
-            "{} is missing a name, tag or digest at the {}: add it, or give its variable a default \
-             (`${{TAG:-latest}}`)",
-            shown(image),
-            if image.ends_with([':', '@', '/']) { "end" } else { "start" }
-        );
-        report.deploy_problem(entry.place(), message);
-        return Some(image.to_owned());
-    }
-    let is_plain = image.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-/:@+".contains(&b));
-    if !is_plain || !image.as_bytes()[0].is_ascii_alphanumeric() || image.len() > IMAGE_MAX_BYTES {
-        entry.expected_to_deploy(expected, report);
-    }
-    Some(image.to_owned())
 }
 
 fn read_network_mode(entry: &Field, name: &str, context: &mut Context) -> Option<NetworkMode> {

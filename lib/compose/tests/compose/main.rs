@@ -19,6 +19,7 @@ mod memory;
 mod netpolicy;
 mod partition;
 mod ports;
+mod pre_start;
 mod protection;
 mod rancher;
 mod rancher_bad;

@@ -141,6 +141,7 @@ fn place_one(
     single::has_room(state, service.id, now_ms)?;
     seats::is_free(state, service, container)?;
     numbers::is_free(state, service, container)?;
+    let runs_pre_start = crate::replicas::pre_start::is_first(state, service, container)?;
     let claim = Claim::of(&service.spec);
     let host_of_primary = host_of_primary(state, container)?;
     let whole = Whole::of(state, service, container.seat)?;
@@ -169,7 +170,7 @@ fn place_one(
         c.decision = Some(Arc::new(Decided { at_ms: now_ms, decision }));
         c.pending_reason.clear();
         c.is_waiting = !service.spec.depends_on.is_empty();
-        (c.heir_of, c.toward, c.was_held) = (None, 0, false);
+        (c.heir_of, c.toward, c.was_held, c.runs_pre_start) = (None, 0, false, runs_pre_start);
         c.spec_revision = service.spec_revision;
         if container.node_id != 0 {
             (c.status, c.failing) = (None, None);

@@ -97,7 +97,7 @@ fn may_move(state: &State, service: &Service) -> bool {
     let is_free = || matches!(volumes::pin(state, service, 0), Ok(None)) && !volumes::has_seats(state, service);
     // Two would write to it at one time, or the other host has something else there.
     let holds = |mount: &Mount| match mount.kind.as_str() {
-        "tmpfs" => false,
+        "tmpfs" | "image" => false,
         "bind" => !service.spec.is_read_only_socket(mount),
         "volume" if !mount.source.is_empty() => !mount.read_only && service.scale <= 1,
         _ => true,

@@ -31,6 +31,9 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
     }
     if let Some(engine) = &mut body.engine {
         volumes::identity::require(state, container.node_id, &mut engine.mounts);
+        engine.pre_start.retain(|hook| hook.per_replica || container.runs_pre_start);
+        // The service's image is pinned, and may come from the server.
+        engine.pre_start.iter_mut().filter(|hook| hook.image == body.image).for_each(|hook| hook.image.clear());
     }
     if container.runtime == RuntimeKind::Docker && has_net_raw(state, service) {
         body.engine.get_or_insert_default().cap_add.push(NET_RAW.into());

@@ -15,6 +15,7 @@ mod partition;
 mod placement;
 mod policy;
 mod ports;
+mod pre_start;
 pub mod privileges;
 mod program;
 mod protection;
@@ -77,6 +78,7 @@ pub fn stack_sharing_ports(
             &mut faults,
         );
         program::check(state, service_name, service, &mut faults);
+        pre_start::check(state, service_name, service, &mut faults);
         blobs::check(state, service_name, service, &mut faults);
         identity::check(state, service_name, service, &mut faults);
         for message in crate::access::ownership::label_errors(service) {

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use crate::state::{Service, State};
 
 /// Fields whose values are not said.
-const SECRETS: [&str; 3] = ["environment", "log_options", "driver_options"];
+const SECRETS: [&str; 4] = ["environment", "log_options", "driver_options", "pre_start"];
 /// Deepest path that is followed: a spec has five levels, metadata as many as somebody wrote.
 const DEPTH_MAX: usize = 12;
 

@@ -86,6 +86,9 @@ pub struct Container {
     /// It was pending because of a volume operation, so it may return to its data on a paused host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_held: bool,
+    /// It runs the `pre_start` hooks that its service runs once. Fixed when it is placed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub runs_pre_start: bool,
 }
 
 /// What a replacement inherits from the container that it replaces.

@@ -36,7 +36,7 @@ const WITHIN_THE_STACK: [(&str, &str); 6] = [
 
 /// These name what all stacks share: hosts, images, certificates, addresses, and names on a network that the service may
 /// join. A policy or affinity rule that matches other stacks restricts only the service that has it.
-const SHARED: [(&str, &str); 12] = [
+const SHARED: [(&str, &str); 13] = [
     ("AttachmentSpec", "aliases"),
     ("BackupSpec", "target"),
     ("Beside", "label name value"),
@@ -44,6 +44,7 @@ const SHARED: [(&str, &str); 12] = [
     ("ExternalSpec", "addresses hostname"),
     ("PlacementSpec", "spread"),
     ("PortSpec", "host_ip"),
+    ("PreStartHook", "image"),
     ("ProxySpec", "certificates"),
     ("ServiceRule", "cidr dns except selector stack"),
     ("ServiceSpec", "hostname image"),
@@ -52,7 +53,7 @@ const SHARED: [(&str, &str); 12] = [
 ];
 
 /// These name no object of the fleet. Those that name something on a host need host access.
-const PLAIN: [(&str, &str); 18] = [
+const PLAIN: [(&str, &str); 19] = [
     ("BackupSpec", "schedule time_zone"),
     ("BlobFile", "target"),
     ("BlobSpec", "content labels"),
@@ -66,7 +67,8 @@ const PLAIN: [(&str, &str); 18] = [
     ("HealthCheck", "request_line"),
     ("HealthCommand", "argv"),
     ("HttpRoute", "allow basic_auth"),
-    ("Mount", "kind propagation relabel target tmpfs_options"),
+    ("Mount", "kind propagation relabel subpath target tmpfs_options"),
+    ("PreStartHook", "command environment user working_dir"),
     ("PortSpec", "app_protocol name"),
     ("ProxySpec", "sticky_cookie"),
     ("Schedule", "cron time_zone"),

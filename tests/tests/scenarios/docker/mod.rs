@@ -11,6 +11,7 @@ mod gate;
 mod hms;
 mod images;
 mod login_tests;
+mod pre_start;
 mod rejoin;
 mod scale;
 mod secrets;

@@ -36,6 +36,8 @@ fn suits_unit(spec: &UnitSpec) -> bool {
     let engine = &spec.engine;
     spec.network_mode == "managed"
         && !spec.needs_holder
+        // The hooks need the network before the container starts.
+        && engine.pre_start.is_empty()
         && engine.oci_runtime.is_empty()
         // A profile may forbid the gate.
         && engine.security_opt.is_empty()

@@ -2,7 +2,7 @@
 
 use remuda_api::engine::Mount;
 
-use super::parts::{BIND, CONSISTENCIES, PROPAGATIONS, TMPFS, VOLUME, bind_of, volume_of};
+use super::parts::{BIND, CONSISTENCIES, IMAGE, PROPAGATIONS, TMPFS, VOLUME, bind_of, volume_of};
 use super::tmpfs;
 use crate::document::context::Context;
 use crate::document::field::Field;
@@ -36,21 +36,20 @@ pub(crate) fn read(field: &Field, context: &mut Context) -> Option<Mount> {
 
 fn read_kind(field: &Field, kind: Option<&Field>, report: &mut Report) -> Option<&'static str> {
     let Some(kind) = kind else {
-        field.problem("has no `type:`: expected `bind`, `volume` or `tmpfs`", report);
+        field.problem("has no `type:`: expected `bind`, `volume`, `tmpfs` or `image`", report);
         return None;
     };
     if let Value::Text { text, .. } = &kind.node.value
         && let Some(reason) = match &**text {
             "npipe" => Some("named pipes exist only on Windows, and hosts run Linux"),
             "cluster" => Some("Swarm cluster volumes are not supported: use `type: volume` with a volume driver"),
-            "image" => Some("image mounts are not supported: copy the files into the service's own image"),
             _ => None,
         }
     {
         kind.problem(format!("type {}: {reason}", crate::document::problem::shown(text)), report);
         return None;
     }
-    kind.choice(&[(BIND, BIND), (VOLUME, VOLUME), (TMPFS, TMPFS)], report)
+    kind.choice(&[(BIND, BIND), (VOLUME, VOLUME), (TMPFS, TMPFS), (IMAGE, IMAGE)], report)
 }
 
 fn read_path<'a>(field: &Field<'a>, report: &mut Report) -> Option<&'a str> {
@@ -83,6 +82,14 @@ fn read_source(kind: &str, field: &Field, source: Option<&Field>, context: &mut 
             None
         }
         (VOLUME, Some((source, text))) => volume_of(text, source, context),
+        (IMAGE, Some((source, _))) => {
+            let source = crate::container::engine::image::read_reference(source, &mut context.report)?;
+            Some(Mount { kind: IMAGE.to_owned(), source, read_only: true, ..Mount::default() })
+        }
+        (IMAGE, None) => {
+            field.problem("has no `source:`: add the image to mount", &mut context.report);
+            None
+        }
         (_, Some((source, _))) if kind == TMPFS => {
             source.problem_at_key(
                 "a tmpfs mount has no source: remove `source`, or change the `type`",
@@ -96,12 +103,22 @@ fn read_source(kind: &str, field: &Field, source: Option<&Field>, context: &mut 
 
 fn read_key(entry: &Field, mount: &mut Mount, report: &mut Report) {
     match entry.key() {
+        "read_only" if mount.kind == IMAGE => {
+            if entry.boolean(report) == Some(false) {
+                keys::not_yet(entry.key_place(), "read_only", "an image is always mounted read-only", report);
+            }
+        }
         "read_only" => mount.read_only = entry.boolean(report).unwrap_or(false),
         "consistency" => {
             entry.choice(&CONSISTENCIES.map(|name| (name, ())), report);
         }
-        kind @ (BIND | VOLUME | TMPFS) if kind != mount.kind && !matches!(entry.node.value, Value::Null) => {
+        kind @ (BIND | VOLUME | TMPFS | IMAGE) if kind != mount.kind && !matches!(entry.node.value, Value::Null) => {
             keys::not_yet(entry.key_place(), kind, &format!("it requires `type: {kind}`"), report);
+        }
+        IMAGE => {
+            for key in keys::acted(entry, &keys::IMAGE_MOUNT, report) {
+                mount.subpath = read_path(&key, report).unwrap_or_default().to_owned();
+            }
         }
         BIND => read_bind(entry, mount, report),
         VOLUME => {

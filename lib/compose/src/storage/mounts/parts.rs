@@ -15,6 +15,7 @@ pub(super) const BIND: &str = "bind";
 pub(super) const VOLUME: &str = "volume";
 
 pub(super) const TMPFS: &str = "tmpfs";
+pub(super) const IMAGE: &str = "image";
 
 /// How mounts made later travel between the host and the container.
 pub(super) const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];

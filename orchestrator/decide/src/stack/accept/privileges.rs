@@ -208,6 +208,9 @@ fn of_engine(engine: &EngineSpec, found: &mut Found) {
     if engine.privileged {
         found.add("engine.privileged", format!("is privileged: {ROOT}"));
     }
+    for (index, _) in engine.pre_start.iter().enumerate().filter(|(_, hook)| hook.privileged) {
+        found.add(&format!("engine.pre_start[{index}].privileged"), format!("has a privileged hook: {ROOT}"));
+    }
     for (index, device) in engine.devices.iter().enumerate() {
         found.add(&format!("engine.devices[{index}]"), format!("uses host device {}", shown(&device.host)));
     }

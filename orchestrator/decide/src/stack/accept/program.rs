@@ -46,7 +46,10 @@ fn has_no_engine(state: &State) -> bool {
 /// would be missing. What is left is told as a warning ([`unused`]).
 fn without_engine(service: &ServiceSpec, at: &dyn Fn(&str) -> String, faults: &mut Faults) {
     let is_asked_for = service.runtime == Some(RuntimeKind::Process);
-    for field in engine_fields(&service.engine).into_iter().filter(|field| is_asked_for || field == "mounts") {
+    for field in engine_fields(&service.engine)
+        .into_iter()
+        .filter(|field| is_asked_for || field == "mounts" || field == "pre_start")
+    {
         let cure =
             if service.image.is_some() { "use runtime `docker`" } else { "add `image:` and use runtime `docker`" };
         faults.add(at(&format!("engine.{field}")), format!("requires a container engine: {cure}"));

@@ -70,7 +70,13 @@ fn fault(mount: &Mount, spec: &StackSpec) -> Option<(&'static str, String)> {
         {
             Some(("relabel", "Docker relabels only bind mounts and named volumes whose paths have no `:`".into()))
         }
-        "bind" | "volume" | "tmpfs" => None,
-        other => Some(("kind", format!("`{}` is not a mount type: use bind, volume or tmpfs", shown(other)))),
+        "image" if mount.source.is_empty() => Some(("source", "must name the image to mount".into())),
+        "image" if !mount.read_only => Some(("read_only", "must be set, because an image cannot be written to".into())),
+        "image" if mount.subpath.starts_with('/') || mount.subpath.split('/').any(|part| part == "..") => {
+            Some(("subpath", "must be a relative path inside the image".into()))
+        }
+        "bind" | "volume" | "tmpfs" if !mount.subpath.is_empty() => Some(("subpath", "applies only to images".into())),
+        "bind" | "volume" | "tmpfs" | "image" => None,
+        other => Some(("kind", format!("`{}` is not a mount type: use bind, volume, tmpfs or image", shown(other)))),
     }
 }

@@ -1,0 +1,155 @@
+//! Runs the `pre_start` hooks of a unit, each in its own container, before the unit starts for the first time.
+//!
+//! The hook containers are created with the unit and removed after its start. Their states are the only record of
+//! progress, so a restarted agent continues with the hook that was running.
+
+use bollard::models::{ContainerCreateBody, ContainerInspectResponse, ContainerStateStatusEnum};
+use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
+use remuda_agent_model::action::UnitSpec;
+use remuda_api::engine::{EngineSpec, PreStartHook};
+use remuda_throttle::Backoff;
+
+use super::container::{Container, unix_ms};
+use super::engine::{EngineError, LOOK_LIMIT};
+use super::labels::Owner;
+use super::shared::Job;
+use super::streams::logs;
+use super::trouble::Trouble;
+use super::{body, logging};
+
+/// The label of a hook's container. Its value is `FLEET/NODE_ID`.
+const OWNER: &str = "io.remuda.pre-start";
+const POLL: Backoff = Backoff::from_millis(20, 1_000);
+/// How much of a failed hook's output goes into the error.
+const LAST_LINES: usize = 3;
+
+fn container_name(spec: &UnitSpec, index: usize) -> String {
+    format!("{}.pre-start-{index}", spec.name)
+}
+
+fn owner_label(owner: &Owner) -> String {
+    format!("{}/{}", owner.fleet, owner.node_id)
+}
+
+/// As in Docker Compose, a hook gets the unit's mounts, network and variables, but not its user, entrypoint or options. It
+/// does keep the limits and the isolation that were checked at the deployment.
+fn hook_body(spec: &UnitSpec, owner: &Owner, hook: &PreStartHook, unit_id: &str) -> ContainerCreateBody {
+    let of_unit = spec.engine.clone();
+    let engine = EngineSpec {
+        privileged: hook.privileged,
+        no_healthcheck: true,
+        userns_mode: of_unit.userns_mode,
+        oci_runtime: of_unit.oci_runtime,
+        cgroup_parent: of_unit.cgroup_parent,
+        dns: of_unit.dns,
+        dns_opt: of_unit.dns_opt,
+        extra_hosts: of_unit.extra_hosts,
+        ..EngineSpec::default()
+    };
+    let name = |pair: &String| pair.split('=').next().map(str::to_owned);
+    let is_kept = |pair: &&String| hook.environment.iter().all(|own| name(own) != name(pair));
+    let as_unit = UnitSpec {
+        image: if hook.image.is_empty() { spec.image.clone() } else { hook.image.clone() },
+        entrypoint: Vec::new(),
+        command: hook.command.clone(),
+        environment: spec.environment.iter().filter(is_kept).chain(&hook.environment).cloned().collect(),
+        user: hook.user.clone(),
+        working_dir: hook.working_dir.clone(),
+        engine,
+        files: Vec::new(),
+        ..spec.clone()
+    };
+    let mut body = body::unit(&as_unit, owner);
+    body.labels = Some([(OWNER.to_owned(), owner_label(owner))].into());
+    body.host_config.get_or_insert_default().volumes_from = Some(vec![unit_id.to_owned()]);
+    body
+}
+
+impl Job {
+    /// Creates the hook containers for the new container `unit_id`, in place of those of an earlier one.
+    pub(super) async fn create_pre_start(&self, unit_id: &str) -> Result<(), Trouble> {
+        self.remove_pre_start(false).await.map_err(Trouble::of("remove the earlier pre_start containers"))?;
+        for (index, hook) in self.spec.engine.pre_start.iter().enumerate() {
+            let mut body = hook_body(&self.spec, &self.shared.owner, hook, unit_id);
+            let daemon = self.shared.daemon_log_config().await?;
+            body.host_config.get_or_insert_default().log_config =
+                Some(logging::config(&EngineSpec::default(), &daemon));
+            self.join_gated_primary(&mut body);
+            let platform = if hook.image.is_empty() { self.spec.engine.platform.clone() } else { String::new() };
+            let options = Some(CreateContainerOptions { name: Some(container_name(&self.spec, index)), platform });
+            let _place = self.shared.place().await;
+            let created =
+                self.shared.change(|docker| async move { docker.create_container(options, body).await }).await;
+            created.map_err(Trouble::of(format!("create the container of pre_start[{index}]")))?;
+        }
+        Ok(())
+    }
+
+    /// Runs the hooks that have not succeeded yet. `unit` has never started.
+    pub(super) async fn run_pre_start(&self, unit: &Container) -> Result<(), Trouble> {
+        for index in 0..self.spec.engine.pre_start.len() {
+            if !self.run_hook(index).await? {
+                // Only the creation of a unit has the variables, so the unit must be created again.
+                self.shared.remove_container(&unit.id).await.map_err(Trouble::of("remove the container"))?;
+                return Err(Trouble::new(format!("the container of pre_start[{index}] is missing")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the hook has no container.
+    async fn run_hook(&self, index: usize) -> Result<bool, Trouble> {
+        let (what, mut has_run, mut backoff) = (format!("pre_start[{index}]"), false, POLL);
+        self.say(format!("running {what}"));
+        loop {
+            let found = self.hook_container(index).await.map_err(Trouble::of(format!("inspect {what}")))?;
+            let Some(ContainerInspectResponse { id: Some(id), state: Some(state), .. }) = found else {
+                return Ok(false);
+            };
+            let code = state.exit_code.unwrap_or_default();
+            if state.running == Some(true) {
+                has_run = true;
+                tokio::time::sleep(backoff.next_delay()).await;
+            } else if state.status == Some(ContainerStateStatusEnum::EXITED) && code == 0 {
+                return Ok(true);
+            } else if has_run {
+                let since_ms = unix_ms(state.started_at).saturating_sub(super::work::DATED_LATE_MS);
+                let read = logs::last_lines(&self.shared.engine, &id, since_ms, LAST_LINES);
+                let lines = tokio::time::timeout(LOOK_LIMIT, read).await.unwrap_or_default();
+                let output = if lines.is_empty() { String::new() } else { format!(": {}", lines.join(" | ")) };
+                return Err(Trouble::new(format!("{what} exited with code {code}{output}")));
+            } else {
+                let _place = self.shared.place().await;
+                let started = self.shared.change(|docker| async move { docker.start_container(&id, None).await }).await;
+                started.map_err(Trouble::of(format!("start {what}")))?;
+                has_run = true;
+            }
+        }
+    }
+
+    /// Removes the hook containers. Their own anonymous volumes may go only while the unit runs, which protects its own.
+    pub(super) async fn remove_pre_start(&self, with_volumes: bool) -> Result<(), EngineError> {
+        for index in 0..self.spec.engine.pre_start.len() {
+            let Some(id) = self.hook_container(index).await?.and_then(|found| found.id) else { continue };
+            let options = Some(RemoveContainerOptions { v: with_volumes, force: true, link: false });
+            match self.shared.change(|docker| async move { docker.remove_container(&id, options).await }).await {
+                Err(error) if !error.is_missing() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// None if there is none, or if another program's container has the name.
+    async fn hook_container(&self, index: usize) -> Result<Option<ContainerInspectResponse>, EngineError> {
+        let (name, owner) = (container_name(&self.spec, index), owner_label(&self.shared.owner));
+        let is_ours = |found: &ContainerInspectResponse| {
+            found.config.as_ref().and_then(|config| config.labels.as_ref()?.get(OWNER)) == Some(&owner)
+        };
+        let inspect = |docker: bollard::Docker| async move { docker.inspect_container(&name, None).await };
+        match self.shared.engine.ask(LOOK_LIMIT, inspect).await {
+            Err(error) if error.is_missing() => Ok(None),
+            found => found.map(|found| Some(found).filter(is_ours)),
+        }
+    }
+}

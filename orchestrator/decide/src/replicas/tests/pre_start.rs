@@ -1,0 +1,72 @@
+//! Which containers run the `pre_start` hooks, and which wait.
+
+use remuda_api::engine::PreStartHook;
+
+use crate::publish;
+use crate::reconcile::tests::*;
+
+fn with_hooks(replicas: u32, per_replica: &[bool]) -> ServiceSpec {
+    let mut spec = service(replicas, 0, None);
+    let hook = |per_replica: &bool| PreStartHook {
+        command: vec!["x".into()],
+        per_replica: *per_replica,
+        ..Default::default()
+    };
+    spec.engine.pre_start = per_replica.iter().map(hook).collect();
+    spec
+}
+
+fn deployed(spec: ServiceSpec) -> State {
+    let mut state = fleet();
+    (1..4).for_each(|n| add_host(&mut state, n));
+    declare_service(&mut state, "web", spec);
+    step(&mut state);
+    state
+}
+
+/// The number of hooks in the assignment of each placed container, sorted.
+fn hooks(state: &State) -> Vec<usize> {
+    let assigned =
+        state.nodes.keys().flat_map(|id| publish::assignment(state, &publish::Shared::of(state), *id).containers);
+    let mut counts: Vec<_> = assigned.map(|one| one.engine.map_or(0, |engine| engine.pre_start.len())).collect();
+    counts.sort_unstable();
+    counts
+}
+
+fn first(state: &State) -> Arc<Container> {
+    state.containers.values().find(|one| one.runs_pre_start && !state.is_lost(one.node_id)).expect("one").clone()
+}
+
+#[test]
+fn one_container_runs_the_hooks_and_the_others_wait_until_it_has_started() {
+    let mut state = deployed(with_hooks(3, &[false, true]));
+    assert_eq!(hooks(&state), [2]);
+    let Container { name, node_id, spec_revision, .. } = (*first(&state)).clone();
+    let waiting = state.containers.values().find(|one| one.node_id == 0).expect("two wait");
+    assert_eq!(waiting.pending_reason, format!("waiting for the pre_start hooks of {name}"));
+    for (shown, started, expected) in [("failed", "", &[2][..]), ("running", "2026-01-01T00:00:00Z", &[1, 1, 2])] {
+        let (name, started) = (name.clone(), started.into());
+        let status = ContainerStatus { name, state: shown.into(), started, spec_revision, ..Default::default() };
+        report::apply(&mut state, node_id, &Report { generation: 1, containers: vec![status], ..Report::default() }, 0);
+        step(&mut state);
+        assert_eq!(hooks(&state), expected);
+    }
+    declare_service(&mut state, "web", with_hooks(4, &[false, true]));
+    step(&mut state);
+    assert_eq!(hooks(&state), [1, 1, 1, 2], "scaling does not run them again");
+}
+
+#[test]
+fn hooks_for_each_replica_hold_nothing_back() {
+    assert_eq!(hooks(&deployed(with_hooks(3, &[true]))), [1, 1, 1]);
+}
+
+#[test]
+fn the_hooks_run_elsewhere_if_their_host_is_lost() {
+    let mut state = deployed(with_hooks(2, &[false]));
+    let lost = first(&state).node_id;
+    lose(&mut state, lost);
+    step(&mut state);
+    assert_ne!(first(&state).node_id, lost);
+    assert_eq!(state.containers.values().filter(|one| one.node_id != 0 && one.node_id != lost).count(), 1);
+}
