@@ -384,11 +384,12 @@ The exit code is that of the command.")]
   remuda node update --availability drain h1"
     )]
     Node(node::Command),
-    /// Create join tokens, like `docker swarm`
+    /// Import a running Swarm, and create join tokens like `docker swarm`
     #[command(
         subcommand,
         arg_required_else_help = true,
         after_help = "Examples:
+  remuda swarm import --plan
   remuda swarm join-token worker"
     )]
     Swarm(swarm::Command),

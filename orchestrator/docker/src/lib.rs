@@ -38,3 +38,5 @@ pub use read::read_only;
 pub use sent::Sent;
 pub use serve::serve;
 pub mod relay;
+
+pub mod import;

@@ -260,10 +260,12 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-agent", "remuda-tls"], &[]),
     },
     Crate { directory: "cli/output", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-client"], &[]) },
+    Crate { directory: "cli/swarm", rule: Rule::Own(&["remuda-api", "remuda-client", "remuda-docker-api"], &[]) },
     Crate {
         directory: "cli",
         rule: Rule::Own(
             &[
+                "remuda-swarm-import",
                 "remuda-client",
                 "remuda-cni",
                 "remuda-output",
@@ -328,6 +330,11 @@ pub const MODULES: &[Module] = &[
         ],
         never: &["tokio", "redb", "Instant::now", "SystemTime::now", "rand", "remuda_throttle"],
         instead: "decisions are pure, so the caller reads the store and the clock and passes the values",
+    },
+    Module {
+        paths: &["cli/swarm/src/plan", "cli/swarm/src/record", "cli/swarm/src/step"],
+        never: &["tokio", "remuda_client", "rand", "Instant::now", "SystemTime::now"],
+        instead: "the plan and the next step are pure, so the executor observes and passes the values",
     },
     Module {
         paths: &["lib/api/src/", "lib/compose/src/"],

@@ -7,5 +7,6 @@ pub mod rm;
 pub mod service;
 pub mod stack;
 pub mod swarm;
+mod swarm_import;
 mod tasks;
 pub mod update;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use remuda_api::resource::TokenCreate;
 
 use super::refused::{Words, refuse};
+use super::swarm_import;
 use crate::client::Client;
 use crate::client::connection::ConnectionArgs;
 use crate::command::fleet::token;
@@ -42,6 +43,9 @@ Each call creates a new token that is valid for one host and 15 minutes. For oth
   remuda swarm ca
   remuda swarm ca --rotate")]
     Ca(crate::command::fleet::ca::SwarmArgs),
+    /// Take over the services of a running Docker Swarm, with their volumes and secrets
+    #[command(after_help = swarm_import::EXAMPLES)]
+    Import(swarm_import::Args),
     #[command(hide = true)]
     Init(Words),
     #[command(hide = true)]
@@ -72,6 +76,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
             Ok(ExitCode::SUCCESS)
         }
         Command::Ca(args) => crate::command::fleet::ca::swarm(args, &Client::new(connection.connection()?)?).await,
+        Command::Import(args) => swarm_import::run(args, connection).await,
         Command::Init(_) => refuse(
             "swarm init",
             "a fleet is created by starting its server",

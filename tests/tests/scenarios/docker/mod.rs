@@ -17,6 +17,7 @@ mod scale;
 mod secrets;
 mod semantics;
 mod swarm_app;
+mod swarm_import;
 mod trouble;
 mod volume_data;
 

@@ -1,0 +1,208 @@
+//! Plans, imports and hands back the stacks of a Swarm, one group at a time.
+
+use remuda_client::client::Client;
+use remuda_client::common::escape::errln;
+use remuda_client::common::failure::Failure;
+
+use crate::objects::Snapshot;
+use crate::plan::{Context, Fleet, Member, Plan, State, undo};
+use crate::record::{Kind, ORIGIN_LABEL, Phase};
+use crate::run::{Error, Options, Run};
+use crate::swarm::Swarm;
+use crate::{fleet, step};
+
+const RESUME: &str = "run the same command again to continue, or add --undo to return to Swarm";
+
+pub struct Importer<'a> {
+    swarm: &'a Swarm,
+    client: &'a Client,
+    options: Options,
+    /// Identifies this command in the records.
+    id: String,
+}
+
+/// A plan with what it was made from.
+struct Survey {
+    swarm: Snapshot,
+    fleet: Fleet,
+    plan: Plan,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        match error {
+            Error::Failed(failure) => failure,
+            Error::Superseded(name) => {
+                Failure::new(format!("another command has changed the Swarm service {name}, so this one has stopped"))
+                    .advice(format!("when that command has ended, {RESUME}"))
+            }
+        }
+    }
+}
+
+fn select(context: Context, stacks: &[String]) -> Result<Plan, Failure> {
+    let mut plan = Plan::new(context);
+    let known: Vec<String> = plan.stacks.iter().map(|stack| stack.name.clone()).collect();
+    plan.select(stacks).map_err(|name| {
+        Failure::new(format!("the Swarm has no stack {name}")).advice(format!("its stacks are: {}", known.join(", ")))
+    })?;
+    Ok(plan)
+}
+
+impl<'a> Importer<'a> {
+    pub fn new(swarm: &'a Swarm, client: &'a Client, options: Options) -> Importer<'a> {
+        Importer { swarm, client, options, id: format!("{:016x}", rand::random::<u64>()) }
+    }
+
+    /// The plan for these stacks and those that move with them, or for all. It changes nothing.
+    pub async fn plan(swarm: &Swarm, client: Option<&Client>, stacks: &[String]) -> Result<Plan, Failure> {
+        let swarm = &swarm.snapshot().await?;
+        let Some(client) = client else { return select(Context { swarm, fleet: None }, stacks) };
+        let mut plan = select(Context { swarm, fleet: Some(&fleet::read(client, swarm).await?) }, stacks)?;
+        fleet::validate(client, &mut plan).await?;
+        Ok(plan)
+    }
+
+    async fn survey(&self, stacks: &[String]) -> Result<Survey, Failure> {
+        let swarm = self.swarm.snapshot().await?;
+        let fleet = fleet::read(self.client, &swarm).await?;
+        let plan = select(Context { swarm: &swarm, fleet: Some(&fleet) }, stacks)?;
+        Ok(Survey { swarm, fleet, plan })
+    }
+
+    fn run<'r>(&'r self, plan: &'r Plan, members: Vec<&'r Member>) -> Run<'r> {
+        Run { swarm: self.swarm, client: self.client, options: self.options, id: &self.id, plan, members }
+    }
+
+    /// Imports the stacks, or continues their import. Nothing changes unless all of them can be imported.
+    pub async fn import(&self, stacks: &[String]) -> Result<(), Failure> {
+        let Survey { plan, .. } = self.survey(stacks).await?;
+        for stack in
+            plan.stacks.iter().filter(|stack| stack.services.iter().any(|one| one.phase() == Some(Phase::Undoing)))
+        {
+            errln!("Finishing the interrupted undo of {}", stack.name);
+            self.undo_group(&stack.name).await?;
+        }
+        let plan = Importer::plan(self.swarm, Some(self.client), stacks).await?;
+        require_unblocked(&plan)?;
+        let waiting = plan.stacks.iter().filter(|stack| stack.state != State::Imported);
+        waiting.flat_map(|stack| &stack.differences).chain(&plan.notes).for_each(|line| errln!("warning: {line}"));
+        for first in plan.groups() {
+            self.import_group(first).await?;
+        }
+        Ok(())
+    }
+
+    async fn import_group(&self, first: String) -> Result<(), Failure> {
+        let Survey { mut fleet, plan, .. } = self.survey(std::slice::from_ref(&first)).await?;
+        require_unblocked(&plan)?;
+        let run = self.run(&plan, plan.members().filter(|member| !member.is_imported).collect());
+        if run.members.is_empty() {
+            return Ok(());
+        }
+        errln!("Importing {}", stack_names(&plan));
+        let import = async {
+            run.claim(Phase::Importing).await?;
+            run.prepare(&mut fleet).await?;
+            run.converge(step::import).await
+        };
+        match import.await {
+            Ok(()) => Ok(run.release(Some(Phase::Imported)).await?),
+            // An undo would also stop the services that an earlier import has moved.
+            Err(Error::Failed(failure)) if plan.members().any(|one| one.phase() == Some(Phase::Imported)) => {
+                Err(failure.advice(RESUME))
+            }
+            Err(Error::Failed(failure)) => {
+                errln!("The import has failed, and is being undone: {failure}");
+                Err(match self.undo_own(&first).await {
+                    Ok(()) => {
+                        failure.advice(format!("the import was undone, and Swarm runs {} again", stack_names(&plan)))
+                    }
+                    Err(second) => failure.details([format!("the undo did not finish: {second}")]).advice(RESUME),
+                })
+            }
+            Err(superseded) => Err(superseded.into()),
+        }
+    }
+
+    /// Hands the stacks back to Swarm, or continues with that. Nothing changes unless all of them can return.
+    pub async fn undo(&self, stacks: &[String]) -> Result<(), Failure> {
+        let survey = self.survey(stacks).await?;
+        self.require_same_data(&survey)?;
+        for first in survey.plan.groups() {
+            self.undo_group(&first).await?;
+        }
+        Ok(())
+    }
+
+    async fn undo_group(&self, stack: &str) -> Result<(), Failure> {
+        self.undo_surveyed(self.survey(&[stack.to_owned()]).await?).await
+    }
+
+    /// Undoes a failed import, unless another command has taken it over.
+    async fn undo_own(&self, stack: &str) -> Result<(), Failure> {
+        let survey = self.survey(&[stack.to_owned()]).await?;
+        let is_taken = |member: &&Member| member.stored.as_ref().is_some_and(|record| record.run != self.id);
+        if let Some(member) = survey.plan.members().find(is_taken) {
+            return Err(Error::Superseded(member.name.clone()).into());
+        }
+        self.undo_surveyed(survey).await
+    }
+
+    async fn undo_surveyed(&self, mut survey: Survey) -> Result<(), Failure> {
+        self.require_same_data(&survey)?;
+        // The plan describes the present tasks of a service that has not stopped. The undo goes by the stored record.
+        for member in survey.plan.stacks.iter_mut().flat_map(|stack| &mut stack.services) {
+            if let Some(stored) = member.stored.clone() {
+                (member.kind, member.record) = (stored.kind, stored);
+            }
+        }
+        let is_moved = |member: &&Member| {
+            let mut origins = survey.fleet.services.iter().filter_map(|service| service.labels.get(ORIGIN_LABEL));
+            member.stored.is_some() || (member.kind == Kind::Finished && origins.any(|id| *id == member.swarm.id))
+        };
+        let run = self.run(&survey.plan, survey.plan.members().filter(is_moved).collect());
+        if run.members.is_empty() {
+            return Ok(());
+        }
+        errln!("Returning {} to Swarm", stack_names(&survey.plan));
+        let undo = async {
+            run.claim(Phase::Undoing).await?;
+            run.converge(step::undo).await?;
+            run.release(None).await
+        };
+        undo.await.map_err(|error| match error {
+            Error::Failed(failure) => failure.advice("fix the cause, and run the command again with --undo"),
+            superseded => superseded.into(),
+        })
+    }
+
+    fn require_same_data(&self, Survey { swarm, fleet, plan }: &Survey) -> Result<(), Failure> {
+        let context = Context { swarm, fleet: Some(fleet) };
+        let unreachable: Vec<String> = plan.members().flat_map(|member| undo::unreachable(context, member)).collect();
+        if !unreachable.is_empty() {
+            let failure = Failure::new("cannot confirm that the services stop in the fleet; nothing was undone");
+            return Err(failure.details(unreachable).details(fleet.silent.clone()).advice("check `remuda hosts`"));
+        }
+        let reasons: Vec<String> = plan.members().flat_map(|member| undo::other_data(context, member)).collect();
+        if reasons.is_empty() || self.options.force {
+            reasons.iter().for_each(|reason| errln!("warning: {reason}"));
+            return Ok(());
+        }
+        let failure = Failure::new("Swarm would start on other data; nothing was undone").details(reasons);
+        Err(failure.advice("to accept that, use --undo --force; it deletes no volume"))
+    }
+}
+
+fn stack_names(plan: &Plan) -> String {
+    plan.stacks.iter().map(|stack| stack.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+fn require_unblocked(plan: &Plan) -> Result<(), Failure> {
+    match plan.blockers() {
+        blockers if blockers.is_empty() => Ok(()),
+        blockers => Err(Failure::new("the import is blocked")
+            .details(blockers)
+            .advice("fix the causes, or name only the stacks that `remuda swarm import --plan` shows as ready")),
+    }
+}
