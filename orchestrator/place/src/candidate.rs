@@ -30,6 +30,8 @@ pub struct Candidate {
     pub receives_images: bool,
     /// Its agent can serve the read-only Docker socket.
     pub serves_docker_api: bool,
+    /// Its agent knows `pre_start` hooks and image mounts.
+    pub runs_pre_start: bool,
     /// Most of its peers cannot reach it through the tunnel.
     pub has_tunnel_fault: bool,
     pub is_disk_full: bool,
@@ -66,6 +68,7 @@ impl Candidate {
             underlay_ip6: facts.address6(),
             is_manager: facts.is_manager,
             receives_images: facts.features.iter().any(|feature| feature == remuda_api::image::FEATURE),
+            runs_pre_start: facts.features.iter().any(|feature| feature == remuda_api::engine::PRE_START_FEATURE),
             serves_docker_api: facts.features.iter().any(|feature| feature == remuda_api::link::docker_api::FEATURE),
             cpu_milli: facts.cpu_milli,
             memory_bytes: facts.memory_bytes,

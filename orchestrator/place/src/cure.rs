@@ -66,7 +66,10 @@ fn steps(wish: &Wish, host: &Candidate) -> Option<Vec<Step>> {
     if host.is_disk_full && wish.pinned_node == 0 && wish.data.is_none() {
         add(Effort::Other, format!("free disk space on {name}: `remuda status` names the disk"));
     }
-    if (wish.is_image_pushed && !host.receives_images) || (wish.needs_docker_api && !host.serves_docker_api) {
+    if (wish.is_image_pushed && !host.receives_images)
+        || (wish.needs_docker_api && !host.serves_docker_api)
+        || (wish.needs_pre_start && !host.runs_pre_start)
+    {
         add(Effort::Other, format!("upgrade Remuda on {name}"));
     }
     for constraint in wish.constraints.iter().filter(|constraint| !rule::meets(host, constraint)) {

@@ -86,6 +86,7 @@ fn words(wish: &Wish, lack: &Lack, hosts: &[&Candidate]) -> String {
         Lack::Tunnel => "not reachable through the tunnel".into(),
         Lack::Platform => format!("cannot run platform {}", wish.platforms.join(" or ")),
         Lack::DockerApi => "have an agent that is too old to serve the read-only Docker socket".into(),
+        Lack::PreStart => "have an agent that is too old for pre_start hooks and image mounts".into(),
         Lack::PushedImage => "have an agent that is too old to receive a pushed image".into(),
         Lack::Constraint(at) => wish.constraints.get(*at).map(wanting).unwrap_or_default(),
         Lack::Required => format!("accept only containers with certain labels ({REQUIRE_ANY})"),

@@ -20,6 +20,8 @@ pub enum Lack {
     PushedImage,
     /// The agent is too old to serve the read-only Docker socket.
     DockerApi,
+    /// The agent is too old for `pre_start` hooks and image mounts.
+    PreStart,
     Constraint(usize),
     /// The host takes only containers with certain labels.
     Required,
@@ -68,6 +70,9 @@ pub fn lack_of_kind(wish: &Wish, host: &Candidate) -> Option<Lack> {
     }
     if wish.needs_docker_api && !host.serves_docker_api {
         return Some(Lack::DockerApi);
+    }
+    if wish.needs_pre_start && !host.runs_pre_start {
+        return Some(Lack::PreStart);
     }
     if wish.is_image_pushed && !host.receives_images {
         return Some(Lack::PushedImage);

@@ -75,6 +75,8 @@ pub struct Wish<'a> {
     pub is_image_pushed: bool,
     /// It has the read-only Docker socket.
     pub needs_docker_api: bool,
+    /// It has `pre_start` hooks or an image mount.
+    pub needs_pre_start: bool,
     /// Hosts on which containers of the service keep failing. They are chosen only if no other host fits.
     pub penalized: Vec<u32>,
     /// Its host ports may be in use by other programs of the host.
@@ -103,6 +105,7 @@ impl<'a> Wish<'a> {
             platforms: &[],
             is_image_pushed: false,
             needs_docker_api: false,
+            needs_pre_start: false,
             penalized: Vec::new(),
             shares_ports: false,
         }

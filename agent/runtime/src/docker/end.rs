@@ -126,6 +126,7 @@ impl Job {
             self.shared.table.forget(&self.spec.name);
             return Ok(());
         }
+        self.stop_pre_start().await;
         self.save_log().await;
         let mut backoff = RETRY;
         while let Err(error) = self.remove_once().await {

@@ -4,13 +4,15 @@
 //! progress, so a restarted agent continues with the hook that was running.
 
 use bollard::models::{ContainerCreateBody, ContainerInspectResponse, ContainerStateStatusEnum};
-use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
+use bollard::query_parameters::{
+    CreateContainerOptions, ListContainersOptions, RemoveContainerOptions, StopContainerOptions,
+};
 use remuda_agent_model::action::UnitSpec;
 use remuda_api::engine::{EngineSpec, PreStartHook};
 use remuda_throttle::Backoff;
 
 use super::container::{Container, unix_ms};
-use super::engine::{EngineError, LOOK_LIMIT};
+use super::engine::{CHANGE_LIMIT, Engine, EngineError, LOOK_LIMIT};
 use super::labels::Owner;
 use super::shared::Job;
 use super::streams::logs;
@@ -22,6 +24,8 @@ const OWNER: &str = "io.remuda.pre-start";
 const POLL: Backoff = Backoff::from_millis(20, 1_000);
 /// How much of a failed hook's output goes into the error.
 const LAST_LINES: usize = 3;
+/// The request to stop a hook must return within [`CHANGE_LIMIT`].
+const GRACE_MAX_S: u64 = 100;
 
 fn container_name(spec: &UnitSpec, index: usize) -> String {
     format!("{}.pre-start-{index}", spec.name)
@@ -32,7 +36,7 @@ fn owner_label(owner: &Owner) -> String {
 }
 
 /// As in Docker Compose, a hook gets the unit's mounts, network and variables, but not its user, entrypoint or options. It
-/// does keep the limits and the isolation that were checked at the deployment.
+/// does keep the unit's resource limits, user namespace and OCI runtime.
 fn hook_body(spec: &UnitSpec, owner: &Owner, hook: &PreStartHook, unit_id: &str) -> ContainerCreateBody {
     let of_unit = spec.engine.clone();
     let engine = EngineSpec {
@@ -41,6 +45,11 @@ fn hook_body(spec: &UnitSpec, owner: &Owner, hook: &PreStartHook, unit_id: &str)
         userns_mode: of_unit.userns_mode,
         oci_runtime: of_unit.oci_runtime,
         cgroup_parent: of_unit.cgroup_parent,
+        cpuset: of_unit.cpuset,
+        cpu_shares: of_unit.cpu_shares,
+        memory_swap_bytes: of_unit.memory_swap_bytes,
+        ulimits: of_unit.ulimits,
+        storage_options: of_unit.storage_options,
         dns: of_unit.dns,
         dns_opt: of_unit.dns_opt,
         extra_hosts: of_unit.extra_hosts,
@@ -63,6 +72,24 @@ fn hook_body(spec: &UnitSpec, owner: &Owner, hook: &PreStartHook, unit_id: &str)
     body.labels = Some([(OWNER.to_owned(), owner_label(owner))].into());
     body.host_config.get_or_insert_default().volumes_from = Some(vec![unit_id.to_owned()]);
     body
+}
+
+/// Removes the hook containers that this host created under an earlier identity.
+pub(super) async fn remove_all(engine: &Engine, owner: &Owner) -> Result<(), EngineError> {
+    let filters = Some([("label".to_owned(), vec![format!("{OWNER}={}", owner_label(owner))])].into());
+    let options = Some(ListContainersOptions { all: true, filters, ..Default::default() });
+    for found in engine.ask(LOOK_LIMIT, |docker| async move { docker.list_containers(options).await }).await? {
+        remove(engine, &found.id.unwrap_or_default(), false).await?;
+    }
+    Ok(())
+}
+
+async fn remove(engine: &Engine, id: &str, with_volumes: bool) -> Result<(), EngineError> {
+    let options = Some(RemoveContainerOptions { v: with_volumes, force: true, link: false });
+    match engine.ask(CHANGE_LIMIT, |docker| async move { docker.remove_container(id, options).await }).await {
+        Err(error) if error.is_missing() => Ok(()),
+        removed => removed,
+    }
 }
 
 impl Job {
@@ -127,15 +154,23 @@ impl Job {
         }
     }
 
+    /// Gives a running hook the unit's grace period. If that fails, the removal kills it.
+    pub(super) async fn stop_pre_start(&self) {
+        let grace_s = i32::try_from(self.spec.stop_grace_ms.div_ceil(1000).min(GRACE_MAX_S)).ok();
+        for index in 0..self.spec.engine.pre_start.len() {
+            let Ok(Some(ContainerInspectResponse { id: Some(id), .. })) = self.hook_container(index).await else {
+                continue;
+            };
+            let options = Some(StopContainerOptions { signal: None, t: grace_s });
+            let _ = self.shared.change(|docker| async move { docker.stop_container(&id, options).await }).await;
+        }
+    }
+
     /// Removes the hook containers. Their own anonymous volumes may go only while the unit runs, which protects its own.
     pub(super) async fn remove_pre_start(&self, with_volumes: bool) -> Result<(), EngineError> {
         for index in 0..self.spec.engine.pre_start.len() {
             let Some(id) = self.hook_container(index).await?.and_then(|found| found.id) else { continue };
-            let options = Some(RemoveContainerOptions { v: with_volumes, force: true, link: false });
-            match self.shared.change(|docker| async move { docker.remove_container(&id, options).await }).await {
-                Err(error) if !error.is_missing() => return Err(error),
-                _ => {}
-            }
+            remove(&self.shared.engine, &id, with_volumes).await?;
         }
         Ok(())
     }

@@ -31,6 +31,8 @@ pub fn wish<'a>(
         platforms: if runtime == RuntimeKind::Docker { platforms(&service.spec) } else { &[] },
         is_image_pushed: runtime == RuntimeKind::Docker && service.spec.image_is_pushed,
         needs_docker_api: service.spec.has_read_only_socket(),
+        needs_pre_start: !service.spec.engine.pre_start.is_empty()
+            || service.spec.engine.mounts.iter().any(|mount| mount.kind == "image"),
         penalized: service.penalties.keys().copied().collect(),
         shares_ports: service.port_handover.is_some(),
         ..Wish::of(service.id, claim)

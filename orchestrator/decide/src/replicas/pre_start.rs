@@ -12,7 +12,9 @@ pub(crate) fn is_first(state: &State, service: &Service, container: &Container) 
         let placed = state.containers_of(service.id).filter(|other| other.node_id != 0 && other.name != container.name);
         placed.filter(|other| other.spec_revision == service.spec_revision)
     };
-    if peers().any(|other| other.status.as_ref().is_some_and(|status| !status.started.is_empty())) {
+    // After an update in place, the status is still that of the previous revision.
+    let mut statuses = peers().filter_map(|other| other.status.as_ref());
+    if statuses.any(|status| status.spec_revision == service.spec_revision && !status.started.is_empty()) {
         return Ok(false);
     }
     // One that is leaving may still be in a hook. One on a lost host would block the service until the host returns.

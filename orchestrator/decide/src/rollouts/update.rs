@@ -226,11 +226,16 @@ fn change_in_place(state: &mut State, service: &Service, container: &Container, 
     if !container.is_done {
         host.give_back(service.id, &container.claim);
     }
-    if fits(state, service, container, &claim, host) && has_right_addresses(container, service) {
+    // A container that has to wait for the hooks of another one is replaced, because only a pending one can wait.
+    if fits(state, service, container, &claim, host)
+        && has_right_addresses(container, service)
+        && let Ok(runs_pre_start) = crate::replicas::pre_start::is_first(state, service, container)
+    {
         host.take(service.id, &claim);
         state.add_to_history(container, now_ms);
         state.edit_container(&container.name, |c| {
             (c.claim, c.spec_revision, c.is_done, c.failing) = (claim, service.spec_revision, false, None);
+            c.runs_pre_start = runs_pre_start;
         });
         volumes::settle(state, service, container.seat, container.node_id);
     } else {

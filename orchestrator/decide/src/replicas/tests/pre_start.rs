@@ -1,6 +1,6 @@
 //! Which containers run the `pre_start` hooks, and which wait.
 
-use remuda_api::engine::PreStartHook;
+use remuda_api::engine::{PRE_START_FEATURE, PreStartHook};
 
 use crate::publish;
 use crate::reconcile::tests::*;
@@ -19,6 +19,9 @@ fn with_hooks(replicas: u32, per_replica: &[bool]) -> ServiceSpec {
 fn deployed(spec: ServiceSpec) -> State {
     let mut state = fleet();
     (1..4).for_each(|n| add_host(&mut state, n));
+    for node in state.nodes.values_mut() {
+        Arc::make_mut(node).facts.features.push(PRE_START_FEATURE.into());
+    }
     declare_service(&mut state, "web", spec);
     step(&mut state);
     state
@@ -69,4 +72,25 @@ fn the_hooks_run_elsewhere_if_their_host_is_lost() {
     step(&mut state);
     assert_ne!(first(&state).node_id, lost);
     assert_eq!(state.containers.values().filter(|one| one.node_id != 0 && one.node_id != lost).count(), 1);
+}
+
+#[test]
+fn an_update_in_place_runs_the_hooks_that_it_adds() {
+    for mode in [ServiceMode::Replicated { replicas: Some(1) }, ServiceMode::Global] {
+        let mut state = deployed(ServiceSpec { mode, ..with_hooks(1, &[]) });
+        settle(&mut state);
+        declare_service(&mut state, "web", ServiceSpec { mode, ..with_hooks(1, &[false]) });
+        step(&mut state);
+        assert_eq!(hooks(&state).iter().sum::<usize>(), 1, "{mode:?}");
+    }
+}
+
+#[test]
+fn a_host_whose_agent_would_skip_the_hooks_gets_no_container() {
+    let mut state = fleet();
+    add_host(&mut state, 1);
+    declare_service(&mut state, "web", with_hooks(1, &[false]));
+    step(&mut state);
+    let waiting = state.containers.values().next().expect("a container");
+    assert!(waiting.node_id == 0 && waiting.pending_reason.contains("too old"), "{waiting:?}");
 }
