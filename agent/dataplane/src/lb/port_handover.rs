@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use remuda_abi::addr::PROTO_TCP;
 use remuda_abi::frontend::{FRONTEND_HANDOVER, FRONTEND_NEW_TO_HOST, FRONTEND_UNKNOWN_TO_HOST};
 use remuda_agent_model::action::{Frontend, PortHandover};
 
@@ -26,12 +27,15 @@ pub(super) fn step(frontend_flags: u16) -> Option<PortHandover> {
 /// Removes what an earlier handover recorded for the ports whose handover starts now. Connections between the two were
 /// not recorded, and may have reused those addresses.
 pub(super) fn clear_stale(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<(), KernelError> {
-    let starts = |frontend: &&&Frontend| {
-        frontend.settings.port_handover.is_some()
-            && kernel.balance.held.value(frontend.key).is_none_or(|old| old.flags & FRONTEND_HANDOVER == 0)
-    };
-    let starting = frontends.iter().filter(starts).filter_map(|frontend| bit_of(frontend.key));
-    let ports: BTreeSet<u16> = starting.map(|(_, port)| port).collect();
+    let tcp_port = |key| bit_of(key).filter(|(protocol, _)| *protocol == PROTO_TCP).map(|(_, port)| port);
+    let sharing = frontends.iter().filter(|frontend| frontend.settings.port_handover.is_some());
+    let mut ports: BTreeSet<u16> = sharing.filter_map(|frontend| tcp_port(frontend.key)).collect();
+    if !ports.is_empty() {
+        // The keys do not tell apart two frontends that have the same number at different addresses.
+        for port in kernel.balance.held.flagged(FRONTEND_HANDOVER).into_iter().filter_map(tcp_port) {
+            ports.remove(&port);
+        }
+    }
     if ports.is_empty() {
         return Ok(());
     }
