@@ -7,6 +7,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use remuda_decide::revisions::spec_digest;
 use remuda_decide::state::{DockerRecord, Service, State};
 use serde_json::Value;
 
@@ -58,7 +59,7 @@ fn with_record(before: &State, state: &State, service: &Service, docker: Value, 
     let sent = stored_form::of(state, service, &derived, docker);
     let spelling = spelling::of(&service.spec, &derived, &sent);
     let mut record = old.and_then(|old| old.docker.as_deref()).cloned().unwrap_or_default();
-    let earlier: Vec<String> = service.history.iter().map(|revision| spelling::spec_digest(&revision.spec)).collect();
+    let earlier: Vec<String> = service.history.iter().map(|revision| spec_digest(&revision.spec)).collect();
     record.spellings.retain(|other| other.spec_digest != spelling.spec_digest && earlier.contains(&other.spec_digest));
     record.spellings.push(spelling);
     // As in Swarm, every update is a new version. But that would wake a sleeping service, even if nothing has changed.

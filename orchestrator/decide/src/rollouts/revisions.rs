@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use remuda_api::resource::FieldError;
-use remuda_api::spec::{NetworkMode, StackSpec};
+use remuda_api::spec::{NetworkMode, ServiceSpec, StackSpec};
 use remuda_api::update::UpdateOrder;
 use sha2::{Digest, Sha256};
 
@@ -64,6 +64,7 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
             canary::carry_over(state, held, &mut service, now_ms);
         }
         trim(state, &mut service);
+        trim_docker_record(&mut service);
         let number = held.map_or(0, |held| held.about.number.max(1)) + 1;
         service.about = About { number, cause: cause.to_owned(), author: author.to_owned(), created_ms: now_ms };
         // An automatic rollback has no author and changes no rights.
@@ -87,6 +88,26 @@ fn trim(state: &State, service: &mut Service) {
         let Some(oldest) = (0..service.history.len()).find(|at| !is_needed(*at)) else { return };
         service.history.remove(oldest);
     }
+}
+
+/// For a new revision: drops what the Docker API no longer shows, because it can contain old passwords. After its own
+/// deployment, that API stores a new record.
+fn trim_docker_record(service: &mut Service) {
+    let Some(record) = service.docker.as_mut().map(Arc::make_mut) else { return };
+    record.previous_spec = serde_json::Value::Null;
+    if service.history.len() >= REVISIONS_MAX && !record.spellings.is_empty() {
+        let specs = service.history.iter().map(|revision| &revision.spec).chain([&service.spec]);
+        let kept: BTreeSet<String> = specs.map(spec_digest).collect();
+        record.spellings.retain(|spelling| kept.contains(&spelling.spec_digest));
+    }
+}
+
+/// Identifies the spec that a spelling of the Docker API belongs to.
+pub fn spec_digest(spec: &ServiceSpec) -> String {
+    const LEN_BYTES: usize = 25;
+    let mut digest = format!("{:x}", Sha256::digest(serde_json::json!(spec).to_string()));
+    digest.truncate(LEN_BYTES);
+    digest
 }
 
 /// Between a declaration and [`remember`]: services of `spec` that it left as they were get new containers all the same, as a tag

@@ -97,6 +97,22 @@ fn changes_by_other_clients_show_and_a_rollback_restores_the_spelling() {
 }
 
 #[test]
+fn old_values_are_dropped_with_their_revisions() {
+    let mut state = created();
+    let docker = shown(&state)["Spec"].take();
+    update(&mut state, docker);
+    let has_password = |state: &State| json!(service(state).docker.as_deref()).to_string().contains("hunter2");
+    assert!(has_password(&state));
+    for round in 0..remuda_decide::state::REVISIONS_MAX + 2 {
+        let mut spec = service(&state).spec.clone();
+        spec.environment.remove("B");
+        spec.user = Some(format!("user{round}"));
+        deploy(&mut state, spec, None);
+    }
+    assert!(!has_password(&state));
+}
+
+#[test]
 fn the_read_only_socket_shows_nothing_that_was_sent() {
     let mut state = created();
     let (docker, before) = (shown(&state)["Spec"].take(), state.clone());

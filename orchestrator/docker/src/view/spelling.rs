@@ -5,16 +5,13 @@
 //! that value, so a later change by `remuda up` shows.
 
 use remuda_api::spec::ServiceSpec;
+use remuda_decide::revisions::spec_digest;
 use remuda_decide::state::{SentField, Service, Spelling};
 use serde_json::{Value, json};
 
 use super::View;
 use crate::json::is_empty;
 use crate::names::hashed;
-
-pub(crate) fn spec_digest(spec: &ServiceSpec) -> String {
-    hashed(&json!(spec).to_string())
-}
 
 fn derived_digest(derived: &Value, path: &[String]) -> String {
     let value = match path {
