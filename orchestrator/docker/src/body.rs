@@ -3,6 +3,11 @@
 use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
+use crate::json::is_empty;
+
+/// A service's spec is stored, and its networks are looked up, while other changes wait.
+const SERVICE_MAX_BYTES: usize = 256 << 10;
+const NETWORKS_MAX: usize = 256;
 
 /// The fields whose keys are chosen by the user, if they are objects.
 const MAPS: [&str; 5] = ["Labels", "Options", "Sysctls", "DriverOpts", "AuxiliaryAddresses"];
@@ -39,6 +44,25 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value> {
         Err(why) => return Err(Error::invalid(format!("the request body is not valid JSON: {why}"))),
     }
     Ok(object.into())
+}
+
+/// Like [`parse`], for a service spec.
+pub(crate) fn parse_service(bytes: &[u8]) -> Result<Value> {
+    if bytes.len() > SERVICE_MAX_BYTES {
+        let max_kib = SERVICE_MAX_BYTES >> 10;
+        return Err(Error::invalid(format!(
+            "the service spec is larger than {max_kib} KiB: move large values to configs"
+        )));
+    }
+    let docker = parse(bytes)?;
+    let lists = [&docker["Networks"], &docker["TaskTemplate"]["Networks"]];
+    if lists.into_iter().filter_map(Value::as_array).any(|list| list.len() > NETWORKS_MAX) {
+        return Err(Error::invalid(format!("a service can have at most {NETWORKS_MAX} networks")));
+    }
+    if !docker["Labels"].is_object() && !is_empty(&docker["Labels"]) {
+        return Err(Error::invalid("Labels must be an object"));
+    }
+    Ok(docker)
 }
 
 /// If a field is given in two spellings, objects are merged, and otherwise the later value wins.
@@ -84,6 +108,19 @@ mod tests {
 
     fn parsed(body: &Value) -> Value {
         parse(body.to_string().as_bytes()).expect("an object")
+    }
+
+    #[test]
+    fn a_service_spec_that_is_too_large_or_has_a_list_of_labels_is_rejected() {
+        for (body, expected) in [
+            (json!({"Name": "a".repeat(SERVICE_MAX_BYTES)}), "256 KiB"),
+            (json!({"Networks": vec![json!({}); NETWORKS_MAX + 1]}), "256 networks"),
+            (json!({"Labels": [null]}), "Labels"),
+        ] {
+            let error = parse_service(body.to_string().as_bytes()).expect_err("invalid");
+            assert!(error.status == 400 && error.message.contains(expected), "{error:?}");
+        }
+        parse_service(br#"{"Labels": [], "Networks": [{}]}"#).expect("valid");
     }
 
     #[test]

@@ -89,14 +89,14 @@ async fn post(backend: &dyn Backend, target: &Target<'_>, headers: &HeaderMap, b
     let parsed = || body::parse(body);
     let (status, body) = match target.segments[..] {
         ["services", "create"] => {
-            let docker = parsed()?;
+            let docker = body::parse_service(body)?;
             let unstored = registry::store(backend, headers, &docker).await?;
             let (id, mut warnings) = service::create(backend, docker).await?;
             warnings.extend(unstored);
             (StatusCode::CREATED, json!({"ID": id, "Warnings": warnings}))
         }
         ["services", name, "update"] => {
-            let docker = parsed()?;
+            let docker = body::parse_service(body)?;
             let unstored = registry::store(backend, headers, &docker).await?;
             let mut warnings = service::update(backend, name, target, docker).await?;
             warnings.extend(unstored);

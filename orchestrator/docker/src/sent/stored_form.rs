@@ -54,8 +54,10 @@ pub(super) fn of(state: &State, service: &Service, derived: &Value, mut docker: 
     }
     for list in ["/TaskTemplate/Networks", "/Networks"] {
         for attachment in docker.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            if let Ok(found) = network::find(state, attachment["Target"].as_str().unwrap_or_default()) {
-                attachment["Target"] = names::id("network", &found.name).into();
+            if let Some(target) = attachment.get_mut("Target")
+                && let Ok(found) = network::find(state, target.as_str().unwrap_or_default())
+            {
+                *target = names::id("network", &found.name).into();
             }
         }
     }
