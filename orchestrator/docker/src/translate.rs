@@ -51,7 +51,9 @@ struct Document<'a> {
 
 pub(crate) fn new_service(state: &State, stack: &str, name: &str, mut docker: Value) -> Result<Translated> {
     restore_image_spelling(&mut docker);
+    let ignored = attachments::ignored_networks(state, &Value::Null, &docker);
     let mut document = Document::read(state, stack, name, docker)?;
+    document.reader.warnings.extend(ignored);
     let spec = document.load()?;
     Ok(document.finish(spec, true))
 }
@@ -72,6 +74,7 @@ pub(crate) fn updated_service(view: View, service: &Service, mut docker: Value) 
     if is_same_image {
         set_image(&mut docker, stored);
     }
+    let ignored = attachments::ignored_networks(view.state, &shown, &docker);
     let mut before = Document::read(view.state, &service.stack, &service.name, shown)?;
     let mut after = Document::read(view.state, &service.stack, &service.name, docker)?;
     let spec = match before.service == after.service {
@@ -82,6 +85,7 @@ pub(crate) fn updated_service(view: View, service: &Service, mut docker: Value) 
         after.reader.warn("UpdateConfig", "the service's `upgrade_strategy` takes precedence");
     }
     after.reader.warnings.retain(|warning| !before.reader.warnings.contains(warning));
+    after.reader.warnings.extend(ignored);
     Ok(after.finish(spec, resolves_image))
 }
 

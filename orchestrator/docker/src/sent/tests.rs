@@ -113,6 +113,19 @@ fn old_values_are_dropped_with_their_revisions() {
 }
 
 #[test]
+fn a_change_of_only_the_top_level_networks_gets_a_warning() {
+    let state = created();
+    let mut docker = shown(&state)["Spec"].take();
+    docker["TaskTemplate"]["Networks"] = json!([{"Target": "host"}]);
+    for (target, expected) in [("host", false), ("other", true)] {
+        docker["Networks"] = json!([{"Target": target}]);
+        let warnings =
+            updated_service(View::complete(&state), service(&state), docker.clone()).expect("valid").warnings;
+        assert_eq!(warnings.iter().any(|line| line.starts_with("Networks is ignored")), expected, "{warnings:?}");
+    }
+}
+
+#[test]
 fn the_read_only_socket_shows_nothing_that_was_sent() {
     let mut state = created();
     let (docker, before) = (shown(&state)["Spec"].take(), state.clone());

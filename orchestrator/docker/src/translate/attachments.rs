@@ -1,9 +1,10 @@
 //! Networks, mounts, secrets and configs. Docker refers to them by full name, and a stack by a key of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::blob::BlobKind;
 use remuda_api::spec::{NetworkSpec, VolumeSpec};
+use remuda_decide::state::State;
 use serde_json::{Map, Value};
 
 use super::reader::{Reader, at, flag, items, number, pairs, positive, take_if, text, texts};
@@ -34,6 +35,22 @@ pub(super) fn networks(service: Object, docker: &mut Value, reader: &mut Reader)
         return Err(Error::invalid("a service on the host network cannot join another network"));
     }
     Ok(service.with("networks", joined).with("network_mode", is_on_host.then_some("host")))
+}
+
+/// A warning if the client changed the top-level list of `shown`, but the task's list overrides it.
+pub(super) fn ignored_networks(state: &State, shown: &Value, docker: &Value) -> Option<String> {
+    let attachment = |item: &Value| {
+        let target = item["Target"].as_str().unwrap_or_default();
+        let id =
+            network::find(state, target).map_or_else(|_| target.to_owned(), |found| names::id("network", &found.name));
+        (id, texts(&mut item.clone(), "Aliases"))
+    };
+    let read = |parent: &Value| -> BTreeSet<(String, Vec<String>)> {
+        parent["Networks"].as_array().into_iter().flatten().map(attachment).collect()
+    };
+    let (top, own) = (read(docker), read(&docker["TaskTemplate"]));
+    let is_ignored = !top.is_empty() && !own.is_empty() && top != own && top != read(shown);
+    is_ignored.then(|| "Networks is ignored: TaskTemplate.Networks takes precedence".to_owned())
 }
 
 fn network_key(name: &str, reader: &mut Reader) -> String {
