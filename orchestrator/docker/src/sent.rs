@@ -63,7 +63,9 @@ fn with_record(before: &State, state: &State, service: &Service, docker: Value, 
     record.spellings.retain(|other| other.spec_digest != spelling.spec_digest && earlier.contains(&other.spec_digest));
     record.spellings.push(spelling);
     // As in Swarm, every update is a new version. But that would wake a sleeping service, even if nothing has changed.
-    let is_changed = service.scaling.sleep.is_none() || service.generation == state.revision || sent != previous_spec;
+    let primary = state.services.get(&service.sidekick_of);
+    let is_asleep = service.scaling.sleep.is_some() || primary.is_some_and(|primary| primary.scaling.sleep.is_some());
+    let is_changed = !is_asleep || service.generation == state.revision || sent != previous_spec;
     let (generation, updated_ms) =
         if is_changed { (state.revision, now_ms) } else { (service.generation, record.updated_ms) };
     let record = DockerRecord { previous_spec, revision: service.about.number, updated_ms, ..record };
