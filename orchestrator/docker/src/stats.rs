@@ -19,6 +19,7 @@ use crate::view::{View, task_container};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A new container is measured within two of the agent's intervals.
 const ATTEMPTS_MAX: u64 = 4 * SAMPLE_INTERVAL_MS / 1_000;
+const MESSAGES_PER_SAMPLE: u64 = SAMPLE_INTERVAL_MS.div_ceil(1_000);
 
 struct Meter {
     backend: Arc<dyn Backend>,
@@ -29,6 +30,8 @@ struct Meter {
     cores: u64,
     host_memory_bytes: u64,
     totals: Totals,
+    /// The last measurement, which is repeated until the next one is due.
+    row: Option<UsageRow>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -50,6 +53,7 @@ pub(crate) async fn open(backend: Arc<dyn Backend>, wanted: &str, target: &Targe
         cores: host.map_or(1, |host| host.cpu_milli.div_ceil(1_000).max(1)),
         host_memory_bytes: host.map_or(0, |host| host.memory_bytes),
         totals: Totals::default(),
+        row: None,
         backend: backend.clone(),
     };
     // As in Docker, a container that is not running has a message without figures.
@@ -70,9 +74,16 @@ impl Meter {
     async fn next(&mut self) -> Result<Option<String>> {
         for _ in 0..ATTEMPTS_MAX {
             let Some(name) = self.running_name() else { return Ok(None) };
-            let call = Call::new(Method::GET, format!("/v1/stats?container={name}"));
-            if let Ok(row) = serde_json::from_value(call.send(&*self.backend).await?["rows"][0].clone()) {
-                return Ok(Some(format!("{}\n", self.message(&row))));
+            let is_due = self.totals.seconds < 2 || self.totals.seconds.is_multiple_of(MESSAGES_PER_SAMPLE);
+            if is_due {
+                let call = Call::new(Method::GET, format!("/v1/stats?container={name}"));
+                let answer = call.send(&*self.backend).await?;
+                self.row = serde_json::from_value(answer["rows"][0].clone()).ok();
+            }
+            if let Some(row) = self.row.take() {
+                let message = self.message(&row);
+                self.row = Some(row);
+                return Ok(Some(format!("{message}\n")));
             }
             tokio::time::sleep(INTERVAL).await;
         }

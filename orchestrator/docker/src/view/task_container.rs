@@ -21,6 +21,7 @@ use crate::request::Target;
 
 const FILTERS: [&str; 10] =
     ["ancestor", "exited", "health", "id", "is-task", "label", "name", "network", "status", "volume"];
+const ID_LEN_BYTES: usize = 64;
 /// Go's zero time.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
@@ -42,8 +43,12 @@ pub(crate) fn find<'a>(view: View<'a>, wanted: &str) -> Result<Task<'a>> {
     if let Some(task) = named.filter(exists) {
         return Ok(task);
     }
-    let mut found = all(view).filter(|task| task.name() == wanted || task.container_id().starts_with(wanted));
-    match (found.next(), found.next()) {
+    // A name contains dots, so it is never a prefix of an ID.
+    let is_id = wanted.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_prefix = is_id && wanted.len() < ID_LEN_BYTES;
+    let mut found =
+        all(view).filter(|task| if is_id { task.container_id().starts_with(wanted) } else { task.name() == wanted });
+    match (found.next(), if is_prefix { found.next() } else { None }) {
         (Some(task), None) => Ok(task),
         // Clients recognise these words.
         (None, _) => Err(Error {
