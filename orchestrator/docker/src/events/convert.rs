@@ -102,6 +102,7 @@ fn container(snapshots: &[&State], kind: EventKind, event: &Event, time_ms: u64)
     let replica = event.object.as_str();
     let active = || snapshots.iter().find_map(|state| active(state, replica, time_ms));
     let (task, actions): (_, &[&'static str]) = match kind {
+        EventKind::ContainerRestarted if !follows_exit(snapshots, event) => (active(), &["die", "start"]),
         EventKind::ContainerStarted | EventKind::ContainerRestarted => (active(), &["start"]),
         EventKind::ContainerFailed | EventKind::ContainerComplete | EventKind::ContainerLost => (active(), &["die"]),
         EventKind::ContainerHealthy => (active(), &["health_status: healthy"]),
@@ -120,6 +121,7 @@ fn container(snapshots: &[&State], kind: EventKind, event: &Event, time_ms: u64)
         let code = match kind {
             EventKind::ContainerFailed => number_after(&event.message, "exited with code ")
                 .or(Some(last_code.as_str()).filter(|code| *code != "0")),
+            EventKind::ContainerRestarted => number_after(&event.message, "exited with code "),
             EventKind::ContainerComplete => Some("0"),
             EventKind::ContainerStopped => Some(last_code.as_str()),
             _ => None,
@@ -130,6 +132,17 @@ fn container(snapshots: &[&State], kind: EventKind, event: &Event, time_ms: u64)
         }
     };
     actions.iter().map(message).collect()
+}
+
+/// Whether the exit before this restart has had an event. After a quick restart, the host reports only the new count.
+fn follows_exit(snapshots: &[&State], event: &Event) -> bool {
+    let exits =
+        [EventKind::ContainerFailed, EventKind::ContainerComplete, EventKind::ContainerLost].map(|kind| kind.name());
+    let starts = [EventKind::ContainerStarted, EventKind::ContainerRestarted].map(|kind| kind.name());
+    let Some(state) = snapshots.first() else { return false };
+    let earlier = state.events.iter().rev().filter(|other| other.id < event.id && other.object == event.object);
+    let last = earlier.map(|other| other.kind.as_str()).find(|kind| exits.contains(kind) || starts.contains(kind));
+    last.is_some_and(|kind| exits.contains(&kind))
 }
 
 /// Whether its exit has had an event of its own.
@@ -169,4 +182,20 @@ fn removed<'a>(snapshots: &[&'a State], replica: &'a str, time_ms: u64) -> Optio
     let stored =
         || past(newest, replica, time_ms).filter(|(task, ended_ms)| *ended_ms <= time_ms && is_gone(task)).last();
     seen.or_else(|| stored().map(|(task, _)| task))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_restart_follows_one_die() {
+        use EventKind::{ContainerFailed, ContainerRestarted, ContainerStarted};
+        let mut state = State::default();
+        for kind in [ContainerStarted, ContainerRestarted, ContainerFailed, ContainerRestarted] {
+            state.record(0, kind, "shop-web-1", "");
+        }
+        let all = state.events.iter().flat_map(|event| messages(&[&state], event, 0));
+        assert_eq!(all.map(|message| message.action).collect::<Vec<_>>(), ["start", "die", "start", "die", "start"]);
+    }
 }
