@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use remuda_api::link::FrameKind;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::table::{Execs, Instance, Stage};
 use crate::backend::Backend;
@@ -22,6 +22,8 @@ use crate::stream::{STDERR, STDOUT, content_type, frame};
 const FAILED: i32 = 126;
 /// How long the client may take to close its half. Closing with unread input would reset the connection and lose output.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a command may be silent after the client has closed its half. Only a write shows whether that client is gone.
+const SILENCE_MAX_HOURS: u64 = 6;
 const INPUT_CHUNK_BYTES: usize = 32 << 10;
 
 /// A started instance. Dropping it ends the command and stores the exit code.
@@ -105,20 +107,43 @@ impl Running {
         let Ok(upgraded) = upgrade.await else { return };
         let (mut reader, mut writer) = tokio::io::split(TokioIo::new(upgraded));
         let has_stdin = self.instance.has_stdin;
+        let (input_end, mut on_input_end) = oneshot::channel::<()>();
         let copy_input = async move {
             let mut buffer = vec![0; INPUT_CHUNK_BYTES];
-            while let Ok(len @ 1..) = reader.read(&mut buffer).await {
+            loop {
+                // An error drops `input_end`, which ends the relay.
+                let Ok(len) = reader.read(&mut buffer).await else { return };
+                if len == 0 {
+                    break;
+                }
                 if has_stdin {
                     // Input after the command's end is discarded.
                     drop(input.send(FrameKind::Stdin(buffer[..len].to_vec())).await);
                 }
             }
-            if has_stdin {
+            if input_end.send(()).is_ok() && has_stdin {
                 drop(input.send(FrameKind::StdinEnd(true)).await);
             }
         };
         let mut copy_input = tokio::spawn(copy_input);
-        while let Some(bytes) = self.next().await {
+        let mut is_input_open = true;
+        loop {
+            let next = tokio::select! {
+                next = self.next() => next,
+                end = &mut on_input_end, if is_input_open => {
+                    is_input_open = false;
+                    if end.is_ok() {
+                        continue;
+                    }
+                    None
+                }
+                () = tokio::time::sleep(Duration::from_secs(SILENCE_MAX_HOURS * 3_600)), if !is_input_open => {
+                    self.output.close();
+                    let why = format!("the command was ended after {SILENCE_MAX_HOURS} hours without input or output\r\n");
+                    Some(frame(self.instance.has_tty, STDERR, why.as_bytes()))
+                }
+            };
+            let Some(bytes) = next else { break };
             if writer.write_all(&bytes).await.is_err() || writer.flush().await.is_err() {
                 break;
             }
