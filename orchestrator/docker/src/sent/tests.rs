@@ -126,6 +126,16 @@ fn a_change_of_only_the_top_level_networks_gets_a_warning() {
 }
 
 #[test]
+fn an_image_mount_keeps_its_subpath() {
+    let (state, mut docker) = (created(), sent());
+    let mount = json!({"Type": "image", "Source": "assets", "Target": "/a", "ImageOptions": {"Subpath": "www"}});
+    docker["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!([mount]);
+    let stored = new_service(&state, STACK, "web", docker).expect("valid").spec;
+    let derived = spec::service_spec(View::complete(&state), service(&state), &stored);
+    assert_eq!(derived["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["ImageOptions"], mount["ImageOptions"]);
+}
+
+#[test]
 fn the_read_only_socket_shows_nothing_that_was_sent() {
     let mut state = created();
     let (docker, before) = (shown(&state)["Spec"].take(), state.clone());

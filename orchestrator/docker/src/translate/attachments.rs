@@ -107,6 +107,7 @@ pub(super) fn mount(docker: &mut Value, reader: &mut Reader) -> Result<Value> {
         .with("bind", bind)
         .with("volume", Object::new().with("nocopy", flag(docker, "VolumeOptions.NoCopy")))
         .with("tmpfs", tmpfs)
+        .with("image", Object::new().with("subpath", text(docker, "ImageOptions.Subpath")))
         .into())
 }
 

@@ -116,6 +116,7 @@ fn mount(view: View, stack: &str, mount: &Mount) -> Value {
         .with("BindOptions", Object::new().with("Propagation", mount.propagation.as_str()))
         .with("VolumeOptions", Object::new().with("NoCopy", mount.no_copy).with("DriverConfig", driver))
         .with("TmpfsOptions", tmpfs)
+        .with("ImageOptions", Object::new().with("Subpath", mount.subpath.as_str()))
         .into()
 }
 
