@@ -2,6 +2,7 @@
 
 use http::Method;
 use remuda_api::spec::{ServiceSpec, StackSpec};
+use remuda_decide::state::{Phase, REVISIONS_MAX, Rollout};
 use remuda_decide::{declare, revisions};
 use serde_json::json;
 
@@ -103,11 +104,15 @@ fn old_values_are_dropped_with_their_revisions() {
     update(&mut state, docker);
     let has_password = |state: &State| json!(service(state).docker.as_deref()).to_string().contains("hunter2");
     assert!(has_password(&state));
-    for round in 0..remuda_decide::state::REVISIONS_MAX + 2 {
+    for round in 0..REVISIONS_MAX + 2 {
         let mut spec = service(&state).spec.clone();
         spec.environment.remove("B");
         spec.user = Some(format!("user{round}"));
         deploy(&mut state, spec, None);
+        // A rollout that is under way keeps the revision that it started from.
+        let settled =
+            Service { rollout: Rollout { phase: Phase::Settled, ..Rollout::default() }, ..service(&state).clone() };
+        state.services.insert(settled.id, Arc::new(settled));
     }
     assert!(!has_password(&state));
 }
