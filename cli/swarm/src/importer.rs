@@ -5,7 +5,7 @@ use remuda_client::common::escape::errln;
 use remuda_client::common::failure::Failure;
 
 use crate::objects::Snapshot;
-use crate::plan::{Context, Fleet, Member, Plan, State, undo};
+use crate::plan::{Context, Fleet, Member, Plan, State, data, undo};
 use crate::record::{Kind, ORIGIN_LABEL, Phase};
 use crate::run::{Error, Options, Run};
 use crate::swarm::Swarm;
@@ -104,7 +104,8 @@ impl<'a> Importer<'a> {
         let import = async {
             run.claim(Phase::Importing).await?;
             run.prepare(&mut fleet).await?;
-            run.converge(step::import).await
+            run.converge(step::import).await?;
+            self.require_anonymous_volumes(&first, &run.members).await
         };
         match import.await {
             Ok(()) => Ok(run.release(Some(Phase::Imported)).await?),
@@ -123,6 +124,20 @@ impl<'a> Importer<'a> {
             }
             Err(superseded) => Err(superseded.into()),
         }
+    }
+
+    /// A replica that has started on an empty volume can still be healthy.
+    async fn require_anonymous_volumes(&self, stack: &str, members: &[&Member]) -> Result<(), Error> {
+        if !members.iter().any(|member| member.record.is_pinned && member.record.has_anonymous_volumes()) {
+            return Ok(());
+        }
+        let Survey { swarm, fleet, .. } = self.survey(&[stack.to_owned()]).await?;
+        let context = Context { swarm: &swarm, fleet: Some(&fleet) };
+        let reasons: Vec<String> = members.iter().flat_map(|member| data::left_behind(context, member)).collect();
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new("not every replica has the anonymous volumes of its task").details(reasons).into())
     }
 
     /// Hands the stacks back to Swarm, or continues with that. Nothing changes unless all of them can return.

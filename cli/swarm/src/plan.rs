@@ -1,6 +1,6 @@
 //! The plan of an import: what each stack becomes, what differs, and what blocks it.
 
-mod data;
+pub mod data;
 mod placement;
 mod resources;
 mod service;

@@ -79,11 +79,14 @@ impl Record {
         spec["Labels"][LABEL] = json!(self).to_string().into();
     }
 
+    pub fn has_anonymous_volumes(&self) -> bool {
+        self.volumes.iter().any(|volume| volume.mount.is_anonymous)
+    }
+
     /// Whether one spec can give each task the volumes that it had.
     pub fn can_return_volumes(&self) -> bool {
-        let has_anonymous = self.volumes.iter().any(|volume| volume.mount.is_anonymous);
         let nodes: BTreeSet<&String> = self.volumes.iter().map(|volume| &volume.node).collect();
-        !(has_anonymous && self.running > 1) && (nodes.len() <= 1 || self.replicas.is_none())
+        !(self.has_anonymous_volumes() && self.running > 1) && (nodes.len() <= 1 || self.replicas.is_none())
     }
 
     /// Lets Swarm run the service again, on the nodes and with the volumes that it had. `all_nodes` are the Swarm's.

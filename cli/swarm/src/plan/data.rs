@@ -86,6 +86,28 @@ pub fn secure(context: Context, member: &Member, tasks: &[&Task], spec: &Service
     }
 }
 
+/// The anonymous volumes that the started replicas did not get. A constraint cannot tie each replica to its own host.
+pub fn left_behind(context: Context, member: &Member) -> Vec<String> {
+    let Some(fleet) = context.fleet.filter(|_| member.record.is_pinned) else { return Vec::new() };
+    let mut numbers: BTreeMap<&str, u32> = BTreeMap::new();
+    let mut reasons = Vec::new();
+    // The record lists the volumes in the order of the replicas.
+    for Volume { node, mount } in member.record.volumes.iter().filter(|one| one.mount.is_anonymous) {
+        let number = *numbers.entry(mount.target.as_str()).and_modify(|last| *last += 1).or_insert(1);
+        let host = context.host(node);
+        let mut own = fleet.containers.iter().filter(|one| one.stack == member.stack && one.service == member.service);
+        let is_there = own.any(|one| one.replica() == number && one.host.as_deref() == Some(host));
+        let is_kept = fleet.nodes.get(node).is_some_and(|(_, node)| node.replica_volumes.contains(&mount.name));
+        if !(is_there && is_kept) {
+            reasons.push(format!(
+                "{}: replica {number} lacks its data at {}, which is in volume {} on {host}",
+                member.name, mount.target, mount.name
+            ));
+        }
+    }
+    reasons
+}
+
 /// Ties each named volume to the host that has its data. Each host of a global service keeps its own.
 pub fn adopt_volumes(context: Context, stacks: &mut [Stack]) {
     let named = |member: &Member| member.record.volumes.clone().into_iter().filter(|one| !one.mount.is_anonymous);

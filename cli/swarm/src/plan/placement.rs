@@ -67,11 +67,14 @@ fn label<'a>(context: Context, stack: &mut Stack, key: &str, nodes: impl Iterato
     Constraint { key: format!("node.labels.{key}"), equal: true, value: "true".to_owned() }
 }
 
-/// The nodes that a service is limited to, and why. Volumes need no constraint, because the scheduler follows them.
+/// The nodes that a service is limited to, and why. The scheduler follows named volumes by itself.
 fn required_nodes(context: Context, member: &Member, spec: &ServiceSpec) -> Option<(BTreeSet<String>, &'static str)> {
     let record = &member.record;
     if record.is_pinned && record.has_writable_bind {
         return Some((record.nodes.clone(), "its bind mounts have their data there"));
+    }
+    if record.is_pinned && record.has_anonymous_volumes() {
+        return Some((record.nodes.clone(), "its anonymous volumes are there"));
     }
     if record.is_pinned && has_host_ports(spec) {
         return Some((record.nodes.clone(), "its clients connect to its ports there"));

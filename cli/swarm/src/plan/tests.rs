@@ -213,3 +213,35 @@ fn an_undo_pins_the_task_to_its_data_and_refuses_if_that_has_moved() {
     assert_eq!(spec["TaskTemplate"]["ContainerSpec"]["Mounts"][1]["Source"], "shop_db.1");
     assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 1);
 }
+
+#[test]
+fn each_replica_must_start_on_the_host_of_its_anonymous_volume() {
+    let mut cluster = cluster();
+    let anonymous = json!({"Mounts": [{"Type": "volume", "Target": "/data"}]});
+    add(&mut cluster, "shop_db", &["n2", "n3"], anonymous.clone());
+    add(&mut cluster, "shop_queue", &["n2"], anonymous);
+    let plan = plan(&cluster);
+    assert_eq!(constraints(&plan, "db"), ["node.labels.swarm.service.shop_db==true"]);
+    assert_eq!(constraints(&plan, "queue"), ["node.hostname==h2"]);
+
+    let mut left_behind = |hosts: [&str; 2], volumes: [&str; 2]| {
+        let container = |(host, number): (&str, u32)| -> Container {
+            let container = json!({
+                "name": format!("shop-db-{number}"), "stack": "shop", "service": "db", "host": host,
+                "state": "running", "health": "healthy", "restarts": 0, "created": "",
+            });
+            from_value(container).unwrap()
+        };
+        cluster.1.containers = hosts.into_iter().zip(1..).map(container).collect();
+        for (node, volume) in ["n2", "n3"].into_iter().zip(volumes) {
+            cluster.1.nodes.get_mut(node).unwrap().1.replica_volumes = vec![volume.to_owned()];
+        }
+        data::left_behind(Context { swarm: &cluster.0, fleet: Some(&cluster.1) }, &plan.stacks[0].services[0])
+    };
+    assert_eq!(left_behind(["h2", "h3"], ["shop_db.1", "shop_db.2"]), [""; 0]);
+    assert_eq!(left_behind(["h3", "h2"], ["shop_db.1", "shop_db.2"]).len(), 2);
+    assert_eq!(
+        left_behind(["h2", "h3"], ["shop_db.1", "stale"]),
+        ["shop_db: replica 2 lacks its data at /data, which is in volume shop_db.2 on h3"]
+    );
+}
