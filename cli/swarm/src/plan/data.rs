@@ -61,6 +61,9 @@ pub fn secure(context: Context, member: &Member, tasks: &[&Task], spec: &Service
             stack
                 .block(member, format!("its mount source {source} would name other data, because IDs or slots change"));
         }
+        if source.contains("{{") && source.contains(".Node.Hostname") {
+            check_host_names(context, member, source, stack);
+        }
     }
     let Some(fleet) = context.fleet.filter(|_| member.kind == Kind::Stateful) else { return };
     for (task, number) in tasks.iter().zip(1..) {
@@ -82,6 +85,20 @@ pub fn secure(context: Context, member: &Member, tasks: &[&Task], spec: &Service
             for (host, _) in fleet.nodes.values() {
                 stack.needs.hosts.entry(host.name.clone()).or_default().images.push(image.clone());
             }
+        }
+    }
+}
+
+/// In the fleet, `.Node.Hostname` is the name of the host, which can differ from the node's.
+fn check_host_names(context: Context, member: &Member, source: &str, stack: &mut Stack) {
+    if context.fleet.is_none() {
+        stack.differs(member, format!("its mount source {source} needs hosts with the same names as Swarm's nodes"));
+    }
+    for node in member.record.nodes.iter().filter_map(|id| context.swarm.node(id)) {
+        let (name, host) = (node.hostname(), context.host(&node.id));
+        if name != host {
+            let why = format!("its mount source {source} would name other data, because node {name} is host {host}");
+            stack.block(member, why);
         }
     }
 }

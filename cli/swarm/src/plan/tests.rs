@@ -245,3 +245,17 @@ fn each_replica_must_start_on_the_host_of_its_anonymous_volume() {
         ["shop_db: replica 2 lacks its data at /data, which is in volume shop_db.2 on h3"]
     );
 }
+
+#[test]
+fn a_host_name_in_a_mount_source_must_stay_the_same() {
+    let mut cluster = cluster();
+    let mounts = json!({"Mounts": [{"Type": "volume", "Source": "data-{{.Node.Hostname}}", "Target": "/data"}]});
+    add(&mut cluster, "shop_db", &["n2"], mounts);
+    let blockers = plan(&cluster).blockers().join("\n");
+    assert!(blockers.contains("node node2 is host h2"), "{blockers}");
+    let unchecked = Plan::new(Context { swarm: &cluster.0, fleet: None });
+    assert!(unchecked.stacks[0].differences.iter().any(|line| line.contains("same names")), "{unchecked:?}");
+    assert_eq!(unchecked.blockers(), [""; 0]);
+    cluster.1.nodes.get_mut("n2").unwrap().0.name = "node2".to_owned();
+    assert_eq!(plan(&cluster).blockers(), [""; 0]);
+}
