@@ -1,6 +1,6 @@
 //! Plans for small Swarms. The objects have the shape in which Docker Engine returns them.
 
-use remuda_api::resource::VolumeState;
+use remuda_api::resource::{ServiceState, VolumeState};
 use remuda_api::spec::{EndpointMode, ServiceSpec};
 use remuda_api::swarm::{SwarmTask, SwarmVolume};
 use serde_json::{Value, from_value, json};
@@ -258,4 +258,39 @@ fn a_host_name_in_a_mount_source_must_stay_the_same() {
     assert_eq!(unchecked.blockers(), [""; 0]);
     cluster.1.nodes.get_mut("n2").unwrap().0.name = "node2".to_owned();
     assert_eq!(plan(&cluster).blockers(), [""; 0]);
+}
+
+/// A database on n2 whose record is in `phase`. Swarm still runs it.
+fn recorded_database(phase: Phase) -> (Snapshot, Fleet) {
+    let mut cluster = cluster();
+    add(&mut cluster, "shop_db", &["n2"], volumes());
+    let record = Record { phase, ..plan(&cluster).stacks[0].services[0].record.clone() };
+    record.write(&mut cluster.0.services[0].spec);
+    cluster
+}
+
+/// What `check` finds if the fleet's copy of the database is in `state`.
+fn undo_reasons(
+    cluster: &mut (Snapshot, Fleet),
+    state: Option<ServiceState>,
+    check: fn(Context, &Member) -> Vec<String>,
+) -> Vec<String> {
+    let service = |state: ServiceState| -> Service {
+        let service = json!({
+            "name": "db", "stack": "shop", "kind": "", "ports": [], "desired": 1, "running": 0, "healthy": 0,
+            "state": state, "generation": 1,
+        });
+        from_value(service).unwrap()
+    };
+    cluster.1.services = state.into_iter().map(service).collect();
+    check(Context { swarm: &cluster.0, fleet: Some(&cluster.1) }, &plan(cluster).stacks[0].services[0])
+}
+
+#[test]
+fn a_resumed_undo_checks_the_data_until_the_service_is_removed() {
+    let mut cluster = recorded_database(Phase::Undoing);
+    record::park(&mut cluster.0.services[0].spec);
+    let states = [Some(ServiceState::Active), Some(ServiceState::Inactive), Some(ServiceState::Removing), None];
+    let refuses = states.map(|state| !undo_reasons(&mut cluster, state, undo::other_data).is_empty());
+    assert_eq!(refuses, [true, true, false, false]);
 }

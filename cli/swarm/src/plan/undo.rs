@@ -1,6 +1,6 @@
 //! Finds the reasons why Swarm must not take a service back.
 
-use remuda_api::resource::VolumeState;
+use remuda_api::resource::{ServiceState, VolumeState};
 
 use super::{Context, Fleet, Member};
 use crate::record::{self, Kind, Phase, Volume};
@@ -16,9 +16,10 @@ pub fn unreachable(context: Context, member: &Member) -> Vec<String> {
 
 /// Why Swarm would start the service on other data than it has now.
 pub fn other_data(context: Context, member: &Member) -> Vec<String> {
-    // An undo that has begun was checked before it removed the service.
-    let is_checked =
-        member.phase().is_some_and(|phase| phase != Phase::Undoing) && record::is_parked(&member.swarm.spec);
+    // An undo was checked before it removed the service. Until then, the data can still change.
+    let is_removed = context.ours(member).is_none_or(|ours| ours.state == ServiceState::Removing);
+    let is_checked = member.phase().is_some_and(|phase| phase != Phase::Undoing || !is_removed)
+        && record::is_parked(&member.swarm.spec);
     let Some(fleet) = context.fleet.filter(|_| is_checked) else { return Vec::new() };
     let record = &member.record;
     let mut reasons: Vec<String> =
