@@ -294,3 +294,13 @@ fn a_resumed_undo_checks_the_data_until_the_service_is_removed() {
     let refuses = states.map(|state| !undo_reasons(&mut cluster, state, undo::other_data).is_empty());
     assert_eq!(refuses, [true, true, false, false]);
 }
+
+#[test]
+fn an_undo_needs_no_agent_if_the_service_has_not_left_swarm() {
+    let mut cluster = recorded_database(Phase::Importing);
+    cluster.1.nodes.remove("n2");
+    let states = [None, Some(ServiceState::Inactive), Some(ServiceState::Active)];
+    assert_eq!(states.map(|state| undo_reasons(&mut cluster, state, undo::unreachable).len()), [0, 0, 1]);
+    record::park(&mut cluster.0.services[0].spec);
+    assert_eq!(states.map(|state| undo_reasons(&mut cluster, state, undo::unreachable).len()), [1, 1, 1]);
+}

@@ -7,6 +7,10 @@ use crate::record::{self, Kind, Phase, Volume};
 
 /// The hosts that must confirm that the service has stopped, and cannot. `--force` does not override this.
 pub fn unreachable(context: Context, member: &Member) -> Vec<String> {
+    let is_started = context.ours(member).is_some_and(|ours| ours.state != ServiceState::Inactive);
+    if !is_started && !record::is_parked(&member.swarm.spec) {
+        return Vec::new();
+    }
     let is_missing = |node: &&String| context.fleet.is_none_or(|fleet| !fleet.nodes.contains_key(*node));
     let nodes = member.record.nodes.iter().filter(|_| member.kind == Kind::Stateful && member.stored.is_some());
     let why =
