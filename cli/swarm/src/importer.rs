@@ -74,7 +74,8 @@ impl<'a> Importer<'a> {
         Run { swarm: self.swarm, client: self.client, options: self.options, id: &self.id, plan, members }
     }
 
-    /// Imports the stacks, or continues their import. Nothing changes unless all of them can be imported.
+    /// Imports the stacks, or continues their import. It starts only if the plan has no blocker. A group can still
+    /// fail later, for example on a secret with other content, and the groups before it then stay imported.
     pub async fn import(&self, stacks: &[String]) -> Result<(), Failure> {
         let Survey { plan, .. } = self.survey(stacks).await?;
         for stack in

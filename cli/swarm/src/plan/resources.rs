@@ -55,6 +55,11 @@ fn secret(context: Context, name: &str, spec: &Value, stack: &mut Stack) {
                 .extend((!is_stored).then(|| format!("secret {name} is a template: expand it, and {create}")));
         }
         Some((task, path)) => {
+            if is_stored {
+                stack.differences.push(format!(
+                    "secret {name} exists in the fleet: the import compares the content, and fails if it differs"
+                ));
+            }
             let import = SwarmSecretImport { name: name.to_owned(), labels: labels(spec), task: task.id.clone(), path };
             stack.needs.secrets.push((context.host(&task.node_id).to_owned(), import));
         }

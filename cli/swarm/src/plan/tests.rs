@@ -304,3 +304,16 @@ fn an_undo_needs_no_agent_if_the_service_has_not_left_swarm() {
     record::park(&mut cluster.0.services[0].spec);
     assert_eq!(states.map(|state| undo_reasons(&mut cluster, state, undo::unreachable).len()), [1, 1, 1]);
 }
+
+#[test]
+fn the_plan_says_that_an_existing_secret_is_compared_later() {
+    let mut cluster = cluster();
+    let secrets = json!({"Secrets": [{"SecretName": "token", "SecretID": "s1", "File": {"Name": "token", "UID": "0", "GID": "0", "Mode": 292}}]});
+    add(&mut cluster, "shop_web", &["n1"], secrets);
+    cluster.0.secrets.push(json!({"Spec": {"Name": "token"}}));
+    let is_noted = |plan: &Plan| plan.stacks[0].differences.iter().any(|line| line.contains("compares the content"));
+    assert!(!is_noted(&plan(&cluster)));
+    cluster.1.secrets.insert("token".to_owned());
+    let plan = plan(&cluster);
+    assert!(is_noted(&plan) && plan.blockers().is_empty(), "{plan:?}");
+}
