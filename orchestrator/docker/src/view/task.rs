@@ -9,7 +9,7 @@ use remuda_api::spec::PublishMode;
 use remuda_decide::state::{Container, Past, Service, State};
 use serde_json::{Value, json};
 
-use super::{View, node, spec, spelling, task_container};
+use super::{View, node, spec, spelling};
 use crate::error::{Error, Result};
 use crate::json::{Object, nonzero};
 use crate::names;
@@ -135,7 +135,7 @@ pub(crate) fn task(view: View, task: &Task) -> Value {
     let made_from = service.spec_as_of(task.spec_revision);
     let derived = Object::new().with("TaskTemplate", spec::task_spec(view, service, made_from));
     let mut template = spelling::apply(view, service, made_from, derived.into())["TaskTemplate"].take();
-    let (mut status, attachments) = match task.record {
+    let (status, attachments) = match task.record {
         Record::Current(container) => {
             (current_status(view, service, container), container.ip.map(|ip| attachments(view, task, ip)))
         }
@@ -147,10 +147,6 @@ pub(crate) fn task(view: View, task: &Task) -> Value {
             (past_status(view, past), None)
         }
     };
-    // The read-only socket has no routes for containers, so it shows the name that `remuda` commands accept.
-    if !view.is_redacted() && task_container::exists(task) {
-        status["ContainerStatus"]["ContainerID"] = task.container_id().into();
-    }
     let updated = status["Timestamp"].clone();
     // Swarm numbers the slots of a job from 0, and the CLI would never count the last one as completed.
     let slot = task.replica.saturating_sub(u32::from(service.spec.job));

@@ -73,7 +73,8 @@ fn check_lists(docker: &Docker) -> String {
     let web =
         docker.done("ps -q --no-trunc -f name=^shop_web -f label=com.docker.stack.namespace=shop -f volume=shop_data");
     let task = docker.done("service ps -q shop_web");
-    assert_eq!(docker.done(&format!("inspect -f {{{{.Status.ContainerStatus.ContainerID}}}} {task}")), web);
+    let of_task = docker.done(&format!("inspect -f {{{{.Status.ContainerStatus.ContainerID}}}} {task}"));
+    assert_eq!(of_task, "shop-web-1", "`remuda exec` accepts it too");
     let shown = docker.done("inspect -f {{.Id}},{{.Name}},{{.State.Running}},{{.HostConfig.Memory}} shop-web-1");
     assert!(shown.starts_with(&format!("{web},/shop_web.1.{task}")) && shown.ends_with(",true,67108864"), "{shown}");
     wait_until("the log has a line", LIMIT, || docker.done(&format!("logs {}", &web[..12])) == "ready").unwrap();
