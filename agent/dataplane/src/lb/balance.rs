@@ -182,8 +182,7 @@ pub(crate) fn put_frontends(kernel: &mut LbState, frontends: &[&Frontend]) -> Re
 }
 
 fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results, KernelError> {
-    let vni = kernel.maps.vni()?;
-    let mut lists = Lists::default();
+    let (vni, mut lists) = (kernel.maps.vni()?, Lists::default());
     super::port_handover::clear_stale(kernel, frontends)?;
     let in_use = outbound::protect(kernel, vni, frontends);
     let placed: Vec<_> =
