@@ -24,7 +24,7 @@ fn hooks_and_image_mounts_load_without_a_warning_and_print_back() {
     assert_eq!(engine.pre_start, expected);
     let mount = &engine.mounts[0];
     assert_eq!((&*mount.kind, &*mount.source, &*mount.subpath, mount.read_only), ("image", "assets:2", "site", true));
-    assert_prints_what_it_means(&loaded);
+    assert_prints_what_it_means(&loaded.spec);
 }
 
 #[test]
