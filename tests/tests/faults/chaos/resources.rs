@@ -12,11 +12,15 @@ use super::history::Resources;
 use super::schedule::HOSTS;
 use super::site::server_on;
 
+/// Protects the directory of a host's volume copies. It exists from the first copy until the host leaves.
+const STORE_KEEPER: &str = "/remuda-keep-remuda-copies";
+
 pub fn count(lab: &Lab) -> Result<Resources> {
     let mut resources = Resources::default();
     for host in HOSTS {
         let mut objects = pins::entries(lab, host)?;
-        objects.insert("containers".into(), lab.engine(host)?.containers()?.len());
+        let listed = lab.engine(host)?.containers()?;
+        objects.insert("containers".into(), listed.iter().filter(|one| one["Names"][0] != STORE_KEEPER).count());
         objects.insert("interfaces".into(), lab.output(host, &["ip", "-oneline", "link"])?.lines().count());
         // These may be unknown to Docker. Shims are not counted: Docker leaves an empty one if it is killed during a start.
         objects.insert("container processes".into(), containers(lab, host)?.len());
