@@ -9,7 +9,7 @@ use crate::common::{assert_prints_what_it_means, try_load_as, web_file};
 fn hooks_and_image_mounts_load_without_a_warning_and_print_back() {
     let text = web_file(
         "pre_start: [{command: 'migrate --all', environment: {A: 'x$$y'}}, \
-         {image: busybox, user: '0', working_dir: /data, privileged: true, per_replica: true}]\n    \
+         {image: busybox, user: '0', working_dir: /data, privileged: true, per_replica: true}]\n\
          volumes: [{type: image, source: 'assets:2', target: /www, image: {subpath: site}}]",
     );
     let loaded = try_load_as(&text, Dialect::Swarm).unwrap();
