@@ -94,3 +94,11 @@ fn a_host_whose_agent_would_skip_the_hooks_gets_no_container() {
     let waiting = state.containers.values().next().expect("a container");
     assert!(waiting.node_id == 0 && waiting.pending_reason.contains("too old"), "{waiting:?}");
 }
+
+#[test]
+fn an_update_does_not_take_containers_that_wait_for_hooks_for_ones_without_room() {
+    let state = deployed(with_hooks(3, &[false]));
+    assert_eq!(state.containers.values().filter(|one| one.node_id == 0).count(), 2);
+    let service = state.service("s", "web").expect("declared");
+    assert_eq!(crate::revisions::begun(&state, service).unplaced, 0);
+}
