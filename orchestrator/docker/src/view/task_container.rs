@@ -25,7 +25,7 @@ const ID_LEN_BYTES: usize = 64;
 /// Go's zero time.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-/// A task has a container once a host has been told to run it.
+/// A task has a container once it is in a host's assignment.
 pub(crate) fn exists(task: &Task) -> bool {
     task.current_record().is_none_or(|container| container.node_id != 0 && container.is_told())
 }
