@@ -13,5 +13,6 @@ pub(crate) mod tests {
     pub(crate) mod ingress_control;
     pub(crate) mod interrupted;
     pub(crate) mod prefetch;
+    mod unplaced;
     pub(crate) mod updates;
 }

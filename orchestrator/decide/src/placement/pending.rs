@@ -34,7 +34,20 @@ struct Room {
 
 pub(crate) fn place_pending(state: &mut State, now_ms: u64) {
     // Who wants to be beside another one may have been asked first.
-    while place_round(state, now_ms) && waits_for_company(state) {}
+    loop {
+        let pending = waiting(state).into_iter().cloned().collect();
+        if !(place_round(state, pending, now_ms) && waits_for_company(state)) {
+            return;
+        }
+    }
+}
+
+/// Tries to place the containers of one service, and of its sidekicks, that have no host.
+pub(crate) fn place_service(state: &mut State, service: &Service, now_ms: u64) {
+    let ids = crate::replicas::sidekicks::of(state, service).map(|sidekick| sidekick.id).chain([service.id]);
+    let pending = ids.flat_map(|id| state.containers_of(id)).filter(|one| one.node_id == 0 && needs_host(state, one));
+    let pending = pending.cloned().collect();
+    place_round(state, pending, now_ms);
 }
 
 /// A container has no place and its service a rule about the hosts of others.
@@ -50,9 +63,8 @@ fn waiting(state: &State) -> Vec<&Arc<Container>> {
 }
 
 /// Asks once for each that has no place; whether any got one.
-fn place_round(state: &mut State, now_ms: u64) -> bool {
+fn place_round(state: &mut State, mut pending: Vec<Arc<Container>>, now_ms: u64) -> bool {
     let mut is_any_placed = false;
-    let mut pending: Vec<Arc<Container>> = waiting(state).into_iter().cloned().collect();
     if pending.is_empty() {
         return false;
     }

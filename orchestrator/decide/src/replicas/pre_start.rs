@@ -2,13 +2,6 @@
 
 use crate::state::{Container, Service, State};
 
-const WAITING: &str = "waiting for the pre_start hooks of";
-
-/// Whether the container has no host only because of another one's hooks.
-pub(crate) fn waits_for_hooks(container: &Container) -> bool {
-    container.pending_reason.starts_with(WAITING)
-}
-
 /// Whether `container` must run the hooks that are not `per_replica`. As in Docker Compose, it does if no other container
 /// of its revision has started. The error is the reason for waiting.
 pub(crate) fn is_first(state: &State, service: &Service, container: &Container) -> Result<bool, String> {
@@ -26,7 +19,7 @@ pub(crate) fn is_first(state: &State, service: &Service, container: &Container) 
     }
     // One that is leaving may still be in a hook. One on a lost host would block the service until the host returns.
     match peers().find(|other| other.runs_pre_start && !state.is_lost(other.node_id)) {
-        Some(first) => Err(format!("{WAITING} {}", state.public_name(first))),
+        Some(first) => Err(format!("waiting for the pre_start hooks of {}", state.public_name(first))),
         None => Ok(true),
     }
 }

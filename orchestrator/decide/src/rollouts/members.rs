@@ -53,6 +53,7 @@ pub(crate) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
             is_behind,
             serves_since_ms: awaited.try_fold(0, |since_ms, one| Some(serves_since_ms(one)?.max(since_ms))),
             failure: all().find_map(failed),
+            is_placed: container.node_id != 0,
         }
     };
     counted.map(member).collect()

@@ -229,12 +229,9 @@ pub fn restart_one(state: &mut State, container: &Container, now_ms: u64) -> Res
 pub fn begun(state: &State, service: &Service) -> Rollout {
     let staying = || state.containers_of(service.id).filter(|container| container.is_staying());
     let is_proved = |container: &&Arc<Container>| container.is_current(service) && container.is_serving();
-    // One that waits for hooks will get a host, so the update must count it as missing.
-    let has_no_room =
-        |container: &&Arc<Container>| container.node_id == 0 && !crate::replicas::pre_start::waits_for_hooks(container);
     Rollout {
         settled: staying().filter(is_proved).map(|container| container.name.clone()).collect(),
-        unplaced: staying().filter(has_no_room).count() as u32,
+        unplaced: staying().filter(|container| container.node_id == 0).count() as u32,
         ..Rollout::begin(state.revision)
     }
 }

@@ -19,6 +19,7 @@ pub struct Member {
     pub serves_since_ms: Option<u64>,
     /// Why it counts as failed; None = it does not.
     pub failure: Option<String>,
+    pub is_placed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,14 +89,16 @@ pub fn next(rollout: &Rollout, pace: &UpdateSpec, members: &[Member], now_ms: u6
         rollout.failed.contains(&member.name) || (member.failure.is_some() && rollout.settled.contains(&member.name))
     };
     let new: Vec<&Member> = new.into_iter().filter(|member| !is_over(member)).collect();
+    // A container that had no host at the start is waited for as soon as it gets one.
+    let excused = new.iter().filter(|member| !member.is_placed).count().min(rollout.unplaced as usize);
     if behind.is_empty() {
         let open: Vec<_> = new.iter().filter(|member| !rollout.settled.contains(&member.name)).collect();
         let settles_ms = open.iter().filter_map(|member| Some(member.serves_since_ms?.saturating_add(pace.monitor_ms)));
         let settles_ms = settles_ms.min();
-        let is_done = settles_ms.is_none() && open.len() <= rollout.unplaced as usize;
+        let is_done = settles_ms.is_none() && open.len() <= excused;
         return if is_done { Step::Finish } else { Step::Wait(settles_ms) };
     }
-    if new.iter().filter(|member| member.serves_since_ms.is_none()).count() > rollout.unplaced as usize {
+    if new.iter().filter(|member| member.serves_since_ms.is_none()).count() > excused {
         return Step::Wait(None);
     }
     let served_ms = new.iter().filter_map(|member| member.serves_since_ms).max();
@@ -103,6 +106,9 @@ pub fn next(rollout: &Rollout, pace: &UpdateSpec, members: &[Member], now_ms: u6
     if pace.delay_ms > 0 && due_ms > now_ms {
         return Step::Wait(Some(due_ms));
     }
+    // With containers missing already, no serving one stops together with those that do not serve.
+    let is_short = excused > 0 && behind.iter().any(|member| member.serves_since_ms.is_none());
+    let behind = behind.into_iter().filter(|member| !is_short || member.serves_since_ms.is_none()).collect();
     Step::Replace(batch(behind, pace.parallelism))
 }
 

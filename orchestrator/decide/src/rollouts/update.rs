@@ -20,7 +20,7 @@ use crate::placement::place::{self, Candidate};
 use crate::placement::runtime;
 use crate::replicas::leave::leave;
 use crate::replicas::select::{keys, names_where, scoped, unsteady};
-use crate::replicas::single;
+use crate::replicas::{sidekicks, single};
 use crate::rollouts::revisions;
 use crate::rollouts::rollout::{self, Step};
 use crate::stack::accept;
@@ -101,8 +101,14 @@ fn advance(state: &mut State, service: &Service, now_ms: u64) {
         let from = service.spec_revision;
         rollout = Rollout { generation: service.generation, from, ..revisions::begun(state, service) };
     }
+    if rollout.unplaced > 0 && is_ready_to_place(state, service) {
+        // The new spec may fit where the old one did not. The update then waits for those containers first.
+        crate::placement::pending::place_service(state, service, now_ms);
+    }
     let pace = rollout::pace(&service.spec, rollout.phase);
     let counted = counted(state, service);
+    // Later replacements must not inherit the allowance of a container that has found a host.
+    rollout.unplaced = rollout.unplaced.min(counted.iter().filter(|member| !member.is_placed).count() as u32);
     let monitored = canary::monitored(service, &rollout, &pace, &counted);
     // One that failed may be on its way out already.
     rollout = rollout::noted(&rollout, &monitored, &members(state, service, |_| true), now_ms);
@@ -116,6 +122,13 @@ fn advance(state: &mut State, service: &Service, now_ms: u64) {
         Step::Finish => conclude(state, service, rollout, now_ms),
         Step::GiveUp(action, why) => give_up(state, service, rollout, action, &why, now_ms),
     }
+}
+
+/// Whether the rules that precede placement have neither surplus containers to retire nor new sidekicks to attach.
+fn is_ready_to_place(state: &State, service: &Service) -> bool {
+    let staying = state.containers_of(service.id).filter(|container| container.is_staying()).count();
+    let has_surplus = !service.is_global() && staying > service.wanted() as usize;
+    !has_surplus && sidekicks::of(state, service).count() == service.spec.sidekicks.len()
 }
 
 fn set(state: &mut State, service_id: u32, rollout: Rollout) {

@@ -1,9 +1,12 @@
 //! Which containers run the `pre_start` hooks, and which wait.
 
 use remuda_api::engine::{PRE_START_FEATURE, PreStartHook};
+use remuda_api::update::UpdateSpec;
 
 use crate::publish;
 use crate::reconcile::tests::*;
+use crate::rollouts::tests::updates::{Play, quick};
+use crate::state::Phase;
 
 fn with_hooks(replicas: u32, per_replica: &[bool]) -> ServiceSpec {
     let mut spec = service(replicas, 0, None);
@@ -16,12 +19,16 @@ fn with_hooks(replicas: u32, per_replica: &[bool]) -> ServiceSpec {
     spec
 }
 
-fn deployed(spec: ServiceSpec) -> State {
-    let mut state = fleet();
-    (1..4).for_each(|n| add_host(&mut state, n));
+fn add_feature(state: &mut State) {
     for node in state.nodes.values_mut() {
         Arc::make_mut(node).facts.features.push(PRE_START_FEATURE.into());
     }
+}
+
+fn deployed(spec: ServiceSpec) -> State {
+    let mut state = fleet();
+    (1..4).for_each(|n| add_host(&mut state, n));
+    add_feature(&mut state);
     declare_service(&mut state, "web", spec);
     step(&mut state);
     state
@@ -95,10 +102,42 @@ fn a_host_whose_agent_would_skip_the_hooks_gets_no_container() {
     assert!(waiting.node_id == 0 && waiting.pending_reason.contains("too old"), "{waiting:?}");
 }
 
+/// Three replicas of version 1, which has no hooks, on hosts that can run hooks.
+fn playing(update: UpdateSpec) -> Play {
+    let mut play = Play::new(update, 3);
+    add_feature(&mut play.state);
+    play
+}
+
+fn pass_until_one_waits(play: &mut Play) {
+    let waits = |_| {
+        play.pass(100);
+        play.state.containers.values().any(|one| one.pending_reason.contains("pre_start hooks"))
+    };
+    assert!((0..30).any(waits), "{:#?}", play.state.containers);
+}
+
 #[test]
-fn an_update_does_not_take_containers_that_wait_for_hooks_for_ones_without_room() {
-    let state = deployed(with_hooks(3, &[false]));
-    assert_eq!(state.containers.values().filter(|one| one.node_id == 0).count(), 2);
-    let service = state.service("s", "web").expect("declared");
-    assert_eq!(crate::revisions::begun(&state, service).unplaced, 0);
+fn an_update_after_a_failed_hook_keeps_the_last_serving_replica_until_the_others_serve() {
+    let update = UpdateSpec { parallelism: 2, ..quick() };
+    let mut play = playing(update);
+    play.declare_spec(ServiceSpec { update, ..with_hooks(3, &[false]) }, "bad");
+    pass_until_one_waits(&mut play);
+    play.declare_spec(ServiceSpec { update, ..with_hooks(3, &[false]) }, "3");
+    play.pass(10_000);
+    assert_eq!((play.web().rollout.phase, play.versions(), play.least), (Phase::Settled, vec!["3".to_owned(); 3], 1));
+}
+
+#[test]
+fn an_update_finishes_although_a_container_that_waited_for_hooks_has_no_room() {
+    let update = UpdateSpec { parallelism: 0, ..quick() };
+    let spec = || ServiceSpec { update, max_replicas_per_node: 1, ..with_hooks(4, &[false]) };
+    let mut play = playing(update);
+    play.declare_spec(ServiceSpec { engine: Default::default(), ..spec() }, "1");
+    play.pass(3_000);
+    play.declare_spec(spec(), "bad");
+    pass_until_one_waits(&mut play);
+    play.declare_spec(spec(), "3");
+    play.pass(10_000);
+    assert_eq!((play.web().rollout.phase, serving(&play.state)), (Phase::Settled, 3));
 }

@@ -6,7 +6,7 @@ use remuda_api::update::UpgradeStrategy;
 use super::*;
 
 fn member(n: u32, is_behind: bool, serves_since_ms: Option<u64>) -> Member {
-    Member { name: format!("web-{n}"), is_behind, serves_since_ms, failure: None }
+    Member { name: format!("web-{n}"), is_behind, serves_since_ms, failure: None, is_placed: true }
 }
 
 #[test]
@@ -23,6 +23,24 @@ fn what_fails_after_it_was_watched_holds_up_nobody() {
     let rollout = Rollout { settled: ["web-4".to_owned()].into(), ..Rollout::begin(1) };
     let rollout = noted(&rollout, &UpdateSpec::default(), &members, 10);
     assert_eq!(next(&rollout, &UpdateSpec::default(), &members, 10), Step::Replace(vec!["web-1".into()]));
+}
+
+#[test]
+fn a_container_that_had_no_host_is_waited_for_once_it_has_one() {
+    let rollout = Rollout { unplaced: 1, ..Rollout::begin(1) };
+    for (is_placed, step) in [(false, Step::Replace(vec!["web-1".into()])), (true, Step::Wait(None))] {
+        let members = [member(1, true, Some(5)), Member { is_placed, ..member(2, false, None) }];
+        assert_eq!(next(&rollout, &UpdateSpec::default(), &members, 10), step);
+    }
+}
+
+#[test]
+fn while_a_container_has_no_host_the_last_serving_one_is_not_replaced_with_an_idle_one() {
+    let members =
+        [member(1, true, None), Member { is_placed: false, ..member(2, false, None) }, member(3, true, Some(5))];
+    let (rollout, pace) =
+        (Rollout { unplaced: 1, ..Rollout::begin(1) }, UpdateSpec { parallelism: 2, ..UpdateSpec::default() });
+    assert_eq!(next(&rollout, &pace, &members, 10), Step::Replace(vec!["web-1".into()]));
 }
 
 #[test]
