@@ -4,17 +4,17 @@
 
 use std::collections::BTreeSet;
 
-use remuda_api::resource::VolumeDetails;
+use remuda_api::resource::{self, VolumeDetails};
 use remuda_api::spec::{StackSpec, VolumeSpec};
-use remuda_api::volume::operation::OperationKind;
+use remuda_api::volume::operation::{BackupStatus, OperationKind, StandbyStatus};
 use remuda_api::volume::report::CopyKind;
 use remuda_api::volume::target::Snapshot;
 use remuda_decide::accept::privileges;
 use remuda_decide::ownership::{Kind, Owners, overlaps, volume_pattern};
-use remuda_decide::state::{Operation, Service, State};
+use remuda_decide::state::{Operation, Service, State, Volume};
 use remuda_decide::volumes;
 use remuda_decide::volumes::operations::copies::Found;
-use remuda_decide::volumes::operations::{copies, request};
+use remuda_decide::volumes::operations::{copies, redact, request};
 
 use crate::caller::{Caller, Denied};
 use crate::scope::require_manager;
@@ -183,9 +183,29 @@ pub fn require_copies(caller: &Caller, state: &State, name: &str, chosen: &[Foun
     require(caller, state, name, Need::Exec)
 }
 
-/// Removes the copies that the caller may not see.
+fn limit_errors(
+    caller: &Caller,
+    state: &State,
+    backup: &mut Option<BackupStatus>,
+    standby: &mut Option<StandbyStatus>,
+) {
+    let errors = backup.iter_mut().map(|it| &mut it.error).chain(standby.iter_mut().map(|it| &mut it.error));
+    for error in errors.flatten() {
+        *error = redact::without_other_volumes(state, &|stack| caller.may_see(stack), error);
+    }
+}
+
+/// A volume as a list shows it to the caller.
+pub fn view(caller: &Caller, state: &State, volume: &Volume) -> resource::Volume {
+    let mut view = volumes::view(state, volume);
+    limit_errors(caller, state, &mut view.backup, &mut view.standby);
+    view
+}
+
+/// Removes the copies, and the names in errors, that the caller may not see.
 pub fn limit_details(caller: &Caller, state: &State, details: &mut VolumeDetails) {
     if caller.is_limited() {
+        limit_errors(caller, state, &mut details.backup, &mut details.standby);
         details.copies = visible_copies(caller, state, &details.name).into_iter().map(|found| found.copy).collect();
     }
 }

@@ -1,13 +1,13 @@
-//! The limits of the audit log, memberships, and the decisions of hooks.
+//! The limits of the audit log, memberships, the decisions of hooks, and what a limited caller sees of volumes.
 
 mod access_control {
     use std::sync::Arc;
 
     use remuda_access::audit::{ANONYMOUS, Log};
-    use remuda_access::{Actor, ActorKind, Identity, Rights, hook};
+    use remuda_access::{Actor, ActorKind, Caller, Grant, Identity, Rights, hook, volumes};
     use remuda_api::access::{AuditEntry, AuditResult, AuditRetention, HookAction, MemberKind, Role};
     use remuda_api::moment::rfc3339;
-    use remuda_decide::state::{Member, State};
+    use remuda_decide::state::{Member, State, Volume};
 
     const RETENTION: AuditRetention = AuditRetention { max_age_s: 3600, max_entries: 1000 };
 
@@ -86,6 +86,28 @@ mod access_control {
         };
         let roles = [role("ann", &[]), role("ann", &["ops"]), role("bob", &["ann"])];
         assert_eq!(roles, [Some(Role::ReadOnly), Some(Role::Member), None]);
+    }
+
+    #[test]
+    fn a_limited_caller_sees_no_volume_of_another_stack_in_the_error_of_a_backup() {
+        let mut state = State::default();
+        for stack in ["shop", "blog"] {
+            let mut volume = Volume { name: format!("{stack}_data"), stack: stack.into(), ..Volume::default() };
+            volume.backup.target = "nas".into();
+            volume.backup.attempts.error = "copy volume shop_data and volume blog_data: no space".into();
+            state.volumes.insert(volume.name.clone(), Arc::new(volume));
+        }
+        let (actor, rights) = (Actor { kind: ActorKind::User, name: "ann".into() }, Rights::User { groups: [].into() });
+        let identity =
+            Identity { actor: actor.clone(), is_admin: false, rights, digest: String::new(), expires_ms: None };
+        let grant = Grant { role: Role::Member, host_access: false, stacks: Some(["shop".to_owned()].into()) };
+        let caller = Caller { key: "ann".into(), actor, identity, grant, host_access: false, is_admin: false };
+        let volume = &state.volumes["shop_data"];
+        let mut details = remuda_decide::volumes::adopt::details(&state, volume);
+        volumes::limit_details(&caller, &state, &mut details);
+        for backup in [details.backup, volumes::view(&caller, &state, volume).backup] {
+            assert_eq!(backup.unwrap().error.unwrap(), "copy volume shop_data and volume [hidden]: no space");
+        }
     }
 
     #[test]

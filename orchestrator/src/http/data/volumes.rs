@@ -48,7 +48,7 @@ pub async fn list(
     let (state, stack) = (fleet.observed_state(), query.text("stack"));
     let chosen = state.volumes.values().filter(|volume| stack.is_none_or(|stack| volume.stack == stack));
     let chosen = chosen.filter(|volume| caller.may_see(&volume.stack));
-    page(&query, chosen, |volume| Place::named(&volume.name), |volume| volumes::view(&state, volume))
+    page(&query, chosen, |volume| Place::named(&volume.name), |volume| access::view(&caller, &state, volume))
 }
 
 /// Show a volume
@@ -87,7 +87,9 @@ pub async fn adopt(
         move |state, now_ms| {
             decisions::adopt(state, &name, request.host.as_deref(), &caller.to_string(), now_ms)
                 .map_err(|why| rejected(why, &name))?;
-            details(state, &name)
+            let mut details = details(state, &name)?;
+            access::limit_details(&caller, state, &mut details);
+            Ok(details)
         },
     );
     change.await

@@ -5,7 +5,7 @@ use remuda_api::resource::status::Severity::Warning;
 use remuda_api::units::counted;
 use remuda_api::volume::operation::{OperationKind, OperationStep, StandbyStatus};
 use remuda_decide::state::{Container, Operation, Service, State, Volume};
-use remuda_decide::volumes::operations::{evacuate, view};
+use remuda_decide::volumes::operations::{evacuate, redact, view};
 use remuda_decide::{balancer, sidekicks, volumes};
 
 use super::findings::Findings;
@@ -17,7 +17,7 @@ const RECOVERIES_LISTED_MAX: usize = 3;
 /// A caller without volumes does not get this area.
 pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u64, findings: &mut Findings) {
     let (mut total, mut unprotected) = (0, 0);
-    let conceal = |error: &str| conceal(state, is_visible, error);
+    let conceal = |error: &str| redact::without_other_volumes(state, is_visible, error);
     for volume in state.volumes.values().filter(|volume| is_visible(&volume.stack)) {
         let Protection { backup_ms, standby, .. } = Protection::of(state, volume, now_ms);
         total += 1;
@@ -45,21 +45,6 @@ pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u6
         };
         findings.conclude("volumes", format!("{}; {summary}", counted(total, "volume")));
     }
-}
-
-/// An error can come from an operation on the volumes of several stacks. This removes the names that the caller may not see.
-fn conceal(state: &State, is_visible: &dyn Fn(&str) -> bool, error: &str) -> String {
-    let mut parts = error.split("volume ");
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let name = part.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).next().unwrap_or_default();
-        let find = |name| state.volumes.get(name);
-        match find(name).or_else(|| find(name.trim_end_matches('.'))).filter(|volume| !is_visible(&volume.stack)) {
-            Some(volume) => text.extend(["volume [hidden]", &part[volume.name.len()..]]),
-            None => text.extend(["volume ", part]),
-        }
-    }
-    text
 }
 
 fn check_backup(

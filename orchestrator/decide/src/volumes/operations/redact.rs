@@ -1,4 +1,4 @@
-//! Removes the credentials and the location of a backup target from a host's errors, which any role can read.
+//! Removes from a host's errors what not every reader may see: a target's credentials and location, and other stacks' volumes.
 
 use remuda_api::volume::report::{TaskStatus, VolumeReport};
 use remuda_api::volume::target::HIDDEN_MIN_BYTES;
@@ -12,6 +12,21 @@ pub fn without_location(text: &str, target: &BackupTarget) -> String {
     let BackupTarget { name, location, .. } = target;
     let text = text.replace(&format!("repository {location}"), &format!("target {name}"));
     if location.len() >= HIDDEN_MIN_BYTES { text.replace(location, &format!("[{name}]")) } else { text }
+}
+
+/// An error can come from an operation on the volumes of several stacks. This removes the names that the caller may not see.
+pub fn without_other_volumes(state: &State, is_visible: &dyn Fn(&str) -> bool, error: &str) -> String {
+    let mut parts = error.split("volume ");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let name = part.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).next().unwrap_or_default();
+        let find = |name| state.volumes.get(name);
+        match find(name).or_else(|| find(name.trim_end_matches('.'))).filter(|volume| !is_visible(&volume.stack)) {
+            Some(volume) => text.extend(["volume [hidden]", &part[volume.name.len()..]]),
+            None => text.extend(["volume ", part]),
+        }
+    }
+    text
 }
 
 /// Redacts the errors of the tasks in a host's report.
