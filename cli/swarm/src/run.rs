@@ -280,7 +280,8 @@ impl Run<'_> {
             services.extend(self.client.look_up_query::<Vec<_>>(&["services"], &query).await?);
             containers.extend(self.client.look_up_query::<Vec<_>>(&["containers"], &query).await?);
         }
-        let (swarm, mut group) = (self.swarm.progress().await?, Vec::new());
+        let ids: Vec<&str> = self.members.iter().map(|member| member.swarm.id.as_str()).collect();
+        let (swarm, mut group) = (self.swarm.progress(&ids).await?, Vec::new());
         for member in &self.members {
             let ours = services.iter().find(|one| one.stack == member.stack && one.name == member.service);
             let spec = self.plan.stacks.iter().find(|stack| stack.name == member.stack);

@@ -20,11 +20,17 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_MAX_BYTES: usize = 512 << 20;
 /// Swarm changes a service's version by itself only a few times in a row.
 const UPDATE_ATTEMPTS_MAX: usize = 10;
-/// `{"runtime":["attachment"]}`.
-const ATTACHMENTS: &str = "/tasks?filters=%7B%22runtime%22%3A%5B%22attachment%22%5D%7D";
 
 pub struct Swarm {
     socket: PathBuf,
+}
+
+/// The path of a list with one filter, or without any if there are no values. The values need no escaping.
+fn filtered(path: &str, key: &str, values: &[&str]) -> String {
+    match values {
+        [] => path.to_owned(),
+        _ => format!("{path}?filters=%7B%22{key}%22%3A%5B%22{}%22%5D%7D", values.join("%22%2C%22")),
+    }
 }
 
 impl Swarm {
@@ -64,16 +70,22 @@ impl Swarm {
         serde_json::from_slice(&self.request(Method::GET, path, Vec::new()).await?.cannot(&what)?).cannot(&what)
     }
 
-    /// Only the nodes, services and tasks.
-    pub(crate) async fn progress(&self) -> Result<Snapshot, Failure> {
+    /// Only the nodes, and the services of these IDs with their tasks. No ID selects all services.
+    pub(crate) async fn progress(&self, ids: &[&str]) -> Result<Snapshot, Failure> {
         // Tasks are read last, so that a service that is seen as stopped has no task that is missing from the list.
-        let (nodes, services) = (self.get("/nodes").await?, self.get("/services").await?);
-        Ok(Snapshot { nodes, services, tasks: self.get("/tasks").await?, ..Snapshot::default() })
+        let nodes = self.get("/nodes").await?;
+        let services: Vec<Service> = self.get(&filtered("/services", "id", ids)).await?;
+        // Docker rejects a task filter with a service that no longer exists.
+        let found: Vec<&str> = services.iter().map(|one| one.id.as_str()).filter(|id| ids.contains(id)).collect();
+        let tasks = self.get(&filtered("/tasks", "service", &found)).await?;
+        Ok(Snapshot { nodes, services, tasks, ..Snapshot::default() })
     }
 
     pub(crate) async fn snapshot(&self) -> Result<Snapshot, Failure> {
-        let mut snapshot = self.progress().await?;
-        (snapshot.networks, snapshot.attachments) = (self.get("/networks").await?, self.get(ATTACHMENTS).await?);
+        let mut snapshot = self.progress(&[]).await?;
+        // Containers outside Swarm that have joined its networks.
+        let attachments = filtered("/tasks", "runtime", &["attachment"]);
+        (snapshot.networks, snapshot.attachments) = (self.get("/networks").await?, self.get(&attachments).await?);
         (snapshot.secrets, snapshot.configs) = (self.get("/secrets").await?, self.get("/configs").await?);
         let targets: Vec<String> =
             snapshot.services.iter().flat_map(Service::network_targets).map(str::to_owned).collect();
