@@ -15,6 +15,7 @@ mod production;
 mod provisioning;
 mod restore;
 mod site;
+mod swarm_import;
 
 use std::path::PathBuf;
 
