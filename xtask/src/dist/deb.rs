@@ -57,6 +57,8 @@ pub fn cargo_deb() -> Result<PathBuf> {
         println!("installing cargo-deb into {TOOLS} (once, about a minute)");
         let mut install = cargo::cargo(&["install", "cargo-deb", "--version", CARGO_DEB_VERSION, "--root", TOOLS]);
         install.args(["--locked", "--quiet", "--debug", "--no-default-features"]);
+        // Without optimisation, compressing the manual pages takes a minute.
+        install.args(["--config", "profile.dev.package.zopfli.opt-level=2"]);
         cargo::run(&mut install, "cargo-deb could not be installed; this needs root")?;
     }
     Ok(tool)
