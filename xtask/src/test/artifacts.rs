@@ -40,6 +40,9 @@ pub fn build(groups: &[Group]) -> Result<Artifacts> {
         command.args(["--bin=remuda", "--bin=shop"]);
         command.args(groups.iter().flat_map(|group| group.suites()).map(|suite| format!("--test={suite}")));
     }
+    if std::env::var_os("RUSTC_WRAPPER").is_none() {
+        command.env("RUSTC_WRAPPER", cargo::at("xtask/src/test/rustc-wrapper.sh"));
+    }
     command.args(["--keep-going", "--message-format=json"]).stderr(Stdio::inherit());
     let output = command.output().context("cannot start cargo")?;
     let messages = cargo::messages(&output.stdout);
