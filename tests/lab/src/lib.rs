@@ -44,5 +44,5 @@ pub use options::{Families, Options, Runtime, Source};
 pub use residue::{namespaces_named, residue};
 pub use skip::{MARK as SKIP_MARK, skip};
 pub use state::{Client, Host, Server, State};
-pub use wait::{wait_for, wait_until};
+pub use wait::{extended, is_in_guest, wait_for, wait_until};
 pub use xdp::Xdp;

@@ -10,8 +10,22 @@ const POLL: Duration = Duration::from_millis(10);
 const PAUSE_FACTOR: u32 = if cfg!(debug_assertions) { 4 } else { 0 };
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
+/// How many times longer a limit is in an emulated guest.
+const GUEST_FACTOR: u32 = 6;
+
+/// Whether this runs in a guest of `cargo xtask vm`.
+pub fn is_in_guest() -> bool {
+    std::env::var_os("REMUDA_IN_GUEST").is_some()
+}
+
+/// A time limit, extended in a guest. [`wait_for`] does this itself.
+pub fn extended(limit: Duration) -> Duration {
+    if is_in_guest() { limit * GUEST_FACTOR } else { limit }
+}
+
 /// Waits until `look` finds something; errors with `what` and what was seen last when `limit` is over.
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    let limit = extended(limit);
     let deadline = Instant::now() + limit;
     loop {
         let started = Instant::now();

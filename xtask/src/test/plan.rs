@@ -35,6 +35,8 @@ pub const BINARY_ENV: &str = "REMUDA_TEST_BINARY";
 const LARGE_FLEET_TEST: &str = "web_ui::pages_stay_small_in_a_large_fleet";
 /// The packet test that loads every eBPF program.
 const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
+/// The scenarios that need IPVS.
+const IPVS_TESTS: &str = "docker::swarm_import::mesh::";
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
 const QUIET: [(Group, &str); 11] = [
     (Group::Faults, "agent::e12_"),
@@ -97,6 +99,7 @@ pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
     }
     if selection.is_full {
         jobs.extend(on_engine_26(selection, programs)?);
+        jobs.extend(with_ipvs(selection, programs)?);
     }
     jobs.retain(|job| !selection.skips(&job.name));
     Ok(jobs)
@@ -127,6 +130,27 @@ fn on_engine_26(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<J
         }
     }
     Ok(jobs)
+}
+
+/// The selected tests of Swarm's routing mesh once more, in a guest, because this kernel may lack IPVS.
+fn with_ipvs(selection: &Selection, programs: &[TestProgram]) -> Result<Option<Job>> {
+    if !(selection.groups.contains(&Group::Scenarios) && selection.groups.contains(&Group::Vm)) {
+        return Ok(None);
+    }
+    let (scenarios, programs) = (suite(programs, Group::Scenarios)?, guest_programs(programs)?);
+    let (mut names, path) = (list(scenarios, selection)?, scenarios.path.clone());
+    names.retain(|name| name.starts_with(IPVS_TESTS));
+    Ok((!names.is_empty()).then(|| {
+        Job::new(Group::Vm, Lane::Quiet, "routing mesh", move |mut log| {
+            let tests = vm::Tests::Scenarios(&path, &names);
+            vm::test(&vm::unpacked(vm::KERNELS[0])?, &programs, tests, |line| drop(writeln!(log, "{line}"))).map(drop)
+        })
+    }))
+}
+
+fn guest_programs(programs: &[TestProgram]) -> Result<vm::Programs> {
+    let path = |group| suite(programs, group).map(|program| program.path.clone());
+    Ok(vm::Programs { packets: path(Group::Packets)?, net: path(Group::Net)? })
 }
 
 impl Selection {
@@ -214,9 +238,9 @@ fn unit(selection: &Selection, artifacts: &Artifacts, env: &Env) -> Vec<Job> {
 }
 
 fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
-    let (packets, net) = (suite(programs, Group::Packets)?, suite(programs, Group::Net)?);
+    let programs = guest_programs(programs)?;
     let job = |series: &'static str, filter: Vec<String>| {
-        let programs = vm::Programs { packets: packets.path.clone(), net: net.path.clone() };
+        let programs = programs.clone();
         Job::new(Group::Vm, Lane::Compute, &format!("kernel {series}"), move |mut log| {
             let tests = vm::Tests::matching(&filter);
             vm::test(&vm::unpacked(series)?, &programs, tests, |line| drop(writeln!(log, "{line}"))).map(drop)

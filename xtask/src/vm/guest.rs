@@ -35,6 +35,7 @@ const DIAGNOSIS_KEYS: [&str; 5] = ["\x01b9", "\x01bl", "\x01bm", "\x01bt", "\x01
 const DIAGNOSIS_STEP: Duration = Duration::from_secs(10);
 
 /// The test programs, built here.
+#[derive(Clone)]
 pub struct Programs {
     pub packets: PathBuf,
     pub net: PathBuf,
@@ -47,6 +48,8 @@ pub enum Tests<'a> {
     All,
     Packets(&'a [String]),
     Net(&'a [String]),
+    /// Tests of the group `scenarios`, with its test program.
+    Scenarios(&'a Path, &'a [String]),
 }
 
 impl<'a> Tests<'a> {
@@ -85,6 +88,15 @@ fn script(programs: &Programs, tests: Tests) -> String {
         Tests::All => format!("{}; packets=$?; {} && exit $packets", packets(""), net(END_TO_END)),
         Tests::Packets(filter) => packets(&filter.join(" ")),
         Tests::Net(filter) => net(&filter.join(" ")),
+        // Only the initramfs has the modules that Docker would load. Its overlay driver does not work on the guest's root.
+        // Swarm's load balancers need forwarding, which their namespaces inherit from the first one.
+        Tests::Scenarios(program, filter) => format!(
+            "chroot /proc/1/root modprobe -a ip_vs ip_vs_rr br_netfilter; mkdir -p target/lab; \
+             mount -t tmpfs lab target/lab; echo 1 >/proc/sys/net/ipv4/ip_forward; \
+             {} --test-threads=1 --nocapture --include-ignored {}",
+            program.display(),
+            filter.join(" ")
+        ),
     };
     format!(
         "cd {}; export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root RUST_BACKTRACE=0 REMUDA_PACKETS=3000 \
@@ -114,10 +126,11 @@ pub fn run(
     say: impl FnMut(&str),
 ) -> Result<Outcome> {
     let archive = initramfs::with_script(kernel, archive, &script(programs, tests))?;
-    let mut qemu = if matches!(tests, Tests::Packets(_)) { Command::new(QEMU) } else { qemu_with_nics()? };
+    let mut qemu = if matches!(tests, Tests::All | Tests::Net(_)) { qemu_with_nics()? } else { Command::new(QEMU) };
     qemu.args(["-machine", "q35,accel=tcg", "-cpu", CPU])
         .args(["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]);
-    boot(qemu, kernel, "console=ttyS0 random.trust_cpu=on init_on_alloc=0", &archive, say)
+    // With fixed addresses, QEMU translates the code of a program once, and not for each process.
+    boot(qemu, kernel, "console=ttyS0 random.trust_cpu=on init_on_alloc=0 norandmaps", &archive, say)
 }
 
 /// Starts `qemu`, which already names the machine, and reads its console until the guest is off.

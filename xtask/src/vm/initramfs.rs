@@ -52,7 +52,10 @@ mount -t tmpfs shm /new/dev/shm
 mount -t bpf bpf /new/sys/fs/bpf
 mount -t cgroup2 cgroup /new/sys/fs/cgroup
 ip link set lo up
-chroot /new /bin/sh -c "$(cat /script)"
+# A process that enters a mount namespace, as Docker's do, gets the root of that namespace and not that of a chroot.
+cd /new
+mount --move . /
+chroot . /bin/sh -c "$(cat /script)"
 echo REMUDA-VM exit $?
 sync
 poweroff -f

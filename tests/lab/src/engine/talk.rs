@@ -15,7 +15,7 @@ const UPLOAD_LIMIT: Duration = Duration::from_secs(300);
 pub(super) fn request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>> {
     let mut stream =
         UnixStream::connect(socket).with_context(|| format!("no container engine at {}", socket.display()))?;
-    stream.set_read_timeout(Some(if body.is_empty() { SILENCE_LIMIT } else { UPLOAD_LIMIT }))?;
+    stream.set_read_timeout(Some(crate::extended(if body.is_empty() { SILENCE_LIMIT } else { UPLOAD_LIMIT })))?;
     let length = body.len();
     let kind = if body.is_empty() { "application/json" } else { "application/x-tar" };
     write!(stream, "{method} {path} HTTP/1.0\r\nHost: d\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\r\n")?;

@@ -13,9 +13,9 @@ use serde_json::Value;
 pub const LIMIT: Duration = Duration::from_secs(90);
 const SMALL: &str = "--docker none --ring-arena 1M --conntrack-max 4096";
 
-/// [`LIMIT`], or six times as long in the emulated guest of `cargo xtask vm`.
+/// [`LIMIT`], or longer in the emulated guest of `cargo xtask vm`.
 pub fn limit() -> Duration {
-    if std::env::var_os("REMUDA_IN_GUEST").is_some() { LIMIT * 6 } else { LIMIT }
+    remuda_lab::extended(LIMIT)
 }
 
 /// Everything is removed when it is dropped.

@@ -35,11 +35,16 @@ pub fn service(script: &str) -> Value {
 impl Cluster {
     /// `None`, and the test counts as skipped, if no engine can run.
     pub fn up(name: &str) -> Result<Option<Cluster>> {
+        Cluster::of(name, &HOSTS)
+    }
+
+    /// The same with only the first of [`HOSTS`].
+    pub fn of(name: &str, hosts: &[&str]) -> Result<Option<Cluster>> {
         if let Err(reason) = remuda_lab::engine::check() {
             remuda_lab::skip(&reason);
             return Ok(None);
         }
-        let mut options = Options::new(&format!("{name}-{}", std::process::id()), HOSTS.len()).with_docker();
+        let mut options = Options::new(&format!("{name}-{}", std::process::id()), hosts.len()).with_docker();
         options.server_args = vec!["--tunnel-port".into(), TUNNEL_PORT.to_string()];
         let fleet = Fleet { lab: Lab::up(&options)? };
         let layer = remuda_tests::image::busybox()?;
@@ -52,7 +57,7 @@ impl Cluster {
             engine.load(&archive).map(|()| engine)
         };
         let engines = std::thread::scope(|scope| {
-            let threads = HOSTS.map(|host| scope.spawn(move || restart(host)));
+            let threads: Vec<_> = hosts.iter().map(|host| scope.spawn(move || restart(*host))).collect();
             threads.into_iter().map(|thread| thread.join().expect("no panic")).collect::<Result<Vec<_>>>()
         })?;
         let cluster = Cluster { fleet, engines };
@@ -66,7 +71,7 @@ impl Cluster {
             let node = engine.docker(&["info", "--format", "{{.Swarm.NodeID}}"])?;
             cluster.docker(&["node", "update", "--label-add", &format!("name={host}"), node.trim()])?;
         }
-        for host in HOSTS {
+        for &host in hosts {
             wait_for("the agent has found its engine again", LIMIT, || {
                 let host: Value = serde_json::from_str(&cluster.fleet.remuda(&["host", "inspect", host])?)?;
                 ensure!(host["engine"].is_string(), "{host}");

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use remuda_lab::{netns, wait_for};
+use remuda_lab::{extended, netns, wait_for};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, LIMIT, service};
@@ -16,6 +17,8 @@ const PORT: u16 = 8080;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Leaves the CPU to the fleet.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The web server closes a connection after 60 seconds without a header line.
+const IDLE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Server {
@@ -36,8 +39,8 @@ pub fn front() -> Value {
 /// Opens a connection and sends the start of a request.
 fn open(address: SocketAddr) -> Result<TcpStream> {
     let mut connection =
-        TcpStream::connect_timeout(&address, TIMEOUT).with_context(|| format!("connect to {address}"))?;
-    connection.set_read_timeout(Some(TIMEOUT))?;
+        TcpStream::connect_timeout(&address, extended(TIMEOUT)).with_context(|| format!("connect to {address}"))?;
+    connection.set_read_timeout(Some(extended(TIMEOUT)))?;
     connection.write_all(b"GET /resolv.conf HTTP/1.0\r\n")?;
     Ok(connection)
 }
@@ -59,18 +62,24 @@ pub fn switch(cluster: &Cluster, args: &[&str], [old, new]: [Server; 2]) -> Resu
     let open_all = || netns::inside(&client, || addresses.iter().copied().map(open).collect::<Result<Vec<_>>>())?;
     let servers = |open: Vec<TcpStream>| open.into_iter().map(finish).collect::<Result<BTreeSet<_>>>();
     wait_for("all hosts answer", LIMIT, || Ok((servers(open_all()?)? == [old].into()).then_some(())))?;
-    let mut held = Some(open_all()?);
+    let held = Mutex::new(Some(open_all()?));
+    let held = || held.lock().expect("no panic");
     std::thread::scope(|scope| {
         let load = scope.spawn(|| {
-            let mut seen = BTreeSet::new();
+            let (mut seen, mut idle) = (BTreeSet::new(), Instant::now());
             while !is_over.load(Ordering::Relaxed) {
+                if idle.elapsed() > IDLE_MAX {
+                    held().iter_mut().flatten().try_for_each(|open| open.write_all(b"Accept: */*\r\n"))?;
+                    idle = Instant::now();
+                }
                 seen.extend(servers(open_all()?)?);
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(extended(PAUSE));
             }
             anyhow::Ok(seen)
         });
         let ended = cluster.watch(args, |line| {
-            if let Some(held) = held.take_if(|_| line.starts_with("Draining")) {
+            let draining = held().take_if(|_| line.starts_with("Draining"));
+            if let Some(held) = draining {
                 ensure!(servers(open_all()?)? == [new].into(), "new connections have not switched");
                 ensure!(servers(held).context("the open connections")? == [old].into(), "an open connection has moved");
             }
@@ -78,7 +87,7 @@ pub fn switch(cluster: &Cluster, args: &[&str], [old, new]: [Server; 2]) -> Resu
         });
         is_over.store(true, Ordering::Relaxed);
         let (has_succeeded, progress) = ended?;
-        ensure!(has_succeeded && held.is_none(), "{progress}");
+        ensure!(has_succeeded && held().is_none(), "{progress}");
         let seen = load.join().expect("no panic").context("a request failed")?;
         ensure!(seen == [old, new].into() && servers(open_all()?)? == [new].into(), "{seen:?}");
         Ok(())
