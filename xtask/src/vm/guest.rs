@@ -88,7 +88,7 @@ fn script(programs: &Programs, tests: Tests) -> String {
         Tests::All => format!("{}; packets=$?; {} && exit $packets", packets(""), net(END_TO_END)),
         Tests::Packets(filter) => packets(&filter.join(" ")),
         Tests::Net(filter) => net(&filter.join(" ")),
-        // Only the initramfs has the modules that Docker would load. Its overlay driver does not work on the guest's root.
+        // Only the initramfs has the modules that Docker needs, and Docker cannot store images on the guest's root.
         // Swarm's load balancers need forwarding, which their namespaces inherit from the first one.
         Tests::Scenarios(program, filter) => format!(
             "chroot /proc/1/root modprobe -a ip_vs ip_vs_rr br_netfilter; mkdir -p target/lab; \

@@ -38,7 +38,7 @@ impl Cluster {
         Cluster::of(name, &HOSTS)
     }
 
-    /// The same with only the first of [`HOSTS`].
+    /// The same with `hosts`, which must be a prefix of [`HOSTS`].
     pub fn of(name: &str, hosts: &[&str]) -> Result<Option<Cluster>> {
         if let Err(reason) = remuda_lab::engine::check() {
             remuda_lab::skip(&reason);
