@@ -293,18 +293,18 @@ async fn one_asker_waiting_for_a_slow_upstream_leaves_own_names_and_other_askers
     let server = start(vec![upstream(silent).await]);
     let socket = UdpSocket::bind(local(0)).await.expect("free");
     let storm = query("example.org", A);
-    // On a busy machine, 200 queries at once can overflow the server's receive buffer. Each answer shows that it is empty.
-    for _ in 0..8 {
+    let count = |counter| server.stats().get(counter);
+    // 200 queries overflow the receive buffer of a thread that waits for the CPU, so each batch must have been counted.
+    for batch in 1..=8_u64 {
         for _ in 0..25 {
             socket.send_to(&storm, server.addresses()[0]).await.expect("sent");
         }
-        exchange(&server, &query("web.shop", A)).await;
+        while count(Counter::ForwardOverLimit) < (batch * 25).saturating_sub(64) && count(Counter::ForwardFailed) == 0 {
+            tokio::task::yield_now().await;
+        }
     }
-    let count = |counter| server.stats().get(counter);
+    exchange(&server, &query("web.shop", A)).await;
     assert_eq!(count(Counter::ForwardFailed), 0, "all that wait for the upstream still do");
-    while count(Counter::ForwardOverLimit) < 136 && count(Counter::ForwardFailed) == 0 {
-        tokio::task::yield_now().await;
-    }
     assert_eq!(count(Counter::ForwardOverLimit), 136, "64 wait");
 }
 
