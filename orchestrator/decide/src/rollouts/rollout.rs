@@ -106,7 +106,7 @@ pub fn next(rollout: &Rollout, pace: &UpdateSpec, members: &[Member], now_ms: u6
     if pace.delay_ms > 0 && due_ms > now_ms {
         return Step::Wait(Some(due_ms));
     }
-    // With containers missing already, no serving one stops together with those that do not serve.
+    // While containers lack a host, the old ones that do not serve are replaced in a batch of their own.
     let is_short = excused > 0 && behind.iter().any(|member| member.serves_since_ms.is_none());
     let behind = behind.into_iter().filter(|member| !is_short || member.serves_since_ms.is_none()).collect();
     Step::Replace(batch(behind, pace.parallelism))

@@ -26,7 +26,7 @@ pub struct Rollout {
     pub buried: u32,
     /// Failures that somebody has looked at and let go on in spite of.
     pub forgiven: u32,
-    /// Containers that had no place when it began.
+    /// How many containers have had no host ever since it began.
     pub unplaced: u32,
     /// Why it is paused, or went back.
     pub reason: String,
