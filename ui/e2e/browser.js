@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 /** Generous, because other tests share the machine. */
@@ -51,6 +52,29 @@ export async function withPage(loginUrl, test) {
   } finally {
     await browser.close();
   }
+}
+
+/** Fails if axe-core finds a serious or critical violation in what the page shows once it has loaded. */
+export async function assertAccessible(page) {
+  await page.getByRole("status", { name: "Loading" }).first().waitFor({ state: "detached" });
+  // The content security policy would block a script element, but does not apply to the debugger.
+  if (await page.evaluate(() => !window.axe)) await page.evaluate(axe.source);
+  const { violations } = await page.evaluate(() => window.axe.run({ resultTypes: ["violations"], preload: false }));
+  const serious = violations
+    .filter(({ impact }) => ["serious", "critical"].includes(impact))
+    .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => `${id}: ${html}: ${failureSummary}`));
+  assert.deepEqual(serious, [], `axe-core on ${page.url()}:\n${serious.join("\n")}`);
+}
+
+/** Tests put this into names, labels, variables and logs. */
+export const MARKUP = '<img src=x onerror="window.injected=1">';
+
+/** Waits until the locator `within` shows `MARKUP` as text, and fails if it became an element anywhere. */
+export async function assertStaysText(within) {
+  await within.getByText(MARKUP).first().waitFor();
+  const page = within.page();
+  assert.equal(await page.locator(":is(main, dialog) :is(img, script, a[href^='javascript'])").count(), 0);
+  assert.equal(await page.evaluate(() => window.injected), undefined);
 }
 
 /** Prints a measurement in the format that `cargo xtask bench` collects. */

@@ -2,11 +2,9 @@
 // Usage: node journey.js LOGIN_URL READ_ONLY_KEY
 
 import assert from "node:assert/strict";
-import { openOverview, withPage } from "./browser.js";
+import { assertStaysText, MARKUP, openOverview, withPage } from "./browser.js";
 
 const [loginUrl, readOnlyKey] = process.argv.slice(2);
-/** The catalog's texts, the labels and the logs all contain this. */
-const HOSTILE = '<img src=x onerror="window.injected=1">';
 
 await withPage(loginUrl, async (page) => {
   const main = page.getByRole("main");
@@ -25,11 +23,6 @@ await withPage(loginUrl, async (page) => {
     await button(name, dialog).click();
     await dialog.waitFor({ state: "detached" });
   };
-  const staysText = async (within) => {
-    await see(HOSTILE, within);
-    assert.equal(await main.locator("img, script, a[href^='javascript']").count(), 0);
-    assert.equal(await page.evaluate(() => window.injected), undefined);
-  };
   const healthyRows = main.getByRole("row").filter({ has: page.getByText("healthy", { exact: true }) });
   const step = async (name, work) => {
     await work();
@@ -41,10 +34,10 @@ await withPage(loginUrl, async (page) => {
   await step("install from the catalog", async () => {
     await section("Catalog");
     await main.getByRole("searchbox").fill("greeter");
-    await staysText();
+    await assertStaysText(main);
     await main.getByRole("link", { name: /Greeter/ }).click();
-    await staysText(main.locator(".readme"));
-    await main.getByLabel("Greeting").fill(HOSTILE);
+    await assertStaysText(main.locator(".readme"));
+    await main.getByLabel("Greeting").fill(MARKUP);
     await button("Review and install").click();
     await see("create", dialog);
     await submit("Install");
@@ -53,7 +46,7 @@ await withPage(loginUrl, async (page) => {
 
   await step("scale", async () => {
     await open("web");
-    await staysText(main.locator(".facts"));
+    await assertStaysText(main.locator(".facts"));
     await button("Scale").click();
     await dialog.getByLabel("Replicas").fill("2");
     await page.keyboard.press("Enter");
@@ -63,7 +56,7 @@ await withPage(loginUrl, async (page) => {
   await step("read logs", async () => {
     await tab("Logs");
     await see("greeter-web-2 release 1", main.getByRole("log"));
-    await staysText(main.getByRole("log"));
+    await assertStaysText(main.getByRole("log"));
   });
 
   await step("open a shell", async () => {
@@ -84,7 +77,7 @@ await withPage(loginUrl, async (page) => {
   await step("upgrade", async () => {
     await open("greeter");
     await link("Upgrade to 2.0.0").click();
-    assert.equal(await main.getByLabel("Greeting").inputValue(), HOSTILE);
+    assert.equal(await main.getByLabel("Greeting").inputValue(), MARKUP);
     await main.getByLabel("Keep the old containers").check();
     await button("Review and upgrade").click();
     await see("release 2", dialog);
@@ -122,7 +115,7 @@ await withPage(loginUrl, async (page) => {
 
   await step("drain a host", async () => {
     await section("Hosts");
-    await staysText();
+    await assertStaysText(main);
     await open("h2");
     await see("greeter-web-");
     await button("Drain").click();
