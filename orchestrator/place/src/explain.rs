@@ -1,8 +1,9 @@
-//! Why no host fits, in words: each host counted at the first filter it fails.
+//! The sentence that explains why no host can run a container. Each host counts at the first filter that it fails.
 
 use std::collections::BTreeMap;
 
 use remuda_api::placement::{Affinity, Beside, Constraint, NAMED_MAX, Refused};
+use remuda_api::resource::Availability;
 use remuda_api::spec::RuntimeKind;
 use remuda_api::units::{bytes, bytes_rounded_up, cpu};
 
@@ -13,16 +14,24 @@ const HOLDERS_MAX: usize = 3;
 
 type Asked<'a> = (&'a Candidate, Lack);
 
-/// `0/3 hosts: 3 lack label zone=b`; when room alone is missing everywhere, how much.
+/// `no host qualifies: h1 is dead, and 2 hosts lack label zone=b`.
 pub(crate) fn in_words(wish: &Wish, hosts: &[Candidate], lacks: &[Option<Lack>]) -> String {
     let asked = asked(hosts, lacks);
     if let Some(data) = &wish.data {
         return about_data(wish, data, &asked);
     }
     if asked.is_empty() {
-        return "0/0 hosts: no host has joined; run `remuda token create` to get a join command".into();
+        return "no host has joined; run `remuda token create` to get a join command".into();
     }
-    counted(wish, &asked)
+    let clause = |part: Refused| match &part.names[..] {
+        [name] => format!("{name} {}", part.reason),
+        _ => format!("{} hosts {}", part.hosts, part.reason),
+    };
+    let mut clauses: Vec<String> = parts(wish, &asked).into_iter().map(clause).collect();
+    if let [_, .., last] = &mut clauses[..] {
+        last.insert_str(0, "and ");
+    }
+    format!("no host qualifies: {}", clauses.join(", "))
 }
 
 /// Hosts that were left out although another one fitted, by reason.
@@ -46,21 +55,7 @@ fn about_data(wish: &Wish, data: &Pin, asked: &[Asked]) -> String {
              with an empty volume, run `remuda volume rm {0}`",
             data.volume
         ),
-        Some((_, Lack::NotReady(state))) => format!("{place}, which is {}", word(state)),
-        Some((_, Lack::Availability(held))) => format!("{place}, which is not active ({})", word(held)),
-        Some(_) => format!("{place}: {}", counted(wish, asked)),
-    }
-}
-
-fn counted(wish: &Wish, asked: &[Asked]) -> String {
-    let parts = parts(wish, asked);
-    let is_room = |lack: &Lack| matches!(lack, Lack::Cpu | Lack::Memory);
-    match (&parts[..], asked) {
-        ([only], [(_, lack), ..]) if is_room(lack) => only.reason.clone(),
-        _ => {
-            let parts: Vec<String> = parts.iter().map(|part| format!("{} {}", part.hosts, part.reason)).collect();
-            format!("0/{} hosts: {}", asked.len(), parts.join(", "))
-        }
+        Some((host, lack)) => format!("{place}, which {}", predicate(wish, lack, &[host])),
     }
 }
 
@@ -69,44 +64,57 @@ fn parts(wish: &Wish, asked: &[Asked]) -> Vec<Refused> {
     asked.iter().for_each(|(host, lack)| by_lack.entry(*lack).or_default().push(host));
     let part = |(lack, hosts): (&Lack, &Vec<&Candidate>)| Refused {
         hosts: u32::try_from(hosts.len()).unwrap_or(u32::MAX),
-        reason: words(wish, lack, hosts),
+        reason: predicate(wish, lack, hosts),
         names: hosts.iter().take(NAMED_MAX).map(|host| host.name.clone()).collect(),
     };
     by_lack.iter().map(part).collect()
 }
 
-/// Read after a number of hosts.
-fn words(wish: &Wish, lack: &Lack, hosts: &[&Candidate]) -> String {
-    match lack {
-        Lack::NotReady(state) => format!("not ready ({})", word(state)),
-        Lack::Availability(held) => format!("not active ({})", word(held)),
-        Lack::Runtime if wish.runtime == RuntimeKind::Docker => "have no Docker engine".into(),
-        Lack::Runtime => "do not support runtime process".into(),
-        Lack::Disk => "out of disk space".into(),
-        Lack::Tunnel => "not reachable through the tunnel".into(),
-        Lack::Platform => format!("cannot run platform {}", wish.platforms.join(" or ")),
-        Lack::DockerApi => "have an agent that is too old to serve the read-only Docker socket".into(),
-        Lack::PreStart => "have an agent that is too old for pre_start hooks and image mounts".into(),
-        Lack::PushedImage => "have an agent that is too old to receive a pushed image".into(),
+/// A verb in the singular and in the plural.
+type Verb = [&'static str; 2];
+
+const BE: Verb = ["is", "are"];
+const HAVE: Verb = ["has", "have"];
+const LACK: Verb = ["lacks", "lack"];
+const RUN: Verb = ["runs", "run"];
+const DO_NOT: Verb = ["does not", "do not"];
+
+/// The rest of a sentence whose subject is `hosts`.
+fn predicate(wish: &Wish, lack: &Lack, hosts: &[&Candidate]) -> String {
+    let most = if hosts.len() == 1 { "" } else { "at most " };
+    let shortage = |what, needed, free| (HAVE, format!("too little {what} ({needed} needed, {most}{free} free)"));
+    let (verb, rest) = match lack {
+        Lack::NotReady(state) => (BE, word(state)),
+        Lack::Availability(Availability::Drain) => (BE, "drained".into()),
+        Lack::Availability(_) => (BE, "paused".into()),
+        Lack::Runtime if wish.runtime == RuntimeKind::Docker => (HAVE, "no Docker engine".into()),
+        Lack::Runtime => (DO_NOT, "support the process runtime".into()),
+        Lack::Disk => (BE, "out of disk space".into()),
+        Lack::Tunnel => (BE, "not reachable through the tunnel".into()),
+        Lack::Platform => (["cannot"; 2], format!("run platform {}", wish.platforms.join(" or "))),
+        Lack::DockerApi => (HAVE, "an agent that is too old to serve the read-only Docker socket".into()),
+        Lack::PreStart => (HAVE, "an agent that is too old for pre_start hooks and image mounts".into()),
+        Lack::PushedImage => (HAVE, "an agent that is too old to receive a pushed image".into()),
         Lack::Constraint(at) => wish.constraints.get(*at).map(wanting).unwrap_or_default(),
-        Lack::Required => format!("accept only containers with certain labels ({REQUIRE_ANY})"),
+        Lack::Required => (["accepts", "accept"], format!("only containers with certain labels ({REQUIRE_ANY})")),
         Lack::Rule(at) => wish.rules.get(*at).map(|rule| missing(rule.affinity)).unwrap_or_default(),
-        Lack::Leftover => "still stopping an old copy of this container".into(),
-        Lack::MaxPerHost => "at max_replicas_per_node".into(),
+        Lack::Leftover => (BE, "still stopping an old copy of this container".into()),
+        Lack::MaxPerHost => (HAVE, "reached max_replicas_per_node".into()),
         Lack::Port(port) => {
             let holder = |host: &&Candidate| format!("{} on {}", host.holder(port).unwrap_or("nobody"), host.name);
-            format!("port {port} in use by {}", some(hosts.iter().map(holder)))
+            (["already uses", "already use"], format!("port {port} ({})", some(hosts.iter().map(holder))))
         }
         Lack::Cpu => {
             let best = hosts.iter().map(|host| host.free_cpu_milli()).max().unwrap_or(0);
-            format!("cpu: needs {}, best host has {} free", cpu(wish.claim.cpu_milli), cpu(best))
+            shortage("CPU", cpu(wish.claim.cpu_milli), cpu(best))
         }
         Lack::Memory => {
             let best = hosts.iter().map(|host| host.free_memory_bytes()).max().unwrap_or(0);
-            format!("memory: needs {}, best host has {} free", bytes_rounded_up(wish.claim.memory_bytes), bytes(best))
+            shortage("memory", bytes_rounded_up(wish.claim.memory_bytes), bytes(best))
         }
-        Lack::Other => String::new(),
-    }
+        Lack::Other => return String::new(),
+    };
+    format!("{} {rest}", verb[usize::from(hosts.len() != 1)])
 }
 
 /// `nginx on h1, shop-web-2 on h2 and 7 more`.
@@ -119,31 +127,28 @@ fn some(mut names: impl ExactSizeIterator<Item = String>) -> String {
 }
 
 /// `lack label zone=b`.
-fn wanting(rule: &Constraint) -> String {
+fn wanting(rule: &Constraint) -> (Verb, String) {
     let value = &rule.value;
-    let label = |kind: &str, label: &str| match rule.equal {
-        true => format!("lack {kind} {label}={value}"),
-        false => format!("have {kind} {label}={value}"),
-    };
+    let label = |kind: &str, label: &str| (if rule.equal { LACK } else { HAVE }, format!("{kind} {label}={value}"));
     if let Some(key) = rule.key.strip_prefix("node.labels.") {
         return label("label", key);
     }
     match rule.key.strip_prefix("engine.labels.") {
         Some(key) => label("engine label", key),
-        None if rule.equal => format!("do not match {}=={value}", rule.key),
-        None => format!("are excluded by {rule}"),
+        None if rule.equal => (DO_NOT, format!("match the constraint {}=={value}", rule.key)),
+        None => (BE, format!("excluded by the constraint {rule}")),
     }
 }
 
 /// `run no container labelled tier=db`.
-fn missing(rule: &Affinity) -> String {
+fn missing(rule: &Affinity) -> (Verb, String) {
     match (&rule.to, rule.equal) {
-        (Beside::HostLabel { label, value }, true) => format!("lack label {label}={value}"),
-        (Beside::HostLabel { label, value }, false) => format!("have label {label}={value}"),
-        (Beside::ContainerLabel { label, value }, true) => format!("run no container labelled {label}={value}"),
-        (Beside::ContainerLabel { label, value }, false) => format!("run a container labelled {label}={value}"),
-        (Beside::Container { name }, true) => format!("do not run {name}"),
-        (Beside::Container { name }, false) => format!("run {name}"),
+        (Beside::HostLabel { label, value }, true) => (LACK, format!("label {label}={value}")),
+        (Beside::HostLabel { label, value }, false) => (HAVE, format!("label {label}={value}")),
+        (Beside::ContainerLabel { label, value }, true) => (RUN, format!("no container labelled {label}={value}")),
+        (Beside::ContainerLabel { label, value }, false) => (RUN, format!("a container labelled {label}={value}")),
+        (Beside::Container { name }, true) => (DO_NOT, format!("run {name}")),
+        (Beside::Container { name }, false) => (RUN, name.clone()),
     }
 }
 

@@ -61,7 +61,7 @@ fn a_label_nobody_has_is_named_with_the_number_of_hosts() {
     let claim = Claim::default();
     let wish = Wish { constraints: &rule, ..wish(&claim) };
     let mut hosts = [host(1), host(2), host(3)];
-    assert_eq!(place(&wish, &hosts), Err("0/3 hosts: 3 lack label zone=b".into()));
+    assert_eq!(place(&wish, &hosts), Err("no host qualifies: 3 hosts lack label zone=b".into()));
     hosts[2].labels.insert("zone".into(), "b".into());
     assert_eq!(place(&wish, &hosts), Ok(3));
 }
@@ -70,7 +70,10 @@ fn a_label_nobody_has_is_named_with_the_number_of_hosts() {
 fn the_seventh_gibibyte_on_three_hosts_of_two_waits_for_memory() {
     let claim = Claim { memory_bytes: GIB, ..Claim::default() };
     let (placed, why) = fill(&wish(&claim), &mut [host(1), host(2), host(3)], 7);
-    assert_eq!((placed, why.as_deref()), (6, Some("memory: needs 1 GiB, best host has 0 free")));
+    assert_eq!(
+        (placed, why.as_deref()),
+        (6, Some("no host qualifies: 3 hosts have too little memory (1 GiB needed, at most 0 free)"))
+    );
 }
 
 #[test]
@@ -79,7 +82,7 @@ fn the_fourth_replica_with_a_host_port_waits_and_names_the_port() {
     let claim = Claim { host_ports: vec![port], ..Claim::default() };
     let (placed, why) = fill(&wish(&claim), &mut [host(1), host(2), host(3)], 4);
     let holders = "another container on h1, another container on h2, another container on h3";
-    let expected = format!("0/3 hosts: 3 port 8080/tcp in use by {holders}");
+    let expected = format!("no host qualifies: 3 hosts already use port 8080/tcp ({holders})");
     assert_eq!((placed, why.as_deref()), (3, Some(expected.as_str())));
 }
 
@@ -89,7 +92,7 @@ fn hosts_without_an_engine_are_counted() {
     let wish = Wish { runtime: RuntimeKind::Docker, ..wish(&claim) };
     let mut hosts = [host(1), host(2), host(3)];
     hosts.iter_mut().for_each(|host| host.runtimes = vec!["process".into()]);
-    assert_eq!(place(&wish, &hosts), Err("0/3 hosts: 3 have no Docker engine".into()));
+    assert_eq!(place(&wish, &hosts), Err("no host qualifies: 3 hosts have no Docker engine".into()));
     hosts[1].runtimes.push("docker".into());
     assert_eq!(place(&wish, &hosts), Ok(2));
 }
@@ -105,7 +108,7 @@ fn who_mounts_a_volume_runs_where_its_data_is_or_waits_for_that_host() {
     hosts[1].state = HostState::Dead;
     assert_eq!(place(&wish_at(2), &hosts), Err("volume shop_data is on h2, which is dead".into()));
     (hosts[1].state, hosts[1].availability) = (HostState::Ready, Availability::Drain);
-    assert_eq!(place(&wish_at(2), &hosts), Err("volume shop_data is on h2, which is not active (drain)".into()));
+    assert_eq!(place(&wish_at(2), &hosts), Err("volume shop_data is on h2, which is drained".into()));
     let why = place(&wish_at(7), &hosts).expect_err("it left");
     assert!(why.starts_with("volume shop_data is on h7, which left the fleet"), "{why}");
 }
@@ -117,7 +120,7 @@ fn several_reasons_are_counted_each() {
     hosts[0].state = HostState::Dead;
     hosts[1].availability = Availability::Drain;
     hosts[2].used_cpu_milli = 2000;
-    let why = "0/3 hosts: 1 not ready (dead), 1 not active (drain), 1 cpu: needs 2.5 cpu, best host has 2 cpu free";
+    let why = "no host qualifies: h1 is dead, h2 is drained, and h3 has too little CPU (2.5 cpu needed, 2 cpu free)";
     assert_eq!(place(&wish(&claim), &hosts), Err(why.into()));
 }
 
@@ -127,7 +130,10 @@ fn a_host_port_that_a_process_of_the_host_holds_is_refused_with_its_name() {
     let mut host = host(1);
     host.listening = listening(&facts);
     let claim = Claim { host_ports: vec![HostPort { protocol: Protocol::Tcp, port: 8080 }], ..Claim::default() };
-    assert_eq!(place(&wish(&claim), &[host]), Err("0/1 hosts: 1 port 8080/tcp in use by nginx on h1".into()));
+    assert_eq!(
+        place(&wish(&claim), &[host]),
+        Err("no host qualifies: h1 already uses port 8080/tcp (nginx on h1)".into())
+    );
 }
 
 #[test]

@@ -43,7 +43,7 @@ async fn an_image_needs_a_host_with_an_engine_and_says_so_while_there_is_none() 
         .api
         .until("a reason", async |api| {
             let why = api.containers().await[0].reason.clone();
-            why.as_deref() == Some("0/1 hosts: 1 have no Docker engine")
+            why.as_deref() == Some("no host qualifies: h1 has no Docker engine")
         })
         .await;
     let engine = host(&fleet, 2, true).await;

@@ -108,7 +108,7 @@ async fn what_cannot_be_placed_says_why_and_is_placed_once_the_cause_is_gone() {
     api.up("shop", json!({"web": {"command": ["x"], "constraints": rule}})).await;
     let pending = &api.containers().await[0];
     assert_eq!(pending.state, ContainerState::Pending);
-    assert_eq!(pending.reason.as_deref(), Some("0/3 hosts: 3 lack label zone=b"));
+    assert_eq!(pending.reason.as_deref(), Some("no host qualifies: 3 hosts lack label zone=b"));
     assert_eq!((&pending.host, &pending.ip, pending.pid), (&None, &None, None));
     let why: Why = api.get("/v1/containers/shop-web-1/why").await;
     assert_eq!((why.reason, why.decision), (pending.reason.clone(), None));
@@ -138,10 +138,13 @@ async fn memory_and_host_ports_are_never_given_twice() {
     .await;
     let pending: Vec<_> = api.containers().await.into_iter().filter(|c| c.state == ContainerState::Pending).collect();
     let reasons: Vec<_> = pending.iter().map(|c| (c.service.as_str(), c.reason.as_deref().unwrap_or(""))).collect();
-    let memory = "memory: needs 4 GiB, best host has 0 free";
+    let memory = "no host qualifies: 3 hosts have too little memory (4 GiB needed, at most 0 free)";
     assert_eq!(reasons[0], ("big", memory));
     let (edge, why) = reasons[1];
-    assert!(edge == "edge" && why.starts_with("0/3 hosts: 3 port 8080/tcp in use by shop-edge-"), "{why}");
+    assert!(
+        edge == "edge" && why.starts_with("no host qualifies: 3 hosts already use port 8080/tcp (shop-edge-"),
+        "{why}"
+    );
     assert!(["on h1", "on h2", "on h3"].iter().all(|host| why.contains(host)), "{why}");
     // Room appears: the waiting one takes it.
     api.scale("shop/edge", 3).await;

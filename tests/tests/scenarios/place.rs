@@ -46,7 +46,7 @@ fn e24_a_constraint_nobody_meets_is_explained_and_met_after_a_label() {
     fleet.remuda(&["up", "-d", "-f", &path.display().to_string(), "-s", "app"]).unwrap();
     let reason = reason_of(&fleet, "app-web-1");
     assert!(reason.contains("zone"), "the reason does not name the label: {reason}");
-    assert!(reason.contains("0/3"), "the reason does not count hosts: {reason}");
+    assert!(reason.contains("3 hosts lack"), "the reason does not count hosts: {reason}");
     let why = &fleet.list(&["why", "app-web-1"]).unwrap()[0];
     assert_eq!(why["change"][0], "add label zone=b to a host: `remuda host label h1 zone=b`");
     fleet.remuda(&["host", "label", "h2", "zone=b"]).unwrap();

@@ -86,11 +86,11 @@ mod tests {
     fn who_waits_is_told_what_would_help() {
         let why = Why {
             host: None,
-            reason: Some("0/1 hosts: 1 lack label a=b".into()),
+            reason: Some("no host qualifies: h1 lacks label a=b".into()),
             change: vec!["label h1".into(), "free 1 GB".into()],
             ..placed(vec![])
         };
-        let expected = "pending: 0/1 hosts: 1 lack label a=b; to schedule it, label h1, and free 1 GB";
+        let expected = "pending: no host qualifies: h1 lacks label a=b; to schedule it, label h1, and free 1 GB";
         assert_eq!(in_words(&why), expected);
     }
 }

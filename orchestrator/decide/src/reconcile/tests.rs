@@ -179,7 +179,7 @@ fn a_drain_of_the_only_host_does_not_wait_for_room_that_is_nowhere() {
     Arc::make_mut(state.nodes.get_mut(&first).expect("known")).availability = Availability::Drain;
     settle(&mut state);
     assert!(on_host(&state, first).is_empty());
-    assert!(state.containers.values().all(|c| c.pending_reason.contains("not active (drain)")));
+    assert!(state.containers.values().all(|c| c.pending_reason.contains("drained")));
 }
 
 #[test]
@@ -302,7 +302,10 @@ fn what_fits_nowhere_else_stays_with_its_lost_host_and_says_why() {
     let shown = view::container(&state, &stranded[0]);
     assert_eq!(shown.state, ContainerState::Failed);
     let reason = shown.reason.expect("a reason");
-    assert!(reason.starts_with("its host h1 is dead: 0/2 hosts: 1 not ready (dead), 1 memory"), "{reason}");
+    assert!(
+        reason.starts_with("its host h1 is dead: no host qualifies: h1 is dead, and h2 has too little memory"),
+        "{reason}"
+    );
 }
 
 #[test]
@@ -331,7 +334,7 @@ fn a_spec_that_fits_nowhere_beside_the_old_one_waits_and_no_other_container_is_g
     let placed = state.containers.values().filter(|container| container.node_id != 0).count();
     assert_eq!((placed, state.containers.len()), (3, 4));
     let reason = state.containers.values().map(|c| c.pending_reason.as_str()).max().expect("one");
-    assert_eq!(reason, "memory: needs 3 GiB, best host has 2 GiB free");
+    assert_eq!(reason, "no host qualifies: 2 hosts have too little memory (3 GiB needed, at most 2 GiB free)");
 }
 
 proptest! {

@@ -72,7 +72,7 @@ fn a_host_that_requires_labels_takes_only_containers_with_one_of_them() {
         let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         place(&Wish { labels: &labels, ..wish(&claim) }, &hosts)
     };
-    let why = "0/1 hosts: 1 accept only containers with certain labels (io.rancher.scheduler.require_any)";
+    let why = "no host qualifies: h1 accepts only containers with certain labels (io.rancher.scheduler.require_any)";
     assert_eq!(is_taken(&[("tier", "web")]), Err(why.into()));
     assert_eq!((is_taken(&[("tier", "DB")]), is_taken(&[("backup", "")])), (Ok(1), Ok(1)));
 }
@@ -98,7 +98,10 @@ fn a_hard_rule_holds_and_says_what_is_missing() {
     let mut hosts = [host(1), host(2), host(3)];
     let (beside, apart) = (beside_db(true, false), beside_db(false, false));
     let ruled = |affinity| Wish { rules: vec![rule(affinity)], ..wish(&claim) };
-    assert_eq!(place(&ruled(&beside), &hosts), Err("0/3 hosts: 3 run no container labelled tier=db".into()));
+    assert_eq!(
+        place(&ruled(&beside), &hosts),
+        Err("no host qualifies: 3 hosts run no container labelled tier=db".into())
+    );
     hosts[1].take(DB, &claim);
     assert_eq!((place(&ruled(&beside), &hosts), place(&ruled(&apart), &hosts)), (Ok(2), Ok(1)));
     let with_cache = Affinity { to: Beside::Container { name: "shop-cache-1".into() }, equal: true, soft: false };
@@ -132,7 +135,7 @@ fn a_decision_tells_who_was_left_out_and_how_the_best_compared() {
     hosts[2].take(WEB, &claim);
     let decision = super::super::place(&wish(&claim), &hosts).expect("room").decision;
     let refused: Vec<_> = decision.refused.iter().map(|part| (part.hosts, &*part.reason, &*part.names[0])).collect();
-    assert_eq!((decision.hosts, refused), (9, vec![(1, "not ready (dead)", "h1"), (1, "not active (pause)", "h2")]));
+    assert_eq!((decision.hosts, refused), (9, vec![(1, "is dead", "h1"), (1, "is paused", "h2")]));
     let names: Vec<&str> = decision.scores.iter().map(|score| &*score.host).collect();
     assert_eq!(names, ["h4", "h5", "h6"]);
 }

@@ -98,7 +98,10 @@ fn role_and_platform_select_hosts() {
     assert_eq!(placed(both.clone()).0, [1, 1]);
     assert_eq!(placed(ServiceSpec { engine, ..both }).0, [0, 2]);
     assert_eq!(placed(supporting(&["linux/386"])).0, [2, 0]);
-    assert_eq!(placed(supporting(&["windows/amd64"])).1, "0/2 hosts: 2 cannot run platform windows/amd64");
+    assert_eq!(
+        placed(supporting(&["windows/amd64"])).1,
+        "no host qualifies: 2 hosts cannot run platform windows/amd64"
+    );
     assert!(placed(ServiceSpec { image_is_pushed: true, ..app(2) }).1.contains("too old to receive a pushed image"));
 }
 

@@ -24,7 +24,7 @@ fn who_is_to_be_beside_others_is_placed_with_them_whoever_was_asked_first() {
     settle(&mut state);
     assert_eq!(hosts_of(&state, "cache"), BTreeSet::from([0]));
     let why = &state.containers["s-cache-1"].pending_reason;
-    assert_eq!(why, "0/4 hosts: 4 run no container labelled io.rancher.stack_service.name=s/web");
+    assert_eq!(why, "no host qualifies: 4 hosts run no container labelled io.rancher.stack_service.name=s/web");
     declare_service(&mut state, "web", service(2, 0, None));
     step(&mut state);
     let web = hosts_of(&state, "web");

@@ -55,7 +55,7 @@ fn a_constraint_that_no_host_meets_costs_nobody_its_service() {
     declare_service(&mut state, "web", in_zone("c"));
     assert_eq!(least_until_settled(&mut state), 4);
     let waiting = state.containers.values().find(|container| container.node_id == 0).expect("one waits");
-    assert_eq!(waiting.pending_reason, "0/3 hosts: 3 lack label zone=c");
+    assert_eq!(waiting.pending_reason, "no host qualifies: 3 hosts lack label zone=c");
     reconcile(&mut state, 1 << 40);
     assert_eq!(serving(&state), 4, "however long it takes");
     declare_service(&mut state, "web", in_zone("a"));

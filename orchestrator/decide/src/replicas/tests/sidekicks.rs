@@ -53,7 +53,7 @@ fn a_unit_is_placed_where_there_is_room_for_all_of_it() {
     assert_eq!(pairs(&state), 6);
     let waiting: Vec<_> = state.containers.values().filter(|c| c.node_id == 0).map(|c| &*c.pending_reason).collect();
     assert_eq!(waiting.len(), 2);
-    assert!(waiting.iter().any(|why| why.starts_with("memory: needs 2 GiB")), "{waiting:?}");
+    assert!(waiting.iter().any(|why| why.contains("too little memory (2 GiB needed")), "{waiting:?}");
     let log = state.service("s", "log").expect("declared");
     assert_eq!((view::service(&state, log).kind, view::service(&state, log).desired), ("sidekick".into(), 7));
 }

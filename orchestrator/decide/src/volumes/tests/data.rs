@@ -169,7 +169,7 @@ fn a_container_with_a_volume_on_a_drained_host_stops_and_waits_for_it() {
     availability(&mut state, Availability::Drain);
     let waiting = state.containers.values().next().expect("one").clone();
     assert_eq!((waiting.node_id, state.containers.len()), (0, 1));
-    assert!(waiting.pending_reason.ends_with("which is not active (drain)"), "{}", waiting.pending_reason);
+    assert!(waiting.pending_reason.ends_with("which is drained"), "{}", waiting.pending_reason);
     availability(&mut state, Availability::Active);
     assert!(state.containers.values().all(|c| c.node_id == home));
 }

@@ -166,7 +166,7 @@ fn a_container_runs_where_swarm_left_its_data_or_waits_for_that_host() {
         let warnings = deploy_with(&mut state, &[("db", writer(1, "data"))], volume, false);
         assert!(warnings.len() == 1 && warnings[0].ends_with("`remuda volume adopt s_data h2`"), "{warnings:?}");
         settle(&mut state);
-        assert_eq!(state.containers["s-db-1"].pending_reason, "volume s_data is on h2, which is not active (pause)");
+        assert_eq!(state.containers["s-db-1"].pending_reason, "volume s_data is on h2, which is paused");
         node(&mut state, holder).availability = Availability::Active;
         settle(&mut state);
         assert_eq!(state.containers["s-db-1"].node_id, holder);
