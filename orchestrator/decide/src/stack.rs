@@ -3,4 +3,5 @@
 pub mod accept;
 pub mod declare;
 pub mod difference;
+pub mod partial;
 pub mod policy;

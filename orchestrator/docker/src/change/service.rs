@@ -1,11 +1,10 @@
 //! Creates, updates, rolls back and removes services.
 
-use std::collections::BTreeMap;
-
 use http::{HeaderValue, Method, StatusCode};
 use remuda_api::apply::StackApply;
 use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
 use remuda_decide::blobs;
+use remuda_decide::stack::partial::{drop_unused, related};
 use remuda_decide::state::{Service, State};
 use serde_json::{Value, json};
 
@@ -16,7 +15,7 @@ use crate::request::Target;
 use crate::sent::Sent;
 use crate::translate::{self, Translated};
 use crate::view::View;
-use crate::view::spec::{DEFAULT_NETWORK, force_update};
+use crate::view::spec::force_update;
 
 /// How often a change is tried while other services of its stack change. One of the clients wins each round.
 const ATTEMPTS_MAX: usize = 64;
@@ -171,36 +170,6 @@ async fn apply(
     warnings.extend(warnings_of(&applied));
     let mut changes = applied["services"].as_array().into_iter().flatten();
     Ok((warnings, changes.any(|change| change["service"] == name && change["replaces_containers"] == true)))
-}
-
-/// The service with the unchanged ones that validation needs beside it: dependencies, sidekicks and its primary.
-fn related(stored: &StackSpec, name: &str, spec: ServiceSpec) -> BTreeMap<String, ServiceSpec> {
-    let mut services = BTreeMap::new();
-    let mut pending = vec![(name.to_owned(), spec)];
-    while let Some((name, mut spec)) = pending.pop() {
-        if services.contains_key(&name) {
-            continue;
-        }
-        // Docker removes services one by one, so a dependency may be gone.
-        spec.depends_on.retain(|other, _| stored.services.contains_key(other));
-        let is_needed = |(other, its): &(&String, &ServiceSpec)| {
-            spec.depends_on.contains_key(*other) || spec.sidekicks.contains(other) || its.sidekicks.contains(&name)
-        };
-        pending.extend(stored.services.iter().filter(is_needed).map(|(other, its)| (other.clone(), its.clone())));
-        services.insert(name, spec);
-    }
-    services
-}
-
-/// The other entries stay in the stack, and the caller needs no rights for them.
-fn drop_unused(spec: &mut StackSpec) {
-    let StackSpec { services, networks, volumes, .. } = spec;
-    let is_attached = |service: &ServiceSpec, key: &str| {
-        service.networks.contains_key(key) || (service.networks.is_empty() && key == DEFAULT_NETWORK)
-    };
-    networks.retain(|key, _| services.values().any(|service| is_attached(service, key)));
-    let mounts = || services.values().flat_map(|service| &service.engine.mounts);
-    volumes.retain(|key, _| mounts().any(|mount| mount.source == *key));
 }
 
 fn warnings_of(applied: &Value) -> Vec<String> {
