@@ -17,6 +17,26 @@ test("escape sequences and direction marks are removed", () => {
   expect(line?.text).toBe("red\tend");
 });
 
+test("a colour lasts until it is reset, and only in its own container", () => {
+  const lines = new LogSplitter(true).push("a | \x1b[32mone\nb | two\na | three\x1b[m four\n");
+  const green = "rgb(0, 187, 0)";
+  expect(lines.map(({ spans }) => spans.map(({ style }) => style.color))).toEqual([
+    [green],
+    [undefined],
+    [green, undefined],
+  ]);
+});
+
+test("colours cannot hide text or multiply elements", () => {
+  const spans = (text: string) => new LogSplitter(false).push(`${text}\n`)[0]?.spans;
+  expect(spans("\x1b[30;8mx")).toEqual([{ text: "x", style: { color: "rgb(128, 128, 128)" } }]);
+  expect(spans("\x1b[37;47mx")?.[0]?.style).toEqual({
+    color: "rgb(102, 102, 102)",
+    backgroundColor: "rgb(255,255,255)",
+  });
+  expect(spans("\x1b[31mx".repeat(500))).toEqual([{ text: "x".repeat(500), style: {} }]);
+});
+
 test("output without line breaks is not buffered for ever", () => {
   expect(new LogSplitter(false).push("x".repeat(LINE_MAX_CHARS + 1))).toHaveLength(1);
 });

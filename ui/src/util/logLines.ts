@@ -1,4 +1,6 @@
-// Splits a log stream into lines of plain text.
+// Splits a log stream into lines.
+
+import { colorParser, type Span } from "./colors";
 
 export interface LogLine {
   id: number;
@@ -7,20 +9,26 @@ export interface LogLine {
   /** In RFC 3339 format, so that it sorts as text. */
   time: string;
   text: string;
+  /** The same text with its colours. */
+  spans: Span[];
 }
 
 /** Longer lines are split, so that output without line breaks cannot exhaust the browser's memory. */
 export const LINE_MAX_CHARS = 8192;
+/** Each span is an element, so a line with more of them is shown without colours. */
+const SPANS_MAX = 100;
 
 // Terminal escape sequences, other control characters, and the marks that reverse the direction of text.
+// The group captures the sequences that set colours.
 const CONTROL =
   // eslint-disable-next-line no-control-regex
-  /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\u2066-\u2069]/g;
+  /(\x1b\[[\d;]*m)|\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\u2066-\u2069]/g;
 
 export class LogSplitter {
   private rest = "";
   private nextId = 0;
   private lastTime = "";
+  private readonly parsers = new Map<string, (line: string) => Span[]>();
 
   constructor(private readonly hasSources: boolean) {}
 
@@ -46,11 +54,17 @@ export class LogSplitter {
     const stamp = /^(\d{4}-\S+Z)(?: |$)/.exec(rest);
     // The continuation of a long line has no time of its own.
     this.lastTime = stamp?.[1] ?? this.lastTime;
+    const source = prefix?.[1] ?? "";
+    const parser = this.parsers.get(source) ?? colorParser();
+    this.parsers.set(source, parser);
+    const spans = parser(rest.slice(stamp?.[0].length).replace(CONTROL, "$1"));
+    const text = spans.map((span) => span.text).join("");
     return {
       id: this.nextId++,
-      source: prefix?.[1] ?? "",
+      source,
       time: this.lastTime,
-      text: rest.slice(stamp?.[0].length).replace(CONTROL, ""),
+      text,
+      spans: spans.length > SPANS_MAX ? [{ text, style: {} }] : spans,
     };
   }
 }

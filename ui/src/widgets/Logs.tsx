@@ -58,7 +58,12 @@ const Line = memo(function Line({ line, showsTime }: { line: LogLine; showsTime:
     <div>
       {showsTime && <span className="log-note">{line.time} </span>}
       {line.source && <span className={`source-${colorIndex(line.source, SOURCE_COLORS)}`}>{line.source} </span>}
-      {line.text || " "}
+      {line.spans.map(({ text, style }, index) => (
+        <span key={index} style={style}>
+          {text}
+        </span>
+      ))}
+      {line.text === "" && " "}
     </div>
   );
 });
