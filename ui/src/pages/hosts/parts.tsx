@@ -72,8 +72,12 @@ export function AddHost() {
             {task.isBusy && <Loading />}
             {token && (
               <>
-                <Copyable text={token.join_command} />
-                <small>The token adds one host, and expires at {new Date(token.expires).toLocaleTimeString()}.</small>
+                {/* The API returns the command that runs the agent in the foreground. */}
+                <Copyable text={token.join_command.replace("remuda agent --server", "remuda join")} />
+                <small>
+                  It installs the agent as a systemd service. The token adds one host, and expires at{" "}
+                  {new Date(token.expires).toLocaleTimeString()}.
+                </small>
                 <Arrivals />
               </>
             )}
