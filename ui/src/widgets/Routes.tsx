@@ -7,14 +7,29 @@ import { Card } from "../components/Page";
 import { Loaded } from "../components/States";
 import { Table, textColumn, type Column } from "../components/Table";
 import { plural } from "../util/format";
+import { routeUrls } from "../util/links";
 import { servicePage } from "../util/url";
+import { OutsideLink, useFleetAddresses } from "./Ports";
 
-const COLUMNS: Column<RouteStatus>[] = [
+function RouteLinks({ route }: { route: RouteStatus }) {
+  const settings = useApi<IngressStatus>("/v1/ingress").data?.settings;
+  const isServed = !["disabled", "inactive"].includes(route.state);
+  const addresses = useFleetAddresses(isServed);
+  if (!isServed || !settings) return null;
+  return routeUrls(route, settings, addresses).map((url) => (
+    <div key={url}>
+      <OutsideLink url={url}>{url}</OutsideLink>
+    </div>
+  ));
+}
+
+export const COLUMNS: Column<RouteStatus>[] = [
   {
     title: "Rule",
     value: (route) => route.rule,
     cell: (route) => (
       <>
+        <RouteLinks route={route} />
         <code>{route.rule}</code>
         {route.error && <small>{route.error}</small>}
       </>
@@ -48,7 +63,7 @@ export function Routes({ stack, service }: { stack: string; service?: string }) 
       actions={
         ingress.data?.enabled === false && (
           <small>
-            The ingress is off. Run <code>remuda ingress enable</code>.
+            The ingress is off. <Link to="/network/ingress">Open its settings</Link>.
           </small>
         )
       }

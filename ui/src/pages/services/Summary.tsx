@@ -9,7 +9,7 @@ import { Table, textColumn, type Column } from "../../components/Table";
 import { Time } from "../../components/Values";
 import { capitalize } from "../../util/format";
 import { Containers } from "../../widgets/Containers";
-import { portText } from "../../widgets/Plan";
+import { Ports } from "../../widgets/Ports";
 import { Routes } from "../../widgets/Routes";
 import { hasContainers, serviceApi, ServiceReplicas } from "./parts";
 
@@ -78,7 +78,7 @@ export function Summary({ service }: { service: Service }) {
       </code>
     ),
     VIP: service.vip && <code>{service.vip}</code>,
-    Ports: service.ports.map(portText).join(", "),
+    Ports: service.ports.length > 0 && <Ports service={service} />,
     Schedule: scaling?.schedule && (
       <>
         <code>{scaling.schedule}</code> {scaling.time_zone}

@@ -15,7 +15,7 @@ import { serviceState, stackState, withoutFinished } from "../../util/states";
 import { path, servicePage } from "../../util/url";
 import { Events } from "../../widgets/Events";
 import { Logs } from "../../widgets/Logs";
-import { portText } from "../../widgets/Plan";
+import { Ports } from "../../widgets/Ports";
 import { ProblemBadge, ProblemNotices } from "../../widgets/Problems";
 import { Routes } from "../../widgets/Routes";
 import { Statistics } from "../../widgets/Statistics";
@@ -55,7 +55,10 @@ const COLUMNS: Column<Service>[] = [
   },
   { title: "Replicas", value: (service) => service.desired, cell: (service) => <ServiceReplicas service={service} /> },
   textColumn("Image", (service) => imageText(service.image), { secondary: true }),
-  textColumn("Ports", (service) => service.ports.map(portText).join(", "), { secondary: true }),
+  textColumn("Ports", (service) => service.ports[0]?.published, {
+    secondary: true,
+    cell: (service) => <Ports service={service} />,
+  }),
 ];
 
 function Services({ stack }: { stack: string }) {
