@@ -12,6 +12,7 @@ import { Containers } from "../../widgets/Containers";
 import { Ports } from "../../widgets/Ports";
 import { Routes } from "../../widgets/Routes";
 import { hasContainers, serviceApi, ServiceReplicas } from "./parts";
+import { Settings } from "./Settings";
 
 const DECISION_COLUMNS: Column<ScalingDetails["decisions"][number]>[] = [
   { title: "Time", cell: (decision) => <Time time={decision.time} /> },
@@ -66,7 +67,8 @@ function Scaling({ service }: { service: Service }) {
 
 export function Summary({ service }: { service: Service }) {
   const { stack, name, scaling } = service;
-  const spec = useApi<ServiceSpec>(`${serviceApi(service)}/spec`).data;
+  const read = useApi<ServiceSpec>(`${serviceApi(service)}/spec`);
+  const spec = read.data;
   const labels = { ...spec?.labels, ...service.labels };
   const facts = {
     Kind: service.kind,
@@ -105,6 +107,9 @@ export function Summary({ service }: { service: Service }) {
       <Card title="Configuration">
         <Facts facts={facts} />
       </Card>
+      {hasContainers(service) && (
+        <Loaded read={read}>{(data) => <Settings spec={data} anonymous={service.anonymous_volumes} />}</Loaded>
+      )}
     </>
   );
 }
