@@ -4,6 +4,7 @@ import { basePath } from "../api/environment";
 import { AdminPage } from "../pages/admin/AdminPage";
 import { CatalogPage } from "../pages/catalog/CatalogPage";
 import { InstallPage, UpgradePage } from "../pages/catalog/EntryPage";
+import { ContainerPage } from "../pages/containers/ContainerPage";
 import { HostPage } from "../pages/hosts/HostPage";
 import { HostsPage } from "../pages/hosts/HostsPage";
 import { EventsPage } from "../pages/overview/EventsPage";
@@ -23,6 +24,7 @@ const pages = [
   { path: "stacks", element: <StacksPage /> },
   { path: "stacks/:stack/:tab?", element: <StackPage /> },
   { path: "stacks/:stack/services/:service/:tab?", element: <ServicePage /> },
+  { path: "containers/:container/:tab?", element: <ContainerPage /> },
   { path: "deploy", element: <DeployPage /> },
   { path: "hosts", element: <HostsPage /> },
   { path: "hosts/:host/:tab?", element: <HostPage /> },

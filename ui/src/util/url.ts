@@ -11,6 +11,10 @@ export function servicePage(fullName: string): string {
   return path`/stacks/${stack}/services/${service}`;
 }
 
+export function containerPage(name: string): string {
+  return path`/containers/${name}`;
+}
+
 /** State that is kept in the query string, so that the URL can be shared. */
 export function useParam(name: string, fallback = ""): [string, (value: string) => void] {
   const { search } = useLocation();

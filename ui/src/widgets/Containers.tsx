@@ -1,19 +1,19 @@
 import { Box, RotateCw, ScrollText, SquareTerminal } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link } from "react-router-dom";
-import { api, withParams } from "../api/client";
+import { api } from "../api/client";
 import { useApi } from "../api/query";
 import { useCan } from "../api/session";
 import type { Container } from "../api/types";
 import { DialogButton } from "../components/Action";
 import { StateBadge } from "../components/Badge";
-import { LinkButton } from "../components/Button";
+import { LinkButton, type ButtonLook } from "../components/Button";
 import { Empty, Loaded } from "../components/States";
 import { Table, textColumn, type Column } from "../components/Table";
 import { Time } from "../components/Values";
 import { bytes } from "../util/format";
 import { containerState } from "../util/states";
-import { path, servicePage } from "../util/url";
+import { containerPage, path } from "../util/url";
 import { cores, rowsByName, useStats } from "./Statistics";
 
 export function HostLink({ name }: { name?: string | null }) {
@@ -21,14 +21,25 @@ export function HostLink({ name }: { name?: string | null }) {
   return name && can("read") ? <Link to={path`/hosts/${name}`}>{name}</Link> : (name ?? "–");
 }
 
-export function containerPage({ stack, service }: Container): string {
-  return servicePage(`${stack}/${service}`);
+export function Replace({ name, ...look }: ButtonLook & { name: string; label?: string }) {
+  return (
+    <DialogButton
+      {...look}
+      icon={RotateCw}
+      title={`Replace ${name}`}
+      submit="Replace"
+      done={`Replacing ${name}`}
+      run={() => api.post(path`/v1/containers/${name}/restart`)}
+    >
+      <p>The container is stopped, and a new one with the same configuration takes its place.</p>
+    </DialogButton>
+  );
 }
 
 function Actions({ container }: { container: Container }) {
   const can = useCan();
   const { name } = container;
-  const tab = (segment: string) => withParams(`${containerPage(container)}/${segment}`, { container: name });
+  const tab = (segment: string) => `${containerPage(name)}/${segment}`;
   if (!container.host) return null;
   return (
     <>
@@ -36,17 +47,7 @@ function Actions({ container }: { container: Container }) {
       {can("deploy", container.stack) && (
         <>
           <LinkButton small variant="ghost" icon={SquareTerminal} label={`Shell in ${name}`} to={tab("shell")} />
-          <DialogButton
-            small
-            variant="ghost"
-            icon={RotateCw}
-            title={`Replace ${name}`}
-            submit="Replace"
-            done={`Replacing ${name}`}
-            run={() => api.post(path`/v1/containers/${name}/restart`)}
-          >
-            <p>The container is stopped, and a new one with the same configuration takes its place.</p>
-          </DialogButton>
+          <Replace small variant="ghost" name={name} />
         </>
       )}
     </>
@@ -80,13 +81,9 @@ export function Containers({ children, ...scope }: Props) {
       value: (row) => row.name,
       cell: (row) => (
         <>
-          {isOfHost ? (
-            <Link className="name" to={containerPage(row)}>
-              {row.name}
-            </Link>
-          ) : (
-            <span className="name">{row.name}</span>
-          )}
+          <Link className="name" to={containerPage(row.name)}>
+            {row.name}
+          </Link>
           {row.reason && <small>{row.reason}</small>}
         </>
       ),

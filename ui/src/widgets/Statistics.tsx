@@ -85,7 +85,7 @@ const COLUMNS: Column<UsageRow>[] = [
   },
 ];
 
-function used(format: (value: number) => string, value: number, limit?: number | null) {
+export function used(format: (value: number) => string, value: number, limit?: number | null) {
   return (
     <>
       {format(value)}

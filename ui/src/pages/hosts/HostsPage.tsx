@@ -9,8 +9,7 @@ import { Loaded, Notice } from "../../components/States";
 import { NoMatch, usePage } from "../../components/Table";
 import { bytes, matches, plural } from "../../util/format";
 import { containerState, hostState } from "../../util/states";
-import { path, useParam } from "../../util/url";
-import { containerPage } from "../../widgets/Containers";
+import { containerPage, path, useParam } from "../../util/url";
 import { ProblemBadge } from "../../widgets/Problems";
 import { rowsByName, useStats } from "../../widgets/Statistics";
 import { Availability } from "./Drain";
@@ -72,7 +71,12 @@ function HostCard({ host, load }: { host: Host; load?: UsageRow }) {
       {containers.length > 0 && (
         <div className="host-containers">
           {containers.map((container) => (
-            <Link key={container.name} className="chip" to={containerPage(container)} title={containerState(container)}>
+            <Link
+              key={container.name}
+              className="chip"
+              to={containerPage(container.name)}
+              title={containerState(container)}
+            >
               <span
                 className={`dot tone-${toneOf(containerState(container))}`}
                 role="img"

@@ -1,13 +1,14 @@
 // The details of a node: its load, the progress of a rollout, its replicas and its edges.
 
 import { ArrowLeft, ArrowRight } from "lucide-react";
+import { Link } from "react-router-dom";
 import type { MapEdge, MapLoad, MapNode } from "../../api/types";
 import { Badge, StateBadge } from "../../components/Badge";
 import { LinkButton } from "../../components/Button";
 import { Notice } from "../../components/States";
 import { bytes, percent, plural } from "../../util/format";
 import { serviceState } from "../../util/states";
-import { servicePage } from "../../util/url";
+import { containerPage, servicePage } from "../../util/url";
 import {
   EDGE_STATES,
   edgeId,
@@ -81,7 +82,7 @@ function Replicas({ node }: { node: MapNode }) {
         {replicas.map(({ name, host, revision, state, load }) => (
           <li key={name}>
             <span className="grow">
-              {name}{" "}
+              <Link to={containerPage(name)}>{name}</Link>{" "}
               <small>
                 {host}
                 {isRollingOut(node) && ` · rev ${revision}`}

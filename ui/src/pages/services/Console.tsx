@@ -14,7 +14,7 @@ import { serviceApi } from "./parts";
 
 const Terminal = lazy(() => import("../../widgets/Terminal"));
 
-function useContainers({ stack, name }: Service) {
+export function useContainers({ stack, name }: Service) {
   return useApi<Container[]>("/v1/containers", { params: { stack, service: name } });
 }
 
@@ -63,7 +63,7 @@ function Session({ container }: { container: string }) {
   );
 }
 
-function ShellCard({ running }: { running: string[] }) {
+export function ShellCard({ running }: { running: string[] }) {
   const [wanted, setContainer] = useParam("container");
   // The choice is fixed, so that an open shell never moves to another container when the list changes.
   const [initial, setInitial] = useState(running[0]);

@@ -11,6 +11,8 @@ import { capitalize } from "../../util/format";
 import { Containers } from "../../widgets/Containers";
 import { Ports } from "../../widgets/Ports";
 import { Routes } from "../../widgets/Routes";
+import { PendingNotice } from "../containers/Placement";
+import { useContainers } from "./Console";
 import { hasContainers, serviceApi, ServiceReplicas } from "./parts";
 import { Settings } from "./Settings";
 
@@ -69,6 +71,10 @@ export function Summary({ service }: { service: Service }) {
   const { stack, name, scaling } = service;
   const read = useApi<ServiceSpec>(`${serviceApi(service)}/spec`);
   const spec = read.data;
+  // A container that only waits for another one needs no action.
+  const pending = useContainers(service).data?.find(
+    ({ state, reason }) => state === "pending" && reason && !reason.startsWith("waiting "),
+  );
   const labels = { ...spec?.labels, ...service.labels };
   const facts = {
     Kind: service.kind,
@@ -91,6 +97,7 @@ export function Summary({ service }: { service: Service }) {
   };
   return (
     <>
+      {pending && <PendingNotice container={pending} />}
       {hasContainers(service) && (
         <Card title="Replicas" actions={<ServiceReplicas service={service} />} flush>
           <Containers stack={stack} service={name}>
