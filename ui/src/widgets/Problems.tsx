@@ -6,6 +6,7 @@ import { StateBadge } from "../components/Badge";
 import { Message, Notice } from "../components/States";
 import { capitalize } from "../util/format";
 import { problemsOf, unreadNotice, withProblems } from "../util/problems";
+import { NextSteps } from "./NextSteps";
 
 /** Many problems begin without a change of the fleet's state, and the list is too costly to reload at each change. */
 const INTERVAL_MS = 5000;
@@ -33,9 +34,12 @@ export function ProblemNotices(subject: Subject) {
   const problems = useProblems(subject);
   const unread = unreadNotice(useAllProblems().error);
   if (unread) return <Notice tone="warn">{unread}</Notice>;
-  return problems.slice(0, NOTICES_SHOWN).map(({ id, object, severity, message, fix }) => (
-    <Notice key={id} tone={severity === "critical" ? "bad" : "warn"}>
-      <Message text={`${subject.isStack ? `${object}: ${message}` : capitalize(message)}. Next: ${fix}`} />
-    </Notice>
-  ));
+  return problems.slice(0, NOTICES_SHOWN).map((problem) => {
+    const { id, object, severity, message, fix } = problem;
+    return (
+      <Notice key={id} tone={severity === "critical" ? "bad" : "warn"} actions={<NextSteps problem={problem} />}>
+        <Message text={`${subject.isStack ? `${object}: ${message}` : capitalize(message)}. Next: ${fix}`} />
+      </Notice>
+    );
+  });
 }

@@ -7,6 +7,7 @@ import { useCan } from "../../api/session";
 import type { Host, HostImpact, ServiceImpact } from "../../api/types";
 import { DialogButton, type Fields } from "../../components/Action";
 import { Labels, StateBadge } from "../../components/Badge";
+import { LinkButton } from "../../components/Button";
 import { Input, TextArea } from "../../components/Field";
 import { Card, Facts, Page, Tabs } from "../../components/Page";
 import { Empty, Loaded, Notice } from "../../components/States";
@@ -150,6 +151,15 @@ function Management({ host: { name, labels, state } }: { host: Host }) {
   );
 }
 
+/** The doctor needs the host's agent. */
+function FaultStep({ host: { name, state } }: { host: Host }) {
+  return (
+    <LinkButton small to={state === "ready" ? "/network/doctor" : path`/hosts/${name}/impact`}>
+      {state === "ready" ? "Run the doctor" : "See what is affected"}
+    </LinkButton>
+  );
+}
+
 function Tab({ host, tab }: { host: Host; tab: string }) {
   switch (tab) {
     case "":
@@ -191,7 +201,7 @@ export function HostPage() {
         {(data) => (
           <>
             {faultsOf(data).map((fault) => (
-              <Notice key={fault} tone="warn">
+              <Notice key={fault} tone="warn" actions={<FaultStep host={data} />}>
                 {fault}
               </Notice>
             ))}

@@ -8,17 +8,12 @@ import { Message, Notice } from "../../components/States";
 import { Time } from "../../components/Values";
 import { capitalize, count } from "../../util/format";
 import { byCause, type ProblemGroup } from "../../util/problems";
-import { path, servicePage } from "../../util/url";
+import { servicePage } from "../../util/url";
+import { NextSteps } from "../../widgets/NextSteps";
 
 export const SEVERITY_TONES = { ok: "ok", warning: "warn", critical: "bad" } as const;
 const SEVERITY_ICONS = { ok: CircleCheck, warning: TriangleAlert, critical: CircleAlert };
 const PROBLEMS_SHOWN = 5;
-
-function pageOf({ area, object }: StatusProblem): string | undefined {
-  if (object.includes("/")) return servicePage(object);
-  if (["hosts", "tunnels"].includes(area)) return path`/hosts/${object}`;
-  return area === "certificates" ? "/admin/certificates" : undefined;
-}
 
 function SeverityIcon({ severity, is_unknown }: Pick<StatusProblem, "severity" | "is_unknown">) {
   const isUnknown = is_unknown && severity !== "critical";
@@ -32,7 +27,9 @@ function Effects({ effects }: Pick<ProblemGroup, "effects">) {
       {effects.slice(0, PROBLEMS_SHOWN).map(({ id, object, message }) => (
         <p key={id}>
           <span className="muted">Effect: </span>
-          {object && <strong>{object}: </strong>}
+          {object && (
+            <strong>{object.includes("/") ? <Link to={servicePage(object)}>{object}</Link> : object}: </strong>
+          )}
           <Message text={message} />
         </p>
       ))}
@@ -43,7 +40,6 @@ function Effects({ effects }: Pick<ProblemGroup, "effects">) {
 
 function ProblemItem({ root, effects }: ProblemGroup) {
   const { severity, object, message, fix, since } = root;
-  const page = pageOf(root);
   return (
     <li className={`tone-${SEVERITY_TONES[severity]}`}>
       <SeverityIcon {...root} />
@@ -56,13 +52,11 @@ function ProblemItem({ root, effects }: ProblemGroup) {
           <Message text={capitalize(fix)} />
         </p>
         <Effects effects={effects} />
+        <div className="row next-steps">
+          <NextSteps problem={root} />
+        </div>
       </div>
       {since && <Time time={since} />}
-      {object && page && (
-        <Link className="button small" to={page} aria-label={`Open ${object}`}>
-          Open
-        </Link>
-      )}
     </li>
   );
 }
