@@ -8,8 +8,10 @@ const TABS_MAX = 200;
 
 /** Runs in the page. Returns the key that moves the focus towards `element`, or nothing if it has the focus. */
 function keyTowards(element) {
-  if (element === document.activeElement) return undefined;
-  const isBehind = document.activeElement.compareDocumentPosition(element) & Node.DOCUMENT_POSITION_PRECEDING;
+  // The editor is in a shadow root.
+  const { activeElement, host = element } = element.getRootNode();
+  if (element === activeElement) return undefined;
+  const isBehind = document.activeElement.compareDocumentPosition(host) & Node.DOCUMENT_POSITION_PRECEDING;
   return isBehind ? "Shift+Tab" : "Tab";
 }
 
