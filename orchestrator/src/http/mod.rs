@@ -30,6 +30,7 @@ use remuda_access::Permission;
 
 pub use openapi::document;
 pub use request::problem::{BODY_MAX_BYTES, Refusal};
+pub use workloads::service_patch::ServicePatch;
 
 use crate::environments::Environments;
 use request::{guard, once};

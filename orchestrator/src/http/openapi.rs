@@ -101,6 +101,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         services::start,
         services::stop,
         services::restart,
+        super::workloads::service_patch::change,
         registries::list,
         registries::show,
         registries::login,

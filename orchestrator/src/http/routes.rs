@@ -95,6 +95,7 @@ fn workloads() -> Vec<Route> {
         get("/v1/stacks/{stack}/logs", "stack.logs", Read, logs::stack),
         get("/v1/services", "service.list", Read, services::list).scope(Scope::Open),
         get("/v1/services/{stack}/{service}", "service.read", Read, services::show),
+        patch("/v1/services/{stack}/{service}", "service.change", Deploy, super::workloads::service_patch::change),
         delete("/v1/services/{stack}/{service}", "service.remove", Deploy, services::remove),
         get("/v1/services/{stack}/{service}/spec", "service.read", Read, services::spec),
         get("/v1/services/{stack}/{service}/logs", "service.logs", Read, logs::service),

@@ -9,5 +9,6 @@ pub(super) mod port_handover;
 pub(super) mod rebalance;
 pub(super) mod rollout;
 pub(super) mod scaling;
+pub(super) mod service_patch;
 pub(super) mod services;
 pub(super) mod stacks;

@@ -98,6 +98,8 @@ async fn a_stack_of_the_released_version_is_isolated_when_it_is_deployed_again()
         plan.blocked_connections.iter().map(|one| (one.server.as_deref(), one.rule.as_deref())).collect();
     assert_eq!((blocked, plan.changes.len()), (vec![(Some("shop/db"), Some("networks"))], 1));
 
+    let patched = fleet.api.send("PATCH", "/v1/services/shop/web", Some(json!({}))).await.1;
+    assert!(patched["changes"] == json!([]) && !patched.to_string().contains("isolate"), "{patched}");
     let partial = fleet.api.up("shop", json!({"tool": {"command": ["x"]}})).await;
     assert!(partial.warnings.iter().any(|line| line.contains("do not isolate until")), "{partial:?}");
     assert!(host.until("the new service", |held| held.services.len() == 3).await.policies.is_empty());

@@ -144,6 +144,7 @@ const TYPES: &[(&str, Check)] = &[
     ("RolloutOrder", check::<RolloutOrder>),
     ("Scale", check::<Scale>),
     ("Service", check::<Service>),
+    ("ServicePatch", check::<remuda_orchestrator::http::ServicePatch>),
     ("ServiceSpec", check::<ServiceSpec>),
     ("Stack", check::<Stack>),
     ("StackApplied", check::<StackApplied>),

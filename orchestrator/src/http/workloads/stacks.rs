@@ -99,6 +99,8 @@ pub(super) struct Deployment {
     pub known: Known,
     /// The services whose image tags are resolved. None means all.
     pub only: Option<Vec<String>>,
+    /// A stack whose networks do not isolate yet stays so.
+    pub keeps_isolation: bool,
     pub once: Once,
     pub warnings: Vec<String>,
     /// The catalog version that the spec was made from.
@@ -113,14 +115,14 @@ pub(super) async fn deploy(
     caller: Caller,
     name: String,
     mut wish: StackApply,
-    Deployment { known, only, once, warnings, origin, sent }: Deployment,
+    Deployment { known, only, keeps_isolation, once, warnings, origin, sent }: Deployment,
 ) -> Result<Answer<StackApplied>, Refusal> {
     ingress::require_user_stack(&name)?;
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
     let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
     let plan_digest = super::plan::check(&fleet, &name, &mut wish, &offered, &pinning)?;
-    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings };
+    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings, keeps_isolation };
     if wish.dry_run {
         remuda_access::trail::skip();
         let held = fleet.state();
@@ -216,6 +218,7 @@ struct Inputs {
     pinning: Pinning,
     api_address: String,
     warnings: Vec<String>,
+    keeps_isolation: bool,
 }
 
 /// Looks up the stack's images among the pushed ones, and then in their registries.
@@ -259,7 +262,9 @@ fn declare_stack(
     if wish.force {
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
     }
-    remuda_decide::policy::deployed(state, &wish.spec, &mut declared);
+    if !inputs.keeps_isolation {
+        remuda_decide::policy::deployed(state, &wish.spec, &mut declared);
+    }
     warnings.extend(inputs.warnings.iter().cloned());
     warnings.extend(sockets);
     warnings.extend(ports.warnings);

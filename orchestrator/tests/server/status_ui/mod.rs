@@ -5,3 +5,4 @@ mod compose;
 mod ingress;
 mod notify;
 mod reports;
+mod service_patch;
