@@ -157,6 +157,6 @@ await withPage(loginUrl, async (page) => {
     await main.getByLabel("API key").fill(readOnlyKey);
     await button("Log in").click();
     await link("Logs").waitFor();
-    assert.equal(await button("Scale").or(button("Restart")).or(link("Shell")).count(), 0);
+    assert.equal(await button("Scale").or(button("Restart")).or(link("Shell")).or(link("Edit")).count(), 0);
   });
 });

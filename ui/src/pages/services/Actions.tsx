@@ -6,7 +6,7 @@ import { ActionButton, DialogButton } from "../../components/Action";
 import { Input } from "../../components/Field";
 import { Loaded } from "../../components/States";
 import { hasContainers, serviceApi } from "./parts";
-import { replicasOf, scaleField } from "./scale";
+import { isScalable, replicasOf, scaleField } from "./scale";
 
 /** It is rendered when the dialog opens, and reads the count then, so that the preset is never a cached one. */
 function ReplicasField({ service }: { service: Service }) {
@@ -38,7 +38,7 @@ function Scale({ service }: { service: Service }) {
 }
 
 export function ServiceActions({ service }: { service: Service }) {
-  const { name, state, kind, scaling } = service;
+  const { name, state, scaling } = service;
   const post = (action: string) => () => api.post(`${serviceApi(service)}/${action}`);
   if (state === "removing") return null;
   if (state === "inactive")
@@ -77,7 +77,7 @@ export function ServiceActions({ service }: { service: Service }) {
           run={post("run")}
         />
       )}
-      {(kind === "replicated" || (kind === "replicated-job" && scaling?.schedule)) && <Scale service={service} />}
+      {isScalable(service) && <Scale service={service} />}
     </>
   );
 }

@@ -15,6 +15,7 @@ import { ProblemBadge, ProblemNotices } from "../../widgets/Problems";
 import { Statistics } from "../../widgets/Statistics";
 import { ServiceActions } from "./Actions";
 import { ServiceLogs, ServiceShell } from "./Console";
+import { EditService } from "./Edit";
 import { hasContainers, imageText, serviceApi } from "./parts";
 import { Revisions } from "./Revisions";
 import { RolloutNotice } from "./Rollout";
@@ -24,8 +25,11 @@ function Sections({ service, tab }: { service: Service; tab: string }) {
   const canDeploy = useCan()("deploy", service.stack);
   const fullName = `${service.stack}/${service.name}`;
   const runs = hasContainers(service);
+  // The server generates the spec of the ingress from its settings.
+  const isEditable = runs && canDeploy && service.stack !== "remuda-ingress";
   const sections = [
     { label: "Summary", segment: "", content: <Summary service={service} /> },
+    isEditable && { label: "Edit", segment: "edit", content: <EditService service={service} /> },
     runs && { label: "Logs", segment: "logs", content: <ServiceLogs service={service} /> },
     runs && canDeploy && { label: "Shell", segment: "shell", content: <ServiceShell service={service} /> },
     runs && { label: "Statistics", segment: "statistics", content: <Statistics service={fullName} /> },

@@ -5,6 +5,10 @@ import { plural } from "../../util/format";
 
 const REPLICAS_MAX = 100_000;
 
+export function isScalable({ kind, scaling }: Service): boolean {
+  return kind === "replicated" || (kind === "replicated-job" && Boolean(scaling?.schedule));
+}
+
 /** The count comes from the spec, because `desired` is 0 while a service sleeps and between the runs of a job. */
 export function scaleField({ scaling }: Pick<Service, "scaling">, { mode }: Partial<ServiceSpec>) {
   const replicas = (mode?.kind === "replicated" ? mode.replicas : null) ?? 1;
