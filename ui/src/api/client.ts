@@ -1,5 +1,6 @@
 // Requests to the REST API, with the session cookie.
 
+import { plainText } from "../util/logLines";
 import { createStore } from "../util/store";
 import { environment } from "./environment";
 import type { FieldError, Problem } from "./types";
@@ -59,9 +60,16 @@ async function request(method: Method, url: string, { body, signal, headers }: O
   throw new ApiError(response.status, problem.detail || `The server returned ${response.status}.`, problem.errors);
 }
 
+/** Reasons, problems and events quote a container's last output, with its escape sequences. */
+function withoutEscapes(key: string, value: unknown): unknown {
+  return typeof value === "string" && ["reason", "message"].includes(key) ? plainText(value) : value;
+}
+
 export async function send<T = unknown>(method: Method, url: string, options: Options = {}): Promise<T> {
   const text = await (await request(method, url, options)).text();
-  return (text ? JSON.parse(text) : null) as T;
+  // A spec, also that of a plan, can have variables with those names.
+  const quotesOutput = method === "GET" && !/\/(spec|source|compose)$/.test(url) && text.includes("\\u001b");
+  return (text ? JSON.parse(text, quotesOutput ? withoutEscapes : undefined) : null) as T;
 }
 
 export const api = {

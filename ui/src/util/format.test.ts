@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { base64, bytes, changedPairs, matches, parsePairs, relativeTime } from "./format";
+import { base64, bytes, capitalize, changedPairs, matches, parsePairs, relativeTime } from "./format";
 
 test("sizes use binary units", () => {
   expect([0, 1023, 1536, 2 ** 30].map(bytes)).toEqual(["0 B", "1,023 B", "1.5 KiB", "1 GiB"]);
@@ -26,4 +26,11 @@ test("a patch leaves out the pairs that were not edited", () => {
 test("pairs keep equals signs in values, and reject other lines", () => {
   expect(parsePairs("# note\nA=b=c\r\n\nB=")).toEqual({ A: "b=c", B: "" });
   expect(() => parsePairs("A")).toThrow("NAME=VALUE");
+});
+
+test("a name at the start of a sentence keeps its case", () => {
+  expect(["shop-web-1 failed", "exited with code 3"].map(capitalize)).toEqual([
+    "shop-web-1 failed",
+    "Exited with code 3",
+  ]);
 });

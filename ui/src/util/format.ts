@@ -36,8 +36,9 @@ export function relativeTime(time: string, nowMs: number): string {
   return seconds > 0 ? `${amount} ago` : `in ${amount}`;
 }
 
+/** A first word with a digit is a name, such as `h1` or `shop-web-1`, and keeps its case. */
 export function capitalize(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1);
+  return /^\S*\d/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
 }
 
 export function base64(text: string): string {

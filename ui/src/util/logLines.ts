@@ -24,6 +24,10 @@ const CONTROL =
   // eslint-disable-next-line no-control-regex
   /(\x1b\[[\d;]*m)|\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\u2066-\u2069]/g;
 
+export function plainText(output: string): string {
+  return output.replace(CONTROL, "");
+}
+
 export class LogSplitter {
   private rest = "";
   private nextId = 0;
