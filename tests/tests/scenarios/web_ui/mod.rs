@@ -48,6 +48,9 @@ fn an_operator_installs_scales_inspects_upgrades_rolls_back_and_drains() {
     let containers = fleet.containers().unwrap();
     let running: Vec<_> = containers.iter().filter(|container| container["state"] == "running").collect();
     assert!(running.len() == 2 && running.iter().all(|container| container["host"] == "h1"), "{containers:#?}");
+
+    fleet.remuda(&["ingress", "enable", "--no-acme"]).unwrap();
+    browse("release.js", &fleet.remuda(&["ui", "--print-url"]).unwrap(), "");
 }
 
 #[test]
