@@ -1,6 +1,7 @@
 //! Routes for volumes, secrets, configs, images, networks and registry credentials.
 
 pub(super) mod blob_update;
+pub(super) mod blob_value;
 mod blobs;
 pub(super) mod configs;
 pub(super) mod images;

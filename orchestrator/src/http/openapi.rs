@@ -98,6 +98,8 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         super::docker::serve,
         super::data::blob_update::secret,
         super::data::blob_update::config,
+        super::data::blob_value::secret,
+        super::data::blob_value::config,
         services::start,
         services::stop,
         services::restart,

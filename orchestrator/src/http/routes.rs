@@ -150,11 +150,13 @@ fn data() -> Vec<Route> {
         get("/v1/secrets", "secret.list", Read, secrets::list),
         post("/v1/secrets", "secret.create", Deploy, secrets::create),
         get("/v1/secrets/{name}", "secret.read", Read, secrets::show),
+        put("/v1/secrets/{name}", "secret.update", Deploy, super::data::blob_value::secret),
         patch("/v1/secrets/{name}", "secret.change", Deploy, blob_update::secret),
         delete("/v1/secrets/{name}", "secret.remove", Deploy, secrets::remove),
         get("/v1/configs", "config.list", Read, configs::list),
         post("/v1/configs", "config.create", Deploy, configs::create),
         get("/v1/configs/{name}", "config.read", Read, configs::show),
+        put("/v1/configs/{name}", "config.update", Deploy, super::data::blob_value::config),
         patch("/v1/configs/{name}", "config.change", Deploy, blob_update::config),
         delete("/v1/configs/{name}", "config.remove", Deploy, configs::remove),
     ]

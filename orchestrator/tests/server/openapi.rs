@@ -63,6 +63,7 @@ const TYPES: &[(&str, Check)] = &[
     ("Quota", check::<Quota>),
     ("QuotaLimits", check::<QuotaLimits>),
     ("Blob", check::<Blob>),
+    ("BlobValue", check::<remuda_orchestrator::http::BlobValue>),
     ("BlobCreate", check::<BlobCreate>),
     ("BlobUpdate", check::<remuda_api::blob::BlobUpdate>),
     ("CaStatus", check::<remuda_api::rotation::CaStatus>),

@@ -1,6 +1,7 @@
 //! Secrets and configs: who is told what they hold, and who never is.
 
-use crate::common::Fleet;
+use crate::access_control::{app, key, ok};
+use crate::common::{Fleet, facts};
 use remuda_api::blob::Blob;
 use serde_json::{Value, json};
 
@@ -98,4 +99,57 @@ async fn what_is_made_by_hand_never_changes_and_goes_only_when_nobody_has_it() {
         assert_eq!(api.send("DELETE", &format!("{path}/app"), None).await.0, 204);
         assert_eq!(api.send("DELETE", &format!("{path}/app"), None).await.0, 404);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_value_reaches_the_services_of_all_stacks_or_of_none() {
+    let fleet = Fleet::start().await;
+    let mut facts = facts();
+    facts.runtimes.push("docker".into());
+    let (api, host) = (&fleet.api, fleet.host_with(facts).await);
+    ok(api, "PUT", "/v1/stacks/shop", stack(FIRST)).await;
+    let mut reader = app(0);
+    reader["secrets"] = json!([{"source": "shop_db", "target": "/run/secrets/db"}]);
+    let services = json!({"reader": reader, "other": app(0)});
+    let spec = json!({"name": "a", "services": services, "secrets": {"shop_db": {"external": true}}});
+    ok(api, "PUT", "/v1/stacks/a", json!({"spec": spec})).await;
+    ok(api, "POST", "/v1/services/a/reader/stop", Value::Null).await;
+
+    // The process runtime of shop/web needs host access.
+    let restricted = key(api, json!({"name": "ci", "role": "restricted"})).await;
+    let before: Vec<Blob> = api.get("/v1/secrets").await;
+    for (api, name, expected) in [(&restricted, "shop_db", 422), (api, "missing", 404), (api, "shop_db@1", 422)] {
+        let (status, body) = api.send("PUT", &format!("/v1/secrets/{name}"), Some(json!({"content": SECOND}))).await;
+        assert_eq!(status, expected, "{body}");
+    }
+    assert_eq!(api.get::<Vec<Blob>>("/v1/secrets").await, before);
+
+    for (content, plain) in [(SECOND, b"hunter3"), (FIRST, b"hunter2")] {
+        let applied = ok(api, "PUT", "/v1/secrets/shop_db", json!({"content": content})).await;
+        assert_eq!(applied["changes"], json!(["a/reader: containers replaced", "shop/web: containers replaced"]));
+        assert!(!applied.to_string().contains(content));
+        host.until("only the new value", |held| held.blobs.len() == 1 && held.blobs[0].content == plain).await;
+    }
+    assert_eq!(api.get::<Blob>("/v1/secrets/shop_db").await.version, before[0].version);
+    assert_eq!(api.get::<Value>("/v1/services/a/reader").await["state"], "inactive");
+    assert_eq!(ok(api, "PUT", "/v1/secrets/shop_db", json!({"content": FIRST})).await["changes"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn docker_clients_see_an_updated_secret_as_one_with_the_newest_value() {
+    let fleet = Fleet::start().await;
+    let api = &fleet.api;
+    ok(api, "POST", "/v1/secrets", json!({"name": "app", "content": FIRST})).await;
+    ok(api, "PUT", "/v1/secrets/app", json!({"content": SECOND})).await;
+    assert_eq!(api.get::<Vec<Blob>>("/v1/secrets").await.len(), 2);
+    let shown: Value = api.get("/v1/docker/secrets/app").await;
+    assert_eq!(api.get::<Value>("/v1/docker/secrets").await, json!([shown]));
+    // `docker stack deploy` sends the content of its file in this way.
+    let update = format!("/v1/docker/secrets/app/update?version={}", shown["Version"]["Index"]);
+    for (data, is_accepted) in [(FIRST, false), (SECOND, true)] {
+        let (status, body) = api.send("POST", &update, Some(json!({"Name": "app", "Data": data}))).await;
+        assert_eq!(status == 200, is_accepted, "{body}");
+    }
+    assert_eq!(api.send("DELETE", "/v1/docker/secrets/app", None).await.0, 204);
+    assert!(api.get::<Vec<Blob>>("/v1/secrets").await.is_empty());
 }

@@ -6,11 +6,13 @@ use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use remuda_api::apply::StackApplied;
 use remuda_api::blob::{Blob, BlobCreate, BlobKind, CONTENT_MAX_BYTES, Content, check_name};
 use reqwest::Method;
 
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity::memory_words;
 use crate::output::docker::ListOptions;
@@ -27,6 +29,15 @@ pub struct CreateArgs {
     /// Set a label; can be repeated
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = label)]
     labels: Vec<(String, String)>,
+}
+
+#[derive(clap::Args)]
+pub struct UpdateArgs {
+    /// Full name
+    #[arg(value_parser = blob_name)]
+    name: String,
+    /// File to read the content from, or `-` for standard input
+    file: PathBuf,
 }
 
 #[derive(clap::Args)]
@@ -47,6 +58,25 @@ pub async fn create(kind: BlobKind, args: CreateArgs, client: &Client) -> Outcom
     let body = BlobCreate { name: args.name, content, labels: args.labels.into_iter().collect::<BTreeMap<_, _>>() };
     let made: Blob = client.send(Method::POST, &[kind.plural()], &body).await.map_err(Refusal::into_failure)?;
     outln!("{}: created", made.name)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub async fn update(kind: BlobKind, args: UpdateArgs, client: &Client) -> Outcome {
+    let content = Content(read(&args.file)?);
+    // A command that fails in a pipe writes nothing, and that must not reach running services.
+    if content.0.is_empty() && args.file.as_os_str() == "-" {
+        return Err(Failure::new("standard input is empty").advice("to store empty content, specify an empty file"));
+    }
+    let body = serde_json::json!({ "content": content });
+    let applied: StackApplied = match client.send(Method::PUT, &[kind.plural(), &args.name], &body).await {
+        Ok(applied) => applied,
+        Err(error) => return Err(explained(kind, &args.name, error, client).await),
+    };
+    applied.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
+    outln!("{}: updated", args.name)?;
+    for change in &applied.services {
+        outln!("{}: updating", change.service)?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 

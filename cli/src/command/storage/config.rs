@@ -6,7 +6,7 @@ use remuda_api::blob::{Blob, BlobKind};
 use remuda_api::spec::reserved::ReservedPorts;
 use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
 
-use super::blob::{self, CreateArgs, NameArgs, RmArgs};
+use super::blob::{self, CreateArgs, NameArgs, RmArgs, UpdateArgs};
 use crate::client::Client;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
@@ -45,9 +45,15 @@ pub enum Command {
   remuda config create nginx.conf ./nginx.conf
   envsubst < app.conf | remuda config create app.conf -
 
-Configs are immutable: to change the content, create a new config. You do not need this command for configs defined
+To change it later, use `remuda config update`. You do not need this command for configs defined
 with `file:` or `content:`. `remuda up` uploads those and replaces the containers when the content changes.")]
     Create(CreateArgs),
+    /// Store a new version of a config, and update the services that use it
+    #[command(after_help = "Examples:
+  remuda config update nginx.conf ./nginx.conf
+
+The command returns when the rolling updates have begun.")]
+    Update(UpdateArgs),
     /// List configs and the services that use them
     #[command(
         visible_alias = "list",
@@ -95,6 +101,7 @@ fn port_warning(port: &PortSpec) -> Option<String> {
 pub async fn ask(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Create(args) => blob::create(BlobKind::Config, args, client).await,
+        Command::Update(args) => blob::update(BlobKind::Config, args, client).await,
         Command::Ls(options) => blob::list(BlobKind::Config, &options, client).await,
         Command::Inspect(args) => blob::inspect(BlobKind::Config, &args, client).await,
         Command::Rm(args) => blob::remove(BlobKind::Config, &args, client).await,

@@ -2,7 +2,7 @@
 
 use remuda_api::blob::{Blob, BlobKind};
 
-use super::blob::{self, CreateArgs, NameArgs, RmArgs};
+use super::blob::{self, CreateArgs, NameArgs, RmArgs, UpdateArgs};
 use crate::client::Client;
 use crate::common::failure::Outcome;
 use crate::output::docker::{ListOptions, help};
@@ -15,9 +15,16 @@ pub enum Command {
   pass show db | remuda secret create db_password -
   remuda secret create -l team=shop tls.key tls.key
 
-Secrets are immutable: to change the value, create a new secret. You do not need this command for secrets defined
+To change it later, use `remuda secret update`. You do not need this command for secrets defined
 with `file:`. `remuda up` uploads those and replaces the containers when the content changes.")]
     Create(CreateArgs),
+    /// Store a new version of a secret, and update the services that use it
+    #[command(after_help = "Examples:
+  remuda secret update db_password password.txt
+  pass show db | remuda secret update db_password -
+
+The command returns when the rolling updates have begun.")]
+    Update(UpdateArgs),
     /// List secrets and the services that use them
     #[command(
         visible_alias = "list",
@@ -45,6 +52,7 @@ with `file:`. `remuda up` uploads those and replaces the containers when the con
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Create(args) => blob::create(BlobKind::Secret, args, client).await,
+        Command::Update(args) => blob::update(BlobKind::Secret, args, client).await,
         Command::Ls(options) => blob::list(BlobKind::Secret, &options, client).await,
         Command::Inspect(args) => blob::inspect(BlobKind::Secret, &args, client).await,
         Command::Rm(args) => blob::remove(BlobKind::Secret, &args, client).await,

@@ -59,8 +59,8 @@ pub(super) async fn create(
             if let Some(held) = blobs::newest(state, kind, &name) {
                 let whose = if held.stack.is_empty() { String::new() } else { format!(" in stack `{}`", held.stack) };
                 let why = format!(
-                    "{word} `{name}` already exists{whose} and cannot be changed: choose another name, or remove it \
-                 first"
+                    "{word} `{name}` already exists{whose} and cannot be changed by creating it again: choose another \
+                 name, or use `remuda {word} update`"
                 );
                 return Err(Refusal::new(StatusCode::CONFLICT, why));
             }

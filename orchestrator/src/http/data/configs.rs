@@ -38,7 +38,7 @@ pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<Stri
 
 /// Create a config
 ///
-/// The name must be unused. A config cannot be changed.
+/// The name must be unused.
 #[utoipa::path(post, path = "/v1/configs", tag = "configs", operation_id = "create_config", request_body = BlobCreate,
     responses((status = 200, body = Blob), (status = 409, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(

@@ -38,7 +38,7 @@ pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<Stri
 
 /// Create a secret
 ///
-/// The name must be unused. A secret cannot be changed.
+/// The name must be unused.
 #[utoipa::path(post, path = "/v1/secrets", tag = "secrets", operation_id = "create_secret", request_body = BlobCreate,
     responses((status = 200, body = Blob), (status = 409, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(

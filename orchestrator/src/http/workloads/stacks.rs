@@ -1,5 +1,7 @@
 //! `/v1/stacks`: what is declared, whole stacks at a time.
 
+pub(crate) mod amend;
+
 use std::sync::Arc;
 
 use axum::extract::Path;
