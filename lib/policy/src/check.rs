@@ -7,8 +7,11 @@ use ipnetwork::IpNetwork;
 use remuda_api::names;
 use remuda_api::policy::{EnvironmentPolicy, EnvironmentRule, PolicyMode, ServiceRule};
 use remuda_api::resource::FieldError;
+use remuda_api::selector::Selector;
 use remuda_api::spec::{NetworkMode, ServiceSpec};
 
+/// A selector of an environment rule that is this text and `STACK/SERVICE` selects that service, whatever the labels are.
+pub const SERVICE_SELECTOR: &str = "remuda.service=";
 /// Most rules in one list. Together with [`ITEMS_MAX`], it bounds the size of a policy in an assignment.
 pub const RULES_MAX: usize = 1_000;
 /// Most ports or exceptions in one rule.
@@ -106,6 +109,13 @@ pub fn environment(policy: &EnvironmentPolicy) -> Vec<FieldError> {
     for (position, rule) in policy.rules.iter().enumerate().take(RULES_MAX) {
         let field = format!("rules[{position}]");
         errors.limit(&format!("{field}.ports"), rule.ports.len(), ITEMS_MAX);
+        let members = rule.from.iter().chain(&rule.to).map(|member| &member.selector);
+        if members.chain(rule.between.iter().flat_map(|between| &between.selector)).any(misnames_service) {
+            errors.add(
+                &field,
+                format!("to select by name, the whole selector must be `{SERVICE_SELECTOR}STACK/SERVICE`"),
+            );
+        }
         match rule {
             EnvironmentRule { within: None, between: Some(between), from: None, to: None, .. } => {
                 match (&between.group_by, &between.selector) {
@@ -121,6 +131,18 @@ pub fn environment(policy: &EnvironmentPolicy) -> Vec<FieldError> {
         }
     }
     errors.0
+}
+
+/// Whether it has the key of [`SERVICE_SELECTOR`] in a form that would be matched against labels.
+fn misnames_service(selector: &Selector) -> bool {
+    let (text, key) = (selector.to_string(), SERVICE_SELECTOR.trim_end_matches('='));
+    let mut keys = text.split(", ").filter_map(|condition| condition.split(['=', '!', ' ']).next());
+    keys.any(|other| other.eq_ignore_ascii_case(key)) && selected_service(&text).is_none()
+}
+
+/// The stack and the service that a selector names with [`SERVICE_SELECTOR`].
+pub(crate) fn selected_service(selector: &str) -> Option<(&str, &str)> {
+    selector.strip_prefix(SERVICE_SELECTOR).filter(|path| !path.contains(','))?.split_once('/')
 }
 
 fn is_invalid_in_key(c: char) -> bool {

@@ -113,3 +113,18 @@ async fn a_stack_of_the_released_version_is_isolated_when_it_is_deployed_again()
     assert!(applied.warnings.iter().any(|line| line.contains("NOT enforced")), "{applied:?}");
     assert_eq!(fleet.api.get::<PolicyOverview>("/v1/policy").await.unenforced_hosts.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_name_cannot_be_combined_with_labels_in_a_selector() {
+    let fleet = Fleet::start().await;
+    for (selector, expected) in [
+        ("remuda.service = a/web", 200),
+        ("remuda.services=x", 200),
+        ("remuda.service=web", 422),
+        ("remuda.service=a/web, tier", 422),
+        ("tier, remuda.service!=a/web", 422),
+    ] {
+        let policy = json!({"rules": [{"between": {"selector": selector}, "action": "deny"}]});
+        assert_eq!(fleet.api.send("PUT", "/v1/policy", Some(policy)).await.0, expected, "{selector}");
+    }
+}

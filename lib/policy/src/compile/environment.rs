@@ -6,6 +6,7 @@ use remuda_api::selector::Selector;
 
 use super::names::{ENVIRONMENT_DEFAULT, environment_rule_name};
 use super::{Catalog, Priority, Sets, Workload, policy, rule};
+use crate::check::selected_service;
 
 pub(super) fn denies(policy: &EnvironmentPolicy) -> bool {
     policy.default_action == Action::Deny || policy.rules.iter().any(|rule| rule.action == Action::Deny)
@@ -50,7 +51,10 @@ pub(super) fn policies(source: &EnvironmentPolicy, catalog: &Catalog<'_>, sets: 
 /// Fills the sets of a rule, and returns its entry of [`PolicyRule::shared_kinds`].
 fn kinds(position: usize, written: &EnvironmentRule, catalog: &Catalog<'_>, sets: &mut Sets) -> Option<String> {
     let mut selected = |kind: &str, selector: &Selector| {
-        sets.fill(format!("{kind}{position}:"), || catalog.selected(selector));
+        sets.fill(format!("{kind}{position}:"), || match selected_service(&selector.to_string()) {
+            Some((stack, name)) => catalog.named(stack, name).into_iter().collect(),
+            None => catalog.selected(selector),
+        });
         format!("{kind}{position}")
     };
     match written {
