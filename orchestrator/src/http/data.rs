@@ -7,6 +7,7 @@ pub(super) mod configs;
 pub(super) mod images;
 pub(super) mod networks;
 pub(super) mod policy;
+pub(super) mod policy_rules;
 pub(super) mod registries;
 pub(super) mod secrets;
 pub(super) mod swarm;

@@ -29,6 +29,7 @@ use axum::middleware::{from_fn, from_fn_with_state};
 use remuda_access::Permission;
 
 pub use data::blob_value::BlobValue;
+pub use data::policy_rules::{PolicyAdopt, PolicyAllow};
 pub use openapi::document;
 pub use request::problem::{BODY_MAX_BYTES, Refusal};
 pub use workloads::service_patch::ServicePatch;

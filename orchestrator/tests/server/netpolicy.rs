@@ -9,6 +9,7 @@ use remuda_api::policy::{ConnectionCount, Connections, FEATURE, PolicyOverview};
 use remuda_policy::Index;
 use serde_json::{Value, json};
 
+use crate::access_control::{app, key, ok};
 use crate::common::{Fleet, Identity, facts, path};
 
 /// The services `web` on the network `front` and `db` on `back`.
@@ -112,6 +113,62 @@ async fn a_stack_of_the_released_version_is_isolated_when_it_is_deployed_again()
     // Neither host has the feature, as with agents of the released version.
     assert!(applied.warnings.iter().any(|line| line.contains("NOT enforced")), "{applied:?}");
     assert_eq!(fleet.api.get::<PolicyOverview>("/v1/policy").await.unenforced_hosts.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn allowing_a_connection_changes_every_policy_that_denies_it_and_opens_nothing_else() {
+    let fleet = Fleet::start().await;
+    let mut facts = facts();
+    facts.runtimes.push("docker".into());
+    let (api, host) = (&fleet.api, fleet.host_with(facts).await);
+    let restricted = key(api, json!({"name": "ci", "role": "restricted"})).await;
+    let with = |field: &str, value: Value| {
+        let mut service = app(0);
+        service[field] = value;
+        service
+    };
+    let request = |port: u16, dry_run: bool, digest: &Value| {
+        json!({"client": "a/web", "server": "b/db", "protocol": "tcp", "port": port,
+            "dry_run": dry_run, "check_plan": digest})
+    };
+    let deny = json!({"from": {"selector": "remuda.service=a/web"}, "to": {"selector": "tier"}, "action": "deny"});
+    for (environment, policy, count) in
+        [(json!({"rules": [deny]}), json!({"ingress": []}), 3), (json!({"default": "deny"}), json!({}), 2)]
+    {
+        let mut db = with("policy", policy);
+        db["labels"] = json!({"tier": "db"});
+        api.up("b", json!({"db": db})).await;
+        let other = with("service_labels", json!({"remuda.service": "a/web"}));
+        api.up("a", json!({"web": with("policy", json!({"egress": []})), "other": other})).await;
+        let before = ok(api, "PUT", "/v1/policy", environment).await;
+        let plan = ok(api, "POST", "/v1/policy/allow", request(80, true, &Value::Null)).await;
+        assert_eq!(plan["changes"].as_array().map(Vec::len), Some(count), "{plan}");
+        let digest = &plan["plan_digest"];
+        assert_eq!(restricted.send("POST", "/v1/policy/allow", Some(request(80, false, digest))).await.0, 403);
+        assert_eq!(api.send("POST", "/v1/policy/allow", Some(request(81, false, digest))).await.0, 412);
+        assert_eq!(api.get::<Value>("/v1/policy").await, before);
+
+        let applied = ok(api, "POST", "/v1/policy/allow", request(80, false, digest)).await;
+        let held = host.until("the rules", |held| Some(held.generation) >= applied["generation"].as_u64()).await;
+        assert!(allows(&held, "web", "db") && !allows(&held, "other", "db") && !allows(&held, "web", "other"));
+        for (port, missing) in [(80, 0), (81, count)] {
+            let plan = ok(api, "POST", "/v1/policy/allow", request(port, true, &Value::Null)).await;
+            assert_eq!(plan["changes"].as_array().map(Vec::len), Some(missing), "{plan}");
+        }
+    }
+
+    apply(&fleet, shop(), false).await;
+    for (mut request, expected, text) in [
+        (json!({"client": "a/web", "address": "192.0.2.1"}), 200, "cidr"),
+        (json!({"client": "a/web", "address": "192.0.2.2", "dns_name": "pay.example"}), 200, "pay.example"),
+        (json!({"client": "shop/web", "server": "shop/db"}), 409, "share no network"),
+        (json!({"server": "b/db"}), 409, "outside the fleet"),
+        (json!({"client": "a/gone", "server": "b/db"}), 409, "not a service"),
+    ] {
+        (request["protocol"], request["port"]) = (json!("udp"), json!(123));
+        let (status, body) = restricted.send("POST", "/v1/policy/allow", Some(request)).await;
+        assert!(status == expected && body.to_string().contains(text), "{status} {body}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,7 @@
 //! What the API shows about network policy, and the effect of a deployment on it.
 
+pub mod rules;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

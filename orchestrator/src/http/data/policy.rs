@@ -7,6 +7,7 @@ use remuda_api::event::EventKind;
 use remuda_api::policy::{Connections, EnvironmentPolicy, PolicyOverview};
 use remuda_api::resource::Problem;
 use remuda_decide::policy;
+use remuda_decide::state::State;
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -33,35 +34,45 @@ pub async fn set(
     Extension(caller): Extension<Caller>,
     Body(wanted): Body<EnvironmentPolicy>,
 ) -> Result<Json<PolicyOverview>, Refusal> {
+    let outcome = fleet.change(move |state, now_ms| {
+        store(state, wanted, &caller, now_ms)?;
+        Ok::<_, Refusal>(policy::overview(state))
+    });
+    Ok(Json(outcome.await?.0))
+}
+
+pub(super) fn store(state: &mut State, wanted: EnvironmentPolicy, caller: &Caller, now_ms: u64) -> Result<(), Refusal> {
     let errors = remuda_policy::check::environment(&wanted);
     if !errors.is_empty() {
         return Err(Refusal::invalid(errors));
     }
-    let outcome = fleet.change(move |state, now_ms| {
-        let (action, count) = (wanted.default_action.name(), wanted.rules.len());
-        let next = (wanted != EnvironmentPolicy::default()).then(|| Arc::new(wanted));
-        if state.fleet.policy != next {
-            Arc::make_mut(&mut state.fleet).policy = next;
-            let message = format!("network policy set by {caller}: default {action}, rules: {count}");
-            let environment = state.fleet.environment.clone();
-            state.record(now_ms, EventKind::EnvironmentChanged, environment, message);
-        }
-        Ok::<_, Refusal>(policy::overview(state))
-    });
-    Ok(Json(outcome.await?.0))
+    let (action, count) = (wanted.default_action.name(), wanted.rules.len());
+    let next = (wanted != EnvironmentPolicy::default()).then(|| Arc::new(wanted));
+    if state.fleet.policy != next {
+        Arc::make_mut(&mut state.fleet).policy = next;
+        let message = format!("network policy set by {caller}: default {action}, rules: {count}");
+        let environment = state.fleet.environment.clone();
+        state.record(now_ms, EventKind::EnvironmentChanged, environment, message);
+    }
+    Ok(())
 }
 
 /// List the connections between services
 ///
 /// Hosts count new connections by client, server and port. An entry is dropped after a week without one.
 #[utoipa::path(get, path = "/v1/connections", tag = "networks", operation_id = "list_connections",
-    params(("stack" = Option<String>, Query, description = "Only connections from or to this stack.")),
+    params(("stack" = Option<String>, Query, description = "Only connections from or to this stack."),
+        ("denied" = Option<bool>, Query, description = "Only denied or audited connections that no rule allows by now.")),
     responses((status = 200, body = Connections), (status = 404, body = Problem), (status = 422, body = Problem)))]
 pub async fn connections(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Json<Connections>, Refusal> {
-    let (query, state) = (query.only(&["stack"])?, fleet.state());
+    let (query, state) = (query.only(&["stack", "denied"])?, fleet.state());
     let stack = query.text("stack");
     if let Some(unknown) = stack.filter(|stack| !state.stacks.contains_key(*stack)) {
         return Err(Refusal::not_found("stack", unknown));
     }
-    Ok(Json(fleet.connections.list(&state, stack)))
+    let mut list = fleet.connections.list(&state, stack);
+    if query.flag("denied")? {
+        policy::rules::retain_denied(&state, &mut list.connections);
+    }
+    Ok(Json(list))
 }
