@@ -3,7 +3,7 @@ import type { ReactNode } from "react";
 export type Tone = "ok" | "warn" | "bad" | "info" | "neutral";
 
 const STATES: Record<Exclude<Tone, "neutral">, string[]> = {
-  ok: ["succeeded", "active", "healthy", "ready", "running", "valid", "ok", "complete", "created", "move"],
+  ok: ["succeeded", "active", "healthy", "ready", "running", "valid", "ok", "complete", "created", "move", "allow"],
   info: ["updating", "upgraded", "starting", "initializing", "joining", "changed"],
   warn: [
     "interrupted",
@@ -18,10 +18,23 @@ const STATES: Record<Exclude<Tone, "neutral">, string[]> = {
     "drained",
     "expiring",
     "wait",
+    "warn",
     "denied",
     "no-backends",
   ],
-  bad: ["unhealthy", "failed", "dead", "control-lost", "expired", "down", "unavailable", "removed", "disabled"],
+  bad: [
+    "unhealthy",
+    "failed",
+    "dead",
+    "control-lost",
+    "expired",
+    "down",
+    "unavailable",
+    "removed",
+    "disabled",
+    "deny",
+    "fail",
+  ],
 };
 
 export function toneOf(state: string): Tone {

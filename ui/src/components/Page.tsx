@@ -1,5 +1,5 @@
 import { Fragment, useEffect, useRef, type ReactNode } from "react";
-import { Link, NavLink, useLocation } from "react-router-dom";
+import { Link, Navigate, NavLink, useLocation, useParams } from "react-router-dom";
 
 interface PageProps {
   title: string;
@@ -79,6 +79,25 @@ export function Tabs({ base, tabs }: { base: string; tabs: [label: string, segme
         </NavLink>
       ))}
     </nav>
+  );
+}
+
+interface Section {
+  label: string;
+  segment: string;
+  content: ReactNode;
+}
+
+/** Tabs with the content of the one that the route's `tab` names. Any other leads to the first. */
+export function Sections({ base, sections }: { base: string; sections: Section[] }) {
+  const { tab } = useParams();
+  const current = sections.find(({ segment }) => segment === tab);
+  if (!current) return <Navigate to={`${base}/${sections[0]?.segment}`} replace />;
+  return (
+    <>
+      <Tabs base={base} tabs={sections.map(({ label, segment }) => [label, segment])} />
+      <Fragment key={tab}>{current.content}</Fragment>
+    </>
   );
 }
 

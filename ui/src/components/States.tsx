@@ -110,6 +110,14 @@ export function Notice({
   );
 }
 
+export function Notices({ tone, texts = [] }: { tone: Tone; texts?: string[] }) {
+  return texts.map((text, index) => (
+    <Notice key={index} tone={tone}>
+      {text}
+    </Notice>
+  ));
+}
+
 /** The error of a change, with all of its validation errors. */
 export function ErrorNotice({ error }: { error: Error | null }) {
   if (!error) return null;

@@ -94,7 +94,8 @@ export function Table<T>({ rows, columns, rowKey, filter, pageSize = 50, empty }
   };
   return (
     <>
-      <div className="table">
+      {/* The keyboard can scroll it only if something in it takes the focus. */}
+      <div className="table" tabIndex={columns.some((column) => column.value && !column.secondary) ? undefined : 0}>
         <table>
           <thead>
             <tr>{columns.map(heading)}</tr>

@@ -6,14 +6,11 @@ import { api } from "../../api/client";
 import { ROLES, useCan } from "../../api/session";
 import type { ApiKey, Member, Role, User } from "../../api/types";
 import { DialogButton, type Fields } from "../../components/Action";
-import { Button } from "../../components/Button";
-import { Dialog } from "../../components/Dialog";
 import { Checkbox, Input, Select, type Option } from "../../components/Field";
-import { Notice } from "../../components/States";
 import { textColumn } from "../../components/Table";
-import { Copyable, Time } from "../../components/Values";
+import { Time } from "../../components/Values";
 import { path } from "../../util/url";
-import { AddButton, nameColumn, RemoveButton, ResourceList } from "../../widgets/ResourceList";
+import { AddButton, CredentialDialog, nameColumn, RemoveButton, ResourceList } from "../../widgets/ResourceList";
 
 const ROLE_RIGHTS: Record<Role, string> = {
   "read-only": "view and read logs",
@@ -222,17 +219,12 @@ export function Keys() {
         }
       />
       {created && (
-        <Dialog title={`API key ${created.name}`} onClose={() => setCreated(undefined)}>
-          <div className="dialog-body">
-            <Notice tone="warn">Copy the key now. It cannot be shown again.</Notice>
-            <Copyable text={created.key} />
-          </div>
-          <footer>
-            <Button variant="primary" onClick={() => setCreated(undefined)}>
-              Done
-            </Button>
-          </footer>
-        </Dialog>
+        <CredentialDialog
+          title={`API key ${created.name}`}
+          noun="key"
+          text={created.key}
+          onClose={() => setCreated(undefined)}
+        />
       )}
     </>
   );
