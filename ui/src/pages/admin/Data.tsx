@@ -1,25 +1,20 @@
-// Registries, secrets, certificates and volumes.
+// Registries, certificates and volumes.
 
-import { api } from "../../api/client";
+import { History } from "lucide-react";
+import { api, withParams } from "../../api/client";
 import { useCan } from "../../api/session";
-import type { Certificate, Registry, Secret, Volume } from "../../api/types";
+import type { Certificate, Registry, Volume } from "../../api/types";
 import type { Fields } from "../../components/Action";
 import { StateBadge } from "../../components/Badge";
+import { LinkButton } from "../../components/Button";
 import { Input, TextArea } from "../../components/Field";
 import { textColumn } from "../../components/Table";
 import { Time } from "../../components/Values";
 import { base64, bytes, parsePairs } from "../../util/format";
 import { path } from "../../util/url";
 import { HostLink } from "../../widgets/Containers";
-import { AddButton, nameColumn, RemoveButton, ResourceList } from "../../widgets/ResourceList";
+import { AddButton, nameColumn, RemoveButton, ResourceList, usedByColumn } from "../../widgets/ResourceList";
 import { CopyAge, RunningOperation } from "./VolumeCells";
-
-const USERS_SHOWN = 3;
-
-function usedBy({ used_by: names }: { used_by: string[] }): string {
-  const rest = names.length - USERS_SHOWN;
-  return names.slice(0, USERS_SHOWN).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
-}
 
 export function Registries() {
   const canManage = useCan()("manage");
@@ -48,43 +43,6 @@ export function Registries() {
             <Input label="Address" name="address" required placeholder="registry.example.com" />
             <Input label="User name" name="username" required />
             <Input label="Password or token" name="password" type="password" autoComplete="new-password" required />
-          </AddButton>
-        )
-      }
-    />
-  );
-}
-
-export function Secrets() {
-  const canDeploy = useCan()("deploy");
-  return (
-    <ResourceList<Secret>
-      title="Secrets"
-      url="/v1/secrets"
-      rowKey={({ name, version }) => `${name} ${version}`}
-      about="Secrets are stored encrypted, and containers read them as files in /run/secrets."
-      columns={[
-        nameColumn("Name", (secret) => secret.name),
-        textColumn("Stack", (secret) => secret.stack, { secondary: true }),
-        textColumn("Used by", usedBy),
-        textColumn("Size", (secret) => secret.bytes, { secondary: true, cell: (secret) => bytes(secret.bytes) }),
-        { title: "Created", secondary: true, cell: (secret) => <Time time={secret.created} /> },
-      ]}
-      rowActions={({ name, version }) =>
-        canDeploy && (
-          <RemoveButton name={name} url={path`/v1/secrets/${name}@${version}`}>
-            This version is removed, and its value cannot be recovered. A version that is in use cannot be removed.
-          </RemoveButton>
-        )
-      }
-      add={
-        canDeploy && (
-          <AddButton
-            title="Create secret"
-            run={(fields) => api.post("/v1/secrets", { name: fields("name"), content: base64(fields("content")) })}
-          >
-            <Input label="Name" name="name" required />
-            <TextArea label="Value" name="content" required autoComplete="off" hint="It is not shown again." />
           </AddButton>
         )
       }
@@ -145,7 +103,8 @@ export function Certificates() {
 }
 
 export function Volumes() {
-  const canDeploy = useCan()("deploy");
+  const can = useCan();
+  const canDeploy = can("deploy");
   const add = (fields: Fields) =>
     api.post("/v1/volumes", {
       name: fields("name"),
@@ -163,7 +122,7 @@ export function Volumes() {
         textColumn("Stack", (volume) => volume.stack, { secondary: true }),
         textColumn("Driver", (volume) => volume.driver, { secondary: true }),
         textColumn("Host", (volume) => volume.host, { cell: (volume) => <HostLink name={volume.host} /> }),
-        textColumn("Used by", usedBy, { secondary: true }),
+        usedByColumn(true),
         textColumn("Size", (volume) => volume.size_bytes, {
           secondary: true,
           cell: ({ size_bytes: size }) => (size == null ? <span className="muted">–</span> : bytes(size)),
@@ -172,6 +131,7 @@ export function Volumes() {
           cell: ({ backup }) => <CopyAge status={backup} time={backup?.last} place={backup?.target} />,
         }),
         textColumn("Standby copy", (volume) => volume.standby?.time, {
+          secondary: true,
           cell: ({ standby }) => <CopyAge status={standby} time={standby?.time} place={standby?.host} />,
         }),
         {
@@ -180,13 +140,24 @@ export function Volumes() {
           cell: ({ operation }) => (operation ? <RunningOperation id={operation} /> : <span className="muted">–</span>),
         },
       ]}
-      rowActions={({ name }) =>
-        canDeploy && (
-          <RemoveButton name={name} url={path`/v1/volumes/${name}`}>
-            The volume and <strong>all of its data</strong> are deleted. This cannot be undone.
-          </RemoveButton>
-        )
-      }
+      rowActions={({ name, stack }) => (
+        <>
+          {can("deploy", stack ?? undefined) && (
+            <LinkButton
+              small
+              variant="ghost"
+              icon={History}
+              label={`Snapshots of ${name}`}
+              to={withParams("/admin/backups", { q: name })}
+            />
+          )}
+          {canDeploy && (
+            <RemoveButton name={name} url={path`/v1/volumes/${name}`}>
+              The volume and <strong>all of its data</strong> are deleted. This cannot be undone.
+            </RemoveButton>
+          )}
+        </>
+      )}
       add={
         canDeploy && (
           <AddButton title="Create volume" run={add}>

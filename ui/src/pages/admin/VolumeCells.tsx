@@ -3,12 +3,12 @@
 import { currentData, useApi } from "../../api/query";
 import type { VolumeOperation } from "../../api/types";
 import { Badge } from "../../components/Badge";
-import { Time } from "../../components/Values";
+import { Meter, Time } from "../../components/Values";
 import { bytes } from "../../util/format";
 import { path } from "../../util/url";
 
 /** Progress changes without a change of the fleet's state. */
-const PROGRESS_INTERVAL_MS = 2000;
+export const PROGRESS_INTERVAL_MS = 2000;
 
 interface CopyProps {
   /** Absent if the volume has no such setting or copy. */
@@ -33,14 +33,22 @@ export function RunningOperation({ id }: { id: string }) {
   const read = useApi<VolumeOperation>(path`/v1/volume-operations/${id}`, { everyMs: PROGRESS_INTERVAL_MS });
   const operation = currentData(read);
   if (!operation) return <Badge tone="info">running</Badge>;
-  const { kind, step, to, done_bytes: done, total_bytes: total } = operation;
+  const { kind, to } = operation;
   return (
     <>
       <Badge tone="info">{to ? `${kind} to ${to}` : kind}</Badge>
-      <small>
-        {step.replaceAll("-", " ")}
-        {total > 0 && `, ${bytes(done)} of ${bytes(total)}`}
-      </small>
+      <Progress operation={operation} />
     </>
+  );
+}
+
+export function Progress({ operation }: { operation: VolumeOperation }) {
+  const { step, done_bytes: done, total_bytes: total } = operation;
+  return (
+    <small>
+      {step.replaceAll("-", " ")}
+      {total > 0 && `, ${bytes(done)} of ${bytes(total)}`}
+      {total > 0 && <Meter share={done / total} label="Progress of this step" tone="info" />}
+    </small>
   );
 }

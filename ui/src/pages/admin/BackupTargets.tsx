@@ -1,0 +1,124 @@
+import { useState } from "react";
+import { api } from "../../api/client";
+import { useCan } from "../../api/session";
+import type { Target } from "../../api/types";
+import type { Fields } from "../../components/Action";
+import { Checkbox, Input, TextArea } from "../../components/Field";
+import { textColumn } from "../../components/Table";
+import { parsePairs } from "../../util/format";
+import { path } from "../../util/url";
+import { AddButton, nameColumn, RemoveButton, ResourceList, usedByColumn } from "../../widgets/ResourceList";
+
+function add(fields: Fields) {
+  // OpenSSH rejects a key without a final newline.
+  const file = (name: string) => (fields(name) ? `${fields(name).trim()}\n` : undefined);
+  return api.post("/v1/volume-targets", {
+    name: fields("name"),
+    replace: fields("replace") !== "",
+    server_password: fields("server_password") || undefined,
+    repository: {
+      location: fields("location"),
+      password: fields("password"),
+      variables: parsePairs(fields("variables")),
+      ca_certificate: file("ca"),
+      ssh_key: file("ssh_key"),
+      known_hosts: file("known_hosts"),
+    },
+  });
+}
+
+export function BackupTargets() {
+  const isAdmin = useCan()("admin");
+  return (
+    <ResourceList<Target>
+      title="Backup targets"
+      param="targets"
+      url="/v1/volume-targets"
+      rowKey={(target) => target.name}
+      about="Volumes are backed up to a restic repository, which an administrator adds."
+      columns={[
+        nameColumn("Name", (target) => target.name),
+        textColumn("Repository", (target) => target.repository, {
+          cell: (target) => <code>{target.repository || "hidden"}</code>,
+        }),
+        usedByColumn(true),
+        textColumn("Server backups", (target) => (target.has_server_backups ? "yes" : "no"), { secondary: true }),
+      ]}
+      rowActions={({ name }) =>
+        isAdmin && (
+          <RemoveButton name={name} url={path`/v1/volume-targets/${name}`}>
+            The repository keeps its snapshots. You need its password to add it again.
+          </RemoveButton>
+        )
+      }
+      add={
+        isAdmin && (
+          <AddButton title="Add target" run={add}>
+            <TargetFields />
+          </AddButton>
+        )
+      }
+    />
+  );
+}
+
+function TargetFields() {
+  const [location, setLocation] = useState("");
+  const password = { type: "password", autoComplete: "new-password" };
+  return (
+    <>
+      <Input label="Name" name="name" required />
+      <Input
+        label="Repository"
+        name="location"
+        required
+        onChange={(event) => setLocation(event.target.value)}
+        hint="s3:https://HOST/BUCKET, sftp:USER@HOST:PATH, or a directory that all hosts share."
+      />
+      {location.startsWith("s3:") && (
+        <>
+          <TextArea
+            label="Credentials"
+            name="variables"
+            required
+            autoComplete="off"
+            hint="AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, one per line."
+          />
+          <TextArea label="CA certificate" name="ca" rows={2} hint="Optional. In PEM format, for a private CA." />
+        </>
+      )}
+      {location.startsWith("sftp:") && (
+        <>
+          <TextArea
+            label="SSH key"
+            name="ssh_key"
+            required
+            autoComplete="off"
+            hint="A private key without a passphrase."
+          />
+          <TextArea
+            label="Known hosts"
+            name="known_hosts"
+            rows={2}
+            required
+            hint="The server's lines of a known_hosts file."
+          />
+        </>
+      )}
+      <Input
+        label="Password"
+        name="password"
+        required
+        {...password}
+        hint="Keep it outside the fleet. A restore is impossible without it."
+      />
+      <Input
+        label="Password for server backups"
+        name="server_password"
+        {...password}
+        hint="Optional. If set, the server uploads its own backups too."
+      />
+      <Checkbox label="Replace a target of the same name" name="replace" />
+    </>
+  );
+}
