@@ -160,10 +160,10 @@ function Account() {
   const isDark = useTheme() === "dark";
   return (
     <div className="account">
-      <div className="grow">
-        <strong title={session.name}>{session.name}</strong>
+      <Link className="grow" to="/account" title={`Account of ${session.name}`}>
+        <strong>{session.name}</strong>
         <small>{session.admin ? "administrator" : grantOf(session)?.role}</small>
-      </div>
+      </Link>
       <Button
         small
         variant="ghost"

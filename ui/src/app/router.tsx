@@ -1,6 +1,7 @@
 import { lazy } from "react";
 import { createBrowserRouter, Navigate } from "react-router-dom";
 import { basePath } from "../api/environment";
+import { AccountPage } from "../pages/account/AccountPage";
 import { AdminPage } from "../pages/admin/AdminPage";
 import { CatalogPage } from "../pages/catalog/CatalogPage";
 import { InstallPage, UpgradePage } from "../pages/catalog/EntryPage";
@@ -33,6 +34,7 @@ const pages = [
   { path: "catalog/entries/:catalog/:entry", element: <InstallPage /> },
   { path: "catalog/installed/:stack", element: <UpgradePage /> },
   { path: "events", element: <EventsPage /> },
+  { path: "account", element: <AccountPage /> },
   { path: "admin/:tab?", element: <AdminPage /> },
   { path: "*", element: <NotFoundPage /> },
 ];
