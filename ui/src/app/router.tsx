@@ -18,6 +18,7 @@ import { App } from "./App";
 import { CrashPage, NotFoundPage } from "./ErrorPages";
 
 const MapPage = lazy(() => import("../pages/map/MapPage"));
+const NetworkPage = lazy(() => import("../pages/network/NetworkPage"));
 
 const pages = [
   { index: true, element: <OverviewPage /> },
@@ -34,6 +35,7 @@ const pages = [
   { path: "catalog/entries/:catalog/:entry", element: <InstallPage /> },
   { path: "catalog/installed/:stack", element: <UpgradePage /> },
   { path: "events", element: <EventsPage /> },
+  { path: "network/:tab?", element: <NetworkPage /> },
   { path: "account", element: <AccountPage /> },
   { path: "admin/:tab?", element: <AdminPage /> },
   { path: "*", element: <NotFoundPage /> },
