@@ -1,5 +1,7 @@
 //! The web UI in Chromium. The scripts in `ui/e2e` drive the browser.
 
+mod network_and_data;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
