@@ -119,7 +119,7 @@ struct NoServices {
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 const POLICY_TEXT: &str = "#!/bin/sh\n# written by cargo xtask while it installs packages; safe to remove\nexit 101\n";
 /// Packages of ours that bring services of their own.
-const SERVICES: [(&str, &[&str]); 8] = [
+const SERVICES: [(&str, &[&str]); 9] = [
     ("nginx-light", &["nginx"]),
     ("haproxy", &["haproxy"]),
     ("redis-server", &["redis-server"]),
@@ -128,6 +128,7 @@ const SERVICES: [(&str, &[&str]); 8] = [
     ("knot", &["knot"]),
     ("openssh-server", &["ssh"]),
     ("rsync", &["rsync"]),
+    ("samba", &["smbd", "nmbd", "samba-ad-dc"]),
 ];
 
 impl NoServices {

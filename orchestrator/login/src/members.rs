@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use remuda_api::access::{self, MemberKind, Role};
-use remuda_api::login::{LOCAL, split_name};
+use remuda_api::login::{Backend, LOCAL, split_name};
 use remuda_api::moment::rfc3339;
 use remuda_decide::state::{Member, State};
 
@@ -30,6 +30,14 @@ pub fn resolve(default: &State, kind: MemberKind, name: &str) -> Result<String, 
         return Err(Error::invalid(format!(
             "there is no local user `{name}`: create it with `remuda user create`, or write `{name}@PROVIDER`"
         )));
+    }
+    let (account, provider) = split_name(&name);
+    if let Some(Backend::Ldap(ldap)) = default.logins.providers.get(provider).map(|found| &found.settings.backend)
+        && ldap.active_directory
+        && (account.contains('\\')
+            || kind == MemberKind::User && ldap.user_attribute.is_none() && account.contains('@'))
+    {
+        return Err(Error::invalid(format!("write `{name}` without the Windows domain, as `NAME@{provider}`")));
     }
     Ok(name)
 }

@@ -25,7 +25,7 @@ const ID_CHARS: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Account {
     pub name: String,
-    /// Empty if the provider's names are not chosen by its users.
+    /// The account's permanent ID, or empty if the provider has none.
     pub subject: String,
     pub groups: Vec<String>,
 }
@@ -157,7 +157,7 @@ fn external(user: User, verified: &Verified) -> Result<User, Error> {
     if !users::is_printable(&account.name) {
         return Err(Error::forbidden(format!("the name `{name}` is empty, too long or contains control characters")));
     }
-    if !user.subject.is_empty() && user.subject != account.subject {
+    if !user.subject.is_empty() && !account.subject.is_empty() && user.subject != account.subject {
         return Err(Error::forbidden(format!(
             "the name `{name}` belonged to another account at the provider: an administrator can release it with \
              `remuda user rm`"

@@ -1,5 +1,7 @@
 //! LDAP and Active Directory: find the user's entry, bind as that entry, and search for its groups. Always over TLS.
 
+mod active_directory;
+
 use std::sync::Arc;
 
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry, SearchOptions, ldap_escape};
@@ -55,9 +57,13 @@ fn user_attribute(settings: &LdapSettings) -> &str {
 }
 
 fn user_filter(settings: &LdapSettings, name: &str) -> String {
+    user_filter_on(settings, user_attribute(settings), name)
+}
+
+fn user_filter_on(settings: &LdapSettings, attribute: &str, name: &str) -> String {
     let default = if settings.active_directory { "(objectCategory=person)" } else { "" };
     let further = settings.user_filter.as_deref().unwrap_or(default);
-    format!("(&({}={}){further})", user_attribute(settings), ldap_escape(name))
+    format!("(&({attribute}={}){further})", ldap_escape(name))
 }
 
 fn group_filter(settings: &LdapSettings, dn: &str, name: &str) -> String {
@@ -97,10 +103,10 @@ impl Directory {
         base: &str,
         scope: Scope,
         filter: &str,
-        attribute: &str,
+        attributes: &[&str],
     ) -> Result<Vec<SearchEntry>, Error> {
         let ldap = self.ldap.with_search_options(SearchOptions::new().sizelimit(GROUPS_MAX as i32));
-        let found = ldap.search(base, scope, filter, vec![attribute]).await.and_then(ldap3::SearchResult::success);
+        let found = ldap.search(base, scope, filter, attributes).await.and_then(ldap3::SearchResult::success);
         match found {
             Ok((entries, _)) => Ok(entries.into_iter().map(SearchEntry::construct).collect()),
             Err(LdapError::LdapResult { result }) if result.rc == SIZE_LIMIT_EXCEEDED => {
@@ -109,6 +115,52 @@ impl Directory {
             Err(error) => Err(failed(&format!("search below `{}`", shown(base)), &error)),
         }
     }
+
+    /// The first value of `attribute` in the entries that match.
+    async fn value(
+        &mut self,
+        base: &str,
+        scope: Scope,
+        filter: &str,
+        attribute: &str,
+    ) -> Result<Option<String>, Error> {
+        let found = self.search(base, scope, filter, &[attribute]).await?;
+        Ok(found.iter().find_map(|entry| values(entry, attribute).next().cloned()))
+    }
+
+    /// The only user whose user attribute has this value.
+    async fn user(&mut self, settings: &LdapSettings, name: &str) -> Result<Option<User>, Error> {
+        let (attribute, filter) = (user_attribute(settings), user_filter(settings, name));
+        let further = if settings.active_directory { active_directory::ATTRIBUTES } else { &[] };
+        let attributes = [further, &[attribute]].concat();
+        let found = self.search(&settings.user_base, Scope::Subtree, &filter, &attributes).await?;
+        let Ok([entry]) = <[SearchEntry; 1]>::try_from(found) else { return Ok(None) };
+        // The directory's matching rule accepts variants of a name, and each would be another user here.
+        let name = values(&entry, attribute).find(|value| value.to_lowercase() == name.to_lowercase()).cloned();
+        let subject = active_directory::sid(&entry).map(remuda_pki::hex).unwrap_or_default();
+        Ok(name.map(|name| User { entry, name, subject }))
+    }
+
+    async fn groups(&mut self, settings: &LdapSettings, user: &User) -> Result<Vec<String>, Error> {
+        let Some(base) = &settings.group_base else { return Ok(Vec::new()) };
+        let mut filter = group_filter(settings, &user.entry.dn, &user.name);
+        if settings.group_filter.is_none()
+            && let Some(primary) = active_directory::primary_group(self, &user.entry).await?
+        {
+            let parents = group_filter(settings, &primary, "");
+            filter = format!("(|{filter}(distinguishedName={}){parents})", ldap_escape(&primary));
+        }
+        let found = self.search(base, Scope::Subtree, &filter, &[GROUP_NAME_ATTRIBUTE]).await?;
+        Ok(found.iter().flat_map(|group| values(group, GROUP_NAME_ATTRIBUTE)).map(|name| name.to_lowercase()).collect())
+    }
+}
+
+struct User {
+    entry: SearchEntry,
+    /// As the directory spells it.
+    name: String,
+    /// Empty outside Active Directory.
+    subject: String,
 }
 
 fn failed(operation: &str, error: &LdapError) -> Error {
@@ -123,7 +175,7 @@ fn values<'a>(entry: &'a SearchEntry, attribute: &'a str) -> impl Iterator<Item 
 pub(super) async fn check(connector: &Connector<'_>, settings: &LdapSettings) -> Result<(), Error> {
     let mut directory = Directory::open(connector, settings).await?;
     for base in [&settings.user_base].into_iter().chain(&settings.group_base) {
-        directory.search(base, Scope::Base, "(objectClass=*)", "objectClass").await?;
+        directory.search(base, Scope::Base, "(objectClass=*)", &["objectClass"]).await?;
     }
     Ok(())
 }
@@ -140,31 +192,27 @@ pub(super) async fn log_in(
     if !is_password_valid || !(1..=NAME_MAX_BYTES).contains(&name.len()) {
         return Err(Error::wrong_password());
     }
-    let (mut directory, attribute) = (Directory::open(connector, settings).await?, user_attribute(settings));
-    let found = directory.search(&settings.user_base, Scope::Subtree, &user_filter(settings, name), attribute).await?;
-    let [entry] = found.as_slice() else { return Err(Error::wrong_password()) };
-    // The directory's matching rule accepts variants of a name, and each would be another user here.
-    let name = name.to_lowercase();
-    let stored_name = values(entry, attribute).find(|value| value.to_lowercase() == name);
-    let stored_name = stored_name.ok_or_else(Error::wrong_password)?;
+    let mut directory = Directory::open(connector, settings).await?;
+    let mut user = directory.user(settings, name).await?;
+    if user.is_none()
+        && settings.active_directory
+        && let Some(name) = active_directory::resolve(&mut directory, settings, name).await?
+    {
+        user = directory.user(settings, &name).await?;
+    }
+    let user = user.ok_or_else(Error::wrong_password)?;
     // A second connection keeps the first one bound as the search account.
     let mut own = Directory::open(connector, &LdapSettings { bind_dn: None, ..settings.clone() }).await?;
-    match own.ldap.simple_bind(&entry.dn, password).await.and_then(ldap3::LdapResult::success) {
+    match own.ldap.simple_bind(&user.entry.dn, password).await.and_then(ldap3::LdapResult::success) {
         Ok(_) => {}
         Err(LdapError::LdapResult { result }) if result.rc == INVALID_CREDENTIALS => {
-            return Err(Error::wrong_password());
+            return Err(active_directory::bind_error(&result.text).unwrap_or_else(Error::wrong_password));
         }
         Err(error) => return Err(failed("bind as the user", &error)),
     }
-    let mut groups = Vec::new();
-    if let Some(base) = &settings.group_base {
-        let searcher = if settings.bind_dn.is_some() { &mut directory } else { &mut own };
-        let filter = group_filter(settings, &entry.dn, stored_name);
-        for group in searcher.search(base, Scope::Subtree, &filter, GROUP_NAME_ATTRIBUTE).await? {
-            groups.extend(values(&group, GROUP_NAME_ATTRIBUTE).map(|name| name.to_lowercase()));
-        }
-    }
-    Ok(Account { name, subject: String::new(), groups })
+    let searcher = if settings.bind_dn.is_some() { &mut directory } else { &mut own };
+    let groups = searcher.groups(settings, &user).await?;
+    Ok(Account { name: user.name.to_lowercase(), subject: user.subject, groups })
 }
 
 #[cfg(test)]

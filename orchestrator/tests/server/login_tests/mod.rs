@@ -1,5 +1,6 @@
 //! Logins against real providers, sessions, service identities, and the limits on clients.
 
+mod active_directory;
 mod browser;
 mod flood;
 mod github;
@@ -9,5 +10,6 @@ mod ldap;
 mod limits;
 mod local;
 pub mod oidc;
+mod samba;
 mod slapd;
 pub mod world;

@@ -142,12 +142,16 @@ pub struct Certificates {
 
 impl Certificates {
     pub fn generate() -> Certificates {
+        Certificates::for_address("127.0.0.1")
+    }
+
+    pub fn for_address(address: &str) -> Certificates {
         let mut authority = rcgen::CertificateParams::default();
         authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         authority.distinguished_name.push(rcgen::DnType::CommonName, "test CA");
         let (ca_key, key) = (rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
         let ca_pem = authority.self_signed(&ca_key).unwrap().pem();
-        let server = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let server = rcgen::CertificateParams::new([address.to_owned()]).unwrap();
         let certificate = server.signed_by(&key, &rcgen::Issuer::new(authority, ca_key)).unwrap();
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("cert.pem"), certificate.pem()).unwrap();
