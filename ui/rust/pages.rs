@@ -1,8 +1,8 @@
-//! The pages that work without the UI's files. They contain only fixed text.
+//! The pages that work without the UI's files.
 
 use bytes::Bytes;
-use http::header::CACHE_CONTROL;
-use http::{HeaderValue, Response, StatusCode};
+use http::header::{ACCEPT, CACHE_CONTROL};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 
 use crate::{Files, INDEX, headers};
 
@@ -20,6 +20,13 @@ pub fn link_rejected() -> Response<Bytes> {
     let body = "<p>A link works once, and for a few minutes. Run <code>remuda ui</code> to get a new one.</p>
 <p><a href=\"/\">Open Remuda</a> if this browser is already logged in, or to log in another way.</p>";
     page(StatusCode::UNAUTHORIZED, "This login link was already used or has expired", body)
+}
+
+/// The response to a failed login at a provider, if the client accepts HTML. `message` may contain the provider's text.
+pub fn login_failed(request: &HeaderMap, status: StatusCode, message: &str) -> Option<Response<Bytes>> {
+    let text = message.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let body = format!("<p>Error: {text}</p>\n<p><a href=\"/\">Back to the login page</a></p>");
+    crate::lists(request, ACCEPT, "text/html").then(|| page(status, "The login failed", &body))
 }
 
 pub(crate) fn not_installed(files: &Files) -> Response<Bytes> {

@@ -40,6 +40,13 @@ impl Error {
         Error::rejected("the user name or password is wrong")
     }
 
+    pub(crate) fn unverified_email() -> Error {
+        Error::forbidden(
+            "the provider has not verified this email address: verify it there, or ask an administrator to add the claim \
+             `email_verified` (`xms_edov` in Entra ID) or to choose another --user-claim",
+        )
+    }
+
     /// The provider cannot be reached, is misconfigured or violates its protocol.
     pub(crate) fn provider(message: impl Into<String>) -> Error {
         Error::new(StatusCode::BAD_GATEWAY, message)

@@ -1,5 +1,6 @@
 //! Login providers: their stored settings, and the logins that they verify.
 
+mod claims;
 mod client;
 pub mod flow;
 mod github;
@@ -33,6 +34,7 @@ pub struct Connector<'a> {
     name: String,
     record: Arc<Provider>,
     secret: Option<String>,
+    device_secret: Option<String>,
     vault: &'a Vault,
     limits: &'a Limits,
 }
@@ -44,15 +46,17 @@ impl<'a> Connector<'a> {
     }
 
     pub fn of(name: &str, record: Arc<Provider>, vault: &'a Vault, limits: &'a Limits) -> Result<Self, Error> {
-        let decrypt = |encrypted| {
-            let text =
-                vault.open_bytes(&provider_label(name), encrypted).and_then(|bytes| String::from_utf8(bytes).ok());
+        let decrypt = |label: String, encrypted| {
+            let text = vault.open_bytes(&label, encrypted).and_then(|bytes| String::from_utf8(bytes).ok());
             let why =
                 format!("cannot decrypt the secret of login provider `{name}`: an administrator must set it again");
             text.ok_or_else(|| Error::provider(why))
         };
-        let secret = record.encrypted_secret.as_ref().map(decrypt).transpose()?;
-        Ok(Connector { name: name.to_owned(), record, secret, vault, limits })
+        let secret =
+            record.encrypted_secret.as_ref().map(|secret| decrypt(provider_label(name), secret)).transpose()?;
+        let device_secret = record.encrypted_device_secret.as_ref();
+        let device_secret = device_secret.map(|secret| decrypt(Provider::device_label(name), secret)).transpose()?;
+        Ok(Connector { name: name.to_owned(), record, secret, device_secret, vault, limits })
     }
 
     /// Contacts the provider, so that wrong settings show before the first login. GitHub has no request for that.
@@ -60,7 +64,7 @@ impl<'a> Connector<'a> {
         let checked = self.bounded(Box::pin(async {
             match &self.record.settings.backend {
                 Backend::Ldap(settings) => ldap::check(self, settings).await,
-                Backend::Oidc(_) => oauth::Server::discover(self).await.map(drop),
+                Backend::Oidc(_) => oauth::Server::discover(self, flow::Flow::Browser).await.map(drop),
                 Backend::Local | Backend::GitHub(_) => Ok(()),
             }
         }));

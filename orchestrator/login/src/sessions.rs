@@ -20,6 +20,8 @@ pub const SESSIONS_PER_USER_MAX: usize = 50;
 pub const SESSIONS_MAX: usize = 20_000;
 /// A session's ID is the start of its digest.
 const ID_CHARS: usize = 16;
+pub(crate) const GROUPS_OMITTED: &str = "the provider omitted the user's groups, as Entra ID does for more than 200: \
+    an administrator can limit the claim to the groups that are assigned to the application";
 
 /// Who a provider says the client is. The names have no `@PROVIDER`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,6 +30,10 @@ pub struct Account {
     /// The account's permanent ID, or empty if the provider has none.
     pub subject: String,
     pub groups: Vec<String>,
+    /// The user has groups, but the provider has not listed them.
+    pub are_groups_omitted: bool,
+    /// The name is an email address that the provider marks as unverified.
+    pub is_name_unverified: bool,
 }
 
 /// A successful authentication, and the records on which it was based.
@@ -134,6 +140,7 @@ pub fn begin(
     if user.is_disabled {
         return Err(Error::forbidden(format!("user `{name}` is disabled: ask an administrator")));
     }
+    let warning = check_groups(state, environments, verified, &user)?;
     // Accounts at a public provider are free to create, so one without a role must not leave a record.
     let identity = identity(state, &name, &user);
     if known.is_none() && environments.iter().all(|environment| identity.grant_in(environment).is_none()) {
@@ -149,7 +156,32 @@ pub fn begin(
     let expires_ms = now_ms + verified.lifetime_s() * 1000;
     let session = Session { user: name.clone(), source, created_ms: now_ms, expires_ms, parent: None };
     Arc::make_mut(&mut state.logins).sessions.insert(token::digest_of(&token), Arc::new(session));
-    Ok(LoggedIn { user: name, token: Some(token), expires: rfc3339(expires_ms) })
+    Ok(LoggedIn { user: name, token: Some(token), expires: rfc3339(expires_ms), warning })
+}
+
+/// Returns a warning if a login without groups may cost the user a role. If the provider has only omitted them, such a
+/// login fails instead, so that the user's other sessions keep their roles.
+fn check_groups(
+    state: &State,
+    environments: &[Arc<State>],
+    verified: &Verified,
+    user: &User,
+) -> Result<Option<String>, Error> {
+    let name = verified.full_name();
+    let rights = |user: &User| {
+        let identity = identity(state, &name, user);
+        (identity.is_admin, Vec::from_iter(environments.iter().map(|one| identity.grant_in(one))))
+    };
+    let new = rights(user);
+    let demoted = state.logins.users.get(&name).filter(|old| user.groups.is_empty() && rights(old) != new);
+    if !verified.account.are_groups_omitted {
+        let groups = demoted.map(|old| shown(&old.groups.join(", ")));
+        return Ok(groups.map(|old| format!("the provider listed no groups, so the roles of {old} no longer apply")));
+    }
+    if demoted.is_some() || new.1.iter().all(Option::is_none) {
+        return Err(Error::forbidden(format!("{GROUPS_OMITTED}, or give the roles to `{name}` directly")));
+    }
+    Ok(Some(format!("only the user's own roles apply, because {GROUPS_OMITTED}")))
 }
 
 fn external(user: User, verified: &Verified) -> Result<User, Error> {
@@ -162,6 +194,10 @@ fn external(user: User, verified: &Verified) -> Result<User, Error> {
             "the name `{name}` belonged to another account at the provider: an administrator can release it with \
              `remuda user rm`"
         )));
+    }
+    // Once a name is bound to its account, the name no longer proves anything.
+    if account.is_name_unverified && user.subject.is_empty() {
+        return Err(Error::unverified_email());
     }
     let groups = account.groups.iter().filter(|group| users::is_printable(group));
     let mut groups: Vec<String> = groups.map(|group| verified.qualified(group)).collect();
@@ -271,10 +307,15 @@ mod login_tests {
     /// A state in which group `dev@corp` is a member, and a user of that group.
     fn corp() -> (State, Verified) {
         let settings = ProviderSettings { backend: Backend::Oidc(OidcSettings::default()), ..Default::default() };
-        let (mut state, provider) = (State::default(), Arc::new(Provider { settings, encrypted_secret: None }));
+        let (mut state, provider) = (State::default(), Arc::new(Provider { settings, ..Provider::default() }));
         Arc::make_mut(&mut state.logins).providers.insert("corp".into(), provider.clone());
         members::set(&mut state, MemberKind::Group, "dev@corp".into(), Role::Member, 0).unwrap();
-        let account = Account { name: "ann".into(), subject: "1".into(), groups: vec!["dev".into(), "a\nb".into()] };
+        let account = Account {
+            name: "ann".into(),
+            subject: "1".into(),
+            groups: vec!["dev".into(), "a\nb".into()],
+            ..Account::default()
+        };
         (state, Verified { provider_name: "corp".into(), provider, account, password_hash: None })
     }
 

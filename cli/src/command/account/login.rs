@@ -58,12 +58,15 @@ pub async fn log_in(args: Args, flags: &ConnectionArgs) -> Outcome {
     } else {
         on_device(&client, &method.provider).await?
     };
-    let LoggedIn { user, token, expires } = session;
+    let LoggedIn { user, token, expires, warning } = session;
     context.key = token.ok_or_else(|| Failure::new("the server returned no session token"))?;
     client.connection.key.clone_from(&context.key);
     store.save(&name, &context)?;
     store.set_current(&name)?;
     outln!("Logged in as {user} until {expires}. The current context is `{name}`.")?;
+    if let Some(warning) = warning {
+        errln!("warning: {warning}");
+    }
     if std::env::var_os("REMUDA_KEY_FILE").is_some() {
         errln!("warning: REMUDA_KEY_FILE is set and overrides the session");
     }

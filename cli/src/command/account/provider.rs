@@ -115,6 +115,15 @@ pub struct OidcArgs {
     /// Claim that lists the groups; dots select a nested claim [default: groups]
     #[arg(long, value_name = "CLAIM")]
     groups_claim: Option<String>,
+    /// ID of a separate client for `remuda login`, which Google requires [default: the same client]
+    #[arg(long, value_name = "ID")]
+    device_client_id: Option<String>,
+    /// File that contains the secret of that client [default: it is a public client]
+    #[arg(long, value_name = "FILE", requires = "device_client_id")]
+    device_secret_file: Option<PathBuf>,
+    /// Accept an unverified email address as a user name; safe only if users cannot choose their address
+    #[arg(long)]
+    trust_unverified_email: bool,
     #[command(flatten)]
     common: ExternalArgs,
 }
@@ -175,6 +184,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 }
 
 async fn set(kind: Kind, client: &Client) -> Result<(), Failure> {
+    let device_secret_file = if let Kind::Oidc(args) = &kind { args.device_secret_file.clone() } else { None };
     let (backend, common) = kind.split();
     let ExternalArgs { name, secret_file, ca_file, skip_check, sessions } = common;
     let read_ca = |path: PathBuf| std::fs::read_to_string(&path).cannot(format!("read {}", path.display()));
@@ -185,7 +195,8 @@ async fn set(kind: Kind, client: &Client) -> Result<(), Failure> {
         session_ttl_s: sessions.session_ttl.map(|ttl| ttl.as_secs()),
     };
     let secret = secret_file.map(|path| secret::read(&path, "Secret")).transpose()?;
-    let body = ProviderSet { settings, secret, skip_check };
+    let device_secret = device_secret_file.map(|path| secret::read(&path, "Device secret")).transpose()?;
+    let body = ProviderSet { settings, secret, device_secret, skip_check };
     let stored: Provider =
         client.send(Method::PUT, &["providers", &name], &body).await.map_err(Refusal::into_failure)?;
     if !stored.settings.backend.takes_password() {
@@ -198,8 +209,16 @@ impl Kind {
     fn split(self) -> (Backend, ExternalArgs) {
         match self {
             Kind::Oidc(args) => {
-                let OidcArgs { issuer, client_id, scopes, user_claim, groups_claim, common } = *args;
-                (Backend::Oidc(OidcSettings { issuer, client_id, scopes, user_claim, groups_claim }), common)
+                let settings = OidcSettings {
+                    issuer: args.issuer,
+                    client_id: args.client_id,
+                    scopes: args.scopes,
+                    user_claim: args.user_claim,
+                    groups_claim: args.groups_claim,
+                    device_client_id: args.device_client_id,
+                    trust_unverified_email: args.trust_unverified_email,
+                };
+                (Backend::Oidc(settings), args.common)
             }
             Kind::Ldap(args) => {
                 let settings = LdapSettings {

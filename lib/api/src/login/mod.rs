@@ -86,6 +86,9 @@ pub struct LoggedIn {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     pub expires: String,
+    /// Why the user may have fewer roles than expected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// Request body of `POST /v1/login/device`.

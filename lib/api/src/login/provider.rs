@@ -73,6 +73,12 @@ pub struct OidcSettings {
     /// The default is `groups`. Dots select a nested claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
+    /// The client for the device flow, if it differs from the one for browsers or takes no secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device_client_id: Option<String>,
+    /// Accept an email address as a user's name even if the provider has not verified it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trust_unverified_email: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -125,6 +131,9 @@ pub struct ProviderSet {
     /// The client secret, or the password of `bind_dn`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// The secret of `device_client_id`. Without it, that client is public.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device_secret: Option<String>,
     /// Store the settings without contacting the provider.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_check: bool,

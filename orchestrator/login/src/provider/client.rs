@@ -74,12 +74,29 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    pub(super) fn successful(self) -> Result<Reply, Error> {
+    /// `secrets` are those of the request.
+    pub(super) fn successful(self, secrets: &[&str]) -> Result<Reply, Error> {
         if self.status.is_success() {
             return Ok(self);
         }
-        Err(Error::provider(format!("{} responded with status {}", self.url, self.status)))
+        let text = ["error_description", "message", "error"].iter().find_map(|name| self.json[name].as_str());
+        let text = text.or(self.json["error"]["message"].as_str());
+        let text = text.map(|text| format!(": {}", redacted(text, secrets))).unwrap_or_default();
+        Err(Error::provider(format!("{} responded with status {}{text}", self.url, self.status)))
     }
+}
+
+/// A provider's error text on one line, without the `secrets`, because it may quote the request.
+pub(super) fn redacted(text: &str, secrets: &[&str]) -> String {
+    // A shorter one would match parts of ordinary words.
+    const SECRET_MIN_BYTES: usize = 6;
+    let hide = |text: String, secret: &&str| text.replace(secret, "***").replace(&form_encoded(secret), "***");
+    let text = secrets.iter().filter(|secret| secret.len() >= SECRET_MIN_BYTES).fold(text.to_owned(), hide);
+    shown(&text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+pub(super) fn form_encoded(text: &str) -> String {
+    openidconnect::url::form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 /// Fails unless the response is JSON, whatever its status.

@@ -16,7 +16,8 @@ use subtle::ConstantTimeEq;
 
 use super::Connector;
 use super::client::text;
-use super::oauth::{Server, failure};
+pub use super::oauth::Flow;
+use super::oauth::{Failure, Server};
 use crate::Error;
 use crate::cookie::is_local_path;
 use crate::error::shown;
@@ -29,14 +30,8 @@ const DEVICE_LOGIN_MAX_S: u64 = 1800;
 const POLL_INTERVAL_DEFAULT_S: u64 = 5;
 const DEVICE_GRANT: &str = "urn:ietf:params:oauth:grant-type:device_code";
 
-/// It is part of the encryption's associated data, so a ticket works only in its own flow.
-#[derive(Clone, Copy)]
-pub enum Flow {
-    Browser,
-    Device,
-}
-
 impl Flow {
+    /// It is part of the encryption's associated data, so a ticket works only in its own flow.
     fn label(self) -> &'static str {
         match self {
             Flow::Browser => "login/browser",
@@ -56,6 +51,8 @@ pub struct Ticket {
     expires_ms: u64,
     /// The PKCE verifier, or the device code.
     secret: String,
+    /// The PKCE verifier of a device login.
+    device_verifier: Option<String>,
     state: String,
     nonce: String,
     redirect_uri: String,
@@ -79,6 +76,7 @@ pub struct Callback<'a> {
     pub state: Option<&'a str>,
     pub code: Option<&'a str>,
     pub error: Option<&'a str>,
+    pub error_description: Option<&'a str>,
 }
 
 pub enum Poll {
@@ -108,7 +106,7 @@ impl Connector<'_> {
             ..self.ticket(now_ms + BROWSER_LOGIN_S * 1000)
         };
         let page = self.bounded(Box::pin(async {
-            let server = Server::discover(self).await?;
+            let server = Server::discover(self, Flow::Browser).await?;
             let mut page = https_url(&text(&server.metadata, "authorization_endpoint")?)?;
             page.query_pairs_mut().extend_pairs([
                 ("response_type", "code"),
@@ -117,7 +115,7 @@ impl Connector<'_> {
                 ("scope", server.scope.as_str()),
                 ("state", ticket.state.as_str()),
                 ("nonce", ticket.nonce.as_str()),
-                ("code_challenge", URL_SAFE_NO_PAD.encode(Sha256::digest(&ticket.secret)).as_str()),
+                ("code_challenge", challenge(&ticket.secret).as_str()),
                 ("code_challenge_method", "S256"),
             ]);
             Ok(page)
@@ -131,15 +129,16 @@ impl Connector<'_> {
             return Err(Error::rejected("this browser did not start the login: start it again"));
         }
         let account = self.bounded(Box::pin(async {
-            let code = callback.code.ok_or_else(|| failure(callback.error.unwrap_or("invalid_grant")))?;
-            let server = Server::discover(self).await?;
+            let failure = || Failure::new(callback.error.unwrap_or("invalid_grant"), callback.error_description, &[]);
+            let code = callback.code.ok_or_else(failure)?;
+            let server = Server::discover(self, Flow::Browser).await?;
             let fields = [
                 ("grant_type", "authorization_code"),
                 ("code", code),
                 ("redirect_uri", ticket.redirect_uri.as_str()),
                 ("code_verifier", ticket.secret.as_str()),
             ];
-            let tokens = server.post("token_endpoint", &fields).await?.map_err(|code| failure(&code))?;
+            let tokens = server.post("token_endpoint", &fields).await??;
             server.account(&tokens, Some(&ticket.nonce)).await
         }));
         Ok(self.verified(account.await?))
@@ -147,15 +146,21 @@ impl Connector<'_> {
 
     pub async fn begin_on_device(&self, now_ms: u64) -> Result<DeviceLogin, Error> {
         let login = self.bounded(Box::pin(async {
-            let server = Server::discover(self).await?;
+            let server = Server::discover(self, Flow::Device).await?;
             let endpoint = "device_authorization_endpoint";
             if server.metadata[endpoint].is_null() {
                 return Err(Error::provider("it does not offer the device flow, which `remuda login` needs"));
             }
-            let reply = server.post(endpoint, &[("scope", server.scope.as_str())]).await?;
-            let reply = reply.map_err(|code| failure(&code))?;
+            let device_verifier = server.has_device_pkce().then(|| new_secret().0);
+            let challenge = device_verifier.as_deref().map(challenge);
+            let mut fields = vec![("scope", server.scope.as_str())];
+            if let Some(challenge) = challenge.as_deref() {
+                fields.extend([("code_challenge", challenge), ("code_challenge_method", "S256")]);
+            }
+            let reply = server.post(endpoint, &fields).await??;
             let expires_in_s = reply["expires_in"].as_u64().unwrap_or(u64::MAX).min(DEVICE_LOGIN_MAX_S);
-            let ticket = Ticket { secret: text(&reply, "device_code")?, ..self.ticket(now_ms + expires_in_s * 1000) };
+            let secret = text(&reply, "device_code")?;
+            let ticket = Ticket { secret, device_verifier, ..self.ticket(now_ms + expires_in_s * 1000) };
             // Google uses the name of an earlier draft.
             let page = text(&reply, "verification_uri").or_else(|_| text(&reply, "verification_url"))?;
             Ok(DeviceLogin {
@@ -172,13 +177,14 @@ impl Connector<'_> {
     pub async fn poll_device(&self, ticket: &Ticket) -> Result<Poll, Error> {
         self.check_ticket(ticket)?;
         let poll = self.bounded(Box::pin(async {
-            let server = Server::discover(self).await?;
-            let fields = [("grant_type", DEVICE_GRANT), ("device_code", ticket.secret.as_str())];
+            let server = Server::discover(self, Flow::Device).await?;
+            let mut fields = vec![("grant_type", DEVICE_GRANT), ("device_code", ticket.secret.as_str())];
+            fields.extend(ticket.device_verifier.as_deref().map(|verifier| ("code_verifier", verifier)));
             match server.post("token_endpoint", &fields).await? {
                 Ok(tokens) => Ok(Poll::Approved(self.verified(server.account(&tokens, None).await?))),
-                Err(code) if code == "authorization_pending" => Ok(Poll::Pending),
-                Err(code) if code == "slow_down" => Ok(Poll::SlowDown),
-                Err(code) => Err(failure(&code)),
+                Err(failure) if failure.code == "authorization_pending" => Ok(Poll::Pending),
+                Err(failure) if failure.code == "slow_down" => Ok(Poll::SlowDown),
+                Err(failure) => Err(failure.into()),
             }
         }));
         poll.await
@@ -195,6 +201,11 @@ impl Connector<'_> {
         }
         Err(Error::rejected("the login was started with another provider: start it again"))
     }
+}
+
+/// RFC 7636, section 4.2.
+fn challenge(verifier: &str) -> String {
+    URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))
 }
 
 fn https_url(text: &str) -> Result<Url, Error> {

@@ -45,11 +45,11 @@ pub(super) async fn account(http: &reqwest::Client, settings: &GitHubSettings, t
     for team in list(http, &format!("{api}/user/teams"), token).await? {
         groups.push(format!("{}/{}", text(&team["organization"], "login")?, text(&team, "slug")?).to_lowercase());
     }
-    Ok(Account { name: text(&user, "login")?.to_lowercase(), subject, groups })
+    Ok(Account { name: text(&user, "login")?.to_lowercase(), subject, groups, ..Account::default() })
 }
 
 async fn get(http: &reqwest::Client, url: &str, token: &str) -> Result<Reply, Error> {
-    client::send(http.get(url).bearer_auth(token)).await?.successful()
+    client::send(http.get(url).bearer_auth(token)).await?.successful(&[token])
 }
 
 /// The rows of all pages.

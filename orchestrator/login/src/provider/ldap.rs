@@ -212,7 +212,7 @@ pub(super) async fn log_in(
     }
     let searcher = if settings.bind_dn.is_some() { &mut directory } else { &mut own };
     let groups = searcher.groups(settings, &user).await?;
-    Ok(Account { name: user.name.to_lowercase(), subject: user.subject, groups })
+    Ok(Account { name: user.name.to_lowercase(), subject: user.subject, groups, ..Account::default() })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! OpenID Connect: discovery, verification of the ID token, and claims.
+//! OpenID Connect: discovery, verification of the ID token, and UserInfo.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -7,6 +7,7 @@ use openidconnect::{ClientId, IssuerUrl, Nonce};
 use remuda_api::login::OidcSettings;
 use serde_json::Value;
 
+use super::claims::Claims;
 use super::client::{self, text};
 use super::oauth::Server;
 use crate::Error;
@@ -28,11 +29,20 @@ const ALGORITHMS: [Algorithm; 9] = [
 
 pub(super) async fn metadata(http: &reqwest::Client, settings: &OidcSettings) -> Result<Value, Error> {
     let url = format!("{}/.well-known/openid-configuration", settings.issuer.trim_end_matches('/'));
-    let metadata = client::send(http.get(url)).await?.successful()?.json;
+    let metadata = client::send(http.get(url)).await?.successful(&[])?.json;
     match text(&metadata, "issuer")? {
         issuer if issuer == settings.issuer => Ok(metadata),
         issuer => Err(Error::provider(format!("its issuer is `{}`, not `{}`", shown(&issuer), settings.issuer))),
     }
+}
+
+pub(super) fn lists(metadata: &Value, name: &str, wanted: &str) -> bool {
+    metadata[name].as_array().is_some_and(|all| all.iter().any(|value| value == wanted))
+}
+
+/// Entra ID has several host names, and its discovery document has this member on all of them.
+pub(super) fn is_entra(metadata: &Value) -> bool {
+    metadata["msgraph_host"].is_string()
 }
 
 pub(super) fn scope(settings: &OidcSettings) -> String {
@@ -47,25 +57,30 @@ pub(super) async fn account(
     tokens: &Value,
     nonce: Option<&str>,
 ) -> Result<Account, Error> {
-    let keys = client::send(server.http.get(text(&server.metadata, "jwks_uri")?)).await?.successful()?.json;
-    let id_claims = verify(settings, keys, &text(tokens, "id_token")?, nonce)?;
-    let user_claim = settings.user_claim.as_deref().unwrap_or("preferred_username");
-    let groups_claim = settings.groups_claim.as_deref().unwrap_or("groups");
-    // With the code flow, a provider may return claims only from its UserInfo endpoint (Core, section 5.4).
-    let is_complete = [user_claim, groups_claim].iter().all(|name| claim(&id_claims, name).is_some());
-    let mut user_info = Value::Null;
-    if let Some(url) = server.metadata["userinfo_endpoint"].as_str().filter(|_| !is_complete) {
-        let request = server.http.get(url).bearer_auth(text(tokens, "access_token")?);
-        user_info = client::send(request).await?.successful()?.json;
-        if user_info["sub"] != id_claims["sub"] {
+    let id_token = verify(server, settings, &text(tokens, "id_token")?, nonce).await?;
+    complete(server, Claims { settings, id_token, user_info: Value::Null }, tokens).await?.account()
+}
+
+/// With the code flow, a provider may return claims only from its UserInfo endpoint (Core, section 5.4).
+async fn complete<'a>(server: &Server<'_>, mut claims: Claims<'a>, tokens: &Value) -> Result<Claims<'a>, Error> {
+    if let Some(url) = server.metadata["userinfo_endpoint"].as_str().filter(|_| !claims.is_complete()) {
+        let token = text(tokens, "access_token")?;
+        claims.user_info = client::send(server.http.get(url).bearer_auth(&token)).await?.successful(&[&token])?.json;
+        if claims.user_info["sub"] != claims.id_token["sub"] {
             return Err(Error::rejected("the provider's UserInfo describes another user than the ID token"));
         }
     }
-    read_claims([&id_claims, &user_info], user_claim, groups_claim)
+    Ok(claims)
 }
 
 /// The claims of an ID token, if it has a valid signature, issuer, audience, expiry time and nonce.
-fn verify(settings: &OidcSettings, keys: Value, token: &str, nonce: Option<&str>) -> Result<Value, Error> {
+async fn verify(
+    server: &Server<'_>,
+    settings: &OidcSettings,
+    token: &str,
+    nonce: Option<&str>,
+) -> Result<Value, Error> {
+    let keys = client::send(server.http.get(text(&server.metadata, "jwks_uri")?)).await?.successful(&[])?.json;
     let rejected = |why: &str| Error::rejected(format!("the provider's ID token is invalid: {why}"));
     let keys: CoreJsonWebKeySet =
         serde_json::from_value(keys).map_err(|_| Error::provider("its signing keys are not a JSON Web Key Set"))?;
@@ -76,11 +91,11 @@ fn verify(settings: &OidcSettings, keys: Value, token: &str, nonce: Option<&str>
         return Err(rejected("it is malformed"));
     };
     // Core, section 3.1.3.7: a token with further audiences must have been issued to this client.
-    let is_for_this_client = claims["azp"] == settings.client_id.as_str();
+    let is_for_this_client = claims["azp"] == server.client_id;
     if !is_for_this_client && !claims["azp"].is_null() {
         return Err(rejected("it was issued to another client"));
     }
-    let verifier = CoreIdTokenVerifier::new_public_client(ClientId::new(settings.client_id.clone()), issuer, keys)
+    let verifier = CoreIdTokenVerifier::new_public_client(ClientId::new(server.client_id.to_owned()), issuer, keys)
         .set_allowed_algs(ALGORITHMS)
         .set_other_audience_verifier_fn(move |_| is_for_this_client);
     let check_nonce = |found: Option<&Nonce>| match nonce {
@@ -91,49 +106,4 @@ fn verify(settings: &OidcSettings, keys: Value, token: &str, nonce: Option<&str>
     };
     parsed.claims(&verifier, check_nonce).map_err(|error| rejected(&chain(&error)))?;
     Ok(claims)
-}
-
-/// Each claim comes from the first of `sources` that has it.
-fn read_claims(sources: [&Value; 2], user_claim: &str, groups_claim: &str) -> Result<Account, Error> {
-    let find = |name: &str| sources.into_iter().find_map(|claims| claim(claims, name));
-    let missing = || {
-        let claim = shown(user_claim);
-        Error::provider(format!("it returned no `{claim}` claim: change the scopes or the user claim"))
-    };
-    let name = find(user_claim).and_then(Value::as_str).ok_or_else(missing)?;
-    // Otherwise a user could enter a colleague's address and receive their roles.
-    if user_claim == "email" && !find("email_verified").is_some_and(|flag| *flag == true || *flag == "true") {
-        return Err(Error::forbidden("the provider has not verified this email address"));
-    }
-    let groups = match find(groups_claim) {
-        Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
-        Some(Value::String(group)) => vec![group.clone()],
-        Some(_) => return Err(Error::provider(format!("its `{}` claim is not a list", shown(groups_claim)))),
-        None => Vec::new(),
-    };
-    Ok(Account { name: name.to_owned(), subject: text(sources[0], "sub")?, groups })
-}
-
-/// A claim's own name may contain dots, as a URL does. Otherwise dots separate nested names.
-fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
-    let nested = || name.split('.').try_fold(claims, |value, part| value.get(part));
-    claims.get(name).or_else(nested).filter(|value| !value.is_null())
-}
-
-#[cfg(test)]
-mod login_tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn claims_can_be_nested_and_an_email_address_must_be_verified() {
-        let id = json!({"sub": "7", "email": "a@x.example", "realm": {"roles": ["dev"]}, "https://x.example/g": "ops"});
-        let groups = |name| read_claims([&id, &Value::Null], "sub", name).unwrap().groups;
-        assert_eq!([groups("realm.roles"), groups("https://x.example/g")], [["dev"], ["ops"]]);
-        assert!(groups("groups").is_empty());
-        let by_email = |info: Value| read_claims([&id, &info], "email", "groups").map(|account| account.name);
-        assert_eq!(by_email(json!({"email_verified": true})), Ok("a@x.example".into()));
-        assert!(by_email(json!({"email_verified": false})).is_err() && by_email(Value::Null).is_err());
-    }
 }

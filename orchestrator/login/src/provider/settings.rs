@@ -40,15 +40,17 @@ pub fn methods(state: &State) -> Vec<LoginMethod> {
 /// The record for a request, with its secret encrypted.
 pub fn prepare(name: &str, request: ProviderSet, vault: &Vault) -> Result<Arc<Provider>, Error> {
     validate(name, &request).map_err(Error::invalid)?;
-    let ProviderSet { mut settings, secret, .. } = request;
+    let ProviderSet { mut settings, secret, device_secret, .. } = request;
     if matches!(settings.backend, Backend::Ldap(_) | Backend::GitHub(_)) {
         settings.admin_groups.iter_mut().for_each(|group| *group = group.to_lowercase());
     }
     let encrypted_secret = secret.map(|secret| vault.seal_bytes(&provider_label(name), secret.as_bytes()));
-    Ok(Arc::new(Provider { settings, encrypted_secret }))
+    let encrypted_device_secret =
+        device_secret.map(|secret| vault.seal_bytes(&Provider::device_label(name), secret.as_bytes()));
+    Ok(Arc::new(Provider { settings, encrypted_secret, encrypted_device_secret }))
 }
 
-fn validate(name: &str, ProviderSet { settings, secret, .. }: &ProviderSet) -> Result<(), String> {
+fn validate(name: &str, ProviderSet { settings, secret, device_secret, .. }: &ProviderSet) -> Result<(), String> {
     let require = |is_valid: bool, why: &str| if is_valid { Ok(()) } else { Err(why.to_owned()) };
     names::check_label(name).map_err(|why| format!("the provider name `{}` {why}", shown(name)))?;
     let is_local = settings.backend == Backend::Local;
@@ -58,8 +60,11 @@ fn validate(name: &str, ProviderSet { settings, secret, .. }: &ProviderSet) -> R
     )?;
     let size_bytes = serde_json::to_vec(settings).map_or(usize::MAX, |json| json.len());
     require(size_bytes <= SETTINGS_MAX_BYTES, "the settings are larger than 512 KiB")?;
-    let is_secret_valid = secret.as_ref().is_none_or(|secret| (1..=SECRET_MAX_BYTES).contains(&secret.len()));
+    let is_secret_valid =
+        secret.iter().chain(device_secret).all(|secret| (1..=SECRET_MAX_BYTES).contains(&secret.len()));
     require(is_secret_valid, "the secret must have 1 to 4096 bytes")?;
+    let has_device_client = matches!(&settings.backend, Backend::Oidc(oidc) if oidc.device_client_id.is_some());
+    require(has_device_client || device_secret.is_none(), "a device secret needs a device client ID")?;
     let is_ttl_valid = settings.session_ttl_s.is_none_or(|ttl_s| (1..=SESSION_TTL_MAX_S).contains(&ttl_s));
     require(is_ttl_valid, "the session lifetime must be between 1 second and 90 days")?;
     for group in &settings.admin_groups {
@@ -75,6 +80,7 @@ fn validate(name: &str, ProviderSet { settings, secret, .. }: &ProviderSet) -> R
         Backend::Oidc(oidc) => {
             let is_word = |scope: &String| users::is_printable(scope) && !scope.contains(' ');
             require(oidc.scopes.iter().all(is_word), "a scope must be one word")?;
+            oidc.device_client_id.as_deref().map(has_client).transpose()?;
             client::check_base_url(&oidc.issuer).and_then(|()| has_client(&oidc.client_id))
         }
         Backend::GitHub(github) => client::check_base_url(&github.url).and_then(|()| has_client(&github.client_id)),

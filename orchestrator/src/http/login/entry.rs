@@ -98,18 +98,17 @@ pub async fn poll_device(
     params(("provider" = String, Path,),
         ("return_to" = Option<String>, Query, description = "The path to open afterwards. The default is `/v1/whoami`.")),
     responses((status = 303, description = "To the provider's login page."), (status = "default", body = Problem)))]
-pub async fn begin_in_browser(
-    State(all): All,
-    Path(name): Path<String>,
-    headers: HeaderMap,
-    query: Query,
-) -> Result<Response, Refusal> {
+pub async fn begin_in_browser(State(all): All, Path(name): Path<String>, headers: HeaderMap, query: Query) -> Response {
+    to_provider(&all, &name, &headers, query).await.unwrap_or_else(|error| failure(error, &headers))
+}
+
+async fn to_provider(all: &Environments, name: &str, headers: &HeaderMap, query: Query) -> Result<Response, Refusal> {
     let query = query.only(&["return_to"])?;
-    let origin = cookie::own_origin(&headers);
+    let origin = cookie::own_origin(headers);
     let origin =
         origin.ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, "the `Host` header is missing or invalid"))?;
     let (return_to, now_ms) = (query.text("return_to").unwrap_or("/v1/whoami"), all.default.now_ms());
-    let (page, ticket) = connector(&all, &name)?.begin_in_browser(&origin, return_to, now_ms).await?;
+    let (page, ticket) = connector(all, name)?.begin_in_browser(&origin, return_to, now_ms).await?;
     Ok(redirect(&page, vec![cookie::set(cookie::FLOW, &ticket, BROWSER_LOGIN_S)]))
 }
 
@@ -118,7 +117,7 @@ pub async fn begin_in_browser(
 /// Register this URL with the provider. The response sets the session cookie.
 #[utoipa::path(get, path = "/v1/login/callback/{provider}", tag = "login", operation_id = "finish_browser_login",
     params(("provider" = String, Path,), ("state" = Option<String>, Query,), ("code" = Option<String>, Query,),
-        ("error" = Option<String>, Query,)),
+        ("error" = Option<String>, Query,), ("error_description" = Option<String>, Query,)),
     responses((status = 303, description = "To the path in `return_to`."), (status = 401, body = Problem),
         (status = "default", body = Problem)))]
 pub async fn finish_in_browser(
@@ -127,17 +126,39 @@ pub async fn finish_in_browser(
     Path(name): Path<String>,
     headers: HeaderMap,
     query: Query,
+) -> Response {
+    from_provider(&all, source, &name, &headers, &query).await.unwrap_or_else(|error| failure(error, &headers))
+}
+
+async fn from_provider(
+    all: &Environments,
+    source: Source,
+    name: &str,
+    headers: &HeaderMap,
+    query: &Query,
 ) -> Result<Response, Refusal> {
-    let ticket = cookie::read(&headers, cookie::FLOW).unwrap_or_default();
+    let ticket = cookie::read(headers, cookie::FLOW).unwrap_or_default();
     let ticket = Ticket::decrypt(ticket, Flow::Browser, &all.default.vault, all.default.now_ms())?;
-    let callback = Callback { state: query.text("state"), code: query.text("code"), error: query.text("error") };
-    let verified = connector(&all, &name)?.finish_in_browser(&ticket, callback).await?;
+    let callback = Callback {
+        state: query.text("state"),
+        code: query.text("code"),
+        error: query.text("error"),
+        error_description: query.text("error_description"),
+    };
+    let verified = connector(all, name)?.finish_in_browser(&ticket, callback).await?;
     let lifetime_s = verified.lifetime_s();
-    let token = begin(&all, verified, source).await?.token.unwrap_or_default();
+    let token = begin(all, verified, source).await?.token.unwrap_or_default();
     Ok(redirect(
         &ticket.return_to,
         vec![cookie::set(cookie::SESSION, &token, lifetime_s), cookie::set(cookie::FLOW, "", 0)],
     ))
+}
+
+/// A page for a browser, and the usual JSON for other clients.
+fn failure(error: Refusal, headers: &HeaderMap) -> Response {
+    let (status, message) = error.summary();
+    let page = remuda_ui::pages::login_failed(headers, status, message);
+    page.map_or_else(|| error.into_response(), |page| page.map(axum::body::Body::from))
 }
 
 pub(super) fn redirect(target: &str, cookies: Vec<String>) -> Response {
@@ -157,5 +178,8 @@ async fn begin(all: &Environments, verified: Verified, Source(address): Source) 
         .change(move |state, now_ms| sessions::begin(state, &states, &verified, address.to_string(), now_ms));
     let session = stored(change.await)?;
     trail::set_actor(&Actor { kind: ActorKind::User, name });
+    if let Some(warning) = &session.warning {
+        trail::set_detail(warning);
+    }
     Ok(session)
 }

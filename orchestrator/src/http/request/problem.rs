@@ -63,6 +63,9 @@ impl Refusal {
     pub fn into_field_errors(self) -> Result<Vec<FieldError>, Refusal> {
         if self.errors.is_empty() { Err(self) } else { Ok(self.errors) }
     }
+    pub(crate) fn summary(&self) -> (StatusCode, &str) {
+        (self.status, &self.detail)
+    }
     pub fn not_found(what: &str, name: &str) -> Refusal {
         Refusal::new(StatusCode::NOT_FOUND, format!("there is no {what} `{name}`"))
     }

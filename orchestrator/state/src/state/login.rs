@@ -78,12 +78,18 @@ pub struct Provider {
     pub settings: ProviderSettings,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted_secret: Option<Content>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted_device_secret: Option<Content>,
 }
 
 impl Provider {
     /// Binds a cipher text to its provider.
     pub fn label(name: &str) -> String {
         format!("provider/{name}")
+    }
+
+    pub fn device_label(name: &str) -> String {
+        format!("provider/{name}/device")
     }
 }
 
@@ -117,7 +123,13 @@ impl Stored for Provider {
         prefix: "provider",
         encrypted: Some(|name, provider| {
             let title = Some(format!("the secret of login provider {name}"));
-            Encrypted::field(Provider::label(name), provider.encrypted_secret.as_ref(), title)
+            let mut fields = Encrypted::field(Provider::label(name), provider.encrypted_secret.as_ref(), title.clone());
+            fields.extend(Encrypted::field(
+                Provider::device_label(name),
+                provider.encrypted_device_secret.as_ref(),
+                title,
+            ));
+            fields
         }),
         restore: RestoreRule::Reported(|name, provider| Summary::of(format!("login provider {name}"), provider)),
     };

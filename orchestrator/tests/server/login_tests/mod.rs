@@ -10,6 +10,7 @@ mod ldap;
 mod limits;
 mod local;
 pub mod oidc;
+mod oidc_variants;
 mod samba;
 mod slapd;
 pub mod world;

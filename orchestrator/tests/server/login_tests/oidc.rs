@@ -12,7 +12,7 @@ use super::world::{Certificates, World, status};
 /// Where `cargo xtask test` installs the package.
 const MODULES_DIR: &str = "/usr/local/lib/remuda/oidc-provider";
 /// It has characters that HTTP Basic authentication must encode.
-const CLIENT_SECRET: &str = "oidc-secret:+/%&=4d1e";
+pub const CLIENT_SECRET: &str = "oidc-secret:+/%&=4d1e";
 
 pub struct Oidc {
     process: Child,
@@ -52,8 +52,22 @@ impl Oidc {
         json!({"settings": settings, "secret": CLIENT_SECRET})
     }
 
+    /// Sets the provider again, with these OpenID Connect settings in addition.
+    pub async fn configure(&self, world: &World, further: Value, device_secret: Option<&str>) {
+        let mut request = self.settings(&self.issuer);
+        request["settings"]["backend"]["oidc"].as_object_mut().unwrap().extend(further.as_object().unwrap().clone());
+        request["device_secret"] = device_secret.into();
+        world.admin("PUT", "/v1/providers/corp", request).await;
+    }
+
+    /// The status and the session of a device login, or its error.
+    pub async fn log_in_on_device(&self, world: &World, plan: Value) -> (u16, Value) {
+        let (found, body) = world.post("/v1/login/device/token", self.enter_code(world, plan).await).await;
+        (found, body.get("session").unwrap_or(&body).clone())
+    }
+
     /// A new browser, whose login follows `plan` (see `provider.mjs`).
-    async fn browser(&self, world: &World, plan: Value) -> Browser {
+    pub async fn browser(&self, world: &World, plan: Value) -> Browser {
         let browser = Browser::new(world, &self.certificates.ca_pem);
         browser.client.post(format!("{}/test", self.issuer)).json(&plan).send().await.unwrap();
         browser

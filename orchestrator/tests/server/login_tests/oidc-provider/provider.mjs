@@ -1,6 +1,6 @@
 // A real OpenID provider for the login tests. Usage: node provider.mjs MODULES_DIR CERT KEY CLIENT_SECRET REDIRECT_URI
 // It prints its issuer URL, and exits when standard input closes.
-import { createSign, generateKeyPairSync } from "node:crypto";
+import { createHash, createSign, generateKeyPairSync } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
 import { createRequire } from "node:module";
@@ -15,22 +15,23 @@ const accounts = {
   2: { preferred_username: "root", groups: ["platform"] },
   3: { preferred_username: "stranger", groups: [] },
   4: { preferred_username: "ann", groups: ["dev"] },
+  5: {},
 };
 const newKey = () => generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey;
 const signingKey = newKey();
-// POST /test sets the account that logs in next, and how its ID token is altered.
+// POST /test sets the account that logs in next, how its ID token is altered, and which provider is imitated.
 let plan = { account: "1" };
 
 const server = createServer({ cert: readFileSync(cert), key: readFileSync(key) });
 await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
 const issuer = `https://127.0.0.1:${server.address().port}`;
+const grant_types = ["authorization_code", "refresh_token", "urn:ietf:params:oauth:grant-type:device_code"];
 const provider = new Provider(issuer, {
-  clients: [{
-    client_id: "remuda",
-    client_secret: secret,
-    redirect_uris: [redirectUri],
-    grant_types: ["authorization_code", "urn:ietf:params:oauth:grant-type:device_code"],
-  }],
+  clients: [
+    { client_id: "remuda", client_secret: secret },
+    { client_id: "device", client_secret: `device-${secret}` },
+    { client_id: "public", token_endpoint_auth_method: "none" },
+  ].map((client) => ({ ...client, redirect_uris: [redirectUri], grant_types })),
   jwks: { keys: [signingKey.export({ format: "jwk" })] },
   cookies: { keys: ["only for tests"] },
   pkce: { required: () => true },
@@ -47,8 +48,24 @@ function altered(token) {
   return `${signed}.${signature.toString("base64url")}`;
 }
 
+// Keycloak can require PKCE in the device flow, which oidc-provider ignores there.
+const challenges = new Map();
+function requireDevicePkce(context) {
+  const form = context.oidc?.body ?? {};
+  if (form.code_challenge_method === "S256") challenges.set(context.body?.device_code, form.code_challenge);
+  const challenge = createHash("sha256").update(form.code_verifier ?? "").digest("base64url");
+  if (form.device_code && challenges.get(form.device_code) !== challenge) {
+    Object.assign(context, { status: 400, body: { error: "invalid_grant", error_description: "PKCE failed" } });
+  }
+}
+
 provider.use(async (context, next) => {
+  if (plan.fails?.path === context.path) {
+    return Object.assign(context, { status: plan.fails.status, body: plan.fails.body });
+  }
   await next();
+  requireDevicePkce(context);
+  if (context.oidc?.route === "discovery") Object.assign(context.body, plan.metadata);
   if (plan.claims && context.body?.id_token) {
     context.body.id_token = altered(context.body.id_token);
   }
@@ -66,7 +83,8 @@ server.on("request", async (request, response) => {
     const grant = new provider.Grant({ accountId: plan.account, clientId: params.client_id });
     grant.addOIDCScope(params.scope);
     const approval = { login: { accountId: plan.account }, consent: { grantId: await grant.save() } };
-    await provider.interactionFinished(request, response, plan.denies ? { error: "access_denied" } : approval);
+    const denial = { error: "access_denied", error_description: "<b>Not</b> assigned" };
+    await provider.interactionFinished(request, response, plan.denies ? denial : approval);
   } else {
     serve(request, response);
   }
