@@ -38,6 +38,8 @@ pub struct Environments {
     pub backups: Status,
     pub audit: Arc<Audit>,
     pub limits: Arc<remuda_login::limits::Limits>,
+    /// By login provider: why its last round of checks was incomplete.
+    pub(crate) user_check_errors: Mutex<BTreeMap<String, String>>,
     /// By id.
     others: Mutex<BTreeMap<u32, Arc<Fleet>>>,
     /// See [`Environments::alone`].
@@ -74,7 +76,8 @@ impl Environments {
     fn of(common: Common, default: Arc<Fleet>, audit: Arc<Audit>, source: Option<Source>) -> Environments {
         let (backups, turn) = (Status::default(), tokio::sync::Mutex::new(()));
         let source = source.map_or_else(OnceLock::new, OnceLock::from);
-        Environments { default, backups, audit, limits: Arc::default(), others: Mutex::default(), turn, common, source }
+        let (limits, user_check_errors, others) = Default::default();
+        Environments { default, backups, audit, limits, user_check_errors, others, turn, common, source }
     }
 
     pub fn common(&self) -> &Common {

@@ -7,6 +7,7 @@ mod open;
 mod process;
 mod roles;
 mod tasks;
+mod user_checks;
 
 use std::fs;
 use std::io;

@@ -85,6 +85,7 @@ fn facts(environments: &Environments, fleet: &Fleet, state: &State, ingress: &Vi
     let is_own = |(id, _): &&(u32, String)| *id == state.fleet.environment_id;
     let uploads = backups.uploads().iter().filter(|(key, _)| is_own(key)).map(|(_, one)| one.clone()).collect();
     Facts {
+        user_check_errors: environments.user_check_errors.lock().unwrap_or_else(PoisonError::into_inner).clone(),
         servers: health::recent(environments, state),
         certificates: ingress.certificates(),
         ca_expires_ms: fleet.ca.keys().not_after_ms(),

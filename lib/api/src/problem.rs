@@ -105,6 +105,8 @@ kinds! {
         CaExpiring = "ca-expiring";
         /// Warning: the last three attempts to send to a notifier have failed.
         NotifierFailing = "notifier-failing";
+        /// Warning: users could not be checked at their login provider, so a disabled one keeps access.
+        LoginCheckFailing = "login-check-failing";
         /// Warning: the last scheduled snapshot failed.
         SnapshotFailed = "snapshot-failed";
         /// Warning: snapshots are off, and the last backup is older than 7 days.

@@ -2,12 +2,14 @@
 //!
 //! - [`users`], [`members`], [`sessions`]: changes and views of the stored records; [`cookie`]: sessions in browsers
 //! - [`password`]: local accounts; [`provider`]: OpenID Connect, LDAP and GitHub
+//! - [`checks`]: ends the access of users whom their provider no longer accepts
 //! - [`link`]: one-time login links for the web UI
 //! - [`identity`]: the short-lived keys of services
 //! - [`limits`]: failures per source address, requests per identity, and idle connections
 //!
 //! A request with a key or session never waits for a provider or a password hash.
 
+pub mod checks;
 pub mod cookie;
 mod error;
 pub mod identity;

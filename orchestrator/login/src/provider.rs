@@ -7,6 +7,7 @@ mod github;
 mod ldap;
 mod oauth;
 mod oidc;
+mod recheck;
 mod settings;
 
 use std::sync::Arc;
@@ -94,18 +95,28 @@ impl<'a> Connector<'a> {
     }
 
     fn verified(&self, account: Account) -> Verified {
-        Verified { provider_name: self.name.clone(), provider: self.record.clone(), account, password_hash: None }
+        Verified {
+            provider_name: self.name.clone(),
+            provider: self.record.clone(),
+            account,
+            password_hash: None,
+            encrypted_token: None,
+        }
     }
 
     /// Runs an operation within the provider's limits, and names the provider in its failures.
     async fn bounded<T>(&self, operation: BoxFuture<'_, Result<T, Error>>) -> Result<T, Error> {
         let _slot = self.limits.providers.take(self.limits.key(&self.name), OPERATIONS_MAX).ok_or_else(Error::busy)?;
-        let late = || Err(Error::provider(format!("no response within {} seconds", TIMEOUT.as_secs())));
-        tokio::time::timeout(TIMEOUT, operation).await.unwrap_or_else(|_| late()).map_err(|error| {
+        in_time(operation).await.map_err(|error| {
             if error.status.is_client_error() {
                 return error;
             }
             Error::provider(format!("login provider `{}` failed: {}", self.name, error.message))
         })
     }
+}
+
+async fn in_time<T>(operation: BoxFuture<'_, Result<T, Error>>) -> Result<T, Error> {
+    let late = || Err(Error::provider(format!("no response within {} seconds", TIMEOUT.as_secs())));
+    tokio::time::timeout(TIMEOUT, operation).await.unwrap_or_else(|_| late())
 }

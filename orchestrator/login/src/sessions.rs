@@ -1,5 +1,6 @@
 //! Sessions: how one begins, authenticates a request and ends. The store has only the digest of a token.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method, header};
@@ -44,6 +45,8 @@ pub struct Verified {
     pub account: Account,
     /// Of a local account.
     pub password_hash: Option<Content>,
+    /// See [`User::encrypted_token`].
+    pub encrypted_token: Option<Content>,
 }
 
 impl Verified {
@@ -199,14 +202,19 @@ fn external(user: User, verified: &Verified) -> Result<User, Error> {
     if account.is_name_unverified && user.subject.is_empty() {
         return Err(Error::unverified_email());
     }
-    let groups = account.groups.iter().filter(|group| users::is_printable(group));
-    let mut groups: Vec<String> = groups.map(|group| verified.qualified(group)).collect();
-    groups.sort();
-    groups.dedup();
+    let groups = full_group_names(&account.groups, &verified.provider_name);
     if groups.len() > GROUPS_MAX {
         return Err(Error::forbidden(format!("`{name}` is in {} groups, and the limit is {GROUPS_MAX}", groups.len())));
     }
-    Ok(User { subject: account.subject.clone(), groups, ..user })
+    // A provider may issue refresh tokens in only one of the flows.
+    let encrypted_token = verified.encrypted_token.clone().or(user.encrypted_token);
+    Ok(User { subject: account.subject.clone(), groups, encrypted_token, is_rejected: false, ..user })
+}
+
+/// The stored form of an external user's groups.
+pub(crate) fn full_group_names(groups: &[String], provider: &str) -> Vec<String> {
+    let printable = groups.iter().filter(|group| users::is_printable(group));
+    Vec::from_iter(printable.map(|group| format!("{group}@{provider}")).collect::<BTreeSet<_>>())
 }
 
 fn make_room(state: &mut State, user: &str, now_ms: u64) -> Result<(), Error> {
@@ -302,7 +310,7 @@ mod login_tests {
     use remuda_api::login::{Backend, OidcSettings, ProviderSettings};
 
     use super::*;
-    use crate::members;
+    use crate::{checks, members};
 
     /// A state in which group `dev@corp` is a member, and a user of that group.
     fn corp() -> (State, Verified) {
@@ -316,7 +324,10 @@ mod login_tests {
             groups: vec!["dev".into(), "a\nb".into()],
             ..Account::default()
         };
-        (state, Verified { provider_name: "corp".into(), provider, account, password_hash: None })
+        (
+            state,
+            Verified { provider_name: "corp".into(), provider, account, password_hash: None, encrypted_token: None },
+        )
     }
 
     fn log_in(state: &mut State, verified: &Verified, now_ms: u64) -> Result<HeaderMap, Error> {
@@ -342,6 +353,18 @@ mod login_tests {
         let all: Vec<_> = (0..=SESSIONS_PER_USER_MAX as u64).map(|at| log_in(&mut state, &ann, at).unwrap()).collect();
         let valid: Vec<_> = all.iter().map(|headers| authenticate(&state, headers, &Method::GET, 99).is_ok()).collect();
         assert!(!valid[0] && valid[1..].iter().all(|is_valid| *is_valid));
+    }
+
+    #[test]
+    fn a_check_does_not_undo_a_newer_login() {
+        let (mut state, ann) = corp();
+        log_in(&mut state, &ann, 0).unwrap();
+        let check = checks::plan(&state, "corp", 0).0.remove(0);
+        log_in(&mut state, &Verified { encrypted_token: Some(Content(vec![1])), ..ann }, 1).unwrap();
+        let before = state.logins.clone();
+        check.replace_token(&mut state, Some(Content(vec![2])));
+        check.apply(&mut state, &checks::Verdict::Rejected(String::new()));
+        assert_eq!(state.logins, before);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::link::Discovery;
 pub(super) async fn on_leader(environments: &Arc<Environments>, discovery: &Arc<Discovery>) {
     tokio::join!(
         crate::servers::lead(environments.clone()),
+        super::user_checks::run(environments),
         crate::rotation::lead(environments.clone(), discovery.clone()),
     );
 }

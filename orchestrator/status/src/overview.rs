@@ -12,7 +12,7 @@ mod services;
 mod volumes;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::ingress::{Certificate, IngressStatus};
 use remuda_api::notify::Notifier;
@@ -37,6 +37,8 @@ pub struct Facts {
     pub certificates: Vec<Certificate>,
     pub ca_expires_ms: u64,
     pub backups: Backups,
+    /// By login provider.
+    pub user_check_errors: BTreeMap<String, String>,
 }
 
 /// What the caller may see.
@@ -123,6 +125,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     if let Scope::Environment(facts) = scope {
         security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
         servers::check_backups(&facts.backups, now_ms, &mut findings);
+        servers::check_logins(state, &facts.user_check_errors, &mut findings);
         servers::check_notifiers(&observations.notifiers, &mut findings);
     }
     findings.resolve();

@@ -94,6 +94,9 @@ pub struct ExternalArgs {
     /// Store the settings without contacting the provider
     #[arg(long)]
     skip_check: bool,
+    /// How often the server checks that its users are still enabled at the provider; 0s means never [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    check_interval: Option<Duration>,
     #[command(flatten)]
     sessions: SessionArgs,
 }
@@ -124,6 +127,9 @@ pub struct OidcArgs {
     /// Accept an unverified email address as a user name; safe only if users cannot choose their address
     #[arg(long)]
     trust_unverified_email: bool,
+    /// Do not request offline access; users are then checked only if the provider issues refresh tokens anyway
+    #[arg(long)]
+    no_offline_access: bool,
     #[command(flatten)]
     common: ExternalArgs,
 }
@@ -186,13 +192,14 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 async fn set(kind: Kind, client: &Client) -> Result<(), Failure> {
     let device_secret_file = if let Kind::Oidc(args) = &kind { args.device_secret_file.clone() } else { None };
     let (backend, common) = kind.split();
-    let ExternalArgs { name, secret_file, ca_file, skip_check, sessions } = common;
+    let ExternalArgs { name, secret_file, ca_file, skip_check, check_interval, sessions } = common;
     let read_ca = |path: PathBuf| std::fs::read_to_string(&path).cannot(format!("read {}", path.display()));
     let settings = ProviderSettings {
         backend,
         ca_pem: ca_file.map(read_ca).transpose()?,
         admin_groups: sessions.admin_groups,
         session_ttl_s: sessions.session_ttl.map(|ttl| ttl.as_secs()),
+        check_interval_s: check_interval.map(|time| time.as_secs().max(u64::from(!time.is_zero()))),
     };
     let secret = secret_file.map(|path| secret::read(&path, "Secret")).transpose()?;
     let device_secret = device_secret_file.map(|path| secret::read(&path, "Device secret")).transpose()?;
@@ -217,6 +224,7 @@ impl Kind {
                     groups_claim: args.groups_claim,
                     device_client_id: args.device_client_id,
                     trust_unverified_email: args.trust_unverified_email,
+                    offline_access: args.no_offline_access.then_some(false),
                 };
                 (Backend::Oidc(settings), args.common)
             }
@@ -237,8 +245,14 @@ impl Kind {
                 (Backend::GitHub(GitHubSettings { url: args.url, client_id: args.client_id }), args.common)
             }
             Kind::Local(sessions) => {
-                let common =
-                    ExternalArgs { name: LOCAL.into(), secret_file: None, ca_file: None, skip_check: false, sessions };
+                let common = ExternalArgs {
+                    name: LOCAL.into(),
+                    secret_file: None,
+                    ca_file: None,
+                    skip_check: false,
+                    check_interval: None,
+                    sessions,
+                };
                 (Backend::Local, common)
             }
         }

@@ -32,7 +32,7 @@ pub struct User {
     /// Whether the user is a server administrator, directly or through a group.
     pub admin: bool,
     pub disabled: bool,
-    /// The groups of an external user are those of the last login.
+    /// The groups of an external user are those of the last login or check.
     pub groups: Vec<String>,
     pub created: String,
     pub last_login: Option<String>,

@@ -1,5 +1,7 @@
 //! The settings of login providers.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -7,6 +9,7 @@ use utoipa::ToSchema;
 pub const LOCAL: &str = "local";
 /// One working day, with a margin.
 pub const SESSION_TTL_DEFAULT_S: u64 = 16 * 3600;
+const CHECK_INTERVAL_DEFAULT_S: u64 = 300;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -21,6 +24,17 @@ pub struct ProviderSettings {
     /// The lifetime of a session. The default is 16 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_ttl_s: Option<u64>,
+    /// How often the server checks its users at the provider. The default is 5 minutes, and 0 means never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_interval_s: Option<u64>,
+}
+
+impl ProviderSettings {
+    /// None if users are not checked.
+    pub fn check_interval(&self) -> Option<Duration> {
+        let interval_s = self.check_interval_s.unwrap_or(CHECK_INTERVAL_DEFAULT_S);
+        (interval_s > 0 && self.backend != Backend::Local).then(|| Duration::from_secs(interval_s))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -79,6 +93,9 @@ pub struct OidcSettings {
     /// Accept an email address as a user's name even if the provider has not verified it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub trust_unverified_email: bool,
+    /// Request a refresh token, with which the server checks users. In a request, it defaults to true unless checks are off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offline_access: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -6,7 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use remuda_api::blob::Content;
-use remuda_api::login::DeviceLogin;
+use remuda_api::login::{Backend, DeviceLogin};
 use remuda_pki::token::new_secret;
 use remuda_storage::vault::Vault;
 use reqwest::Url;
@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::Connector;
 use super::client::text;
 pub use super::oauth::Flow;
 use super::oauth::{Failure, Server};
+use super::{Connector, oidc};
 use crate::Error;
 use crate::cookie::is_local_path;
 use crate::error::shown;
@@ -118,6 +118,9 @@ impl Connector<'_> {
                 ("code_challenge", challenge(&ticket.secret).as_str()),
                 ("code_challenge_method", "S256"),
             ]);
+            if let Backend::Oidc(settings) = &self.record.settings.backend {
+                page.query_pairs_mut().extend_pairs(oidc::offline_parameters(settings, &server.metadata));
+            }
             Ok(page)
         }));
         Ok((page.await?.into(), ticket.encrypt(Flow::Browser, self.vault)))
@@ -128,7 +131,7 @@ impl Connector<'_> {
         if !bool::from(callback.state.unwrap_or_default().as_bytes().ct_eq(ticket.state.as_bytes())) {
             return Err(Error::rejected("this browser did not start the login: start it again"));
         }
-        let account = self.bounded(Box::pin(async {
+        let user = self.bounded(Box::pin(async {
             let failure = || Failure::new(callback.error.unwrap_or("invalid_grant"), callback.error_description, &[]);
             let code = callback.code.ok_or_else(failure)?;
             let server = Server::discover(self, Flow::Browser).await?;
@@ -139,9 +142,9 @@ impl Connector<'_> {
                 ("code_verifier", ticket.secret.as_str()),
             ];
             let tokens = server.post("token_endpoint", &fields).await??;
-            server.account(&tokens, Some(&ticket.nonce)).await
+            server.user(&tokens, Some(&ticket.nonce)).await
         }));
-        Ok(self.verified(account.await?))
+        user.await
     }
 
     pub async fn begin_on_device(&self, now_ms: u64) -> Result<DeviceLogin, Error> {
@@ -181,7 +184,7 @@ impl Connector<'_> {
             let mut fields = vec![("grant_type", DEVICE_GRANT), ("device_code", ticket.secret.as_str())];
             fields.extend(ticket.device_verifier.as_deref().map(|verifier| ("code_verifier", verifier)));
             match server.post("token_endpoint", &fields).await? {
-                Ok(tokens) => Ok(Poll::Approved(self.verified(server.account(&tokens, None).await?))),
+                Ok(tokens) => Ok(Poll::Approved(server.user(&tokens, None).await?)),
                 Err(failure) if failure.code == "authorization_pending" => Ok(Poll::Pending),
                 Err(failure) if failure.code == "slow_down" => Ok(Poll::SlowDown),
                 Err(failure) => Err(failure.into()),

@@ -49,7 +49,11 @@ pub(super) async fn account(http: &reqwest::Client, settings: &GitHubSettings, t
 }
 
 async fn get(http: &reqwest::Client, url: &str, token: &str) -> Result<Reply, Error> {
-    client::send(http.get(url).bearer_auth(token)).await?.successful(&[token])
+    let reply = client::send(http.get(url).bearer_auth(token)).await?;
+    // A rate limit also has status 403.
+    let is_suspended = reply.json["message"].as_str().is_some_and(|text| text.contains("account was suspended"));
+    let is_rejected = reply.status == 401 || reply.status == 403 && is_suspended;
+    reply.successful(&[token]).map_err(|error| if is_rejected { Error::rejected(error.message) } else { error })
 }
 
 /// The rows of all pages.

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::{Connector, client};
 use crate::Error;
+use crate::checks::Verdict;
 use crate::error::shown;
 use crate::password::PASSWORD_MAX_BYTES;
 use crate::sessions::Account;
@@ -19,6 +20,9 @@ use crate::users::{GROUPS_MAX, NAME_MAX_BYTES};
 /// Result codes of RFC 4511, appendix A.
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
 const INVALID_CREDENTIALS: u32 = 49;
+/// How OpenLDAP's password policy and 389 Directory Server mark an account that an administrator has locked.
+const LOCK_ATTRIBUTES: [&str; 2] = ["pwdAccountLockedTime", "nsAccountLock"];
+const LOCK_VALUES: [&str; 2] = ["000001010000Z", "true"];
 const GROUP_NAME_ATTRIBUTE: &str = "cn";
 /// Covers `groupOfNames`, `groupOfUniqueNames` and `posixGroup`.
 const GROUP_FILTER: &str = "(|(member={dn})(uniqueMember={dn})(memberUid={name}))";
@@ -131,7 +135,7 @@ impl Directory {
     /// The only user whose user attribute has this value.
     async fn user(&mut self, settings: &LdapSettings, name: &str) -> Result<Option<User>, Error> {
         let (attribute, filter) = (user_attribute(settings), user_filter(settings, name));
-        let further = if settings.active_directory { active_directory::ATTRIBUTES } else { &[] };
+        let further = if settings.active_directory { active_directory::ATTRIBUTES } else { &LOCK_ATTRIBUTES };
         let attributes = [further, &[attribute]].concat();
         let found = self.search(&settings.user_base, Scope::Subtree, &filter, &attributes).await?;
         let Ok([entry]) = <[SearchEntry; 1]>::try_from(found) else { return Ok(None) };
@@ -213,6 +217,33 @@ pub(super) async fn log_in(
     let searcher = if settings.bind_dn.is_some() { &mut directory } else { &mut own };
     let groups = searcher.groups(settings, &user).await?;
     Ok(Account { name: user.name.to_lowercase(), subject: user.subject, groups, ..Account::default() })
+}
+
+/// Looks up a user again, without their password.
+pub(super) async fn check_user(
+    connector: &Connector<'_>,
+    settings: &LdapSettings,
+    name: &str,
+    subject: &str,
+    now_ms: u64,
+) -> Result<Verdict, Error> {
+    let mut directory = Directory::open(connector, settings).await?;
+    let is_same = |user: &User| subject.is_empty() || user.subject.is_empty() || user.subject == subject;
+    let Some(user) = directory.user(settings, name).await?.filter(is_same) else {
+        return Ok(Verdict::Rejected("the account was removed, or no longer matches the user filter".into()));
+    };
+    let rejection = if settings.active_directory {
+        active_directory::rejection(&user.entry, now_ms)?
+    } else {
+        let is_set = |(attribute, lock)| values(&user.entry, attribute).any(|value| value.eq_ignore_ascii_case(lock));
+        LOCK_ATTRIBUTES.into_iter().zip(LOCK_VALUES).any(is_set).then_some("the account is locked")
+    };
+    Ok(match rejection {
+        Some(why) => Verdict::Rejected(why.into()),
+        // The login read the groups as the user, who may see more than an anonymous client.
+        None if settings.bind_dn.is_none() => Verdict::Accepted(None),
+        None => Verdict::Accepted(Some(directory.groups(settings, &user).await?)),
+    })
 }
 
 #[cfg(test)]

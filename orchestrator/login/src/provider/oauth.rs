@@ -3,16 +3,20 @@
 use std::fmt;
 
 use openidconnect::url::form_urlencoded;
+use remuda_api::blob::Content;
 use remuda_api::login::Backend;
+use remuda_decide::state::User;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::client::{self, form_encoded, redacted, text};
 use super::{Connector, github, oidc};
 use crate::Error;
-use crate::sessions::Account;
+use crate::sessions::Verified;
 
 const GOOGLE_ISSUER: &str = "https://accounts.google.com";
+/// It limits the size of a user's record. Real tokens have a few KiB at most.
+const TOKEN_MAX_BYTES: usize = 16 << 10;
 const SECRET_FIELDS: [&str; 4] = ["code", "code_verifier", "device_code", "refresh_token"];
 
 /// How a user logs in. Each flow can have its own client.
@@ -26,6 +30,7 @@ pub enum Flow {
 pub(super) struct Server<'a> {
     pub(super) connector: &'a Connector<'a>,
     pub(super) http: reqwest::Client,
+    flow: Flow,
     pub(super) client_id: &'a str,
     secret: Option<&'a str>,
     pub(super) scope: String,
@@ -47,11 +52,19 @@ impl<'a> Server<'a> {
                     (Flow::Device, None) if oidc::is_entra(&metadata) => (&own.client_id, None),
                     _ => (&own.client_id, secret),
                 };
-                Ok(Server { connector, http, client_id, secret, scope: oidc::scope(own), metadata })
+                Ok(Server { connector, http, flow, client_id, secret, scope: oidc::scope(own, &metadata), metadata })
             }
             Backend::GitHub(own) => {
                 let (http, metadata) = (https(&own.url)?, github::metadata(own));
-                Ok(Server { connector, http, client_id: &own.client_id, secret, scope: github::SCOPE.into(), metadata })
+                Ok(Server {
+                    connector,
+                    http,
+                    flow,
+                    client_id: &own.client_id,
+                    secret,
+                    scope: github::SCOPE.into(),
+                    metadata,
+                })
             }
             _ => Err(Error::invalid(format!("provider `{}` takes a password: use POST /v1/login", connector.name))),
         }
@@ -92,13 +105,36 @@ impl<'a> Server<'a> {
     }
 
     /// The user to whom the provider issued `tokens`.
-    pub(super) async fn account(&self, tokens: &Value, nonce: Option<&str>) -> Result<Account, Error> {
-        match &self.connector.record.settings.backend {
-            Backend::Oidc(settings) => oidc::account(self, settings, tokens, nonce).await,
-            Backend::GitHub(settings) => github::account(&self.http, settings, &text(tokens, "access_token")?).await,
-            _ => Err(Error::wrong_password()),
-        }
+    pub(super) async fn user(&self, tokens: &Value, nonce: Option<&str>) -> Result<Verified, Error> {
+        let verified = self.connector.verified(match &self.connector.record.settings.backend {
+            Backend::Oidc(settings) => oidc::account(self, settings, tokens, nonce).await?,
+            Backend::GitHub(settings) => github::account(&self.http, settings, &text(tokens, "access_token")?).await?,
+            _ => return Err(Error::wrong_password()),
+        });
+        Ok(Verified { encrypted_token: self.encrypt_token(&verified.full_name(), tokens), ..verified })
     }
+
+    /// The [`StoredToken`] for later checks of this user, if `tokens` has one.
+    pub(super) fn encrypt_token(&self, user: &str, tokens: &Value) -> Option<Content> {
+        let settings = &self.connector.record.settings;
+        settings.check_interval()?;
+        let is_refresh = tokens["refresh_token"].is_string() || !matches!(settings.backend, Backend::GitHub(_));
+        let value = text(tokens, if is_refresh { "refresh_token" } else { "access_token" }).ok();
+        let value = value.filter(|value| value.len() <= TOKEN_MAX_BYTES)?;
+        let (url, client_id) = (settings.backend.url()?.to_owned(), self.client_id.to_owned());
+        let json = serde_json::to_vec(&StoredToken { url, client_id, flow: self.flow, is_refresh, value }).ok()?;
+        Some(self.connector.vault.seal_bytes(&User::label(user), &json))
+    }
+}
+
+/// A refresh token, or an access token of GitHub that does not expire. Only its own provider and client may get it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredToken {
+    pub(super) url: String,
+    pub(super) client_id: String,
+    pub(super) flow: Flow,
+    pub(super) is_refresh: bool,
+    pub(super) value: String,
 }
 
 /// An OAuth error response (RFC 6749, section 5.2).

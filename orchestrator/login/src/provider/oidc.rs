@@ -5,15 +5,17 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use openidconnect::core::{CoreIdToken, CoreIdTokenVerifier, CoreJsonWebKeySet, CoreJwsSigningAlgorithm as Algorithm};
 use openidconnect::{ClientId, IssuerUrl, Nonce};
 use remuda_api::login::OidcSettings;
-use serde_json::Value;
+use remuda_decide::state::User;
+use serde_json::{Value, json};
 
 use super::claims::Claims;
 use super::client::{self, text};
 use super::oauth::Server;
 use crate::Error;
 use crate::error::{chain, shown};
-use crate::sessions::Account;
+use crate::sessions::{Account, GROUPS_OMITTED};
 
+const OFFLINE_SCOPE: &str = "offline_access";
 /// Only algorithms with a public key.
 const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::RsaSsaPkcs1V15Sha256,
@@ -45,10 +47,28 @@ pub(super) fn is_entra(metadata: &Value) -> bool {
     metadata["msgraph_host"].is_string()
 }
 
-pub(super) fn scope(settings: &OidcSettings) -> String {
-    let others: Vec<&str> = settings.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid").collect();
-    let others = if settings.scopes.is_empty() { "profile email".to_owned() } else { others.join(" ") };
-    format!("openid {others}").trim_end().to_owned()
+pub(super) fn scope(settings: &OidcSettings, metadata: &Value) -> String {
+    let mut scopes = if settings.scopes.is_empty() { vec!["openid", "profile", "email"] } else { vec!["openid"] };
+    scopes.extend(settings.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid"));
+    let is_offered = lists(metadata, "scopes_supported", OFFLINE_SCOPE);
+    if settings.offline_access == Some(true) && is_offered && !scopes.contains(&OFFLINE_SCOPE) {
+        scopes.push(OFFLINE_SCOPE);
+    }
+    scopes.join(" ")
+}
+
+/// What the login page needs, besides the scope, to issue a refresh token.
+pub(super) fn offline_parameters(settings: &OidcSettings, metadata: &Value) -> &'static [(&'static str, &'static str)] {
+    // Entra ID needs no prompt, which would stop users who may not give consent themselves.
+    if settings.offline_access != Some(true) || is_entra(metadata) {
+        &[]
+    } else if lists(metadata, "scopes_supported", OFFLINE_SCOPE) {
+        // Core, section 11.
+        &[("prompt", "consent")]
+    } else {
+        // Google's replacement for the scope.
+        &[("prompt", "consent"), ("access_type", "offline")]
+    }
 }
 
 pub(super) async fn account(
@@ -59,6 +79,30 @@ pub(super) async fn account(
 ) -> Result<Account, Error> {
     let id_token = verify(server, settings, &text(tokens, "id_token")?, nonce).await?;
     complete(server, Claims { settings, id_token, user_info: Value::Null }, tokens).await?.account()
+}
+
+/// The groups of `user` after a refresh, or None if the response does not show them.
+pub(super) async fn current_groups(
+    server: &Server<'_>,
+    settings: &OidcSettings,
+    tokens: &Value,
+    user: &User,
+) -> Result<Option<Vec<String>>, Error> {
+    let subject = user.subject.as_str();
+    // A refresh need not return an ID token (Core, section 12.2).
+    let id_token = match tokens["id_token"].as_str() {
+        Some(token) => verify(server, settings, token, None).await?,
+        None => json!({"sub": subject}),
+    };
+    if id_token["sub"] != subject {
+        return Err(Error::provider("it returned the ID token of another user"));
+    }
+    let claims = complete(server, Claims { settings, id_token, user_info: Value::Null }, tokens).await?;
+    if claims.are_groups_omitted() && !user.groups.is_empty() {
+        return Err(Error::provider(GROUPS_OMITTED));
+    }
+    let has_all_claims = tokens["id_token"].is_string() && claims.name().is_some();
+    Ok(claims.groups()?.or_else(|| has_all_claims.then(Vec::new)))
 }
 
 /// With the code flow, a provider may return claims only from its UserInfo endpoint (Core, section 5.4).

@@ -16,6 +16,7 @@ const PROVIDERS_MAX: usize = 20;
 const SETTINGS_MAX_BYTES: usize = 512 << 10;
 const SECRET_MAX_BYTES: usize = 4096;
 const SESSION_TTL_MAX_S: u64 = 90 * 24 * 3600;
+const CHECK_INTERVAL_MAX_S: u64 = 24 * 3600;
 
 pub fn view(name: &str, provider: &Provider) -> login::Provider {
     let has_secret = provider.encrypted_secret.is_some();
@@ -44,6 +45,11 @@ pub fn prepare(name: &str, request: ProviderSet, vault: &Vault) -> Result<Arc<Pr
     if matches!(settings.backend, Backend::Ldap(_) | Backend::GitHub(_)) {
         settings.admin_groups.iter_mut().for_each(|group| *group = group.to_lowercase());
     }
+    let checks_users = settings.check_interval().is_some();
+    // A stored provider without this setting keeps its scopes, because its client may not be allowed offline access.
+    if let Backend::Oidc(oidc) = &mut settings.backend {
+        oidc.offline_access.get_or_insert(checks_users);
+    }
     let encrypted_secret = secret.map(|secret| vault.seal_bytes(&provider_label(name), secret.as_bytes()));
     let encrypted_device_secret =
         device_secret.map(|secret| vault.seal_bytes(&Provider::device_label(name), secret.as_bytes()));
@@ -67,6 +73,10 @@ fn validate(name: &str, ProviderSet { settings, secret, device_secret, .. }: &Pr
     require(has_device_client || device_secret.is_none(), "a device secret needs a device client ID")?;
     let is_ttl_valid = settings.session_ttl_s.is_none_or(|ttl_s| (1..=SESSION_TTL_MAX_S).contains(&ttl_s));
     require(is_ttl_valid, "the session lifetime must be between 1 second and 90 days")?;
+    if let Some(interval_s) = settings.check_interval_s {
+        require(!is_local, "local accounts take no check interval")?;
+        require(interval_s <= CHECK_INTERVAL_MAX_S, "the check interval must be at most 24 hours")?;
+    }
     for group in &settings.admin_groups {
         let is_valid = users::is_printable(group) && !group.ends_with(&format!("@{name}"));
         require(is_valid, "an administrator group must be a printable name without `@PROVIDER`")?;

@@ -37,6 +37,19 @@ pub struct User {
     pub groups: Vec<String>,
     pub created_ms: u64,
     pub last_login_ms: Option<u64>,
+    /// The provider's token from the last login, with which the server checks the account.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypted_token: Option<Content>,
+    /// Whether the provider has rejected the account since the last login.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_rejected: bool,
+}
+
+impl User {
+    /// Binds a cipher text to its user.
+    pub fn label(name: &str) -> String {
+        format!("user/{name}")
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -96,7 +109,7 @@ impl Provider {
 impl Stored for User {
     const SCHEMA: Schema<Self> = Schema {
         prefix: "user",
-        encrypted: None,
+        encrypted: Some(|name, user| Encrypted::field(User::label(name), user.encrypted_token.as_ref(), None)),
         restore: RestoreRule::Reported(|name, user| {
             let mut parts = Summary::of(format!("user {name}"), &user.is_disabled);
             if user.is_admin {

@@ -1,4 +1,6 @@
-//! The problems of the servers, their backups and their notifications.
+//! The problems of the servers, their backups, login providers and notifications.
+
+use std::collections::BTreeMap;
 
 use remuda_api::notify::Notifier;
 use remuda_api::problem::ProblemKind;
@@ -142,6 +144,18 @@ pub(super) fn check_backups(backups: &Backups, now_ms: u64, findings: &mut Findi
         });
     }
     findings.conclude("backup", format!("server only, no volume data: {}", parts.join("; ")));
+}
+
+/// Only the default environment gets this area, and only while there are errors.
+pub(super) fn check_logins(state: &State, errors: &BTreeMap<String, String>, findings: &mut Findings) {
+    if errors.is_empty() || !state.fleet.is_default() {
+        return;
+    }
+    for (provider, error) in errors {
+        let fix = "repair the provider or its settings; until then, end access with `remuda user update NAME --disabled true`";
+        findings.add(ProblemKind::LoginCheckFailing, Warning, "", error, fix.into()).part(provider);
+    }
+    findings.conclude("logins", "a user who is disabled at the provider may keep access".into());
 }
 
 /// An environment without notifiers does not get this area.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::samba::{DOMAIN_PASSWORD, Samba};
-use super::world::World;
+use super::world::{World, until_groups, until_logged_out};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn windows_names_the_primary_group_and_the_state_of_an_account_count() {
@@ -17,7 +17,7 @@ async fn windows_names_the_primary_group_and_the_state_of_an_account_count() {
     let (world, base) = (World::start().await, "dc=corp,dc=test");
     let ldap = json!({"url": format!("ldaps://{}", samba.address), "active_directory": true,
         "bind_dn": "search@corp.test", "user_base": base, "group_base": base});
-    let settings = json!({"backend": {"ldap": ldap}, "ca_pem": samba.certificates.ca_pem});
+    let settings = json!({"backend": {"ldap": ldap}, "ca_pem": samba.certificates.ca_pem, "check_interval_s": 1});
     world
         .admin("PUT", "/v1/providers/ad", json!({"settings": settings, "secret": world.secret(DOMAIN_PASSWORD)}))
         .await;
@@ -35,7 +35,19 @@ async fn windows_names_the_primary_group_and_the_state_of_an_account_count() {
         assert_eq!(world.try_login("ad", name, DOMAIN_PASSWORD).await.0, 401, "{name}");
     }
 
+    let ann = world.login("ad", "ann", DOMAIN_PASSWORD).await;
+    samba.stop();
+    world.until_check_fails("cannot connect").await;
+    samba.tool(&["group", "removemembers", "Print Operators", "ann"]);
+    samba.start();
+    until_groups(&ann, json!(["domain users@ad", "users@ad"])).await;
+    samba.tool(&["user", "setexpiry", "ann", "--days=0"]);
+    until_logged_out(&ann).await;
+    samba.tool(&["user", "setexpiry", "ann", "--days=1"]);
+    let ann = world.login("ad", "ann", DOMAIN_PASSWORD).await;
     samba.tool(&["user", "disable", "ann"]);
+    until_logged_out(&ann).await;
+    world.audited(json!({"actor": "provider:ad", "detail": "access ended: the account is disabled"})).await;
     for (password, reason) in [(DOMAIN_PASSWORD, "the account is disabled"), ("wrong", "name or password is wrong")] {
         let (found, problem) = world.try_login("ad", r"CORP\ann", password).await;
         assert!(found == 401 && problem["detail"].as_str().unwrap().contains(reason), "{problem}");

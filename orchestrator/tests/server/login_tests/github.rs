@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::browser::Browser;
-use super::world::{Certificates, World};
+use super::world::{Certificates, World, status, until_logged_out};
 
 const CLIENT_SECRET: &str = "github-client-secret-19ab";
 const ACCESS_TOKEN: &str = "gho_accessToken0a7c";
@@ -33,6 +33,8 @@ struct Site {
     device_errors: Vec<&'static str>,
     /// The origin in `Link` headers.
     link_origin: String,
+    /// The response to every request.
+    api_error: Option<(StatusCode, &'static str)>,
 }
 
 pub struct GitHub {
@@ -60,7 +62,8 @@ impl GitHub {
         for secret in [CLIENT_SECRET, ACCESS_TOKEN, DEVICE_CODE] {
             world.secret(secret);
         }
-        let settings = json!({"backend": {"github": {"url": url, "client_id": "app"}}, "ca_pem": certificates.ca_pem});
+        let settings = json!({"backend": {"github": {"url": url, "client_id": "app"}}, "ca_pem": certificates.ca_pem,
+            "check_interval_s": 1});
         world.admin("PUT", "/v1/providers/hub", json!({"settings": settings, "secret": CLIENT_SECRET})).await;
         GitHub { site, ca_pem: certificates.ca_pem, _server: server }
     }
@@ -83,6 +86,9 @@ async fn serve(State(site): State<Arc<Mutex<Site>>>, request: Request) -> Respon
     let error = |code: &str| Json(json!({"error": code})).into_response();
     let token =
         || Json(json!({"access_token": ACCESS_TOKEN, "token_type": "bearer", "scope": "read:org"})).into_response();
+    if let Some((status, message)) = site.api_error {
+        return (status, Json(json!({"message": message}))).into_response();
+    }
     match (parts.method.as_str(), parts.uri.path()) {
         ("GET", "/login/oauth/authorize") => {
             assert_eq!(
@@ -163,5 +169,27 @@ async fn organisations_and_teams_of_every_page_give_roles_in_both_flows() {
     hub.site.lock().unwrap().link_origin = world.fleet.api.base.clone();
     let (found, problem) = poll().await;
     assert!(found == 502 && problem["detail"].as_str().unwrap().contains("another server"), "{problem}");
+    world.assert_no_leak().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_suspension_or_a_revoked_token_ends_access_and_a_rate_limit_does_not() {
+    let world = World::start().await;
+    let hub = GitHub::start(&world).await;
+    world.admin("PUT", "/v1/members/group/acme@hub", json!({"role": "read-only"})).await;
+    let respond = |error| hub.site.lock().unwrap().api_error = error;
+    for error in
+        [(StatusCode::FORBIDDEN, "Sorry. Your account was suspended."), (StatusCode::UNAUTHORIZED, "Bad credentials")]
+    {
+        respond(None);
+        let (_, login) = world.post("/v1/login/device", json!({"provider": "hub"})).await;
+        let (_, body) = world.post("/v1/login/device/token", json!({"handle": login["handle"]})).await;
+        let octo = world.with_token(body["session"]["token"].as_str().unwrap());
+        respond(Some((StatusCode::FORBIDDEN, "API rate limit exceeded")));
+        world.until_check_fails("rate limit").await;
+        assert_eq!(status(&octo, "GET", "/v1/stacks").await, 200);
+        respond(Some(error));
+        until_logged_out(&octo).await;
+    }
     world.assert_no_leak().await;
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::slapd::{ODD_NAME, SEARCH_PASSWORD, Slapd, USER_PASSWORD};
-use super::world::{Certificates, PASSWORD, World, status};
+use super::world::{Certificates, PASSWORD, World, status, until_logged_out};
 
 fn settings(url: &str, ca_pem: &str) -> Value {
     let (user_base, group_base) = ("ou=people,dc=test", "ou=groups,dc=test");
@@ -86,4 +86,21 @@ async fn a_provider_that_hangs_blocks_neither_keys_nor_other_logins() {
     };
     let (hanging, ()) = tokio::join!(world.try_login("dir", "ann", USER_PASSWORD), meanwhile);
     assert_eq!(hanging.0, 502, "{}", hanging.1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_or_missing_entry_ends_access_and_a_wrong_search_password_does_not() {
+    let Some((world, slapd)) = start().await else { return };
+    world.admin("PUT", "/v1/members/user/locked@dir", json!({"role": "member"})).await;
+    let log_in = async |name| world.login("dir", name, USER_PASSWORD).await;
+    let (ann, bob, locked) = (log_in("ann").await, log_in("bob").await, log_in("locked").await);
+    let mut provider = settings(&slapd.ldaps_url, &slapd.certificates.ca_pem);
+    provider["settings"]["backend"]["ldap"]["user_filter"] = "(!(uid=bob))".into();
+    let broken = json!({"settings": provider["settings"], "secret": "outdated", "skip_check": true});
+    world.admin("PUT", "/v1/providers/dir", broken).await;
+    world.until_check_fails("bind as the search account").await;
+    world.admin("PUT", "/v1/providers/dir", provider).await;
+    until_logged_out(&bob).await;
+    until_logged_out(&locked).await;
+    assert_eq!(status(&ann, "GET", "/v1/stacks").await, 200);
 }

@@ -2,6 +2,7 @@
 
 mod active_directory;
 mod browser;
+pub mod checks;
 mod flood;
 mod github;
 mod hosts;

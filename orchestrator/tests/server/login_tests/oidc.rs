@@ -41,7 +41,7 @@ impl Oidc {
             lines.find_map(|line| line.strip_prefix("issuer ").map(str::to_owned)).expect("the provider starts");
         // It prints notices later, and fails if nothing reads them.
         std::thread::spawn(move || lines.count());
-        world.admin("PUT", "/v1/providers/corp", oidc.settings(&oidc.issuer)).await;
+        oidc.configure(world, json!({}), None).await;
         world.admin("PUT", "/v1/members/group/dev@corp", json!({"role": "restricted"})).await;
         Some(oidc)
     }
@@ -56,7 +56,15 @@ impl Oidc {
     pub async fn configure(&self, world: &World, further: Value, device_secret: Option<&str>) {
         let mut request = self.settings(&self.issuer);
         request["settings"]["backend"]["oidc"].as_object_mut().unwrap().extend(further.as_object().unwrap().clone());
+        // A check would get the claims that are planned for the next login.
+        request["settings"]["check_interval_s"] = 0.into();
         request["device_secret"] = device_secret.into();
+        world.admin("PUT", "/v1/providers/corp", request).await;
+    }
+
+    pub async fn check_every_second(&self, world: &World) {
+        let mut request = self.settings(&self.issuer);
+        request["settings"]["check_interval_s"] = 1.into();
         world.admin("PUT", "/v1/providers/corp", request).await;
     }
 
@@ -69,7 +77,10 @@ impl Oidc {
     /// A new browser, whose login follows `plan` (see `provider.mjs`).
     pub async fn browser(&self, world: &World, plan: Value) -> Browser {
         let browser = Browser::new(world, &self.certificates.ca_pem);
-        browser.client.post(format!("{}/test", self.issuer)).json(&plan).send().await.unwrap();
+        let issued = browser.client.post(format!("{}/test", self.issuer)).json(&plan).send().await.unwrap();
+        for token in issued.json::<Vec<String>>().await.unwrap() {
+            world.secret(&token);
+        }
         browser
     }
 

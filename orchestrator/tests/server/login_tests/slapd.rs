@@ -20,6 +20,7 @@ include /etc/ldap/schema/cosine.schema
 include /etc/ldap/schema/nis.schema
 modulepath /usr/lib/ldap
 moduleload back_mdb
+moduleload ppolicy
 allow bind_anon_dn
 security tls=1
 TLSCertificateFile cert.pem
@@ -91,6 +92,8 @@ fn entries() -> String {
         user("Ann"),
         user("bob"),
         user("stranger"),
+        // The password policy is not enforced, so this user can still log in.
+        user("locked") + "pwdAccountLockedTime: 000001010000Z\n",
         user(ODD_NAME),
         format!("dn: cn=Dev,ou=groups,dc=test\nobjectClass: groupOfNames\ncn: Dev\n{members}\n"),
         "dn: cn=ops,ou=groups,dc=test\nobjectClass: posixGroup\ncn: ops\ngidNumber: 100\nmemberUid: bob\n".to_owned(),

@@ -8,6 +8,7 @@ use std::sync::{Mutex, Once};
 use serde_json::{Value, json};
 
 use crate::common::{Api, Fleet};
+use crate::high_availability::servers::eventually;
 
 pub const PASSWORD: &str = "a-local-password-7f3a";
 
@@ -103,6 +104,15 @@ impl World {
         panic!("no audit entry has {wanted}: {entries:#?}");
     }
 
+    /// Waits until the status reports that a check of users has failed with this text.
+    pub async fn until_check_fails(&self, text: &str) {
+        let matches = |one: &Value| one["kind"] == "login-check-failing" && one.to_string().contains(text);
+        let is_reported = async || {
+            self.fleet.api.get::<Value>("/v1/status").await["problems"].as_array().unwrap().iter().any(matches)
+        };
+        eventually(&format!("a check fails with `{text}`"), is_reported).await;
+    }
+
     /// Searches the log, the events, the audit log, the listings and the server's files for every secret.
     pub async fn assert_no_leak(&self) {
         tracing::info!("searching for secrets");
@@ -132,6 +142,14 @@ fn read_files(directory: &Path, places: &mut Vec<(String, String)>) {
 
 pub async fn status(api: &Api, method: &str, path: &str) -> u16 {
     api.send(method, path, None).await.0
+}
+
+pub async fn until_logged_out(user: &Api) {
+    eventually("the session has ended", async || status(user, "GET", "/v1/whoami").await == 401).await;
+}
+
+pub async fn until_groups(user: &Api, groups: Value) {
+    eventually("the groups have changed", async || user.get::<Value>("/v1/whoami").await["groups"] == groups).await;
 }
 
 /// A CA, and the certificate and key of a server on 127.0.0.1 as `cert.pem` and `key.pem` in `dir`.

@@ -7,7 +7,11 @@ use super::{Directory, user_attribute, user_filter_on, values};
 use crate::Error;
 use crate::error::shown;
 
-pub(super) const ATTRIBUTES: &[&str] = &["objectSid", "primaryGroupID"];
+pub(super) const ATTRIBUTES: &[&str] = &["objectSid", "primaryGroupID", "userAccountControl", "accountExpires"];
+/// A flag in `userAccountControl`.
+const ACCOUNT_DISABLED: i64 = 2;
+/// Windows counts time in steps of 100 ns since 1601.
+const UNIX_EPOCH_MS: i64 = 11_644_473_600_000;
 /// Windows error codes in the text of a failed bind. A lockout (775) is left out: it is also reported for a wrong
 /// password, so it would reveal who has an account.
 const BIND_ERRORS: [(&str, &str); 6] = [
@@ -22,6 +26,17 @@ const BIND_ERRORS: [(&str, &str); 6] = [
 pub(super) fn bind_error(text: &str) -> Option<Error> {
     let (_, why) = BIND_ERRORS.iter().find(|(code, _)| text.contains(code))?;
     Some(Error::rejected(format!("{why}; the directory responded with: {}", shown(text.trim_end_matches('\0')))))
+}
+
+/// Why the account cannot be used. A lockout is no reason, because anybody can cause one with wrong passwords.
+pub(super) fn rejection(user: &SearchEntry, now_ms: u64) -> Result<Option<&'static str>, Error> {
+    let number = |attribute| values(user, attribute).find_map(|value| value.parse::<i64>().ok());
+    let hidden = || Error::provider("the search account cannot read the attribute userAccountControl");
+    if number("userAccountControl").ok_or_else(hidden)? & ACCOUNT_DISABLED != 0 {
+        return Ok(Some("the account is disabled"));
+    }
+    let expires_ms = number("accountExpires").filter(|time| *time > 0).map(|time| time / 10_000 - UNIX_EPOCH_MS);
+    Ok(expires_ms.filter(|ms| *ms <= now_ms.cast_signed()).map(|_| "the account has expired"))
 }
 
 /// The value of the user attribute for `DOMAIN\NAME`, a user principal name or `NAME@DOMAIN`.

@@ -21,6 +21,7 @@ const newKey = () => generateKeyPairSync("rsa", { modulusLength: 2048 }).private
 const signingKey = newKey();
 // POST /test sets the account that logs in next, how its ID token is altered, and which provider is imitated.
 let plan = { account: "1" };
+const refreshTokens = [];
 
 const server = createServer({ cert: readFileSync(cert), key: readFileSync(key) });
 await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -37,7 +38,9 @@ const provider = new Provider(issuer, {
   pkce: { required: () => true },
   claims: { profile: ["preferred_username"], groups: ["groups"] },
   features: { devInteractions: { enabled: false }, deviceFlow: { enabled: true } },
-  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, ...accounts[sub] }) }),
+  rotateRefreshToken: true,
+  findAccount: (_, sub) =>
+    plan.disabled === sub ? undefined : { accountId: sub, claims: () => ({ sub, ...accounts[sub], ...plan.profile }) },
 });
 
 function altered(token) {
@@ -65,6 +68,7 @@ provider.use(async (context, next) => {
   }
   await next();
   requireDevicePkce(context);
+  if (context.body?.refresh_token) refreshTokens.push(context.body.refresh_token);
   if (context.oidc?.route === "discovery") Object.assign(context.body, plan.metadata);
   if (plan.claims && context.body?.id_token) {
     context.body.id_token = altered(context.body.id_token);
@@ -77,7 +81,7 @@ server.on("request", async (request, response) => {
     const chunks = [];
     for await (const chunk of request) chunks.push(chunk);
     plan = JSON.parse(Buffer.concat(chunks));
-    response.end();
+    response.end(JSON.stringify(refreshTokens));
   } else if (request.url.startsWith("/interaction/")) {
     const { params } = await provider.interactionDetails(request, response);
     const grant = new provider.Grant({ accountId: plan.account, clientId: params.client_id });
