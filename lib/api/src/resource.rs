@@ -247,6 +247,9 @@ pub struct ApiKey {
     pub stacks: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
+    /// The user of a login provider who created it. It works only while that user has its rights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub depends_on: Option<String>,
 }
 
 /// Request body of `POST /v1/keys`.

@@ -52,7 +52,7 @@ fn all(state: &State) -> impl Iterator<Item = (&String, LimitedKey)> {
 }
 
 pub fn list(state: &State) -> impl Iterator<Item = resource::ApiKey> {
-    all(state).map(|(_, key)| resource::ApiKey {
+    all(state).map(|(digest, key)| resource::ApiKey {
         name: key.name,
         host_access: key.grant.host_access,
         created: rfc3339(key.created_ms),
@@ -60,6 +60,7 @@ pub fn list(state: &State) -> impl Iterator<Item = resource::ApiKey> {
         admin: key.is_admin,
         stacks: key.grant.stacks.into_iter().flatten().collect(),
         expires: key.expires_ms.map(rfc3339),
+        depends_on: state.access.creators.get(digest).map(|creator| creator.user.clone()),
     })
 }
 
@@ -138,10 +139,12 @@ pub fn revoke(state: &mut State, caller: &Caller, name: &str, now_ms: u64) -> Re
     let (digest, key) = found.ok_or_else(|| KeyError::Unknown(name.to_owned()))?;
     if key.is_admin {
         caller.require_admin("revoking an administrator key")?;
-        // One that never expires must remain.
-        if !state.keys.iter().any(|(other, key)| key.host_access && *other != digest) {
+        // One that never expires, and depends on no user, must remain.
+        let remains = |other: &String| *other != digest && !state.access.creators.contains_key(other);
+        if !state.keys.iter().any(|(other, key)| key.host_access && remains(other)) {
             return Err(KeyError::Conflict(format!(
-                "`{name}` is the last key with host access: create another one first (`remuda key create NAME`)"
+                "`{name}` is the last key with host access: create another one first (`remuda key create NAME`), \
+                 with this key or as a local user"
             )));
         }
     }

@@ -8,8 +8,8 @@ use remuda_api::login::split_name;
 use remuda_decide::state::{Provider, State, User};
 
 use crate::error::shown;
-use crate::sessions;
 use crate::users::GROUPS_MAX;
+use crate::{creators, sessions};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {
@@ -28,10 +28,11 @@ pub struct Check {
 }
 
 /// The users of `provider` to check, and the others whose token is no longer needed.
-pub fn plan(state: &State, provider: &str, now_ms: u64) -> (Vec<Check>, Vec<Check>) {
+pub fn plan(state: &State, environments: &[Arc<State>], provider: &str, now_ms: u64) -> (Vec<Check>, Vec<Check>) {
     let Some(record) = state.logins.providers.get(provider) else { return Default::default() };
     let sessions = state.logins.sessions.values().filter(|session| session.expires_ms > now_ms);
-    let active: BTreeSet<&String> = sessions.map(|session| &session.user).collect();
+    let creators = environments.iter().flat_map(|state| creators::users(state));
+    let active: BTreeSet<&String> = sessions.map(|session| &session.user).chain(creators).collect();
     let users = state.logins.users.iter().filter(|(name, user)| split_name(name).1 == provider && !user.is_rejected);
     let all = users.map(|(name, user)| Check { name: name.clone(), user: user.clone(), provider: record.clone() });
     let is_due = |check: &Check| record.settings.check_interval().is_some() && active.contains(&check.name);

@@ -2,7 +2,7 @@
 //!
 //! - [`users`], [`members`], [`sessions`]: changes and views of the stored records; [`cookie`]: sessions in browsers
 //! - [`password`]: local accounts; [`provider`]: OpenID Connect, LDAP and GitHub
-//! - [`checks`]: ends the access of users whom their provider no longer accepts
+//! - [`checks`]: ends the access of users whom their provider no longer accepts; [`creators`]: also that of their keys
 //! - [`link`]: one-time login links for the web UI
 //! - [`identity`]: the short-lived keys of services
 //! - [`limits`]: failures per source address, requests per identity, and idle connections
@@ -11,6 +11,7 @@
 
 pub mod checks;
 pub mod cookie;
+pub mod creators;
 mod error;
 pub mod identity;
 pub mod limits;

@@ -112,7 +112,7 @@ pub fn authenticate_in(
     Ok(Some(Identity { digest, expires_ms: Some(session.expires_ms), ..identity(state, &session.user, user) }))
 }
 
-fn identity(state: &State, name: &str, user: &User) -> Identity {
+pub(crate) fn identity(state: &State, name: &str, user: &User) -> Identity {
     Identity {
         actor: Actor { kind: ActorKind::User, name: name.to_owned() },
         is_admin: users::is_admin(state, name, user),
@@ -359,7 +359,7 @@ mod login_tests {
     fn a_check_does_not_undo_a_newer_login() {
         let (mut state, ann) = corp();
         log_in(&mut state, &ann, 0).unwrap();
-        let check = checks::plan(&state, "corp", 0).0.remove(0);
+        let check = checks::plan(&state, &[], "corp", 0).0.remove(0);
         log_in(&mut state, &Verified { encrypted_token: Some(Content(vec![1])), ..ann }, 1).unwrap();
         let before = state.logins.clone();
         check.replace_token(&mut state, Some(Content(vec![2])));

@@ -54,7 +54,7 @@ pub(super) async fn run(all: &Environments) {
 
 /// Returns an error if some users could not be checked.
 async fn round(all: &Environments, provider: &str) -> Option<String> {
-    let (due, idle) = checks::plan(&all.default.state(), provider, all.default.now_ms());
+    let (due, idle) = checks::plan(&all.default.state(), &all.states(), provider, all.default.now_ms());
     if !idle.is_empty() {
         store(all, move |state| idle.iter().for_each(|check| check.replace_token(state, None))).await;
     }

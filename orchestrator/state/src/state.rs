@@ -51,7 +51,7 @@ use remuda_api::volume::report::VolumeReport;
 
 use crate::table::{Map, tables};
 
-pub use access::{Access, ApiKey, Author, ENVIRONMENT_QUOTA, Grant, Hook, LimitedKey, Member, Token};
+pub use access::{Access, ApiKey, Author, Creator, ENVIRONMENT_QUOTA, Grant, Hook, LimitedKey, Member, Token};
 pub use answered::Answered;
 pub use blob::{Blob, checks as blob_checks};
 pub use catalog::{CatalogOrigin, CatalogSource};

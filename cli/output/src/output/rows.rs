@@ -244,7 +244,7 @@ impl Row for Address {
 
 impl Row for ApiKey {
     const COLUMNS: &'static [&'static str] = &["NAME", "HOST ACCESS", "CREATED", "ROLE", "STACKS", "EXPIRES"];
-    const WIDE: &'static [&'static str] = &[];
+    const WIDE: &'static [&'static str] = &["DEPENDS ON"];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         vec![
             self.name.clone(),
@@ -253,6 +253,7 @@ impl Row for ApiKey {
             if self.admin { "administrator".into() } else { or_dash(&self.role) },
             if self.stacks.is_empty() { "all".into() } else { self.stacks.join(",") },
             self.expires.clone().unwrap_or_else(|| "never".into()),
+            or_dash(&self.depends_on),
         ]
     }
 }

@@ -14,6 +14,7 @@ use remuda_api::resource::Problem;
 use remuda_api::spec::StackSpec;
 use remuda_decide::declare::{self, Declared};
 use remuda_decide::{accept, restore, revisions, state, view};
+use remuda_login::creators;
 
 use crate::clock::rfc3339;
 use crate::environments::Environments;
@@ -55,6 +56,7 @@ pub async fn list(
 #[utoipa::path(post, path = "/v1/hooks", tag = "hooks", operation_id = "create_hook", request_body = HookCreate,
     responses((status = 200, body = HookCreated), (status = 404, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(
+    State(all): State<Arc<Environments>>,
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
@@ -67,6 +69,7 @@ pub async fn create(
     let secret = format!("{}{}", hook::SECRET_PREFIX, token::new_secret().0);
     let digest = token::digest_of(&secret);
     let answer = HookCreated { name: request.name.clone(), path: format!("/hooks/{secret}") };
+    let creator = creators::of(&all.default.state(), &all.states(), &caller.identity);
     let edit = move |state: &mut state::State, now_ms| {
         let service = find(state, &path)?;
         caller.require_identity_of(state, service.id)?;
@@ -81,6 +84,7 @@ pub async fn create(
         state.record(now_ms, EventKind::HookCreated, name.clone(), format!("for {}, by {caller}", service.path()));
         let (author, grant) = (caller.actor.to_string(), caller.grant);
         let hook = state::Hook { name, service_id: service.id, action, created_ms: now_ms, author, grant };
+        creators::record(state, &digest, creator);
         Arc::make_mut(&mut state.access).hooks.insert(digest, Arc::new(hook));
         Ok(())
     };
@@ -129,6 +133,7 @@ pub async fn trigger(
     trail::set_stacks(&hook.grant);
     trail::set_environment(&state.fleet.environment);
     trail::set_object(&service.path());
+    creators::require_active(&environments.default.state(), &state, &digest).map_err(|why| unauthorized(&why))?;
     if state.restore.is_waiting {
         return Err(Refusal::retryable(restore::waiting_message(&state)));
     }

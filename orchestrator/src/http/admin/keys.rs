@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use remuda_access::Grant;
 use remuda_access::keys::{self, KeyError};
 use remuda_api::resource::{ApiKey, KeyCreate, KeyCreated, Problem};
+use remuda_login::creators;
 
+use crate::environments::Environments;
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::once::{Answer, Once};
@@ -35,6 +37,7 @@ pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Resu
     request_body = KeyCreate,
     responses((status = 200, body = KeyCreated), (status = 403, body = Problem), (status = 422, body = Problem)))]
 pub async fn create(
+    State(all): State<Arc<Environments>>,
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     once: Once,
@@ -42,8 +45,11 @@ pub async fn create(
 ) -> Result<Answer<KeyCreated>, Refusal> {
     let ((key, digest), name) = (token::new_key(), request.name.clone());
     let answer = |_, grant: Grant| KeyCreated { name, host_access: grant.host_access, key };
-    let change =
-        once.change(&fleet, answer, move |state, now_ms| Ok(keys::create(state, &caller, request, digest, now_ms)?));
+    let creator = creators::of(&all.default.state(), &all.states(), &caller.identity);
+    let change = once.change(&fleet, answer, move |state, now_ms| {
+        creators::record(state, &digest, creator);
+        Ok(keys::create(state, &caller, request, digest, now_ms)?)
+    });
     change.await
 }
 

@@ -10,6 +10,7 @@ pub use remuda_access::Caller;
 use remuda_access::{Denied, Identity, Rights, trail};
 use remuda_api::environment::HEADER;
 use remuda_api::moment::rfc3339_seconds;
+use remuda_login::creators;
 
 use super::problem::Refusal;
 use super::query;
@@ -48,6 +49,17 @@ impl Credentials {
 
     /// The error is the reason for a 401.
     pub fn identify(&self, environments: &Environments) -> Result<Identity, String> {
+        let identity = self.look_up(environments)?;
+        if let Rights::Key { environment, .. } = &identity.rights
+            && let Some(fleet) = environments.named(environment)
+        {
+            let default = environments.default.state();
+            creators::require_active(&default, &fleet.state(), creators::key_digest(&default, &identity))?;
+        }
+        Ok(identity)
+    }
+
+    fn look_up(&self, environments: &Environments) -> Result<Identity, String> {
         if let Some(identity) = &self.trusted {
             return Ok(identity.clone());
         }

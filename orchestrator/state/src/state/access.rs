@@ -21,6 +21,8 @@ tables! {
         pub members: Map<String, Arc<Member>>,
         /// By hex SHA-256 of the secret.
         pub hooks: Map<String, Arc<Hook>>,
+        /// By the digest of a key or hook.
+        pub creators: Map<String, Arc<Creator>>,
         /// By stack name, or [`ENVIRONMENT_QUOTA`].
         pub quotas: Map<String, Arc<QuotaLimits>>,
         /// Used only in the default environment.
@@ -105,6 +107,14 @@ pub struct Hook {
     pub grant: Grant,
 }
 
+/// The user of a login provider on whose access a key or hook depends.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Creator {
+    pub user: String,
+    /// Distinguishes the user from a later one with the same name.
+    pub user_created_ms: u64,
+}
+
 /// Who requested a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Author {
@@ -179,6 +189,11 @@ impl Stored for Hook {
         encrypted: None,
         restore: RestoreRule::Reported(|digest, hook| Summary::of(format!("hook {}", hook.name), &digest)),
     };
+}
+
+/// A restore reports the key or hook itself.
+impl Stored for Creator {
+    const SCHEMA: Schema<Self> = Schema { prefix: "creator", encrypted: None, restore: RestoreRule::Disposable };
 }
 
 impl Stored for QuotaLimits {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::oidc::Oidc;
 use super::world::{World, status, until_groups, until_logged_out};
-use crate::common::Api;
+use crate::common::{Api, web};
 
 /// A plan in which `path` responds with this error.
 pub fn outage(path: &str, status: u16, code: &str) -> Value {
@@ -56,4 +56,43 @@ async fn outages_and_a_restart_log_nobody_out_and_a_disabled_user_loses_all_sess
     let has_no_tokens = async |_: &Api| fleet.state().logins.users.values().all(|user| user.encrypted_token.is_none());
     world.fleet.api.until("the tokens are deleted", has_no_tokens).await;
     world.assert_no_leak().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_and_hooks_work_only_while_their_external_creator_has_access() {
+    let world = World::start().await;
+    let Some(oidc) = Oidc::start(&world).await else { return };
+    oidc.check_every_second(&world).await;
+    world.fleet.api.up("shop", json!({"web": web(0)})).await;
+    let create_key = async |creator: &Api, name: &str| {
+        let (_, created) = creator.send("POST", "/v1/keys", Some(json!({"name": name, "host_access": true}))).await;
+        world.with_token(created["key"].as_str().unwrap())
+    };
+    let root = log_in(&world, &oidc, "2").await;
+    let key = create_key(&root, "first").await;
+    let second = create_key(&key, "second").await;
+    assert_eq!(key.get::<Value>("/v1/keys").await[2]["depends_on"], "root@corp");
+    assert_eq!(status(&key, "DELETE", "/v1/keys/admin").await, 409, "one key must depend on nobody");
+    let hook = json!({"name": "deploy", "service": "shop/web", "action": {"type": "redeploy"}});
+    let hook = root.send("POST", "/v1/hooks", Some(hook)).await.1;
+    let link = key.send("POST", "/v1/ui/links", Some(json!({}))).await.1;
+    let mut linked = oidc.browser(&world, json!({})).await;
+    linked.get(&format!("{}{}", key.base, link["path"].as_str().unwrap())).await;
+    let mut statuses = async || {
+        let in_browser = linked.get(&format!("{}/v1/stacks", key.base)).await.status;
+        let triggered = world.post(hook["path"].as_str().unwrap(), json!({})).await.0;
+        [status(&second, "GET", "/v1/stacks").await, in_browser, triggered]
+    };
+
+    assert_eq!(status(&root, "POST", "/v1/logout").await, 204);
+    for plan in [json!({"disabled": "2"}), json!({"profile": {"groups": ["dev"]}})] {
+        assert_eq!(statuses().await, [200; 3]);
+        oidc.browser(&world, plan).await;
+        until_logged_out(&key).await;
+        assert_eq!(statuses().await, [401; 3]);
+        log_in(&world, &oidc, "2").await;
+    }
+    world.admin("DELETE", "/v1/users/root@corp", Value::Null).await;
+    log_in(&world, &oidc, "2").await;
+    assert_eq!(statuses().await, [401; 3], "a new user with the name does not inherit them");
 }
