@@ -145,6 +145,21 @@ impl Directory {
         Ok(name.map(|name| User { entry, name, subject }))
     }
 
+    /// An empty replica, or a search account without rights, must not look as if every user had been removed.
+    async fn require_users(&mut self, settings: &LdapSettings) -> Result<(), Error> {
+        let (base, attribute) = (&settings.user_base, user_attribute(settings));
+        // The search account may still see itself.
+        let ldap = self.ldap.with_search_options(SearchOptions::new().sizelimit(2));
+        let found = ldap.search(base, Scope::Subtree, &format!("({attribute}=*)"), [attribute]).await;
+        let ldap3::SearchResult(entries, result) = found.map_err(|error| failed("search for users", &error))?;
+        let is_other =
+            |entry: SearchEntry| settings.bind_dn.as_ref().is_none_or(|dn| !dn.eq_ignore_ascii_case(&entry.dn));
+        if result.rc == SIZE_LIMIT_EXCEEDED || entries.into_iter().map(SearchEntry::construct).any(is_other) {
+            return Ok(());
+        }
+        Err(Error::provider(format!("no users are visible below `{}`", shown(base))))
+    }
+
     async fn groups(&mut self, settings: &LdapSettings, user: &User) -> Result<Vec<String>, Error> {
         let Some(base) = &settings.group_base else { return Ok(Vec::new()) };
         let mut filter = group_filter(settings, &user.entry.dn, &user.name);
@@ -230,6 +245,7 @@ pub(super) async fn check_user(
     let mut directory = Directory::open(connector, settings).await?;
     let is_same = |user: &User| subject.is_empty() || user.subject.is_empty() || user.subject == subject;
     let Some(user) = directory.user(settings, name).await?.filter(is_same) else {
+        directory.require_users(settings).await?;
         return Ok(Verdict::Rejected("the account was removed, or no longer matches the user filter".into()));
     };
     let rejection = if settings.active_directory {

@@ -152,7 +152,8 @@ pub(super) fn check_logins(state: &State, errors: &BTreeMap<String, String>, fin
         return;
     }
     for (provider, error) in errors {
-        let fix = "repair the provider or its settings; until then, end access with `remuda user update NAME --disabled true`";
+        let fix = "repair the provider or its settings, or set it with `--check-interval 0s` to stop the checks; \
+                   `remuda user update NAME --disabled true` ends access without them";
         findings.add(ProblemKind::LoginCheckFailing, Warning, "", error, fix.into()).part(provider);
     }
     findings.conclude("logins", "a user who is disabled at the provider may keep access".into());

@@ -89,7 +89,7 @@ async fn a_provider_that_hangs_blocks_neither_keys_nor_other_logins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_locked_or_missing_entry_ends_access_and_a_wrong_search_password_does_not() {
+async fn a_locked_or_missing_entry_ends_access_and_a_broken_search_does_not() {
     let Some((world, slapd)) = start().await else { return };
     world.admin("PUT", "/v1/members/user/locked@dir", json!({"role": "member"})).await;
     let log_in = async |name| world.login("dir", name, USER_PASSWORD).await;
@@ -99,6 +99,10 @@ async fn a_locked_or_missing_entry_ends_access_and_a_wrong_search_password_does_
     let broken = json!({"settings": provider["settings"], "secret": "outdated", "skip_check": true});
     world.admin("PUT", "/v1/providers/dir", broken).await;
     world.until_check_fails("bind as the search account").await;
+    let mut empty = provider.clone();
+    empty["settings"]["backend"]["ldap"]["user_base"] = "ou=groups,dc=test".into();
+    world.admin("PUT", "/v1/providers/dir", empty).await;
+    world.until_check_fails("no users are visible").await;
     world.admin("PUT", "/v1/providers/dir", provider).await;
     until_logged_out(&bob).await;
     until_logged_out(&locked).await;
