@@ -93,5 +93,6 @@ async fn create(args: CreateArgs, client: &Client) -> Result<(), Failure> {
         return out(&json(&serde_json::json!({"name": created.name, "path": created.path, "url": url.as_str()}))?);
     }
     errln!("Created hook {}. Send POST to this URL, and keep it secret. It is not shown again.", created.name);
+    super::key::note_creator(client).await;
     outln!("{url}")
 }

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use remuda_api::access::Role;
+use remuda_api::login::{LOCAL, Whoami, split_name};
 use remuda_api::resource::{ApiKey, KeyCreate, KeyCreated};
 use reqwest::Method;
 
@@ -101,9 +102,26 @@ async fn create(args: CreateArgs, client: &Client) -> Outcome {
                 created.name
             );
             outln!("{}", created.key)?;
+            note_creator(client).await;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a note if the caller's new key or hook depends on the user of a login provider. Errors only omit the note.
+pub(super) async fn note_creator(client: &Client) {
+    let Ok(me) = client.get::<Whoami>(&["whoami"]).await else { return };
+    let user = if me.kind == "user" {
+        Some(me.name).filter(|name| split_name(name).1 != LOCAL)
+    } else if me.environments.iter().any(|one| one.role >= Role::Member && one.stacks.is_none()) {
+        let keys = client.get::<Vec<ApiKey>>(&["keys"]).await.unwrap_or_default();
+        keys.into_iter().find(|key| key.name == me.name).and_then(|key| key.depends_on)
+    } else {
+        None
+    };
+    if let Some(user) = user {
+        errln!("note: it works only while {user} has access; for a CI system, create it with a local account");
+    }
 }
 
 async fn list(output: OutputArgs, client: &Client) -> Outcome {
