@@ -3,7 +3,9 @@
 use anyhow::{Context, Result};
 use remuda_agent::action::UnitSpec;
 use remuda_agent::runtime::{ExecInput, ExecOutput, ExecSession, NotStarted, Runtimes};
+use remuda_agent_stats::freezer::{self, Freezer};
 use remuda_lab::process;
+use remuda_sys::clock::now_ms;
 use tokio::sync::mpsc;
 
 use crate::host::{Host, LIMIT, exit_of, pid_of, run, shared, spec, stop, words};
@@ -41,6 +43,28 @@ async fn a_terminal_has_the_size_of_the_users_and_follows_it() -> Result<()> {
     ask(&mut session, "40 100").await?;
     session.input.send(ExecInput::Resize(25, 77)).await?;
     ask(&mut session, "25 77").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_waits_for_the_pause_of_a_copy_and_runs_once() -> Result<()> {
+    let engine = shared().await?;
+    let host = Host::of(&engine)?;
+    let runtimes = host.runtimes().await?;
+    let pid = pid_of(&run(&runtimes, spec("web-1", &["sleep", "1000"])).await?)?;
+    let (control, frozen, thawed) = match freezer::of_container(pid).context("no freezer")? {
+        Freezer::V1(directory) => (directory.join("freezer.state"), "FROZEN", "THAWED"),
+        Freezer::V2(directory) => (directory.join("cgroup.freeze"), "1", "0"),
+    };
+    let (storage, start_ms) = (runtimes.storage().context("no storage")?, now_ms());
+    storage.record_pause("web-1", start_ms, start_ms + 60_000);
+    std::fs::write(&control, frozen)?;
+    let mut command = Box::pin(talk(&runtimes, &["sh", "-c", "echo ran >>/runs; cat /runs"], None, b""));
+    let early = tokio::time::timeout(std::time::Duration::from_secs(1), &mut command).await;
+    std::fs::write(&control, thawed)?;
+    storage.record_pause("web-1", start_ms, now_ms());
+    assert!(early.is_err(), "{early:?}");
+    assert_eq!(command.await?, ("ran\n".into(), 0));
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

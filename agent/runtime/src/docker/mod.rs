@@ -76,6 +76,9 @@ use super::exec::{ExecSession, NotStarted};
 use super::interface::{Changes, Command, Log, Runtime, RuntimeError};
 use super::past_logs::PastLogs;
 
+/// A command can meet the pauses of a backup, a standby copy and an export in a row.
+const EXEC_RETRIES_MAX: usize = 3;
+
 /// How long a starting agent waits for an engine that answers to tell of every container.
 const ADOPTION_LIMIT: Duration = Duration::from_secs(30);
 
@@ -116,6 +119,15 @@ impl Runtime for DockerRuntime {
     fn exec<'a>(&'a self, name: &'a str, command: Command<'a>) -> BoxFuture<'a, Result<ExecSession, NotStarted>> {
         async move {
             let id = self.container(name).map_err(|error| NotStarted::NotAsked(error.reason().to_owned()))?;
+            for _ in 0..EXEC_RETRIES_MAX {
+                let began_ms = remuda_sys::clock::now_ms();
+                let opened = exec::open(&self.shared.engine, &id, command).await;
+                // The engine rejects a command for a frozen container. It has not run, so it can be repeated.
+                let is_rejected = !command.is_check && matches!(opened, Err(NotStarted::Refused(_)));
+                if !is_rejected || !self.shared.pauses.wait_for_end(name, began_ms).await {
+                    return opened;
+                }
+            }
             exec::open(&self.shared.engine, &id, command).await
         }
         .boxed()

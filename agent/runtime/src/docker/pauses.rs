@@ -1,9 +1,12 @@
-//! The recent pauses of containers for point-in-time copies. A health check that fails because of one is not counted.
+//! The recent pauses of containers for point-in-time copies. A health check that fails because of one is not counted,
+//! and a command waits for its end.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bollard::models::{ContainerInspectResponse, HealthStatusEnum};
+use remuda_sys::clock::now_ms;
 
 use super::container::unix_ms;
 
@@ -11,6 +14,8 @@ use super::container::unix_ms;
 const PAUSES_MAX: usize = 256;
 /// The time that a busy host may need to start a check, which fails if a pause begins meanwhile.
 const START_MS: u64 = 2000;
+/// How often a waiting command checks whether the pause has ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(super) struct Pauses {
@@ -33,6 +38,15 @@ impl Pauses {
             recent.pop_front();
         }
         recent.push_back((name.to_owned(), start_ms, end_ms));
+    }
+
+    /// Waits until the container is not paused. Returns whether it has been paused at any time since `since_ms`.
+    pub(super) async fn wait_for_end(&self, name: &str, since_ms: u64) -> bool {
+        let last_end_ms = || lock(&self.recent).iter().rfind(|(other, ..)| other == name).map(|(.., end)| *end);
+        while last_end_ms() >= Some(now_ms()) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        last_end_ms() >= Some(since_ms)
     }
 
     /// Whether pauses can have failed a check that ran in this period. A short pause does not excuse a long hang.
