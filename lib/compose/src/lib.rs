@@ -38,7 +38,7 @@ pub use document::problem::{Notice, Position, Problem};
 pub use document::quantity;
 pub use document::sources::{Dialect, SourceFile, Sources};
 pub use locate::{Located, fields, locate, rejection};
-pub use print::{print, print_two, to_yaml};
+pub use print::{print, print_brief, print_two, to_yaml};
 pub use project::project_name::name_in;
 pub use stack::contents::{Loaded, Missing, ReadBytes};
 pub use storage::shipping::{LocalFile, ReadTree, Shippable};

@@ -4,6 +4,7 @@
 //! `service`, `engine` (what only an engine gives), `deploy`, `extension` (what Compose has no key for), `rancher` (the same as two files), `words` (values
 //! as the readers take them). Every default that a reader of the file may want to know is written out.
 
+mod brief;
 mod deploy;
 mod engine;
 mod extension;
@@ -16,6 +17,7 @@ mod stack;
 mod text;
 mod words;
 
+pub use brief::print_brief;
 pub use rancher::print_two;
 pub use stack::print;
 pub use text::to_yaml;

@@ -6,14 +6,15 @@ use remuda_api::spec::{ServiceMode, StackSpec};
 use remuda_compose::{Position, Problem, SourceFile, Sources};
 use remuda_decide::state::{Service, State};
 use remuda_decide::{blobs, view};
+use serde_json::Value;
 
 /// The directory of the draft. Relative paths end up below it, where they can be recognised.
 const NO_DIRECTORY: &str = "/.../not/uploaded/with/the/compose/file";
 const NO_FILES: &str = "the server does not have the project's files: use an absolute path, or deploy with `remuda up`";
 
-/// The stack as a file that changes nothing when it is applied.
+/// The stack as a file without defaults that changes nothing when it is applied.
 pub fn of_stack(state: &State, name: &str) -> Option<String> {
-    view::stack_spec(state, name).map(print)
+    view::stack_spec(state, name).map(|spec| print(spec, remuda_compose::print_brief))
 }
 
 /// One revision of a service, as a file with only that service.
@@ -24,16 +25,16 @@ pub fn of_revision(service: &Service, number: u32) -> Option<String> {
         *replicas = replicas.or(Some(service.scale));
     }
     let services = [(service.name.clone(), revision.spec)].into();
-    Some(print(StackSpec { name: service.stack.clone(), services, ..StackSpec::default() }))
+    Some(print(StackSpec { name: service.stack.clone(), services, ..StackSpec::default() }, remuda_compose::print))
 }
 
-fn print(mut spec: StackSpec) -> String {
+fn print(mut spec: StackSpec, form: fn(&StackSpec) -> Value) -> String {
     blobs::name_again(&mut spec);
-    text(&spec)
+    text(&form(&spec))
 }
 
-fn text(spec: &StackSpec) -> String {
-    remuda_compose::to_yaml(&remuda_compose::print(spec)).expect("every JSON value can be printed as YAML")
+fn text(file: &Value) -> String {
+    remuda_compose::to_yaml(file).expect("every JSON value can be printed as YAML")
 }
 
 /// Parses a draft. The result has either errors or a spec, and no plan yet.
@@ -52,7 +53,12 @@ pub fn load(stack: &str, draft: &ComposeDraft) -> ComposePlan {
     match loaded.fill(&|_| Some(Err(NO_FILES.into()))) {
         Err(problems) => failed(problems),
         Ok(spec) if !errors.is_empty() => ComposePlan { warnings, ..reject(stack, draft, &spec, &errors) },
-        Ok(spec) => ComposePlan { warnings, after: text(&spec), spec: Some(spec), ..ComposePlan::default() },
+        Ok(spec) => ComposePlan {
+            warnings,
+            after: text(&remuda_compose::print_brief(&spec)),
+            spec: Some(spec),
+            ..ComposePlan::default()
+        },
     }
 }
 

@@ -24,8 +24,9 @@ pub async fn stack(
     Path(name): Path<String>,
 ) -> Result<Json<ComposeText>, Refusal> {
     let state = fleet.state();
-    let text = compose::of_stack(&state, &name).ok_or_else(|| Refusal::not_found("stack", &name))?;
-    Ok(Json(ComposeText { text, index: view::stack_index(&state, &name) }))
+    let (index, missing) = (view::stack_index(&state, &name), Refusal::not_found("stack", &name));
+    let text = computed(move || compose::of_stack(&state, &name)).await?.ok_or(missing)?;
+    Ok(Json(ComposeText { text, index }))
 }
 
 /// Show a revision of a service as a Compose file
