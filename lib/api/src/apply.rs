@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::image::ResolveImage;
 use crate::resource::Port;
+use crate::source::StackSource;
 use crate::spec::StackSpec;
 
 /// Request body of `PUT /v1/stacks/{name}`.
@@ -46,6 +47,9 @@ pub struct StackApply {
     /// `PUT /v1/port-handover` switches them. Requires host access.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold_ports: bool,
+    /// The files that `spec` was made from, to be stored for the editor. If omitted, the stored ones stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Box<StackSource>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

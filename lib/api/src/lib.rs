@@ -44,6 +44,7 @@ pub mod scaling;
 pub mod see;
 pub mod selector;
 pub mod servers;
+pub mod source;
 pub mod spec;
 pub mod stats;
 pub mod swarm;

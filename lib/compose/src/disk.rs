@@ -1,5 +1,6 @@
 //! The loader of Compose files on disk: [`Files::find`] selects and reads them, and [`Files::load`] makes a stack.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::File;
@@ -7,9 +8,10 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use remuda_api::resource::FieldError;
+use remuda_api::source::{ComposeProject, CopiedFile, StackSource};
 use remuda_api::spec::StackSpec;
 
-use crate::{Build, Dialect, FILE_MAX_BYTES, FILES_MAX_BYTES, Loaded, Notice, Problem, SourceFile, Sources};
+use crate::{Build, Dialect, FILE_MAX_BYTES, FILES_MAX_BYTES, Loaded, LocalFile, Notice, Problem, SourceFile, Sources};
 
 mod catalog;
 mod choice;
@@ -57,11 +59,21 @@ pub fn read_answers(paths: &[PathBuf]) -> Result<BTreeMap<String, String>, Error
     variables::with_files(&read_all(paths, "check --answers FILE")?, BTreeMap::new())
 }
 
+/// A stack that is ready to be deployed.
+pub struct Whole {
+    pub spec: StackSpec,
+    pub builds: Vec<Build>,
+    /// The error is the reason why the source cannot be stored.
+    pub source: Result<StackSource, String>,
+}
+
 /// What a stack is read from.
 pub struct Files {
     /// Compose files; after them the Rancher file, if there is one.
     files: Vec<SourceFile>,
     compose_count: usize,
+    /// One of the files is the output of a template.
+    is_rendered: bool,
     project: Project,
     env: BTreeMap<String, String>,
     pub stack: String,
@@ -108,10 +120,20 @@ impl Files {
         if !args.profiles.is_empty() {
             env.insert(variables::PROFILES.into(), args.profiles.join(","));
         }
+        let written = files.clone();
         let (compose, rancher) = files.split_at_mut(compose_count);
         let rendered = crate::catalog::render(compose, rancher.first_mut(), &env, &stack, "");
         rendered.map_err(|problems| Error::Invalid(problems, files.clone()))?;
-        Ok(Self { files, compose_count, project, env, stack, dialect: args.dialect, log })
+        Ok(Self {
+            is_rendered: files != written,
+            files,
+            compose_count,
+            project,
+            env,
+            stack,
+            dialect: args.dialect,
+            log,
+        })
     }
 
     /// The stack without the contents of its secrets and configs. See [`crate::load_for_display`].
@@ -121,10 +143,43 @@ impl Files {
 
     /// The whole stack, and the images to build for it.
     pub fn load(&self) -> Result<(StackSpec, Vec<Build>), Error> {
-        let mut loaded = self.read(crate::load_as)?;
-        self.warn(&loaded.ship(&|path| tree::read(&self.project, path)).map_err(|problems| self.invalid(problems))?);
-        let builds = std::mem::take(&mut loaded.builds);
-        Ok((loaded.fill(&|path| self.project.read_bytes(path)).map_err(|problems| self.invalid(problems))?, builds))
+        self.load_with_source().map(|whole| (whole.spec, whole.builds))
+    }
+
+    /// Like [`Files::load`], with the source for the server to store.
+    pub fn load_with_source(&self) -> Result<Whole, Error> {
+        let (mut loaded, copied_mounts) = (self.read(crate::load_as)?, RefCell::new(BTreeMap::new()));
+        let shipped = loaded.ship(&|path| {
+            let files = tree::read(&self.project, path)?;
+            let listed = |file: &LocalFile| CopiedFile {
+                path: file.path.clone(),
+                mode: file.mode,
+                uid: file.uid,
+                gid: file.gid,
+            };
+            copied_mounts.borrow_mut().insert(path.to_owned(), files.iter().map(listed).collect());
+            Ok(files)
+        });
+        self.warn(&shipped.map_err(|problems| self.invalid(problems))?);
+        let (builds, inputs) = (std::mem::take(&mut loaded.builds), std::mem::take(&mut loaded.inputs));
+        let spec = loaded.fill(&|path| self.project.read_bytes(path)).map_err(|problems| self.invalid(problems))?;
+        let mut copied_mounts = copied_mounts.into_inner();
+        // A mount that is too large stays a bind mount, and its list of files does not show that.
+        let mounts = spec.services.values().flat_map(|service| &service.engine.mounts);
+        mounts.for_each(|mount| drop(copied_mounts.remove(&mount.source)));
+        let project = ComposeProject {
+            file_name: self.files[0].path.clone(),
+            directory: self.project.directory.clone(),
+            allowed_folders: self.project.folders.clone(),
+            swarm_dialect: self.dialect == Dialect::Swarm,
+            copied_mounts,
+            ..ComposeProject::default()
+        };
+        let source = match self.is_rendered {
+            true => Err("it is a template, whose output can contain passwords".into()),
+            false => self.with_sources(|sources| crate::source::capture(sources, inputs, &spec, project)),
+        };
+        Ok(Whole { spec, builds, source })
     }
 
     /// The server's validation errors for `spec` as errors in the files: with file, line and Compose key.

@@ -3,6 +3,7 @@
 pub(crate) mod context;
 pub(crate) mod entry;
 pub(crate) mod field;
+pub(crate) mod inputs;
 pub(crate) mod limits;
 pub(crate) mod path;
 pub(crate) mod problem;

@@ -9,7 +9,8 @@
 //!    field each. `rancher`: Rancher's keys.
 //! 5. `catalog`: Go templates, and Rancher's rules for catalog entries. `stack`: whole services, and the checks between them.
 //! 6. `print`: from a stack back to a Compose file. `locate`: from a key path to a file and line.
-//! 7. [`disk`]: finds the files of a stack on this machine, and loads them.
+//! 7. [`source`]: a stack's inputs in the form that the server stores.
+//! 8. [`disk`]: finds the files of a stack on this machine, and loads them.
 //!
 //! Only `disk` opens files and reads the process environment; the rest is pure (see [`Sources::read`]). The crate opens no socket and
 //! reads no clock. It bounds time and memory for any input (see `limits`) and reports every problem at once.
@@ -27,12 +28,14 @@ mod print;
 mod project;
 mod rancher;
 mod scheduling;
+pub mod source;
 mod stack;
 mod storage;
 mod variables;
 mod yaml;
 
 pub use container::build::Build;
+pub use document::inputs::Inputs;
 pub use document::limits::{FILE_MAX_BYTES, FILES_MAX_BYTES, SHIPPED_FILES_MAX, SHIPPED_MOUNT_MAX_BYTES};
 pub use document::problem::{Notice, Position, Problem};
 pub use document::quantity;
@@ -70,6 +73,7 @@ fn read(sources: &Sources, dialect: Dialect, is_for_display: bool) -> Result<Loa
     let (spec, builds) = stack::read(&mut context);
     let shippable = storage::shipping::select(&spec, &mut context);
     let missing = stack::contents::missing(&context);
+    let inputs = Inputs { is_entry: context.is_entry, ..context.inputs.take() };
     let notices = context.report.finish(&context.files)?;
-    Ok(Loaded { spec, notices, missing, builds, shippable })
+    Ok(Loaded { spec, notices, missing, builds, shippable, inputs })
 }

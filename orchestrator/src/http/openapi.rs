@@ -178,6 +178,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         super::admin::notifiers::remove,
         super::inspect::status::host_impact,
         super::workloads::compose::stack,
+        super::workloads::compose::source,
         super::workloads::compose::revision,
         super::workloads::compose::plan,
         see::trace,

@@ -82,6 +82,7 @@ fn workloads() -> Vec<Route> {
         delete("/v1/stacks/{stack}", "stack.remove", Deploy, stacks::remove),
         get("/v1/stacks/{stack}/spec", "stack.read", Read, stacks::spec),
         get("/v1/stacks/{stack}/compose", "stack.read", Read, super::workloads::compose::stack),
+        get("/v1/stacks/{stack}/source", "stack.source", Deploy, super::workloads::compose::source),
         post("/v1/stacks/{stack}/plan", "stack.plan", Deploy, super::workloads::compose::plan),
         post("/v1/stacks/{stack}/install", "stack.install", Deploy, catalog::install),
         post("/v1/stacks/{stack}/upgrade", "stack.upgrade", Deploy, catalog::upgrade),

@@ -15,4 +15,5 @@ pub mod metrics;
 pub mod notify;
 pub mod overview;
 mod protection;
+pub mod source;
 pub mod tracker;

@@ -95,6 +95,7 @@ const TYPES: &[(&str, Check)] = &[
     ("LoginLink", check::<remuda_api::resource::ui::LoginLink>),
     ("LoginLinkCreate", check::<remuda_api::resource::ui::LoginLinkCreate>),
     ("ComposeText", check::<remuda_api::resource::ui::ComposeText>),
+    ("StoredSource", check::<remuda_api::source::StoredSource>),
     ("ComposeDraft", check::<remuda_api::resource::ui::ComposeDraft>),
     ("ComposePlan", check::<remuda_api::resource::ui::ComposePlan>),
     ("Image", check::<Image>),

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use remuda_api::resource::FieldError;
+use remuda_api::source::StackSource;
 use remuda_api::spec::StackSpec;
 pub use remuda_compose::disk::stack_name;
-use remuda_compose::disk::{self, Error, Files, Options};
+use remuda_compose::disk::{self, Error, Files, Options, Whole};
 use remuda_compose::{Build, Dialect};
 
 use crate::common::escape::errln;
@@ -50,8 +51,8 @@ pub fn load(args: &FileArgs) -> Result<StackSpec, Failure> {
 /// The same with all of that, to be declared, the images to build, and the files it came from.
 pub fn load_whole(args: &FileArgs) -> Result<(StackSpec, Vec<Build>, Given), Failure> {
     let files = find(args)?;
-    let (spec, builds) = files.load()?;
-    Ok((spec, builds, Given(files)))
+    let Whole { spec, builds, source } = files.load_with_source()?;
+    Ok((spec, builds, Given { files, source }))
 }
 
 /// The name of the stack alone. Where it is typed, no file is looked for.
@@ -68,12 +69,16 @@ pub fn read_answers(paths: &[PathBuf]) -> Result<BTreeMap<String, String>, Failu
 }
 
 /// What a stack is read from.
-pub struct Given(Files);
+pub struct Given {
+    files: Files,
+    /// The files in the form that the server stores, or the reason why it cannot.
+    pub source: Result<StackSource, String>,
+}
 
 impl Given {
     /// Prints the server's validation errors for `spec` like errors in the files: with file, line and Compose key.
     pub fn report_rejection(self, spec: &StackSpec, errors: &[FieldError]) -> Failure {
-        self.0.locate_rejection(spec, errors).into()
+        self.files.locate_rejection(spec, errors).into()
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use remuda_api::apply::{ServiceChange, StackApplied, StackApply};
 use remuda_api::link::AnonymousVolume;
 use remuda_api::resource::{Problem, Service, Stack};
+use remuda_api::source::{SOURCE_MAX_BYTES, StackSource};
 use remuda_api::spec::StackSpec;
 use remuda_api::update::RolloutOrder;
 use reqwest::Method;
@@ -27,6 +28,9 @@ use crate::output::compose_diff::Specs;
 use crate::output::confirm::Confirm;
 use crate::output::listing::{Format, json, out};
 use crate::output::plan;
+
+/// Leaves room for a source in a request, which can have 4 MiB.
+const SPEC_WITH_SOURCE_MAX_BYTES: usize = (4 << 20) - 2 * SOURCE_MAX_BYTES;
 
 #[derive(Default, clap::Args)]
 pub struct Args {
@@ -86,6 +90,9 @@ pub struct Args {
     /// Reason for the change, shown by `remuda rollout history`
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT", conflicts_with = "plan")]
     pub cause: String,
+    /// Do not store the Compose files and their variables on the server for the editor of the web UI
+    #[arg(long)]
+    pub no_source: bool,
 }
 
 /// The file is read first: what is wrong with it shows without a server.
@@ -199,8 +206,15 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         publish_private_ports: args.publish_private_ports,
         hold_ports: false,
         resolve_image: args.images.resolve_image.into(),
+        source: source(spec, &files, args),
     };
-    match client.send(Method::PUT, &["stacks", &stack], &body).await {
+    let mut sent = client.send(Method::PUT, &["stacks", &stack], &body).await;
+    // An older server does not know the field.
+    if matches!(&sent, Err(Refusal::Invalid(problem)) if problem.errors.iter().any(|error| error.field == "source")) {
+        body.source = None;
+        sent = client.send(Method::PUT, &["stacks", &stack], &body).await;
+    }
+    match sent {
         Err(Refusal::Changed(problem)) => {
             (body.dry_run, body.check_index, body.check_plan) = (true, None, None);
             let now = client.send(Method::PUT, &["stacks", &stack], &body).await.map_err(Refusal::into_failure)?;
@@ -209,6 +223,19 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         Err(Refusal::Invalid(problem)) => Err(files.report_rejection(spec, &problem.errors)),
         applied => applied.map_err(Refusal::into_failure),
     }
+}
+
+/// The files to store with the stack, for the editor of the web UI.
+fn source(spec: &StackSpec, files: &Given, args: &Args) -> Option<Box<StackSource>> {
+    let has_room = || serde_json::to_vec(spec).is_ok_and(|json| json.len() <= SPEC_WITH_SOURCE_MAX_BYTES);
+    let reason = match &files.source {
+        _ if args.plan || args.no_source => return None,
+        Ok(source) if has_room() => return Some(Box::new(source.clone())),
+        Ok(_) => "the stack is too large",
+        Err(reason) => reason,
+    };
+    errln!("note: the server does not store the file for the web UI: {reason}");
+    None
 }
 
 /// The specs that a plan compares. The deployed one is only fetched if a service has changed fields.

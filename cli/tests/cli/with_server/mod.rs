@@ -13,6 +13,7 @@ mod networks;
 mod plan;
 mod ports;
 mod prompts;
+mod source;
 mod status_ui;
 mod swarm_api;
 mod without_file;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::apply::StackApplied;
+use crate::source::{ComposeProject, StackSource};
 use crate::spec::StackSpec;
 
 /// Request body of `POST /v1/ui/links`.
@@ -37,11 +38,14 @@ pub struct ComposeText {
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ComposeDraft {
-    /// A Compose file. It cannot refer to other files.
+    /// A Compose file. It can refer only to the files of `project`.
     pub text: String,
     /// The values for `${NAME}`.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
+    /// As in the stack's stored source.
+    #[serde(default)]
+    pub project: ComposeProject,
     /// As in `PUT /v1/stacks/{stack}`.
     #[serde(default)]
     pub prune: bool,
@@ -57,6 +61,9 @@ pub struct ComposePlan {
     pub warnings: Vec<ComposeDiagnostic>,
     /// The spec to send to `PUT /v1/stacks/{stack}`. Null if there are errors.
     pub spec: Option<StackSpec>,
+    /// The source to send with it. Null if there are errors, or if it cannot be stored.
+    #[serde(default)]
+    pub source: Option<StackSource>,
     /// What applying the spec would change. Null if there are errors.
     pub plan: Option<StackApplied>,
     /// The deployed stack as a Compose file. Empty if it does not exist.
@@ -68,6 +75,9 @@ pub struct ComposePlan {
 /// An error or a warning with its position in the file.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ComposeDiagnostic {
+    /// The path of one of the project's other files. Omitted for the first Compose file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
     /// From 1.
     pub line: u32,
     /// From 1, in characters.

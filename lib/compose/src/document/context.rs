@@ -1,5 +1,6 @@
 //! What travels along while a stack is read: inputs, the report, budgets, and what to check once all services are known.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -9,6 +10,7 @@ use remuda_api::dns;
 use remuda_api::spec::Protocol;
 
 use crate::document::field::Field;
+use crate::document::inputs::Inputs;
 use crate::document::limits::{EXPANDED_MAX_BYTES, FILE_MAX_BYTES, FILES_MAX_BYTES, NAMED_FILES_MAX, PORTS_MAX};
 use crate::document::path;
 use crate::document::problem::{Problem, escaped, shown};
@@ -48,6 +50,7 @@ pub(crate) struct Context<'a> {
     pub references: References,
     /// Of secrets and configs, still to be fetched.
     pub contents: Vec<Wanted>,
+    pub inputs: RefCell<Inputs>,
 }
 
 /// One file of a stack.
@@ -185,6 +188,7 @@ impl<'a> Context<'a> {
             mounted: HashMap::new(),
             references: References::default(),
             contents: Vec::new(),
+            inputs: RefCell::default(),
         }
     }
 
@@ -195,6 +199,9 @@ impl<'a> Context<'a> {
             Some(known) => known.clone(),
             None => self.read_named(path),
         };
+        if let Ok(Some(text)) = &known {
+            self.inputs.get_mut().add_file(path, text);
+        }
         known.map_err(|why| field.problem(why, &mut self.report)).ok()
     }
 
@@ -248,7 +255,18 @@ impl<'a> Context<'a> {
 
     /// The value of variable `name` for what is written at `span`.
     pub(crate) fn variable(&self, name: &str, span: Span) -> Option<&String> {
+        self.recorded(name, self.secret_variable(name, span))
+    }
+
+    /// Like [`Context::variable`], without a record in the inputs.
+    pub(crate) fn secret_variable(&self, name: &str, span: Span) -> Option<&String> {
         self.env.get(name).or_else(|| self.files.get(span.file as usize)?.defaults.get(name))
+    }
+
+    /// Records the result of a look-up in the inputs, and returns it.
+    pub(crate) fn recorded<'v>(&self, name: &str, value: Option<&'v String>) -> Option<&'v String> {
+        self.inputs.borrow_mut().add_variable(name, value);
+        value
     }
 
     /// Where relative paths begin that are written at `span`.

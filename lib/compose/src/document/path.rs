@@ -25,7 +25,7 @@ pub(crate) fn on_host(text: &str, field: &Field, context: &mut Context) -> Optio
             field.problem(message, &mut context.report);
             return None;
         }
-        let Some(home) = context.env.get("HOME").filter(|home| home.starts_with('/')) else {
+        let Some(home) = context.recorded("HOME", context.env.get("HOME")).filter(|home| home.starts_with('/')) else {
             field.problem(
                 "cannot expand `~` because HOME is not set: set it, or use an absolute path",
                 &mut context.report,

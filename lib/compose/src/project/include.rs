@@ -129,10 +129,14 @@ fn wish(item: &Field, context: &mut Context) -> Option<Wish> {
 
 /// What this file's own project adds to the variables that are set outside, and what `requests` add to that.
 fn defaults(item: &Field, requests: &[Request], context: &mut Context) -> Option<BTreeMap<String, String>> {
-    let mut found = BTreeMap::new();
+    let (mut found, earlier_inputs) = (BTreeMap::new(), context.inputs.take());
     for request in requests {
         let pairs = env_file::pairs_of(item, request, context).into_iter();
         found.extend(pairs.filter_map(|(name, value)| Some((name, value?))));
+    }
+    // These files can hold unrelated credentials. They are recorded as empty, and their variables once they are used.
+    for path in context.inputs.replace(earlier_inputs).files.keys() {
+        context.inputs.get_mut().add_file(path, "");
     }
     let own = context.files[item.node.span.file as usize].defaults.clone();
     if !context.spend(own.iter().map(|(name, value)| name.len() + value.len() + NODE_BYTES).sum()) {

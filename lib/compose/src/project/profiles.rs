@@ -32,7 +32,7 @@ pub(crate) fn is_active(service: &Field, context: &mut Context) -> bool {
         }
         names.insert(name);
     }
-    let active = context.env.get(ACTIVE).map_or("", String::as_str);
+    let active = context.recorded(ACTIVE, context.env.get(ACTIVE)).map_or("", String::as_str);
     if names.is_empty() || active.split(',').map(str::trim).any(|active| active == "*" || names.contains(active)) {
         return true;
     }

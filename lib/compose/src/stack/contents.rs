@@ -5,6 +5,7 @@ use remuda_api::spec::StackSpec;
 
 use crate::container::build::Build;
 use crate::document::context::{Source, Wanted};
+use crate::document::inputs::Inputs;
 use crate::document::problem::{Notice, Position, Problem, escaped, shown};
 use crate::storage::blobs::size_fault;
 use crate::storage::shipping::{self, ReadTree, Shippable};
@@ -26,13 +27,14 @@ pub struct Loaded {
     pub builds: Vec<Build>,
     /// Bind mounts that [`Loaded::ship`] copies from the project.
     pub shippable: Vec<Shippable>,
+    pub inputs: Inputs,
 }
 
 /// A secret or config that services use and whose content is still to be fetched.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Missing {
-    at: Position,
-    wanted: Wanted,
+    pub(crate) at: Position,
+    pub(crate) wanted: Wanted,
 }
 
 /// All of them, with their places.

@@ -125,7 +125,8 @@ fn want(kind: BlobKind, key: &str, at: &Field, origin: Option<&Origin>, context:
         None => return,
         Some(Origin::File(path)) => Source::File(path.clone()),
         Some(Origin::Variable(name)) => {
-            let value = context.variable(name, at.node.span).map(|value| Content(value.as_bytes().to_vec()));
+            let look_up = if kind == BlobKind::Secret { Context::secret_variable } else { Context::variable };
+            let value = look_up(context, name, at.node.span).map(|value| Content(value.as_bytes().to_vec()));
             Source::Variable { name: name.clone(), value }
         }
     };

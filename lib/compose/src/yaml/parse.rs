@@ -139,7 +139,7 @@ impl<'t> Builder<'t> {
         if !text.contains('$') || context.is_literal || (self.expects_key() && !context.is_entry) || is_for_people() {
             return Value::Text { text: text.into(), plain };
         }
-        let look_up = |name: &str| context.env.get(name).or_else(|| self.defaults.get(name));
+        let look_up = |name: &str| context.recorded(name, context.env.get(name).or_else(|| self.defaults.get(name)));
         match interpolate::expand_as(text, context.dialect, &look_up, context.bytes_left) {
             Ok(expanded) => {
                 for name in &expanded.unset {

@@ -172,6 +172,7 @@ impl Merge<'_> {
             if !winner.origins.is_empty() {
                 merged.origins.clone_from(&winner.origins);
             }
+            merged.encrypted_source = winner.encrypted_source.clone().or(merged.encrypted_source);
             merged.is_isolated |= winner.is_isolated;
             merged.networks.extend(winner.networks.clone());
             merged.volumes.extend(winner.volumes.clone());

@@ -8,6 +8,7 @@ use remuda_access::Caller;
 use remuda_api::apply::StackApply;
 use remuda_api::resource::Problem;
 use remuda_api::resource::ui::{ComposeDraft, ComposePlan, ComposeText};
+use remuda_api::source::StoredSource;
 use remuda_decide::view;
 use remuda_status::compose;
 
@@ -29,6 +30,19 @@ pub async fn stack(
     Ok(Json(ComposeText { text, index }))
 }
 
+/// Show the files that a stack was deployed from
+///
+/// The response also shows how the running stack has changed since.
+#[utoipa::path(get, path = "/v1/stacks/{stack}/source", tag = "stacks", operation_id = "show_stack_source",
+    params(("stack" = String, Path,)), responses((status = 200, body = StoredSource), (status = 404, body = Problem)))]
+pub async fn source(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(name): Path<String>,
+) -> Result<Json<StoredSource>, Refusal> {
+    let missing = Refusal::not_found("stack", &name);
+    computed(move || remuda_status::source::show(&fleet.state(), &name, &fleet.vault)).await?.map(Json).ok_or(missing)
+}
+
 /// Show a revision of a service as a Compose file
 #[utoipa::path(get, path = "/v1/services/{stack}/{service}/revisions/{revision}/compose", tag = "services",
     operation_id = "show_revision_compose",
@@ -47,7 +61,7 @@ pub async fn revision(
 
 /// Check a Compose file and plan its deployment
 ///
-/// The status is 200 also if the file has errors. To deploy it, send `spec` to `PUT /v1/stacks/{stack}`, with the
+/// The status is 200 also if the file has errors. To deploy it, send `spec` and `source` to `PUT /v1/stacks/{stack}`, with the
 /// plan's `index` as `check_index` and its `plan_digest` as `check_plan`.
 #[utoipa::path(post, path = "/v1/stacks/{stack}/plan", tag = "stacks", operation_id = "plan_stack",
     params(("stack" = String, Path,)), request_body = ComposeDraft, responses((status = 200, body = ComposePlan)))]
@@ -58,9 +72,8 @@ pub async fn plan(
     Body(draft): Body<ComposeDraft>,
 ) -> Result<Json<ComposePlan>, Refusal> {
     remuda_access::trail::skip();
-    let (stack, copy) = (name.clone(), draft.clone());
-    let mut result = computed(move || compose::load(&stack, &copy)).await?;
-    let before = compose::of_stack(&fleet.state(), &name).unwrap_or_default();
+    let (state, stack, copy) = (fleet.state(), name.clone(), draft.clone());
+    let mut result = computed(move || compose::load_over(&state, &stack, &copy)).await?;
     if let Some(spec) = result.spec.clone() {
         let (prune, upgrade) = (draft.prune, draft.upgrade);
         let request = StackApply { spec: spec.clone(), prune, upgrade, dry_run: true, ..StackApply::default() };
@@ -71,9 +84,9 @@ pub async fn plan(
             Err(refusal) => {
                 let errors = refusal.into_field_errors()?;
                 let rejected = computed(move || compose::reject(&name, &draft, &spec, &errors)).await?;
-                result = ComposePlan { warnings: result.warnings, ..rejected };
+                result = ComposePlan { warnings: result.warnings, before: result.before, ..rejected };
             }
         }
     }
-    Ok(Json(ComposePlan { before, ..result }))
+    Ok(Json(result))
 }

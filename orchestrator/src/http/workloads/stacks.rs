@@ -120,6 +120,7 @@ pub(super) async fn deploy(
     Deployment { known, only, keeps_isolation, once, warnings, origin, sent }: Deployment,
 ) -> Result<Answer<StackApplied>, Refusal> {
     ingress::require_user_stack(&name)?;
+    wish.source.iter().try_for_each(|source| source.check()).map_err(|why| Refusal::invalid_field("source", why))?;
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
     let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
@@ -127,26 +128,8 @@ pub(super) async fn deploy(
     let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings, keeps_isolation };
     if wish.dry_run {
         remuda_access::trail::skip();
-        let held = fleet.state();
-        known.check(&Tag::stack(&held, &name))?;
-        // As a change would begin: what it does must not look as if it had been so in this revision.
-        let mut draft = state::State { revision: held.revision + 1, ..(*held).clone() };
-        let confirmed = prepare(&mut draft, &name, &wish, fleet.now_ms())?;
-        let mut declared = declare_stack(&mut draft, &name, &mut wish, &inputs, &caller)?;
-        declared.changes.splice(..0, confirmed);
-        remuda_access::volumes::require_settings(&caller, &held, &draft, &name)?;
-        declared.warnings.extend(ingress::admit(&fleet, &held, &mut draft, &name, &caller)?);
-        fleet.admit::<Refusal>(caller.grant.stacks.as_ref(), &held, &draft)?;
-        let services = difference::stack(&held, &draft, &name, &wish.spec);
-        let index = Some(view::stack_index(&held, &name));
-        let blocked_connections = fleet.connections.blocked(&held, &draft);
-        return Ok(Answer::First(StackApplied {
-            services,
-            index,
-            plan_digest,
-            blocked_connections,
-            ..applied(held.revision, declared)
-        }));
+        let plan = dry_run(&fleet, &caller, &name, wish, &known, &inputs)?;
+        return Ok(Answer::First(StackApplied { plan_digest, ..plan }));
     }
     let owner = fleet.clone();
     let edit = move |state: &mut state::State, now_ms| {
@@ -163,6 +146,9 @@ pub(super) async fn deploy(
         if let Some(origin) = origin {
             remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
         }
+        if let Some(source) = wish.source.take() {
+            remuda_status::source::store(state, &wish.spec, *source, &owner.vault);
+        }
         sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
         let services = difference::stack(&before, state, &name, &wish.spec);
         if !declared.changes.is_empty() {
@@ -177,6 +163,31 @@ pub(super) async fn deploy(
         Ok(StackApplied { services, index, blocked_connections, ..applied(0, declared) })
     };
     once.change(&fleet, |generation, applied| StackApplied { generation, ..applied }, edit).await
+}
+
+/// Applies the request to a copy of the state.
+fn dry_run(
+    fleet: &Fleet,
+    caller: &Caller,
+    name: &str,
+    mut request: StackApply,
+    known: &Known,
+    inputs: &Inputs,
+) -> Result<StackApplied, Refusal> {
+    let before = fleet.state();
+    known.check(&Tag::stack(&before, name))?;
+    // A real change gets the next revision, which distinguishes its effects from the current state.
+    let mut draft = state::State { revision: before.revision + 1, ..(*before).clone() };
+    let confirmed = prepare(&mut draft, name, &request, fleet.now_ms())?;
+    let mut declared = declare_stack(&mut draft, name, &mut request, inputs, caller)?;
+    declared.changes.splice(..0, confirmed);
+    remuda_access::volumes::require_settings(caller, &before, &draft, name)?;
+    declared.warnings.extend(ingress::admit(fleet, &before, &mut draft, name, caller)?);
+    fleet.admit::<Refusal>(caller.grant.stacks.as_ref(), &before, &draft)?;
+    let services = difference::stack(&before, &draft, name, &request.spec);
+    let index = Some(view::stack_index(&before, name));
+    let blocked_connections = fleet.connections.blocked(&before, &draft);
+    Ok(StackApplied { services, index, blocked_connections, ..applied(before.revision, declared) })
 }
 
 /// Remove a stack

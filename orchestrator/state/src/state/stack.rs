@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use remuda_api::blob::Content;
 use remuda_api::spec::{NetworkSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +21,18 @@ pub struct Stack {
     /// The catalog versions that it was installed from, oldest first. Earlier ones identify a rollback.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<CatalogOrigin>,
+    /// The Compose files of the last deployment that had any, and its result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypted_source: Option<Content>,
     /// The revision that last changed it.
     pub generation: u64,
+}
+
+impl Stack {
+    /// Binds the cipher text of a source to its stack.
+    pub fn source_label(name: &str) -> String {
+        format!("stack-source/{name}")
+    }
 }
 
 impl Stored for Stack {
@@ -30,11 +41,14 @@ impl Stored for Stack {
         encrypted: Some(|name, stack| {
             // The operator cannot replace the answers of earlier versions.
             let answers = stack.origins.last().and_then(|origin| origin.encrypted_answers.as_ref());
-            Encrypted::field(
+            let mut fields = Encrypted::field(
                 CatalogOrigin::answers_label(name),
                 answers,
                 Some(format!("the catalog answers of stack {name}")),
-            )
+            );
+            let source = Some(format!("the Compose file of stack {name}"));
+            fields.extend(Encrypted::field(Stack::source_label(name), stack.encrypted_source.as_ref(), source));
+            fields
         }),
         restore: RestoreRule::Merged,
     };

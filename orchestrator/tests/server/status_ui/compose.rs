@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::access_control::ok;
+use crate::access_control::{key, ok};
 use crate::common::{Api, Fleet};
 
 const SHOP: &str = "services:
@@ -23,7 +23,9 @@ async fn plan(api: &Api, stack: &str, text: &str) -> Value {
 async fn apply(api: &Api, text: &str) {
     let planned = plan(api, "shop", text).await;
     assert_eq!(planned["errors"], json!([]));
-    ok(api, "PUT", "/v1/stacks/shop", json!({"spec": planned["spec"], "check_index": planned["plan"]["index"]})).await;
+    let request =
+        json!({"spec": planned["spec"], "source": planned["source"], "check_index": planned["plan"]["index"]});
+    ok(api, "PUT", "/v1/stacks/shop", request).await;
 }
 
 async fn text(api: &Api, path: &str) -> String {
@@ -63,4 +65,34 @@ async fn errors_have_a_line_and_no_file_of_the_server_is_read() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_source_is_kept_for_those_who_may_deploy_and_shows_later_changes() {
+    const PATH: &str = "/v1/stacks/shop/source";
+    let mut fleet = Fleet::start().await;
+    apply(&fleet.api, SHOP).await;
+    let (first, commented) = (fleet.api.get::<Value>(PATH).await, format!("# A comment.\n{SHOP}"));
+    apply(&fleet.api, &commented).await;
+    fleet.restart().await;
+    let stored: Value = fleet.api.get(PATH).await;
+    assert_eq!((&stored["source"]["text"], &stored["deployed"]), (&json!(commented), &Value::Null));
+    assert_eq!(stored["source"]["variables"], json!({"GREETING": "one"}));
+    assert_ne!(stored["index"], first["index"], "another editor must notice the comment");
+    for (request, status) in [
+        (json!({"name": "viewer", "role": "read-only"}), 403),
+        (json!({"name": "other", "role": "restricted", "stacks": ["other"]}), 403),
+        (json!({"name": "own", "role": "restricted", "stacks": ["shop"]}), 200),
+    ] {
+        assert_eq!(key(&fleet.api, request).await.send("GET", PATH, None).await.0, status);
+    }
+
+    let mut spec: Value = fleet.api.get("/v1/stacks/shop/spec").await;
+    spec["services"]["web"]["environment"]["GREETING"] = "two".into();
+    let too_large = json!({"spec": spec, "source": {"text": "#".repeat(200_000)}});
+    assert_eq!(fleet.api.send("PUT", "/v1/stacks/shop", Some(too_large)).await.0, 422);
+    ok(&fleet.api, "PUT", "/v1/stacks/shop", json!({"spec": spec})).await;
+    let changed: Value = fleet.api.get(PATH).await;
+    assert_eq!((&changed["source"], &changed["deployed"]), (&stored["source"], &stored["running"]));
+    assert_eq!(changed["running"], stored["running"].as_str().unwrap().replace("GREETING: one", "GREETING: two"));
 }
