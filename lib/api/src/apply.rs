@@ -78,7 +78,7 @@ pub struct StackApplied {
 }
 
 /// The effect of applying a stack on one service.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ServiceChange {
     pub service: String,
     pub action: ChangeAction,
@@ -89,6 +89,12 @@ pub struct ServiceChange {
     /// The ports that become reachable from outside the fleet, with the numbers that the server chose. Omitted if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub opened_ports: Vec<Port>,
+    /// The routes of the ingress that the service gains, each as its rule and entry points. Omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added_routes: Vec<String>,
+    /// The routes that it loses, in the same form. Omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed_routes: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

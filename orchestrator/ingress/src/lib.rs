@@ -22,6 +22,7 @@ mod native;
 mod ordering;
 mod outdated;
 pub mod owners;
+pub mod plan;
 mod rancher;
 pub mod renewal;
 pub mod service;

@@ -46,20 +46,34 @@ export function Plan({ plan }: { plan: StackApplied }) {
       ))}
       {!changesServices && <Notice>{plan.changes.join("\n") || "The stack is up to date. No service changes."}</Notice>}
       <ul className="list card" aria-label="Plan">
-        {services.map(({ service, action, fields, replaces_containers, opened_ports = [] }) => (
-          <li key={service}>
-            <Badge tone={toneOf(action)}>{VERBS[action]}</Badge>
-            <div className="grow">
-              <strong>{service}</strong>{" "}
-              {replaces_containers && <span className="muted">Its containers are replaced.</span>}
-              {action === "kept" && <span className="muted">It is not in the file, and keeps running.</span>}
-              {fields.map((change) => (
-                <Field key={change.field} change={change} />
-              ))}
-              {opened_ports.length > 0 && <small>Opens to the outside: {opened_ports.map(portText).join(", ")}</small>}
-            </div>
-          </li>
-        ))}
+        {services.map(
+          ({ service, action, fields, replaces_containers, opened_ports = [], added_routes, removed_routes }) => (
+            <li key={service}>
+              <Badge tone={toneOf(action)}>{VERBS[action]}</Badge>
+              <div className="grow">
+                <strong>{service}</strong>{" "}
+                {replaces_containers && <span className="muted">Its containers are replaced.</span>}
+                {action === "kept" && <span className="muted">It is not in the file, and keeps running.</span>}
+                {fields.map((change) => (
+                  <Field key={change.field} change={change} />
+                ))}
+                {added_routes?.map((route) => (
+                  <p key={route} className="plan-field">
+                    Adds the route <ins>{route}</ins>
+                  </p>
+                ))}
+                {removed_routes?.map((route) => (
+                  <p key={route} className="plan-field">
+                    Removes the route <del>{route}</del>
+                  </p>
+                ))}
+                {opened_ports.length > 0 && (
+                  <small>Opens to the outside: {opened_ports.map(portText).join(", ")}</small>
+                )}
+              </div>
+            </li>
+          ),
+        )}
       </ul>
     </>
   );

@@ -106,7 +106,11 @@ fn service(change: &ServiceChange, specs: &Specs) -> Option<String> {
     };
     let fields: String = compose_diff::changes(change, specs).iter().map(field).collect();
     let ports: String = change.opened_ports.iter().map(|port| format!("  {}\n", opened(port))).collect();
-    Some(format!("{}: {what}\n{fields}{ports}", change.service))
+    let routes = |verb: &str, routes: &[String]| -> String {
+        routes.iter().map(|route| format!("  {verb} route {}\n", escape::line(route))).collect()
+    };
+    let (added, removed) = (routes("adds", &change.added_routes), routes("removes", &change.removed_routes));
+    Some(format!("{}: {what}\n{fields}{ports}{added}{removed}", change.service))
 }
 
 fn field(change: &FieldChange) -> String {
@@ -125,7 +129,7 @@ mod tests {
 
     fn change(service: &str, action: ChangeAction, fields: Vec<FieldChange>) -> ServiceChange {
         let replaces_containers = !fields.is_empty();
-        ServiceChange { service: service.into(), action, replaces_containers, fields, opened_ports: Vec::new() }
+        ServiceChange { service: service.into(), action, replaces_containers, fields, ..ServiceChange::default() }
     }
 
     #[test]

@@ -100,3 +100,17 @@ fn config_warns_about_ports_that_a_deployment_may_reject() {
     }
     assert_eq!(config("'8080:1', '8443:2/udp', '192.0.2.1:8444:3'"), "");
 }
+
+#[test]
+fn a_plan_names_the_routes_that_it_adds_and_removes() {
+    let fleet = Fleet::new();
+    fleet.done(&["ingress", "enable", "--detach"]);
+    let keys = |hosts: &str| format!("expose: [80], x-remuda: {{http: [{hosts}]}}");
+    assert_eq!(up(&fleet, "shop", &keys("kept.test, old.test"), &["-d"]).code, 0);
+    let plan = up(&fleet, "shop", &keys("kept.test, {host: new.test, tls: false}"), &["--plan"]).out;
+    let routes: Vec<&str> = plan.lines().filter(|line| line.contains(" route ")).collect();
+    assert_eq!(
+        routes,
+        ["  adds route Host(`new.test`) (http:80)", "  removes route Host(`old.test`) (http:80 https:443)"]
+    );
+}

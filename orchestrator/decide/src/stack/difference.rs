@@ -35,7 +35,8 @@ fn service(
 ) -> Option<ServiceChange> {
     let change = |action, replaces_containers, fields| {
         let opened_ports = opened_ports(old, new);
-        Some(ServiceChange { service: new.name.clone(), action, replaces_containers, fields, opened_ports })
+        let service = new.name.clone();
+        Some(ServiceChange { service, action, replaces_containers, fields, opened_ports, ..ServiceChange::default() })
     };
     match old {
         Some(old) if old.removing && new.removing => None,

@@ -8,7 +8,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use axum::{Extension, Json};
 use http::StatusCode;
-use remuda_api::apply::{StackApplied, StackApply};
+use remuda_api::apply::{ServiceChange, StackApplied, StackApply};
 use remuda_api::event::EventKind;
 use remuda_api::image::ResolveImage;
 use remuda_api::resource::{Problem, ServiceState, Stack};
@@ -150,7 +150,7 @@ pub(super) async fn deploy(
             remuda_status::source::store(state, &wish.spec, *source, &owner.vault);
         }
         sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
-        let services = difference::stack(&before, state, &name, &wish.spec);
+        let services = service_changes(&owner, &before, state, &wish.spec);
         if !declared.changes.is_empty() {
             for (service, power) in accept::powers(state, &wish.spec) {
                 let message = format!("{}; deployed by {caller}", power.words);
@@ -184,10 +184,16 @@ fn dry_run(
     remuda_access::volumes::require_settings(caller, &before, &draft, name)?;
     declared.warnings.extend(ingress::admit(fleet, &before, &mut draft, name, caller)?);
     fleet.admit::<Refusal>(caller.grant.stacks.as_ref(), &before, &draft)?;
-    let services = difference::stack(&before, &draft, name, &request.spec);
+    let services = service_changes(fleet, &before, &draft, &request.spec);
     let index = Some(view::stack_index(&before, name));
     let blocked_connections = fleet.connections.blocked(&before, &draft);
     Ok(StackApplied { services, index, blocked_connections, ..applied(before.revision, declared) })
+}
+
+fn service_changes(fleet: &Fleet, before: &state::State, after: &state::State, spec: &StackSpec) -> Vec<ServiceChange> {
+    let mut changes = difference::stack(before, after, &spec.name, spec);
+    remuda_ingress::plan::add_routes(&fleet.memory.routes, before, after, &spec.name, &mut changes);
+    changes
 }
 
 /// Remove a stack
