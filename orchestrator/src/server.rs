@@ -5,6 +5,7 @@ mod audit;
 mod network;
 mod open;
 mod process;
+mod public_tls;
 mod roles;
 mod tasks;
 mod user_checks;
@@ -207,7 +208,7 @@ pub async fn start(mut options: ServerOptions) -> anyhow::Result<Server> {
         None => open_own(&common, &options, etcd).await.map(|(environments, token)| (Some(environments), token))?,
     };
     let gateway = Gateway::new(common.replication.clone());
-    let app = discovery.wrap(gateway.router());
+    let (app, tls) = (discovery.wrap(gateway.router()), public_tls::extend(tls, gateway.clone()));
     let mut process = Process { common: common.clone(), gateway: gateway.clone(), tasks: JoinSet::new(), _lock: lock };
     let ServerOptions { snapshots, network, ipv6_prefix, .. } = options;
     let outages = Arc::default();

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::certificates::{
-    AcmeSettings, Certificate, CertificateImport, CertificateUpload, DnsChallenge, ExternalAccount, ImportedCertificate,
+    AcmeSettings, Certificate, CertificateImport, CertificateUpload, DnsChallenge, ExternalAccount,
+    ImportedCertificate, ServerCertificate,
 };
 
 /// The stack of the proxy. The server manages it.

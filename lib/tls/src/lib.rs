@@ -13,6 +13,8 @@ use sha2::{Digest, Sha256};
 const SERVER_NAME: &str = "remuda-server";
 /// The start of the error if a server does not present the pinned CA. A retry cannot succeed.
 pub const WRONG_FLEET: &str = "this server belongs to a different fleet";
+/// A client offers this by ALPN to get the fleet's certificate, even for a name that has a public one. It is never selected.
+pub const FLEET_CA_PROTOCOL: &[u8] = b"remuda-fleet-ca";
 
 /// The servers that a client accepts.
 #[derive(Debug)]
@@ -28,6 +30,13 @@ pub fn client(trust: Trust) -> Result<ConfigBuilder<ClientConfig, WantsClientCer
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier { trust, provider })))
+}
+
+/// The configuration of an HTTP/1.1 client without a certificate, which can reach the server by any name.
+pub fn http_client(trust: Trust) -> Result<ClientConfig, Error> {
+    let mut config = client(trust)?.with_no_client_auth();
+    config.alpn_protocols = vec![b"http/1.1".to_vec(), FLEET_CA_PROTOCOL.to_vec()];
+    Ok(config)
 }
 
 /// The SHA-256 digest of a certificate in DER.

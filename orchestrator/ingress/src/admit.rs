@@ -8,8 +8,8 @@ use remuda_decide::state::State;
 
 use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
-use crate::outdated;
 use crate::service::{self, Context};
+use crate::{outdated, server_names};
 
 const PLAIN_TEXT: &str = "names no entry point and is served only in plain text: for HTTPS, run \
     `remuda ingress enable` with `--default-tls` or `--from-traefik FILE`";
@@ -49,6 +49,11 @@ pub fn stack(
     for entry in affected.flat_map(|(_, service)| &service.entries).filter(|entry| counts(entry.source)) {
         let (is_own, name) = (entry.stack == stack, &entry.route.name);
         let own_error = |message| FieldError { field: format!("services.{}", entry.service), message };
+        for host in entry.route.rule.hosts().iter().filter(|host| is_own && server_names::find(state, host).is_some()) {
+            errors.push(own_error(format!(
+                "route {name}: {host} is the name of the API and the web UI: use another one"
+            )));
+        }
         match &entry.standing {
             Standing::Active if is_own => {
                 let hosts = outdated.as_deref().filter(|_| entry.needs_feature());

@@ -93,7 +93,7 @@ pub fn condition(certificate: &Certificate, now_ms: u64) -> &'static str {
     }
 }
 
-/// The certificate of each name. Of several that list a name, the one that expires last is used.
+/// The proxies' certificate for each name. Of several that list a name, the one that expires last is used.
 pub struct Coverage<'a>(HashMap<&'a str, (&'a str, &'a Certificate)>);
 
 impl<'a> Coverage<'a> {
@@ -103,7 +103,9 @@ impl<'a> Coverage<'a> {
 
     pub(crate) fn among(state: &'a State, counts: impl Fn(&Certificate) -> bool) -> Coverage<'a> {
         let mut names: HashMap<&str, (&str, &Certificate)> = HashMap::new();
-        for (key, certificate) in state.certificates.iter().filter(|(_, certificate)| counts(certificate)) {
+        for (key, certificate) in
+            state.certificates.iter().filter(|(_, record)| !record.is_for_server && counts(record))
+        {
             for host in &certificate.hosts {
                 let best = names.entry(host).or_insert((key, certificate));
                 if certificate.not_after_ms > best.1.not_after_ms {

@@ -118,7 +118,8 @@ impl Encoded {
     }
 
     fn follow_certificates(&mut self, state: &State, table: &Table, cipher: &dyn Cipher) {
-        let default = table.default_certificate().filter(|name| state.certificates.contains_key(*name));
+        let is_for_proxies = |name: &&str| state.certificates.get(*name).is_some_and(|record| !record.is_for_server);
+        let default = table.default_certificate().filter(is_for_proxies);
         let default = default.unwrap_or(SELF_SIGNED);
         let changed = index::follow(&mut self.certificates, &state.certificates, |_, _| false);
         if changed.is_empty() && self.default_certificate == default {

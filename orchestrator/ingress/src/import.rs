@@ -98,6 +98,7 @@ pub fn apply(
         };
         let (action, note) = match stored {
             _ if record.not_after_ms <= now_ms => ("skip", Some("it has expired")),
+            _ if crate::server_names::find(state, &name).is_some() => ("skip", Some("it is a name of the servers")),
             _ if is_staging && !uses_staging => ("skip", Some("it is from a staging authority")),
             Some(held) if held.chain_pem == record.chain_pem => ("unchanged", renewal_note),
             Some(held) if held.not_after_ms >= record.not_after_ms => {

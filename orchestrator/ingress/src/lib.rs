@@ -25,6 +25,7 @@ pub mod owners;
 pub mod plan;
 mod rancher;
 pub mod renewal;
+pub mod server_names;
 pub mod service;
 mod settings;
 mod streams;

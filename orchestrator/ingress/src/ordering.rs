@@ -48,7 +48,7 @@ pub(crate) fn uses_domains(settings: &IngressSettings) -> bool {
 }
 
 /// The wildcard of a certificate stands for one label.
-fn is_below(host: &str, wildcard: &str) -> bool {
+pub(crate) fn is_below(host: &str, wildcard: &str) -> bool {
     wildcard.strip_prefix("*.").is_some_and(|name| host.split_once('.').unzip().1 == Some(name))
 }
 

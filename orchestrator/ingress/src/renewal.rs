@@ -17,6 +17,7 @@ use self::names::renewal_ms;
 pub use self::names::{Challenge, challenge, key, wanted};
 pub use self::suggestions::{Suggestion, begin_checks, follow_suggestion, next_checks};
 use crate::certificates::{CERTIFICATES_MAX, Coverage, SELF_SIGNED, condition, shown_name};
+use crate::server_names;
 use crate::table::Table;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -96,7 +97,13 @@ pub fn postpone(state: &mut State, host: &str, error: &str, retry_after_ms: u64,
 }
 
 /// Stores a certificate that the authority at the directory `issuer` has issued.
-pub fn complete(state: &mut State, host: &str, issuer: &str, certificate: Certificate, now_ms: u64) {
+pub fn complete(state: &mut State, host: &str, issuer: &str, mut certificate: Certificate, now_ms: u64) {
+    match server_names::find(state, host) {
+        // A certificate was uploaded during the order.
+        Some((_, current)) if current.acme.is_none() => return,
+        Some(_) => (certificate.is_for_server, certificate.hosts) = (true, vec![host.to_owned()]),
+        None => {}
+    }
     // If a clock is wrong, the certificate can look due at once.
     let not_before_ms = now_ms + (certificate.not_after_ms.saturating_sub(now_ms) / 4).max(10_000);
     let message = format!("issued by {issuer}, valid until {}", rfc3339(certificate.not_after_ms));
@@ -118,7 +125,8 @@ pub fn review(state: &State, table: &Table, now_ms: u64) -> Vec<(String, Option<
     let has_acme = state.certificates.values().any(|certificate| certificate.acme.is_some());
     let coverage = Coverage::of(state);
     let served = |host: &String| coverage.find(host).map_or_else(|| key(host), |(best, _)| best.to_owned());
-    let used: HashSet<String> = table.tls_hosts().take_while(|_| has_acme).map(served).collect();
+    let mut used: HashSet<String> = table.tls_hosts().take_while(|_| has_acme).map(served).collect();
+    used.extend(server_names::ordered(state).map(|name| key(name)));
     let action = |(key, certificate): (&String, &Arc<Certificate>)| {
         let is_valid = |(_, best): (&str, &Certificate)| condition(best, now_ms) == "valid";
         match (&certificate.acme, condition(certificate, now_ms)) {
@@ -148,6 +156,7 @@ pub fn maintain(state: &mut State, table: &Table, now_ms: u64) {
         Arc::make_mut(certificate).reported = news.to_owned();
         let advice = match &certificate.acme {
             Some(_) => "`remuda cert ls` shows why it was not renewed",
+            None if certificate.is_for_server => "replace it with `remuda cert server`",
             None => "replace it with `remuda cert add`",
         };
         let (kind, verb) =

@@ -169,6 +169,7 @@ impl<'a> View<'a> {
     /// The condition of the certificate for a host name.
     pub(crate) fn condition(&self, host: &String) -> &'static str {
         match self.coverage.find(host) {
+            None if crate::server_names::find(self.state, host).is_some() => "missing",
             Some((key, certificate)) if certificates::key_pem(key, certificate, self.cipher).is_none() => "failed",
             Some((_, certificate)) => certificates::condition(certificate, self.now_ms),
             None => {
@@ -191,12 +192,14 @@ impl<'a> View<'a> {
         let (name, record) = (certificates::shown_name(key).to_owned(), self.state.certificates.get(key));
         let issued = record.filter(|record| !record.chain_pem.is_empty());
         let is_unreadable = issued.is_some_and(|record| certificates::key_pem(key, record, self.cipher).is_none());
-        let (is_acme, order) = (name != key, record.and_then(|record| record.acme.as_ref()));
+        let (is_acme, order) =
+            (key.starts_with(certificates::ACME_PREFIX), record.and_then(|record| record.acme.as_ref()));
         let due_ms = record.map_or(0, |record| renewal::due_ms(self.state, record)).max(self.now_ms);
         let unreadable = "secrets.key cannot decrypt its key: remove the certificate, or add it again";
         let acme = self.state.ingress.settings.acme.as_ref().filter(|_| is_acme);
         ingress::Certificate {
             challenge: acme.and_then(|acme| renewal::challenge(acme, &name)).map(|kind| kind.name().to_owned()),
+            server: record.is_some_and(|record| record.is_for_server),
             source: if is_acme { "acme" } else { "uploaded" }.into(),
             hosts: issued.map_or_else(|| vec![name.clone()], |record| record.hosts.clone()),
             state: match record {

@@ -47,7 +47,11 @@ pub fn create(state: &mut State, identity: &Identity, return_to: String, now_ms:
     let (code, expires_ms) = (token::new_secret().0, within(&parent, now_ms + LINK_TTL_MS));
     let link = Session { created_ms: now_ms, expires_ms, parent: Some(parent), ..Session::default() };
     insert(state, &code, link, now_ms)?;
-    Ok(LoginLink { path: format!("/v1/login/link?code={code}"), expires: rfc3339(expires_ms) })
+    Ok(LoginLink {
+        path: format!("/v1/login/link?code={code}"),
+        expires: rfc3339(expires_ms),
+        public_names: Vec::new(),
+    })
 }
 
 /// Who created the unused link with this code. This needs no change of the state, so strangers cannot queue any.

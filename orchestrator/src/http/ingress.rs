@@ -8,17 +8,18 @@ use http::StatusCode;
 use remuda_api::event::EventKind;
 use remuda_api::ingress::{
     Certificate, CertificateImport, CertificateUpload, ImportedCertificate, IngressEnable, IngressStatus, RouteTrace,
+    ServerCertificate,
 };
 use remuda_api::moment::rfc3339;
 use remuda_api::names;
 use remuda_api::resource::Problem;
 use remuda_decide::revisions;
-use remuda_decide::state::State;
+use remuda_decide::state::{self, State};
 use remuda_ingress::acme::{credentials, imported, lego};
 use remuda_ingress::certificates::{self, CERTIFICATES_MAX, SELF_SIGNED};
 use remuda_ingress::service::{self, Context};
 use remuda_ingress::view::View;
-use remuda_ingress::{admit, import, renewal};
+use remuda_ingress::{admit, import, renewal, server_names};
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -144,17 +145,7 @@ pub async fn store_certificate(
     Body(upload): Body<CertificateUpload>,
 ) -> Result<Json<Certificate>, Refusal> {
     names::check_dotted(&name).map_err(|error| Refusal::invalid_field("name", format!("{name:?} {error}")))?;
-    let record = certificates::record(&name, &upload.chain_pem, &upload.key_pem.0, &fleet.vault);
-    let record = record.map_err(|error| Refusal::invalid_field("certificate", error))?;
-    if record.hosts.is_empty() {
-        return Err(Refusal::invalid_field(
-            "certificate",
-            "it has no DNS name in its subjectAltName, which clients require".into(),
-        ));
-    }
-    if record.not_after_ms <= fleet.now_ms() {
-        return Err(Refusal::invalid_field("certificate", format!("it expired at {}", rfc3339(record.not_after_ms))));
-    }
+    let record = uploaded(&fleet, &name, &upload)?;
     let key = name.clone();
     let stored = fleet.change(move |state, now_ms| {
         if !state.certificates.contains_key(&key) && state.certificates.len() >= CERTIFICATES_MAX {
@@ -173,6 +164,56 @@ pub async fn store_certificate(
     stored.await?;
     let (state, table) = crate::ingress::table(&fleet).await;
     Ok(Json(View::new(&state, &table, &fleet.vault, fleet.now_ms()).certificate(&name)))
+}
+
+/// Checks an upload, and builds the record to store under `key`.
+fn uploaded(fleet: &Fleet, key: &str, upload: &CertificateUpload) -> Result<state::Certificate, Refusal> {
+    let record = certificates::record(key, &upload.chain_pem, &upload.key_pem.0, &fleet.vault);
+    let record = record.map_err(|error| Refusal::invalid_field("certificate", error))?;
+    if record.hosts.is_empty() {
+        return Err(Refusal::invalid_field(
+            "certificate",
+            "it has no DNS name in its subjectAltName, which clients require".into(),
+        ));
+    }
+    if record.not_after_ms <= fleet.now_ms() {
+        return Err(Refusal::invalid_field("certificate", format!("it expired at {}", rfc3339(record.not_after_ms))));
+    }
+    Ok(record)
+}
+
+/// Give the servers a public certificate for a DNS name
+///
+/// Every server presents it to the clients that request this name, except agents and the CLI. It is listed and removed
+/// like the other certificates of the default environment.
+#[utoipa::path(put, path = "/v1/server-certificates/{name}", tag = "ingress", operation_id = "set_server_certificate",
+    params(("name" = String, Path,)), request_body = ServerCertificate,
+    responses((status = 200, body = Certificate), (status = 409, body = Problem), (status = 422, body = Problem)))]
+pub async fn set_server_certificate(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Path(name): Path<String>,
+    Body(request): Body<ServerCertificate>,
+) -> Result<Json<Certificate>, Refusal> {
+    if !fleet.state().fleet.is_default() {
+        let detail = "the servers' certificates belong to the default environment: select that one";
+        return Err(Refusal::new(StatusCode::CONFLICT, detail));
+    }
+    let (name, owner) = (name.to_ascii_lowercase(), fleet.clone());
+    let record = match request {
+        ServerCertificate::Upload(upload) => Some(uploaded(&fleet, &server_names::upload_key(&name), &upload)?),
+        ServerCertificate::Acme {} => None,
+    };
+    let stored = fleet.change(move |state, now_ms| {
+        if let Some(record) = &record {
+            let message = format!("uploaded for the servers, valid until {}", rfc3339(record.not_after_ms));
+            state.record(now_ms, EventKind::CertStored, &name, message);
+        }
+        let table = owner.memory.routes.table(state);
+        server_names::set(state, &table, &name, record).map_err(|error| Refusal::invalid_field("certificate", error))
+    });
+    let (key, _) = stored.await?;
+    let (state, table) = crate::ingress::table(&fleet).await;
+    Ok(Json(View::new(&state, &table, &fleet.vault, fleet.now_ms()).certificate(&key)))
 }
 
 /// Import certificates from another ACME client
@@ -202,17 +243,23 @@ pub async fn import_certificates(
 
 /// Remove a certificate
 ///
-/// An ACME certificate that a route needs is ordered again at once.
+/// An ACME certificate that a route needs is ordered again at once. Only an administrator removes one of the servers.
 #[utoipa::path(delete, path = "/v1/certificates/{name}", tag = "ingress", operation_id = "remove_certificate",
     params(("name" = String, Path,)),
-    responses((status = 204), (status = 404, body = Problem)))]
+    responses((status = 204), (status = 403, body = Problem), (status = 404, body = Problem)))]
 pub async fn remove_certificate(
     Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refusal> {
     let removed = fleet.change(move |state, now_ms| {
-        let mut keys = [name.clone(), renewal::key(&name)].into_iter().filter(|key| key != SELF_SIGNED);
-        keys.find_map(|key| state.certificates.remove(&key)).ok_or_else(|| Refusal::not_found("certificate", &name))?;
+        let mut keys = [name.clone(), server_names::upload_key(&name), renewal::key(&name)]
+            .into_iter()
+            .filter(|key| key != SELF_SIGNED);
+        let record = keys.find_map(|key| state.certificates.remove(&key));
+        if record.ok_or_else(|| Refusal::not_found("certificate", &name))?.is_for_server {
+            caller.require_admin("removing a certificate of the servers")?;
+        }
         state.record(now_ms, EventKind::CertRemoved, name, "removed");
         Ok::<_, Refusal>(())
     });

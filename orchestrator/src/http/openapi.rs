@@ -126,6 +126,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         super::ingress::trace,
         super::ingress::list_certificates,
         super::ingress::store_certificate,
+        super::ingress::set_server_certificate,
         super::ingress::import_certificates,
         super::ingress::remove_certificate,
         addresses::list,

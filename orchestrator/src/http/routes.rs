@@ -215,6 +215,7 @@ fn infrastructure() -> Vec<Route> {
         post("/v1/certificates", "certificate.import", Manage, ingress::import_certificates),
         put("/v1/certificates/{name}", "certificate.store", Manage, ingress::store_certificate),
         delete("/v1/certificates/{name}", "certificate.remove", Manage, ingress::remove_certificate),
+        put("/v1/server-certificates/{name}", "certificate.server", Admin, ingress::set_server_certificate),
         get("/v1/addresses", "address.list", Read, addresses::list),
         post("/v1/addresses", "address.add", Manage, addresses::add),
         delete("/v1/addresses/{address}", "address.remove", Manage, addresses::remove),

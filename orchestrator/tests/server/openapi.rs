@@ -70,6 +70,7 @@ const TYPES: &[(&str, Check)] = &[
     ("Rotate", check::<remuda_api::rotation::Rotate>),
     ("Container", check::<Container>),
     ("Certificate", check::<remuda_api::ingress::Certificate>),
+    ("ServerCertificate", check::<remuda_api::ingress::ServerCertificate>),
     ("CertificateUpload", check::<remuda_api::ingress::CertificateUpload>),
     ("CertificateImport", check::<remuda_api::ingress::CertificateImport>),
     ("ImportedCertificate", check::<remuda_api::ingress::ImportedCertificate>),

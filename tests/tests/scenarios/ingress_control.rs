@@ -134,6 +134,23 @@ fn a_route_gets_a_certificate_and_survives_an_update_and_an_agent_restart() {
         let status = std::fs::read_to_string(format!("/proc/{}/status", proxy["pid"])).unwrap();
         assert!(status.contains("Uid:\t65534\t65534"), "{status}");
     }
+    only_the_server_presents_its_acme_certificate(fleet, &pebble);
+}
+
+fn only_the_server_presents_its_acme_certificate(fleet: &Fleet, pebble: &Pebble) {
+    fleet.remuda(&["cert", "server", "fleet.test", "--acme"]).unwrap();
+    wait_until("the server has its certificate", LIMIT, || events(fleet, "cert-stored") == 2).unwrap();
+    let link = fleet.remuda(&["ui", "--print-url"]).unwrap();
+    assert!(link.starts_with("https://fleet.test:"), "{link}");
+    let server = fleet.lab.state.api.as_ref().unwrap().replace("https://", "::");
+    let flags = ["-sSi", "-m", "10", "--noproxy", "*", "--cacert", &pebble.root, "--connect-to", &server, link.trim()];
+    let login = std::process::Command::new("curl").args(flags).output().unwrap();
+    assert!(String::from_utf8_lossy(&login.stdout).contains("set-cookie"), "{login:?}");
+    // Once a later route works, the proxy has everything that it would receive.
+    fleet.deploy("shop", &shop(2, ", {host: last.test, tls: false}")).unwrap();
+    expect(fleet, "h2", "http://last.test/", &[], "name    shop-web-");
+    let error = curl(fleet, "h2", "https://fleet.test/", &["--cacert", &pebble.root]).unwrap_err();
+    assert!(format!("{error:#}").contains("SSL certificate problem"), "{error:#}");
 }
 
 #[test]

@@ -185,6 +185,7 @@ pub const CRATES: &[Crate] = &[
                 "remuda-catalog",
                 "remuda-stats",
                 "remuda-status",
+                "remuda-tls",
                 "remuda-ui",
                 "remuda-docker-api",
                 "remuda-login",

@@ -19,5 +19,5 @@ pub fn client_config(connection: &Connection) -> Result<ClientConfig, Failure> {
         return Err(Failure::new(format!("{file} does not contain a certificate"))
             .advice("a PEM certificate begins with -----BEGIN CERTIFICATE-----; check --ca (or REMUDA_CA)"));
     }
-    Ok(remuda_tls::client(Trust::Roots(roots.into())).cannot("set up TLS")?.with_no_client_auth())
+    remuda_tls::http_client(Trust::Roots(roots.into())).cannot("set up TLS")
 }

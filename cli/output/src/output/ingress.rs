@@ -37,7 +37,7 @@ impl Row for Certificate {
     fn cells(&self, _: bool) -> Vec<String> {
         vec![
             self.name.clone(),
-            self.source.clone(),
+            if self.server { format!("{} (server)", self.source) } else { self.source.clone() },
             list(self.hosts.clone()),
             self.state.clone(),
             or_dash(&self.expires),

@@ -1,15 +1,16 @@
-//! `remuda cert add|import|ls|rm`: the TLS certificates of the ingress.
+//! `remuda cert add|server|import|ls|rm`: the TLS certificates of the ingress and the servers.
 
 mod traefik;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use remuda_api::blob::Content;
-use remuda_api::ingress::{Certificate, CertificateImport, CertificateUpload, ImportedCertificate};
+use remuda_api::ingress::{Certificate, CertificateImport, CertificateUpload, ImportedCertificate, ServerCertificate};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::listing::{OutputArgs, or_dash, outln, print};
 
@@ -33,6 +34,28 @@ The ingress serves it at once for the host names that it lists. The server store
         /// The unencrypted private key, in PEM format
         #[arg(long = "key", value_name = "FILE")]
         private_key: PathBuf,
+    },
+    /// Give the API and the web UI a certificate that browsers trust
+    #[command(after_help = "Examples:
+  remuda cert server fleet.example.com --cert fullchain.pem --key privkey.pem
+  remuda cert server fleet.example.com --acme
+
+Every server presents it for this name, without a restart. Agents and the CLI keep using the fleet's CA.
+`remuda cert rm NAME` removes it.")]
+    Server {
+        /// DNS name by which browsers reach the servers
+        name: String,
+        /// The certificate, followed by its intermediates, in PEM format
+        #[arg(long, value_name = "FILE", requires = "private_key", required_unless_present = "acme")]
+        cert: Option<PathBuf>,
+        /// The unencrypted private key, in PEM format
+        #[arg(long = "key", value_name = "FILE", requires = "cert")]
+        private_key: Option<PathBuf>,
+        /// Order and renew the certificate with the ACME settings of the ingress
+        #[arg(long, conflicts_with_all = ["cert", "private_key"])]
+        acme: bool,
+        #[command(flatten)]
+        output: OutputArgs,
     },
     /// Import the certificates of Traefik's acme.json
     #[command(after_help = "Examples:
@@ -77,11 +100,22 @@ If one certificate is invalid, none is stored.")]
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Add { name, cert, private_key } => {
-            let read = |path: &PathBuf| std::fs::read_to_string(path).cannot(format!("read {}", path.display()));
-            let upload = CertificateUpload { chain_pem: read(&cert)?, key_pem: Content(read(&private_key)?.into()) };
+            let upload = read_upload(&cert, &private_key)?;
             let stored = client.send(Method::PUT, &["certificates", &name], &upload).await;
             let stored: Certificate = stored.map_err(Refusal::into_failure)?;
             outln!("{name}: stored for {}, valid until {}", stored.hosts.join(", "), or_dash(&stored.expires))?;
+        }
+        Command::Server { name, cert, private_key, output, .. } => {
+            let request = match cert.zip(private_key) {
+                Some((cert, private_key)) => ServerCertificate::Upload(read_upload(&cert, &private_key)?),
+                None => ServerCertificate::Acme {},
+            };
+            let stored = client.send(Method::PUT, &["server-certificates", &name], &request).await;
+            let stored: Certificate = stored.map_err(Refusal::into_failure)?;
+            if stored.state == "pending" {
+                errln!("the server is ordering the certificate; `remuda cert ls` shows the result");
+            }
+            print(&[stored], output.output)?;
         }
         Command::Import { file, resolver, plan, output } => {
             let bytes = std::fs::read(&file).cannot(format!("read {}", file.display()))?;
@@ -99,4 +133,9 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn read_upload(cert: &Path, private_key: &Path) -> Result<CertificateUpload, Failure> {
+    let read = |path: &Path| std::fs::read_to_string(path).cannot(format!("read {}", path.display()));
+    Ok(CertificateUpload { chain_pem: read(cert)?, key_pem: Content(read(private_key)?.into()) })
 }

@@ -27,7 +27,12 @@ pub struct Args {
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let link = client.send(Method::POST, &["ui", "links"], &LoginLinkCreate::default()).await;
     let link: LoginLink = link.map_err(Refusal::into_failure)?;
-    let origin = client.url(&[])?.origin().ascii_serialization();
+    let mut server = client.url(&[])?;
+    let names = &link.public_names;
+    if let Some(name) = names.iter().find(|name| server.host_str() == Some(name)).or(names.first()) {
+        server.set_host(Some(name)).cannot(format!("use the server's name {name}"))?;
+    }
+    let origin = server.origin().ascii_serialization();
     let url = format!("{origin}/{}", link.path.trim_start_matches('/'));
     outln!("{url}")?;
     if args.print_url {
@@ -47,7 +52,12 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         }
         None => errln!("there is no display: open this link in a browser; it works once, within five minutes"),
     }
-    errln!("the browser shows a certificate warning unless it trusts the fleet's CA, which `remuda ca cert` prints");
+    if names.is_empty() {
+        errln!(
+            "the browser shows a certificate warning unless it trusts the fleet's CA, which `remuda ca cert` prints"
+        );
+        errln!("to use a public certificate instead, see `remuda cert server --help`");
+    }
     Ok(ExitCode::SUCCESS)
 }
 

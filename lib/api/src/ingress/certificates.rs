@@ -76,6 +76,17 @@ pub struct Certificate {
     pub next_order: Option<String>,
     /// How ACME validates it: `http-01` or `dns-01`. Null if it cannot be ordered.
     pub challenge: Option<String>,
+    /// Whether the servers present it for the API and the web UI. The ingress then does not.
+    pub server: bool,
+}
+
+/// Request body of `PUT /v1/server-certificates/{name}`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, rename_all = "lowercase")]
+pub enum ServerCertificate {
+    Upload(CertificateUpload),
+    /// Order it with the ACME settings of the ingress.
+    Acme {},
 }
 
 /// A certificate to store.

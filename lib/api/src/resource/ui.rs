@@ -24,6 +24,9 @@ pub struct LoginLink {
     /// The path and query to open on any server of the fleet. It is returned only once.
     pub path: String,
     pub expires: String,
+    /// The DNS names for which the servers have a public certificate. Omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_names: Vec<String>,
 }
 
 /// A stack, or one revision of a service, as a Compose file.

@@ -81,7 +81,7 @@ impl<'a> Joining<'a> {
         }
         config::write(data_dir, PENDING_FILE, &pending)?;
         pending.addresses.extend(config::load_peers(data_dir)?);
-        let tls = remuda_tls::client(Trust::Pinned(pending.ca_digest))?.with_no_client_auth();
+        let tls = remuda_tls::http_client(Trust::Pinned(pending.ca_digest))?;
         let builder = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let client = builder.no_proxy().connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).build()?;
         let token_secret = token.map(|token| token.secret.clone()).unwrap_or_default();

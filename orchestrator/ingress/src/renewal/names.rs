@@ -7,6 +7,7 @@ use remuda_api::ingress::AcmeSettings;
 use remuda_decide::state::{AcmeOrder, Certificate, State};
 
 use crate::certificates::{ACME_PREFIX, Coverage, condition};
+use crate::server_names;
 use crate::table::Table;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +72,10 @@ pub fn wanted<'a>(state: &'a State, table: &'a Table, now_ms: u64) -> impl Itera
     let stored = state.certificates.values().filter(|held| held.acme.is_some()).flat_map(|held| &held.hosts);
     let wildcards: HashMap<&str, &String> =
         table.tls_hosts().chain(stored).filter_map(|name| Some((name.strip_prefix("*.")?, name))).collect();
-    for host in table.tls_hosts().filter(|host| uploaded.find(host).is_none()) {
+    names.extend(server_names::ordered(state));
+    for host in
+        table.tls_hosts().filter(|host| uploaded.find(host).is_none() && server_names::find(state, host).is_none())
+    {
         let wildcard = host.split_once('.').and_then(|(_, parent)| wildcards.get(parent).copied());
         let is_covered = match wildcard.filter(|wildcard| *wildcard != host) {
             Some(wildcard) if challenge(settings, wildcard).is_some() => {

@@ -34,7 +34,8 @@ pub async fn create(
     let overview = if record.is_default() { "/".to_owned() } else { format!("/?env={}", record.environment) };
     let return_to = request.return_to.unwrap_or(overview);
     let change = all.default.change(move |state, now_ms| link::create(state, &caller.identity, return_to, now_ms));
-    stored(change.await).map(Json)
+    let public_names = remuda_ingress::server_names::served(&all.default.state(), all.default.now_ms());
+    Ok(Json(LoginLink { public_names, ..stored(change.await)? }))
 }
 
 /// Log in with a one-time link

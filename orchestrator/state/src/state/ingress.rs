@@ -39,6 +39,9 @@ pub struct Certificate {
     pub reported: String,
     /// None for an uploaded certificate.
     pub acme: Option<AcmeOrder>,
+    /// The servers present it for their public name. No proxy receives it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_for_server: bool,
 }
 
 /// The progress of ordering one certificate.
@@ -81,6 +84,8 @@ impl Ingress {
 impl Certificate {
     /// The start of the IDs of ACME certificates. The host name follows.
     pub const ACME_PREFIX: &str = "acme:";
+    /// The same for a certificate that was uploaded for the servers.
+    pub const SERVER_PREFIX: &str = "server:";
 
     /// Binds a cipher text to its certificate.
     pub fn label(id: &str) -> String {
@@ -89,7 +94,7 @@ impl Certificate {
 
     /// The name that users see.
     pub fn shown_name(id: &str) -> &str {
-        id.strip_prefix(Self::ACME_PREFIX).unwrap_or(id)
+        id.strip_prefix(Self::ACME_PREFIX).or(id.strip_prefix(Self::SERVER_PREFIX)).unwrap_or(id)
     }
 }
 

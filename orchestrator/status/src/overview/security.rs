@@ -65,6 +65,10 @@ pub(super) fn check_certificates(all: &[Certificate], ca_expires_ms: u64, now_ms
             _ => continue,
         };
         let fix = match certificate.source.as_str() {
+            "acme" if certificate.server && certificate.next_order.is_none() => {
+                "enable ACME with `remuda ingress enable --acme-email ADDRESS`".to_owned()
+            }
+            "uploaded" if certificate.server => format!("replace it with `remuda cert server {name}`"),
             "acme" if certificate.challenge.as_deref() == Some("dns-01") => {
                 "check the DNS provider's settings, and that lego is installed on every server".to_owned()
             }
