@@ -43,7 +43,7 @@ export async function withPage(loginUrl, test) {
       new URL(request.url()).origin === new URL(loginUrl).origin || errors.push(`requested ${request.url()}`),
   );
   try {
-    await test(page);
+    await test(page, errors);
     assert.deepEqual(errors, [], "the browser reported errors");
   } catch (error) {
     const text = await page.locator("body").innerText().catch(String);

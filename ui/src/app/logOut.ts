@@ -1,6 +1,7 @@
 import { flushSync } from "react-dom";
 import { api, type ApiError } from "../api/client";
 import { toast } from "../components/Toasts";
+import { removeAllDrafts } from "../util/drafts";
 import { createStore } from "../util/store";
 
 /** While it is set, no page is rendered, so that no request races with the end of the session. */
@@ -9,6 +10,7 @@ export const isLoggingOut = createStore(false);
 export function logOut() {
   // The page closes its streams when it is unmounted. The server would reset those that are still open.
   flushSync(() => isLoggingOut.set(true));
+  removeAllDrafts();
   api.post("/v1/logout").then(
     () => location.assign("/"),
     (error: ApiError) => {

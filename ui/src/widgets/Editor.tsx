@@ -1,39 +1,37 @@
-import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
+import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
 import { HighlightStyle, indentOnInput, syntaxHighlighting } from "@codemirror/language";
 import { lintGutter, setDiagnostics, type Diagnostic } from "@codemirror/lint";
 import { EditorState, type Text } from "@codemirror/state";
 import { EditorView, highlightActiveLine, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
-import { useEffect, useImperativeHandle, useRef, type Ref } from "react";
+import { useEffect, useRef, useState } from "react";
 
 /** Lines and columns start at 1. */
 export interface Finding {
   severity: "error" | "warning";
+  file?: string | null;
   line: number;
   column: number;
   length: number;
   message: string;
 }
 
-export interface EditorHandle {
-  goTo: (finding: Finding) => void;
-}
-
 interface Props {
+  /** Only its first value is used. */
   initial: string;
   readOnly: boolean;
   findings: Finding[];
-  /** It must not change between renders. */
+  /** The cursor moves here whenever this is another object. */
+  target?: Finding;
   onChange: (text: string) => void;
-  ref: Ref<EditorHandle>;
 }
 
 const EXAMPLE = "services:\n  web:\n    image: nginx\n    ports:\n      - 8080:80";
 
 const look = [
   EditorView.theme({
-    "&": { height: "100%", fontSize: "13px" },
+    "&": { position: "absolute !important", inset: "0", fontSize: "13px" },
     "&.cm-focused": { outline: "none" },
     ".cm-scroller": { fontFamily: "var(--mono)", lineHeight: "1.6" },
     ".cm-content": { caretColor: "var(--text)" },
@@ -61,7 +59,12 @@ function locate(text: Text, { severity, line, column, length, message }: Finding
 }
 
 /** A YAML editor that marks findings in place. */
-export default function Editor({ initial, readOnly, findings, onChange, ref }: Props) {
+export default function Editor({ initial, readOnly, findings, target, onChange }: Props) {
+  const [doc] = useState(initial);
+  const notify = useRef(onChange);
+  useEffect(() => {
+    notify.current = onChange;
+  });
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
   useEffect(() => {
@@ -78,14 +81,20 @@ export default function Editor({ initial, readOnly, findings, onChange, ref }: P
         look,
         placeholder(EXAMPLE),
       ],
-      keymap.of([...defaultKeymap, ...historyKeymap, indentWithTab]),
+      // Tab is left to move the focus, and Ctrl+] indents.
+      keymap.of([...defaultKeymap, ...historyKeymap]),
       EditorState.readOnly.of(readOnly),
-      EditorView.contentAttributes.of({ "aria-label": "Compose file" }),
-      EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
+      EditorView.contentAttributes.of({ "aria-label": "Compose file", tabindex: "0" }),
+      EditorView.updateListener.of((update) => update.docChanged && notify.current(update.state.doc.toString())),
     ];
-    const created = (view.current = new EditorView({ doc: initial, extensions, parent: root, root }));
+    const created = (view.current = new EditorView({
+      doc: view.current?.state.doc ?? doc,
+      extensions,
+      parent: root,
+      root,
+    }));
     return () => created.destroy();
-  }, [initial, readOnly, onChange]);
+  }, [doc, readOnly]);
   useEffect(() => {
     const { state } = view.current!;
     view.current!.dispatch(
@@ -95,12 +104,11 @@ export default function Editor({ initial, readOnly, findings, onChange, ref }: P
       ),
     );
   }, [findings]);
-  useImperativeHandle(ref, () => ({
-    goTo(finding) {
-      const editor = view.current!;
-      editor.dispatch({ selection: { anchor: locate(editor.state.doc, finding).from }, scrollIntoView: true });
-      editor.focus();
-    },
-  }));
+  useEffect(() => {
+    if (!target) return;
+    const editor = view.current!;
+    editor.dispatch({ selection: { anchor: locate(editor.state.doc, target).from }, scrollIntoView: true });
+    editor.focus();
+  }, [target]);
   return <div ref={host} className="editor" />;
 }

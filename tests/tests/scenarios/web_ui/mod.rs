@@ -68,3 +68,13 @@ fn pages_stay_small_in_a_large_fleet() {
     fleet.wait_running(u64::from(hosts) * 30, CONVERGE_LIMIT).unwrap();
     browse("large-fleet.js", &fleet.remuda(&["ui", "--print-url"]).unwrap(), &hosts.to_string());
 }
+
+#[test]
+fn a_file_is_edited_with_its_comments_across_a_new_login() {
+    let fleet = Fleet::up("web-ui-editor", 1).unwrap();
+    let key = std::fs::read_to_string(fleet.lab.state.key_file.as_ref().unwrap()).unwrap();
+    browse("editor.js", &fleet.remuda(&["ui", "--print-url"]).unwrap(), &key);
+    let script = ["exec", "notes-web-1", "--", "sh", "-c", "echo $GREETING $(cat /run/secrets/token)"];
+    let is_updated = || fleet.remuda(&script).is_ok_and(|output| output.trim() == "goodbye planted");
+    remuda_lab::wait_until("the edited service has its secret", Duration::from_secs(90), is_updated).unwrap();
+}

@@ -1,48 +1,39 @@
-// Edits a stack's Compose file, shows the plan and applies it.
+// Edits a stack's Compose files, shows the plan and applies it.
 
-import { CircleAlert, TriangleAlert } from "lucide-react";
-import { lazy, Suspense, useEffect, useMemo, useRef, useState, type RefObject } from "react";
+import { useEffect, useRef, useState, type ReactNode, type RefObject } from "react";
 import { useBlocker, useNavigate } from "react-router-dom";
 import { api } from "../../api/client";
-import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
-import type { ComposePlan, ComposeText } from "../../api/types";
+import type { ComposePlan } from "../../api/types";
 import { FormDialog, useTask } from "../../components/Action";
 import { Badge } from "../../components/Badge";
 import { Button } from "../../components/Button";
 import { Dialog } from "../../components/Dialog";
 import { Checkbox, Input, TextArea } from "../../components/Field";
 import { Card } from "../../components/Page";
-import { ErrorNotice, Loaded, Loading, Message, Notice } from "../../components/States";
+import { ErrorNotice, Notice } from "../../components/States";
 import { plural } from "../../util/format";
 import { path } from "../../util/url";
 import { Diff } from "../../widgets/Diff";
-import type { EditorHandle, Finding } from "../../widgets/Editor";
 import { OutdatedPlan, Plan } from "../../widgets/Plan";
-import { requestPlan, useValidation, type Draft } from "./usePlan";
+import { useDraft, withText, type Draft } from "./draft";
+import "./editor.css";
+import { ProjectEditor } from "./ProjectEditor";
+import { requestPlan, useValidation } from "./usePlan";
 
-const Editor = lazy(() => import("../../widgets/Editor"));
-
-/** The file as it was loaded. The index of a stack that does not exist is 0. */
-export function StackCompose({ stack }: { stack: string }) {
-  const original = useApi<ComposeText>(path`/v1/stacks/${stack}/compose`, { once: true });
-  return <Loaded read={original}>{(data) => <Compose stack={stack} original={data} />}</Loaded>;
-}
-
-export function Compose({ stack, original }: { stack: string; original: ComposeText }) {
+export function Compose({ original, actions }: { original: Draft; actions?: ReactNode }) {
+  const { draft, setDraft, isChanged, isRestored, reset, remove } = useDraft(original);
+  const { stack } = draft;
+  const change = (fields: Partial<Draft>) => setDraft({ ...draft, ...fields });
   const isNew = original.index === 0;
   const canDeploy = useCan()("deploy", isNew ? "*" : stack);
   const navigate = useNavigate();
-  const [text, setText] = useState(original.text);
-  const [options, setOptions] = useState({ variables: "", prune: !isNew, upgrade: false });
-  const draft: Draft = useMemo(() => ({ stack, text, ...options }), [stack, text, options]);
-  const isComplete = canDeploy && stack !== "" && text.trim() !== "";
+  const isComplete = canDeploy && stack !== "" && draft.text.trim() !== "";
   const validation = useValidation(draft, isComplete);
   const [reviewed, setReviewed] = useState<{ draft: Draft; planned: ComposePlan } | null>(null);
   // The form stays editable while the server makes the plan.
   const planned = reviewed?.draft === draft ? reviewed.planned : null;
   const review = useTask();
-  const editor = useRef<EditorHandle>(null);
   const isApplied = useRef(false);
 
   const errors = validation.findings.filter((finding) => finding.severity === "error").length;
@@ -54,9 +45,10 @@ export function Compose({ stack, original }: { stack: string; original: ComposeT
     setReviewed({ draft, planned: result });
   };
   const apply = async (cause: string) => {
-    const { prune, upgrade } = options;
+    const { prune, upgrade } = draft;
     await api.put(path`/v1/stacks/${stack}`, {
       spec: planned?.spec,
+      source: draft.isSource ? planned?.source : undefined,
       prune,
       upgrade,
       cause,
@@ -64,14 +56,16 @@ export function Compose({ stack, original }: { stack: string; original: ComposeT
       check_plan: planned?.plan?.plan_digest,
     });
     isApplied.current = true;
+    remove();
     navigate(path`/stacks/${stack}`);
   };
-  const actions = canDeploy ? (
+  const buttons = canDeploy ? (
     <>
       {isComplete && isChecked && (
         <Badge tone={errors ? "bad" : "ok"}>{errors ? plural(errors, "error") : "Valid"}</Badge>
       )}
       {stack === "" && <small>Enter a name to check the file.</small>}
+      {actions}
       <Button
         variant="primary"
         busy={review.isBusy}
@@ -86,43 +80,34 @@ export function Compose({ stack, original }: { stack: string; original: ComposeT
   );
   return (
     <>
+      {isRestored && (
+        <Notice actions={<Button onClick={reset}>Discard the draft</Button>}>
+          Your draft was restored. It has not been applied.
+        </Notice>
+      )}
+      {isNew && (
+        <div className="questions">
+          <Input
+            label="Stack name"
+            value={stack}
+            autoFocus
+            onChange={(event) => change({ stack: event.target.value.trim() })}
+          />
+        </div>
+      )}
       <ErrorNotice error={validation.error ?? review.error} />
       {reviewed && !planned && <OutdatedPlan />}
-      <Card title="compose.yaml" actions={actions} flush>
-        <Suspense fallback={<Loading />}>
-          <Editor
-            ref={editor}
-            initial={original.text}
-            readOnly={!canDeploy}
-            findings={validation.findings}
-            onChange={setText}
-          />
-        </Suspense>
-        <Findings findings={validation.findings} onSelect={(finding) => editor.current?.goTo(finding)} />
-      </Card>
-      {canDeploy && (
-        <Card title="Options">
-          <Checkbox
-            label="Remove services that are not in the file"
-            checked={options.prune}
-            onChange={(event) => setOptions({ ...options, prune: event.target.checked })}
-          />
-          {!isNew && (
-            <Checkbox
-              label="Keep the old containers until I confirm the upgrade"
-              checked={options.upgrade}
-              onChange={(event) => setOptions({ ...options, upgrade: event.target.checked })}
-            />
-          )}
-          <TextArea
-            label="Variables"
-            rows={2}
-            hint="Values for ${NAME} in the file, one NAME=VALUE per line."
-            value={options.variables}
-            onChange={(event) => setOptions({ ...options, variables: event.target.value })}
-          />
-        </Card>
-      )}
+      <div className="compose">
+        <ProjectEditor
+          key={String(isRestored)}
+          draft={draft}
+          findings={validation.findings}
+          readOnly={!canDeploy}
+          actions={buttons}
+          onChange={(file, text) => setDraft((latest) => withText(latest, file, text))}
+        />
+        {canDeploy && <DeployOptions draft={draft} change={change} />}
+      </div>
       {planned?.plan && (
         <FormDialog
           wide
@@ -132,7 +117,7 @@ export function Compose({ stack, original }: { stack: string; original: ComposeT
           run={(fields) => apply(fields("cause"))}
           onClose={() => setReviewed(null)}
         >
-          {(planned.plan.index ?? 0) !== original.index && (
+          {(planned.plan.index ?? 0) !== draft.index && (
             <Notice tone="warn">
               {isNew
                 ? "A stack with this name exists already, and this changes it."
@@ -148,38 +133,41 @@ export function Compose({ stack, original }: { stack: string; original: ComposeT
           <Input label="Reason" name="cause" hint="Optional. It is shown in the revision history." />
         </FormDialog>
       )}
-      {text !== original.text && <UnsavedGuard isApplied={isApplied} />}
+      {isChanged && <UnsavedGuard isApplied={isApplied} onDiscard={remove} />}
     </>
   );
 }
 
-function Findings({ findings, onSelect }: { findings: Finding[]; onSelect: (finding: Finding) => void }) {
-  if (findings.length === 0) return null;
+function DeployOptions({ draft, change }: { draft: Draft; change: (fields: Partial<Draft>) => void }) {
+  const multiline = Object.keys(draft.multiline).join(", ");
   return (
-    <ul className="list diagnostics" aria-label="Errors and warnings">
-      {findings.map((finding, index) => (
-        <li key={index} className={finding.severity === "error" ? "tone-bad" : "tone-warn"}>
-          {finding.severity === "error" ? (
-            <CircleAlert role="img" aria-label="Error" />
-          ) : (
-            <TriangleAlert role="img" aria-label="Warning" />
-          )}
-          {finding.line > 0 && (
-            <button type="button" onClick={() => onSelect(finding)}>
-              Line {finding.line}
-            </button>
-          )}
-          <span>
-            <Message text={finding.message} />
-          </span>
-        </li>
-      ))}
-    </ul>
+    <Card title="Options">
+      <TextArea
+        label="Variables"
+        rows={8}
+        hint="Values for ${NAME} in the file, one NAME=VALUE per line. Those of secrets are not stored with the file."
+        value={draft.variables}
+        onChange={(event) => change({ variables: event.target.value })}
+      />
+      {multiline && <small>These variables keep their values, which have several lines: {multiline}</small>}
+      <Checkbox
+        label="Remove services that are not in the file"
+        checked={draft.prune}
+        onChange={(event) => change({ prune: event.target.checked })}
+      />
+      {draft.index !== 0 && (
+        <Checkbox
+          label="Keep the old containers until I confirm the upgrade"
+          checked={draft.upgrade}
+          onChange={(event) => change({ upgrade: event.target.checked })}
+        />
+      )}
+    </Card>
   );
 }
 
 /** Asks before the user leaves a file with changes that are not applied. */
-function UnsavedGuard({ isApplied }: { isApplied: RefObject<boolean> }) {
+function UnsavedGuard({ isApplied, onDiscard }: { isApplied: RefObject<boolean>; onDiscard: () => void }) {
   const blocker = useBlocker(
     ({ currentLocation, nextLocation }) => !isApplied.current && currentLocation.pathname !== nextLocation.pathname,
   );
@@ -194,7 +182,13 @@ function UnsavedGuard({ isApplied }: { isApplied: RefObject<boolean> }) {
       <p className="dialog-body">The changes to the Compose file have not been applied.</p>
       <footer>
         <Button onClick={() => blocker.reset()}>Keep editing</Button>
-        <Button variant="danger" onClick={() => blocker.proceed()}>
+        <Button
+          variant="danger"
+          onClick={() => {
+            onDiscard();
+            blocker.proceed();
+          }}
+        >
           Discard
         </Button>
       </footer>

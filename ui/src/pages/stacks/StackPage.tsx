@@ -21,7 +21,7 @@ import { Routes } from "../../widgets/Routes";
 import { Statistics } from "../../widgets/Statistics";
 import { imageText, ServiceReplicas } from "../services/parts";
 import { RolloutNotice } from "../services/Rollout";
-import { StackCompose } from "./Compose";
+import { StackCompose } from "./Source";
 
 const TABS: [string, string][] = [
   ["Services", ""],

@@ -6,20 +6,14 @@ import type { ComposePlan } from "../../api/types";
 import { parsePairs } from "../../util/format";
 import { path } from "../../util/url";
 import type { Finding } from "../../widgets/Editor";
+import type { Draft } from "./draft";
 
 const TYPING_PAUSE_MS = 600;
 
-export interface Draft {
-  stack: string;
-  text: string;
-  /** One `NAME=VALUE` per line. */
-  variables: string;
-  prune: boolean;
-  upgrade: boolean;
-}
-
-export async function requestPlan({ stack, variables, ...rest }: Draft, signal?: AbortSignal): Promise<ComposePlan> {
-  return send("POST", path`/v1/stacks/${stack}/plan`, { body: { ...rest, variables: parsePairs(variables) }, signal });
+export async function requestPlan(draft: Draft, signal?: AbortSignal): Promise<ComposePlan> {
+  const { stack, text, project, prune, upgrade } = draft;
+  const body = { text, project, prune, upgrade, variables: { ...draft.multiline, ...parsePairs(draft.variables) } };
+  return send("POST", path`/v1/stacks/${stack}/plan`, { body, signal });
 }
 
 export function findingsOf({ errors, warnings }: ComposePlan): Finding[] {

@@ -1,0 +1,79 @@
+// Deploys a file and edits it by keyboard, across a change of the running stack and the end of the session.
+// Usage: node editor.js LOGIN_URL API_KEY
+
+import assert from "node:assert/strict";
+import { assertAccessible, assertStaysText, MARKUP, withPage } from "./browser.js";
+import { activate, type } from "./keyboard.js";
+
+const [loginUrl, apiKey] = process.argv.slice(2);
+
+const FILE = `# The notes of the team. ${MARKUP}
+services:
+  web:
+    command: [sleep, "1000"] # stands in for a server
+    environment:
+      GREETING: \${GREETING}
+    secrets: [token]
+secrets:
+  token: {environment: TOKEN}`;
+const EDITED = FILE.replace("1000", "2000");
+
+await withPage(loginUrl, async (page, errors) => {
+  const [main, dialog] = [page.getByRole("main"), page.getByRole("dialog")];
+  const editor = main.getByRole("textbox", { name: "Compose file" });
+  const variables = main.getByLabel("Variables");
+  const link = (name) => main.getByRole("link", { name, exact: true }).first();
+  const shown = async () => {
+    await editor.waitFor();
+    return (await editor.locator(".cm-line").allTextContents()).join("\n");
+  };
+  // Over a selection, Chromium would copy its colour to a style attribute, which the content security policy rejects.
+  const write = (text) => type(editor, "").then(() => type(editor, text));
+  const applyAndReopen = async () => {
+    await activate(main.getByRole("button", { name: "Review changes" }));
+    const plan = await dialog.getByRole("list", { name: "Plan" }).innerText();
+    await assertAccessible(page);
+    await activate(dialog.getByRole("button", { name: "Apply" }));
+    await page.waitForURL("/stacks/notes");
+    await activate(link("Compose file"));
+    return plan;
+  };
+  const logInAgain = async () => {
+    await page.context().clearCookies();
+    // The page reconnects, and gets a 401.
+    await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+    await activate(page.getByRole("button", { name: "Use an API key" }));
+    await type(page.getByLabel("API key"), apiKey);
+    await page.keyboard.press("Enter");
+  };
+
+  await page.goto(loginUrl);
+  await page.goto("/deploy");
+  await type(main.getByLabel("Stack name"), "notes");
+  await write(FILE);
+  await type(variables, "GREETING=hello\nTOKEN=planted");
+  await applyAndReopen();
+  assert.equal(await shown(), FILE);
+  assert.equal(await variables.inputValue(), "GREETING=hello");
+  await assertStaysText(editor);
+
+  await write(EDITED);
+  await logInAgain();
+  await main.getByText("Your draft was restored.").waitFor();
+  assert.equal(await shown(), EDITED);
+  assert.doesNotMatch(await applyAndReopen(), /secrets|environment/);
+  assert.equal(await shown(), EDITED);
+  assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+
+  await activate(link("Open the running stack"));
+  await main.getByText("does not replace the stored file").waitFor();
+  const running = await shown();
+  assert.doesNotMatch(running, /planted|update_config/);
+  await write(running.replace("hello", "goodbye"));
+  await applyAndReopen();
+  await activate(main.getByText("The running stack has changed"));
+  assert.match(await main.locator(".drift ins").innerText(), /GREETING: goodbye/);
+  assert.equal(await shown(), EDITED);
+  await assertAccessible(page);
+  errors.push(...errors.splice(0).filter((error) => !error.includes("status of 401")));
+});

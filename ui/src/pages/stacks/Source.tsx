@@ -1,0 +1,62 @@
+// Opens a stack's stored files in the editor, and shows how the running stack differs from them.
+
+import { useMemo } from "react";
+import { Link, useSearchParams } from "react-router-dom";
+import { useApi } from "../../api/query";
+import { useCan } from "../../api/session";
+import type { ComposeText, StoredSource } from "../../api/types";
+import { Loaded, Notice } from "../../components/States";
+import { path } from "../../util/url";
+import { Diff } from "../../widgets/Diff";
+import { Compose } from "./Compose";
+import { draftOf } from "./draft";
+
+export function StackCompose({ stack }: { stack: string }) {
+  const route = useCan()("deploy", stack) ? "source" : "compose";
+  const read = useApi<StoredSource | ComposeText>(path`/v1/stacks/${stack}/${route}`, { once: true });
+  return (
+    <Loaded read={read}>
+      {(data) =>
+        "running" in data ? (
+          <Source key={stack} stack={stack} stored={data} />
+        ) : (
+          <Compose key={stack} original={draftOf(stack, data.index, { text: data.text })} />
+        )
+      }
+    </Loaded>
+  );
+}
+
+function Source({ stack, stored }: { stack: string; stored: StoredSource }) {
+  const { source, running, deployed, index } = stored;
+  const showsRunning = useSearchParams()[0].has("running");
+  const original = useMemo(() => {
+    // Services that were added since are not removed by default.
+    if (source && !showsRunning) return { ...draftOf(stack, index, source), prune: !deployed };
+    return { ...draftOf(stack, index, { text: running }), isSource: !source };
+  }, [stack, source, running, deployed, index, showsRunning]);
+  const other = source && (
+    <Link className="button" to={{ search: showsRunning ? "" : "running" }}>
+      {showsRunning ? "Open the stored file" : "Open the running stack"}
+    </Link>
+  );
+  return (
+    <>
+      {!source && <Notice>No file is stored with this stack, so this one was generated from the running stack.</Notice>}
+      {source && showsRunning && (
+        <Notice>This file was generated from the running stack. Applying it does not replace the stored file.</Notice>
+      )}
+      {deployed && !showsRunning && (
+        <Notice tone="warn">
+          <details className="drift">
+            <summary>
+              The running stack has changed since this file was deployed. Applying the file can undo that.
+            </summary>
+            <Diff before={deployed} after={running} />
+          </details>
+        </Notice>
+      )}
+      <Compose key={String(showsRunning)} original={original} actions={other} />
+    </>
+  );
+}

@@ -1,0 +1,63 @@
+// The content of the Compose editor.
+
+import { useEffect, useMemo, useState } from "react";
+import { environment } from "../../api/environment";
+import { useSession } from "../../api/session";
+import type { ComposeProject, StackSource } from "../../api/types";
+import { readDraft, removeDraft, writeDraft } from "../../util/drafts";
+
+export interface Draft {
+  stack: string;
+  /** The stack's index when the edit began. It is 0 for a new stack. */
+  index: number;
+  text: string;
+  project?: ComposeProject;
+  /** One `NAME=VALUE` per line. */
+  variables: string;
+  /** The stored variables that do not fit on one line. */
+  multiline: Record<string, string>;
+  prune: boolean;
+  upgrade: boolean;
+  /** Whether applying it replaces the stack's stored source. */
+  isSource: boolean;
+}
+
+export function draftOf(stack: string, index: number, { text, project, variables = {} }: StackSource): Draft {
+  const pairs = Object.entries(variables);
+  const isMultiline = ([, value]: [string, string]) => /[\r\n]/.test(value);
+  const lines = pairs.filter((pair) => !isMultiline(pair)).map((pair) => pair.join("="));
+  const multiline = Object.fromEntries(pairs.filter(isMultiline));
+  const options = { prune: index !== 0, upgrade: false, isSource: true };
+  return { stack, index, text, project, variables: lines.join("\n"), multiline, ...options };
+}
+
+/** The files that can be edited. The first Compose file has an empty path. */
+export function filesOf({ text, project }: Draft): { path: string; name: string; text: string }[] {
+  const prefix = `${project?.directory}/`;
+  const short = (path: string) => (path.startsWith(prefix) ? path.slice(prefix.length) : path);
+  const others = project?.files.filter((file) => file.role !== "withheld") ?? [];
+  const name = project?.file_name && project.file_name !== "-" ? short(project.file_name) : "compose.yaml";
+  return [{ path: "", name, text }, ...others.map((file) => ({ ...file, name: short(file.path) }))];
+}
+
+export function withText(draft: Draft, path: string, text: string): Draft {
+  if (!path || !draft.project) return { ...draft, text };
+  const files = draft.project.files.map((file) => (file.path === path ? { ...file, text } : file));
+  return { ...draft, project: { ...draft.project, files } };
+}
+
+const content = ({ text, project, variables }: Draft) => JSON.stringify([text, project, variables]);
+
+/** Starts from this user's unfinished edit of the same file, if the tab has one. */
+export function useDraft(original: Draft) {
+  const key = JSON.stringify([useSession().name, environment, original.stack, original.isSource]);
+  const [restored, setRestored] = useState(() => readDraft<Draft>(key));
+  const [draft, setDraft] = useState(restored ?? original);
+  const isChanged = useMemo(() => content(draft) !== content(original), [draft, original]);
+  useEffect(() => (isChanged ? writeDraft(key, draft) : removeDraft(key)), [key, draft, isChanged]);
+  const reset = () => {
+    setRestored(undefined);
+    setDraft(original);
+  };
+  return { draft, setDraft, isChanged, isRestored: restored !== undefined, reset, remove: () => removeDraft(key) };
+}
