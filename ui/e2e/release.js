@@ -36,7 +36,7 @@ networks: {front: {}}
 configs: {motd: {content: hello}}
 `;
 
-await withPage(loginUrl, async (page) => {
+await withPage(loginUrl, async (page, errors) => {
   const [main, dialog] = [page.getByRole("main"), page.getByRole("dialog")];
   const control = (role, name, within = main) => within.getByRole(role, { name, exact: true }).first();
   const press = (name, within) => activate(control("button", name, within));
@@ -91,6 +91,7 @@ await withPage(loginUrl, async (page) => {
   await addVariable("MODE", "live");
   await press("Review changes");
   await see("is not an image name", main.getByRole("alert"));
+  assert.match(errors.pop(), /status of 422/);
   await assertStaysText(main.locator("form"));
   await assertAccessible(page);
   await type(main.getByLabel("Image"), "localhost/shop:2");
