@@ -56,6 +56,11 @@ pub fn deployed(state: &mut State, spec: &StackSpec, declared: &mut Declared) {
             ));
         }
     }
+    warn_if_unenforced(state, spec, declared);
+}
+
+/// Adds a warning if the stack has restrictions that audit mode or an old agent does not enforce.
+pub fn warn_if_unenforced(state: &State, spec: &StackSpec, declared: &mut Declared) {
     let hosts = hosts_without_policy(state);
     let is_audit = state.fleet.settings.policy_mode == PolicyMode::Audit;
     if (hosts.is_empty() && !is_audit) || !is_stack_restricted(state, &spec.name) {

@@ -9,10 +9,10 @@ use http::StatusCode;
 use remuda_api::apply::{StackApplied, StackApply};
 use remuda_api::image::Reference;
 use remuda_api::resource::Problem;
-use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
+use remuda_api::spec::{ServiceMode, ServiceSpec};
 use remuda_decide::stack::partial;
 use remuda_decide::state::{Service, State};
-use remuda_decide::{accept, blobs, view, volumes};
+use remuda_decide::{accept, view};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -61,7 +61,9 @@ pub async fn change(
         let why = if service.removing { "is being removed" } else { "has no containers" };
         return Err(Refusal::new(StatusCode::CONFLICT, format!("cannot change `{}`, which {why}", service.path())));
     }
-    let spec = stack_with(&state, &service, patched(&state, &service, &patch)?);
+    let mut whole = view::stack_spec(&state, &service.stack).unwrap_or_default();
+    whole.services.insert(service.name.clone(), patched(&state, &service, &patch)?);
+    let spec = partial::of(&whole, [service.name.as_str()]);
     let ServicePatch { dry_run, check_plan, cause, .. } = patch;
     // The spec would undo a change that is committed in the meantime.
     let check_index = Some(view::stack_index(&state, &service.stack));
@@ -99,18 +101,4 @@ fn patched(state: &State, service: &Service, patch: &ServicePatch) -> Result<Ser
         spec.mode = ServiceMode::Replicated { replicas: Some(replicas) };
     }
     Ok(spec)
-}
-
-/// The part of the stack that deploys `service` as `spec`.
-fn stack_with(state: &State, service: &Service, spec: ServiceSpec) -> StackSpec {
-    let stored = view::stack_spec(state, &service.stack).unwrap_or_default();
-    let mut stack = StackSpec { services: partial::related(&stored, &service.name, spec), ..stored.clone() };
-    partial::drop_unused(&mut stack);
-    // A volume that is neither listed nor mounted would lose these settings.
-    let is_mounted = |key: &str| stored.services.values().any(|service| volumes::keys(service).contains(key));
-    let protected =
-        stored.volumes.into_iter().filter(|(_, volume)| volume.backup.is_some() || volume.standby.is_some());
-    stack.volumes.extend(protected.filter(|(key, _)| !is_mounted(key)));
-    blobs::name_again(&mut stack);
-    stack
 }

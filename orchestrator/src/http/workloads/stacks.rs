@@ -136,13 +136,9 @@ pub(super) async fn deploy(
         known.check(&Tag::stack(state, &name))?;
         let confirmed = prepare(state, &name, &wish, now_ms)?;
         let before = state.clone();
-        let mut declared = declare_stack(state, &name, &mut wish, &inputs, &caller)?;
+        let mut declared = admit(&owner, &caller, &before, state, &name, &mut wish, &inputs)?;
         declared.changes.splice(..0, confirmed);
-        remuda_access::volumes::require_settings(&caller, &before, state, &name)?;
-        declared.warnings.extend(ingress::admit(&owner, &before, state, &name, &caller)?);
-        let cause = if wish.cause.is_empty() { declared.changes.join("; ") } else { wish.cause.clone() };
-        revisions::remember(&before, state, &name, &caller.key, &cause, now_ms);
-        revisions::keep_old(&before, state, &name, wish.upgrade);
+        record(&caller, &before, state, &wish, &declared, now_ms);
         if let Some(origin) = origin {
             remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
         }
@@ -151,13 +147,6 @@ pub(super) async fn deploy(
         }
         sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
         let services = service_changes(&owner, &before, state, &wish.spec);
-        if !declared.changes.is_empty() {
-            for (service, power) in accept::powers(state, &wish.spec) {
-                let message = format!("{}; deployed by {caller}", power.words);
-                state.record(now_ms, EventKind::HostAccess, format!("{name}/{service}"), message);
-            }
-            state.record(now_ms, EventKind::StackApplied, &name, declared.changes.join("; "));
-        }
         let blocked_connections = owner.connections.blocked(&before, state);
         let index = Some(view::stack_index(state, &name));
         Ok(StackApplied { services, index, blocked_connections, ..applied(0, declared) })
@@ -179,15 +168,51 @@ fn dry_run(
     // A real change gets the next revision, which distinguishes its effects from the current state.
     let mut draft = state::State { revision: before.revision + 1, ..(*before).clone() };
     let confirmed = prepare(&mut draft, name, &request, fleet.now_ms())?;
-    let mut declared = declare_stack(&mut draft, name, &mut request, inputs, caller)?;
+    let mut declared = admit(fleet, caller, &before, &mut draft, name, &mut request, inputs)?;
     declared.changes.splice(..0, confirmed);
-    remuda_access::volumes::require_settings(caller, &before, &draft, name)?;
-    declared.warnings.extend(ingress::admit(fleet, &before, &mut draft, name, caller)?);
     fleet.admit::<Refusal>(caller.grant.stacks.as_ref(), &before, &draft)?;
     let services = service_changes(fleet, &before, &draft, &request.spec);
     let index = Some(view::stack_index(&before, name));
     let blocked_connections = fleet.connections.blocked(&before, &draft);
     Ok(StackApplied { services, index, blocked_connections, ..applied(before.revision, declared) })
+}
+
+/// Declares the stack in `state`, and checks its volume settings and routes.
+fn admit(
+    fleet: &Fleet,
+    caller: &Caller,
+    before: &state::State,
+    state: &mut state::State,
+    name: &str,
+    request: &mut StackApply,
+    inputs: &Inputs,
+) -> Result<declare::Declared, Refusal> {
+    let mut declared = declare_stack(state, name, request, inputs, caller)?;
+    remuda_access::volumes::require_settings(caller, before, state, name)?;
+    declared.warnings.extend(ingress::admit(fleet, before, state, name, caller)?);
+    Ok(declared)
+}
+
+/// Adds the revisions and events of an admitted deployment.
+fn record(
+    caller: &Caller,
+    before: &state::State,
+    state: &mut state::State,
+    request: &StackApply,
+    declared: &declare::Declared,
+    now_ms: u64,
+) {
+    let (name, changes) = (&request.spec.name, declared.changes.join("; "));
+    let cause = if request.cause.is_empty() { &changes } else { &request.cause };
+    revisions::remember(before, state, name, &caller.key, cause, now_ms);
+    revisions::keep_old(before, state, name, request.upgrade);
+    if !declared.changes.is_empty() {
+        for (service, power) in accept::powers(state, &request.spec) {
+            let message = format!("{}; deployed by {caller}", power.words);
+            state.record(now_ms, EventKind::HostAccess, format!("{name}/{service}"), message);
+        }
+        state.record(now_ms, EventKind::StackApplied, name, changes);
+    }
 }
 
 fn service_changes(fleet: &Fleet, before: &state::State, after: &state::State, spec: &StackSpec) -> Vec<ServiceChange> {
@@ -281,7 +306,9 @@ fn declare_stack(
     if wish.force {
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);
     }
-    if !inputs.keeps_isolation {
+    if inputs.keeps_isolation {
+        remuda_decide::policy::warn_if_unenforced(state, &wish.spec, &mut declared);
+    } else {
         remuda_decide::policy::deployed(state, &wish.spec, &mut declared);
     }
     warnings.extend(inputs.warnings.iter().cloned());

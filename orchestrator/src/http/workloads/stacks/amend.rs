@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::apply::{ServiceChange, StackApplied, StackApply};
-use remuda_api::event::EventKind;
 use remuda_api::image::ResolveImage;
 use remuda_api::resource::FieldError;
 use remuda_api::spec::StackSpec;
 use remuda_decide::stack::partial;
 use remuda_decide::state::{Service, State};
-use remuda_decide::{accept, difference, revisions, view};
+use remuda_decide::{difference, view};
 
-use super::{Inputs, applied, declare_stack};
+use super::{Inputs, admit, applied, record};
 use crate::fleet::Fleet;
 use crate::http::ingress;
 use crate::http::request::auth::Caller;
@@ -43,18 +42,13 @@ pub(crate) fn deploy_draft(
     for name in stacks {
         ingress::require_user_stack(name)?;
         caller.require_stack(name)?;
-        let mut request = StackApply { spec: changed_part(state, draft, name), ..StackApply::default() };
+        let mut request =
+            StackApply { spec: changed_part(state, draft, name), cause: cause.to_owned(), ..StackApply::default() };
         let before = state.clone();
-        let declared = declare_stack(state, name, &mut request, &inputs, caller).map_err(|why| in_stack(name, why))?;
+        let declared =
+            admit(fleet, caller, &before, state, name, &mut request, &inputs).map_err(|why| in_stack(name, why))?;
+        record(caller, &before, state, &request, &declared, now_ms);
         result.warnings.extend(declared.warnings);
-        result.warnings.extend(ingress::admit(fleet, &before, state, name, caller)?);
-        revisions::remember(&before, state, name, &caller.key, cause, now_ms);
-        revisions::keep_old(&before, state, name, false);
-        for (service, power) in accept::powers(state, &request.spec) {
-            let message = format!("{}; deployed by {caller}", power.words);
-            state.record(now_ms, EventKind::HostAccess, format!("{name}/{service}"), message);
-        }
-        state.record(now_ms, EventKind::StackApplied, name, format!("{cause}; {}", declared.changes.join("; ")));
         result.changes.extend(declared.changes.iter().map(|line| format!("{name}/{line}")));
         let services = difference::stack(&before, state, name, &request.spec);
         let changed = services.into_iter().filter(|change| change.action.is_any());
