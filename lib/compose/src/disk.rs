@@ -149,6 +149,7 @@ impl Files {
     /// Like [`Files::load`], with the source for the server to store.
     pub fn load_with_source(&self) -> Result<Whole, Error> {
         let (mut loaded, copied_mounts) = (self.read(crate::load_as)?, RefCell::new(BTreeMap::new()));
+        let written_mounts = mount_counts(&loaded.spec);
         let shipped = loaded.ship(&|path| {
             let files = tree::read(&self.project, path)?;
             let listed = |file: &LocalFile| CopiedFile {
@@ -165,8 +166,8 @@ impl Files {
         let spec = loaded.fill(&|path| self.project.read_bytes(path)).map_err(|problems| self.invalid(problems))?;
         let mut copied_mounts = copied_mounts.into_inner();
         // A mount that is too large stays a bind mount, and its list of files does not show that.
-        let mounts = spec.services.values().flat_map(|service| &service.engine.mounts);
-        mounts.for_each(|mount| drop(copied_mounts.remove(&mount.source)));
+        let remaining_mounts = mount_counts(&spec);
+        copied_mounts.retain(|source, _| remaining_mounts.get(source) != written_mounts.get(source));
         let project = ComposeProject {
             file_name: self.files[0].path.clone(),
             directory: self.project.directory.clone(),
@@ -210,6 +211,15 @@ impl Files {
     fn invalid(&self, problems: Vec<Problem>) -> Error {
         Error::Invalid(problems, [&self.files[..], &self.project.read.borrow()].concat())
     }
+}
+
+/// How many mounts have each source.
+fn mount_counts(spec: &StackSpec) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    for mount in spec.services.values().flat_map(|service| &service.engine.mounts) {
+        *counts.entry(mount.source.clone()).or_default() += 1;
+    }
+    counts
 }
 
 fn read_all(paths: &[PathBuf], advice: &'static str) -> Result<Vec<SourceFile>, Error> {

@@ -32,7 +32,7 @@ pub fn store(state: &mut State, spec: &StackSpec, source: StackSource, cipher: &
     let Some(stack) = state.stacks.get_mut(&spec.name).map(Arc::make_mut) else { return };
     let compressed = lz4_flex::compress_prepend_size(&json);
     stack.encrypted_source = Some(cipher.encrypt(&Stack::source_label(&spec.name), &compressed));
-    if previous.is_some_and(|previous| !texts(&previous.source).eq(texts(&record.source))) {
+    if previous.is_none_or(|previous| !texts(&previous.source).eq(texts(&record.source))) {
         stack.generation = state.revision;
     }
 }

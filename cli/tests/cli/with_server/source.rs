@@ -14,6 +14,7 @@ services:
     env_file: web.env
     volumes: ['./conf:/etc/web:ro', './data:/data']
     secrets: [token, key]
+  worker: {image: localhost/worker, volumes: ['./conf:/etc/web:ro'], x-remuda: {ship_mounts: false}}
 secrets:
   token: {environment: TOKEN}
   key: {file: key.txt}
@@ -56,8 +57,8 @@ fn up(fleet: &Fleet, overrides: &str, flags: &[&str]) -> Value {
 #[test]
 fn a_project_is_edited_without_its_directory_and_without_its_secrets() {
     let fleet = Fleet::new();
-    assert_eq!(up(&fleet, "scale: 2", &["--no-source"])["source"], Value::Null);
-    let stored = up(&fleet, "scale: 2", &[]);
+    let (without, stored) = (up(&fleet, "scale: 2", &["--no-source"]), up(&fleet, "scale: 2", &[]));
+    assert!(without["source"].is_null() && without["index"] != stored["index"], "{without:#}");
     assert_eq!((&stored["source"]["text"], &stored["deployed"]), (&json!(MAIN), &Value::Null));
     assert_eq!(stored["source"]["variables"], json!({"SIZE": "64", "TAG": "1"}));
     assert_eq!(up(&fleet, "scale: 2", &[]), stored);

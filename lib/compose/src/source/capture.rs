@@ -9,6 +9,8 @@ use crate::document::sources::{SourceFile, Sources};
 
 /// The loader sets this variable to the name of the stack.
 pub(super) const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+/// Each input is searched for each secret. This limits the product, to a fraction of a second.
+const SEARCH_MAX_BYTES: usize = 32 << 20;
 
 /// `spec` has the contents of its secrets. The files of `project` are replaced, and its withheld variables stay withheld.
 ///
@@ -22,6 +24,10 @@ pub(crate) fn capture(
     let Some((first, overrides)) = sources.files.split_first().filter(|_| !inputs.is_entry) else {
         return Err("it is a catalog entry, whose answers can be passwords".into());
     };
+    let input_bytes: usize = inputs.files.values().chain(inputs.variables.values().flatten()).map(String::len).sum();
+    if (input_bytes + inputs.variables.len()).saturating_mul(spec.secrets.len()) > SEARCH_MAX_BYTES {
+        return Err("it has too many secrets and variables".into());
+    }
     let contents = spec.secrets.values().filter_map(|secret| str::from_utf8(&secret.content.as_ref()?.0).ok());
     let secrets: Vec<&str> = contents.map(str::trim).filter(|value| !value.is_empty()).collect();
     let is_secret = |origin: Origin, text: &str| {
