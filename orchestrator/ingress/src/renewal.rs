@@ -98,11 +98,13 @@ pub fn postpone(state: &mut State, host: &str, error: &str, retry_after_ms: u64,
 
 /// Stores a certificate that the authority at the directory `issuer` has issued.
 pub fn complete(state: &mut State, host: &str, issuer: &str, mut certificate: Certificate, now_ms: u64) {
-    match server_names::find(state, host) {
-        // A certificate was uploaded during the order.
-        Some((_, current)) if current.acme.is_none() => return,
-        Some(_) => (certificate.is_for_server, certificate.hosts) = (true, vec![host.to_owned()]),
-        None => {}
+    if state.certificates.get(&key(host)).is_some_and(|record| record.is_for_server) {
+        (certificate.is_for_server, certificate.hosts) = (true, vec![host.to_owned()]);
+        state.certificates.remove(&server_names::upload_key(host));
+    } else if server_names::find(state, host).is_some() {
+        // A certificate was uploaded for the servers during the order.
+        state.certificates.remove(&key(host));
+        return;
     }
     // If a clock is wrong, the certificate can look due at once.
     let not_before_ms = now_ms + (certificate.not_after_ms.saturating_sub(now_ms) / 4).max(10_000);

@@ -21,7 +21,7 @@ fn keys(name: &str) -> [String; 2] {
     [upload_key(name), format!("{ACME_PREFIX}{name}")]
 }
 
-/// The key and record of the servers' certificate for `name`. It may not have been issued yet.
+/// The key and record of the servers' certificate for `name`. An uploaded one comes before one that is being ordered.
 pub fn find<'a>(state: &'a State, name: &str) -> Option<(&'a String, &'a Arc<Certificate>)> {
     keys(name).iter().filter_map(|key| state.certificates.get_key_value(key)).find(|(_, record)| record.is_for_server)
 }
@@ -48,8 +48,8 @@ pub fn set(state: &mut State, table: &Table, name: &str, uploaded: Option<Certif
         let route = &entry.route.name;
         return Err(format!("route {route} uses {name}, and would receive the session cookie: choose another name"));
     }
-    let (current, [upload_key, acme_key]) = (find(state, name), keys(name));
-    if current.is_none() && state.certificates.len() >= CERTIFICATES_MAX {
+    let [upload_key, acme_key] = keys(name);
+    if find(state, name).is_none() && state.certificates.len() >= CERTIFICATES_MAX {
         return Err(format!("the limit of {CERTIFICATES_MAX} certificates is reached: remove one first"));
     }
     let (key, record) = match uploaded {
@@ -58,11 +58,12 @@ pub fn set(state: &mut State, table: &Table, name: &str, uploaded: Option<Certif
         None if !state.ingress.is_enabled || state.ingress.settings.acme.is_none() => {
             return Err("ACME is not enabled: run `remuda ingress enable --acme-email ADDRESS` first".into());
         }
-        None if current.is_some_and(|(key, _)| *key == acme_key) => return Ok(acme_key),
+        None if state.certificates.get(&acme_key).is_some_and(|record| record.is_for_server) => return Ok(acme_key),
         // A certificate that was ordered for a route is not reused, because hosts have had its key.
-        None => (acme_key, Certificate { acme: Some(AcmeOrder::default()), ..Certificate::default() }),
+        None => (acme_key.clone(), Certificate { acme: Some(AcmeOrder::default()), ..Certificate::default() }),
     };
-    keys(name).iter().for_each(|key| drop(state.certificates.remove(key)));
+    // An uploaded certificate stays until the order has succeeded.
+    state.certificates.remove(&acme_key);
     let record = Certificate { hosts: vec![name.to_owned()], is_for_server: true, ..record };
     state.certificates.insert(key.clone(), Arc::new(record));
     Ok(key)

@@ -253,7 +253,7 @@ pub async fn remove_certificate(
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refusal> {
     let removed = fleet.change(move |state, now_ms| {
-        let mut keys = [name.clone(), server_names::upload_key(&name), renewal::key(&name)]
+        let mut keys = [name.clone(), renewal::key(&name), server_names::upload_key(&name)]
             .into_iter()
             .filter(|key| key != SELF_SIGNED);
         let record = keys.find_map(|key| state.certificates.remove(&key));

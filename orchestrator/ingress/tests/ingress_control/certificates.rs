@@ -8,7 +8,7 @@ use remuda_decide::persist::{self, Loaded, Write};
 use remuda_decide::state::{Certificate, State};
 use remuda_ingress::renewal::{Challenge, Suggestion};
 use remuda_ingress::view::View;
-use remuda_ingress::{certificates, delivery, import, renewal};
+use remuda_ingress::{certificates, delivery, import, renewal, server_names};
 
 use super::support::{Fleet, Inverter, NOW_MS};
 
@@ -264,4 +264,25 @@ fn an_import_skips_what_is_worse_and_names_every_invalid_certificate() {
         .map(|(label, one)| (label.to_owned(), one));
     let errors = import::prepare(&uploads.into(), &Inverter).err().unwrap();
     assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["key", "name"]);
+}
+
+#[test]
+fn the_servers_keep_an_upload_until_acme_replaces_it_and_no_proxy_gets_either() {
+    const NAME: &str = "fleet.a.test";
+    let mut fleet = shop(true);
+    let (table, uploaded, issued) = (fleet.table(), record(NAME), record(NAME));
+    let presented = |state: &State| {
+        assert!(certificates::Coverage::of(state).find(NAME).is_none());
+        server_names::find(&restarted(state), NAME).unwrap().1.chain_pem.clone()
+    };
+    server_names::set(&mut fleet.state, &table, NAME, Some(uploaded.clone())).unwrap();
+    renewal::complete(&mut fleet.state, NAME, DIRECTORY, issued.clone(), NOW_MS);
+    server_names::set(&mut fleet.state, &table, NAME, None).unwrap();
+    renewal::maintain(&mut fleet.state, &table, NOW_MS);
+    assert_eq!((presented(&fleet.state), next(&fleet, 0).as_deref()), (uploaded.chain_pem, Some(NAME)));
+
+    renewal::complete(&mut fleet.state, "shop.a.test", DIRECTORY, record("shop.a.test"), NOW_MS);
+    renewal::complete(&mut fleet.state, NAME, DIRECTORY, issued.clone(), NOW_MS);
+    assert_eq!((presented(&fleet.state), next(&fleet, DAY_MS)), (issued.chain_pem, None));
+    assert_eq!(next(&fleet, 61 * DAY_MS).as_deref(), Some(NAME));
 }

@@ -58,7 +58,7 @@ export function Certificates() {
     <ResourceList<Certificate>
       title="Certificates"
       url="/v1/certificates"
-      rowKey={(certificate) => certificate.name}
+      rowKey={({ name, source, server }) => `${name} ${source} ${server}`}
       about="The ingress serves HTTPS with certificates that you upload or that it orders through ACME."
       columns={[
         nameColumn("Name", (certificate) => certificate.name),
@@ -71,7 +71,7 @@ export function Certificates() {
           ),
         }),
         textColumn("Host names", (certificate) => certificate.hosts.join(", "), { secondary: true }),
-        textColumn("Source", (certificate) => certificate.source, { secondary: true }),
+        textColumn("Source", ({ source, server }) => (server ? `${source} (server)` : source), { secondary: true }),
         textColumn("Expires", (certificate) => certificate.expires, {
           cell: (certificate) => <Time time={certificate.expires} />,
         }),
