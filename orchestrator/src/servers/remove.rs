@@ -101,7 +101,8 @@ pub(super) async fn forget(environments: &Arc<Environments>, record: ServerRecor
             removed.push(record.secret_digest);
             removed.drain(..removed.len().saturating_sub(REMOVED_KEPT));
         }
-        let has_other_key = state.keys.iter().any(|(digest, key)| key.host_access && *digest != record.key_digest);
+        let remains = |digest: &String| *digest != record.key_digest && !state.access.creators.contains_key(digest);
+        let has_other_key = state.keys.iter().any(|(digest, key)| key.host_access && remains(digest));
         if has_other_key && let Some(key) = state.keys.remove(&record.key_digest) {
             state.record(now_ms, EventKind::KeyRevoked, key.name.clone(), "its server was removed");
         }
