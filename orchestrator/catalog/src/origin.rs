@@ -25,6 +25,8 @@ pub fn record(state: &mut State, stack: &str, mut origin: CatalogOrigin, declare
     let Some(record) = state.stacks.get_mut(stack).map(Arc::make_mut) else { return };
     record.origins.retain(|earlier| earlier.digests != origin.digests);
     record.origins.push(origin);
+    // The editor would otherwise open the previous version.
+    record.encrypted_source = None;
     record.origins.drain(..record.origins.len().saturating_sub(ORIGINS_MAX));
     record.generation = state.revision;
 }

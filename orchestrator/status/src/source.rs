@@ -20,7 +20,7 @@ struct Record {
 
 /// Records that `spec`, which has just been declared in `state`, was made from `source`.
 ///
-/// The stack's index changes only if the user's text does, and not if the same files come from another directory.
+/// The stack's index changes only if a file or variable does, and not if the same files come from another directory.
 pub fn store(state: &mut State, spec: &StackSpec, source: StackSource, cipher: &dyn Cipher) {
     let Some(mut deployed) = view::stack_spec(state, &spec.name) else { return };
     deployed.services.retain(|name, _| spec.services.contains_key(name));
@@ -38,7 +38,8 @@ pub fn store(state: &mut State, spec: &StackSpec, source: StackSource, cipher: &
 }
 
 fn texts(source: &StackSource) -> impl Iterator<Item = &String> {
-    std::iter::once(&source.text).chain(source.project.files.iter().map(|file| &file.text))
+    let files = source.project.files.iter().map(|file| &file.text);
+    std::iter::once(&source.text).chain(files).chain(source.variables.values())
 }
 
 /// None if the stack does not exist.

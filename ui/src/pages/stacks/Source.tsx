@@ -11,6 +11,9 @@ import { Diff } from "../../widgets/Diff";
 import { Compose } from "./Compose";
 import { draftOf } from "./draft";
 
+/** A generated file with such a secret or config is not stored, because applying it later would restore an old value. */
+const PINNED_VERSION = /@[0-9a-f]{16}"/;
+
 export function StackCompose({ stack }: { stack: string }) {
   const route = useCan()("deploy", stack) ? "source" : "compose";
   const read = useApi<StoredSource | ComposeText>(path`/v1/stacks/${stack}/${route}`, { once: true });
@@ -33,7 +36,7 @@ function Source({ stack, stored }: { stack: string; stored: StoredSource }) {
   const original = useMemo(() => {
     // Services that were added since are not removed by default.
     if (source && !showsRunning) return { ...draftOf(stack, index, source), prune: !deployed };
-    return { ...draftOf(stack, index, { text: running }), isSource: !source };
+    return { ...draftOf(stack, index, { text: running }), isSource: !source && !PINNED_VERSION.test(running) };
   }, [stack, source, running, deployed, index, showsRunning]);
   const other = source && (
     <Link className="button" to={{ search: showsRunning ? "" : "running" }}>
@@ -42,7 +45,12 @@ function Source({ stack, stored }: { stack: string; stored: StoredSource }) {
   );
   return (
     <>
-      {!source && <Notice>No file is stored with this stack, so this one was generated from the running stack.</Notice>}
+      {!source && (
+        <Notice>
+          No file is stored with this stack, so this one was generated from the running stack.
+          {!original.isSource && " It names exact versions of secrets or configs, so applying it does not store it."}
+        </Notice>
+      )}
       {source && showsRunning && (
         <Notice>This file was generated from the running stack. Applying it does not replace the stored file.</Notice>
       )}
