@@ -115,7 +115,10 @@ await withPage(loginUrl, async (page, errors) => {
   await follow("Logs");
   await assertStaysText(main.getByRole("log"));
   await assertAccessible(page);
-  assert.equal(await (await fetch(portUrl)).text(), MARKUP);
+  // The service has no health check, so a replica may not listen yet.
+  const get = (tries) =>
+    fetch(portUrl).catch((error) => (tries ? page.waitForTimeout(200).then(() => get(tries - 1)) : assert.fail(error)));
+  assert.equal(await (await get(100)).text(), MARKUP);
 
   // A release fails, and its problem leads to the cause.
   await open("web");

@@ -49,7 +49,8 @@ async fn outages_and_a_restart_log_nobody_out_and_a_disabled_user_loses_all_sess
     oidc.browser(&world, json!({"disabled": "1"})).await;
     until_logged_out(&ann).await;
     assert_eq!(linked.get(&format!("{}/v1/whoami", ann.base)).await.status, 401);
-    assert!(!root.get::<Value>("/v1/status").await.to_string().contains("login-check-failing"));
+    let is_clear = async |api: &Api| !api.get::<Value>("/v1/status").await.to_string().contains("login-check-failing");
+    root.until("the checks work again", is_clear).await;
 
     assert_eq!(status(&root, "POST", "/v1/logout").await, 204);
     let fleet = &world.fleet.server().environments.default;
