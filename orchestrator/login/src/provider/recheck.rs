@@ -13,7 +13,7 @@ use super::{Connector, github, in_time, ldap, oidc};
 use crate::Error;
 use crate::checks::Verdict;
 
-/// The errors of a refresh that concern the user. Others, such as an expired client secret, must log nobody out.
+/// The errors of a refresh that concern the user. Others, such as an expired client secret, must end no session.
 const REJECTIONS: [&str; 5] =
     ["invalid_grant", "bad_refresh_token", "access_denied", "interaction_required", "login_required"];
 

@@ -17,7 +17,7 @@ pub async fn log_in(world: &World, oidc: &Oidc, account: &str) -> Api {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn outages_and_a_restart_log_nobody_out_and_a_disabled_user_loses_all_sessions() {
+async fn outages_and_a_restart_end_no_session_and_a_disabled_user_loses_all_sessions() {
     let mut world = World::start().await;
     let Some(oidc) = Oidc::start(&world).await else { return };
     // This session has no token, so the checks below use that of the login in the browser.
@@ -73,7 +73,7 @@ async fn keys_and_hooks_work_only_while_their_external_creator_has_access() {
     let key = create_key(&root, "first").await;
     let second = create_key(&key, "second").await;
     assert_eq!(key.get::<Value>("/v1/keys").await[2]["depends_on"], "root@corp");
-    assert_eq!(status(&key, "DELETE", "/v1/keys/admin").await, 409, "one key must depend on nobody");
+    assert_eq!(status(&key, "DELETE", "/v1/keys/admin").await, 409, "one key must depend on no user");
     let hook = json!({"name": "deploy", "service": "shop/web", "action": {"type": "redeploy"}});
     let hook = root.send("POST", "/v1/hooks", Some(hook)).await.1;
     let link = key.send("POST", "/v1/ui/links", Some(json!({}))).await.1;

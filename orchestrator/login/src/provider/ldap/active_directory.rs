@@ -28,7 +28,7 @@ pub(super) fn bind_error(text: &str) -> Option<Error> {
     Some(Error::rejected(format!("{why}; the directory responded with: {}", shown(text.trim_end_matches('\0')))))
 }
 
-/// Why the account cannot be used. A lockout is no reason, because anybody can cause one with wrong passwords.
+/// Why the account cannot be used. A lockout does not count, because any client can cause one with wrong passwords.
 pub(super) fn rejection(user: &SearchEntry, now_ms: u64) -> Result<Option<&'static str>, Error> {
     let number = |attribute| values(user, attribute).find_map(|value| value.parse::<i64>().ok());
     let hidden = || Error::provider("the search account cannot read the attribute userAccountControl");
