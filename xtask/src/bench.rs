@@ -35,11 +35,9 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 23] = [
+const ALL: [(&str, Bench); 21] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
-    ("wire", overlay::wire::run),
-    ("mss", overlay::mss::run),
     ("encryption", overlay::encryption::run),
     ("policy", policy::run),
     ("requests", overlay::requests::run),
@@ -60,6 +58,8 @@ const ALL: [(&str, Bench); 23] = [
     ("volumes", volumes::run),
     ("kubernetes", kubernetes::run),
 ];
+/// Other names that select a benchmark.
+const ALIASES: [(&str, &str); 2] = [("wire", "overlay"), ("mss", "overlay")];
 /// Names the optimised binary of another release, which `http` and `scale` then measure in the same run.
 const BASELINE_ENV: &str = "REMUDA_BENCH_BASELINE";
 /// Need no fleet: the kernel programs at most.
@@ -69,32 +69,46 @@ const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// Benchmarks to run: lb, overlay, wire, mss, encryption, policy, requests, egress, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, volumes, kubernetes (default: all)
+    /// Benchmarks to run: lb, overlay, encryption, policy, requests, egress, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, volumes, kubernetes (default: all)
     names: Vec<String>,
     /// Use the existing binaries of this profile. The dev profile is enough for benchmarks that measure only the kernel
-    /// programs, with an external load generator: lb, overlay, wire, mss, requests and published
+    /// programs, with an external load generator: lb, overlay, requests and published
     #[arg(long)]
     no_build: bool,
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    if let Some(unknown) = args.names.iter().find(|name| ALL.iter().all(|(known, _)| known != name)) {
-        bail!("unknown benchmark `{unknown}`; choose from {}", ALL.map(|(name, _)| name).join(", "));
-    }
-    let is_wanted = |name: &str| args.names.is_empty() || args.names.iter().any(|wanted| wanted == name);
+    let selected = select(&args.names)?;
     if !args.no_build && cfg!(debug_assertions) {
         return cargo::continue_with_benchmarks("release");
     }
-    if ALL.iter().any(|(name, _)| is_wanted(name) && !NO_FLEET.contains(name)) {
+    if selected.iter().any(|(name, _)| !NO_FLEET.contains(name)) {
         setup::bench()?;
         if !args.no_build {
             cargo::build_remuda()?;
         }
     }
-    for (name, bench) in ALL.iter().filter(|(name, _)| is_wanted(name)) {
+    for (name, bench) in selected {
         println!("bench {name}");
         // A bench may pin its thread or move it to another network namespace; the next one must not inherit that.
-        std::thread::spawn(*bench).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        std::thread::spawn(bench).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     }
     Ok(())
+}
+
+fn select(names: &[String]) -> Result<Vec<(&'static str, Bench)>> {
+    let alias = |name: &str| ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, target)| *target);
+    let names: Vec<&str> = names.iter().map(|name| alias(name).unwrap_or(name)).collect();
+    if let Some(unknown) = names.iter().find(|name| ALL.iter().all(|(known, _)| known != *name)) {
+        bail!("unknown benchmark `{unknown}`; choose from {}", ALL.map(|(name, _)| name).join(", "));
+    }
+    Ok(ALL.into_iter().filter(|(name, _)| names.is_empty() || names.contains(name)).collect())
+}
+
+#[test]
+fn aliases_select_their_benchmark_once() {
+    let selected = select(&["mss", "vip", "wire"].map(String::from)).unwrap();
+    assert_eq!(selected.iter().map(|(name, _)| *name).collect::<Vec<_>>(), ["overlay", "vip"]);
+    assert_eq!(select(&[]).unwrap().len(), ALL.len());
+    assert!(select(&["wires".into()]).is_err());
 }

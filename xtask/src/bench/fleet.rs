@@ -33,7 +33,6 @@ pub struct Host {
     pub name: String,
     pub netns: String,
     pub ip: String,
-    pub link: String,
     pub link_netns: String,
     /// Where its kernel maps are pinned.
     pub maps: PathBuf,
@@ -128,7 +127,6 @@ pub fn host(host: &remuda_lab::Host) -> Host {
         name: host.name.clone(),
         netns: format!("/run/netns/{}", host.netns),
         ip: host.underlay_ip.clone(),
-        link: host.link.clone(),
         link_netns: format!("/run/netns/{}", host.link_netns),
         maps: host.bpf_dir.join(PIN_MAPS),
     }

@@ -1,24 +1,21 @@
-//! `bench overlay`: one TCP stream and one ping-pong between containers of two hosts, beside the hosts themselves and
-//! the kernel's VXLAN, under the three conditions (offloads on, TSO off, XDP attached), all interleaved in one run.
+//! `bench overlay`: TCP between containers on two hosts. [`routing`] compares the tunnel and native routing with hosts
+//! that have no agent, and [`mss`] measures the effect of the advertised MSS.
 
 pub mod egress;
 pub mod encryption;
 mod minimal;
-pub mod mss;
+mod mss;
 mod pairs;
 pub mod requests;
+mod routing;
 mod turns;
-pub mod wire;
 
 use anyhow::{Context, Result};
 use remuda_lab::netns;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use super::fleet::Fleet;
-use super::peers::{BareHost, KernelVxlan};
 use super::report::Report;
-use super::xdp_pass;
 use turns::{Said, in_turns};
 
 /// Interleaved rounds: the median of seven ignores three disturbed ones.
@@ -32,16 +29,6 @@ const SOCKPERF_PORT: &str = "11111";
 const ON_FIRST_CORE: [&str; 3] = ["taskset", "-c", "0"];
 const ON_SECOND_CORE: [&str; 3] = ["taskset", "-c", "1"];
 
-/// With what iperf3 is told. By itself it writes 128 KiB at a time. Two large packets leave 752 bytes of that at an MSS of 1,448, and
-/// 2,456 at a tunnel's 1,398, which Nagle's algorithm cuts in two: a host with that MSS loses as much. Other sizes of writes show
-/// how much the result depends on that.
-const PLAIN: [(&str, &[&str]); 4] = [
-    ("default", &[]),
-    ("MSS 1410", &["-M", "1410"]),
-    ("64 KiB writes", &["-l", "64K"]),
-    ("1 MiB writes", &["-l", "1M"]),
-];
-
 /// Where a path begins and ends: namespaces of client and server, address dialled.
 struct Path {
     name: &'static str,
@@ -52,81 +39,10 @@ struct Path {
 }
 
 pub fn run() -> Result<()> {
-    let fleet = Fleet::two_containers()?;
-    let hosts = [fleet.hosts[0].netns.as_str(), fleet.hosts[1].netns.as_str()];
-    let underlay = [fleet.hosts[0].ip.as_str(), fleet.hosts[1].ip.as_str()];
-    let kernel = KernelVxlan::build(hosts, underlay)?;
-    let paths = [
-        path("host to host", hosts[0], hosts[1], underlay[1])?,
-        path("kernel VXLAN", &kernel.netns(0), &kernel.netns(1), KernelVxlan::address(1))?,
-        path("remuda", &fleet.containers[0].netns, &fleet.containers[1].netns, &fleet.containers[1].ip)?,
-    ];
-    // Hosts of containers track connections, for the NAT to the outside; these two do not, and have no programs of ours.
-    let other = BareHost::beside(&fleet.client, &fleet.hosts[0].link_netns)?;
-    let bare = path("hosts without conntrack", &fleet.client, &other.netns(), BareHost::ADDRESS)?;
     let mut report = Report::new("overlay");
-    plain(&paths, &bare, &mut report)?;
-    mtu_frames(&fleet, &paths, &mut report)?;
-    xdp_attached(&fleet, &paths, &mut report)?;
+    let measured = routing::measure(&mut report).and_then(|()| mss::measure(&mut report));
     report.print();
-    report.save()
-}
-
-fn plain(paths: &[Path], bare: &Path, report: &mut Report) -> Result<()> {
-    for (condition, options) in PLAIN {
-        streams(condition, options, paths, report)?;
-        ratios(condition, report);
-    }
-    let paths: Vec<&Path> = paths.iter().chain([bare]).collect();
-    let series = |path: &str| format!("latency, {path}");
-    for round in 0..ROUNDS {
-        eprintln!("latency, round {} of {ROUNDS}", round + 1);
-        for (path, average_us) in paths.iter().zip(ping_pongs(&paths)?) {
-            report.sample(&series(path.name), "us", average_us);
-        }
-    }
-    for peer in ["host to host", bare.name, "kernel VXLAN"] {
-        report.ratio(&format!("latency: {peer} / remuda"), &series(peer), &series("remuda"));
-    }
-    Ok(())
-}
-
-fn mtu_frames(fleet: &Fleet, paths: &[Path], report: &mut Report) -> Result<()> {
-    for host in &fleet.hosts {
-        netns::output(&host.netns, &["ethtool", "-K", "eth0", "tso", "off", "gro", "on"])?;
-        netns::output(&host.link_netns, &["ethtool", "-K", &host.link, "tso", "off"])?;
-    }
-    streams("TSO off", &[], paths, report)?;
-    for host in &fleet.hosts {
-        netns::output(&host.netns, &["ethtool", "-K", "eth0", "tso", "on"])?;
-        netns::output(&host.link_netns, &["ethtool", "-K", &host.link, "tso", "on"])?;
-    }
-    ratios("TSO off", report);
-    Ok(())
-}
-
-fn xdp_attached(fleet: &Fleet, paths: &[Path], report: &mut Report) -> Result<()> {
-    let mut attached = Vec::new();
-    for host in &fleet.hosts {
-        let link = netns::inside(&host.netns, || {
-            let index = nix::net::if_::if_nametoindex("eth0").context("eth0 of the host")?;
-            xdp_pass::attach(index)
-        });
-        attached.push(
-            link.and_then(|attached| attached).with_context(|| format!("attaching XDP natively on {}", host.name))?,
-        );
-    }
-    streams("XDP attached", &[], paths, report)?;
-    ratios("XDP attached", report);
-    drop(attached);
-    Ok(())
-}
-
-fn ratios(condition: &str, report: &mut Report) {
-    let stream = |path: &str| format!("throughput ({condition}), {path}");
-    for peer in ["kernel VXLAN", "host to host"] {
-        report.ratio(&format!("throughput ({condition}): remuda / {peer}"), &stream("remuda"), &stream(peer));
-    }
+    measured.and_then(|()| report.save())
 }
 
 /// Ours is the last of `paths`.
@@ -150,7 +66,7 @@ fn streams(condition: &str, options: &[&str], paths: &[Path], report: &mut Repor
         // The counters would include the packets of another path to the same namespace.
         if paths.iter().filter(|path| path.server == ours.server).count() == 1 {
             let mean = (after.0 - before.0) / (after.1 - before.1).max(1.0) / 1024.0;
-            report.sample(&format!("mean received packet size ({condition}), remuda"), "KiB", mean);
+            report.sample(&format!("mean received packet size ({condition}), {}", ours.name), "KiB", mean);
         }
     }
     Ok(())

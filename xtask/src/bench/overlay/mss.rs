@@ -1,4 +1,4 @@
-//! `bench mss`: whether a lower advertised MSS, which fits one more segment into a 64 KiB batch, helps real applications.
+//! Measures whether a lower advertised MSS, which fits one more segment into a 64 KiB batch, helps real applications.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -36,7 +36,7 @@ const WORKLOADS: [(&str, &str, &str); 5] = [
 /// wrk prints a total, for so many seconds.
 const WRK_SECONDS: f64 = 3.0;
 
-pub fn run() -> Result<()> {
+pub fn measure(report: &mut Report) -> Result<()> {
     let (pairs, scratch) = (Pairs::up(false)?, Scratch::new("mss")?);
     FILES.iter().try_for_each(|(name, bytes)| fs::write(scratch.0.join(name), vec![b'x'; *bytes]))?;
     fs::write(scratch.0.join("query.sql"), QUERY)?;
@@ -50,7 +50,6 @@ pub fn run() -> Result<()> {
         let (client, server, address) = (pair[0].netns.clone(), pair[1].netns.clone(), pair[1].ip.clone());
         paths.push(Path { name, client, server, address, _servers: [super::Servers(Vec::new())] });
     }
-    let mut report = Report::new("mss");
     for (workload, command, suffix) in WORKLOADS {
         eprintln!("{workload}");
         let script = format!("exec {}", command.replace("DIR", &scratch.0.to_string_lossy()));
@@ -64,8 +63,7 @@ pub fn run() -> Result<()> {
         }
         report.ratio(&format!("{workload}: MSS 1396 / MSS 1410"), &series(SETTINGS[1].0), &series(SETTINGS[0].0));
     }
-    report.print();
-    report.save()
+    Ok(())
 }
 
 fn serve(place: &Place, scratch: &Scratch) -> Result<[Server; 3]> {

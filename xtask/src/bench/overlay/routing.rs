@@ -1,4 +1,4 @@
-//! `bench wire`: native routing, the tunnel and a host's own traffic, compared with hosts that have no agent.
+//! Native routing, the tunnel and a host's own traffic, compared with hosts that have no agent.
 
 use anyhow::{Context, Result, ensure};
 use aya::maps::{Map, MapData, PerCpuArray};
@@ -9,32 +9,37 @@ use remuda_lab::{netns, wait_for};
 use super::pairs::Pairs;
 use super::{Path, ROUNDS, minimal, path, ping_pongs, streams};
 use crate::bench::fleet::{Host, START_LIMIT};
-use crate::bench::peers::BareHost;
+use crate::bench::peers::{BareHost, KernelVxlan};
 use crate::bench::report::Report;
 use crate::bench::xdp_pass;
 
-const BARE: &str = "hosts that run nothing";
-const MASQUERADING: &str = "hosts with one masquerade rule";
-const EMPTY_HOOKS: &str = "minimal: the rule and empty tc programs";
-const VXLAN: &str = "minimal: the rule and a VXLAN device";
-const HOSTS: &str = "host to host, agent running";
+const BARE: &str = "bare hosts";
+const MASQUERADING: &str = "NAT hosts";
+const EMPTY_HOOKS: &str = "NAT hosts, empty tc programs";
+const VXLAN: &str = "NAT hosts, VXLAN device";
+const BRIDGED: &str = "bridge and VXLAN";
+const HOSTS: &str = "agent hosts";
 const TUNNEL: &str = "remuda, tunnel";
 const NATIVE: &str = "remuda, native";
 /// Each is reported as the first divided by the second.
 const RATIOS: [(&str, &str); 8] = [
-    (NATIVE, MASQUERADING),
+    (TUNNEL, BARE),
     (TUNNEL, MASQUERADING),
+    (TUNNEL, BRIDGED),
+    (TUNNEL, VXLAN),
+    (NATIVE, BARE),
+    (NATIVE, MASQUERADING),
     (HOSTS, MASQUERADING),
     (EMPTY_HOOKS, MASQUERADING),
-    (VXLAN, MASQUERADING),
-    (HOSTS, EMPTY_HOOKS),
-    (TUNNEL, VXLAN),
-    (MASQUERADING, BARE),
 ];
-/// The addresses of two pairs of hosts without an agent. The second pair gets the empty programs.
-const MASQUERADING_IPS: [&str; 4] = ["10.99.5.1", "10.99.5.2", "10.99.5.3", "10.99.5.4"];
+/// Conditions and their iperf3 options. Throughput depends on how a write divides into 64 KiB batches of segments, so
+/// the default of 128 KiB is not the only size.
+const WRITE_SIZES: [(&str, &[&str]); 3] =
+    [("default", &[]), ("64 KiB writes", &["-l", "64K"]), ("1 MiB writes", &["-l", "1M"])];
+/// The addresses of three pairs of hosts without an agent. The second gets the empty programs, and the third bridges.
+const MASQUERADING_IPS: [&str; 6] = ["10.99.5.1", "10.99.5.2", "10.99.5.3", "10.99.5.4", "10.99.5.5", "10.99.5.6"];
 
-pub fn run() -> Result<()> {
+pub fn measure(report: &mut Report) -> Result<()> {
     let pairs = Pairs::up(true)?;
     let (hosts, containers, client) = (&pairs.hosts, &pairs.containers, pairs.lab.netns("client")?);
     let other = BareHost::beside(&client, &hosts[0].link_netns)?;
@@ -43,14 +48,16 @@ pub fn run() -> Result<()> {
     let nat: Vec<String> = without_agent.iter().map(BareHost::netns).collect();
     minimal::tunnel([&nat[0], &nat[1]], [MASQUERADING_IPS[0], MASQUERADING_IPS[1]])?;
     let _hooks = minimal::hooks([&nat[2], &nat[3]])?;
+    let bridged = KernelVxlan::build([&nat[4], &nat[5]], [MASQUERADING_IPS[4], MASQUERADING_IPS[5]])?;
     let paths = [
         path(BARE, &client, &other.netns(), BareHost::ADDRESS)?,
         path(MASQUERADING, &nat[0], &nat[1], MASQUERADING_IPS[1])?,
         path(EMPTY_HOOKS, &nat[2], &nat[3], MASQUERADING_IPS[3])?,
         path(VXLAN, &nat[0], &nat[1], minimal::TUNNEL_IPS[1])?,
+        path(BRIDGED, &bridged.netns(0), &bridged.netns(1), KernelVxlan::address(1))?,
         path(HOSTS, &hosts[0].netns, &hosts[1].netns, &hosts[1].ip)?,
-        path(TUNNEL, &containers[0].netns, &containers[1].netns, &containers[1].ip)?,
         path(NATIVE, &containers[2].netns, &containers[3].netns, &containers[3].ip)?,
+        path(TUNNEL, &containers[0].netns, &containers[1].netns, &containers[1].ip)?,
     ];
     wait_for("the second pair is routed natively", START_LIMIT, || {
         let before = fallbacks(&hosts[2..])?;
@@ -60,18 +67,18 @@ pub fn run() -> Result<()> {
     let before = fallbacks(&hosts[2..])?;
     let peers = [client, other.netns()].into_iter().chain(nat);
     let machines: Vec<String> = hosts.iter().map(|host| host.netns.clone()).chain(peers).collect();
-    let mut report = Report::new("wire");
-    latencies(&paths, &mut report)?;
-    throughputs("default", &paths, &mut report)?;
+    latencies(&paths, report)?;
+    for (condition, options) in WRITE_SIZES {
+        throughputs(condition, options, &paths, report)?;
+    }
     set_tso(&machines, &hosts[0].link_netns, "off")?;
-    throughputs("MTU-sized frames", &paths, &mut report)?;
+    throughputs("MTU-sized frames", &[], &paths, report)?;
     set_tso(&machines, &hosts[0].link_netns, "on")?;
     let _attached = machines.iter().map(|machine| attach_xdp(machine)).collect::<Result<Vec<_>>>()?;
-    throughputs("XDP attached", &paths, &mut report)?;
-    report.print();
+    throughputs("XDP attached", &[], &paths, report)?;
     let tunnelled = fallbacks(&hosts[2..])? - before;
     ensure!(tunnelled == 0, "{tunnelled} packets of the native pair took the tunnel; is the machine overloaded?");
-    report.save()
+    Ok(())
 }
 
 fn latencies(paths: &[Path], report: &mut Report) -> Result<()> {
@@ -88,8 +95,8 @@ fn latencies(paths: &[Path], report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-fn throughputs(condition: &str, paths: &[Path], report: &mut Report) -> Result<()> {
-    streams(condition, &[], paths, report)?;
+fn throughputs(condition: &str, options: &[&str], paths: &[Path], report: &mut Report) -> Result<()> {
+    streams(condition, options, paths, report)?;
     let series = |path: &str| format!("throughput ({condition}), {path}");
     for (ours, peer) in RATIOS {
         report.ratio(&format!("throughput ({condition}): {ours} / {peer}"), &series(ours), &series(peer));
