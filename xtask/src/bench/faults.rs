@@ -3,7 +3,7 @@
 use super::figure::figure;
 use super::report::Report;
 use crate::cargo;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
@@ -18,18 +18,33 @@ const LONGER: [(&str, &str); 7] = [
     ("REMUDA_FAULTS_TURNOVERS", "50"),
 ];
 
-/// The long tests print figures too, except the upgrades from the last release, which need its binary, and the
-/// chaos test.
-const LONG_TESTS: [&str; 5] = ["--include-ignored", "--skip", "released::", "--skip", "chaos::"];
+/// The tests whose figures `bench faults` reports. `disruption` and `freshness` have their own.
+const RECOVERY: [&str; 13] = [
+    "agent::e12_",
+    "cut::e8_e9_e15_",
+    "drain::e31_",
+    "floating::another_host_takes_over",
+    "footprint::",
+    "health::e16_",
+    "high_availability::a_leader_that_was_paused",
+    "high_availability::a_rolling_update_completes",
+    "ingress_scale::",
+    "loss::",
+    "server::e10_",
+    "single::",
+    "updates::e28_",
+];
+const REPORTED_BY_FRESHNESS: &str = "host disconnected: removed from DNS on all other hosts";
 
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
     crate::setup::etcd()?;
     let mut report = Report::new("faults");
-    let failed = measure(&mut report, &[])?;
+    let failed = measure(&mut report, &RECOVERY)?;
+    report.series.retain(|series| series.name != REPORTED_BY_FRESHNESS);
     report.print();
-    report.save()?;
-    check(&failed)
+    check(&failed)?;
+    report.save()
 }
 
 /// `bench disruption`: of all these, what breaks no connection.
@@ -38,8 +53,8 @@ pub fn disruption() -> Result<()> {
     let mut report = Report::new("disruption");
     let failed = measure(&mut report, &["disruption::", "upgrade::"])?;
     report.print();
-    report.save()?;
-    check(&failed)
+    check(&failed)?;
+    report.save()
 }
 
 pub fn check(failed: &[String]) -> Result<()> {
@@ -49,10 +64,10 @@ pub fn check(failed: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Runs those of `cases`, one after the other; every case if there are none. Which failed.
+/// Runs those of `cases`, one after the other. Which failed.
 pub fn measure(report: &mut Report, cases: &[&str]) -> Result<Vec<String>> {
     let mut command = cargo::release_tests("faults");
-    command.args(LONG_TESTS).args(cases);
+    command.arg("--include-ignored").args(cases);
     command.envs(LONGER).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start cargo")?;
     let stderr = child.stderr.take().context("cargo's output is not piped")?;
@@ -61,10 +76,11 @@ pub fn measure(report: &mut Report, cases: &[&str]) -> Result<Vec<String>> {
         lines.inspect(|line| println!("{line}")).filter_map(|line| figure(&line)).collect::<Vec<_>>()
     });
     let stdout = child.stdout.take().context("cargo's output is not piped")?;
-    let mut failed = Vec::new();
+    let (mut failed, mut unmatched) = (Vec::new(), cases.to_vec());
     for line in BufReader::new(stdout).lines() {
         let line = line?;
         println!("{line}");
+        unmatched.retain(|case| !line.contains(case));
         failed.extend(line.strip_prefix("---- ").map(|rest| rest.trim_end_matches(" stdout ----").to_owned()));
     }
     let status = child.wait()?;
@@ -74,5 +90,6 @@ pub fn measure(report: &mut Report, cases: &[&str]) -> Result<Vec<String>> {
     if !status.success() && failed.is_empty() {
         bail!("the tests did not run ({status}); see the output above");
     }
+    ensure!(unmatched.is_empty(), "no test matches {}", unmatched.join(", "));
     Ok(failed)
 }

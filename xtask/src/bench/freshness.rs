@@ -22,6 +22,6 @@ pub fn run() -> Result<()> {
     }
     all.series.retain(|series| series.name.contains(SUBJECT));
     all.print();
-    all.save()?;
-    check(&failed)
+    check(&failed)?;
+    all.save()
 }
