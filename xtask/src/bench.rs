@@ -23,6 +23,7 @@ mod report;
 mod rings;
 mod scale;
 mod schedule;
+mod summary;
 mod updates;
 mod vip;
 mod volumes;
@@ -75,10 +76,16 @@ pub struct Args {
     /// programs, with an external load generator: lb, overlay, requests and published
     #[arg(long)]
     no_build: bool,
+    /// Measure nothing, and write the pages from the samples in target/bench
+    #[arg(long)]
+    pages_only: bool,
 }
 
 pub fn run(args: &Args) -> Result<()> {
     let selected = select(&args.names)?;
+    if args.pages_only {
+        return selected.iter().try_for_each(|(name, _)| page::write(&report::Report::load(name)?));
+    }
     if !args.no_build && cfg!(debug_assertions) {
         return cargo::continue_with_benchmarks("release");
     }

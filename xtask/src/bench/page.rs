@@ -1,8 +1,9 @@
-//! Publishes a report: the "Results" section of `docs/benchmarks/NAME.md`, and the chart `NAME.svg`.
+//! Publishes a report: the summary and the "Results" section of `docs/benchmarks/NAME.md`, and the chart `NAME.svg`.
 //!
 //! The other sections of a page (method, caveats) are written by hand and left unchanged.
 
-use super::report::{Report, Series, ends, median};
+use super::report::{Report, Series, ends, median, number};
+use super::summary;
 use crate::cargo;
 use anyhow::{Context, Result};
 use std::fmt::Write as _;
@@ -15,39 +16,47 @@ const RESULTS: &str = "\n## Results\n";
 pub fn write(report: &Report) -> Result<()> {
     let file = |extension: &str| cargo::at(&format!("docs/benchmarks/{}.{extension}", report.name));
     let page = fs::read_to_string(file("md")).with_context(|| format!("reading {}", file("md").display()))?;
-    for (path, text) in [(file("md"), with_results(&page, report)), (file("svg"), picture(report))] {
+    let page = with_results(&page, report).with_context(|| {
+        format!("correct {}, and run `cargo xtask bench --pages-only {}`", file("md").display(), report.name)
+    })?;
+    for (path, text) in [(file("md"), page), (file("svg"), picture(report))] {
         fs::write(&path, text).with_context(|| format!("writing {}", path.display()))?;
         println!("{}", path.display());
     }
     Ok(())
 }
 
-/// Replaces the results section of `page`, or appends one.
-fn with_results(page: &str, report: &Report) -> String {
+/// Refreshes the summary of `page`, and replaces its results section or appends one.
+fn with_results(page: &str, report: &Report) -> Result<String> {
     let prose = page.split_once(RESULTS).map_or(page, |(prose, _)| prose);
-    format!("{prose}{RESULTS}\n{}", tables(report))
+    Ok(format!("{}{RESULTS}\n{}", summary::refresh(prose, report)?, tables(report, &summary::names(prose))))
 }
 
-fn tables(report: &Report) -> String {
+/// The tables of the results that are not in the summary.
+fn tables(report: &Report, in_summary: &[&str]) -> String {
+    let series: Vec<_> = report.series.iter().filter(|series| !in_summary.contains(&series.name.as_str())).collect();
+    let ratios: Vec<_> = report.ratios.iter().filter(|ratio| !in_summary.contains(&ratio.name.as_str())).collect();
     let mut page = format!(
         "<!-- `cargo xtask bench {name}` replaces everything below the heading. -->\n\n\
          Measured with `cargo xtask bench {name}`{commit} on {machine}.\n\n\
-         ![Chart of the measurements below]({name}.svg)\n\n\
-         | Measurement | Median | Unit | Min | Max | Samples |\n|---|--:|---|--:|--:|--:|\n",
+         ![Chart of the measurements]({name}.svg)\n",
         name = report.name,
         commit = report.commit.as_ref().map_or_else(String::new, |id| format!(" at commit {id}")),
         machine = report.machine
     );
-    for series in &report.series {
+    if !series.is_empty() {
+        page += "\n| Measurement | Median | Unit | Min | Max | Samples |\n|---|--:|---|--:|--:|--:|\n";
+    }
+    for series in series {
         let (low, high) = ends(&series.samples);
         let [middle, low, high] = [median(&series.samples), low, high].map(number);
         let samples = series.samples.len().to_string();
-        line(&mut page, &[series.name.clone(), middle, series.unit.to_owned(), low, high, samples]);
+        line(&mut page, &[series.name.clone(), middle, series.unit.clone(), low, high, samples]);
     }
-    if !report.ratios.is_empty() {
+    if !ratios.is_empty() {
         page += "\n| Ratio, computed per round | Median | Min | Max |\n|---|--:|--:|--:|\n";
     }
-    for ratio in &report.ratios {
+    for ratio in ratios {
         let [middle, low, high] = [ratio.median, ratio.spread[0], ratio.spread[1]].map(|value| format!("{value:.3}"));
         line(&mut page, &[ratio.name.clone(), middle, low, high]);
     }
@@ -69,8 +78,8 @@ const HEAD: usize = 34;
 fn picture(report: &Report) -> String {
     let mut units: Vec<&str> = Vec::new();
     report.series.iter().filter(|series| !series.samples.is_empty()).for_each(|series| {
-        if !units.contains(&series.unit) {
-            units.push(series.unit);
+        if !units.contains(&series.unit.as_str()) {
+            units.push(&series.unit);
         }
     });
     let names = 24 + LETTER * report.series.iter().map(|series| series.name.len()).max().unwrap_or_default();
@@ -105,7 +114,7 @@ fn bar(series: &Series, names: usize, y: usize, most: f64) -> String {
     let middle = median(&series.samples);
     let (low, high) = ends(&series.samples);
     let x = |value: f64| names as f64 + (value / most).clamp(0.0, 1.0) * BARS as f64;
-    let is_ours = series.name.contains("remuda");
+    let is_ours = series.name.to_lowercase().contains("remuda");
     let class = if is_ours { "ours" } else { "peer" };
     format!(
         "<text x=\"16\" y=\"{base}\">{name}</text>\n<rect x=\"{names}\" y=\"{top}\" width=\"{width:.1}\" height=\"14\" class=\"{class}\"/>\n\
@@ -121,16 +130,6 @@ fn bar(series: &Series, names: usize, y: usize, most: f64) -> String {
         right = names + BARS + 12,
         value = number(middle)
     )
-}
-
-/// Three digits that count.
-fn number(value: f64) -> String {
-    match value.abs() {
-        v if v >= 100.0 => format!("{value:.0}"),
-        v if v >= 10.0 => format!("{value:.1}"),
-        v if v >= 1.0 => format!("{value:.2}"),
-        _ => format!("{value:.3}"),
-    }
 }
 
 fn escaped(text: &str) -> String {
@@ -153,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_page_has_a_row_per_series_and_per_ratio() {
-        let page = tables(&report());
+        let page = tables(&report(), &[]);
         assert!(page.contains("| remuda <VIP> | 11.0 | Gb/s | 10.0 | 12.0 | 2 |\n"), "{page}");
         assert!(page.contains("| peer | 5.00 | Gb/s | 5.00 | 5.00 | 2 |\n"), "{page}");
         assert!(page.contains("| VIP / peer | 2.200 | 2.000 | 2.400 |\n"), "{page}");
@@ -162,9 +161,28 @@ mod tests {
     #[test]
     fn new_results_replace_the_old_ones_and_keep_the_prose() {
         let prose = "# Title\n\n## Method\n\nText.\n";
-        let page = with_results(&format!("{prose}\n## Results\n\n| old | 1 |\n"), &report());
+        let page = with_results(&format!("{prose}\n## Results\n\n| old | 1 |\n"), &report()).unwrap();
         assert!(page.starts_with(prose) && page.contains("| peer |") && !page.contains("| old |"), "{page}");
-        assert_eq!(with_results(prose, &report()), page);
+        assert_eq!(with_results(prose, &report()).unwrap(), page);
+    }
+
+    #[test]
+    fn a_result_in_the_summary_is_refreshed_and_appears_once() {
+        let old = "| Speed <!-- VIP / peer --> | 9 | 9 to 9 | 9 |\n| Ours <!-- remuda <VIP> --> |\n";
+        let new = "| Speed <!-- VIP / peer --> | 2.20 | 2.00 to 2.40 | 2 |\n\
+                   | Ours <!-- remuda <VIP> --> | 11.0 Gb/s | 10.0 to 12.0 | 2 |\n";
+        let page = with_results(old, &report()).unwrap();
+        let rest = page.strip_prefix(new).expect(&page);
+        assert!(rest.contains("| peer |") && !rest.contains("VIP") && !rest.contains("Ratio"), "{page}");
+
+        let saved: Report = serde_json::from_str(&serde_json::to_string(&report()).unwrap()).unwrap();
+        assert_eq!(with_results(&page, &saved).unwrap(), page);
+    }
+
+    #[test]
+    fn a_summary_cannot_keep_a_result_that_was_not_measured() {
+        let error = with_results("| Speed <!-- renamed --> | 9 | | 1 |\n", &report()).unwrap_err();
+        assert!(error.to_string().contains("`renamed`"), "{error}");
     }
 
     #[test]

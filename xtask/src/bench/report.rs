@@ -1,21 +1,23 @@
 //! What a bench leaves behind: raw samples, medians, ratios taken round by round, a table on the terminal.
 
 use super::page;
+use crate::cargo;
 use anyhow::{Context, Result};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::fs;
-use std::path::PathBuf;
+
+const DIR: &str = "target/bench";
 
 /// One thing measured over and over: `samples[i]` was read in round `i`.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Series {
     pub name: String,
-    pub unit: &'static str,
+    pub unit: String,
     pub samples: Vec<f64>,
 }
 
 /// One series against another of the same rounds.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Ratio {
     pub name: String,
     pub samples: Vec<f64>,
@@ -25,11 +27,11 @@ pub struct Ratio {
 }
 
 /// A bench's result, as written to `target/bench/<name>.json`.
-#[derive(Default, Serialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Report {
     pub name: String,
     pub machine: String,
-    /// The commit that was checked out; `None` outside a git checkout.
+    /// The commit that was checked out, with `-modified` if the code differed from it; `None` outside a git checkout.
     pub commit: Option<String>,
     pub series: Vec<Series>,
     pub ratios: Vec<Ratio>,
@@ -37,14 +39,21 @@ pub struct Report {
 
 impl Report {
     pub fn new(name: &str) -> Self {
-        Self { name: name.into(), machine: machine(), commit: crate::cargo::commit().ok(), ..Self::default() }
+        Self { name: name.into(), machine: machine(), commit: commit().ok(), ..Self::default() }
+    }
+
+    /// Reads the report that [`Report::save`] wrote.
+    pub fn load(name: &str) -> Result<Self> {
+        let path = cargo::at(DIR).join(format!("{name}.json"));
+        let json = fs::read(&path).with_context(|| format!("reading {}; run that benchmark first", path.display()))?;
+        serde_json::from_slice(&json).with_context(|| format!("parsing {}", path.display()))
     }
 
     /// Adds a sample to the series of this name, beginning it when it is new.
     pub fn sample(&mut self, name: &str, unit: &'static str, value: f64) {
         match self.series.iter_mut().find(|s| s.name == name) {
             Some(series) => series.samples.push(value),
-            None => self.series.push(Series { name: name.into(), unit, samples: vec![value] }),
+            None => self.series.push(Series { name: name.into(), unit: unit.into(), samples: vec![value] }),
         }
     }
 
@@ -81,7 +90,7 @@ impl Report {
 
     /// Writes `target/bench/<name>.json`, and table and picture for people; says so.
     pub fn save(&self) -> Result<()> {
-        let dir = PathBuf::from("target/bench");
+        let dir = cargo::at(DIR);
         fs::create_dir_all(&dir).context("creating target/bench")?;
         let path = dir.join(format!("{}.json", self.name));
         fs::write(&path, serde_json::to_vec_pretty(self)?).with_context(|| format!("writing {}", path.display()))?;
@@ -106,9 +115,25 @@ pub fn ends(samples: &[f64]) -> (f64, f64) {
     samples.iter().fold((f64::MAX, f64::MIN), |(low, high), s| (low.min(*s), high.max(*s)))
 }
 
+/// Three digits that count.
+pub fn number(value: f64) -> String {
+    match value.abs() {
+        v if v >= 100.0 || v == 0.0 => format!("{value:.0}"),
+        v if v >= 10.0 => format!("{value:.1}"),
+        v if v >= 1.0 => format!("{value:.2}"),
+        _ => format!("{value:.3}"),
+    }
+}
+
 /// A count with its noun, such as "1 flow" or "1000 flows".
 pub fn counted(count: u32, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Changed pages do not count as a modification, because each benchmark rewrites its own.
+fn commit() -> Result<String> {
+    let changes = cargo::output(&mut cargo::git(&["status", "--porcelain", "--", ":!docs", ":!*.md"]))?;
+    Ok(cargo::commit()? + if changes.is_empty() { "" } else { "-modified" })
 }
 
 fn machine() -> String {
