@@ -23,6 +23,7 @@ const MANY: usize = 30;
 const LIMIT: Duration = Duration::from_secs(120);
 const WEB: &str = "services:\n  web:\n    image: localhost/web\n    ports: ['8081:80']\n    deploy: {replicas: 6}\n";
 
+const HMS_IMAGE: &str = "localhost/hms";
 const HMS_UP: &str = "remuda up -d of the HMS stack: time until the command returns";
 const HMS_HEALTHY: &str = "remuda up -d of the HMS stack: time until web and lb are healthy";
 const HMS_ANSWERS: &str = "remuda up -d of the HMS stack: time until every host returns HTTP 200";
@@ -40,7 +41,7 @@ pub fn run() -> Result<()> {
     // What an interrupted one left.
     Lab::down(LAB)?;
     let lab = Lab::up(&Options::new(LAB, HOSTS).with_docker())?;
-    lab.load_image("rawmind/hms", 8080)?;
+    lab.load_image(HMS_IMAGE, 8080)?;
     lab.load_image(PEERS_IMAGE, 80)?;
     let swarm = swarm::Swarm::of(plain::PlainDocker::up(HOSTS, |engine| engine)?)?;
     let mut report = Report::new("docker");
@@ -61,10 +62,16 @@ pub fn run() -> Result<()> {
     report.save()
 }
 
-/// The two files as they are, from the command to a page at every host.
+/// From the command to a page at every host. The image is local, so that no engine waits for a public registry.
 fn hms(lab: &Lab, report: &mut Report) -> Result<()> {
+    let folder = lab.dir().join("hms");
+    fs::create_dir_all(&folder)?;
+    for name in ["docker-compose.yml", "rancher-compose.yml"] {
+        let file = fs::read_to_string(cargo::at("tests/corpus/hms").join(name))?;
+        fs::write(folder.join(name), file.replace("rawmind/hms", HMS_IMAGE))?;
+    }
     let begin = Instant::now();
-    remuda(lab, &cargo::at("tests/corpus/hms"), &["up", "-d", "-s", "HMS"])?;
+    remuda(lab, &folder, &["up", "-d", "-s", "HMS"])?;
     report.sample(HMS_UP, "s", begin.elapsed().as_secs_f64());
     wait_for("web and lb are healthy", LIMIT, || {
         let services = list(lab, "services")?;
