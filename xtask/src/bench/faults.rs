@@ -8,7 +8,8 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 /// What makes the cases last longer, and measure more than once.
-const LONGER: [(&str, &str); 7] = [
+const LONGER: [(&str, &str); 8] = [
+    ("REMUDA_TEST_FULL", "1"),
     ("REMUDA_FAULTS_ROUNDS", "3"),
     ("REMUDA_FAULTS_KILLS", "20"),
     ("REMUDA_FAULTS_DEATHS", "30"),
@@ -27,7 +28,7 @@ const RECOVERY: [&str; 13] = [
     "footprint::",
     "health::e16_",
     "high_availability::a_leader_that_was_paused",
-    "high_availability::a_rolling_update_completes",
+    "high_availability::a_rolling_update_completes_when_the_leader_is_killed",
     "ingress_scale::",
     "loss::",
     "server::e10_",
@@ -39,6 +40,7 @@ const REPORTED_BY_FRESHNESS: &str = "host disconnected: removed from DNS on all 
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
     crate::setup::etcd()?;
+    cargo::build_whoami()?;
     let mut report = Report::new("faults");
     let failed = measure(&mut report, &RECOVERY)?;
     report.series.retain(|series| series.name != REPORTED_BY_FRESHNESS);
@@ -47,7 +49,7 @@ pub fn run() -> Result<()> {
     report.save()
 }
 
-/// `bench disruption`: of all these, what breaks no connection.
+/// `bench disruption`: the faults that must break no connection.
 pub fn disruption() -> Result<()> {
     crate::setup::tests()?;
     let mut report = Report::new("disruption");
@@ -64,7 +66,7 @@ pub fn check(failed: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Runs those of `cases`, one after the other. Which failed.
+/// Runs the tests that match `cases` one at a time, and returns the names of those that failed.
 pub fn measure(report: &mut Report, cases: &[&str]) -> Result<Vec<String>> {
     let mut command = cargo::release_tests("faults");
     command.arg("--include-ignored").args(cases);

@@ -5,7 +5,7 @@ use super::report::Report;
 use crate::{build_ebpf, cargo};
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 const ROUNDS: usize = 7;
 
@@ -13,17 +13,16 @@ pub fn run() -> Result<()> {
     crate::setup::tests()?;
     build_ebpf::build_bench()?;
     let mut report = Report::new("policy");
-    collect(&mut report, "packets", "netpolicy::cost::")?;
+    collect(&mut report, cargo::release_tests("packets"), "netpolicy::cost::")?;
     for _ in 0..ROUNDS {
-        collect(&mut report, "net", "netpolicy::scale::")?;
+        collect(&mut report, cargo::release_tests("net"), "netpolicy::scale::")?;
     }
     report.print();
     report.save()
 }
 
 /// Runs the tests of a suite that match `filter`, and adds their figures.
-pub(super) fn collect(report: &mut Report, suite: &str, filter: &str) -> Result<()> {
-    let mut command = cargo::release_tests(suite);
+pub(super) fn collect(report: &mut Report, mut command: Command, filter: &str) -> Result<()> {
     command.args(["--include-ignored", filter]);
     command.env("REMUDA_BENCH_OBJECT", cargo::at(build_ebpf::BENCH_OBJECT));
     command.env("REMUDA_POLICY_ROUNDS", ROUNDS.to_string()).stdin(Stdio::null()).stderr(Stdio::piped());

@@ -115,7 +115,7 @@ pub fn ends(samples: &[f64]) -> (f64, f64) {
     samples.iter().fold((f64::MAX, f64::MIN), |(low, high), s| (low.min(*s), high.max(*s)))
 }
 
-/// Three digits that count.
+/// Formats a value with about three significant digits.
 pub fn number(value: f64) -> String {
     match value.abs() {
         v if v >= 100.0 || v == 0.0 => format!("{value:.0}"),

@@ -5,6 +5,8 @@ use remuda_lab::kubernetes::programs;
 
 use super::policy::collect;
 use super::report::Report;
+use crate::cargo;
+use crate::dist::Arch;
 
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
@@ -13,7 +15,9 @@ pub fn run() -> Result<()> {
         bail!("{reason}");
     }
     let mut report = Report::new("kubernetes");
-    collect(&mut report, "kubernetes", "scale::")?;
+    let mut tests = cargo::release_tests("kubernetes");
+    tests.env("CNI_PLUGIN", Arch::NATIVE.release_cni_plugin()?);
+    collect(&mut report, tests, "scale::")?;
     // All figures are durations, so each ratio is the factor by which Remuda is faster.
     for name in ["connection, 1 service", "connection, 5000 services", "EndpointSlice change"] {
         let (peer, ours) = (format!("{name}, kube-proxy"), format!("{name}, Remuda"));

@@ -33,10 +33,15 @@ const RATIOS: [(&str, &str); 8] = [
     (EMPTY_HOOKS, MASQUERADING),
 ];
 /// Conditions and their iperf3 options. Throughput depends on how a write divides into 64 KiB batches of segments, so
-/// the default of 128 KiB is not the only size.
-const WRITE_SIZES: [(&str, &[&str]); 3] =
-    [("default", &[]), ("64 KiB writes", &["-l", "64K"]), ("1 MiB writes", &["-l", "1M"])];
-/// The addresses of three pairs of hosts without an agent. The second gets the empty programs, and the third bridges.
+/// they vary the size of writes, which is 128 KiB by default, and the MSS.
+const CONDITIONS: [(&str, &[&str]); 4] = [
+    ("default", &[]),
+    ("64 KiB writes", &["-l", "64K"]),
+    ("1 MiB writes", &["-l", "1M"]),
+    ("equal MSS", &["-M", "1396"]),
+];
+/// The addresses of three pairs of hosts without an agent. The second gets the empty programs, and the third
+/// a bridge and a VXLAN device.
 const MASQUERADING_IPS: [&str; 6] = ["10.99.5.1", "10.99.5.2", "10.99.5.3", "10.99.5.4", "10.99.5.5", "10.99.5.6"];
 
 pub fn measure(report: &mut Report) -> Result<()> {
@@ -68,7 +73,7 @@ pub fn measure(report: &mut Report) -> Result<()> {
     let peers = [client, other.netns()].into_iter().chain(nat);
     let machines: Vec<String> = hosts.iter().map(|host| host.netns.clone()).chain(peers).collect();
     latencies(&paths, report)?;
-    for (condition, options) in WRITE_SIZES {
+    for (condition, options) in CONDITIONS {
         throughputs(condition, options, &paths, report)?;
     }
     set_tso(&machines, &hosts[0].link_netns, "off")?;
