@@ -4,6 +4,7 @@
 
 mod hosts;
 mod services;
+mod stacks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -161,22 +162,13 @@ impl Merge<'_> {
         }
     }
 
-    /// Networks and volumes of both versions are kept, because stopped services may refer to them.
     fn stack(&mut self, version: u64, copy: &Arc<Stack>) {
         let is_newer = self.take(&Key::Stack(copy.name.clone()), version);
         let current = self.state.stacks.entry(copy.name.clone()).or_insert_with(|| copy.clone());
         if is_newer {
             let (winner, loser) =
                 if current.generation >= self.restore.generation { (&*current, copy) } else { (copy, &*current) };
-            let mut merged = Stack { generation: winner.generation, ..Stack::clone(loser) };
-            if !winner.origins.is_empty() {
-                merged.origins.clone_from(&winner.origins);
-            }
-            merged.encrypted_source = winner.encrypted_source.clone().or(merged.encrypted_source);
-            merged.is_isolated |= winner.is_isolated;
-            merged.networks.extend(winner.networks.clone());
-            merged.volumes.extend(winner.volumes.clone());
-            *current = Arc::new(merged);
+            *current = Arc::new(stacks::merge(winner, loser));
         }
     }
 
