@@ -134,14 +134,18 @@ fn check(state: &State, KeyCreate { name, stacks, ttl_s, .. }: &KeyCreate) -> Re
     Ok(())
 }
 
+/// Whether a key other than `digest` has host access, never expires and depends on no user. One must always remain.
+pub fn has_other_permanent_admin(state: &State, digest: &str) -> bool {
+    let remains = |other: &String| other != digest && !state.access.creators.contains_key(other);
+    state.keys.iter().any(|(other, key)| key.host_access && remains(other))
+}
+
 pub fn revoke(state: &mut State, caller: &Caller, name: &str, now_ms: u64) -> Result<(), KeyError> {
     let found = all(state).find(|(_, key)| key.name == name).map(|(digest, key)| (digest.clone(), key));
     let (digest, key) = found.ok_or_else(|| KeyError::Unknown(name.to_owned()))?;
     if key.is_admin {
         caller.require_admin("revoking an administrator key")?;
-        // One that never expires, and depends on no user, must remain.
-        let remains = |other: &String| *other != digest && !state.access.creators.contains_key(other);
-        if !state.keys.iter().any(|(other, key)| key.host_access && remains(other)) {
+        if !has_other_permanent_admin(state, &digest) {
             return Err(KeyError::Conflict(format!(
                 "`{name}` is the last key with host access: create another one first (`remuda key create NAME`), \
                  with this key or as a local user"

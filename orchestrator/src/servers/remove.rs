@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
+use remuda_access::keys;
 use remuda_api::event::EventKind;
 use remuda_cluster::etcd::Etcd;
 use remuda_cluster::member::peers::Probe;
@@ -101,8 +102,7 @@ pub(super) async fn forget(environments: &Arc<Environments>, record: ServerRecor
             removed.push(record.secret_digest);
             removed.drain(..removed.len().saturating_sub(REMOVED_KEPT));
         }
-        let remains = |digest: &String| *digest != record.key_digest && !state.access.creators.contains_key(digest);
-        let has_other_key = state.keys.iter().any(|(digest, key)| key.host_access && remains(digest));
+        let has_other_key = keys::has_other_permanent_admin(state, &record.key_digest);
         if has_other_key && let Some(key) = state.keys.remove(&record.key_digest) {
             state.record(now_ms, EventKind::KeyRevoked, key.name.clone(), "its server was removed");
         }
