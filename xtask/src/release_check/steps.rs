@@ -59,6 +59,8 @@ pub enum Step {
     Faults,
     /// The group scenarios of cargo xtask test --full
     Scenarios,
+    /// The import of a port of Swarm's routing mesh, in a guest that has IPVS
+    RoutingMesh,
     /// The group kubernetes of cargo xtask test --full
     Kubernetes,
 }
@@ -121,6 +123,10 @@ impl Step {
             Step::Kernel6_1 => guest(oldest)?,
             Step::Kernel6_12 => guest(middle)?,
             Step::Kernel6_18 => guest(newest)?,
+            Step::RoutingMesh => {
+                let mut test = xtask(&["test", "--full", "--kernel", oldest, "--skip", "kernel 6"]);
+                run(test.args(["scenarios", "vm", "--", "routing_mesh"]))?;
+            }
             Step::Unit | Step::Network | Step::Faults | Step::Scenarios | Step::Kubernetes => full(self)?,
         }
         Ok(Outcome::Passed)
