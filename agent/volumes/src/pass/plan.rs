@@ -130,7 +130,7 @@ impl Planner {
             }
             summary.transfer_bytes += entry.usage_bytes();
             match &mut reflinks {
-                Some(mirror) => mirror.reflink(entry),
+                Some(mirror) => space::while_cloning(entry.stat.stx_blocks * 512, || mirror.reflink(entry)),
                 // Looking for holes slows rsync down, so only files that have some get that option.
                 None if is_sparse => self.append(&mut sparse, entry),
                 None if method == Method::Changes => self.append(&mut dense, entry),

@@ -127,7 +127,12 @@ impl<'a> Staging<'a> {
     async fn pass(&self, planner: &Planner, is_live: bool) -> Result<BTreeMap<String, u64>> {
         self.job.set_progress(0, 0);
         let passes = self.pairs.iter().map(|pair| async move {
-            let copied = space::guard(&pair.copy, self.copy(pair, planner, is_live)).await;
+            let copy = self.copy(pair, planner, is_live);
+            let copied = if pair.has_reflinks {
+                space::guard_reflinks(&pair.copy, copy).await
+            } else {
+                space::guard(&pair.copy, copy).await
+            };
             anyhow::Ok((pair.name.clone(), copied.with_context(|| format!("copy volume {}", pair.name))?))
         });
         Ok(futures::future::try_join_all(passes.collect::<Vec<_>>()).await?.into_iter().collect())

@@ -98,9 +98,7 @@ async fn with_reflinks_a_copy_needs_no_space() -> Result<()> {
     let rig = Rig::start(Options::default()).await?;
     shell(&rig.engine.data(), "truncate -s 400M xfs && mkfs.xfs -q xfs && mount -o loop xfs volumes")?;
     let volumes = writer(&rig).await?;
-    // The remaining 143 MiB cannot hold a second copy. They do cover the reserve, and the size of one extent (up to
-    // 100 MiB), which XFS counts as used while it clones that extent.
-    shell(&rig.data("bb"), "head -c 170M /dev/zero >more-than-half")?;
+    shell(&rig.data("bb"), "head -c 200M /dev/zero >more-than-half")?;
     assert_consistent(&rig, &volumes).await
 }
 
