@@ -75,6 +75,9 @@ fn fill(dir: &Path) -> Result<()> {
 fn small_files(site: &Site, report: &mut Report) -> Result<()> {
     let mut written = 0;
     for (count, name) in SMALL_FILES {
+        if written > 0 {
+            site.remove_old_copies()?;
+        }
         let (from, to) = site.hosts()?;
         let volume = site.path(from)?;
         for number in written..count {
@@ -96,7 +99,6 @@ fn small_files(site: &Site, report: &mut Report) -> Result<()> {
         report.sample(&format!("{name} files: downtime"), "s", down.as_secs_f64());
         let peaks = [from, to].map(|host| site.lab.pid(host).map_or(0, process::peak_rss_bytes));
         report.sample(&format!("{name} files: peak memory of an agent"), "MB", peaks[0].max(peaks[1]) as f64 / 1e6);
-        site.remove_old_copies()?;
     }
     let [few, many] = SMALL_FILES.map(|(_, name)| name);
     for what in ["time of a move", "peak memory of an agent"] {
@@ -171,6 +173,12 @@ impl Site {
             Ok(copies.as_array().into_iter().flatten().any(|copy| copy["kind"] == "old").then_some(()))
         })?;
         self.remuda(&["volume", "rm", "--old-copies", VOLUME])?;
+        // A long deletion continues after the command, and would disturb the next measurement.
+        let is_deleting = |pid| process::argv(pid).iter().any(|word| word.starts_with("/store/.trash-"));
+        let agents = [self.lab.pid("h2")?, self.lab.pid("h3")?];
+        wait_for("the files are deleted", LIMIT * 5, || {
+            Ok((!process::trees(&agents).into_iter().any(is_deleting)).then_some(()))
+        })?;
         shell("sync")
     }
 

@@ -9,6 +9,7 @@ pub(crate) mod retire;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -17,6 +18,10 @@ use crate::job::Job;
 use crate::locks::Access;
 use crate::sandbox::Sandbox;
 use crate::tree::Directory;
+
+/// How long a user waits for the files of a removed copy to be deleted. Millions of files can take longer than the
+/// server waits for a response.
+const DELETION_WAIT: Duration = Duration::from_secs(60);
 
 impl Store {
     /// None if this host has never had a copy.
@@ -116,7 +121,7 @@ pub(crate) async fn discard(job: &Job, copy: &str) -> Result<()> {
     .await
 }
 
-/// Deletes the data of one volume from copies of any kind.
+/// Deletes the data of one volume from copies of any kind. A long deletion continues after this returns.
 pub(crate) async fn remove_volume(job: &Job, copies: Vec<String>, volume: String) -> Result<()> {
     let Some(store) = Store::find(job).await? else { return Ok(()) };
     let owner = job.clone();
@@ -130,7 +135,18 @@ pub(crate) async fn remove_volume(job: &Job, copies: Vec<String>, volume: String
         Ok(())
     });
     removed.await?;
-    empty_trash(job).await
+    let (deleter, trash) =
+        (Job::new(job.host.clone(), String::new()), job.edit(|state| std::mem::take(&mut state.trash)));
+    deleter.edit(|state| state.trash = trash);
+    let deletion = tokio::spawn(async move {
+        empty_trash(&deleter)
+            .await
+            .inspect_err(|error| tracing::warn!("delete the files of a removed volume copy: {error:#}"))
+    });
+    match tokio::time::timeout(DELETION_WAIT, deletion).await {
+        Ok(outcome) => outcome?,
+        Err(_) => Ok(()),
+    }
 }
 
 /// Ends a job's use of the store: waits for its processes, removes a partial copy and releases the locks.

@@ -1,10 +1,12 @@
 //! Moves and standby copies.
 
 use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use remuda_api::volume::task::{Grant, Request, Source, Work};
 use remuda_api::volume::{STORE_VOLUME, TRANSFER_PORT};
+use remuda_lab::{process, wait_for};
 use remuda_tests::engine::Options;
 use remuda_tests::image::BUSYBOX;
 
@@ -90,7 +92,7 @@ async fn a_standby_copy_shares_unchanged_files_with_its_base_and_never_changes_i
     let mut rig = Rig::start(Options::default()).await?;
     let db = [rig.create("db", &format!("echo quiet >quiet\n{FIXTURE}"))?];
     // Files count as changed for two seconds.
-    tokio::time::sleep(std::time::Duration::from_millis(2100)).await;
+    tokio::time::sleep(Duration::from_millis(2100)).await;
     let (mut base, mut expected) = (None, Vec::new());
     for (copy, change) in
         [("s1", ""), ("s2", CHANGES), ("s3", "touch -r same t; echo Same >same; touch -r t same; chmod 600 quiet")]
@@ -168,4 +170,32 @@ async fn each_volume_of_an_old_copy_has_its_own_stack() -> Result<()> {
     let old = rig.copies().remove(0);
     assert_eq!((old.volumes.len(), old.stack.as_str(), old.other_stacks), (2, "shop", other_stacks.into()));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs --full"]
+async fn a_slow_deletion_succeeds_and_continues_in_the_background() -> Result<()> {
+    const LIMIT: Duration = Duration::from_secs(120);
+    let rig = Rig::start(Options::default()).await?;
+    rig.run(Work::Retire { volume: rig.create("db", "seq 200000 | xargs touch")?, old: "old".into() }).await?;
+    let store = rig.copy("old", "db")?.ancestors().nth(2).context("no store")?.to_owned();
+    let stopper = std::thread::spawn(|| {
+        let begin = Instant::now();
+        let is_rm = |pid: &u32| process::argv(*pid).iter().any(|word| word.starts_with("/store/.trash-"));
+        loop {
+            anyhow::ensure!(begin.elapsed() < LIMIT, "rm did not start");
+            if let Some(pid) = process::trees(&[std::process::id()]).into_iter().find(is_rm) {
+                return shell(&std::env::temp_dir(), &format!("kill -STOP {pid}")).map(|_| pid);
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    });
+    let request = Request::RemoveCopies { copies: vec!["old".into()], volume: "db".into() };
+    tokio::time::timeout(LIMIT, rig.request(request, Vec::new())).await??;
+    let pid = stopper.join().expect("the thread does not panic")?;
+    let is_empty = || anyhow::Ok(std::fs::read_dir(&store)?.next().is_none());
+    let while_stopped = (rig.copies(), is_empty()?);
+    shell(&store, &format!("kill -CONT {pid}"))?;
+    assert_eq!(while_stopped, (Vec::new(), false));
+    wait_for("the files are deleted", LIMIT, || Ok(is_empty()?.then_some(())))
 }
