@@ -9,7 +9,7 @@ use std::process::Stdio;
 
 /// What makes the cases last longer, and measure more than once.
 const LONGER: [(&str, &str); 8] = [
-    ("REMUDA_TEST_FULL", "1"),
+    (crate::test::FULL_ENV, "1"),
     ("REMUDA_FAULTS_ROUNDS", "3"),
     ("REMUDA_FAULTS_KILLS", "20"),
     ("REMUDA_FAULTS_DEATHS", "30"),

@@ -1,13 +1,11 @@
 //! `bench updates`: 50,000 services into the maps of a host, and one change among them (`tests/tests/net/updates.rs`),
 //! beside 10,000 services as kube-proxy writes them with iptables and nftables.
 
-use super::figure::figure;
+use super::figure::collect;
 use super::nat_table::{NatTable, Tool};
 use super::report::Report;
 use crate::cargo;
-use anyhow::{Context, Result, ensure};
-use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use anyhow::Result;
 
 const ENVIRONMENT: [(&str, &str); 4] = [
     ("REMUDA_CHECKER_CHANGES", "10000"),
@@ -23,7 +21,11 @@ const PEER_SERVICES: u32 = 10_000;
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
     let mut report = Report::new("updates");
-    ours(&mut report)?;
+    for filter in ["checker::", "updates::"] {
+        let mut tests = cargo::release_tests("net");
+        tests.envs(ENVIRONMENT);
+        collect(&mut report, tests, filter)?;
+    }
     for tool in [Tool::Iptables, Tool::Nftables] {
         for round in 0..PEER_ROUNDS {
             println!("{}, round {} of {PEER_ROUNDS}", tool.name(), round + 1);
@@ -32,22 +34,6 @@ pub fn run() -> Result<()> {
     }
     report.print();
     report.save()
-}
-
-fn ours(report: &mut Report) -> Result<()> {
-    let mut command = cargo::release_tests("net");
-    command.args(["updates::", "checker::"]);
-    command.envs(ENVIRONMENT).stdin(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command.spawn().context("cannot start cargo")?;
-    let stderr = child.stderr.take().context("cargo's output is not piped")?;
-    for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-        println!("{line}");
-        if let Some((name, value, unit)) = figure(&line) {
-            report.sample(&name, unit, value);
-        }
-    }
-    ensure!(child.wait()?.success(), "the tests failed, so the results are not valid; see the output above");
-    Ok(())
 }
 
 /// Loads the table into an empty namespace, then changes one service of it.

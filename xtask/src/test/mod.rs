@@ -21,6 +21,8 @@ use crate::vm;
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 pub use group::Group;
+#[cfg(feature = "bench")]
+pub use plan::FULL_ENV;
 use plan::Selection;
 pub use plan::{BINARY_ENV, DEB_ENV, IMAGE_ENV, RPM_ENV};
 use report::Report;

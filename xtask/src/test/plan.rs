@@ -15,7 +15,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Tests run their long variants if this variable is set.
-const FULL_ENV: &str = "REMUDA_TEST_FULL";
+pub const FULL_ENV: &str = "REMUDA_TEST_FULL";
 /// Sizes of the soak tests without `--full`. Each test has its full size as its own default.
 const SHORT_FORMS: [(&str, &str); 4] = [
     ("REMUDA_PACKETS", "10000"),

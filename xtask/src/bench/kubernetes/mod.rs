@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use remuda_lab::kubernetes::programs;
 
-use super::policy::collect;
+use super::figure::collect;
 use super::report::Report;
 use crate::cargo;
 use crate::dist::Arch;
