@@ -12,7 +12,9 @@ use crate::server::batch::BATCH;
 use crate::server::udp::WAITING_PER_ASKER_MAX;
 use crate::stats::Counter;
 use crate::tests::outside_tests::leading_to;
-use crate::tests::serving_tests::{FORWARDED, asked, exchange, framed, honest, local, read_framed, start, upstream};
+use crate::tests::serving_tests::{
+    FORWARDED, asked, exchange, framed, honest, local, read_framed, silent, start, upstream,
+};
 use crate::wire::message::A;
 
 const GREEDY: &str = "127.0.0.2:0";
@@ -190,6 +192,32 @@ async fn names_that_nobody_answers_give_way_to_others_after_a_while() {
     }
     assert_eq!(server.stats().get(Counter::ForwardFailed), 0, "nobody was given up for being silent");
     assert!(server.stats().get(Counter::ForwardGaveWay) >= 1);
+}
+
+#[tokio::test]
+async fn one_asker_waiting_for_a_slow_upstream_leaves_own_names_and_other_askers_alone() {
+    let server = start(vec![upstream(silent).await]);
+    let socket = tokio::net::UdpSocket::bind(local(0)).await.expect("free");
+    let storm = query("example.org", A);
+    let count = |counter| server.stats().get(counter);
+    // A query over the limit is refused, or displaces one that has waited for 200 ms.
+    let shed = || count(Counter::ForwardOverLimit) + count(Counter::ForwardGaveWay);
+    // 200 queries overflow the receive buffer of a thread that waits for the CPU, so each batch must have been counted.
+    for batch in 1..=8_u64 {
+        if batch == 8 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        for _ in 0..25 {
+            socket.send_to(&storm, server.addresses()[0]).await.expect("sent");
+        }
+        while shed() < (batch * 25).saturating_sub(64) && count(Counter::ForwardFailed) == 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    exchange(&server, &query("web.shop", A)).await;
+    assert_eq!(count(Counter::ForwardFailed), 0, "all that wait for the upstream still do");
+    assert_eq!(shed(), 136, "64 wait");
+    assert_ne!(count(Counter::ForwardGaveWay), 0, "the last batch displaces older queries");
 }
 
 /// A connection from 127.0.0.2.

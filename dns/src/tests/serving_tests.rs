@@ -166,7 +166,7 @@ pub(crate) fn honest(asked: &[u8]) -> Vec<Vec<u8>> {
     vec![answer]
 }
 
-fn silent(_: &[u8]) -> Vec<Vec<u8>> {
+pub(crate) fn silent(_: &[u8]) -> Vec<Vec<u8>> {
     Vec::new()
 }
 
@@ -288,26 +288,6 @@ async fn internal_containers_reach_no_upstream() {
     assert_eq!(server.stats().get(Counter::UpstreamQueries), 0);
 }
 
-#[tokio::test]
-async fn one_asker_waiting_for_a_slow_upstream_leaves_own_names_and_other_askers_alone() {
-    let server = start(vec![upstream(silent).await]);
-    let socket = UdpSocket::bind(local(0)).await.expect("free");
-    let storm = query("example.org", A);
-    let count = |counter| server.stats().get(counter);
-    // 200 queries overflow the receive buffer of a thread that waits for the CPU, so each batch must have been counted.
-    for batch in 1..=8_u64 {
-        for _ in 0..25 {
-            socket.send_to(&storm, server.addresses()[0]).await.expect("sent");
-        }
-        while count(Counter::ForwardOverLimit) < (batch * 25).saturating_sub(64) && count(Counter::ForwardFailed) == 0 {
-            tokio::task::yield_now().await;
-        }
-    }
-    exchange(&server, &query("web.shop", A)).await;
-    assert_eq!(count(Counter::ForwardFailed), 0, "all that wait for the upstream still do");
-    assert_eq!(count(Counter::ForwardOverLimit), 136, "64 wait");
-}
-
 pub(crate) async fn connect(server: &Server) -> TcpStream {
     TcpStream::connect(server.addresses()[0]).await.expect("connected")
 }
@@ -349,7 +329,7 @@ async fn idle_connections_are_closed_and_one_asker_cannot_hold_more_than_its_sha
     for _ in 0..40 {
         held.push(connect(&server).await);
     }
-    while server.stats().get(Counter::DropTcpLimit) < 8 {
+    while server.stats().get(Counter::DropTcpLimit) + server.stats().get(Counter::DropTcpGaveWay) < 8 {
         tokio::task::yield_now().await;
     }
     for stream in &mut held {
