@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
+use remuda_api::encryption::inner_mtu;
 use remuda_api::tunnel::family::IPV6_EXTRA_BYTES;
 
 use super::{Finding, Section};
@@ -36,6 +37,8 @@ pub struct Facts {
     pub tunnel_port: Option<u16>,
     /// The host sends and accepts only encrypted tunnel packets.
     pub is_encrypted: bool,
+    /// The fleet's MTU leaves room for WireGuard. It does so while encryption is being switched on or off, too.
+    pub has_wireguard: bool,
     /// What containers and VIPs get their addresses from.
     pub pools: Vec<Ipv4Network>,
     /// Of this host, without our own and the default route.
@@ -85,10 +88,18 @@ impl Facts {
         }
     }
 
-    fn tunnel_bytes(&self) -> u32 {
+    /// The largest MTU that containers can have on an uplink with this MTU.
+    fn container_mtu(&self, uplink_mtu: u32) -> u32 {
         // A first host leaves room for later ones. If all its peers lack IPv6, it has no tunnel.
         let uses_ipv6 = self.has_ipv6_pair || (!self.has_peers && self.underlay_ip.is_some_and(|ip| ip.is_ipv6()));
-        TUNNEL_BYTES + if uses_ipv6 { IPV6_EXTRA_BYTES } else { 0 }
+        let outer_mtu = uplink_mtu.saturating_sub(if uses_ipv6 { IPV6_EXTRA_BYTES } else { 0 });
+        let tunnel_mtu = if self.has_wireguard { inner_mtu(outer_mtu) } else { outer_mtu };
+        tunnel_mtu.saturating_sub(TUNNEL_BYTES)
+    }
+
+    /// The smallest uplink MTU that carries the packets of containers with this MTU.
+    fn required_mtu(&self, container_mtu: u32) -> u32 {
+        (container_mtu..u32::MAX).find(|mtu| self.container_mtu(*mtu) >= container_mtu).unwrap_or(u32::MAX)
     }
 
     fn setting(&self, name: &str) -> Option<&str> {
@@ -126,7 +137,7 @@ fn uplinks(facts: &Facts) -> Finding {
 }
 
 fn one(uplink: &Uplink, facts: &Facts) -> Vec<Finding> {
-    let mut findings = vec![mtu(uplink, facts.endpoint_mtu, facts.tunnel_bytes())];
+    let mut findings = vec![mtu(uplink, facts)];
     let name = &uplink.name;
     if uplink.has_gro == Some(false) {
         findings.push(SECTION.warn(
@@ -172,26 +183,26 @@ fn xdp(uplink: &Uplink) -> Option<Finding> {
     })
 }
 
-fn mtu(uplink: &Uplink, endpoint_mtu: Option<u32>, tunnel_bytes: u32) -> Finding {
+fn mtu(uplink: &Uplink, facts: &Facts) -> Finding {
     let Uplink { name, mtu, .. } = uplink;
-    let own = mtu.saturating_sub(tunnel_bytes);
-    match endpoint_mtu {
+    let own = facts.container_mtu(*mtu);
+    match facts.endpoint_mtu {
         Some(fleet) if fleet > own => SECTION.fail(
             "mtu",
             format!(
-                "{name}: MTU {mtu} is too small: containers send {fleet} bytes plus {tunnel_bytes} \
-                 bytes of tunnel overhead"
+                "{name}: MTU {mtu} is too small: containers send {fleet} bytes plus {} bytes of tunnel overhead",
+                facts.required_mtu(fleet) - fleet
             ),
             format!(
                 "ip link set dev {name} mtu {}; or restart the agent to lower the fleet's MTU",
-                fleet + tunnel_bytes
+                facts.required_mtu(fleet)
             ),
         ),
         Some(fleet) if fleet < own => SECTION.warn(
             "mtu",
             format!(
                 "{name}: MTU {mtu}, but containers get {fleet} because another host or a path between hosts has MTU {}",
-                fleet + tunnel_bytes
+                facts.required_mtu(fleet)
             ),
             format!("raise the MTU of the other hosts to {mtu} if their network supports it"),
         ),

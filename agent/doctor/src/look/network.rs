@@ -44,6 +44,7 @@ pub(super) fn look(options: &AgentOptions, pools: &[Ipv4Network], assignment: &V
         published_on: interfaces.published.into_iter().collect(),
         tunnel_port: options.tunnel_port,
         is_encrypted: fleet(assignment)["encryption"]["is_required"] == true,
+        has_wireguard: fleet(assignment)["encryption"].is_object(),
         pools: if of_fleet.is_empty() { pools.to_vec() } else { of_fleet },
         routes: facts::routes().iter().filter_map(|route| route.parse().ok()).collect(),
         endpoint_mtu: fleet(assignment)["endpoint_mtu"].as_u64().and_then(|mtu| u32::try_from(mtu).ok()),

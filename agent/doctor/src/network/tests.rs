@@ -99,6 +99,21 @@ fn an_ipv6_tunnel_costs_20_more_bytes() {
 }
 
 #[test]
+fn the_mtu_check_allows_for_wireguards_header_and_padding() {
+    for (has_ipv6_pair, endpoint_mtu, verdict, text) in [
+        (false, 1390, Verdict::Ok, "at most 1390"),
+        (true, 1358, Verdict::Ok, "at most 1358"),
+        (false, 1294, Verdict::Warn, "has MTU 1404"),
+        (false, 1406, Verdict::Fail, "plus 110 bytes"),
+        (true, 1390, Verdict::Fail, "plus 130 bytes"),
+    ] {
+        let facts = Facts { has_wireguard: true, has_ipv6_pair, endpoint_mtu: Some(endpoint_mtu), ..good() };
+        let found = mtu(&uplink(), &facts);
+        assert!(found.verdict == verdict && found.message.contains(text), "{found:?}");
+    }
+}
+
+#[test]
 fn a_public_ipv6_address_counts_only_while_the_fleet_uses_ipv6() {
     let is_public = |ip: &str, has_ipv6_pair| {
         trust(&Facts { underlay_ip6: ip.parse().ok(), has_ipv6_pair, ..good() }).message.contains("public")

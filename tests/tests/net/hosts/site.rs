@@ -161,10 +161,15 @@ impl Site {
         self.find("hosts", name)
     }
 
+    /// The results of `remuda doctor` on `h1`.
+    pub fn findings(&self) -> Result<Vec<Value>> {
+        let words = format!("doctor --docker none -o json --data-dir {}", self.dir.join("h1/agent").display());
+        Ok(serde_json::from_slice(&self.run("h1", &words)?.stdout)?)
+    }
+
     /// The results of `remuda doctor` on `h1` for the checks whose name starts with `firewall`, except those that pass.
     pub fn firewall_findings(&self) -> Result<Vec<Value>> {
-        let words = format!("doctor --docker none -o json --data-dir {}", self.dir.join("h1/agent").display());
-        let all: Vec<Value> = serde_json::from_slice(&self.run("h1", &words)?.stdout)?;
+        let all = self.findings()?;
         let is_firewall = |found: &Value| found["check"].as_str().is_some_and(|check| check.starts_with("firewall"));
         Ok(all.into_iter().filter(|found| is_firewall(found) && found["verdict"] != "ok").collect())
     }

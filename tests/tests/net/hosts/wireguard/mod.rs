@@ -81,6 +81,11 @@ fn switching_on_rotating_and_switching_off_break_none_of_200_connections() -> Re
     clients.iter().try_for_each(Client::settle)?;
     let capture = capture(&site)?;
     assert_eq!((mtu(&containers[0])?, mtu(&containers[1])?), (1390, 1390));
+    wait_for("doctor accepts the MTU", limit(), || {
+        let found = site.findings()?.into_iter().find(|found| found["check"] == "mtu").context("no MTU check")?;
+        ensure!(found["verdict"] == "ok" && found.to_string().contains("at most 1390"), "{found}");
+        Ok(Some(()))
+    })?;
     let path = &site.host("h2")?["path"];
     let implementation = if has_kernel_wireguard(&site) { "kernel" } else { "wireguard-go" };
     assert!(path["kind"] == "wireguard" && path["implementation"] == implementation, "{path}");
