@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use futures::future::try_join_all;
 use remuda_agent_runtime::docker::ContainerInfo;
 use remuda_api::volume::task::{Source, VolumeRef};
 
 use self::pause::Pause;
 pub(crate) use self::recovery::recover;
 use crate::job::Job;
-use crate::pass::plan::{Contents, Method, Planner};
+use crate::pass::plan::{Contents, Method, Plan, Planner};
 use crate::pass::rsync;
 use crate::store::{Record, Store};
 use crate::tree::Directory;
@@ -126,23 +127,38 @@ impl<'a> Staging<'a> {
     /// Copies all volumes at the same time, and returns their sizes.
     async fn pass(&self, planner: &Planner, is_live: bool) -> Result<BTreeMap<String, u64>> {
         self.job.set_progress(0, 0);
-        let passes = self.pairs.iter().map(|pair| async move {
-            let copy = self.copy(pair, planner, is_live);
-            let copied = if pair.has_reflinks {
-                space::guard_reflinks(&pair.copy, copy).await
-            } else {
-                space::guard(&pair.copy, copy).await
+        // All clones end before rsync starts. It can write data, so it needs a true figure for the free space.
+        let clones = self.pairs.iter().map(|pair| async move {
+            if !pair.has_reflinks {
+                return Ok(None);
+            }
+            let plan = space::guard_reflinks(&pair.copy, self.plan(pair, planner)).await;
+            plan.map(Some).with_context(|| format!("copy volume {}", pair.name))
+        });
+        let plans = try_join_all(clones.collect::<Vec<_>>()).await?;
+        let passes = self.pairs.iter().zip(plans).map(|(pair, plan)| async move {
+            let copy = async {
+                let plan = match plan {
+                    Some(plan) => plan,
+                    None => self.plan(pair, planner).await?,
+                };
+                self.copy(pair, plan, is_live).await
             };
+            let copied = space::guard(&pair.copy, copy).await;
             anyhow::Ok((pair.name.clone(), copied.with_context(|| format!("copy volume {}", pair.name))?))
         });
-        Ok(futures::future::try_join_all(passes.collect::<Vec<_>>()).await?.into_iter().collect())
+        Ok(try_join_all(passes.collect::<Vec<_>>()).await?.into_iter().collect())
     }
 
-    async fn copy(&self, pair: &Pair, planner: &Planner, is_live: bool) -> Result<u64> {
-        let (job, history) = (self.job, &self.job.host.history);
-        let contents = Contents::of(&pair.copy, history, self.id, &pair.name)?;
+    /// With reflinks, this also clones the changed files.
+    async fn plan(&self, pair: &Pair, planner: &Planner) -> Result<Plan> {
+        let contents = Contents::of(&pair.copy, &self.job.host.history, self.id, &pair.name)?;
         let reflinks = pair.has_reflinks.then(|| Mirror::new(pair.copy.clone()));
-        let plan = planner.plan(job, &pair.source, contents, reflinks).await?;
+        planner.plan(self.job, &pair.source, contents, reflinks).await
+    }
+
+    async fn copy(&self, pair: &Pair, plan: Plan, is_live: bool) -> Result<u64> {
+        let (job, history) = (self.job, &self.job.host.history);
         job.edit(|state| state.total_bytes += plan.summary.transfer_bytes);
         if plan.summary.method == Method::Everything && !pair.has_reflinks {
             space::require(&pair.copy, plan.summary.transfer_bytes)?;

@@ -99,7 +99,12 @@ async fn with_reflinks_a_copy_needs_no_space() -> Result<()> {
     shell(&rig.engine.data(), "truncate -s 400M xfs && mkfs.xfs -q xfs && mount -o loop xfs volumes")?;
     let volumes = writer(&rig).await?;
     shell(&rig.data("bb"), "head -c 200M /dev/zero >more-than-half")?;
-    assert_consistent(&rig, &volumes).await
+    assert_consistent(&rig, &volumes).await?;
+
+    // The reserve, here 16 MiB, still applies.
+    shell(&rig.data("bb"), "fallocate -l $(($(df -m --output=avail . | tail -1) - 6))M filler")?;
+    assert_fails(rig.run(snapshot("full", &volumes, &["db-1"], 600_000)).await, "not enough disk space");
+    assert_writing(&rig)
 }
 
 fn is_frozen(control: &Path) -> bool {
