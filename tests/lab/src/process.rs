@@ -34,6 +34,11 @@ pub fn argv(pid: u32) -> Vec<String> {
     parts.map(|part| String::from_utf8_lossy(part).into_owned()).collect()
 }
 
+/// The descendant of these agents that is deleting a removed copy of a volume.
+pub fn volume_deleter(agents: &[u32]) -> Option<u32> {
+    trees(agents).into_iter().find(|pid| argv(*pid).iter().any(|word| word.starts_with("/store/.trash-")))
+}
+
 /// Resident memory in bytes; 0 when it is gone.
 pub fn rss_bytes(pid: u32) -> u64 {
     memory_bytes(pid, "VmRSS:")

@@ -174,11 +174,8 @@ impl Site {
         })?;
         self.remuda(&["volume", "rm", "--old-copies", VOLUME])?;
         // A long deletion continues after the command, and would disturb the next measurement.
-        let is_deleting = |pid| process::argv(pid).iter().any(|word| word.starts_with("/store/.trash-"));
         let agents = [self.lab.pid("h2")?, self.lab.pid("h3")?];
-        wait_for("the files are deleted", LIMIT * 5, || {
-            Ok((!process::trees(&agents).into_iter().any(is_deleting)).then_some(()))
-        })?;
+        wait_for("the files are deleted", LIMIT * 5, || Ok(process::volume_deleter(&agents).is_none().then_some(())))?;
         shell("sync")
     }
 

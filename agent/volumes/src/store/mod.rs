@@ -139,9 +139,9 @@ pub(crate) async fn remove_volume(job: &Job, copies: Vec<String>, volume: String
         (Job::new(job.host.clone(), String::new()), job.edit(|state| std::mem::take(&mut state.trash)));
     deleter.edit(|state| state.trash = trash);
     let deletion = tokio::spawn(async move {
-        empty_trash(&deleter)
-            .await
-            .inspect_err(|error| tracing::warn!("delete the files of a removed volume copy: {error:#}"))
+        let outcome = empty_trash(&deleter).await;
+        conclude(&deleter, outcome.is_ok()).await;
+        outcome.inspect_err(|error| tracing::warn!("delete the files of a removed volume copy: {error:#}"))
     });
     match tokio::time::timeout(DELETION_WAIT, deletion).await {
         Ok(outcome) => outcome?,

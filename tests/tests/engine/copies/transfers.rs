@@ -181,10 +181,9 @@ async fn a_slow_deletion_succeeds_and_continues_in_the_background() -> Result<()
     let store = rig.copy("old", "db")?.ancestors().nth(2).context("no store")?.to_owned();
     let stopper = std::thread::spawn(|| {
         let begin = Instant::now();
-        let is_rm = |pid: &u32| process::argv(*pid).iter().any(|word| word.starts_with("/store/.trash-"));
         loop {
             anyhow::ensure!(begin.elapsed() < LIMIT, "rm did not start");
-            if let Some(pid) = process::trees(&[std::process::id()]).into_iter().find(is_rm) {
+            if let Some(pid) = process::volume_deleter(&[std::process::id()]) {
                 return shell(&std::env::temp_dir(), &format!("kill -STOP {pid}")).map(|_| pid);
             }
             std::thread::sleep(Duration::from_millis(1));

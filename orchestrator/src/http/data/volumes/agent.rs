@@ -13,7 +13,7 @@ use crate::orders::Session;
 
 /// restic retries an unreachable repository for much longer than a user wants to wait.
 const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Deleting millions of files takes minutes.
+/// Leaves time for a busy disk. The agent waits only a minute for the deletion itself.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(600);
 /// About 100,000 snapshots.
 const OUTPUT_MAX_BYTES: usize = 32 << 20;
