@@ -9,7 +9,7 @@ use remuda_agent_volumes::{Assigned, Volumes};
 use remuda_dns::external::Zone;
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::facts::{self, Host, Network};
@@ -17,7 +17,8 @@ use crate::freshness::Freshness;
 pub use crate::handles::Agent;
 use crate::health::rota::Verdicts;
 use crate::health::{checks, commands, kept};
-use crate::kernel::{Kernel, KernelOptions};
+use crate::ingress::upgrade;
+use crate::kernel::{Kernel, KernelOptions, running_abi};
 use crate::link::{self, Identity};
 use crate::names::Names;
 use crate::options::{AgentOptions, AssignmentSource};
@@ -71,9 +72,11 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
                 let identity = link::identity(&host, address, token_file.as_deref()).await?;
                 // A failed join must not fix the family, and an assignment without this record means IPv4.
                 facts::underlay::store(&host.options.data_dir, &host.uplinks);
-                let (assignments, volume_tasks) =
-                    stream::follow_with_tasks(&host, identity.clone(), problems.clone(), freshness.clone());
-                serve(&host, network, assignments, (Some((identity, volume_tasks)), None), (problems, freshness)).await
+                let (assignments, volume_tasks, stream) =
+                    stream::prepare(&host, identity.clone(), problems.clone(), freshness.clone());
+                let loaded = upgrade::spawn_stream(stream, &assignments, running_abi(identity.node_id()));
+                let server = ServerLink { identity, volume_tasks, loaded };
+                serve(&host, network, assignments, (Some(server), None), (problems, freshness)).await
             }
         }
     };
@@ -111,15 +114,24 @@ pub async fn enroll_with_warnings(
 /// What hosts that follow a file call their fleet: there is nothing else they share.
 const FILE_FLEET: &str = "file";
 
+/// What only an agent with a server has.
+struct ServerLink {
+    identity: Arc<Identity>,
+    volume_tasks: watch::Receiver<Assigned>,
+    /// Signals that the eBPF programs are loaded.
+    loaded: oneshot::Sender<()>,
+}
+
 /// Everything after the source is known: kernel, runtimes, names, the loop, and who may watch it.
 async fn serve(
     host: &Host,
     network: Network,
     mut assignments: Assignments,
-    (server, cluster): (Option<(Arc<Identity>, watch::Receiver<Assigned>)>, Option<kubernetes::Feedback>),
+    (server, cluster): (Option<ServerLink>, Option<kubernetes::Feedback>),
     (problems, freshness): (Problems, Freshness),
 ) -> anyhow::Result<()> {
-    let (options, (identity, volume_tasks)) = (&host.options, server.unzip());
+    let (options, identity) = (&host.options, server.as_ref().map(|server| server.identity.clone()));
+    let (volume_tasks, loaded) = server.map(|server| (server.volume_tasks, server.loaded)).unzip();
     let metrics = match options.metrics_listen {
         Some(address) => Some(telemetry::listen(address).await?),
         None => None,
@@ -136,6 +148,9 @@ async fn serve(
     let fleet = identity.as_ref().map_or_else(|| FILE_FLEET.to_owned(), |identity| identity.fleet());
     let (permits, permitted) = watch::channel(Permits::load(&options.data_dir));
     let mut parts = parts(host, &network, (fleet, node_id), (problems, freshness), health, zone).await?;
+    if let Some(loaded) = loaded {
+        let _ = loaded.send(()); // fails if the stream has ended
+    }
     parts.permits = identity.as_ref().map(|_| permitted);
     let (results, checks) = watch::channel(checks::Results::new());
     let (requests, asked) = mpsc::channel(REQUESTS_MAX);

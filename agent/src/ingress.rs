@@ -4,6 +4,7 @@
 //! in memory, so it serves on while the agent is away.
 
 mod config;
+pub(crate) mod upgrade;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -6,7 +6,7 @@ pub(crate) mod capacity;
 mod decision_log;
 pub(crate) mod entries;
 mod host_entry;
-mod layout;
+pub(crate) mod layout;
 pub(crate) mod mapped;
 pub mod maps;
 pub(crate) mod pins;

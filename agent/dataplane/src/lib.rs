@@ -50,6 +50,7 @@ use remuda_agent_model::options::{FlowRates, Xdp};
 use remuda_sys::machine;
 
 use self::bpf::capacity;
+pub use self::bpf::layout::running_abi;
 use self::bpf::maps::Maps;
 use self::bpf::pins::Pins;
 pub use self::bpf::pins::watch_pins;

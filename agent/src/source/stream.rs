@@ -35,16 +35,18 @@ pub fn follow(
     problems: Problems,
     freshness: Freshness,
 ) -> io::Result<Assignments> {
-    Ok(follow_with_tasks(host, identity, problems, freshness).0)
+    let (assignments, _, stream) = prepare(host, identity, problems, freshness);
+    tokio::spawn(stream);
+    Ok(assignments)
 }
 
-/// As [`follow`], and also returns the volume tasks.
-pub(crate) fn follow_with_tasks(
+/// As [`follow`], and also returns the volume tasks. Nothing connects until the caller spawns the future.
+pub(crate) fn prepare(
     host: &Host,
     identity: Arc<Identity>,
     problems: Problems,
     freshness: Freshness,
-) -> (Assignments, watch::Receiver<remuda_agent_volumes::Assigned>) {
+) -> (Assignments, watch::Receiver<remuda_agent_volumes::Assigned>, impl Future<Output = ()> + use<>) {
     let data_dir = &host.options.data_dir;
     let (store, stored) = Store::open(data_dir);
     let mut copies = Copies::default();
@@ -58,8 +60,7 @@ pub(crate) fn follow_with_tasks(
     let played = Stream::played(host.clone(), host.facts(), identity, problems, send);
     let stream = Stream { store: Some(store), freshness, is_played: false, copies, ..played };
     let tasks = stream.tasks.subscribe();
-    tokio::spawn(stream.run());
-    (receive, tasks)
+    (receive, tasks, stream.run())
 }
 
 /// The same for a host that is played: it keeps what is its own, and stores nothing.
@@ -367,34 +368,4 @@ fn chained(held: Option<&Held>, delta: Delta, uplinks: &[String]) -> Result<Held
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use remuda_agent_model::desired::fixtures::two_hosts;
-
-    #[test]
-    fn an_older_full_assignment_is_refused_and_one_of_the_same_age_is_taken() {
-        let held = Held::whole(Assignment { generation: 7, ..two_hosts() }, &[], true).expect("valid");
-        let of = |generation| full(Some(&held), Assignment { generation, ..two_hosts() });
-        assert!(
-            of(6)
-                .expect_err("older")
-                .starts_with("rejected generation 6, which is older than the current generation 7")
-        );
-        assert_eq!([of(7).expect("the same").generation, of(8).expect("newer").generation], [7, 8]);
-        assert!(full(None, two_hosts()).is_ok());
-    }
-
-    #[test]
-    fn what_is_refused_twice_in_a_row_is_not_asked_for_several_times_a_second() {
-        let waits = [0, 1, 9].map(|before| refused_wait(before, 7_000));
-        assert_eq!(waits, [None, Some(Duration::from_secs(7)), Some(Duration::from_secs(7))]);
-    }
-
-    #[test]
-    fn a_delta_is_applied_where_it_starts_and_refused_elsewhere() {
-        let held = Held::whole(two_hosts(), &[], true).expect("valid");
-        let delta = |from| Delta { from, to: 9, removed_services: vec![5], ..Delta::default() };
-        assert_eq!(chained(Some(&held), delta(7), &[]).expect("it chains").told.generation, 9);
-        assert!(chained(Some(&held), delta(6), &[]).expect_err("it does not").contains("has generation 7"));
-    }
-}
+mod tests;

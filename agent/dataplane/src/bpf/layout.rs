@@ -140,6 +140,11 @@ fn version(pins: &Pins) -> Option<(u32, u32)> {
     pinned_host(pins).map(|host| (host.abi_version, host.abi_oldest))
 }
 
+/// The map ABI of the dataplane that an earlier agent has left running on this host.
+pub fn running_abi(node_id: u16) -> Option<u32> {
+    pinned_host(&Pins::of_node(node_id)).map(|host| host.abi_version)
+}
+
 /// The settings that an earlier agent of any build has left.
 pub(crate) fn pinned_host(pins: &Pins) -> Option<Host> {
     let path = pins.map(map::HOST);

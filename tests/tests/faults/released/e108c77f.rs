@@ -85,6 +85,8 @@ fn upgrade_in_order(name: &str, order: [[&str; 3]; 2]) {
     assert!(requests > 0 && errors.is_empty(), "{errors:#?}");
     traffic.judge("upgrade from e108c77f");
     assert_not_restarted(&applications, &pids(&crowd.fleet, false));
+    // On idle CPUs, the load is too short for a request to fail without this wait.
+    assert!(crowd.fleet.lab.log("h2", 100_000).contains("upgrading the dataplane before connecting"));
     crate::end(crowd);
 }
 
