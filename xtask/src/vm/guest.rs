@@ -14,7 +14,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// Emulation is some twenty times slower than the machine; a guest that says nothing for so long hangs.
-const SILENCE_LIMIT: Duration = Duration::from_secs(8 * 60);
+/// On a busy machine, one test spends more than 8 minutes in the verifier of Linux 6.18.
+const SILENCE_LIMIT: Duration = Duration::from_secs(20 * 60);
 /// Linux 6.18 has the slowest verifier, and takes 45 minutes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90 * 60);
 /// End to end: two hosts, a client outside, a published port on both, the client's own address kept; and by uplinks that
@@ -141,6 +142,8 @@ pub fn boot(
     archive: &Path,
     mut say: impl FnMut(&str),
 ) -> Result<Outcome> {
+    // `qemu` keeps the reading end open, so typing after the guest has powered off does not raise SIGPIPE.
+    let (input, mut keyboard) = std::io::pipe()?;
     let mut child = qemu
         .args(["-smp", "2", "-m", "3G", "-nographic", "-no-reboot"])
         .args(["-serial", "mon:stdio", "-nic", "none"])
@@ -149,7 +152,7 @@ pub fn boot(
         .arg(kernel.image())
         .arg("-initrd")
         .arg(archive)
-        .stdin(Stdio::piped())
+        .stdin(input)
         .stdout(Stdio::piped())
         .spawn()
         .context("starting QEMU")?;
@@ -183,9 +186,7 @@ pub fn boot(
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                if let Some(keyboard) = &mut child.stdin {
-                    diagnose(keyboard, &lines, &mut say);
-                }
+                diagnose(&mut keyboard, &lines, &mut say);
                 process::kill_tree(child.id());
                 let _ = child.wait();
                 bail!(
