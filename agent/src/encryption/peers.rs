@@ -16,6 +16,9 @@ const SESSION_MS: u64 = 180_000;
 /// If two hosts start a handshake at the same moment, both fail and WireGuard waits five seconds. The host with the
 /// lower node id starts again after this time instead, and the other after twice this time.
 const RETRY_MS: u64 = 1_000;
+/// How long the host with the higher node id leaves the first handshake to the other. Both receive the keys at the same
+/// moment, and if their handshakes cross, `wireguard-go` can report a session that drops one direction for 15 seconds.
+const PASSIVE_MS: u64 = 500;
 
 /// The peers that a device must have, by public key, with their node ids.
 pub(super) type Wanted = BTreeMap<Key, (u32, Peer)>;
@@ -32,7 +35,7 @@ pub(super) fn wanted(assignment: &Assignment, epoch: u32) -> Wanted {
         };
         let address = Ipv4Addr::from(wireguard_address_be(node.id.try_into().ok()?).to_ne_bytes());
         let endpoint = Some(SocketAddr::from((ip, PORTS[slot(epoch)])));
-        Some((public_key, (node.id, Peer { public_key, endpoint, address: Some(address), last_handshake_ms: 0 })))
+        Some((public_key, (node.id, Peer { public_key, endpoint, address: Some(address), ..Peer::default() })))
     };
     assignment.nodes.iter().filter(|node| node.id != own.id).filter_map(peer).collect()
 }
@@ -58,6 +61,8 @@ struct Known {
     learned: Option<SocketAddr>,
     /// When to start the handshake again if there is none yet, in Unix milliseconds.
     retry_at_ms: Option<u64>,
+    /// When this agent added the peer to the device, in Unix milliseconds.
+    added_at_ms: u64,
 }
 
 impl PeerHistory {
@@ -76,15 +81,24 @@ impl PeerHistory {
                 known.learned = None;
             }
             let again = Peer { endpoint: known.learned.or(peer.endpoint), ..peer.clone() };
+            let with_keepalive = Peer { endpoint: None, address: None, ..peer.clone() };
             match current.get(key) {
                 None => {
                     known.retry_at_ms = Some(now_ms + RETRY_MS * if own_id < *node_id { 1 } else { 2 });
-                    change.put.push(again);
+                    known.added_at_ms = now_ms;
+                    // After the loss of a device, the peer still has its session and starts no handshake.
+                    change.put.push(Peer { is_passive: own_id > *node_id && known.learned.is_none(), ..again });
                 }
                 Some(now) if has_moved || now.address != peer.address || is_in_other_family(now, peer) => {
                     change.put.push(peer.clone())
                 }
-                Some(now) if has_session(now, now_ms) => (known.learned, known.retry_at_ms) = (now.endpoint, None),
+                Some(now) if has_session(now, now_ms) => {
+                    (known.learned, known.retry_at_ms) = (now.endpoint, None);
+                    change.put.extend(now.is_passive.then_some(with_keepalive));
+                }
+                Some(now) if now.is_passive && now_ms.abs_diff(known.added_at_ms) >= PASSIVE_MS => {
+                    change.put.push(with_keepalive)
+                }
                 Some(_) if known.retry_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() => {
                     change.remove.push(*key);
                     change.put.push(again);
@@ -192,6 +206,24 @@ mod tests {
         assert_eq!(removals, [0, 1, 0]);
         assert_eq!(Sessions::of("kernel", &assignment, &wanted, &current, NOW_MS).unconnected, [2]);
         assert_eq!(history.plan(1, &Wanted::new(), &current, NOW_MS).remove, [[2; 32]]);
+    }
+
+    #[test]
+    fn the_host_with_the_higher_id_leaves_the_first_handshake_to_the_other() {
+        let (wanted, mut history) = (wanted(&assignment(), 1), PeerHistory::default());
+        assert!(!PeerHistory::default().plan(1, &wanted, &[], NOW_MS).put[0].is_passive);
+        let waiting = history.plan(3, &wanted, &[], NOW_MS).put;
+        assert!(waiting[0].is_passive);
+        assert!(history.plan(3, &wanted, &waiting, NOW_MS + PASSIVE_MS - 1) == Change::default());
+
+        let put = vec![Peer { endpoint: None, address: None, is_passive: false, ..waiting[0].clone() }];
+        let keepalive = Change { put, ..Change::default() };
+        assert!(history.plan(3, &wanted, &waiting, NOW_MS + PASSIVE_MS) == keepalive, "after the wait");
+        assert!(history.plan(3, &wanted, &waiting, NOW_MS - 60_000) == keepalive, "after the clock was set back");
+        assert!(PeerHistory::default().plan(3, &wanted, &waiting, NOW_MS) == keepalive, "after a restart of the agent");
+        let connected = [Peer { last_handshake_ms: NOW_MS, ..waiting[0].clone() }];
+        assert!(history.plan(3, &wanted, &connected, NOW_MS) == keepalive, "after the handshake");
+        assert!(!history.plan(3, &wanted, &[], NOW_MS).put[0].is_passive, "after the loss of the device");
     }
 
     #[test]

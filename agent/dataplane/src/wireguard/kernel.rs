@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use nl_wireguard::{WireguardIpAddress, WireguardParsed, WireguardParsedPeerFlags, WireguardPeerParsed};
 
-use super::config::{Change, Config, KEEPALIVE_S, Key, Peer};
+use super::config::{Change, Config, Key, Peer};
 
 pub(super) async fn read(name: &str) -> io::Result<Config> {
     let (connection, mut handle, _) = nl_wireguard::new_connection()?;
@@ -52,6 +52,7 @@ fn peer_of(entry: &WireguardPeerParsed) -> Option<Peer> {
         endpoint: entry.endpoint,
         address,
         last_handshake_ms: entry.last_handshake.map_or(0, |since| since.as_millis() as u64),
+        is_passive: entry.persistent_keepalive.unwrap_or(0) == 0,
     })
 }
 
@@ -60,8 +61,8 @@ fn entry_of(peer: &Peer) -> WireguardPeerParsed {
     let mut entry = WireguardPeerParsed::default();
     entry.public_key = Some(BASE64_STANDARD.encode(peer.public_key));
     entry.endpoint = peer.endpoint;
-    entry.persistent_keepalive = Some(KEEPALIVE_S);
-    entry.allowed_ips = Some(allowed.into_iter().collect());
-    entry.flags = Some(vec![WireguardParsedPeerFlags::ReplaceAllowedIps]);
+    entry.persistent_keepalive = Some(peer.keepalive_s());
+    entry.allowed_ips = allowed.map(|allowed| vec![allowed]);
+    entry.flags = peer.address.map(|_| vec![WireguardParsedPeerFlags::ReplaceAllowedIps]);
     entry
 }

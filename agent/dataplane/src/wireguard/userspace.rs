@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use super::config::{Change, Config, KEEPALIVE_S, Key, Peer};
+use super::config::{Change, Config, Key, Peer};
 use crate::error::{Attempt, KernelError};
 
 pub(super) const PROGRAM: &str = "wireguard-go";
@@ -105,6 +105,7 @@ fn parse(lines: &[String]) -> Config {
             }
             ("endpoint", Some(peer)) => peer.endpoint = value.parse().ok(),
             ("allowed_ip", Some(peer)) => peer.address = value.strip_suffix("/32").and_then(|ip| ip.parse().ok()),
+            ("persistent_keepalive_interval", Some(peer)) => peer.is_passive = value == "0",
             ("last_handshake_time_sec", Some(peer)) => {
                 peer.last_handshake_ms = value.parse().map_or(0, |seconds: u64| seconds.saturating_mul(1_000));
             }
@@ -120,10 +121,10 @@ fn format(change: &Change) -> String {
     lines.extend(change.port.map(|port| format!("listen_port={port}")));
     lines.extend(change.remove.iter().map(|key| format!("public_key={}\nremove=true", hex::encode(key))));
     for peer in &change.put {
-        lines.push(format!("public_key={}\nreplace_allowed_ips=true", hex::encode(peer.public_key)));
-        lines.extend(peer.address.map(|ip| format!("allowed_ip={ip}/32")));
+        lines.push(format!("public_key={}", hex::encode(peer.public_key)));
+        lines.extend(peer.address.map(|ip| format!("replace_allowed_ips=true\nallowed_ip={ip}/32")));
         lines.extend(peer.endpoint.map(|endpoint| format!("endpoint={endpoint}")));
-        lines.push(format!("persistent_keepalive_interval={KEEPALIVE_S}"));
+        lines.push(format!("persistent_keepalive_interval={}", peer.keepalive_s()));
     }
     lines.join("\n") + "\n\n"
 }

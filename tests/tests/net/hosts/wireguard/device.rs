@@ -52,6 +52,7 @@ fn connect(site: &Site, slot: usize, port: u16) -> Result<Peer> {
         endpoint: (own == 0).then(|| (Ipv4Addr::new(192, 168, 1, 2), port).into()),
         address: Some(Ipv4Addr::new(100, 64, slot as u8, 2 - own as u8)),
         last_handshake_ms: 0,
+        is_passive: true,
     };
     let expected = if has_kernel_wireguard(site) { "kernel" } else { "wireguard-go" };
     for (own, host) in [(1, "b"), (0, "a")] {
@@ -61,6 +62,14 @@ fn connect(site: &Site, slot: usize, port: u16) -> Result<Peer> {
         assert_eq!((device.implementation(), config.private_key, config.port), (expected, private_key, port));
         site.sh(host, &format!("ip addr add 100.64.{slot}.{}/24 dev {}", own + 1, device.link.name))?;
     }
+    let waiting = apply(site, "a", slot, None)?.1.peers;
+    assert_eq!(waiting, [peer_of(0)], "a passive peer has no handshake");
+    let put = vec![Peer { endpoint: None, address: None, is_passive: false, ..peer_of(0) }];
+    let active = apply(site, "a", slot, Some(Change { put, ..Change::default() }))?.1.peers.remove(0);
+    assert_eq!((active.is_passive, active.endpoint, active.address), (false, waiting[0].endpoint, waiting[0].address));
+    wait_for("the keepalive starts a handshake", limit(), || {
+        Ok((apply(site, "a", slot, None)?.1.peers[0].last_handshake_ms > 0).then_some(()))
+    })?;
     reach(&site.ns("a"), &format!("100.64.{slot}.2:80"), "b")?;
     let learned = apply(site, "b", slot, None)?.1.peers.remove(0);
     assert_eq!(learned.endpoint, Some((Ipv4Addr::new(192, 168, 1, 1), port).into()));
