@@ -131,6 +131,12 @@ impl Drop for Host {
     }
 }
 
+/// Removes every unused volume. From API 1.42 on, that needs `--all`, which older clients and engines reject.
+pub fn prune_volumes(engine: &Engine) -> Result<()> {
+    let pruned = engine.docker(&["volume", "prune", "--force", "--all"]);
+    pruned.or_else(|_| engine.docker(&["volume", "prune", "--force"])).map(drop)
+}
+
 /// Of busybox, with these words as its command.
 pub fn spec(name: &str, command: &[&str]) -> UnitSpec {
     UnitSpec {

@@ -8,7 +8,7 @@ use remuda_api::link::KeptVolumes;
 use remuda_lab::wait_for;
 use remuda_tests::engine::Engine;
 
-use crate::host::{Host, LIMIT, remove, said, script, shared};
+use crate::host::{Host, LIMIT, prune_volumes, remove, said, script, shared};
 
 const IMAGE: &str = "localhost/with-volume:1";
 
@@ -51,7 +51,7 @@ async fn a_replica_gets_its_anonymous_volumes_again_until_they_are_retired() -> 
         || Ok::<Vec<_>, anyhow::Error>(protected(&engine)?.into_iter().filter(|name| !others.contains(name)).collect());
     assert_eq!(append(&runtimes, "db-1", "a").await?, ["a", "a", "a"]);
     let first = own()?;
-    engine.docker(&["volume", "prune", "--force"])?;
+    prune_volumes(&engine)?;
     assert_eq!(append(&runtimes, "db-1b", "b").await?, ["ab", "ab", "ab"]);
     assert_eq!(append(&runtimes, "db-2", "c").await?, ["c", "c", "abc"]);
 
@@ -78,8 +78,9 @@ async fn a_replica_gets_its_anonymous_volumes_again_until_they_are_retired() -> 
     let is_released = || Ok(own()?.contains(retired[1]) && !std::fs::read_to_string(&path)?.contains(retired[0]));
     wait_for("the expired volume is released", LIMIT, || is_released().map(|is| is.then_some(())))?;
     assert!(exists(retired[0]), "only its owner deletes a volume");
-    engine.docker(&["volume", "prune", "--force"])?;
-    assert!(!exists(retired[0]) && exists(retired[1]));
+    prune_volumes(&engine)?;
+    assert!(!exists(retired[0]), "the expired volume was not pruned");
+    assert!(exists(retired[1]), "a protected volume was pruned");
     runtimes.leave().await?;
     Ok(())
 }

@@ -70,7 +70,7 @@ async fn a_volume_moves_with_all_attributes_and_its_old_data_is_kept() -> Result
     for work in [install("new", volume("db", "2"), "unused"), retire, install("new", volume("db", "2"), "unused")] {
         rig.run(work).await?;
     }
-    rig.engine.docker(&["volume", "prune", "--force"])?;
+    crate::host::prune_volumes(&rig.engine)?;
     assert_eq!([fingerprint(rig.data("db"))?, fingerprint(rig.copy("old", "db")?)?], [expected.clone(), expected]);
     let inventory = rig.runtimes.storage().and_then(|storage| storage.state().borrow().volumes.clone());
     let listed: Vec<_> =
