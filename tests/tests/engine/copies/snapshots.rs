@@ -111,6 +111,13 @@ fn is_frozen(control: &Path) -> bool {
     fs::read_to_string(control).is_ok_and(|state| matches!(state.trim(), "FROZEN" | "1"))
 }
 
+/// With cgroup v1, a frozen cgroup reports `FREEZING` again when the process of a health check joins it.
+fn assert_still_paused(control: &Path) -> Result<()> {
+    let state = fs::read_to_string(control)?;
+    ensure!(matches!(state.trim(), "FROZEN" | "FREEZING" | "1"), "the pause has ended: {state}");
+    Ok(())
+}
+
 /// Stops the agent during a pause. Returns the process of the guard, and the cgroup file that it writes.
 async fn crash_during_pause(rig: &mut Rig, volumes: &[VolumeRef]) -> Result<(u32, PathBuf)> {
     let id = rig.engine.docker(&["inspect", "--format={{.Id}}", "db-1"])?;
@@ -134,7 +141,7 @@ async fn assert_thawed_after_crash(rig: &mut Rig, volumes: &[VolumeRef]) -> Resu
     let all = process::trees(&[guard]);
     process::kill_all(&[guard]);
     process::kill_all(&all);
-    assert!(is_frozen(&control));
+    assert_still_paused(&control)?;
     restart_and_await_discard(rig).await?;
     assert_writing(rig).map(|()| control)
 }
@@ -151,7 +158,7 @@ async fn a_restarted_agent_ends_its_own_pause_but_not_that_of_a_user() -> Result
     assert_writing(&rig)?;
     wait_for("a user pauses the container", LIMIT, || rig.engine.docker(&["pause", "db-1"]).map(Some))?;
     restart_and_await_discard(&mut rig).await?;
-    assert!(is_frozen(&control));
+    assert_still_paused(&control)?;
     rig.engine.docker(&["unpause", "db-1"]).map(drop)
 }
 
