@@ -200,6 +200,8 @@ fn advisories() -> Result<Outcome> {
 fn install(commit: &str) -> Result<()> {
     toolchain::find()?;
     let (root, url) = (cargo::at("target/release-check/install"), format!("file://{}", cargo::root().display()));
+    // Cargo would take the crates that it built from another commit as up to date.
+    run(cargo::cargo(&["clean", "--workspace", "--release", "--target-dir"]).arg(root.join("target")))?;
     let mut install = cargo::cargo(&["install", "--git", &url, "--rev", commit, "remuda-cli", "--locked", "--force"]);
     install.current_dir("/").arg("--root").arg(&root).arg("--target-dir").arg(root.join("target"));
     install.env("REMUDA_UI_REQUIRED", "1");
