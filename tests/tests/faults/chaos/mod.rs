@@ -235,6 +235,8 @@ impl Run {
         self.site.cli.run(&["down", "guest", "--detach"])?;
         self.site.cli.run(&["down", "shop", WAIT])?;
         self.site.cli.run(&["volume", "rm", volumes::VOLUME])?;
+        // A pair that a fault has moved to IPv6 stays there, and needs map entries for that.
+        self.site.cli.run(&["host", "reset-mtu"])?;
         // The checker reports what is left after the limit.
         let _ = wait_for("nothing is left", LIMIT / 3, || {
             sleep(Duration::from_millis(500));
