@@ -13,11 +13,11 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use remuda_api::resource::HostState;
-use remuda_api::tunnel::{Cause, PeerPath};
+use remuda_api::tunnel::{Cause, PathState, PeerPath};
 
 use crate::state::{State, TUNNEL_MTU_MIN_IPV6_BYTES};
 use blame::{Paths, Role, Verdict};
@@ -42,6 +42,8 @@ const MTU_MIN_BYTES: u32 = 1_200;
 pub struct TunnelJudge {
     /// The latest results of each host, and when they arrived.
     reports: BTreeMap<u32, (u64, Vec<PeerPath>)>,
+    /// Each host with the peers that sent probes but did not answer its own, and have not answered since.
+    unanswered: BTreeSet<(u32, u32)>,
     verdicts: BTreeMap<u32, Verdict>,
     /// For hosts whose verdict is about to change: the new role, and the number of evaluations that agree on it.
     changes: BTreeMap<u32, (Option<Role>, u32)>,
@@ -57,8 +59,15 @@ impl TunnelJudge {
             let source = path.translated_source.parse::<IpAddr>();
             PeerPath { translated_source: source.map(|ip| ip.to_string()).unwrap_or_default(), ..path.clone() }
         };
-        let paths = paths.iter().take(PATHS_MAX).filter(|path| path.node_id != node_id).map(clean);
-        self.reports.insert(node_id, (now_ms, paths.collect()));
+        let paths = paths.iter().take(PATHS_MAX).filter(|path| path.node_id != node_id);
+        for path in paths.clone() {
+            match path.state() {
+                PathState::Unanswered => _ = self.unanswered.insert((node_id, path.node_id)),
+                PathState::Works | PathState::Narrow => _ = self.unanswered.remove(&(node_id, path.node_id)),
+                PathState::Pending | PathState::Silent => {}
+            }
+        }
+        self.reports.insert(node_id, (now_ms, paths.map(clean).collect()));
     }
 
     /// What is known of the path between two hosts now, before any confirmation.
@@ -78,10 +87,12 @@ impl TunnelJudge {
         }
         self.evaluated_ms = now_ms;
         self.reports.retain(|node_id, _| state.nodes.contains_key(node_id));
+        self.unanswered.retain(|(from, to)| state.nodes.contains_key(from) && state.nodes.contains_key(to));
         self.verdicts.retain(|node_id, _| state.nodes.contains_key(node_id));
         let mut paths = self.paths(state, now_ms);
         self.narrowest = take_narrow_paths(state, &mut paths).map(|failure| (failure, state.tunnel_mtu()));
         self.fallback.evaluate(state, &mut paths, now_ms);
+        self.add_failures_before_fallback(state, &mut paths, now_ms);
         let hosts = state.nodes.keys().filter(|node_id| is_alive(state, **node_id)).count();
         // Without other evidence, keep an earlier verdict, then spare the server's host, then blame the newer host.
         let found = blame::verdicts(&paths, hosts, |node_id| {
@@ -123,12 +134,31 @@ impl TunnelJudge {
     }
 
     fn pair_at_mtu(&self, state: &State, [one, other]: [u32; 2], fleet_mtu: u32, now_ms: u64) -> Pair {
-        let path = |from: u32, to: u32| {
-            let (at_ms, paths) = self.reports.get(&from)?;
-            let is_current = now_ms <= at_ms + REPORT_MAX_AGE_MS && state.host_state(from) == HostState::Ready;
-            paths.iter().find(|path| is_current && path.node_id == to)
-        };
+        let path = |from, to| self.current_report(state, from, to, now_ms);
         pair::judge(path(one, other), path(other, one), fleet_mtu)
+    }
+
+    fn current_report(&self, state: &State, from: u32, to: u32, now_ms: u64) -> Option<&PeerPath> {
+        let (at_ms, paths) = self.reports.get(&from)?;
+        let is_current = now_ms <= at_ms + REPORT_MAX_AGE_MS && state.host_state(from) == HostState::Ready;
+        paths.iter().find(|path| is_current && path.node_id == to)
+    }
+
+    /// While both ends wait for their first result over IPv6, the tunnel is still down, so the failure of IPv4 counts.
+    /// A host that already has a verdict keeps it without this, and its peers must not get one.
+    fn add_failures_before_fallback(&self, state: &State, paths: &mut Paths, now_ms: u64) {
+        let is_waiting = |from, to| {
+            let report = self.current_report(state, from, to, now_ms);
+            !self.verdicts.contains_key(&from) && report.is_some_and(|path| path.state() == PathState::Pending)
+        };
+        for ((low, high), failure) in self.fallback.unrepaired(now_ms) {
+            // Hosts that ignore pings wait for the whole timeout even if the tunnel works.
+            let ignores_pings = self.unanswered.contains(&(low, high)) && self.unanswered.contains(&(high, low));
+            if !ignores_pings && is_waiting(low, high) && is_waiting(high, low) {
+                paths.entry(low).or_default().insert(high, Pair::Failed(failure.clone()));
+                paths.entry(high).or_default().insert(low, Pair::Failed(failure.clone()));
+            }
+        }
     }
 
     /// A path counts for both ends if either reports it. A host that has so far set up only some of its peers is

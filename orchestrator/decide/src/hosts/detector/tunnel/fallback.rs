@@ -11,7 +11,7 @@ use remuda_api::tunnel::Cause;
 use remuda_api::tunnel::family::Family;
 
 use super::blame::Paths;
-use super::pair::Pair;
+use super::pair::{Failure, Pair};
 use super::record::name;
 use super::{CONFIRMATIONS, REPORT_MAX_AGE_MS};
 use crate::state::{FamilyChoice, Node, State};
@@ -20,6 +20,8 @@ use crate::state::{FamilyChoice, Node, State};
 const IPV6_CONFIRMATIONS: u32 = 2 * CONFIRMATIONS;
 /// The delays before further attempts with IPv6. The last one repeats. An attempt can change the MTU of every container.
 const RETRY_DELAYS_MS: [u64; 4] = [30_000, 120_000, 480_000, 1_800_000];
+/// A failure of IPv4 stands in for the result of IPv6 for at most this long. A probe fails in half that time.
+const IPV4_FAILURE_MAX_AGE_MS: u64 = 10_000;
 
 /// Two node ids, the lower one first.
 type Ends = (u32, u32);
@@ -48,6 +50,8 @@ struct Attempt {
     is_working: bool,
     /// Failed evaluations in a row.
     failures: u32,
+    /// The latest failure of IPv4 and its time, unless the pair has worked since.
+    ipv4_failure: Option<(Failure, u64)>,
     /// Attempts with IPv6 that have failed since it last worked.
     retries: usize,
     retry_ms: u64,
@@ -77,6 +81,11 @@ impl Attempt {
         }
         if self.is_ipv6 && self.is_working {
             self.retries = 0;
+        }
+        match pair {
+            Pair::Failed(failure) if is_failed && !self.is_ipv6 => self.ipv4_failure = Some((failure.clone(), now_ms)),
+            Pair::Works => self.ipv4_failure = None,
+            Pair::Failed(_) | Pair::Unknown => {}
         }
         !is_settled || (is_failed && !self.is_ipv6 && now_ms >= self.retry_ms)
     }
@@ -118,6 +127,14 @@ impl Fallback {
         for (one, other) in hidden.into_iter().flat_map(|(low, high)| [(low, high), (high, low)]) {
             paths.entry(one).or_default().insert(other, Pair::Unknown);
         }
+    }
+
+    /// The pairs that have just changed to IPv6 and have not worked since, with the failure that they had over IPv4.
+    pub(super) fn unrepaired(&self, now_ms: u64) -> impl Iterator<Item = (Ends, &Failure)> {
+        self.pairs.iter().filter_map(move |(ends, attempt)| {
+            let (failure, at_ms) = attempt.ipv4_failure.as_ref()?;
+            (attempt.is_ipv6 && now_ms <= at_ms + IPV4_FAILURE_MAX_AGE_MS).then_some((*ends, failure))
+        })
     }
 
     pub(super) fn has_news(&self, state: &State) -> bool {

@@ -24,6 +24,19 @@ impl Fleet {
         }
     }
 
+    /// Three hosts, of which h2 has just changed to IPv6.
+    fn after_change() -> Fleet {
+        let mut fleet = Fleet::dual_stack(3);
+        fleet.block(3, |host, _| host == 2);
+        assert_eq!(fleet.events(), [CHANGED]);
+        fleet
+    }
+
+    /// Agents have no result in a new family until a probe is answered or times out.
+    fn probe_h2(&mut self, seconds: u64) {
+        self.run(seconds, |from, to| path(if from == 2 || to == 2 { Pending } else { Works }));
+    }
+
     fn ipv6_pairs(&self) -> Vec<(u32, u32)> {
         let of = |node| self.state.ipv6_peers(node).map(|peer| (peer.min(node.id), peer.max(node.id)));
         let mut pairs: Vec<_> = self.state.nodes.values().map(|node| &**node).flat_map(of).collect();
@@ -77,6 +90,83 @@ fn a_host_that_fails_in_both_families_is_blamed_once_and_retried_ever_less_often
 
     fleet.block_family(120, |family, host, _| family == Family::Ipv4 && host == 2);
     assert_eq!((fleet.blamed(), fleet.ipv6_pairs()), (vec![], vec![(1, 2), (2, 3)]));
+}
+
+#[test]
+fn a_fault_is_reported_before_the_ipv6_probes_time_out() {
+    let mut fleet = Fleet::after_change();
+    fleet.probe_h2(3);
+    assert_eq!((fleet.blamed(), fleet.warned()), (vec![2], vec![]));
+    fleet.probe_h2(2);
+    fleet.block(5, |host, _| host == 2);
+    assert_eq!(fleet.ipv6_pairs(), [(1, 2), (2, 3)], "the verdict does not shorten the attempt");
+    fleet.block(1, |host, _| host == 2);
+    fleet.probe_h2(5);
+    assert_eq!((fleet.blamed(), fleet.events()), (vec![2], vec![CHANGED, "host-tunnel-failed", CHANGED]));
+}
+
+#[test]
+fn a_fault_clears_if_ipv6_works_late() {
+    let mut fleet = Fleet::after_change();
+    fleet.probe_h2(4);
+    fleet.block(3, |_, _| false);
+    assert_eq!(fleet.events(), [CHANGED, "host-tunnel-failed", "host-tunnel-cleared"]);
+    assert_eq!(fleet.ipv6_pairs(), [(1, 2), (2, 3)]);
+}
+
+#[test]
+fn a_failure_of_ipv4_no_longer_counts_once_ipv6_has_worked() {
+    let mut fleet = Fleet::after_change();
+    fleet.probe_h2(2);
+    fleet.block(1, |_, _| false);
+    fleet.probe_h2(20);
+    assert_eq!(fleet.events(), [CHANGED]);
+}
+
+#[test]
+fn a_failure_of_ipv4_does_not_count_against_a_host_that_is_away_or_returns() {
+    for away in [HostState::Suspect, HostState::ControlLost, HostState::Dead] {
+        let mut fleet = Fleet::after_change();
+        fleet.set(2, away);
+        fleet.probe_h2(20);
+        fleet.set(2, HostState::Ready);
+        fleet.probe_h2(5);
+        assert_eq!(fleet.events(), [CHANGED], "{away:?}");
+    }
+}
+
+#[test]
+fn a_narrow_ipv6_path_is_no_fault() {
+    let mut fleet = Fleet::after_change();
+    fleet.probe_h2(2);
+    fleet.run(1, |_, _| narrow(1380));
+    fleet.probe_h2(2);
+    fleet.block(5, |_, _| false);
+    assert_eq!(fleet.events(), [CHANGED, "path-mtu-changed"]);
+}
+
+#[test]
+fn an_attempt_with_a_host_that_has_a_verdict_raises_no_warning_on_its_peer() {
+    for (hosts, blamed, warned) in [(3, vec![], vec![2, 3]), (4, vec![2], vec![])] {
+        let mut fleet = Fleet::dual_stack(hosts);
+        for node in fleet.state.nodes.values_mut().skip(2) {
+            Arc::make_mut(node).facts.underlay_ip6.clear();
+        }
+        fleet.block(3, |host, _| host == 2);
+        assert_eq!(fleet.ipv6_pairs(), [(1, 2)]);
+        // The lower MTU restarts the probes of IPv4 paths too.
+        fleet.probe_h2(5);
+        assert_eq!((fleet.blamed(), fleet.warned()), (blamed, warned));
+    }
+}
+
+#[test]
+fn hosts_that_ignore_pings_change_to_ipv6_without_a_fault() {
+    let mut fleet = Fleet::dual_stack(2);
+    for (seconds, state) in [(1, Unanswered), (3, Silent), (5, Pending), (5, Unanswered)] {
+        fleet.run(seconds, |_, _| path(state));
+    }
+    assert_eq!(fleet.events(), [CHANGED]);
 }
 
 #[test]
