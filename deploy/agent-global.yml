@@ -16,7 +16,7 @@ services:
     image: ${REMUDA_LAUNCHER:-docker:cli}
     environment:
       REMUDA_SERVER: ${REMUDA_SERVER:?say where the server is, as in 192.0.2.1:8443}
-      REMUDA_IMAGE: ${REMUDA_IMAGE:-localhost/remuda:0.2.0}
+      REMUDA_IMAGE: ${REMUDA_IMAGE:-localhost/remuda:0.3.0}
       REMUDA_DATA: ${REMUDA_DATA:-/var/lib/remuda}
       REMUDA_AGENT_OPTIONS: ${REMUDA_AGENT_OPTIONS:-}
     entrypoint: ["/bin/sh", "-c"]

@@ -40,7 +40,7 @@ main() {
     start_server
 
     step "the base is imported, no registry asked" import_base
-    step "the agent's image is built" docker_ build --network none -t localhost/remuda:0.2.0 -f "$here/docker/Dockerfile" "$work/dist"
+    step "the agent's image is built" docker_ build --network none -t localhost/remuda:0.3.0 -f "$here/docker/Dockerfile" "$work/dist"
     step "the agent in a container joins and is ready" run_agent
     step "the doctor in the container finds nothing wrong" doctor
     step "a container of the fleet runs in the node's engine" a_stack
@@ -141,7 +141,7 @@ token() { remuda_ swarm join-token --quiet worker; }
 run_agent() {
     mkdir -p "$data"
     (umask 077; token >"$data/token")
-    docker_agent -d localhost/remuda:0.2.0 agent --server 192.168.57.11:8443 --token-file /var/lib/remuda/token "${agent_options[@]}"
+    docker_agent -d localhost/remuda:0.3.0 agent --server 192.168.57.11:8443 --token-file /var/lib/remuda/token "${agent_options[@]}"
     eventually is_ready
     rm "$data/token"
 }
@@ -177,7 +177,7 @@ adopted() {
     before=$(started)
     docker_ kill -s KILL remuda-agent
     docker_ rm remuda-agent
-    docker_agent -d localhost/remuda:0.2.0 agent --server 192.168.57.11:8443 --token-file /nothing "${agent_options[@]}"
+    docker_agent -d localhost/remuda:0.3.0 agent --server 192.168.57.11:8443 --token-file /nothing "${agent_options[@]}"
     eventually docker_ exec remuda-agent remuda doctor --advertise 192.168.57.12
     eventually is_ready
     remuda_ wait try

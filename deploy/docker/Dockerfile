@@ -1,7 +1,7 @@
 # The agent in a container, beside the engine whose containers it runs. Build it in the folder that `cargo xtask dist`
 # makes (target/dist/remuda-VERSION-ARCH):
 #
-#   docker build -t localhost/remuda:0.2.0 -f deploy/docker/Dockerfile target/dist/remuda-VERSION-ARCH
+#   docker build -t localhost/remuda:0.3.0 -f deploy/docker/Dockerfile target/dist/remuda-VERSION-ARCH
 #
 # docs/guides/operate/run-in-a-container.md says how to run it and what it needs of its host.
 FROM debian:bookworm-slim

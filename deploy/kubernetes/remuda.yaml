@@ -71,7 +71,7 @@ spec:
         - operator: Exists
       containers:
         - name: agent
-          image: localhost/remuda:0.2.0
+          image: localhost/remuda:0.3.0
           imagePullPolicy: Never
           # The tunnel needs the node's IPv4 address. The kubelet probes the first address, which can be IPv6.
           command:
