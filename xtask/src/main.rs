@@ -19,6 +19,7 @@ mod lab;
 mod libtest;
 mod release_check;
 mod setup;
+mod stages;
 mod test;
 mod tidy;
 mod toolchain;

@@ -6,7 +6,8 @@ mod report;
 mod steps;
 
 use crate::lab::{NAME, how_to_play};
-use crate::{cargo, setup};
+use crate::stages::Stages;
+use crate::{cargo, setup, toolchain};
 use anyhow::{Result, bail};
 use fleet::Fleet;
 use remuda_lab::{Lab, Options, residue};
@@ -30,10 +31,15 @@ pub struct Args {
 const HOSTS: usize = 3;
 
 pub fn run(args: &Args) -> Result<()> {
+    let mut stages = Stages::new(if args.no_build { 3 } else { 4 });
+    stages.start("install the tools");
     setup::demo()?;
     if !args.no_build {
+        toolchain::find()?;
+        stages.start("build remuda");
         cargo::build_remuda()?;
     }
+    stages.start("start the fleet");
     // What an earlier demo left running, or left half done.
     Lab::down(NAME)?;
     let options = Options::new(NAME, HOSTS);
@@ -49,6 +55,7 @@ pub fn run(args: &Args) -> Result<()> {
         ),
     );
     let fleet = Fleet { lab };
+    stages.start("run the demo");
     let failed = run_steps(&fleet);
     let link = fleet.remuda(&["ui", "--print-url"])?;
     report::proved("web UI", link.split("v1/").next().unwrap_or_default());
