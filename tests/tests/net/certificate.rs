@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use rcgen::{CertificateParams, KeyPair};
 use remuda_lab::{Lab, netns, wait_for};
-use remuda_orchestrator::pki::Ca;
+use remuda_pki::Ca;
 use remuda_tests::stack::{Fleet, text};
 
 const STACK: &str = "services:
