@@ -17,6 +17,8 @@ pub unsafe trait Bytes {
 }
 
 /// What tc can do with a packet; nothing else is allowed to differ between its implementations.
+///
+/// The methods for the tunnel over IPv6 and for splitting fragments fail by default, which drops and counts the packet.
 pub trait Hook: Bytes {
     /// Will be cut into segments later, so its length says nothing about the MTU.
     fn is_gso(&self) -> bool;
@@ -48,11 +50,20 @@ pub trait Hook: Bytes {
     /// Makes 50 zeroed bytes of room between Ethernet header and IP header.
     fn push_room(&mut self) -> Result<(), DropReason>;
     /// Makes 70 such bytes, for an outer IPv6 header.
-    fn push_room6(&mut self) -> Result<(), DropReason>;
+    #[inline(always)]
+    fn push_room6(&mut self) -> Result<(), DropReason> {
+        Err(DropReason::PushFailed)
+    }
     /// Makes 20 zeroed bytes of room in front of an outer IPv4 header. The kernel treats the packet as IPv6 from here on.
-    fn widen_outer(&mut self) -> Result<(), DropReason>;
+    #[inline(always)]
+    fn widen_outer(&mut self) -> Result<(), DropReason> {
+        Err(DropReason::PushFailed)
+    }
     /// Replaces an outer IPv6 header with this IPv4 header. The frame is IPv4 from here on.
-    fn narrow_outer(&mut self, header: &[u32; 5]) -> Result<(), DropReason>;
+    #[inline(always)]
+    fn narrow_outer(&mut self, _header: &[u32; 5]) -> Result<(), DropReason> {
+        Err(DropReason::PopFailed)
+    }
     /// Takes the 50 bytes after the Ethernet header away.
     fn pop_room(&mut self) -> Result<(), DropReason>;
     /// ... in front of an IPv6 header: the frame is IPv6 from here on.
@@ -66,9 +77,15 @@ pub trait Hook: Bytes {
     /// Makes so much room between Ethernet header and IP header, for another IP header and ICMP's.
     fn icmp_room(&mut self, bytes: u16) -> Result<(), DropReason>;
     /// Sends a copy of the packet through the egress or ingress hook of its interface.
-    fn send_copy(&mut self, is_leaving: bool) -> Result<(), DropReason>;
+    #[inline(always)]
+    fn send_copy(&mut self, _is_leaving: bool) -> Result<(), DropReason> {
+        Err(DropReason::PushFailed)
+    }
     /// Removes `bytes` (at most 4,095) that follow an IPv4 header without options.
-    fn remove_payload(&mut self, bytes: u16) -> Result<(), DropReason>;
+    #[inline(always)]
+    fn remove_payload(&mut self, _bytes: u16) -> Result<(), DropReason> {
+        Err(DropReason::PopFailed)
+    }
     /// Tells the IPv4 header checksum that a word it covers changes.
     fn fix_l3(&mut self, old_be: u32, new_be: u32) -> Result<(), DropReason>;
     /// Tells the transport checksum at `off` that something it covers changes.

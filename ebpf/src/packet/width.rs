@@ -7,11 +7,11 @@ use crate::packet::{
     *,
 };
 use remuda_abi::{
-    addr::PROTO_ICMP,
+    addr::{Ip6, PROTO_ICMP},
     checksum::{fold, update},
     counter::DropReason,
     flow::datagram4,
-    frontend::Backend,
+    frontend::{Backend, address_id_be},
     host::Host,
     stage::Stage,
 };
@@ -110,7 +110,12 @@ pub trait Width: Copy + Sized + 'static {
     /// The address as one word, for the flow hash.
     fn fold(a: Self::Addr) -> u32;
     /// The address as the keys and values of frontends hold it.
-    fn frontend_address(a: Self::Addr) -> u32;
+    #[inline(always)]
+    fn frontend_address(a: Self::Addr) -> u32 {
+        // Only a socket tuple exposes all words of an address of any width.
+        let SocketTuple { words: [w, x, y, z, ..], is_v6, .. } = Self::socket_tuple(a, Self::NONE, 0, 0);
+        if is_v6 { address_id_be(Ip6::of_words_be([w, x, y, z])) } else { w }
+    }
     /// The IPv4 form of an address that is known to be in the overlay.
     fn last_word(a: Self::Addr) -> u32;
     /// Loopback, link-local, multicast, broadcast, "this network": never routed.
