@@ -34,6 +34,12 @@ pub struct Unresolved {
     pub is_unauthorized: bool,
 }
 
+impl std::fmt::Display for Unresolved {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(&self.why)
+    }
+}
+
 impl<T: Into<String>> From<T> for Unresolved {
     fn from(why: T) -> Unresolved {
         Unresolved { why: why.into(), is_unauthorized: false }
@@ -212,6 +218,12 @@ mod tests {
         let (digest, is_changed, warnings) = deploy(state, &registry(Err("timeout")), stack(IMAGE));
         assert_eq!((digest.as_str(), is_changed), ("sha256:2", false));
         assert!(warnings[0].contains("keeps sha256:2: timeout"), "{warnings:?}");
+    }
+
+    #[test]
+    fn an_error_is_built_and_printed_like_a_string() {
+        let pinning = Pinning { resolved: [(IMAGE.into(), Err("timeout".into()))].into(), ..Pinning::default() };
+        assert_eq!(pinning.resolved[IMAGE].as_ref().unwrap_err().to_string(), "timeout");
     }
 
     #[test]
