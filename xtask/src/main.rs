@@ -3,6 +3,7 @@
 //! Reading order: this table, then the file named like the command. [`setup`] is
 //! shared by all that need root or Debian packages, [`cargo`] runs builds.
 
+mod api_check;
 mod apt;
 #[cfg(feature = "bench")]
 mod bench;
@@ -67,6 +68,8 @@ enum Command {
     Vm(vm::Args),
     /// Check who imports whom, sizes of files and functions, eBPF inlining
     Tidy(tidy::Args),
+    /// Compare the public Rust API with that of the latest release
+    ApiCheck,
     /// Build the .deb, the RPM, the tarball and the image archive in target/dist
     Dist(dist::Args),
     /// Check that the checked-out commit can be released
@@ -94,6 +97,7 @@ fn main() -> ExitCode {
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Vm(args) => vm::run(&args),
         Command::Tidy(args) => tidy::run(&args),
+        Command::ApiCheck => api_check::run(),
         Command::Dist(args) => dist::run(&args),
         Command::ReleaseCheck(args) => release_check::run(&args),
         Command::SandboxInit(args) => test::sandbox::init(&args),
