@@ -17,7 +17,7 @@ use std::fmt;
 /// Check imports, import cycles, eBPF inlining, and the sizes of files and functions
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  cargo xtask tidy\n  cargo xtask tidy --bless   record the current long files and functions in xtask/ratchet.toml"
+    after_help = "Examples:\n  cargo xtask tidy\n  cargo xtask tidy --bless   record the current long functions in xtask/ratchet.toml"
 )]
 pub struct Args {
     /// Accept the current sizes and rewrite xtask/ratchet.toml
@@ -42,10 +42,12 @@ impl fmt::Display for Finding {
 }
 
 pub fn run(args: &Args) -> Result<()> {
+    let sources = source::all(cargo::root())?;
     if args.bless {
-        return ratchet::bless(&source::all(cargo::root())?);
+        return ratchet::bless(&sources);
     }
-    let findings = check()?;
+    sources.iter().filter_map(ratchet::advice).for_each(|advice| println!("{advice}"));
+    let findings = findings(&sources)?;
     findings.iter().for_each(|finding| println!("{finding}"));
     if !findings.is_empty() {
         bail!("{} findings", findings.len());
@@ -56,12 +58,15 @@ pub fn run(args: &Args) -> Result<()> {
 
 /// Every broken rule in the checkout.
 pub fn check() -> Result<Vec<Finding>> {
-    let sources: Vec<Source> = source::all(cargo::root())?;
+    findings(&source::all(cargo::root())?)
+}
+
+fn findings(sources: &[Source]) -> Result<Vec<Finding>> {
     let mut findings = imports::manifests(cargo::root())?;
     findings.extend(sources.iter().flat_map(imports::uses));
     findings.extend(sources.iter().flat_map(inline::check));
-    findings.extend(cycles::check(&sources));
-    findings.extend(ratchet::check(&sources)?);
+    findings.extend(cycles::check(sources));
+    findings.extend(ratchet::check(sources)?);
     findings.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     Ok(findings)
 }
