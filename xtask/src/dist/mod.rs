@@ -6,7 +6,8 @@ mod image;
 mod payload;
 mod rpm;
 
-use crate::cargo;
+use crate::stages::Stages;
+use crate::{cargo, toolchain};
 use anyhow::{Context, Result};
 pub use arch::Arch;
 use payload::Compression;
@@ -52,15 +53,21 @@ impl Packages {
 
 pub fn run(args: &Args) -> Result<()> {
     let arch = args.arch;
+    let mut stages = Stages::new(7);
+    stages.start("install the tools");
     install_tools()?;
+    toolchain::find()?;
+    stages.start("build remuda");
     // Manual pages and completions are printed by the binary, so one that runs here is needed in any case.
     let native = Arch::NATIVE.release_binary()?;
     let binary = if arch == Arch::NATIVE { native.clone() } else { arch.release_binary()? };
+    stages.start("build the CNI plugin");
+    let cni_plugin = arch.release_cni_plugin()?;
 
     let (dist, name) = (cargo::at(DIST), format!("remuda-{VERSION}-{}", arch.cpu()));
     let (payload, Packages { deb, rpm, tarball, image, .. }) = (dist.join(&name), Packages::of(arch));
     let shown = |file: &Path| file.strip_prefix(cargo::root()).unwrap_or(file).display().to_string();
-    let step = |file: &Path| println!("writing {}", shown(file));
+    let mut step = |file: &Path| stages.start(&format!("write {}", shown(file)));
     payload::write(&payload, &binary, &native)?;
     step(&deb);
     deb::write(&payload, arch, Compression::Small, &deb)?;
@@ -70,7 +77,7 @@ pub fn run(args: &Args) -> Result<()> {
     let mut tar = Command::new("tar");
     cargo::run(tar.current_dir(&dist).args(["--owner=0", "--group=0", "-czf"]).arg(&tarball).arg(&name), "tar failed")?;
     step(&image);
-    image::write(&binary, &arch.release_cni_plugin()?, arch, VERSION, &image)?;
+    image::write(&binary, &cni_plugin, arch, VERSION, &image)?;
     write_checksums(&dist)?;
     for file in [binary, deb, rpm, tarball, image, dist.join(CHECKSUMS)] {
         println!("{:>6.1} MB  {}", fs::metadata(&file)?.len() as f64 / 1e6, shown(&file));
@@ -81,7 +88,7 @@ pub fn run(args: &Args) -> Result<()> {
 /// Installs the programs that write the packages.
 pub fn install_tools() -> Result<()> {
     rpm::install_tool()?;
-    deb::cargo_deb().map(drop)
+    deb::install_tool()
 }
 
 /// Packages the test build exactly as a release is packaged, and returns the path of the .deb.
