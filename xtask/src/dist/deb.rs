@@ -26,7 +26,7 @@ pub fn write(payload: &Path, arch: Arch, compression: Compression, output: &Path
     // The modes must not depend on the umask, or on a setgid bit that the directories inherit.
     cargo::output(Command::new("chmod").args(["-R", "u=rwX,go=rX,g-s"]).arg(&stage))?;
     let compression = match compression {
-        Compression::Small => ["-Zxz", "-z1"],
+        Compression::Small => ["-Zxz", "-z6"],
         Compression::Fast => ["-Zgzip", "-z1"],
     };
     let mut build = Command::new("dpkg-deb");

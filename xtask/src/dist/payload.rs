@@ -20,7 +20,6 @@ const COPIED: [&str; 9] = [
 ];
 
 pub enum Compression {
-    /// xz at level 1. The default level takes five times as long, and saves an eighth of the size.
     Small,
     Fast,
 }

@@ -24,7 +24,7 @@ pub fn write(payload: &Path, arch: Arch, compression: Compression, output: &Path
     let spec = spec.replace("@VERSION@", env!("CARGO_PKG_VERSION")).replace("@FUNCTIONS@", &functions);
     fs::write(stage.join("remuda.spec"), spec)?;
     let compression = match compression {
-        Compression::Small => "w1.xzdio",
+        Compression::Small => "w6.xzdio",
         Compression::Fast => "w1.gzdio",
     };
     let mut command = Command::new("rpmbuild");
