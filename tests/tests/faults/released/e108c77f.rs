@@ -1,93 +1,12 @@
-//! Upgrades a fleet of release e108c77f that has three servers, encryption, a default-deny policy and the ingress.
+//! Upgrades a fleet of release e108c77f.
 
-use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
-
-use remuda_lab::{Lab, Options, image, netns, process, wait_until};
-use remuda_tests::crowd::{Crowd, LINES};
-use remuda_tests::figure;
-use remuda_tests::http_load::Load;
-use remuda_tests::stack::{Fleet, text};
-
-use super::{assert_not_restarted, installed_release, replace};
-use crate::disruption::Traffic;
-use crate::{BACKEND, LIMIT};
-
-const INGRESS: &str = "remuda-ingress";
-const SERVERS: [&str; 3] = ["server3", "server", "server2"];
-const AGENTS: [&str; 3] = ["h3", "h2", "h1"];
-
-fn site() -> String {
-    format!(
-        "services:
-  page:
-    command: [{:?}, '8000']
-    expose: [8000]
-    deploy: {{replicas: 2}}
-    x-remuda:
-      health_check: {{port: 8000, interval: 500, healthy_threshold: 1}}
-      http: [{{host: load.test, tls: false}}]
-",
-        image::whoami()
-    )
-}
-
-/// The process of each running container of the ingress, or of each other one.
-fn pids(fleet: &Fleet, of_ingress: bool) -> BTreeMap<String, u32> {
-    let all = fleet.containers().unwrap().into_iter().filter(|one| (one["stack"] == INGRESS) == of_ingress);
-    let running = all.filter(|one| one["state"] == "running");
-    running.map(|one| (text(&one, "name").to_owned(), one["pid"].as_u64().unwrap() as u32)).collect()
-}
-
-fn assert_protected(crowd: &Crowd, stranger: &str, when: &str) {
-    let members = crowd.members().unwrap();
-    assert_eq!(members.len(), 6, "{when}");
-    for member in members.iter().take(3) {
-        let to = SocketAddr::from((member.ip, LINES));
-        let connected = netns::inside(stranger, || TcpStream::connect_timeout(&to, Duration::from_millis(300)));
-        assert!(connected.unwrap().is_err(), "another stack reached {} {when}", member.name);
-    }
-    let is_on = || crowd.fleet.remuda(&["encryption", "status"]).is_ok_and(|out| out.starts_with("Encryption is on:"));
-    wait_until(&format!("encryption is on {when}"), LIMIT, is_on).unwrap();
-}
+use super::protected::{AGENTS, SERVERS, upgrade};
 
 fn upgrade_in_order(name: &str, order: [[&str; 3]; 2]) {
-    let program = installed_release(name, "REMUDA_RELEASED_BUILD_E108C77F");
-    let mut options = Options::new(&format!("{name}-{}", std::process::id()), 3).with_servers(3);
-    options.remuda = program.path().to_owned();
-    options.server_args = vec!["--encryption".into(), "wireguard".into()];
-    let fleet = Fleet { lab: Lab::up(&options).unwrap() };
-    fleet.remuda(&["policy", "set", "--default", "deny", "--allow", "within=stack"]).unwrap();
-    fleet.deploy("site", &site()).unwrap();
-    fleet.remuda(&["ingress", "enable"]).unwrap();
-    let mut crowd = Crowd::on(fleet, 6, BACKEND, "").unwrap();
-    let (applications, proxies) = (pids(&crowd.fleet, false), pids(&crowd.fleet, true));
-    assert_eq!((applications.len(), proxies.len()), (11, 3));
-    let stranger = crowd.fleet.netns("site-page-1").unwrap();
-    assert_protected(&crowd, &stranger, "before the upgrade");
-    let (traffic, load) = (Traffic::start(&crowd), Load::start(&crowd.fleet, "load.test"));
-
-    program.go_back().unwrap();
-    for who in order.concat() {
-        replace(&mut crowd, &program, who);
-        crowd.fleet.lab.wait_servers_healthy().unwrap();
-        assert_protected(&crowd, &stranger, &format!("after the upgrade of {who}"));
-    }
-    let are_replaced = || !proxies.values().any(|pid| process::is_alive(*pid)) && pids(&crowd.fleet, true).len() == 3;
-    wait_until("the proxies are replaced", 2 * LIMIT, are_replaced).unwrap();
-
-    // The upgraded fleet still accepts changes, and declaring the stacks again replaces nothing.
-    crowd.change(7, BACKEND, "").unwrap();
-    crowd.fleet.deploy("site", &site()).unwrap();
-    let (requests, errors) = load.stop();
-    figure::count("upgrade from e108c77f: ingress requests", requests);
-    assert!(requests > 0 && errors.is_empty(), "{errors:#?}");
-    traffic.judge("upgrade from e108c77f");
-    assert_not_restarted(&applications, &pids(&crowd.fleet, false));
-    // On idle CPUs, the load is too short for a request to fail without this wait.
-    assert!(crowd.fleet.lab.log("h2", 100_000).contains("upgrading the dataplane before connecting"));
-    crate::end(crowd);
+    upgrade("e108c77f", name, order, |crowd| {
+        // On idle CPUs, the load is too short for a request to fail without this wait.
+        assert!(crowd.fleet.lab.log("h2", 100_000).contains("upgrading the dataplane before connecting"));
+    });
 }
 
 #[test]

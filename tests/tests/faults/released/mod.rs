@@ -1,7 +1,9 @@
 //! Upgrades a running fleet from each earlier release to this build, under traffic.
 
+mod ab5e4d23;
 mod b91906c;
 mod e108c77f;
+mod protected;
 
 use std::collections::BTreeMap;
 
