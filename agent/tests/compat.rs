@@ -11,8 +11,8 @@ use remuda_agent::health::kept;
 use remuda_agent::permits::Permits;
 use remuda_agent::source::stored::Store;
 use remuda_api::assignment::{Assignment, Delta};
+use remuda_compat::Files;
 use remuda_compat::agent::{assert_units_whole, assert_whole, files, json, rebuild};
-use remuda_compat::e108c77f::Files;
 use serde_json::Value;
 
 /// The length and digest in front of each stored delta.
@@ -93,39 +93,42 @@ fn the_specs_of_host_processes_are_read() {
 }
 
 #[test]
-fn the_assignment_and_the_deltas_of_e108c77f_have_no_unknown_field() {
-    let files = Files::unpack();
-    let stored = files.bytes("agent/assignment");
-    let stored = stored.strip_prefix(&[0]).expect("the prefix of an encrypted environment");
-    let mut expected = Assignment::decode(stored).expect("an assignment");
-    assert_eq!(expected.encoded_len(), stored.len());
-    let deltas = deltas(&files.bytes("agent/assignment.deltas"));
-    assert!(!deltas.is_empty() && !expected.containers.is_empty());
-    deltas.into_iter().for_each(|delta| expected.apply(delta).expect("the deltas form a chain"));
-    assert_eq!(Store::open(&files.path("agent")).1, Some(expected));
-}
-
-#[test]
-fn the_json_files_of_e108c77f_are_read_whole() {
-    let files = Files::unpack();
-    assert_whole("health.json", &files.json("agent/health.json"), &kept::load(&files.path("agent")));
-    files.assert_whole::<Permits>("agent/permits.json");
-    files.assert_whole::<remuda_agent_model::outcomes::Outcomes>("agent/outcomes.json");
-    files.assert_whole::<(u64, Vec<remuda_api::policy::ConnectionCount>)>("agent/connections.json");
-    for unit in ["shop-web-1b", "shop-once-1", "remuda-ingress-proxy-1"] {
-        files.assert_whole::<UnitSpec>(&format!("agent/units/{unit}/spec.json"));
+fn the_assignment_and_the_deltas_of_later_releases_have_no_unknown_field() {
+    for files in Files::of_each_release() {
+        let stored = files.bytes("agent/assignment");
+        let stored = stored.strip_prefix(&[0]).expect("the prefix of an encrypted environment");
+        let mut expected = Assignment::decode(stored).expect("an assignment");
+        assert_eq!(expected.encoded_len(), stored.len());
+        let deltas = deltas(&files.bytes("agent/assignment.deltas"));
+        assert!(!deltas.is_empty() && !expected.containers.is_empty());
+        deltas.into_iter().for_each(|delta| expected.apply(delta).expect("the deltas form a chain"));
+        assert_eq!(Store::open(&files.path("agent")).1, Some(expected));
     }
-    let host = files.json("agent/kernel.json")["host"].take();
-    assert_whole("kernel.json", &host, &serde_json::from_value::<HostConfig>(host.clone()).expect("read"));
 }
 
 #[test]
-fn the_cni_lease_of_e108c77f_keeps_its_address() {
-    let files = Files::unpack();
-    let path = std::fs::read_dir(files.path("agent/attachments")).unwrap().next().unwrap().unwrap().path();
-    let boot_id = path.file_stem().unwrap().to_str().unwrap();
-    let store = remuda_cni::store::Store::open(&files.path("agent"), boot_id).unwrap();
-    let recorded = files.json(&format!("agent/attachments/{boot_id}.json"));
-    assert_whole("attachments", &recorded["attachments"], &store.attachments());
-    assert_eq!(store.next_address("10.42.0.64/26".parse().unwrap(), |_| false), Some([10, 42, 0, 67].into()));
+fn the_json_files_of_later_releases_are_read_whole() {
+    for files in Files::of_each_release() {
+        assert_whole("health.json", &files.json("agent/health.json"), &kept::load(&files.path("agent")));
+        files.assert_whole::<Permits>("agent/permits.json");
+        files.assert_whole::<remuda_agent_model::outcomes::Outcomes>("agent/outcomes.json");
+        files.assert_whole::<(u64, Vec<remuda_api::policy::ConnectionCount>)>("agent/connections.json");
+        for unit in ["shop-web-1b", "shop-once-1", "remuda-ingress-proxy-1"] {
+            files.assert_whole::<UnitSpec>(&format!("agent/units/{unit}/spec.json"));
+        }
+        let host = files.json("agent/kernel.json")["host"].take();
+        assert_whole("kernel.json", &host, &serde_json::from_value::<HostConfig>(host.clone()).expect("read"));
+    }
+}
+
+#[test]
+fn the_cni_lease_of_later_releases_keeps_its_address() {
+    for files in Files::of_each_release() {
+        let path = std::fs::read_dir(files.path("agent/attachments")).unwrap().next().unwrap().unwrap().path();
+        let boot_id = path.file_stem().unwrap().to_str().unwrap();
+        let store = remuda_cni::store::Store::open(&files.path("agent"), boot_id).unwrap();
+        let recorded = files.json(&format!("agent/attachments/{boot_id}.json"));
+        assert_whole("attachments", &recorded["attachments"], &store.attachments());
+        assert_eq!(store.next_address("10.42.0.64/26".parse().unwrap(), |_| false), Some([10, 42, 0, 67].into()));
+    }
 }

@@ -15,6 +15,7 @@ import json
 import os
 import re
 import shutil
+import socket
 import ssl
 import string
 import subprocess
@@ -24,6 +25,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -73,8 +75,8 @@ class Fleet:
         self.processes.append(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output))
         return self.processes[-1]
 
-    def wait(self, what, is_done):
-        deadline, error = time.monotonic() + 45, None
+    def wait(self, what: str, is_done: Callable[[], object], limit_s: float = 45) -> None:
+        deadline, error = time.monotonic() + limit_s, None
         while time.monotonic() < deadline:
             try:
                 if is_done():
@@ -239,9 +241,10 @@ def record(fleet):
 def isolated(job):
     """Runs this script again in new namespaces, where it calls `job` with a directory for its files."""
     if os.getpid() == 1:
+        socket.sethostname("fixture")
         return job(Path(os.environ["FIXTURE_WORK"]))
     work = tempfile.mkdtemp(prefix="fixture-")
-    command = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv]
+    command = ["unshare", "--net", "--uts", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv]
     code = subprocess.run(command, env={**os.environ, "FIXTURE_WORK": work}, check=False).returncode
     for path in *Path("/sys/fs/cgroup").glob(f"*/{CGROUP}"), *Path("/sys/fs/cgroup").glob(CGROUP):
         subprocess.run(["find", path, "-depth", "-type", "d", "-delete"], check=False)

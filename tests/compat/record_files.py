@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Records everything that a released binary stores, byte for byte: redb, etcd, a backup, an agent's data and contexts.
 
-Usage, as root, with dockerd, busybox-static, etcd, wireguard-go, openssl and iproute2 installed:
+Usage, as root, with dockerd, busybox-static, etcd, wireguard-go, openssl, restic, rsync and iproute2 installed:
 
     tests/compat/record_files.py RELEASED_BINARY NAME
 
+It takes about twelve minutes.
 The output goes to tests/compat/NAME. Record a new NAME for each release and never edit an existing one. Everything runs
 in new network, PID and mount namespaces. The keys in the archive belong to a fleet that existed only there.
 """
@@ -16,6 +17,8 @@ import shutil
 import subprocess
 import sys
 import tarfile
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -27,8 +30,9 @@ ETCD = "http://127.0.0.1:2379"
 PASSWORD = "an example password"
 # What the API returns for these does not depend on the time or on connected hosts.
 PATHS = (
-    "secrets configs configs/motd registries keys hooks quotas members users providers networks volumes environments "
-    "policy images audit/retention stacks/shop/spec stacks/planned/spec services/shop/web/revisions"
+    "secrets configs configs/motd registries keys hooks quotas members users providers networks environments "
+    "policy images audit/retention stacks/shop/spec stacks/planned/spec services/shop/web/revisions "
+    "volumes/shop_data volume-targets notifiers stacks/shop/source stacks/store/spec"
 )
 SHOP = f"""
 services:
@@ -74,6 +78,20 @@ services:
   report: {{<<: *pending, x-remuda: {{schedule: {{cron: '30 3 29 2 *', time_zone: Europe/Berlin, overlap: skip}}}}}}
   labelled: {{<<: *pending, labels: ['traefik.enable=true', 'traefik.http.routers.a.rule=Host(`a.test`)']}}
 """
+# A long DELAY keeps a backup in progress.
+STORE = f"""
+services:
+  files:
+    image: {IMAGE}
+    command: [sleep, '86400']
+    volumes: ['files:/files', /anonymous]
+    stop_grace_period: 100ms
+volumes:
+  files:
+    x-remuda:
+      backup: {{target: nas, schedule: '0 3 29 2 *', keep: {{daily: 7}}}}
+      snapshot: {{max_pause: 30s, after: [sleep, '${{DELAY}}']}}
+"""
 # The environment staging has no hosts, so nothing asks a registry for the image of its catalog entry.
 COMMANDS = """
 cert add shop --cert chain.pem --key key.pem
@@ -93,6 +111,15 @@ env set encryption=wireguard
 ca rotate
 context add staging --environment staging --use
 """
+
+
+class Receiver(BaseHTTPRequestHandler):
+    """Accepts notifications."""
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(204)
+        self.end_headers()
 
 
 class Fleet(record.Fleet):
@@ -127,8 +154,31 @@ class Fleet(record.Fleet):
         self.remuda("up -d --resolve-image never -s planned -f -", PLANNED)
         self.push_image()
         self.attach_namespace()
+        self.notify()
+        self.start_volume_operations()
         for line in COMMANDS.strip().splitlines():
             self.remuda(line)
+
+    def notify(self) -> None:
+        """Waits until the server has sent a problem of the pending services, and has stored its start after ten minutes."""
+        threading.Thread(target=HTTPServer(("127.0.0.1", 9000), Receiver).serve_forever, daemon=True).start()
+        self.remuda("notify add ops http://127.0.0.1:9000/hook --format slack")
+        self.wait("a notification", lambda: self.api("GET", "/v1/notifiers")[0]["last_sent"], 180)
+        self.wait("the start of a problem", lambda: b"problem/" in (self.server_dir / "state.redb").read_bytes(), 720)
+
+    def start_volume_operations(self) -> None:
+        """Finishes a backup and a restore, and leaves another backup and an import in progress."""
+        run("mount", "-t", "tmpfs", "backups", "/mnt")
+        self.remuda("volume target add nas /mnt/backups --password-file password.txt")
+        deploy = "up -d --resolve-image never -s store -f -"
+        self.remuda(deploy, STORE, DELAY="0")
+        self.wait_for_services("store/files")
+        self.remuda("volume backup store_files")
+        self.remuda("volume restore store_files --yes")
+        self.remuda(deploy, STORE, DELAY="600")
+        backup = self.api("POST", "/v1/volumes/store_files/backup", {})["id"]
+        self.wait("the snapshot", lambda: self.api("GET", f"/v1/volume-operations/{backup}")["step"] == "after-command")
+        self.api("POST", "/v1/volumes/imported/import", {"host": "real"})
 
     def push_image(self) -> None:
         (self.work / "image").mkdir()
@@ -154,6 +204,9 @@ class Fleet(record.Fleet):
 
     def record_stores(self) -> None:
         responses = {path: self.api("GET", f"/v1/{path}") for path in PATHS.split()}
+        # The server does not store these values, nor the file that it prints beside the source.
+        del responses["volumes/shop_data"]["size_bytes"], responses["notifiers"][0]["last_sent"]
+        responses["stacks/shop/source"] = {"source": responses["stacks/shop/source"]["source"]}
         record.write_json(self.out / "responses.json", responses)
         self.remuda(f"backup {self.stage / 'fleet.backup'}")
 
@@ -194,6 +247,7 @@ def record_all(fleet: Fleet) -> None:
         server.kill()
         server.wait()
         fleet.copy(fleet.agent_dir, "agent")
+        fleet.copy(fleet.work / "docker/volumes/remuda-copies/copies", "copies")
     finally:
         subprocess.run([fleet.binary, "leave", "--force", "--data-dir", fleet.agent_dir], check=False)
     fleet.copy(fleet.server_dir, "server")

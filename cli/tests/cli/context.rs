@@ -167,12 +167,13 @@ fn a_damaged_context_is_reported_and_can_be_removed() {
 }
 
 #[test]
-fn the_selected_context_of_release_e108c77f_is_still_selected() {
-    let files = remuda_compat::e108c77f::Files::unpack();
-    let config = files.path("config").display().to_string();
-    let listed = remuda_with(&["context", "ls", "-o", "json"], &[("XDG_CONFIG_HOME", &config)]);
-    let listed: Vec<Value> = serde_json::from_str(&listed.out).unwrap();
-    let found = listed.iter().find(|context| context["name"] == "staging").unwrap();
-    assert_eq!([&found["api"], &found["environment"]], ["https://192.0.2.1:8443", "staging"]);
-    assert_eq!(found["current"], true);
+fn the_selected_context_of_each_release_is_still_selected() {
+    for files in remuda_compat::Files::of_each_release() {
+        let config = files.path("config").display().to_string();
+        let listed = remuda_with(&["context", "ls", "-o", "json"], &[("XDG_CONFIG_HOME", &config)]);
+        let listed: Vec<Value> = serde_json::from_str(&listed.out).unwrap();
+        let found = listed.iter().find(|context| context["name"] == "staging").unwrap();
+        assert_eq!([&found["api"], &found["environment"]], ["https://192.0.2.1:8443", "staging"]);
+        assert_eq!(found["current"], true);
+    }
 }

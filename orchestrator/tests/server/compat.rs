@@ -2,7 +2,7 @@
 
 mod credentials;
 mod data_dir;
-mod e108c77f;
 mod interface;
 mod records;
 mod served;
+mod stores;

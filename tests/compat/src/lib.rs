@@ -1,14 +1,25 @@
 //! The stored data and the interface of earlier releases, for compatibility tests.
 //!
-//! `record.py` recorded the files in `0.1.0/` from release b91906c, and [`e108c77f`] has those of that release. Never
+//! `record.py` recorded the files in `0.1.0/` from release b91906c, and [`Release`] has those of the later ones. Never
 //! edit them: if a test fails, fix the code.
 
 pub mod agent;
-pub mod e108c77f;
+mod release;
 
 use std::path::Path;
 
 use serde_json::{Map, Value};
+
+pub use release::{Files, Release};
+
+/// Shorthands for [`Release::E108C77F`].
+pub mod e108c77f {
+    pub use crate::Files;
+
+    pub fn text(name: &str) -> String {
+        crate::Release::E108C77F.text(name)
+    }
+}
 
 /// The content of a recorded file.
 pub fn text(name: &str) -> String {

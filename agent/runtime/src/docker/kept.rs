@@ -119,13 +119,17 @@ fn content(shared: &Shared) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use remuda_compat::Release;
+
     use super::*;
 
     #[test]
-    fn released_containers_of_e108c77f_are_read_whole() {
-        let files = remuda_compat::e108c77f::Files::unpack();
-        files.assert_whole::<Content>("agent/docker.json");
-        assert_eq!(Kept::at(&files.path("agent")).load().records().len(), 1);
+    fn released_containers_since_e108c77f_are_read_whole() {
+        for (release, count) in [(Release::E108C77F, 1), (Release::AB5E4D23, 2)] {
+            let files = release.unpack();
+            files.assert_whole::<Content>("agent/docker.json");
+            assert_eq!(Kept::at(&files.path("agent")).load().records().len(), count);
+        }
     }
 
     #[test]

@@ -232,3 +232,18 @@ impl Store {
         Ok(copies)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_copies_are_read_whole() {
+        let files = remuda_compat::Release::AB5E4D23.unpack();
+        let store = Store::beside(&files.path(""), 0);
+        for name in names(&store.directory).unwrap().iter().filter(|name| name.ends_with(".json")) {
+            files.assert_whole::<Record>(&format!("copies/{name}"));
+        }
+        assert!(store.list().unwrap().iter().any(|copy| copy.stack == "store"));
+    }
+}

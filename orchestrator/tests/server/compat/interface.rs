@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use remuda_api::event::EventKind;
+use remuda_compat::Release;
 use remuda_orchestrator::http::{document, paths};
 use serde_json::Value;
 
@@ -62,11 +63,10 @@ async fn the_released_interface_is_still_there() {
         add_schema(&mut current, name, schema);
     }
     add_metrics(&mut current).await;
-    // The metrics of the second recording depend on the features in use, so the next test checks them.
-    let second = remuda_compat::e108c77f::text("interface.txt");
-    let second =
-        second.split_inclusive('\n').filter(|line| !line.starts_with("metric ") && !line.starts_with("label "));
-    let released = remuda_compat::text("server/interface.txt") + &second.collect::<String>();
+    // The metrics of the later recordings depend on the features in use, so the next test checks them.
+    let later = Release::ALL.map(|release| release.text("interface.txt")).concat();
+    let later = later.split_inclusive('\n').filter(|line| !line.starts_with("metric ") && !line.starts_with("label "));
+    let released = remuda_compat::text("server/interface.txt") + &later.collect::<String>();
     let kinds: BTreeSet<&str> = released.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(Vec::from_iter(kinds), ["event", "field", "label", "metric", "parameter", "route", "value"]);
     let missing: Vec<&str> = released.lines().filter(|line| !current.contains(*line)).collect();
@@ -77,7 +77,7 @@ async fn the_released_interface_is_still_there() {
 #[test]
 fn the_released_metrics_are_still_in_the_generated_reference() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md")).unwrap();
-    let released = remuda_compat::e108c77f::text("metrics.txt");
+    let released = Release::ALL.map(|release| release.text("metrics.txt")).concat();
     let missing: Vec<&str> = released.lines().filter(|name| !page.contains(&format!("| `{name}` |"))).collect();
     assert!(released.lines().count() > 50 && missing.is_empty(), "removed since the release: {missing:#?}");
 }

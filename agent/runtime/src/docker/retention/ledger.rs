@@ -94,6 +94,13 @@ mod tests {
     }
 
     #[test]
+    fn released_anonymous_volumes_are_read_whole() {
+        let files = remuda_compat::Release::AB5E4D23.unpack();
+        assert!(files.json("agent/volumes.json")["current"][0].is_object());
+        files.assert_whole::<Ledger>("agent/volumes.json");
+    }
+
+    #[test]
     fn a_replica_has_one_volume_per_path_and_keeps_one_that_its_newest_container_lacks() {
         let mut ledger = Ledger::default();
         let successor = UnitSpec { name: "shop-web-1b".into(), ..spec() };
