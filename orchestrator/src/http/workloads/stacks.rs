@@ -80,10 +80,12 @@ pub async fn apply(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     known: Known,
-    query: Query,
+    uri: http::Uri,
     sent: Option<Extension<remuda_docker_api::Sent>>,
     Body(wish): Body<StackApply>,
 ) -> Result<Answer<StackApplied>, Refusal> {
+    // Clients may send any other parameters, even malformed ones.
+    let query = Query::lenient(&uri);
     let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
     deploy(
         fleet,

@@ -81,3 +81,11 @@ fn the_released_metrics_are_still_in_the_generated_reference() {
     let missing: Vec<&str> = released.lines().filter(|name| !page.contains(&format!("| `{name}` |"))).collect();
     assert!(released.lines().count() > 50 && missing.is_empty(), "removed since the release: {missing:#?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deployment_ignores_unknown_and_malformed_query_parameters() {
+    let fleet = Fleet::start().await;
+    let body = serde_json::json!({"spec": {"name": "shop", "services": {"web": web(1)}}});
+    let (status, response) = fleet.api.send("PUT", "/v1/stacks/shop?_=123&a=%ff&b=%", Some(body)).await;
+    assert_eq!(status, 200, "{response}");
+}
