@@ -97,9 +97,8 @@ fn resolve<'a>(files: &Files<'a>, module: &[&'a str], path: &[&str], steps_left:
         "self" => return resolve(files, module, rest, steps_left),
         _ => {}
     }
-    let is_child = |other: &&ModulePath| other.split_last() == Some((first, module));
-    if let Some(child) = files.keys().find(is_child) {
-        return resolve(files, child, rest, steps_left);
+    if let Some(child) = files.get(&[module, &[*first]].concat()).and_then(|child| module_path(child.source)) {
+        return resolve(files, &child, rest, steps_left);
     }
     match file.uses.iter().find(|(_, used)| imported_name(used) == *first) {
         Some((_, used)) => {
