@@ -16,7 +16,8 @@
 //!
 //! Rules the verifier and LLVM taught, each paid for (`shared/prototypes/pipeline/NOTES.md`):
 //! 1. Headers have alignment 1 and are read through accessors; they never travel by value.
-//! 2. `#[inline(always)]` on every function here. An out-of-line seam takes `&mut hook` and returns a scalar.
+//! 2. `inline(always)` on every function here, but only for BPF: on the host it yields megabytes of code.
+//!    An out-of-line seam takes `&mut hook` and returns a scalar.
 //! 3. No slices of the packet, no panics, no `dyn`; checked or wrapping arithmetic on what a packet says.
 //! 4. Enums used as errors are `repr(u32)`.
 //! 5. One map per address width.

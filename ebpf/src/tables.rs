@@ -66,11 +66,11 @@ pub trait PolicyFlows<W: Width> {
     #[must_use]
     fn set_policy_flow(&self, key: &PolicyFlowKey<W::Addr>, entry: &PolicyFlow) -> bool;
     /// The two bits that were cached for a flow or a verdict in `epoch`, a moment ago. Only the kernel has such a cache.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn cached_flow(&self, _key: &PolicyFlowKey<W::Addr>, _epoch: u32) -> Option<u32> {
         None
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn cache_flow(&self, _key: &PolicyFlowKey<W::Addr>, _epoch: u32, _value: u32) {}
 }
 
@@ -85,9 +85,9 @@ pub trait PolicyTables: PolicyFlows<V4> + PolicyFlows<V6> {
     /// Adds a denied or audited connection to the connection record.
     fn record_ruling(&self, key: &ConnectionKey, ruling: Ruling);
     /// Leaves an epoch and a value for the cache to the next stage of this packet.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn leave_verdict(&self, _verdict: [u32; 2]) {}
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn left_verdict(&self) -> Option<[u32; 2]> {
         None
     }
@@ -104,7 +104,7 @@ pub trait NativeTables {
 pub trait Tunnel6Tables {
     fn peer6(&self, node_underlay_ip_be: u32) -> Option<Peer6>;
     /// [`Peer6::send`] of any peer.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn send_family(&self, node_underlay_ip_be: u32) -> u32 {
         self.peer6(node_underlay_ip_be).map_or(SEND_IPV4, |peer| peer.send)
     }
@@ -174,7 +174,7 @@ pub trait Tables:
     fn asker(&self, ip_be: u32) -> Option<u32>;
     fn name(&self, key: &NameKey) -> Option<NameAnswer>;
     /// [`Tables::name`] into the caller's memory. The kernel's stack has room for only one copy.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn name_into(&self, key: &NameKey, to: &mut NameAnswer) -> Option<()> {
         self.name(key).map(|answer| *to = answer)
     }
@@ -210,7 +210,7 @@ pub trait Ways {
     fn next_hop(&self, node_id: u16) -> Option<NextHop>;
     /// [`Ways::next_hop`] by reference, with `copy` as its storage if it needs any. In the kernel it refers to the map,
     /// which saves moving eight fields to the stack and back.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn next_hop_in<'a>(&'a self, node_id: u16, copy: &'a mut Option<NextHop>) -> Option<&'a NextHop> {
         *copy = self.next_hop(node_id);
         copy.as_ref()
@@ -223,7 +223,7 @@ pub trait Ways {
 
 /// What an address inside the fleet's IPv6 prefix is, from what the v4 maps say of its last word: there is nothing in
 /// the prefix but blocks, pools and VIPs.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn inside6(route: Option<Route>) -> Route {
     match route {
         Some(r) if matches!(r.kind(), RouteKind::Block | RouteKind::Vip) => r,
@@ -232,7 +232,7 @@ pub fn inside6(route: Option<Route>) -> Route {
 }
 
 /// May one more packet be answered? And the cell of map ANSWERS after it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn answered(cell: u64, tick: u32, per_tick: u32) -> (bool, u64) {
     let count = if (cell >> 32) as u32 == tick { cell as u32 } else { 0 };
     let may = count < per_tick;

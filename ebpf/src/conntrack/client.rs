@@ -44,14 +44,14 @@ pub struct Client {
 }
 impl Client {
     /// Does it begin a connection?
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn opens<W: Width>(&self, flow: &Flow<W>) -> bool {
         flow.ip.proto == PROTO_TCP && self.segment.flags & TCP_SYN != 0
     }
 }
 
 /// What a frontend asks of its flows.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn flags_of(f: &Frontend) -> u8 {
     if f.flags & FRONTEND_DSR != 0 { CONNTRACK_DSR } else { 0 }
 }

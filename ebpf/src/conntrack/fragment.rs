@@ -20,7 +20,7 @@ use remuda_abi::{
 ///
 /// [`DropReason::FragmentTooSmall`] if the first fragment of a TCP segment lacks a part of the header, or a later one would
 /// overwrite a part of it (RFC 3128).
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn follow<W: Width, T: TablesOf<W>>(t: &T, vni: u32, flow: &mut Flow<W>) -> Result<(), DropReason> {
     if !flow.ip.is_fragment {
         return Ok(());

@@ -53,12 +53,12 @@ pub struct Served<W: Width> {
     pub is_placeless: bool,
 }
 impl<W: Width> Served<W> {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn by(to: To<W>) -> Self {
         Served { to, is_open_question: false, is_flood: false, is_placeless: false }
     }
     /// Errors if the packet ends here.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn let_in(&self) -> Result<(), DropReason> {
         if self.is_flood {
             return Err(DropReason::FrontendFlooded);
@@ -76,7 +76,7 @@ pub const UNASKED: u32 = 0;
 pub const CONFIRMED: u32 = 0x72d1_0a01;
 pub const UNCONFIRMED: u32 = 0x72d1_0a02;
 /// Have the backends' sockets been asked about this packet?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn asked<H: Hook>(p: &H) -> Sockets {
     match p.note() {
         CONFIRMED | UNCONFIRMED => Sockets::Asked,
@@ -88,7 +88,7 @@ pub(crate) fn asked<H: Hook>(p: &H) -> Sockets {
 ///
 /// Remembers the packet. An entry that cannot be written is counted and the packet goes on. A TCP packet of a flow that
 /// nobody knows is kept by the owner and counted, too.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn serve<W: Width, H: Hook, T: TablesOf<W>>(
     p: &H,
     t: &T,
@@ -154,14 +154,14 @@ pub fn serve<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Remembers a flow that a backend's socket has confirmed.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn confirm<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>, to: &To<W>, client: &Client) {
     let key = key_at(host, flow, to, to.client_port_be);
     create(t, host, &key, flow, client, FlowState::Established, t.tick());
 }
 
 /// Can a socket say more than the entries? Where all UDP goes to one backend it need not: it will get the packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_question<W: Width, T: TablesOf<W>>(
     t: &T,
     flow: &Flow<W>,
@@ -176,7 +176,7 @@ fn is_question<W: Width, T: TablesOf<W>>(
 }
 
 /// The flow at whichever backend of this host it was begun with; `is_confirmed`: a socket has just said so.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn remembered<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -206,7 +206,7 @@ fn remembered<W: Width, T: TablesOf<W>>(
 }
 
 /// The backend of this host that the index names, with the client port it sees.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn indexed<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> To<W> {
     let Some(original) = Addresses::<W>::original(t, &key_of(host.vni, flow, KEY_ORIGINAL)) else {
         return To::NOBODY;
@@ -225,7 +225,7 @@ pub fn indexed<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> 
 }
 
 /// The backend of this host that has the flow, if it is known here; nothing is remembered of the packet. For ICMP errors.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn find<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> To<W> {
     let to = indexed(t, host, flow);
     if to.ip_be == W::NONE {
@@ -242,7 +242,7 @@ pub fn find<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> To<
 /// TCP: it must be younger than the last change of a ring, or have been confirmed since, for the client may have used
 /// its port again, with another host; and a handshake is this backend's only if it is its SYN-ACK that is acknowledged.
 /// Where the sockets cannot be asked, an open connection is believed. UDP: while it is young.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn proves<W: Width>(
     entry: &Conntrack<W::Addr>,
     host: &Host,
@@ -262,7 +262,7 @@ pub(crate) fn proves<W: Width>(
 }
 
 /// The entry's key: the reply, to this client port.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn key_at<W: Width>(host: &Host, flow: &Flow<W>, to: &To<W>, client_port_be: u16) -> FlowKey<W::Addr> {
     FlowKey {
         vni: host.vni,
@@ -277,7 +277,7 @@ pub(crate) fn key_at<W: Width>(host: &Host, flow: &Flow<W>, to: &To<W>, client_p
 }
 
 /// A packet's own tuple as a key: of a client's packet [`KEY_ORIGINAL`], of a backend's [`KEY_REPLY`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn key_of<W: Width>(vni: u32, flow: &Flow<W>, direction: u8) -> FlowKey<W::Addr> {
     FlowKey {
         vni,
@@ -292,7 +292,7 @@ pub fn key_of<W: Width>(vni: u32, flow: &Flow<W>, direction: u8) -> FlowKey<W::A
 }
 
 /// The flow's index for those who do not know its backend, from the entry's key and what the client dialled.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn index<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Conntrack<W::Addr>) {
     let original = FlowKey {
         vni: key.vni,
@@ -310,14 +310,14 @@ fn index<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Conntr
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_same<W: Width>(entry: &Conntrack<W::Addr>, flow: &Flow<W>) -> bool {
     entry.dialled_ip_be == flow.ip.dst_be
         && entry.dialled_port_be == flow.dst_port_be()
         && entry.client_port_be == flow.src_port_be()
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn create<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -347,7 +347,7 @@ fn create<W: Width, T: TablesOf<W>>(
 }
 
 /// Writes only when there is news: another second, ingress or state.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -391,7 +391,7 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
 }
 
 /// Remembers a reply.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Conntrack<W::Addr>, segment: Segment) {
     if let Some(why) = state::failure(entry, key.proto, segment)
         && let Some(dialled) = crate::lb::of_entry::<W, T>(t, key, entry)
@@ -411,7 +411,7 @@ pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Co
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn write<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Conntrack<W::Addr>) {
     if !Addresses::<W>::set_conntrack(t, key, entry) {
         t.count(Counter::FlowInsertFailed);

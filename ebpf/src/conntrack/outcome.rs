@@ -15,7 +15,7 @@ use remuda_abi::{
 };
 
 /// A conntrack entry was created. `opens` is false for a packet in the middle of a connection.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn began<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, opens: bool) {
     if opens {
         note::<W, T>(t, key, Outcome::Began);
@@ -26,7 +26,7 @@ pub(super) fn began<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, ope
 }
 
 /// The backend sent a reset while the flow was in `flow_state`.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn failed<W: Width, T: Tables>(t: &T, key: &FlowKey<W::Addr>, flow_state: u8, why: Failure) {
     // A backend cannot know a flow that began with another one.
     if !state::is(flow_state, FlowState::Kept) {
@@ -35,7 +35,7 @@ pub(super) fn failed<W: Width, T: Tables>(t: &T, key: &FlowKey<W::Addr>, flow_st
 }
 
 /// `key` is the flow's conntrack key, whose source is the backend.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn note<W: Width, T: Tables>(t: &T, key: &FlowKey<W::Addr>, outcome: Outcome) {
     if key.proto == PROTO_TCP {
         t.note_outcome(&OutcomeKey::new(W::last_word(key.src_be), key.src_port_be), outcome);

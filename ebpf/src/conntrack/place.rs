@@ -28,7 +28,7 @@ impl Place {
     pub const NONE: Place = Place { port_be: 0, is_known: false, is_free: true };
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn place_of<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -64,7 +64,7 @@ pub fn place_of<W: Width, T: TablesOf<W>>(
 }
 
 /// The client port of a place: its own, then ports from 1,024 up, by the tuple.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn port_at<W: Width>(flow: &Flow<W>, place: u32) -> u16 {
     if place == 0 {
         return flow.src_port_be();
@@ -76,7 +76,7 @@ pub fn port_at<W: Width>(flow: &Flow<W>, place: u32) -> u16 {
 
 /// Has the backend's socket gone, so that another connection may have these ports? The entry stays for late packets
 /// until somebody wants its place.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_over<A: Copy>(proto: u8, entry: &Conntrack<A>, now: u32) -> bool {
     proto == PROTO_TCP
         && state::is(entry.state, FlowState::Closed)

@@ -21,7 +21,7 @@ pub struct Place<W: Width> {
 }
 
 /// Does a socket of this backend have the flow, with the client's port as the backend would see it?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn confirms<W: Width, H: Hook>(
     p: &mut H,
     flow: &Flow<W>,
@@ -39,7 +39,7 @@ pub fn confirms<W: Width, H: Hook>(
 }
 
 /// Does the UDP socket that sent this have no other client?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_connected<W: Width, H: Hook>(p: &mut H, sent: &Flow<W>, netns_id: u32) -> bool {
     let ([a, b], [c, d]) = (sent.dst_port_be().to_ne_bytes(), sent.src_port_be().to_ne_bytes());
     let ports_be = u32::from_ne_bytes([a, b, c, d]);
@@ -47,14 +47,14 @@ pub fn is_connected<W: Width, H: Hook>(p: &mut H, sent: &Flow<W>, netns_id: u32)
 }
 
 /// Is it known where its sockets are? Those of the host itself are here.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn can_be_asked(local: &Local) -> bool {
     local.ifindex == 0 || local.netns_id != 0
 }
 
 /// The kernel's numbers of states in which both sides know the connection, as bits; TCP_SYN_RECV (3) is one of Fast Open.
 const ALIVE: u32 = bit(1) | bit(3) | bit(4) | bit(5) | bit(8) | bit(9) | bit(11);
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 const fn bit(state: u32) -> u32 {
     1 << state
 }
@@ -63,7 +63,7 @@ const fn bit(state: u32) -> u32 {
 /// acknowledged, or just being sent; its data is within 4 MiB of what is expected. Wider windows took foreign
 /// connections for their own: two of the same ports, begun within a second, have close numbers.
 #[expect(clippy::manual_range_contains, reason = "a range is asked with a branch")]
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn fits(socket: &TcpSocket, segment: Segment) -> bool {
     let from_una = segment.ack.wrapping_sub(socket.snd_una) as i32;
     let from_nxt = segment.ack.wrapping_sub(socket.snd_nxt) as i32;

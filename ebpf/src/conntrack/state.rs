@@ -12,7 +12,7 @@ use remuda_abi::{
 
 /// The client spoke. A SYN opens again only what is closed: what lives may answer it with a challenge, and goes on.
 /// Whoever acknowledges the SYN-ACK has seen it, so both know the connection.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn after_original<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -> u8 {
     let state = entry.state;
     if proto != PROTO_TCP {
@@ -36,7 +36,7 @@ pub fn after_original<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment
 
 /// The backend spoke. Its SYN-ACK establishes nothing: it may be lost, and another backend's arrive. One with another
 /// number begins a new connection; the same one again, after the client has answered, is late.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn after_reply<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -> u8 {
     let state = entry.state;
     if proto != PROTO_TCP {
@@ -60,7 +60,7 @@ pub fn after_reply<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -
 
 /// Does the backend's side end with this what the client had just begun, or still wanted? After either's FIN a reset is a
 /// way to close.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn failure<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -> Option<Failure> {
     if proto != PROTO_TCP || segment.flags & TCP_RST == 0 {
         return None;
@@ -73,7 +73,7 @@ pub fn failure<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -> Op
 }
 
 /// Does the client ask again, and has now waited for longer than a lost packet costs? True once for each connection.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn waits_in_vain<A: Copy>(entry: &Conntrack<A>, segment: Segment, now: u32) -> bool {
     let waited = |until: u32| until.wrapping_sub(entry.created_tick) as i32 >= UNANSWERED_TICKS;
     is(entry.state, New)
@@ -86,7 +86,7 @@ pub fn waits_in_vain<A: Copy>(entry: &Conntrack<A>, segment: Segment, now: u32) 
 const UNANSWERED_TICKS: i32 = 2;
 
 /// The client spoke, and nobody looks at the backend's words: what a connection to a VIP is at the client's own host.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn of_client(state: u32, proto: u8, flags: u8) -> u32 {
     let next = if proto != PROTO_TCP {
         Established
@@ -105,19 +105,19 @@ pub fn of_client(state: u32, proto: u8, flags: u8) -> u32 {
 }
 
 /// Is it the answer to the SYN-ACK this backend sent?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn acknowledges<A: Copy>(entry: &Conntrack<A>, segment: Segment) -> bool {
     entry.syn_ack != 0 && segment.flags & TCP_ACK != 0 && segment.ack == entry.syn_ack
 }
 
 /// What a SYN-ACK wants acknowledged; never 0, which says that there was none.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn syn_ack(segment: Segment) -> u32 {
     let next = segment.seq.wrapping_add(1);
     if next == 0 { 1 } else { next }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is(state: u8, which: FlowState) -> bool {
     state == which as u8
 }

@@ -32,7 +32,7 @@ use remuda_abi::{
 };
 
 /// Is this for the name server, and such that it might be answered here?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_query<W: Width>(flow: &Flow<W>, dst: Option<Route>) -> bool {
     W::ETHER_TYPE == ETH_IPV4
         && dst.is_some_and(|dst| matches!(dst.kind(), RouteKind::Dns))
@@ -70,7 +70,7 @@ struct Asked {
     dnssec_ok: u8,
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn asked<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     p.pull(MOST_BYTES);
@@ -89,7 +89,7 @@ pub(crate) fn asked<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Sto
 }
 
 /// `None`: this one is for the name server, and nothing has changed.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, answer: &mut NameAnswer) -> Option<(Asked, Zone)> {
     let h = p.at::<Query>(0).ok()?;
     let (ip_bytes, udp_bytes) = (h.ip.len.get(), h.udp.len.get());
@@ -138,7 +138,7 @@ fn read<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, answer: &mut NameAnsw
 }
 
 /// NXDOMAIN, if the name in `key`, which has no entry, is in the complete zone ([`Zone::complete_suffix_bytes`]).
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn denial<H: Hook, T: Tables>(
     p: &mut H,
     t: &T,
@@ -164,7 +164,7 @@ fn denial<H: Hook, T: Tables>(
 }
 
 /// Eight bytes with the letters among them in lower case. A label's length is below every letter.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn lower(word: u64) -> u64 {
     const ONES: u64 = 0x0101_0101_0101_0101;
     let seven_bits = word & (ONES * 0x7f);
@@ -183,7 +183,7 @@ struct Difference {
 }
 
 /// The query becomes its answer, and is on its way back.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn write<H: Hook, T: Tables>(
     p: &mut H,
     t: &T,
@@ -244,7 +244,7 @@ fn write<H: Hook, T: Tables>(
 }
 
 /// Ports, length and the message's header. Exchanged ports and addresses change no sum.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn header<H: Hook>(
     p: &mut H,
     (was, is): (u16, u16),
@@ -269,7 +269,7 @@ fn header<H: Hook>(
 }
 
 /// Writes the addresses in a random order (Fisher-Yates), and returns their sum. With `IS_V6`, they are in the fleet's prefix.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn addresses<const IS_V6: bool, H: Hook>(
     p: &mut H,
     first_at: u16,
@@ -316,14 +316,14 @@ fn addresses<const IS_V6: bool, H: Hook>(
 }
 
 /// Of its two halves, in host order.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn word_sum(word_be: u32) -> u64 {
     let word = u32::from_be(word_be);
     u64::from(word >> 16) + u64::from(word & 0xffff)
 }
 
 /// The zone's SOA record; its sum.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn no_data<H: Hook>(p: &mut H, at: u16, zone_at: u16, zone: &Zone) -> Result<u64, DropReason> {
     let owner = 0xc000 | zone_at;
     let [first, rest @ .., last] = zone.soa;
@@ -339,13 +339,13 @@ fn no_data<H: Hook>(p: &mut H, at: u16, zone_at: u16, zone: &Zone) -> Result<u64
     *p.at_mut::<u8>(at + off)? = last.to_ne_bytes()[0];
     Ok(u64::from(owner) + u64::from(u16::from_be(fold(sum))))
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn raw_sum(word: u64) -> u64 {
     (word >> 32) + (word & 0xffff_ffff)
 }
 
 /// Why there is no address; its sum.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn unserved<H: Hook>(p: &mut H, at: u16) -> Result<u64, DropReason> {
     let to = p.at_mut::<Why>(at)?;
     let mut sum = 0;
@@ -357,7 +357,7 @@ fn unserved<H: Hook>(p: &mut H, at: u16) -> Result<u64, DropReason> {
 }
 
 /// Of all but its length, as if it began at an even place.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn opt_sum(opt: &Opt) -> u64 {
     let turned = |word: u16| u64::from(word.swap_bytes());
     turned(opt.kind.get())
@@ -367,7 +367,7 @@ fn opt_sum(opt: &Opt) -> u64 {
         + (u64::from(opt.more_flags) << 8)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn placed(sum: u64, is_odd: bool) -> u64 {
     let sum = fold(sum);
     u64::from(if is_odd { sum.swap_bytes() } else { sum })

@@ -28,7 +28,7 @@ pub(crate) const MOST_BYTES: u32 = 14 + 50 + 60 + 8 + 60 + 8;
 ///
 /// [`DropReason::Truncated`] if the quote lacks what it must have, [`DropReason::IcmpForged`] if it goes to somebody else
 /// than who sent the quoted packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn error<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>) -> Result<Option<Flow<W>>, DropReason> {
     if flow.ip.is_fragment || !is_error(p, flow)? {
         return Ok(None);
@@ -64,14 +64,14 @@ pub(crate) fn error<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>) -> Result<Opti
 }
 const PORTS_BYTES: u16 = size_of::<Ports>() as u16;
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_error<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<bool, DropReason> {
     let kind = u32::from(p.at::<IcmpHeader>(flow.l4)?.kind);
     Ok(kind < 32 && W::MESSAGES.errors >> kind & 1 != 0)
 }
 
 /// [`DropReason::IcmpBelowFloor`] for a "too big" that asks for less than anybody may.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn floor<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<(), DropReason> {
     let icmp = p.at::<IcmpHeader>(flow.l4)?;
     let (what, mtu) = (u16::from(icmp.kind) << 8 | u16::from(icmp.code), icmp.rest.get() & W::MESSAGES.mtu_mask);
@@ -82,17 +82,17 @@ pub(crate) fn floor<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<(), Drop
 }
 
 /// Asks its receiver to send elsewhere from now on: nobody here may ask that.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_redirect<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> bool {
     is(p, flow, W::MESSAGES.redirect)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_echo<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> bool {
     is(p, flow, W::MESSAGES.echo)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is<W: Width, H: Hook>(p: &H, flow: &Flow<W>, kind: u8) -> bool {
     !flow.ip.is_later_fragment && p.at::<IcmpHeader>(flow.l4).is_ok_and(|icmp| icmp.kind == kind)
 }
@@ -102,7 +102,7 @@ fn is<W: Width, H: Hook>(p: &H, flow: &Flow<W>, kind: u8) -> bool {
 ///
 /// ORDER: own arithmetic is right here: whoever makes an ICMP message finishes its checksum, and all that changes below
 /// sums up to nothing, so a checksum the card has made of the whole packet stays right, too.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn rewrite<W: Width, H: Hook>(
     p: &mut H,
     flow: &mut Flow<W>,
@@ -138,7 +138,7 @@ pub(crate) fn rewrite<W: Width, H: Hook>(
 const OFFSET_MASK: u16 = 0x3fff;
 
 /// An echo request, or a fragment of one, becomes its own reply.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn echo<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>) -> Result<(), DropReason> {
     if !flow.ip.is_later_fragment {
         let icmp = p.at_mut::<IcmpHeader>(flow.l4)?;
@@ -154,7 +154,7 @@ pub(crate) fn echo<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>) -> Result<(), D
 }
 
 /// Back to whose frame it was.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn turn<H: Hook>(p: &mut H) -> Result<(), DropReason> {
     let eth = p.at_mut::<Eth>(0)?;
     let (dst, src) = (eth.dst.get(), eth.src.get());
@@ -164,7 +164,7 @@ pub(crate) fn turn<H: Hook>(p: &mut H) -> Result<(), DropReason> {
 }
 
 /// After the tunnel's header was taken off, both flows' offsets count from the inner packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn popped<W: Width>(with: &mut Flow<W>) {
     with.l4 -= TUNNEL_BYTES;
 }

@@ -39,13 +39,13 @@ use remuda_abi::{
 pub(crate) const LEAVING: u32 = 1 << 16;
 
 /// Does the sender of a packet dropped for this get an answer?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_answered(r: DropReason) -> bool {
     matches!(r, DropReason::NoBackend | DropReason::NoSuchVip | DropReason::TooBig | DropReason::OutsideForgedSource)
 }
 
 /// What the packet was dropped for.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn reason<H: Hook>(p: &H) -> DropReason {
     match p.note() & !LEAVING {
         n if n == DropReason::TooBig as u32 => DropReason::TooBig,
@@ -56,7 +56,7 @@ pub(crate) fn reason<H: Hook>(p: &H) -> DropReason {
 }
 
 /// Turns the packet into its answer and sends it where it came from; or drops it, and the drop has been counted.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn answer<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Verdict {
     let (note, reason) = (p.note(), reason(p));
     let silent = Verdict::Drop(reason);
@@ -77,7 +77,7 @@ pub(crate) fn answer<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Ver
 }
 
 /// `Ok(false)`: this packet gets no answer.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn make<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -126,7 +126,7 @@ fn make<W: Width, H: Hook, T: TablesOf<W>>(
 const SOURCE_ISOLATED: u16 = 0x0308;
 
 /// Whether this is an IPv4 SYN from a unicast address to one of Remuda's own ports on this host.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_for_control_plane<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, host: &Host, flow: &Flow<W>) -> bool {
     W::ETHER_TYPE == ETH_IPV4
         && flow.ip.proto == PROTO_TCP
@@ -137,7 +137,7 @@ fn is_for_control_plane<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, host: &
 }
 
 /// A connection that nobody serves has begun and failed; whoever drops its first packet leaves it to us to count.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn count_unserved<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, host: &Host, flow: &Flow<W>) {
     if !parse::segment(p, flow).is_ok_and(|segment| segment.flags & (TCP_SYN | TCP_ACK) == TCP_SYN) {
         return;
@@ -156,7 +156,7 @@ const MOST_HEADERS: u32 = 14 + 60 + 20;
 const QUOTED_HEADER_MAX: u16 = 60;
 
 /// RFC 1122, 3.2.2, and RFC 4443, 2.4: never about an ICMP error; RFC 9293, 3.10.7.1: never to a reset.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn may_be_answered<W: Width, H: Hook>(p: &H, flow: &Flow<W>, is_too_big: bool) -> bool {
     match flow.ip.proto {
         PROTO_TCP => p.at::<Tcp>(flow.l4).is_ok_and(|tcp| tcp.flags & TCP_RST == 0),
@@ -170,7 +170,7 @@ fn may_be_answered<W: Width, H: Hook>(p: &H, flow: &Flow<W>, is_too_big: bool) -
 }
 
 /// What a container sent before its packet got the backend's address: only then it knows the quote.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn as_dialled<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -191,7 +191,7 @@ fn as_dialled<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// A TCP segment becomes the reset it deserves: RFC 9293, 3.10.7.1.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn reset<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>) -> Result<(), DropReason> {
     let tcp = p.at::<Tcp>(flow.l4)?;
     let (their_seq, their_ack, their_flags) = (tcp.seq.get(), tcp.ack.raw(), tcp.flags);
@@ -229,14 +229,14 @@ fn reset<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>) -> Result<(), DropReason>
     Ok(())
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn pair(first: u16, second: u16) -> [u8; 4] {
     let ([a, b], [c, d]) = (first.to_ne_bytes(), second.to_ne_bytes());
     [a, b, c, d]
 }
 
 /// The packet moves behind an ICMP header (type and code as one number) and a new IP header; of itself its headers stay.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn unreachable<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>, what: u16, mtu: u16) -> Result<(), DropReason> {
     // All of TCP's header, as its checksum is near its end; else the eight bytes that were always asked for.
     let transport = if flow.ip.proto == PROTO_TCP { TCP_BYTES } else { 8 };
@@ -266,7 +266,7 @@ fn unreachable<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>, what: u16, mtu: u16
 
 /// The quoted transport checksum, which nobody can check any more, becomes what summing up the quote would store there:
 /// f = -(s + f), s the sum of the rest, so f = -s / 2; and halving a sum of 16-bit words is turning it by a bit.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn settle<H: Hook>(p: &mut H, l4: u16, transport: u16) -> Result<(), DropReason> {
     let check = l4 + if transport == TCP_BYTES { 16 } else { 6 };
     p.at_mut::<Be16>(check)?.set_raw(0);

@@ -17,7 +17,7 @@ const SAMPLE: u32 = 4;
 /// The backend for a TCP connection for which the frontend's policy chose `first`.
 ///
 /// If more than half of the backends fail, the cause is probably load, the client or the port, and `first` is kept.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn around<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)) -> (u32, Backend) {
     if d.proto != PROTO_TCP
         || t.host().is_none_or(|host| host.flags & HOST_EJECTS == 0)
@@ -57,7 +57,7 @@ pub fn around<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_avoided<T: Tables>(t: &T, f: &Frontend, d: &Dialler, backend: &Backend) -> bool {
     t.is_avoided(&OutcomeKey::new(backend.ip_be, backend_port_be(f, backend, d.port_be)))
 }

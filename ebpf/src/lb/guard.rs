@@ -12,13 +12,13 @@ use remuda_abi::{
 };
 
 /// Does the port answer at this address?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn answers_at<W: Width>(frontend: &Frontend, ip_be: W::Addr) -> bool {
     frontend.flags & FRONTEND_BOUND == 0 || W::frontend_address(ip_be) == frontend.host_ip_be
 }
 
 /// Does a packet from outside belong to the host's stack, although it has the frontend's port number?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_for_host<W: Width, T: Tables>(t: &T, vni: u32, frontend: &Frontend, flow: &Flow<W>) -> bool {
     if !answers_at::<W>(frontend, flow.ip.dst_be) || handover::is_for_host(t, frontend, flow) {
         return true;

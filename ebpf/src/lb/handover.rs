@@ -13,21 +13,21 @@ use remuda_abi::{
     handover::HandoverKey,
 };
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn key<W: Width>(flow: &Flow<W>) -> HandoverKey {
     let addresses = W::fold(flow.ip.src_be) ^ W::fold(flow.ip.dst_be).wrapping_mul(0x9e37_79b9).rotate_left(16);
     HandoverKey { addresses, src_port_be: flow.src_port_be(), dst_port_be: flow.dst_port_be() }
 }
 
 /// Whether [`record`] must see this packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_recorded<W: Width>(frontend: &Frontend, flow: &Flow<W>) -> bool {
     frontend.flags & FRONTEND_HANDOVER != 0 && flow.ip.proto == PROTO_TCP
 }
 
 /// Records the owner of a segment's connection. An older connection is recorded too, so it keeps its owner if the
 /// handover is reversed.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn record<W: Width, T: Tables>(t: &T, frontend: &Frontend, flow: &Flow<W>, is_syn: bool) {
     let key = key(flow);
     if is_syn || t.is_of_host(&key).is_none() {
@@ -37,7 +37,7 @@ pub(crate) fn record<W: Width, T: Tables>(t: &T, frontend: &Frontend, flow: &Flo
 }
 
 /// Whether the flow belongs to the other program.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_for_host<W: Width, T: Tables>(t: &T, frontend: &Frontend, flow: &Flow<W>) -> bool {
     if !is_recorded(frontend, flow) {
         return frontend.flags & FRONTEND_NEW_TO_HOST != 0;

@@ -25,12 +25,12 @@ use remuda_abi::{
 };
 
 /// The frontend of a published port, if the destination is one of the fleet's host addresses.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn published<W: Width, T: Tables>(t: &T, vni: u32, flow: &Flow<W>, dst: Option<Route>) -> Option<Frontend> {
     dialled_at::<W, T>(t, vni, flow, dst, is_host_address(dst))
 }
 /// ... if it is one of this host's.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn published_here<W: Width, T: Tables>(t: &T, host: &Host, flow: &Flow<W>, dst: Option<Route>) -> Option<Frontend> {
     let is_closed =
         W::ETHER_TYPE == ETH_IPV4 && host.flags & HOST_TUNNEL_ADDRESS_CLOSED != 0 && flow.ip.dst_be == W::of_host(host);
@@ -38,7 +38,7 @@ pub fn published_here<W: Width, T: Tables>(t: &T, host: &Host, flow: &Flow<W>, d
     dialled_at::<W, T>(t, host.vni, flow, dst, is_here)
 }
 /// ... if the source is: replies leave with a frontend's address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn published_source<W: Width, T: Tables>(
     t: &T,
     host: &Host,
@@ -52,7 +52,7 @@ pub fn published_source<W: Width, T: Tables>(
 }
 
 /// The frontend of a VIP: one look-up, and a second one for those whose ports lead to different places.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn vip<T: Tables>(t: &T, vni: u32, vip_be: u32, port_be: u16, proto: u8) -> Option<Frontend> {
     let any = t.frontend(&FrontendKey::vip(vni, vip_be))?;
     if any.flags & FRONTEND_BY_PORT == 0 {
@@ -62,7 +62,7 @@ pub fn vip<T: Tables>(t: &T, vni: u32, vip_be: u32, port_be: u16, proto: u8) -> 
 }
 
 /// The frontend at a packet's destination, whose route is `at`. The bitmap comes first, because it is the cheapest test.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn dialled_at<W: Width, T: Tables>(
     t: &T,
     vni: u32,
@@ -80,7 +80,7 @@ fn dialled_at<W: Width, T: Tables>(
 /// entry is missing, is bound to another address or has [`FRONTEND_BY_PORT`], the address may have an entry of its own.
 ///
 /// The result can be bound to another address; see [`guard::answers_at`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn at_address<W: Width, T: Tables>(t: &T, shared: FrontendKey, ip_be: W::Addr) -> Option<Frontend> {
     if let Some(f) = t.frontend(&shared)
         && f.flags & FRONTEND_BY_PORT == 0
@@ -95,7 +95,7 @@ pub(crate) fn at_address<W: Width, T: Tables>(t: &T, shared: FrontendKey, ip_be:
 }
 
 /// The entry that all addresses share for a port. It does not find a port that has an entry at one address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn published_at<T: Tables>(
     t: &T,
     vni: u32,
@@ -111,7 +111,7 @@ pub fn published_at<T: Tables>(
 }
 
 /// The frontend that the client of a tracked flow dialled.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn of_entry<W: Width, T: TablesOf<W>>(
     t: &T,
     key: &FlowKey<W::Addr>,
@@ -122,16 +122,16 @@ pub(crate) fn of_entry<W: Width, T: TablesOf<W>>(
 }
 
 /// The key of a port at the address whose route is `at`.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn published_key(vni: u32, proto: u8, port_be: u16, at: Option<Route>) -> FrontendKey {
     FrontendKey::vip_port(vni, at.map_or(0, |route| route.frontend_address_be()), port_be, proto)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_host_address(r: Option<Route>) -> bool {
     r.is_some_and(|r| matches!(r.kind(), RouteKind::HostAddress | RouteKind::External))
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_own_address(host: &Host, r: Option<Route>) -> bool {
     r.is_some_and(|r| match r.kind() {
         RouteKind::HostAddress => r.node_id == host.node_id,
@@ -140,12 +140,12 @@ pub(crate) fn is_own_address(host: &Host, r: Option<Route>) -> bool {
     })
 }
 /// Whether the address belongs to this host alone. The kernel forwards no packet with a local source.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_this_host(host: &Host, r: Option<Route>) -> bool {
     r.is_some_and(|r| matches!(r.kind(), RouteKind::HostAddress) && r.node_id == host.node_id)
 }
 /// Does the port at this host address lead to what is published here?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_meant(host: &Host, f: &Frontend, dst: Option<Route>) -> bool {
     // A host address without a node is the private address of a host in another network. Here it is another machine.
     let is_foreign = dst.is_some_and(|r| matches!(r.kind(), RouteKind::HostAddress) && r.node_id == 0);
@@ -153,7 +153,7 @@ pub(crate) fn is_meant(host: &Host, f: &Frontend, dst: Option<Route>) -> bool {
 }
 
 /// Why a client of this frontend gets no backend.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn unserved(f: &Frontend) -> DropReason {
     if f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0 {
         return DropReason::ServiceAsleep;
@@ -162,7 +162,7 @@ pub(crate) fn unserved(f: &Frontend) -> DropReason {
 }
 
 /// A backend for a connection from inside: the list's member at the hash.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn from_list<T: Tables>(t: &T, f: &Frontend, hash: u32) -> Result<(u32, Backend), DropReason> {
     if f.list_count == 0 {
         return Err(unserved(f));
@@ -170,7 +170,7 @@ pub fn from_list<T: Tables>(t: &T, f: &Frontend, hash: u32) -> Result<(u32, Back
     member(t, f, ring_slot(hash, f.list_count))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn member<T: Tables>(t: &T, f: &Frontend, index: u32) -> Result<(u32, Backend), DropReason> {
     let id = t.list_member(f.list_base.wrapping_add(index)).ok_or(DropReason::BrokenFrontend)?;
     let backend = t.backend(id).filter(|b| b.ip_be != 0).ok_or(DropReason::BrokenFrontend)?;
@@ -180,7 +180,7 @@ fn member<T: Tables>(t: &T, f: &Frontend, index: u32) -> Result<(u32, Backend), 
 /// The slot of a flow from outside, and the backend that owns it; one without address while all who did drain.
 ///
 /// VERIFIER: no Option: LLVM reads what it knows to be nothing, which the verifier refuses as never written.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn from_ring<T: Tables>(t: &T, f: &Frontend, hash: u32) -> Result<(RingSlot, Backend), DropReason> {
     if f.ring_slots == 0 {
         return Err(unserved(f));
@@ -197,7 +197,7 @@ const NO_BACKEND: Backend =
     Backend { ip_be: 0, node_underlay_ip_be: 0, endpoint_id: 0, port_be: 0, node_id: 0, flags: 0 };
 
 /// The frontend an endpoint's packet dials: a VIP, or a published port at a host's address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn dialled<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,

@@ -24,7 +24,7 @@ pub struct Dialler {
 }
 
 /// The backend of a connection from inside.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn inside<T: Tables>(t: &T, f: &Frontend, d: &Dialler) -> Result<(u32, Backend), DropReason> {
     let is_by_client = f.policy == Policy::Maglev as u8 || f.policy == Policy::Source as u8;
     let hash = match is_by_client {
@@ -42,13 +42,13 @@ pub fn inside<T: Tables>(t: &T, f: &Frontend, d: &Dialler) -> Result<(u32, Backe
 }
 
 /// Ports of a VIP that lead elsewhere are frontends of the same id.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn port_of(f: &Frontend, d: &Dialler) -> u16 {
     if f.target_port_be != 0 { d.port_be } else { 0 }
 }
 
 /// The power of two choices: the one with fewer open connections of this host's endpoints.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn lesser<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)) -> Result<(u32, Backend), DropReason> {
     // Another number of the same randomness.
     let second = lb::from_list(t, f, flow_hash(d.any, f.id, 0, 0))?;
@@ -58,7 +58,7 @@ fn lesser<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)) ->
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn kept_inside<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)) -> (u32, Backend) {
     let port_be = port_of(f, d);
     let key = AffinityKey { frontend_id: f.id, client: d.endpoint_id, port_be, proto: d.proto, side: CLIENT_INSIDE };
@@ -76,7 +76,7 @@ fn kept_inside<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend
     chosen
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn serving<T: Tables>(t: &T, backend_id: u32) -> Option<(u32, Backend)> {
     let backend = t.backend(backend_id).filter(|b| b.ip_be != 0 && b.flags & BACKEND_DRAINING == 0)?;
     Some((backend_id, backend))

@@ -60,7 +60,7 @@ pub enum Choice {
 ///
 /// Health checks are the host's own sockets: they are to find out, and not to be helped. Nor is a container that dials
 /// itself: it lives, whatever the host has heard of it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn meant<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32) -> u32 {
     let is_on = t.host().is_some_and(|host| host.flags & HOST_RESCUES != 0);
     if !is_on || e.flags & SOCKET_HOST != 0 {
@@ -73,7 +73,7 @@ pub fn meant<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32) -> u32 {
 }
 
 /// The VIP-prefix test comes first: ordinary connections pay it and one bit of the published ports.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, proto: u8, choice: Choice) -> To {
     if ip_be & e.vip_mask_be == e.vip_net_be {
         if let Some(f) = lb::vip(t, e.vni, ip_be, port_be, proto) {
@@ -120,13 +120,13 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
 }
 
 /// The relay address stands only for the entry that all addresses share.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_at_relay(frontend: &Frontend) -> bool {
     frontend.flags & FRONTEND_DEDICATED == 0
 }
 
 /// Whether `peer_ip_be`, a result of [`per_packet_peer`], leads to the UDP port that a socket has dialled.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn leads_to_dialled<T: Tables>(t: &T, e: &SocketEndpoint, peer_ip_be: u32, ip_be: u32, port_be: u16) -> bool {
     let shared = lb::published_key(e.vni, PROTO_UDP, port_be, None);
     peer_ip_be != RELAY_IP_BE || lb::at_address::<V4, T>(t, shared, ip_be).is_some_and(|f| is_at_relay(&f))
@@ -136,7 +136,7 @@ pub fn leads_to_dialled<T: Tables>(t: &T, e: &SocketEndpoint, peer_ip_be: u32, i
 const NO_TRAFFIC_CELL: u32 = u32::MAX;
 
 /// An address that is not the backend of a frontend.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn fixed(ip_be: u32, port_be: u16) -> To {
     To::Backend { ip_be, port_be, traffic: NO_TRAFFIC_CELL, counted_id: 0, is_off_overlay: false }
 }
@@ -146,7 +146,7 @@ fn fixed(ip_be: u32, port_be: u16) -> To {
 /// A connected socket keeps its peer for life, so it stays connected to the frontend and the `endpoint` program
 /// translates each datagram. It then follows when the backend is replaced. Returns `None` if that program would not
 /// carry the datagrams. `bound_ip_be` is the socket's local address, or 0.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn datagram_peer<T: Tables>(
     t: &T,
     e: &SocketEndpoint,
@@ -171,7 +171,7 @@ pub fn datagram_peer<T: Tables>(
 }
 
 /// The address at which the `endpoint` program translates a socket's datagrams for the frontend at `ip_be`, if there is one.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn per_packet_peer<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, bound_ip_be: u32) -> Option<u32> {
     if e.flags & SOCKET_HOST == 0 {
         return Some(ip_be);
@@ -190,7 +190,7 @@ pub fn per_packet_peer<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, bound_i
 
 /// [`dial`] for an address in the fleet's IPv6 prefix, by its last word: only VIPs are dialled there, and only endpoints
 /// have an address in the prefix, so a backend in a host's own namespace is none.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn dial6<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, proto: u8, choice: Choice) -> To {
     if ip_be & e.vip_mask_be != e.vip_net_be {
         return To::Leave;
@@ -202,7 +202,7 @@ pub fn dial6<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, pro
     if is_endpoint { to } else { To::Refuse }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, port_be: u16, proto: u8, choice: Choice) -> To {
     let (any, is_counted) = match choice {
         Choice::Free(random) => (random, true),
@@ -221,7 +221,7 @@ fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, port_be: u16, pro
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn at(f: &Frontend, b: &Backend, dialled_be: u16, counted_id: u32) -> To {
     let (port_be, is_off_overlay) = (backend_port_be(f, b, dialled_be), f.flags & FRONTEND_OFF_OVERLAY != 0);
     To::Backend { ip_be: b.ip_be, port_be, traffic: f.traffic, counted_id, is_off_overlay }

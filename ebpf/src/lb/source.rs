@@ -19,7 +19,7 @@ use remuda_abi::{
 
 /// The slot of a packet from outside, by its client alone, and the backend that owns it; one without address while all who did
 /// drain. `begins`: it may be the first of a flow.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn backend<W: Width, T: Tables>(
     t: &T,
     host: &Host,
@@ -40,7 +40,7 @@ pub fn backend<W: Width, T: Tables>(
 }
 
 /// Neither ports nor the dialled address: every address of the fleet leads the client to the same backend.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn hash(host: &Host, client: u32) -> u32 {
     flow_hash(host.hash_seed, client, 0, 0)
 }
@@ -69,7 +69,7 @@ impl Caller {
     /// would be had the slot just moved.
     ///
     /// What is in mid-flow follows the entry however old it is: the flow began where it points, or is found from there.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub(crate) fn choose<T: Tables>(
         &self,
         t: &T,
@@ -90,7 +90,7 @@ impl Caller {
         Choice { is_due: held.last_seen_tick != self.now, ..choice }
     }
 
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub(crate) fn note<T: Tables>(&self, t: &T, choice: &Choice) {
         if choice.is_kept && self.begins {
             t.count(Counter::AffinityKept);

@@ -31,7 +31,7 @@ use remuda_abi::{
 };
 
 /// Sends an original packet to a backend of `frontend`: rewrites packet and `flow`.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn translate<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -62,7 +62,7 @@ pub fn translate<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// An original packet as its backend gets it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn tuple<W: Width>(host: &Host, original: &FlowKey<W::Addr>, to: &VipFlow<W::Addr>) -> Tuple<W> {
     Tuple {
         src_be: client::<W>(host, original, to),
@@ -73,7 +73,7 @@ fn tuple<W: Width>(host: &Host, original: &FlowKey<W::Addr>, to: &VipFlow<W::Add
 }
 
 /// Whom the backend takes for its client: the client, unless that is the backend itself.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn client<W: Width>(host: &Host, original: &FlowKey<W::Addr>, to: &VipFlow<W::Addr>) -> W::Addr {
     match original.src_be == to.ip_be {
         true => W::of_overlay(host, HAIRPIN_IP_BE),
@@ -82,7 +82,7 @@ fn client<W: Width>(host: &Host, original: &FlowKey<W::Addr>, to: &VipFlow<W::Ad
 }
 
 /// ... of a flow that is known; the flow is an original packet's. For ICMP errors.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn target<W: Width, T: TablesOf<W>>(t: &T, host: &Host, vni: u32, flow: &Flow<W>) -> Option<Tuple<W>> {
     if !flow.has_ports {
         return None;
@@ -93,12 +93,12 @@ pub fn target<W: Width, T: TablesOf<W>>(t: &T, host: &Host, vni: u32, flow: &Flo
 }
 
 /// A reply as the client shall see it, if its flow is one to a VIP.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn shown<W: Width, T: TablesOf<W>>(t: &T, host: &Host, endpoint_id: u32, flow: &Flow<W>) -> Option<Tuple<W>> {
     reply_entry(t, host, endpoint_id, flow).map(|entry| reply_tuple(host, flow, &entry))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn reply_entry<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -111,7 +111,7 @@ fn reply_entry<W: Width, T: TablesOf<W>>(
     Addresses::<W>::vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn reply_tuple<W: Width>(host: &Host, flow: &Flow<W>, shown: &VipFlow<W::Addr>) -> Tuple<W> {
     let is_hairpin = flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE);
     Tuple {
@@ -124,7 +124,7 @@ fn reply_tuple<W: Width>(host: &Host, flow: &Flow<W>, shown: &VipFlow<W::Addr>) 
 
 /// Shows the client what it dialled: rewrites a packet on its way to an endpoint, if it is a reply to a
 /// translated flow.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -151,7 +151,7 @@ pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
 
 /// If a datagram goes directly to a backend with the ports of an earlier translated flow,
 /// it ends the translation of replies, as a TCP handshake does. The next datagram of that flow restores it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn reclaim<W: Width, T: TablesOf<W>>(t: &T, from: &Endpoint, flow: &Flow<W>) {
     if flow.ip.proto != PROTO_UDP || !flow.has_ports || !t.has_vip_flows(from.id) {
         return;
@@ -174,7 +174,7 @@ pub(crate) fn reclaim<W: Width, T: TablesOf<W>>(t: &T, from: &Endpoint, flow: &F
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_syn<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<bool, DropReason> {
     if flow.ip.proto != PROTO_TCP || flow.ip.is_later_fragment {
         return Ok(false);
@@ -183,12 +183,12 @@ fn is_syn<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<bool, DropReason> 
     Ok(p.at::<Tcp>(black_box(flow.l4) & parse::OFFSET_MASK)?.flags & TCP_SYN != 0)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn original_key<W: Width>(vni: u32, flow: &Flow<W>) -> FlowKey<W::Addr> {
     conntrack::key_of(vni, flow, KEY_ORIGINAL)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn reply_key<W: Width>(host: &Host, original: &FlowKey<W::Addr>, to: &VipFlow<W::Addr>) -> FlowKey<W::Addr> {
     FlowKey {
         vni: original.vni,
@@ -203,7 +203,7 @@ fn reply_key<W: Width>(host: &Host, original: &FlowKey<W::Addr>, to: &VipFlow<W:
 }
 
 /// Where this flow went before, if its backend still is who it was.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn known<W: Width, T: TablesOf<W>>(t: &T, host: &Host, key: &FlowKey<W::Addr>) -> Option<VipFlow<W::Addr>> {
     let to = Addresses::<W>::vip_flow(t, key)?;
     let is_alive = t.backend(to.backend_id).is_some_and(|b| W::of_backend(host, &b) == Ok(to.ip_be));
@@ -211,7 +211,7 @@ fn known<W: Width, T: TablesOf<W>>(t: &T, host: &Host, key: &FlowKey<W::Addr>) -
 }
 
 /// A backend from the list, and a client port under which its replies are told apart.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn choose<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -253,19 +253,19 @@ fn choose<W: Width, T: TablesOf<W>>(
     Err(DropReason::PortsTaken)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_free<W: Width, T: TablesOf<W>>(t: &T, host: &Host, key: &FlowKey<W::Addr>, to: &VipFlow<W::Addr>) -> bool {
     let held = Addresses::<W>::vip_flow(t, &reply_key::<W>(host, key, to));
     held.is_none_or(|e| shows::<W>(&e, key) || e.is_over(key.proto, t.tick()))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn shows<W: Width>(entry: &VipFlow<W::Addr>, key: &FlowKey<W::Addr>) -> bool {
     entry.ip_be == key.dst_be && entry.port_be == key.dst_port_be && entry.client_port_be == key.src_port_be
 }
 
 /// Writes both entries if either is missing, or a second old, or says another state.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn remember<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,

@@ -29,7 +29,7 @@ use remuda_abi::{
     tunnel::{Kind, Label},
 };
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let mut flow = flow::read::<W, H, T>(p, t, host.vni)?;
@@ -58,7 +58,7 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
 }
 
 /// The flags of a flow that is allowed in this epoch and has not expired. The flow is marked as used, and cached.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn stored<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, key: &PolicyFlowKey<W::Addr>, epoch: u32) -> Option<u32> {
     let entry = PolicyFlows::<W>::policy_flow(t, key).filter(|entry| entry.epoch == epoch)?;
     let now_tick = t.policy_tick();
@@ -74,7 +74,7 @@ fn stored<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, key: &PolicyFlowKey<
 }
 
 /// Does what the main program would have done without policy.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn forward<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,

@@ -31,7 +31,7 @@ const TCP_SYN_SENT: u32 = 2;
 const TCP_CLOSE: u32 = 7;
 const TCP_LISTEN: u32 = 10;
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     p.pull(icmp::MOST_BYTES);
@@ -100,7 +100,7 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
 /// tell if a netfilter rule has replaced it.
 ///
 /// Other protocols are left out: they have no handshake, so a forwarded client could take over their flow with its ports.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_from_host_socket<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, flow: &Flow<W>, is_client: bool) -> bool {
     let is_client = u32::from(is_client & (flow.ip.proto == PROTO_TCP));
     p.note() & (ACTION_MASK | PUBLISHED) == handoff::TO_ENDPOINT
@@ -109,35 +109,35 @@ fn is_from_host_socket<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, flow: &F
         && parse::opaque(p, is_client) != 0
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn label(outcome: &Outcome, is_reply: bool) -> u32 {
     u32::from(outcome.is_published & !is_reply) * PUBLISHED
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn pass<W: Width, H: Hook>(p: &mut H, flags: u32) -> Result<Verdict, Stop> {
     p.set_note(p.note() | PASSED | flags);
     Ok(handoff::to_check::<W, H>(p))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_ephemeral(port_be: u16) -> bool {
     u16::from_be(port_be) >= EPHEMERAL_PORT_FIRST
 }
 
 /// Whether the ports show that the sender is the client. If both are of one kind, they show nothing.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_from_client<W: Width>(flow: &Flow<W>) -> bool {
     is_ephemeral(flow.src_port_be()) & !is_ephemeral(flow.dst_port_be())
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_from_server<W: Width>(flow: &Flow<W>) -> bool {
     !is_ephemeral(flow.src_port_be()) & is_ephemeral(flow.dst_port_be())
 }
 
 /// Whether the local end has this TCP connection. If both ends are local, only the receiver counts.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn has_socket<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, host: &Host, flow: &Flow<W>) -> bool {
     let is_delivered = p.note() & ACTION_MASK == handoff::TO_ENDPOINT;
     let (remote_be, local_be, ports_be) = match is_delivered {
@@ -150,7 +150,7 @@ fn has_socket<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, host: &Host, 
 }
 
 /// Whether this is an ICMP error about an allowed flow. Any other error is evaluated like a ping.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_error_of_known_flow<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(
     p: &mut H,
     t: &T,

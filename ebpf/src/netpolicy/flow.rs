@@ -17,7 +17,7 @@ use remuda_abi::{
 };
 
 /// Parses a packet that an earlier program has validated. A later fragment gets the ports of the first.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn read<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, vni: u32) -> Result<Flow<W>, DropReason> {
     p.pull(W::HEADERS_BYTES);
     let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
@@ -29,7 +29,7 @@ pub(super) fn read<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, vni: u32
 }
 
 /// The key of a flow, and [`FLOW_SECOND_IS_CLIENT`] if the packet's source is the key's second end.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn key_of<W: Width>(flow: &Flow<W>) -> (PolicyFlowKey<W::Addr>, u32) {
     let end = |ip_be, port_be: u16| u64::from(W::fold(ip_be)) << 16 | u64::from(port_be);
     let (src_be, dst_be, proto) = (flow.ip.src_be, flow.ip.dst_be, u32::from(flow.ip.proto));
@@ -41,7 +41,7 @@ pub(super) fn key_of<W: Width>(flow: &Flow<W>) -> (PolicyFlowKey<W::Addr>, u32) 
 }
 
 /// Whether the packet is evaluated even if its flow is known: a SYN, or any ICMP message but an echo reply.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn is_opening<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<bool, DropReason> {
     if flow.ip.proto == W::ICMP && !flow.ip.is_later_fragment {
         return Ok(p.at::<IcmpHeader>(flow.l4)?.kind != W::MESSAGES.echo_reply);
@@ -49,7 +49,7 @@ pub(super) fn is_opening<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<boo
     Ok(parse::segment(p, flow)?.flags & (TCP_SYN | TCP_ACK) == TCP_SYN)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn store<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     t: &T,
     key: &PolicyFlowKey<W::Addr>,
@@ -60,7 +60,7 @@ pub(super) fn store<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn is_alive(entry: &PolicyFlow, proto: u8, now_tick: u32) -> bool {
     // Another CPU may have stored a later tick, so the difference is signed.
     proto == PROTO_TCP || now_tick.wrapping_sub(entry.seen_tick) as i32 <= FLOW_IDLE_TICKS as i32

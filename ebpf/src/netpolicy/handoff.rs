@@ -38,18 +38,18 @@ pub(crate) const TO_NODE: u32 = 0x30;
 pub(crate) const ANSWER_PING: u32 = 0x40;
 pub(super) const ENDPOINT_ID_SHIFT: u32 = 8;
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_on(host: &Host) -> bool {
     host.flags & HOST_POLICY != 0
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn restricts_outside(host: &Host) -> bool {
     host.flags & HOST_POLICY_OUTSIDE != 0
 }
 
 /// For a packet to an endpoint of this host. `flags` is 0 or [`PUBLISHED`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn to_endpoint<W: Width, H: Hook>(p: &mut H, to: &Local, flags: u32) -> Result<Verdict, Stop> {
     delivery::address(p, to.mac)?;
     let note = to.id << ENDPOINT_ID_SHIFT | (to.flags & ENDPOINT_HOST) << 4 | flags;
@@ -59,20 +59,20 @@ pub(crate) fn to_endpoint<W: Width, H: Hook>(p: &mut H, to: &Local, flags: u32) 
 /// For a packet of an outside client, translated to a backend of this host.
 ///
 /// VERIFIER: the endpoint's id is left out. It is not needed, and the callers have no room on their stack to keep it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_outside<W: Width, H: Hook>(p: &mut H, to: &Local) -> Result<Verdict, Stop> {
     delivery::address(p, to.mac)?;
     Ok(with::<W, H>(p, TO_ENDPOINT | PUBLISHED, to.ifindex))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn with<W: Width, H: Hook>(p: &mut H, note: u32, target: u32) -> Verdict {
     p.set_note(note);
     p.set_target(target);
     to_check::<W, H>(p)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn to_check<W: Width, H: Hook>(p: &mut H) -> Verdict {
     match W::ETHER_TYPE {
         ETH_IPV4 => p.jump::<{ Stage::PolicyCheck.index() }>(),
@@ -81,12 +81,12 @@ pub(super) fn to_check<W: Width, H: Hook>(p: &mut H) -> Verdict {
     Verdict::Stage(check_stage::<W>())
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn check_stage<W: Width>() -> Stage {
     if W::ETHER_TYPE == ETH_IPV4 { Stage::PolicyCheck } else { Stage::PolicyCheckV6 }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn decide_stage<W: Width>() -> Stage {
     if W::ETHER_TYPE == ETH_IPV4 { Stage::PolicyDecide } else { Stage::PolicyDecideV6 }
 }

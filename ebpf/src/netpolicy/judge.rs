@@ -29,7 +29,7 @@ pub(super) struct Connection<W: Width> {
 }
 
 impl<W: Width> Connection<W> {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub(super) fn of(flow: &Flow<W>, is_reply: bool, is_published: bool) -> Connection<W> {
         let (src, dst) = ((flow.ip.src_be, flow.src_port_be()), (flow.ip.dst_be, flow.dst_port_be()));
         let ((client_be, client_port_be), (server_be, server_port_be)) = if is_reply { (dst, src) } else { (src, dst) };
@@ -57,12 +57,12 @@ pub(super) struct Outcome {
 impl Outcome {
     /// Whether it allows without a record, and follows only from data that cannot change within an epoch. Routes and
     /// the addresses of DNS names can.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub(super) fn is_repeatable(&self) -> bool {
         self.has_identities & !self.is_published & (self.ruling.action() == ACTION_ALLOW)
     }
 
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub(super) fn drop_reason(&self) -> DropReason {
         match (self.ruling.action(), self.is_ingress) {
             (ACTION_MISSING, _) => DropReason::PolicyMissing,
@@ -80,7 +80,7 @@ const THIS_HOST: u32 = 1 << 17;
 const UNLISTED: u32 = 1 << 18;
 
 /// `is_ping`: the server is a VIP, for which this host answers.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     t: &T,
     host: &Host,
@@ -138,14 +138,14 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
 }
 
 /// The ruling that the connection would get if the client had dialled the server directly.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn ruling_by_identity<W: Width, T: TablesOf<W>>(t: &T, table: u32, peer_id: u32, c: &Connection<W>) -> Ruling {
     let class = t.rule(&RuleKey::identity(table, peer_id));
     Ruling(t.rule(&RuleKey::port(table, class, port_number(c.proto, u16::from_be(c.server_port_be)))))
 }
 
 /// Counts a denied or audited connection for the endpoint whose rule decided.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn record<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, c: &Connection<W>, outcome: &Outcome) {
     if outcome.endpoint_id == 0 {
         return;
@@ -167,7 +167,7 @@ pub(super) fn record<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, c: &Conne
 }
 
 /// A local container without an identity gets closed tables, so it is never open before its policy is in place.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn identity<W: Width, T: TablesOf<W>>(t: &T, host: &Host, ip_be: W::Addr) -> Identity {
     if let Some(found) = W::inside(host, ip_be).and_then(|ip_be| t.identity(ip_be)) {
         return found;
@@ -189,7 +189,7 @@ fn identity<W: Width, T: TablesOf<W>>(t: &T, host: &Host, ip_be: W::Addr) -> Ide
 }
 
 /// The key under which a flow that is translated per packet has the address that its client dialled.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn reply_key<W: Width>(host: &Host, c: &Connection<W>) -> FlowKey<W::Addr> {
     FlowKey {
         vni: host.vni,
@@ -204,7 +204,7 @@ pub(super) fn reply_key<W: Width>(host: &Host, c: &Connection<W>) -> FlowKey<W::
 }
 
 /// Finds the peer's class in a table, by its identity or by its outside address, and then the ruling for the port.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn look_up<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     t: &T,
     table: u32,

@@ -18,14 +18,14 @@ use remuda_abi::{
 /// Call it for a SYN whose ruling depends only on the identities of both ends and on the port.
 ///
 /// VERIFIER: the stage that evaluates the rules has no room on its stack to write the cache, so the next stage does.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn offer<H: Hook, T: PolicyTables>(p: &mut H, t: &T, epoch: u32, is_client_local: bool) {
     t.leave_verdict([epoch, u32::from(is_client_local)]);
     p.set_note(p.note() | REPEATABLE);
 }
 
 /// Caches the verdict of [`offer`], under the epoch in which it was reached.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn remember<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, syn: &Flow<W>) {
     if let Some([epoch, is_client_local]) = t.left_verdict() {
         PolicyFlows::<W>::cache_flow(t, &key_of(syn), epoch, is_client_local);
@@ -33,7 +33,7 @@ pub(super) fn remember<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, syn: &F
 }
 
 /// Whether the packet, which opens a flow and is not known to be for a published port, is allowed. If so, the flow is stored.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn allows<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, host: &Host, syn: &Flow<W>, epoch: u32) -> bool {
     if syn.ip.proto != PROTO_TCP {
         return false;
@@ -51,7 +51,7 @@ pub(super) fn allows<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, host: &Ho
     true
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn key_of<W: Width>(syn: &Flow<W>) -> PolicyFlowKey<W::Addr> {
     let ports_be = u32::from(syn.dst_port_be());
     PolicyFlowKey { first_be: syn.ip.src_be, second_be: syn.ip.dst_be, ports_be, proto: PROTO_VERDICT }

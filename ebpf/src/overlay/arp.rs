@@ -14,7 +14,7 @@ const REPLY: u16 = 2;
 
 /// Turns the request around in place. Only requests, only in the endpoint's own name (the host may ask
 /// with any of its addresses), never for the endpoint's own address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn answer<H: Hook>(p: &mut H, endpoint: &Endpoint) -> Result<Verdict, Stop> {
     let a = p.at::<Arp>(ETH_BYTES)?;
     let is_request = a.hardware.get() == ETHERNET

@@ -15,14 +15,14 @@ use remuda_abi::{
     host::Host,
 };
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn to_endpoint<H: Hook, T: Tables>(p: &mut H, t: &T, to: &Local) -> Result<Verdict, Stop> {
     address(p, to.mac)?;
     t.count(Counter::Delivered);
     Ok(Verdict::Endpoint { ifindex: to.ifindex })
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn to_host_stack<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Result<Verdict, Stop> {
     address(p, host.endpoint_mac)?;
     t.count(Counter::SentToHost);
@@ -30,7 +30,7 @@ pub(crate) fn to_host_stack<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -
 }
 
 /// From the gateway, to this MAC.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn address<H: Hook>(p: &mut H, mac: Mac) -> Result<(), DropReason> {
     // BOUNDS: whatever moved the packet before, this view is fresh.
     let eth = p.at_mut::<Eth>(0)?;

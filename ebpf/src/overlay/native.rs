@@ -8,25 +8,25 @@ use remuda_abi::{
     stage::Stage,
 };
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_on(host: &Host) -> bool {
     host.flags & HOST_NATIVE != 0
 }
 
 /// Whether an address with this route belongs to an endpoint of the fleet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_in_block(route: Option<Route>) -> bool {
     route.is_some_and(|route| matches!(route.kind(), RouteKind::Block))
 }
 
 /// Whether the frame is an IPv6 packet for an address in the fleet's prefix.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_for_fleet6<H: Hook>(p: &H, host: &Host) -> bool {
     p.at::<Ipv6>(ETH_BYTES).is_ok_and(|ip| V6::inside(host, ip.dst.get()).is_some())
 }
 
 /// Continues in the sending stage with a packet for the host at this tunnel address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn to_sender<W: Width, H: Hook>(p: &mut H, node_underlay_ip_be: u32) -> Verdict {
     p.set_target(node_underlay_ip_be);
     if W::ETHER_TYPE == ETH_IPV4 {
@@ -38,7 +38,7 @@ pub(crate) fn to_sender<W: Width, H: Hook>(p: &mut H, node_underlay_ip_be: u32) 
 }
 
 /// Continues in the receiving stage.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn to_receiver<W: Width, H: Hook>(p: &mut H) -> Verdict {
     if W::ETHER_TYPE == ETH_IPV4 {
         p.jump::<{ Stage::NativeReceive.index() }>();

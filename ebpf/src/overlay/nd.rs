@@ -21,7 +21,7 @@ const TARGET_ADDRESS: u8 = 2;
 const HOP_LIMIT: u8 = 255;
 
 /// Is this neighbour discovery or group membership (130 to 132, 133 to 137, 143)? Never routed, so the veth is its end.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_nd<H: Hook>(p: &H, flow: &Flow<V6>) -> Result<bool, DropReason> {
     if flow.ip.proto != PROTO_ICMP6 || flow.ip.is_later_fragment {
         return Ok(false);
@@ -32,7 +32,7 @@ pub fn is_nd<H: Hook>(p: &H, flow: &Flow<V6>) -> Result<bool, DropReason> {
 
 /// Turns a solicitation around in place. Only in the endpoint's own name or with a link-local address (the host may ask
 /// with any of its addresses), never for the endpoint's own address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn answer<H: Hook>(p: &mut H, host: &Host, endpoint: &Endpoint, flow: &Flow<V6>) -> Result<Verdict, Stop> {
     match p.at::<Icmp>(flow.l4)?.kind {
         SOLICITATION => (),
@@ -72,14 +72,14 @@ pub fn answer<H: Hook>(p: &mut H, host: &Host, endpoint: &Endpoint, flow: &Flow<
     Ok(Verdict::Answer)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_link_local(a: Ip6) -> bool {
     let [w, ..] = a.words_be();
     u32::from_be(w) >> 22 == 0xfe80 >> 6
 }
 
 /// Checksum of the answer: its target stands in the pseudo header as the source, and in the message.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn check(sender: Ip6, target: Ip6) -> u16 {
     let ([a, b, c, d], [w, x, y, z]) = (sender.words_be(), target.words_be());
     let sender = a as u64 + b as u64 + c as u64 + d as u64;

@@ -19,7 +19,7 @@ pub enum To {
 
 /// Where a destination leads. `local` and `route` are what the tables say of it; the destination is the
 /// real one, behind any frontend.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn from_endpoint<W: Width>(
     host: &Host,
     from: &Endpoint,
@@ -66,13 +66,13 @@ pub fn from_endpoint<W: Width>(
 }
 
 /// Is this in 169.254.0.0/16, but outside 169.254.1.0/24, where Remuda has its own addresses?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_link_local<W: Width>(ip_be: W::Addr) -> bool {
     let ip = u32::from_be(W::fold(ip_be));
     W::ETHER_TYPE == ETH_IPV4 && ip >> 16 == 0xa9fe && ip >> 8 != 0x00a9_fe01
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn to_outside(from: &Endpoint, from_host: bool) -> Result<To, Stop> {
     if from_host {
         return Err(DropReason::HostLoop.into());
@@ -83,7 +83,7 @@ fn to_outside(from: &Endpoint, from_host: bool) -> Result<To, Stop> {
     Ok(To::HostStack)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn to_this_host<W: Width>(host: &Host, from: &Endpoint, flow: &Flow<W>) -> Result<To, Stop> {
     use remuda_abi::addr::{API_PORT, PROTO_TCP};
     if from.flags & ENDPOINT_HOST != 0 {
@@ -98,7 +98,7 @@ fn to_this_host<W: Width>(host: &Host, from: &Endpoint, flow: &Flow<W>) -> Resul
 
 /// The name server's address belongs to the host: only names, metadata and pings, so that nothing else that
 /// listens on all of the host's addresses is reached through it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn to_name_server<W: Width>(from_host: bool, flow: &Flow<W>) -> Result<To, Stop> {
     if from_host {
         return Err(DropReason::HostLoop.into());
@@ -114,7 +114,7 @@ fn to_name_server<W: Width>(from_host: bool, flow: &Flow<W>) -> Result<To, Stop>
 }
 
 /// Is this one of the ports the host keeps from its containers?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_closed<W: Width>(host: &Host, flow: &Flow<W>) -> bool {
     let port_be = flow.dst_port_be();
     let mut i = 0;
@@ -133,7 +133,7 @@ pub fn is_closed<W: Width>(host: &Host, flow: &Flow<W>) -> bool {
 /// neither overlay nor VIP, because it carries what the host answers and forwards. `Ok(is_own)`.
 ///
 /// The addresses that netfilter gives to forwarded connections are the host endpoint's own, too.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn source_of<W: Width>(t: &impl Addresses<W>, host: &Host, from: &Endpoint, src_be: W::Addr) -> Result<bool, Stop> {
     if W::inside(host, src_be) == Some(from.ip_be) {
         return Ok(true);
@@ -149,7 +149,7 @@ pub fn source_of<W: Width>(t: &impl Addresses<W>, host: &Host, from: &Endpoint, 
     Err(DropReason::SpoofedSource.into())
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_outside_or_host<W: Width>(t: &impl Addresses<W>, vni: u32, ip_be: W::Addr) -> bool {
     match t.route(vni, ip_be) {
         // The host forwards the replies of link-local services to endpoints with ENDPOINT_LINK_LOCAL.
@@ -160,7 +160,7 @@ fn is_outside_or_host<W: Width>(t: &impl Addresses<W>, vni: u32, ip_be: W::Addr)
 
 /// What comes in from outside and is no tunnel packet may neither claim an inside source nor ask for an
 /// inside destination, unless it comes from a routed client. All else is the kernel's.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn from_outside<W: Width>(t: &impl Addresses<W>, vni: u32, flow: &Flow<W>, dst: Option<Route>) -> Result<(), Stop> {
     match dst.map(|r| r.kind()) {
         Some(RouteKind::Block | RouteKind::Vip) if is_routed_client(t, flow) => (),
@@ -175,19 +175,19 @@ pub fn from_outside<W: Width>(t: &impl Addresses<W>, vni: u32, flow: &Flow<W>, d
 }
 
 /// Whether the sender may route into the overlay through this host.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_routed_client<W: Width>(t: &impl Addresses<W>, flow: &Flow<W>) -> bool {
     W::ETHER_TYPE == ETH_IPV4 && t.is_in_range(ROUTED_CLIENTS_ID, flow.ip.src_be)
 }
 
 /// An address that only exists inside the fleet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_inside(route: Option<Route>) -> bool {
     route.is_some_and(|r| matches!(r.kind(), RouteKind::Block | RouteKind::Pool | RouteKind::Vip | RouteKind::Dns))
 }
 
 /// No client of a published port: inside, loopback, link-local or multicast.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_no_client<W: Width>(t: &impl Addresses<W>, vni: u32, ip_be: W::Addr) -> bool {
     W::is_martian(ip_be) || is_inside(t.route(vni, ip_be))
 }

@@ -44,7 +44,7 @@ pub struct Outer {
 /// [`DropReason::TooBig`] if the result exceeds the uplink's MTU or 65,535 bytes. The outer Ethernet
 /// header is the next hop's business. TTL and checksums inside are not touched: the overlay is one hop,
 /// and nothing that was pushed is ever forwarded again.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn push<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &Outer) -> Result<NextHop, Stop> {
     let len = fits(p, host)?;
     let next_hop = path(p, t, host, o.dst_underlay_ip_be)?;
@@ -64,7 +64,7 @@ pub fn push<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &Out
 }
 
 /// Where a tunnel packet leaves. A host that must encrypt has no other path than its WireGuard device.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn path<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, dst_be: u32) -> Result<NextHop, DropReason> {
     let mut via_ifindex = 0;
     if tunnel6::is_on(host) {
@@ -84,7 +84,7 @@ fn path<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, dst_be: u32) -> Resul
 }
 
 /// Whether a tunnel packet on this interface is in clear text although the host requires encryption.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_forbidden_on(host: &Host, ifindex: u32) -> bool {
     let [one, other] = host.wireguard_ifindexes;
     host.flags & HOST_REQUIRES_ENCRYPTION != 0 && ifindex != one && ifindex != other
@@ -92,7 +92,7 @@ pub fn is_forbidden_on(host: &Host, ifindex: u32) -> bool {
 
 /// The length of the IP packet with its outer header; [`DropReason::TooBig`] as in [`push`]. Asked before a packet is
 /// translated, so that its sender is told of what it sent.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn fits<H: Hook>(p: &H, host: &Host) -> Result<u32, DropReason> {
     let inner_bytes = p.len().wrapping_sub(u32::from(ETH_BYTES));
     let len = inner_bytes.wrapping_add(u32::from(TUNNEL_BYTES));
@@ -105,7 +105,7 @@ pub fn fits<H: Hook>(p: &H, host: &Host) -> Result<u32, DropReason> {
 
 /// Sends a tunnel packet on to another host: a new outer header in the old one's place, from us, with the ingress it
 /// came in by. Popping and pushing again would fail: the kernel refuses to encapsulate what was encapsulated.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn send_on<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &Outer) -> Result<NextHop, Stop> {
     let next_hop = path(p, t, host, o.dst_underlay_ip_be)?;
     p.set_note(tunnel6::NEEDS_ROOM);
@@ -115,7 +115,7 @@ pub fn send_on<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &
     Ok(next_hop)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn write<W: Width>(h: &mut Head, host: &Host, o: &Outer, len: u16) {
     let check = checksum::ipv4_header(ipv4_words(len, host.node_underlay_ip_be, o.dst_underlay_ip_be));
     h.eth.kind.set(ETH_IPV4);
@@ -142,7 +142,7 @@ pub(crate) fn write<W: Width>(h: &mut Head, host: &Host, o: &Outer, len: u16) {
 }
 
 /// An outer IPv4 header as it lies in the packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn ipv4_header(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
     let words = ipv4_words(len, src_be, dst_be);
     let [first, second, third, ..] = words;
@@ -151,7 +151,7 @@ pub(crate) fn ipv4_header(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
 }
 
 /// The same without its checksum.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn ipv4_words(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
     // ORDER: addresses are network order already; constants and lengths are turned here.
     [(0x4500_0000 | u32::from(len)).to_be(), DONT_FRAGMENT.to_be(), TTL_64_UDP.to_be(), src_be, dst_be]
@@ -162,7 +162,7 @@ const DONT_FRAGMENT: u32 = 0x4000;
 const TTL_64_UDP: u32 = 0x4011_0000;
 
 /// Is this packet for this host's tunnel port? (One that was cut up, too: its first part says so.)
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_for_tunnel<W: Width>(flow: &Flow<W>, host: &Host) -> bool {
     flow.ip.proto == remuda_abi::addr::PROTO_UDP && flow.has_ports && flow.dst_port_be() == host.tunnel_port_be
 }
@@ -181,7 +181,7 @@ pub struct Arrived<W: Width> {
 }
 
 /// Checks, in this order: outer header, sender, wire version, environment, inner header.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn receive<W: Width, H: Hook, T: Tables>(
     p: &mut H,
     t: &T,
@@ -233,7 +233,7 @@ pub fn receive<W: Width, H: Hook, T: Tables>(
 }
 
 /// Kind ingress: an outside client's packet for a published port, handed on by its ingress host.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn ingress<W: Width, T: TablesOf<W>>(t: &T, host: &Host, inner: &Flow<W>) -> Result<Frontend, Stop> {
     if route::is_no_client::<W>(t, host.vni, inner.ip.src_be) {
         return Err(DropReason::TunnelInsideSource.into());
@@ -251,7 +251,7 @@ pub fn ingress<W: Width, T: TablesOf<W>>(t: &T, host: &Host, inner: &Flow<W>) ->
     Ok(shared.filter(|frontend| frontend.flags & FRONTEND_DSR == 0).ok_or(DropReason::TunnelNoFrontend)?)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn no_ports<W: Width>(inner: &Flow<W>) -> Stop {
     match inner.ip.is_later_fragment {
         true => DropReason::FragmentWithoutFirst.into(),
@@ -260,7 +260,7 @@ fn no_ports<W: Width>(inner: &Flow<W>) -> Stop {
 }
 
 /// The endpoint a packet of kind ingress names, and its address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn named<W: Width, T: Tables>(t: &T, a: &Arrived<W>) -> Result<(LocalKey, Local), Stop> {
     let key = t.local_id(a.label.endpoint_id).ok_or(DropReason::TunnelNoEndpoint)?;
     let local = Addresses::<V4>::local(t, key.vni, key.ip_be).ok_or(DropReason::TunnelNoEndpoint)?;
@@ -268,7 +268,7 @@ pub fn named<W: Width, T: Tables>(t: &T, a: &Arrived<W>) -> Result<(LocalKey, Lo
 }
 
 /// Where the replies go: the ingress host named in the header, which on the first hop is the sender.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn ingress_host<W: Width, T: Tables>(t: &T, host: &Host, a: &Arrived<W>) -> Result<Ingress, Stop> {
     // Our own packet, which a previous owner hands back.
     let underlay_ip_be = match a.ingress_node_id == host.node_id {
@@ -282,7 +282,7 @@ pub fn ingress_host<W: Width, T: Tables>(t: &T, host: &Host, a: &Arrived<W>) -> 
 }
 
 /// Kind reply: the source is a frontend address and port of this host, and the sender owns a backend of it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn reply<W: Width, T: TablesOf<W>>(t: &T, host: &Host, sender: &Node, inner: &Flow<W>) -> Result<(), Stop> {
     if !inner.is_translatable() {
         return Err(no_ports(inner));
@@ -300,7 +300,7 @@ pub fn reply<W: Width, T: TablesOf<W>>(t: &T, host: &Host, sender: &Node, inner:
 }
 
 /// Kind overlay: the inner source lies in the sender's blocks and the inner destination is an endpoint here.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn overlay<W: Width, T: TablesOf<W>>(t: &T, host: &Host, a: &Arrived<W>) -> Result<Local, Stop> {
     let owns_source = Addresses::<W>::route(t, host.vni, a.inner.ip.src_be)
         .is_some_and(|r| matches!(r.kind(), RouteKind::Block) && r.node_id == a.sender.node_id);

@@ -33,13 +33,13 @@ pub(crate) const NEEDS_ROOM: u32 = 0;
 const UDP_AT: u16 = ETH_BYTES + V6::HEADER_BYTES;
 const HOP_LIMIT: u8 = 64;
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_on(host: &Host) -> bool {
     host.flags & HOST_TUNNEL6 != 0
 }
 
 /// Stage [`Stage::SendOverV6`]: replaces the outer IPv4 header of a finished tunnel packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn send<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     if p.note() != HAS_ROOM {
@@ -62,7 +62,7 @@ pub(crate) fn send<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop
 }
 
 /// Stage [`Stage::ReceiveOverV6`]: gives a tunnel packet an outer IPv4 header, and hands any other IPv6 packet on.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn receive<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     p.pull(V6::HEADERS_BYTES);
@@ -80,7 +80,7 @@ pub(crate) fn receive<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
 }
 
 /// Whether a peer would take this packet for a tunnel packet. One with extension headers never counts as such.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_for_peer<T: Tables>(t: &T, host: &Host, flow: &Flow<V6>) -> bool {
     is_on(host) && tunnel::is_for_tunnel(flow, host) && t.node6(flow.ip.dst_be).is_some()
 }

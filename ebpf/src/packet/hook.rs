@@ -23,7 +23,7 @@ pub trait Hook: Bytes {
     /// Will be cut into segments later, so its length says nothing about the MTU.
     fn is_gso(&self) -> bool;
     /// The payload of each of those segments, in bytes; 0 if it is not known.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn segment_bytes(&self) -> u32 {
         0
     }
@@ -40,7 +40,7 @@ pub trait Hook: Bytes {
     fn target(&self) -> u32;
     fn set_target(&mut self, target: u32);
     /// A faster way to the stage with this index than a verdict. It may return, and the caller then gives that verdict.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn jump<const STAGE: u32>(&mut self) {}
     /// Makes the first `bytes` readable, or all if there are fewer. What fails here fails again in
     /// the bounds check of [`crate::packet`].
@@ -50,17 +50,17 @@ pub trait Hook: Bytes {
     /// Makes 50 zeroed bytes of room between Ethernet header and IP header.
     fn push_room(&mut self) -> Result<(), DropReason>;
     /// Makes 70 such bytes, for an outer IPv6 header.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn push_room6(&mut self) -> Result<(), DropReason> {
         Err(DropReason::PushFailed)
     }
     /// Makes 20 zeroed bytes of room in front of an outer IPv4 header. The kernel treats the packet as IPv6 from here on.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn widen_outer(&mut self) -> Result<(), DropReason> {
         Err(DropReason::PushFailed)
     }
     /// Replaces an outer IPv6 header with this IPv4 header. The frame is IPv4 from here on.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn narrow_outer(&mut self, _header: &[u32; 5]) -> Result<(), DropReason> {
         Err(DropReason::PopFailed)
     }
@@ -77,12 +77,12 @@ pub trait Hook: Bytes {
     /// Makes so much room between Ethernet header and IP header, for another IP header and ICMP's.
     fn icmp_room(&mut self, bytes: u16) -> Result<(), DropReason>;
     /// Sends a copy of the packet through the egress or ingress hook of its interface.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn send_copy(&mut self, _is_leaving: bool) -> Result<(), DropReason> {
         Err(DropReason::PushFailed)
     }
     /// Removes `bytes` (at most 4,095) that follow an IPv4 header without options.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn remove_payload(&mut self, _bytes: u16) -> Result<(), DropReason> {
         Err(DropReason::PopFailed)
     }
@@ -97,7 +97,7 @@ pub trait Hook: Bytes {
     /// The kernel's way from one underlay address to another; [`DropReason::NoNextHop`] if it has none.
     fn next_hop(&mut self, src_be: u32, dst_be: u32) -> Result<NextHop, DropReason>;
     /// [`Hook::next_hop`], or the device `via_ifindex` if that is not 0.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn next_hop_via(&mut self, via_ifindex: u32, src_be: u32, dst_be: u32) -> Result<NextHop, DropReason> {
         const AF_INET: u32 = 2;
         match via_ifindex {
@@ -108,17 +108,17 @@ pub trait Hook: Bytes {
     /// The kernel's way between two IPv6 addresses.
     fn next_hop6(&mut self, src_be: Ip6, dst_be: Ip6) -> Result<NextHop, DropReason>;
     /// The TCP socket that has exactly this connection; state 0 = none. A hook that cannot ask finds none.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn tcp_socket(&mut self, _at: &SocketTuple) -> TcpSocket {
         TcpSocket::default()
     }
     /// Whether the packet still belongs to the connected socket that sent it. A packet that the kernel has forwarded has none.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn has_sending_socket(&self) -> bool {
         false
     }
     /// Is there a UDP socket connected to exactly this client?
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn is_udp_connected(&mut self, _at: &SocketTuple) -> bool {
         false
     }
@@ -178,7 +178,7 @@ impl NextHop {
     pub(crate) const OVER_IPV6: u32 = u32::MAX;
 
     /// Whether this stands for that stage.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn is_over_ipv6(&self) -> bool {
         self.ifindex == NextHop::OVER_IPV6
     }

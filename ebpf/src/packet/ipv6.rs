@@ -56,7 +56,7 @@ impl Width for V6 {
         handed: Some([Stage::HandedV6, Stage::HandedRareV6]),
     };
 
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn read<H: Hook>(p: &mut H, off: u16) -> Result<Ip<V6>, DropReason> {
         let h = p.at::<Ipv6>(off)?;
         let len_bytes = u32::from(h.len.get()) + u32::from(V6::HEADER_BYTES);
@@ -75,7 +75,7 @@ impl Width for V6 {
             offset_units: 0,
         })
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn walk<H: Hook>(p: &mut H, off: u16, ip: &mut Ip<V6>) -> Result<bool, DropReason> {
         if !is_extension(ip.proto) {
             return Ok(false);
@@ -84,7 +84,7 @@ impl Width for V6 {
         Ok(true)
     }
     /// Behind a fragment header at most: who sends a translated flow sends no others.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn quoted<H: Hook>(p: &mut H, off: u16) -> Result<Ip<V6>, DropReason> {
         let mut ip = V6::read(p, off).map_err(|_| DropReason::Truncated)?;
         if ip.proto == FRAGMENT {
@@ -95,12 +95,12 @@ impl Width for V6 {
         }
         Ok(ip)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn last_word(a: Ip6) -> u32 {
         let [.., last] = a.words_be();
         last
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn fold(a: Ip6) -> u32 {
         let [w, x, y, z] = a.words_be();
         let high = ((w ^ y.rotate_left(13)) as u64).wrapping_mul(0x9e37_79b1);
@@ -108,36 +108,36 @@ impl Width for V6 {
         ((high >> 16) ^ low ^ (low >> 32)) as u32 ^ z
     }
     /// Loopback, unspecified, v4-mapped and v4-compatible (`::/32`), link-local, multicast.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn is_martian(a: Ip6) -> bool {
         let [w, ..] = a.words_be();
         let w = u32::from_be(w);
         w == 0 || w >> 22 == 0xfe80 >> 6 || w >> 24 == 0xff
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn inside(host: &Host, a: Ip6) -> Option<u32> {
         a.within(host.prefix6_be)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn of_overlay(host: &Host, ip_be: u32) -> Ip6 {
         Ip6::in_prefix(host.prefix6_be, ip_be)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn frontend_address(a: Ip6) -> u32 {
         address_id_be(a)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn of_host(host: &Host) -> Ip6 {
         host.node_ip6_be
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn of_backend(host: &Host, b: &Backend) -> Result<Ip6, DropReason> {
         if b.flags & BACKEND_HOST_NETWORK != 0 {
             return Err(DropReason::NoBackend6);
         }
         Ok(V6::of_overlay(host, b.ip_be))
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn readdress<H: Hook>(
         p: &mut H,
         at: u16,
@@ -152,24 +152,24 @@ impl Width for V6 {
         word(p, at + 8, check, is_udp, c, y)?;
         word(p, at + 12, check, is_udp, d, z)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn set_addresses<H: Hook>(p: &mut H, off: u16, src_be: Ip6, dst_be: Ip6) -> Result<(u16, u16), DropReason> {
         let h = p.at_mut::<Ipv6>(off)?;
         h.src.set(src_be);
         h.dst.set(dst_be);
         Ok((0, 0))
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn update(check: u16, old_be: Ip6, new_be: Ip6) -> u16 {
         let old = Ip6 { high: !old_be.high, low: !old_be.low };
         !fold(u64::from(!check) + words(old) + words(new_be))
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn pseudo(ip: &Ip<V6>, proto: u8, bytes: u16) -> u64 {
         let rest = u64::from(u32::from(proto).to_be()) + u64::from(u32::from(bytes).to_be());
         words(ip.src_be) + words(ip.dst_be) + rest
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn answer<H: Hook>(p: &mut H, ip: &Ip<V6>, _: u16, proto: u8, bytes: u16) -> Result<(), DropReason> {
         let h = p.at_mut::<Ipv6>(ETH_BYTES)?;
         h.version_class_flow.set(6 << 28);
@@ -180,29 +180,29 @@ impl Width for V6 {
         h.dst.set(ip.src_be);
         Ok(())
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn socket_tuple(client_be: Ip6, backend_be: Ip6, ports_be: u32, netns_id: u32) -> SocketTuple {
         let ([a, b, c, d], [e, f, g, h]) = (client_be.words_be(), backend_be.words_be());
         SocketTuple { words: [a, b, c, d, e, f, g, h, ports_be], is_v6: true, netns_id }
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn next_hop<H: Hook>(p: &mut H, src_be: Ip6, dst_be: Ip6) -> Result<NextHop, DropReason> {
         p.next_hop6(src_be, dst_be)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn pop_room<H: Hook>(p: &mut H) -> Result<(), DropReason> {
         p.pop_room6()
     }
 }
 
 /// The sum of its words, as they lie.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn words(a: Ip6) -> u64 {
     let [a, b, c, d] = a.words_be();
     u64::from(a) + u64::from(b) + u64::from(c) + u64::from(d)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn word<H: Hook>(p: &mut H, at: u16, check: u16, is_udp: bool, old_be: u32, new_be: u32) -> Result<(), DropReason> {
     if old_be == new_be {
         return Ok(());
@@ -226,13 +226,13 @@ struct Chain {
 
 impl Chain {
     /// Behind a later fragment's header lies no header.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn goes_on(&self) -> bool {
         is_extension(self.next) && self.fragment & OFFSET_MASK == 0
     }
     /// VERIFIER: from here on it knows nothing of how many headers there were, and walks through the rest once. What is
     /// read of the context may be anything to it.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn forget<H: Hook>(&mut self, p: &H) {
         let any = p.note();
         let forgotten = |value: u32| black_box(black_box(value ^ any) ^ any);
@@ -246,7 +246,7 @@ impl Chain {
     ///
     /// VERIFIER: arithmetic in the place of branches, and nothing remembered of how it was reached: it would walk through
     /// every combination of kinds, and through the rest of the program for each.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn step<H: Hook>(&mut self, p: &mut H, off: u16) -> Result<(), DropReason> {
         if !self.goes_on() {
             return Ok(());
@@ -270,7 +270,7 @@ impl Chain {
 /// [`DropReason::RoutingHeader0`], as it says.
 ///
 /// VERIFIER: spelled out: a loop as LLVM lays it out begins where its last instruction ends, and Linux 6.1 refuses that.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn walk<H: Hook>(p: &mut H, off: u16, ip: &mut Ip<V6>) -> Result<(), DropReason> {
     let mut chain = Chain { next: ip.proto, bytes: V6::HEADER_BYTES, fragment: 0, datagram: 0, is_routed: 0 };
     chain.step(p, off)?;
@@ -294,7 +294,7 @@ fn walk<H: Hook>(p: &mut H, off: u16, ip: &mut Ip<V6>) -> Result<(), DropReason>
 }
 
 /// What a fragment header says; one that is a whole datagram (RFC 6946) is none.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn fragmented(ip: &mut Ip<V6>, field: u32, datagram: u32) {
     ip.is_fragment = field & (OFFSET_MASK | MORE) != 0;
     ip.is_later_fragment = field & OFFSET_MASK != 0;
@@ -310,7 +310,7 @@ const FRAGMENT: u8 = 44;
 const DESTINATION: u8 = 60;
 const EXTENSION_BYTES: u16 = size_of::<Extension>() as u16;
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_extension(next: u8) -> bool {
     matches!(next, HOP_BY_HOP | ROUTING | FRAGMENT | DESTINATION)
 }

@@ -19,12 +19,12 @@ pub unsafe trait Wire: Copy {}
 
 /// Checked views of a packet's bytes. Blanket implementation; nobody overrides it.
 pub trait Packet: Bytes {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn at<T: Wire>(&self, off: u16) -> Result<&T, DropReason> {
         // SAFETY: in bounds (checked), any bits valid and alignment 1 (Wire); borrowed from self.
         window::<T, _>(self, off).map(|p| unsafe { &*p })
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn at_mut<T: Wire>(&mut self, off: u16) -> Result<&mut T, DropReason> {
         // SAFETY: as above, and self is borrowed mutably.
         window::<T, _>(self, off).map(|p| unsafe { &mut *p })
@@ -32,7 +32,7 @@ pub trait Packet: Bytes {
 }
 impl<H: Bytes + ?Sized> Packet for H {}
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn window<T: Wire, H: Bytes + ?Sized>(h: &H, off: u16) -> Result<*mut T, DropReason> {
     const { assert!(align_of::<T>() == 1) };
     let start = h.data().wrapping_add(off as usize);
@@ -47,7 +47,7 @@ fn window<T: Wire, H: Bytes + ?Sized>(h: &H, off: u16) -> Result<*mut T, DropRea
 mod mem {
     macro_rules! width {
         ($ld:ident, $st:ident, $t:ty) => {
-            #[inline(always)]
+            #[cfg_attr(target_arch = "bpf", inline(always))]
             pub(super) fn $ld(p: *const u8) -> $t {
                 // SAFETY: p comes from a Wire reference of this size. For BPF the alignment is claimed, as C
                 // programs do: read_unaligned would become byte loads, and the verifier accepts any address.
@@ -57,7 +57,7 @@ mod mem {
                 #[cfg(not(target_arch = "bpf"))]
                 return unsafe { p.cast::<$t>().read_unaligned() };
             }
-            #[inline(always)]
+            #[cfg_attr(target_arch = "bpf", inline(always))]
             pub(super) fn $st(p: *mut u8, v: $t) {
                 // SAFETY: as for the load.
                 #[cfg(target_arch = "bpf")]
@@ -92,20 +92,20 @@ pub(crate) use wire;
 #[derive(Clone, Copy)]
 pub struct Be16([u8; 2]);
 impl Be16 {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn get(&self) -> u16 {
         u16::from_be(self.raw())
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn set(&mut self, v: u16) {
         self.set_raw(v.to_be())
     }
     /// As it lies in memory: `_be` values.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn raw(&self) -> u16 {
         ld16(self.0.as_ptr())
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn set_raw(&mut self, v_be: u16) {
         st16(self.0.as_mut_ptr(), v_be)
     }
@@ -116,20 +116,20 @@ impl Be16 {
 #[derive(Clone, Copy)]
 pub struct Be32([u8; 4]);
 impl Be32 {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn get(&self) -> u32 {
         u32::from_be(self.raw())
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn set(&mut self, v: u32) {
         self.set_raw(v.to_be())
     }
     /// As it lies in memory: `_be` values.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn raw(&self) -> u32 {
         ld32(self.0.as_ptr())
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn set_raw(&mut self, v_be: u32) {
         st32(self.0.as_mut_ptr(), v_be)
     }
@@ -143,11 +143,11 @@ pub struct WireMac {
     lo: [u8; 2],
 }
 impl WireMac {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn get(&self) -> addr::Mac {
         addr::Mac { hi: ld32(self.hi.as_ptr()), lo: ld16(self.lo.as_ptr()), pad: 0 }
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn set(&mut self, mac: addr::Mac) {
         st32(self.hi.as_mut_ptr(), mac.hi);
         st16(self.lo.as_mut_ptr(), mac.lo);
@@ -189,11 +189,11 @@ pub struct WireIp6 {
     low: [u8; 8],
 }
 impl WireIp6 {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn get(&self) -> addr::Ip6 {
         addr::Ip6 { high: ld64(self.high.as_ptr()), low: ld64(self.low.as_ptr()) }
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn set(&mut self, ip: addr::Ip6) {
         st64(self.high.as_mut_ptr(), ip.high);
         st64(self.low.as_mut_ptr(), ip.low);
@@ -226,7 +226,7 @@ pub struct Extension {
 }
 impl Extension {
     /// Of a fragment header: offset (13 bits), two reserved, "more".
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn fragment(&self) -> u16 {
         u16::from(self.kind) << 8 | u16::from(self.low)
     }
@@ -333,7 +333,7 @@ pub struct Arp {
 #[derive(Clone, Copy)]
 pub struct Raw64([u8; 8]);
 impl Raw64 {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn set_raw(&mut self, v: u64) {
         st64(self.0.as_mut_ptr(), v)
     }

@@ -17,7 +17,7 @@ pub struct Tuple<W: Width> {
     pub dst_port_be: u16,
 }
 impl<W: Width> Tuple<W> {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn of(flow: &Flow<W>) -> Tuple<W> {
         Tuple {
             src_be: flow.ip.src_be,
@@ -31,7 +31,7 @@ impl<W: Width> Tuple<W> {
 /// Makes the packet say `new`, and `flow` with it. The packet's IP header is the first one.
 ///
 /// [`DropReason::NatFailed`] if the packet is too short for its checksum, or the kernel refuses.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn rewrite<W: Width, H: Hook>(p: &mut H, flow: &mut Flow<W>, new: &Tuple<W>) -> Result<(), DropReason> {
     let old = Tuple::of(flow);
     let is_udp = flow.ip.proto == PROTO_UDP;
@@ -55,7 +55,7 @@ pub fn rewrite<W: Width, H: Hook>(p: &mut H, flow: &mut Flow<W>, new: &Tuple<W>)
     Ok(())
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn port<H: Hook>(p: &mut H, at: u16, check: u16, is_udp: bool, old_be: u16, new_be: u16) -> Result<(), DropReason> {
     if old_be == new_be {
         return Ok(());

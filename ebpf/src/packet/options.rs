@@ -6,7 +6,7 @@ use remuda_abi::counter::DropReason;
 
 /// Does the packet want to choose its own way (RFC 791, 3.1; RFC 7126, 4.3 and 4.4)? `at` is where its IP header is. What
 /// comes after an option that makes no sense is not looked at: no host acts on it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn has_source_route<H: Hook>(p: &mut H, at: u16) -> Result<bool, DropReason> {
     p.pull(u32::from(at + MOST_BYTES));
     // VERIFIER: whoever reads the length again shall not know what is learned of it here: Linux 6.12 would go on where the
@@ -33,7 +33,7 @@ pub(crate) fn has_source_route<H: Hook>(p: &mut H, at: u16) -> Result<bool, Drop
 }
 
 /// 1 if it is, else 0; LLVM shall not know that.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_zero(below_2_31: u32) -> u32 {
     black_box(below_2_31).wrapping_sub(1) >> 31
 }

@@ -25,7 +25,7 @@ pub struct Flow<W: Width> {
 ///
 /// [`DropReason::Truncated`] if the frame ends before the packet does, or TCP or UDP have less than
 /// eight bytes; [`DropReason::BadHeader`] if the IP header makes no sense.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn flow<W: Width, H: Hook>(p: &mut H, off: u16) -> Result<Flow<W>, DropReason> {
     let ip = W::read(p, off)?;
     transport(p, off, ip)
@@ -34,7 +34,7 @@ pub fn flow<W: Width, H: Hook>(p: &mut H, off: u16) -> Result<Flow<W>, DropReaso
 /// Goes on to the transport, where other headers stand between: for the rare programs. `off` is where the packet begins.
 ///
 /// False if there are none. As [`flow`], and as [`Width::walk`] says.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn unfold<W: Width, H: Hook>(p: &mut H, off: u16, flow: &mut Flow<W>) -> Result<bool, DropReason> {
     let is_folded = W::walk(p, off, &mut flow.ip)?;
     if is_folded {
@@ -43,7 +43,7 @@ pub fn unfold<W: Width, H: Hook>(p: &mut H, off: u16, flow: &mut Flow<W>) -> Res
     Ok(is_folded)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn transport<W: Width, H: Hook>(p: &mut H, off: u16, ip: Ip<W>) -> Result<Flow<W>, DropReason> {
     if u32::from(off) + u32::from(ip.len_bytes) > p.len() {
         return Err(DropReason::Truncated);
@@ -67,14 +67,14 @@ fn transport<W: Width, H: Hook>(p: &mut H, off: u16, ip: Ip<W>) -> Result<Flow<W
 const PORTS_BYTES: u16 = size_of::<Ports>() as u16;
 
 /// The same number, of which the verifier knows nothing: what is read of the context may be anything to it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn opaque<H: Hook>(p: &H, value: u32) -> u32 {
     let any = p.note();
     black_box(black_box(value ^ any) ^ any)
 }
 
 /// Hides from the verifier how the transport header was found, so that it walks through the rest of a program once.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn merge_states<W: Width, H: Hook>(p: &H, flow: &mut Flow<W>) {
     flow.ip.proto = opaque(p, u32::from(flow.ip.proto)) as u8;
     flow.ip.header_bytes = opaque(p, u32::from(flow.ip.header_bytes)) as u16 & OFFSET_MASK;
@@ -94,7 +94,7 @@ pub struct Segment {
 }
 
 /// [`DropReason::Truncated`] if TCP has no whole header.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn segment<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<Segment, DropReason> {
     if flow.ip.proto != PROTO_TCP || flow.ip.is_later_fragment {
         return Ok(Segment { flags: 0, seq: 0, ack: 0 });
@@ -104,32 +104,32 @@ pub fn segment<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<Segment, Drop
 }
 
 impl<W: Width> Flow<W> {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn src_port_be(&self) -> u16 {
         ((u32::from_be(self.ports_be) >> 16) as u16).to_be()
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn dst_port_be(&self) -> u16 {
         (u32::from_be(self.ports_be) as u16).to_be()
     }
     /// May its addresses and ports be rewritten? Not those of a fragment that nobody followed.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn is_translatable(&self) -> bool {
         self.has_ports && (!self.ip.is_fragment || self.is_followed)
     }
     /// A whole TCP or UDP packet without options: what the main programs serve. All else is for the rare ones.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn is_plain(&self) -> bool {
         self.has_ports && !self.ip.is_fragment && self.ip.header_bytes == W::HEADER_BYTES
     }
     /// Is a fragment of the datagram with these ports (0: of one without).
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn follow(&mut self, ports_be: u32) {
         self.ports_be = ports_be;
         self.has_ports = self.ip.proto == PROTO_TCP || self.ip.proto == PROTO_UDP;
         self.is_followed = true;
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn hash(&self, seed: u32) -> u32 {
         flow_hash(seed, W::fold(self.ip.src_be), W::fold(self.ip.dst_be), self.ports_be)
     }

@@ -41,7 +41,7 @@ pub enum Stop {
     Stage(Stage),
 }
 impl From<DropReason> for Stop {
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn from(r: DropReason) -> Self {
         Stop::Drop(r)
     }

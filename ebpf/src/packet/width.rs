@@ -96,12 +96,12 @@ pub trait Width: Copy + Sized + 'static {
     fn read<H: Hook>(p: &mut H, off: u16) -> Result<Ip<Self>, DropReason>;
     /// Goes on behind the headers that may stand between this one and the transport's; false: there are none. Long, so that
     /// only the rare programs do.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn walk<H: Hook>(_p: &mut H, _off: u16, _ip: &mut Ip<Self>) -> Result<bool, DropReason> {
         Ok(false)
     }
     /// Does the packet want to choose its own way? Where that is no option, [`Width::walk`] finds it.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn has_source_route<H: Hook>(_p: &mut H, _off: u16) -> Result<bool, DropReason> {
         Ok(false)
     }
@@ -110,7 +110,7 @@ pub trait Width: Copy + Sized + 'static {
     /// The address as one word, for the flow hash.
     fn fold(a: Self::Addr) -> u32;
     /// The address as the keys and values of frontends hold it.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn frontend_address(a: Self::Addr) -> u32 {
         // Only a socket tuple exposes all words of an address of any width.
         let SocketTuple { words: [w, x, y, z, ..], is_v6, .. } = Self::socket_tuple(a, Self::NONE, 0, 0);
@@ -197,7 +197,7 @@ impl Width for V4 {
     const SRC_AT: u16 = 12;
     const DST_AT: u16 = 16;
 
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn read<H: Hook>(p: &mut H, off: u16) -> Result<Ip<V4>, DropReason> {
         let h = p.at::<Ipv4>(off)?;
         let header_bytes = u16::from(h.version_ihl & 15) << 2;
@@ -218,11 +218,11 @@ impl Width for V4 {
             offset_units: frag & 0x1fff,
         })
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn has_source_route<H: Hook>(p: &mut H, off: u16) -> Result<bool, DropReason> {
         options::has_source_route(p, off)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn quoted<H: Hook>(p: &mut H, off: u16) -> Result<Ip<V4>, DropReason> {
         let h = p.at::<Ipv4>(off)?;
         let (header_bytes, offset_units) = (u16::from(h.version_ihl & 15) << 2, h.frag.get() & 0x1fff);
@@ -241,42 +241,42 @@ impl Width for V4 {
             offset_units,
         })
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn last_word(a: u32) -> u32 {
         a
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn fold(a: u32) -> u32 {
         a
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn is_martian(a: u32) -> bool {
         let [first, second, ..] = a.to_ne_bytes();
         !(1..224).contains(&first)
             || first == 127
             || u16::from_ne_bytes([first, second]) == u16::from_ne_bytes([169, 254])
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn inside(_: &Host, a: u32) -> Option<u32> {
         Some(a)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn of_overlay(_: &Host, ip_be: u32) -> u32 {
         ip_be
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn frontend_address(a: u32) -> u32 {
         a
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn of_host(host: &Host) -> u32 {
         host.node_underlay_ip_be
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn of_backend(_: &Host, b: &Backend) -> Result<u32, DropReason> {
         Ok(b.ip_be)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn readdress<H: Hook>(
         p: &mut H,
         at: u16,
@@ -299,7 +299,7 @@ impl Width for V4 {
         address.set_raw(new_be);
         Ok(())
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn set_addresses<H: Hook>(p: &mut H, off: u16, src_be: u32, dst_be: u32) -> Result<(u16, u16), DropReason> {
         let h = p.at_mut::<Ipv4>(off)?;
         let old = h.check.raw();
@@ -309,16 +309,16 @@ impl Width for V4 {
         h.dst.set_raw(dst_be);
         Ok((old, new))
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn update(check: u16, old_be: u32, new_be: u32) -> u16 {
         update(check, old_be, new_be)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn pseudo(ip: &Ip<V4>, proto: u8, bytes: u16) -> u64 {
         let rest = (u32::from(proto) << 16 | u32::from(bytes)).to_be();
         u64::from(ip.src_be) + u64::from(ip.dst_be) + u64::from(rest)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn answer<H: Hook>(p: &mut H, ip: &Ip<V4>, header_bytes: u16, proto: u8, bytes: u16) -> Result<(), DropReason> {
         let h = p.at_mut::<Ipv4>(ETH_BYTES)?;
         h.version_ihl = 0x40 | (header_bytes >> 2) as u8;
@@ -335,15 +335,15 @@ impl Width for V4 {
         p.at_mut::<Ipv4>(ETH_BYTES)?.check.set_raw(check);
         Ok(())
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn socket_tuple(client_be: u32, backend_be: u32, ports_be: u32, netns_id: u32) -> SocketTuple {
         SocketTuple { words: [client_be, backend_be, ports_be, 0, 0, 0, 0, 0, 0], is_v6: false, netns_id }
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn next_hop<H: Hook>(p: &mut H, src_be: u32, dst_be: u32) -> Result<NextHop, DropReason> {
         p.next_hop(src_be, dst_be)
     }
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn pop_room<H: Hook>(p: &mut H) -> Result<(), DropReason> {
         p.pop_room()
     }

@@ -30,7 +30,7 @@ use remuda_abi::{
 };
 
 /// Stage [`UplinkChance`](remuda_abi::stage::Stage::UplinkChance): what `published.rs` found to be a question, read afresh.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn asks<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let [from_client, handed_on] = W::STAGES.asked;
     // VERIFIER: both ways meet before the asking, which is long; where the packet is must be known before they do.
@@ -70,7 +70,7 @@ pub(crate) fn asks<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Resul
 const MEMBER: u32 = 0x72d1_0b00;
 
 /// Stage [`UplinkAsked`](remuda_abi::stage::Stage::UplinkAsked).
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn asked<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     match packet::<V4, H, T>(p, t)? {
         Question::Bare { host, mut flow, frontend } => {
@@ -86,7 +86,7 @@ enum Question<'t, W: Width> {
     Tunnelled { host: &'t Host, arrived: Arrived<W> },
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn packet<'t, W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &'t T) -> Result<Question<'t, W>, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     if let Some(outer) = uplink::tunnelled(p, host)? {
@@ -112,7 +112,7 @@ enum Said {
 
 /// The backend the index names, then all the frontend has here: each in a run of its own. What a socket confirms is
 /// remembered.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn ask<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -146,7 +146,7 @@ fn ask<W: Width, H: Hook, T: TablesOf<W>>(
     if member + 1 < LOCALS_MAX { Said::Ask(member + 1) } else { Said::Unconfirmed }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn remember<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -161,7 +161,7 @@ fn remember<W: Width, T: TablesOf<W>>(
 }
 
 /// Where this backend's sockets are; `None` if that is not known.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn backend<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -181,7 +181,7 @@ fn backend<W: Width, T: TablesOf<W>>(
 
 /// The client port under which this backend's socket knows the flow: the client's own or, for TCP, where it may have
 /// been moved to; 0 = it does not.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn place_at<W: Width, H: Hook>(p: &mut H, flow: &Flow<W>, at: &Place<W>, segment: Segment) -> u16 {
     if flow.ip.proto != PROTO_TCP {
         return if sockets::confirms(p, flow, at, flow.src_port_be(), segment) { flow.src_port_be() } else { 0 };

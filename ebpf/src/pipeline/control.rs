@@ -36,7 +36,7 @@ use remuda_abi::{
 };
 
 /// What an endpoint sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
@@ -46,7 +46,7 @@ pub(crate) fn from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T)
 }
 
 /// ... in IPv6, where neighbour discovery is a part of ICMP.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_endpoint6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
@@ -61,7 +61,7 @@ pub(crate) fn from_endpoint6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Ver
     says(p, t, host, &from, flow)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn says<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -128,7 +128,7 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// A VIP that has a service answers.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn ping<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -152,7 +152,7 @@ fn ping<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// From a backend here, or this host, about an outside client's packet: as the answer to it would leave.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn about_client<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -170,7 +170,7 @@ fn about_client<W: Width, H: Hook, T: TablesOf<W>>(
     Ok(Verdict::Leave(next_hop))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn show_client<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -190,7 +190,7 @@ fn show_client<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// What the underlay sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     p.pull(icmp::MOST_BYTES);
@@ -215,7 +215,7 @@ pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -
     published::error_from_outside(p, t, host, &mut flow, &with, &frontend)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_tunnel<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -238,7 +238,7 @@ fn from_tunnel<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Kind overlay.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_peer<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -261,7 +261,7 @@ fn from_peer<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Kind reply: out to the client, if it is about a packet to one of this host's frontends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_backend<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -280,7 +280,7 @@ fn from_backend<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// What this host sends about packets to its own host-network backends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn leaves<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,

@@ -27,13 +27,13 @@ use remuda_abi::{
 const CHECKED: u32 = 1;
 
 /// Whether a packet for this frontend must pass [`arrives`] first.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_needed<W: Width, H: Hook>(p: &H, frontend: &Frontend) -> bool {
     frontend.flags & FRONTEND_GUARDED != 0 && (W::ETHER_TYPE == ETH_IPV4 || p.target() != CHECKED)
 }
 
 /// Stage [`Stage::UplinkGuarded`], or its IPv6 version.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn arrives<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     p.pull(W::HEADERS_BYTES);

@@ -26,7 +26,7 @@ use remuda_abi::{
 };
 
 /// Gives an arriving IP packet an Ethernet header and hands it to the uplink's main program.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn arrives<H: Hook>(p: &mut H) -> Result<Verdict, Stop> {
     let ether_type = ether_type(p)?;
     add_header(p, ether_type)?;
@@ -35,7 +35,7 @@ pub(crate) fn arrives<H: Hook>(p: &mut H) -> Result<Verdict, Stop> {
 
 /// Drops forged tunnel packets, and hands possible replies of host-network backends to the egress stages. Every other
 /// packet leaves unchanged.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     if p.mark() == TUNNEL_MARK {
@@ -65,7 +65,7 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
 }
 
 /// A marked packet is a tunnel packet, or a reply that has passed [`finish_leaving`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn leaves_marked<H: Hook>(p: &mut H, host: &Host) -> Result<Verdict, Stop> {
     if host.flags & HOST_REQUIRES_ENCRYPTION == 0 || ether_type(p)? != ETH_IPV4 {
         return Err(Stop::Pass);
@@ -79,7 +79,7 @@ fn leaves_marked<H: Hook>(p: &mut H, host: &Host) -> Result<Verdict, Stop> {
 
 /// Ends an egress stage. A packet that got its header from [`leaves`] is redirected to the same interface, which removes
 /// the header. The mark lets it pass the hook the second time.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn finish_leaving<H: Hook>(p: &mut H, verdict: Verdict) -> Verdict {
     if matches!(verdict, Verdict::Next) && p.at::<Eth>(0).is_ok_and(|eth| eth.src.get().same(L3_MAC)) {
         p.set_mark(TUNNEL_MARK);
@@ -88,14 +88,14 @@ pub(crate) fn finish_leaving<H: Hook>(p: &mut H, verdict: Verdict) -> Verdict {
     verdict
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn may_be_reply<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> bool {
     host.flags & HOST_HAS_HOST_BACKENDS != 0
         && (!flow.is_plain() || Addresses::<W>::conntrack(t, &conntrack::key_of(host.vni, flow, KEY_REPLY)).is_some())
 }
 
 /// The EtherType for the packet's IP version, or [`Stop::Pass`] if it is not an IP packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn ether_type<H: Hook>(p: &mut H) -> Result<u16, Stop> {
     p.pull(V6::HEADERS_BYTES);
     match p.at::<Ipv4>(0).map_err(|_| Stop::Pass)?.version_ihl >> 4 {
@@ -105,7 +105,7 @@ pub(super) fn ether_type<H: Hook>(p: &mut H) -> Result<u16, Stop> {
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn add_header<H: Hook>(p: &mut H, ether_type: u16) -> Result<(), DropReason> {
     p.ethernet_room()?;
     // BOUNDS: ethernet_room() moved the head; this view is fresh.

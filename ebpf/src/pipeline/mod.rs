@@ -55,47 +55,47 @@ use remuda_abi::{
 };
 
 /// Ingress of an endpoint's host-side veth, and of `remuda0`'s peer: everything an endpoint sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn endpoint<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = from_endpoint(p, t);
     conclude(p, t, outcome)
 }
 
 /// Ingress of an uplink: everything the underlay sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_ingress<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::arrives(p, t);
     conclude(p, t, outcome)
 }
 
 /// XDP on an uplink, before all that: what may leave again at once.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_xdp<H: Express, T: Tables + Ways>(p: &mut H, t: &T) -> Fate {
     xdp::arrives(p, t)
 }
 
 /// Egress of an uplink: everything that leaves, however it got here.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_egress<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::leaves(p, t);
     conclude_leaving(p, t, outcome)
 }
 
 /// Ingress of an uplink without an Ethernet header.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_ingress_l3<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = l3::arrives(p);
     conclude(p, t, outcome)
 }
 
 /// Egress of an uplink without an Ethernet header.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_egress_l3<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = l3::leaves(p, t);
     conclude_leaving(p, t, outcome)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_endpoint<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
@@ -128,7 +128,7 @@ fn from_endpoint<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> 
 }
 
 /// [`Stage::EndpointV6`]: MAC and tag are checked.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_endpoint6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
@@ -142,7 +142,7 @@ pub(crate) fn from_endpoint6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Ver
 
 /// Endpoints of this host first, with one look-up; then what the destination is: a reply to an outside
 /// client, a frontend, a block, the host, the world.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn route_from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -171,7 +171,7 @@ fn route_from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(
     reason = "inlined into each program; a struct of them would be built on the stack"
 )]
 #[expect(clippy::collapsible_if, reason = "in reading order: where it goes, whether it may be a reply, whose")]
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -215,7 +215,7 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
     clippy::too_many_arguments,
     reason = "inlined into each program; a struct of them would be built on the stack"
 )]
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn forward<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -249,7 +249,7 @@ pub(crate) fn forward<W: Width, H: Hook, T: TablesOf<W>>(
     }
 }
 /// The answer of an endpoint that is its own client: back where it came from.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn to_itself<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -266,7 +266,7 @@ fn to_itself<W: Width, H: Hook, T: TablesOf<W>>(
 pub(crate) const NO_PREVIOUS: Mac = Mac { hi: 0, lo: 0, pad: 0 };
 
 /// A backend's answer to an outside client: shows what the client dialled, and leaves by the ingress.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn reply<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -286,7 +286,7 @@ fn reply<W: Width, H: Hook, T: TablesOf<W>>(
 /// Does an endpoint answer outside clients on this port, in a flow that is not known here any more? Sent as it is it
 /// would reach the client from a stranger's port, and be answered with a reset or "port unreachable". UDP begins
 /// unasked on any port, so there it is one only if a socket is connected to that client.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_orphan<W: Width, H: Hook, T: Tables>(
     p: &mut H,
     t: &T,
@@ -305,7 +305,7 @@ fn is_orphan<W: Width, H: Hook, T: Tables>(
     Ok(is_tcp || (netns_id != 0 && sockets::is_connected(p, flow, netns_id)))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn undo<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -328,7 +328,7 @@ pub(crate) fn undo<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Back by another host, unless the frontend says that this one answers in its own right.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn goes_by_ingress<W: Width>(host: &Host, entry: &Conntrack<W::Addr>) -> bool {
     // A host without IPv4 has no route to an IPv4 client.
     let has_no_route = || W::ETHER_TYPE == ETH_IPV4 && is_placeholder(host.node_underlay_ip_be);
@@ -336,7 +336,7 @@ pub(crate) fn goes_by_ingress<W: Width>(host: &Host, entry: &Conntrack<W::Addr>)
 }
 
 /// What a reply that leaves here for the client counts as.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn reply_counter<W: Width>(host: &Host, entry: &Conntrack<W::Addr>) -> Counter {
     match entry.ingress_node_id == host.node_id {
         true => Counter::RepliesOut,
@@ -344,7 +344,7 @@ pub(crate) fn reply_counter<W: Width>(host: &Host, entry: &Conntrack<W::Addr>) -
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn push_reply<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -366,7 +366,7 @@ pub(crate) fn push_reply<W: Width, H: Hook, T: TablesOf<W>>(
 
 /// To an endpoint of this host, showing it the frontend it dialled; the host's own is entered from its
 /// stack's side. `label_id` is the endpoint id in the tunnel's label, or 0.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn deliver<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,

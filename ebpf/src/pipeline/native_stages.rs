@@ -29,7 +29,7 @@ use remuda_abi::{
 };
 
 /// Sends an endpoint's packet, whose source has been checked, to the host at [`Hook::target`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn send<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let flow = parse::flow::<W, H>(p, ETH_BYTES)?;
@@ -75,7 +75,7 @@ pub(crate) fn send<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Resul
 }
 
 /// Whether a TCP packet, or each segment of it if it will be cut up, exceeds the uplink's MTU with `extra_bytes` more.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_over_mtu<W: Width, H: Hook>(p: &H, host: &Host, flow: &Flow<W>, extra_bytes: u16) -> bool {
     let tcp_bytes = p.at::<Tcp>(ETH_BYTES + W::HEADER_BYTES).map_or(0, |tcp| u32::from(tcp.data_offset >> 4) * 4);
     let whole_bytes = u32::from(flow.ip.len_bytes);
@@ -89,7 +89,7 @@ fn is_over_mtu<W: Width, H: Hook>(p: &H, host: &Host, flow: &Flow<W>, extra_byte
 
 /// Delivers a packet that arrived at an uplink for an overlay address. It must come from the MAC address and the link of
 /// the host that owns its source address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn receive<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
@@ -117,7 +117,7 @@ pub(crate) fn receive<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Re
 }
 
 /// Whether this is a whole echo request or reply without options.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_ping<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> bool {
     let is_icmp = flow.ip.proto == W::ICMP && !flow.ip.is_fragment && flow.ip.header_bytes == W::HEADER_BYTES;
     let is_echo = |icmp: &Icmp| icmp.kind == W::MESSAGES.echo || icmp.kind == W::MESSAGES.echo_reply;

@@ -43,7 +43,7 @@ use remuda_abi::{
 
 /// At the ingress: the slot's owner is here, or on the host the packet is handed to untouched. `by_source` is a
 /// constant for IPv4: frontends that tell clients by their address have a program of their own.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -111,7 +111,7 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
     Ok(Verdict::Leave(next_hop))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn local_backend<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -132,7 +132,7 @@ fn local_backend<W: Width, T: TablesOf<W>>(
 }
 
 /// Kind ingress: at the owner's host or a previous owner's.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -171,20 +171,20 @@ pub(crate) fn from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Does the packet come to us as its slot's owner?
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_owner<W: Width>(host: &Host, a: &Arrived<W>) -> bool {
     let [first, ..] = previous_nodes(a.previous);
     a.label.hops == 0 || a.label.is_final || first == host.node_id
 }
 
 /// May it be the first packet of a flow? Any but TCP's may.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn begins<W: Width>(flow: &Flow<W>, segment: Segment) -> bool {
     flow.ip.proto != PROTO_TCP || segment.flags & TCP_SYN != 0
 }
 
 /// The endpoint the packet names; the host's own stands for its host-network backends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn named_backend<W: Width, T: TablesOf<W>>(
     t: &T,
     host: &Host,
@@ -207,7 +207,7 @@ fn named_backend<W: Width, T: TablesOf<W>>(
 }
 
 /// To the next previous owner, or from the last one back to the present one.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn hand_on<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -248,7 +248,7 @@ impl Next {
     const NOBODY: Next = Next { underlay_ip_be: 0, hops: 0 };
 
     /// VERIFIER: in the rare programs, Linux 6.18 would walk through connection tracking once for each previous owner.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn merge_states<H: Hook>(&mut self, p: &H, sockets: Sockets) {
         if sockets == Sockets::Unasking {
             self.underlay_ip_be = parse::opaque(p, self.underlay_ip_be);
@@ -258,7 +258,7 @@ impl Next {
 }
 
 /// The first of the previous owners, from place `hops` on, that is a host of the fleet and not this one.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn next_owner<T: Tables>(t: &T, host: &Host, previous: [u16; 3], hops: u8) -> Next {
     let [a, b, c] = previous;
     let mut next = Next::NOBODY;
@@ -269,7 +269,7 @@ fn next_owner<T: Tables>(t: &T, host: &Host, previous: [u16; 3], hops: u8) -> Ne
     next
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn consider<T: Tables>(t: &T, host: &Host, next: &mut Next, node_id: u16, is_ahead: bool, hops: u8) {
     if next.underlay_ip_be == 0 && is_ahead && node_id != 0 && node_id != host.node_id {
         *next = Next { underlay_ip_be: t.node_address(node_id).unwrap_or(0), hops };
@@ -277,7 +277,7 @@ fn consider<T: Tables>(t: &T, host: &Host, next: &mut Next, node_id: u16, is_ahe
 }
 
 /// The first to hand a packet on is its owner, and says so in the place nobody needs any more.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn hand_to(outer: &mut Outer, host: &Host, next: &Next, previous: [u16; 3]) {
     let [_, b, c] = previous;
     if outer.label.hops == 0 {
@@ -288,7 +288,7 @@ fn hand_to(outer: &mut Outer, host: &Host, next: &Next, previous: [u16; 3]) {
 }
 
 /// To the backend on this host: rewritten, delivered. A process of the host itself gets it up the stack.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn serve<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, flow: &mut Flow<W>, to: &To<W>) -> Result<Verdict, Stop> {
     let new =
         Tuple { src_be: flow.ip.src_be, dst_be: to.ip_be, src_port_be: to.client_port_be, dst_port_be: to.port_be };
@@ -306,7 +306,7 @@ fn serve<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, flow: &mut Flow<W>
 
 /// An ICMP error about what a published port answered, from whoever could not pass it on: to the backend that sent it, or
 /// the host that may know it, as the client's own packets would go. `with` is their flow.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn error_from_outside<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -349,7 +349,7 @@ pub(crate) fn error_from_outside<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// ... in the tunnel, kind ingress: whoever of the slot's owners knows the flow has it; known to none, it is dropped.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn error_from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -375,7 +375,7 @@ pub(crate) fn error_from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
     serve_error(p, t, &mut a.inner, &with, &to)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn serve_error<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,

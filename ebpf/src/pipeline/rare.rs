@@ -24,7 +24,7 @@ use remuda_abi::{
 };
 
 /// From an endpoint.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
@@ -48,7 +48,7 @@ pub(crate) fn from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T)
 }
 
 /// From the underlay.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     if W::has_source_route(p, ETH_BYTES).map_err(|_| Stop::Pass)? {
@@ -77,7 +77,7 @@ pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -
 }
 
 /// From the underlay, and not in the tunnel.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, host: &Host) -> Result<Verdict, Stop> {
     p.pull(W::HEADERS_BYTES);
     let mut flow = parse::flow::<W, H>(p, ETH_BYTES).map_err(|_| Stop::Pass)?;
@@ -105,7 +105,7 @@ pub(crate) fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, 
 }
 
 /// What makes no sense the host's own kernel judges; what hides its ports from us, and is no honest packet, is dropped.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn ours(r: DropReason) -> Stop {
     match r {
         DropReason::TooManyExtensions | DropReason::RoutingHeader0 => r.into(),
@@ -114,7 +114,7 @@ fn ours(r: DropReason) -> Stop {
 }
 
 /// Not to a published port; to the host itself, its own kernel judges.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn source_routed<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, host: &Host) -> Result<Verdict, Stop> {
     let flow = parse::flow::<W, H>(p, ETH_BYTES).map_err(|_| Stop::Pass)?;
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
@@ -125,7 +125,7 @@ fn source_routed<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, host: &Hos
 }
 
 /// To the underlay.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn leaves<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     p.pull(icmp::MOST_BYTES);

@@ -21,7 +21,7 @@ use remuda_abi::{
 const TRAILER_BYTES: u32 = 4;
 
 /// Redirects a frame whose source MAC address is not its endpoint's, if it is such a replay. Any other is spoofed.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn redirect<H: Hook, T: Tables>(p: &mut H, t: &T, from: &Endpoint) -> Result<Verdict, Stop> {
     let frame_bytes = p.len().wrapping_sub(TRAILER_BYTES);
     let is_kept = (u32::from(ETH_BYTES)..=HEAD_BYTES as u32).contains(&frame_bytes);

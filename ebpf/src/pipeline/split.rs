@@ -36,7 +36,7 @@ const FRAGMENT_AT: u16 = ETH_BYTES + 6;
 const TTL_AT: u16 = ETH_BYTES + 8;
 
 /// Whether this is an IPv4 fragment without options that does not fit the tunnel.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_needed<W: Width, H: Hook>(p: &H, host: &Host, flow: &Flow<W>) -> bool {
     W::ETHER_TYPE == ETH_IPV4
         && flow.ip.is_fragment
@@ -46,7 +46,7 @@ pub(crate) fn is_needed<W: Width, H: Hook>(p: &H, host: &Host, flow: &Flow<W>) -
 }
 
 /// Makes the packet shorter, and hands it to the stage that called this.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn run<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, is_leaving: bool) -> Result<Verdict, Stop> {
     let again = Ok(Verdict::Stage(if is_leaving { Stage::UplinkEgressRare } else { Stage::UplinkRare }));
     let header = p.at::<Ipv4>(ETH_BYTES)?;
@@ -82,7 +82,7 @@ pub(crate) fn run<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, is_leaving:
     again
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn set_header<H: Hook>(p: &mut H, len_bytes: u16, fragment: u16) -> Result<(), DropReason> {
     let header = p.at::<Ipv4>(ETH_BYTES)?;
     // ORDER: the checksum is a sum of 16-bit words, so the two fields can change as one word.
@@ -94,7 +94,7 @@ fn set_header<H: Hook>(p: &mut H, len_bytes: u16, fragment: u16) -> Result<(), D
 }
 
 /// If another tc program overwrites the mark, a copy is copied again. The TTL ends that.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn decrement_ttl<H: Hook>(p: &mut H) -> Result<(), DropReason> {
     let header = p.at::<Ipv4>(ETH_BYTES)?;
     let (ttl, proto) = (header.ttl, header.proto);

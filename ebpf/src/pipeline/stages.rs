@@ -17,7 +17,7 @@ use crate::{
 use remuda_abi::{counter::DropReason, stage::Stage, tunnel::NAT_REPLY_MARK};
 
 /// The program a packet is handed to by [`Verdict::Stage`]; it reads the packet afresh.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
     match stage {
         Stage::EndpointRare => endpoint_rare(p, t),
@@ -60,94 +60,94 @@ pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
 }
 
 /// Gives a tunnel packet an outer IPv6 header.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn send_over_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = tunnel6::send(p, t);
     conclude6(p, t, outcome)
 }
 
 /// Gives a tunnel packet that arrived over IPv6 an outer IPv4 header.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn receive_over_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = tunnel6::receive(p, t);
     conclude6(p, t, outcome)
 }
 
 /// Forwards a packet whose flow network policy has allowed.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn policy_check<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = check::run::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn policy_check_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = check::run::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// Evaluates network policy. After a denial, [`Hook::target`] is the deciding rule.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn policy_decide<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = decide::run::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn policy_decide_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = decide::run::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// Sends an endpoint's packet to another host, without the tunnel if that path is verified.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn native_send<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = native_stages::send::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn native_send_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = native_stages::send::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// Checks and delivers a packet that arrived without the tunnel.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn native_receive<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = native_stages::receive::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn native_receive_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = native_stages::receive::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// What an endpoint seldom sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn endpoint_rare<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::from_endpoint::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
 /// ... of IPv6.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn endpoint_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::from_endpoint::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// What the underlay seldom sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_rare<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::from_uplink::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
 /// ... of IPv6, as it is or in a tunnel packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::from_uplink::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 /// The part of [`uplink_rare_v6`] for packets that are not in the tunnel.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn outside_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let Some(host) = t.host() else { return Verdict::Next };
     let outcome = rare::from_outside::<V6, H, T>(p, t, host);
@@ -155,7 +155,7 @@ pub fn outside_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
 }
 
 /// What this host seldom sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_egress_rare<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::leaves::<V4, H, T>(p, t);
     let verdict = conclude_leaving(p, t, outcome);
@@ -163,110 +163,110 @@ pub fn uplink_egress_rare<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
 }
 
 /// ICMP from an endpoint.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn endpoint_icmp<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = control::from_endpoint::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
 /// ICMPv6 and neighbour discovery.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn endpoint_icmp_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = control::from_endpoint6(p, t);
     conclude6(p, t, outcome)
 }
 
 /// ICMP from the underlay.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_icmp<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = control::from_uplink::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
 /// ICMPv6 from the underlay.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_icmp_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = control::from_uplink::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// What the packet that is to be refused was dropped for.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn refused_for<H: Hook>(p: &H) -> DropReason {
     refuse::reason(p)
 }
 
 /// The answer to what was dropped, and counted.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn refuse<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     refuse::answer::<V4, H, T>(p, t)
 }
 /// ... of IPv6.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn refuse_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     refuse::answer::<V6, H, T>(p, t)
 }
 
 /// What the underlay sends of flows that are not known for sure.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_chance<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = chance::asks::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
 /// ... of IPv6.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_chance_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = chance::asks::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// ... after the backends' sockets have been asked.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_asked<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = chance::asked(p, t);
     conclude(p, t, outcome)
 }
 
 /// To a published port whose clients are told by their address.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_source<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::arrives_by_source(p, t);
     conclude(p, t, outcome)
 }
 
 /// To a published port that does not take every packet addressed to it.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_guarded<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = guarded::arrives::<V4, H, T>(p, t);
     conclude(p, t, outcome)
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_guarded_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = guarded::arrives::<V6, H, T>(p, t);
     conclude6(p, t, outcome)
 }
 
 /// A query to the name server.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn endpoint_dns<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = dns::asked(p, t);
     conclude(p, t, outcome)
 }
 
 /// IPv6 from an endpoint.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn endpoint_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = pipeline::from_endpoint6(p, t);
     conclude6(p, t, outcome)
 }
 
 /// IPv6 from the underlay.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_ingress_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::arrives6(p, t);
     conclude6(p, t, outcome)
 }
 
 /// IPv6 on its way out of a host with host-network backends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_egress_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = rare::leaves::<V6, H, T>(p, t);
     let verdict = conclude_with::<V6, H, T>(p, t, outcome, refuse::LEAVING);
@@ -274,41 +274,41 @@ pub fn uplink_egress_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
 }
 
 /// IPv6 in a tunnel packet: kinds overlay and reply.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn tunnel_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::tunnel6(p, t);
     conclude6(p, t, outcome)
 }
 
 /// ... and kind ingress.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn handed_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::handed6(p, t);
     conclude6(p, t, outcome)
 }
 /// ... with extension headers, or a part of one.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn handed_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::handed_rare6(p, t);
     conclude6(p, t, outcome)
 }
 
 /// The one place where drops are counted. Who should hear of one is answered by another stage.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn conclude<H: Hook, T: Tables>(p: &mut H, t: &T, outcome: Result<Verdict, Stop>) -> Verdict {
     conclude_with::<V4, H, T>(p, t, outcome, 0)
 }
 /// ... for what this host itself sends.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn conclude_leaving<H: Hook, T: Tables>(p: &mut H, t: &T, outcome: Result<Verdict, Stop>) -> Verdict {
     conclude_with::<V4, H, T>(p, t, outcome, refuse::LEAVING)
 }
 /// ... for IPv6.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn conclude6<H: Hook, T: Tables>(p: &mut H, t: &T, outcome: Result<Verdict, Stop>) -> Verdict {
     conclude_with::<V6, H, T>(p, t, outcome, 0)
 }
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn conclude_with<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, outcome: Result<Verdict, Stop>, note: u32) -> Verdict {
     match outcome {
         Ok(v) => v,

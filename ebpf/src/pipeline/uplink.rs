@@ -31,7 +31,7 @@ use remuda_abi::{
 };
 
 /// Tunnel packets, published ports, and what may not come in at all; everything else is the kernel's.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     // The kernel hands the frame to its VLAN interface, which has its own hook.
@@ -61,7 +61,7 @@ pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
 }
 
 /// Recognises most of the host's own traffic without the two trie look-ups of [`from_outside`], which would pass it too.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_hosts_own<T: Tables>(t: &T, host: &Host, flow: &Flow<V4>) -> bool {
     flow.ip.dst_be == host.node_underlay_ip_be
         && flow.is_plain()
@@ -71,7 +71,7 @@ fn is_hosts_own<T: Tables>(t: &T, host: &Host, flow: &Flow<V4>) -> bool {
 }
 
 /// [`Stage::UplinkIngressV6`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn arrives6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     p.pull(V6::HEADERS_BYTES);
@@ -80,7 +80,7 @@ pub(crate) fn arrives6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, 
 }
 
 /// [`Stage::TunnelV6`]: a packet for the tunnel port.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn tunnel6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     let arrived = receive6(p, t, host)?;
@@ -91,7 +91,7 @@ pub(crate) fn tunnel6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
 }
 
 /// [`Stage::HandedV6`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn handed6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     let arrived = receive6(p, t, host)?;
@@ -100,7 +100,7 @@ pub(crate) fn handed6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
 }
 
 /// [`Stage::HandedRareV6`].
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn handed_rare6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     let mut arrived = receive6(p, t, host)?;
@@ -110,7 +110,7 @@ pub(crate) fn handed_rare6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdi
     published::from_ingress(p, t, host, arrived, Sockets::Unasking)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn receive6<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Result<Arrived<V6>, Stop> {
     p.pull(V4::HEADERS_BYTES);
     let outer = parse::flow::<V4, H>(p, ETH_BYTES).map_err(|_| Stop::Pass)?;
@@ -118,7 +118,7 @@ fn receive6<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> Result<Arrived
 }
 
 /// The outer header, if it is a packet for this host's tunnel port; for the rare programs, which get all kinds.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn tunnelled<H: Hook>(p: &mut H, host: &Host) -> Result<Option<Flow<V4>>, Stop> {
     p.pull(V4::HEADERS_BYTES);
     if p.at::<Eth>(0).map_err(|_| Stop::Pass)?.kind.get() != ETH_IPV4 {
@@ -129,7 +129,7 @@ pub(crate) fn tunnelled<H: Hook>(p: &mut H, host: &Host) -> Result<Option<Flow<V
     Ok(is_ours.then_some(outer))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -161,7 +161,7 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Passes a packet from outside to the host's stack, unless its addresses forbid that.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn to_host<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -177,7 +177,7 @@ pub(crate) fn to_host<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// The same for a published port behind the host's firewall, which is open at a floating address too.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn to_firewall<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -196,7 +196,7 @@ pub(crate) fn to_firewall<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// For a published port whose frontend tells clients by their address, as [`arrives`] has seen.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn arrives_by_source<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     p.pull(V4::HEADERS_BYTES);
@@ -209,7 +209,7 @@ pub(crate) fn arrives_by_source<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<
 /// The client's hash is asked for a slot, not the flow's.
 const BY_SOURCE: bool = true;
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_tunnel<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, outer: &Flow<V4>) -> Result<Verdict, Stop> {
     let arrived = tunnel::receive::<V4, H, T>(p, t, host, outer)?;
     if !arrived.inner.is_plain() {
@@ -218,7 +218,7 @@ fn from_tunnel<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, outer: &Flow<V
     by_kind(p, t, host, arrived, Sockets::Unasked)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn by_kind<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -238,7 +238,7 @@ pub(crate) fn by_kind<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Kind overlay: to the endpoint it names.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_peer<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -254,7 +254,7 @@ fn from_peer<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Kind reply: out to the client.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn from_backend<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -269,7 +269,7 @@ fn from_backend<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Takes the outer header off; from here on offsets count from the inner packet.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn pop<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, a: &mut Arrived<W>) -> Result<(), DropReason> {
     W::pop_room(p)?;
     a.inner.l4 = ETH_BYTES + a.inner.ip.header_bytes;
@@ -278,7 +278,7 @@ pub(crate) fn pop<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, a: &mut A
 }
 
 /// Nobody else's tunnel packets; and the answers of host-network backends, translated back.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     if p.mark() == TUNNEL_MARK {
@@ -313,13 +313,13 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
 }
 
 /// Whether an unmarked frame is an IPv6 tunnel packet. A tagged one has passed the hook of its VLAN interface.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_forged6<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host) -> bool {
     p.pull(V6::HEADERS_BYTES);
     !p.has_vlan_id() && parse::flow::<V6, H>(p, ETH_BYTES).is_ok_and(|flow| tunnel6::is_for_peer(t, host, &flow))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_host_backend<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
@@ -340,7 +340,7 @@ pub(crate) fn from_host_backend<W: Width, H: Hook, T: TablesOf<W>>(
 }
 
 /// Whether [`from_host_backend`] would send this packet through the tunnel.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn is_tunnelled_reply<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> bool {
     flow.is_translatable()
         && Addresses::<W>::conntrack(t, &conntrack::key_of(host.vni, flow, KEY_REPLY))

@@ -26,21 +26,21 @@ use remuda_abi::{
 };
 
 /// Ingress of a WireGuard device: restores the underlay addresses and continues in the uplink's program.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn ingress<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = arrives(p, t);
     conclude(p, t, outcome)
 }
 
 /// Egress of a WireGuard device: replaces the underlay addresses.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn egress<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = leaves(p, t);
     conclude(p, t, outcome)
 }
 
 /// A peer may send only tunnel packets. Anything else would reach the host's stack without passing its firewall.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let checked = restore(p, t);
     // Drop samples are read as Ethernet frames, so a rejected packet gets the header too.
@@ -49,7 +49,7 @@ fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     Ok(Verdict::Stage(Stage::UplinkIngress))
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn restore<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<(), DropReason> {
     let host = t.host().ok_or(DropReason::TunnelStranger)?;
     if !matches!(ether_type(p), Ok(ETH_IPV4)) {
@@ -63,7 +63,7 @@ fn restore<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<(), DropReason> {
     readdress(p, sender_be, host.node_underlay_ip_be)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
     // WireGuard has no peer for the kernel's own IPv6 multicast, and discards it.
@@ -80,7 +80,7 @@ fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
 }
 
 /// The outer UDP checksum is 0, so only the IP header's changes. The sum over the whole header stays the same.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn readdress<H: Hook>(p: &mut H, src_be: u32, dst_be: u32) -> Result<(), DropReason> {
     let ip = p.at_mut::<Ipv4>(0)?;
     let check = checksum::update(ip.check.raw(), ip.src.raw(), src_be);

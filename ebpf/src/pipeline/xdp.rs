@@ -73,13 +73,13 @@ struct Opening<W: Width> {
 
 impl<W: Width> Opening<W> {
     /// The same as tc computes.
-    #[inline(always)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn hash(&self, host: &Host) -> u32 {
         flow_hash(host.hash_seed, W::fold(self.src_be), W::fold(self.dst_be), self.ports_be)
     }
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn arrives<H: Express, T: Tables + Ways>(p: &mut H, t: &T) -> Fate {
     // VERIFIER: read-only data is known when it looks, so the rest is dead code where this is so.
     if t.is_local_only() {
@@ -95,7 +95,7 @@ pub(crate) fn arrives<H: Express, T: Tables + Ways>(p: &mut H, t: &T) -> Fate {
     serve(p, t, host, &o, ring)
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn serve<W: Width, H: Express, T: TablesOf<W> + Ways>(
     p: &mut H,
     t: &T,
@@ -115,7 +115,7 @@ fn serve<W: Width, H: Express, T: TablesOf<W> + Ways>(
 }
 
 /// A whole, plain TCP or UDP packet over IPv4.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn opening<H: Bytes>(p: &H) -> Option<Opening<V4>> {
     let h = p.at::<Start>(0).ok()?;
     let len = h.ip.len.get();
@@ -144,7 +144,7 @@ const ANY_FRAGMENT: u16 = 0x3fff;
 const SHORTEST: u16 = (size_of::<Ipv4>() + size_of::<Ports>()) as u16;
 
 /// A whole TCP or UDP packet over IPv6, without extension headers.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn opening6<H: Bytes>(p: &H) -> Option<Opening<V6>> {
     let h = p.at::<Start6>(0).ok()?;
     let len = u32::from(h.ip.len.get()) + u32::from(V6::HEADER_BYTES);
@@ -176,7 +176,7 @@ struct Start6 {
 wire!(Start6 = 62);
 
 /// The ring of the destination port, if it is published.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn published<W: Width, T: Ways>(t: &T, host: &Host, o: &Opening<W>) -> Option<PortRing> {
     // An agent that does not know the words leaves them as they were.
     if host.abi_version < PORT_RINGS_SINCE {
@@ -187,7 +187,7 @@ fn published<W: Width, T: Ways>(t: &T, host: &Host, o: &Opening<W>) -> Option<Po
 }
 
 /// As [`dialled`]. The fleet has one IPv6 prefix, so one comparison finds a forged source.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn dialled6<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V6>) -> Option<PortRing> {
     let ring = published(t, host, o)?;
     let is_own = (o.dst_be == host.node_ip6_be && o.dst_be != Ip6::NONE)
@@ -197,7 +197,7 @@ fn dialled6<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V6>) -> Option<Por
 }
 
 /// The ring of the published port an outside client dials here.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn dialled<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V4>) -> Option<PortRing> {
     let ring = published(t, host, o)?;
     if o.dst_be != host.node_underlay_ip_be && !t.is_own_address(o.dst_be) {
@@ -214,7 +214,7 @@ fn dialled<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V4>) -> Option<Port
 }
 
 /// `None`, here and below: this one is for tc, and nothing has changed.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn by_flow<W: Width, H: Express, T: TablesOf<W> + Ways>(
     p: &mut H,
     t: &T,
@@ -228,7 +228,7 @@ fn by_flow<W: Width, H: Express, T: TablesOf<W> + Ways>(
 }
 
 /// Of a port that asks who its client is.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn by_rules<W: Width, H: Express, T: TablesOf<W> + Ways>(
     p: &mut H,
     t: &T,
@@ -265,14 +265,14 @@ fn by_rules<W: Width, H: Express, T: TablesOf<W> + Ways>(
 }
 
 /// A slot that nobody owns is tc's.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn owner<T: Tables>(t: &T, ring: PortRing, hash: u32) -> Option<(RingSlot, Backend)> {
     let slot = t.ring_slot(ring.base().wrapping_add(ring_slot(hash, ring.slots())))?;
     Some((slot, t.backend(slot.backend_id()).filter(|backend| backend.ip_be != 0)?))
 }
 
 /// To the backend's host; `traffic` is the cell it is counted in, and `entropy` the flow's hash.
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
     p: &mut H,
     t: &T,
@@ -333,7 +333,7 @@ fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
     })
 }
 
-#[inline(always)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
 fn no_way<T: Tables>(t: &T) -> Option<Fate> {
     t.count(Counter::XdpNoWay);
     None

@@ -16,7 +16,8 @@ pub fn check(source: &Source) -> Vec<Finding> {
         line: function.line,
         rule: "explicit inlining in eBPF code",
         what_to_do: format!(
-            "put #[inline(always)] on `{}`, or #[inline(never)] on a seam that takes &mut hook and returns a scalar",
+            "put #[cfg_attr(target_arch = \"bpf\", inline(always))] on `{}`, \
+             or #[inline(never)] on a seam that takes &mut hook and returns a scalar",
             function.name
         ),
     })
