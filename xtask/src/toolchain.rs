@@ -25,6 +25,11 @@ fn install() -> Result<()> {
         apt::install_newest(&[
             Package::new("rustc-web", DEBIAN_RUSTC, "compiling the kernel programs"),
             Package::new("rust-web-src", "/usr/lib/rustlib/src/rust", "building `core` for the BPF target"),
+            Package::new(
+                "libstd-rust-web-dev-bpf",
+                "/usr/lib/rustlib/bpfel-unknown-none",
+                "the compiled `core` for the BPF target",
+            ),
         ])?;
     }
     let llvm_major = Compiler::find().context("Debian's rustc-web is too old or too new")?.llvm_major;
@@ -45,5 +50,6 @@ fn build_linker(llvm_major: u32) -> Result<()> {
     let args = toolchain::linker_install_args(llvm_major);
     let mut install = cargo::cargo(&args.split(' ').collect::<Vec<_>>());
     install.args(["--quiet", "--root"]).arg(&root).env("LLVM_PREFIX", toolchain::llvm_prefix(llvm_major));
+    install.env("CARGO_PROFILE_DEV_DEBUG", "false");
     cargo::run(&mut install, "bpf-linker did not build; see the errors above")
 }

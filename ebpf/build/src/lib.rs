@@ -23,10 +23,12 @@ pub const SOURCES: [&str; 4] = ["Cargo.toml", "src", "abi/Cargo.toml", "abi/src"
 const TARGET: &str = "bpfel-unknown-none";
 
 /// Overrides of the release profile. The verifier needs everything inlined and no panic code; BTF needs debug info.
-const PROFILE: [&str; 9] = [
+const PROFILE: [&str; 10] = [
     "opt-level=3",
     // The manifest of the first release, which the upgrade tests build, turns optimisation off for this package.
     "package.remuda-ebpf.opt-level=3",
+    // Only a build script uses it here.
+    "package.serde_json.opt-level=0",
     "lto=true",
     "codegen-units=1",
     "panic=\"abort\"",
@@ -63,7 +65,10 @@ pub fn compile(toolchain: &Toolchain, ebpf_dir: &Path, target_dir: &Path, bin: &
             cargo.env_remove(name);
         }
     }
-    cargo.args(["build", "--release", "-Z", "build-std=core", "--target", TARGET, "--package", PRODUCT, "--bin", bin]);
+    cargo.args(["build", "--release", "--target", TARGET, "--package", PRODUCT, "--bin", bin]);
+    if !toolchain::has_core(&toolchain.rustc, TARGET) {
+        cargo.args(["-Z", "build-std=core"]);
+    }
     for setting in PROFILE {
         cargo.args(["--config", &format!("profile.release.{setting}")]);
     }

@@ -54,6 +54,12 @@ impl Compiler {
     }
 }
 
+/// Whether a compiled `core` for `target` is installed, as by Debian's `libstd-rust-web-dev-bpf`.
+pub(crate) fn has_core(rustc: &Path, target: &str) -> bool {
+    let dir = stdout(Command::new(rustc).args(["--print", "target-libdir", "--target", target]));
+    dir.and_then(|dir| fs::read_dir(dir.trim()).ok()).is_some_and(|mut files| files.next().is_some())
+}
+
 /// The LLVM major version in the output of `rustc -vV`, if both Rust and LLVM are supported.
 fn supported_llvm(version: &str) -> Option<u32> {
     let numbers = |key: &str| {
