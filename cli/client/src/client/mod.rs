@@ -7,6 +7,7 @@ pub mod admin;
 pub mod connection;
 mod failover;
 pub mod fault;
+mod json;
 mod login;
 pub mod name;
 pub mod packets;
@@ -31,6 +32,7 @@ use serde::de::DeserializeOwned;
 
 use crate::client::connection::Connection;
 use crate::client::failover::{Sent, Servers};
+use crate::client::json::Json;
 use crate::client::sse::{SseEvent, SseParser};
 use crate::common::compose_keys;
 use crate::common::failure::{Context, Failure};
@@ -114,12 +116,12 @@ impl Client {
     }
 
     pub async fn get<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T, Failure> {
-        self.look_up(path).await.map_err(Refusal::into_failure)
+        self.get_json(path, &[]).await.map_err(Refusal::into_failure)?.decode()
     }
 
     /// As [`Client::get`], but a caller that knows what exists can say more than "not found".
     pub async fn look_up<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T, Refusal> {
-        self.look_up_query(path, &[]).await
+        Ok(self.get_json(path, &[]).await?.decode()?)
     }
 
     pub async fn look_up_query<T: DeserializeOwned>(
@@ -127,6 +129,10 @@ impl Client {
         path: &[&str],
         query: &[(&str, &str)],
     ) -> Result<T, Refusal> {
+        Ok(self.get_json(path, query).await?.decode()?)
+    }
+
+    async fn get_json(&self, path: &[&str], query: &[(&str, &str)]) -> Result<Json, Refusal> {
         let request = self.http.get(self.url(path)?).query(query);
         match path {
             [listing] if LISTINGS.contains(listing) => self.pages(request.query(&[("limit", PAGE_ROWS)])).await,
@@ -135,19 +141,16 @@ impl Client {
     }
 
     /// Every row of a listing.
-    async fn pages<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Refusal> {
+    async fn pages(&self, request: RequestBuilder) -> Result<Json, Refusal> {
         let answer = self.answer(request.timeout(ANSWER_LIMIT)).await?;
-        let Some(mut next) = self.next_page(&answer) else { return self.read(answer).await };
-        let mut rows: Vec<serde_json::Value> = self.read(answer).await?;
-        loop {
-            let answer = self.answer(self.http.get(next).timeout(ANSWER_LIMIT)).await?;
-            let after = self.next_page(&answer);
-            rows.append(&mut self.read(answer).await?);
-            match after {
-                Some(after) => next = after,
-                None => return understood("a listing", serde_json::from_value(rows.into())),
-            }
+        let mut next = self.next_page(&answer);
+        let (first, mut following) = (self.read(answer).await?, Vec::new());
+        while let Some(url) = next {
+            let answer = self.answer(self.http.get(url).timeout(ANSWER_LIMIT)).await?;
+            next = self.next_page(&answer);
+            following.push(self.read(answer).await?);
         }
+        Ok(first.join(&following)?)
     }
 
     /// `Link: </v1/containers?…>; rel="next"`: on this server, whatever it says.
@@ -166,14 +169,12 @@ impl Client {
         body: &impl Serialize,
     ) -> Result<T, Refusal> {
         let request = self.http.request(method.clone(), self.url(path)?).json(body);
-        match method {
-            Method::POST => self.once(request).await,
-            _ => self.json(request).await,
-        }
+        let json = if method == Method::POST { self.once(request).await } else { self.json(request).await };
+        Ok(json?.decode()?)
     }
 
     /// Sends it again while no answer comes.
-    async fn once<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Refusal> {
+    async fn once(&self, request: RequestBuilder) -> Result<Json, Refusal> {
         let request = request.header("Idempotency-Key", format!("{:032x}", rand::random::<u128>()));
         let (began, mut backoff, mut is_lost) = (Instant::now(), REPEAT, false);
         loop {
@@ -236,15 +237,15 @@ impl Client {
         Ok(EventStream { bytes: Box::new(bytes), silence, parser: SseParser::default(), ready: Vec::new().into_iter() })
     }
 
-    async fn json<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Refusal> {
+    async fn json(&self, request: RequestBuilder) -> Result<Json, Refusal> {
         let answer = self.answer(request.timeout(ANSWER_LIMIT)).await?;
         self.read(answer).await
     }
 
-    async fn read<T: DeserializeOwned>(&self, answer: Response) -> Result<T, Refusal> {
+    async fn read(&self, answer: Response) -> Result<Json, Refusal> {
         let path = answer.url().path().to_owned();
         let body = answer.bytes().await.map_err(|error| self.lost(&error))?;
-        understood(&path, serde_json::from_slice(&body))
+        Ok(Json { path, bytes: body })
     }
 
     fn lost(&self, error: &reqwest::Error) -> Refusal {
@@ -303,14 +304,6 @@ impl From<Failure> for Refusal {
     fn from(failure: Failure) -> Self {
         Self::Other(failure)
     }
-}
-
-fn understood<T>(path: &str, read: serde_json::Result<T>) -> Result<T, Refusal> {
-    read.map_err(|cause| {
-        Failure::new(format!("cannot parse the server's response for {path}: {cause}"))
-            .advice("run `remuda version`: the client and the server must be at most one minor version apart")
-            .into()
-    })
 }
 
 /// Title given to a 404 without a problem body: that path itself is unknown to the server.

@@ -65,7 +65,7 @@ impl Source {
                 let mut rows = Vec::new();
                 let mut fault = None;
                 self.each(question, path, query, |line| {
-                    match serde_json::from_str(line) {
+                    match serde_json::from_slice(line.as_bytes()) {
                         Ok(row) => rows.push(row),
                         Err(error) => fault = Some(error),
                     }

@@ -31,7 +31,7 @@ impl Client {
         query: &[(&str, &str)],
     ) -> Result<T, Refusal> {
         let request = self.http.get(self.url(path)?).query(query).timeout(HOST_LIMIT);
-        self.read(self.answer(request).await?).await
+        Ok(self.read(self.answer(request).await?).await?.decode()?)
     }
 
     /// A POST for which the server waits for a host.
@@ -42,7 +42,7 @@ impl Client {
     ) -> Result<T, Refusal> {
         let key = format!("{:032x}", rand::random::<u128>());
         let request = self.http.post(self.url(path)?).header("Idempotency-Key", key).json(body).timeout(HOST_LIMIT);
-        self.read(self.answer(request).await?).await
+        Ok(self.read(self.answer(request).await?).await?.decode()?)
     }
 
     /// A DELETE for which the server waits for hosts. See [`Client::delete`] for the result.
@@ -76,7 +76,7 @@ impl Client {
             || status == StatusCode::TOO_MANY_REQUESTS
             || (status == StatusCode::NOT_FOUND && response.headers().contains_key(STALE_HEADER));
         let result = match self.successful(response).await {
-            Ok(response) => self.read(response).await,
+            Ok(response) => self.read(response).await.and_then(|json| Ok(json.decode()?)),
             Err(refusal) => Err(refusal),
         };
         result.map_err(|refusal| match is_temporary || matches!(refusal, Refusal::Lost(_)) {

@@ -25,7 +25,7 @@ impl Client {
     ) -> Result<T, Refusal> {
         const LIMIT: std::time::Duration = std::time::Duration::from_secs(320);
         let request = self.http.request(method, self.url(path)?).json(body).timeout(LIMIT);
-        self.read(self.answer(request).await?).await
+        Ok(self.read(self.answer(request).await?).await?.decode()?)
     }
 
     /// Sends `chunks`, which have `size_bytes` in total, with PUT.
@@ -54,6 +54,6 @@ impl Client {
         service: Option<&str>,
     ) -> Result<StackApplied, Refusal> {
         let request = self.http.put(self.url(&["stacks", stack])?).query(&[("resolve", service.unwrap_or_default())]);
-        self.json(request.json(body)).await
+        Ok(self.json(request.json(body)).await?.decode()?)
     }
 }
