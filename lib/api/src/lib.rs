@@ -44,6 +44,7 @@ pub mod scaling;
 pub mod see;
 pub mod selector;
 pub mod servers;
+mod shared_codecs;
 pub mod source;
 pub mod spec;
 pub mod stats;

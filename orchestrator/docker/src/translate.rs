@@ -115,7 +115,7 @@ fn merged(service: &Service, before: &ServiceSpec, after: &ServiceSpec) -> Resul
         stored.networks.insert(DEFAULT_NETWORK.to_owned(), Default::default());
     }
     let merged = merge::merge("", &json!(stored), &json!(before), &json!(after));
-    let mut spec: ServiceSpec = serde_json::from_str(&merged.to_string())
+    let mut spec: ServiceSpec = serde_json::from_slice(merged.to_string().as_bytes())
         .map_err(|why| Error::internal(format!("cannot merge the service spec: {why}")))?;
     if spec.networks.len() == 1 && spec.networks.get(DEFAULT_NETWORK) == Some(&Default::default()) {
         spec.networks.clear();

@@ -77,7 +77,7 @@ fn compare_field(name: &str, group: &[FieldChange], specs: &Specs) -> Option<Vec
         Some(value) => after[field] = value.clone(),
         None => drop(after.as_object_mut()?.remove(field)),
     }
-    let after: ServiceSpec = serde_json::from_value(after).ok()?;
+    let after: ServiceSpec = serde_json::from_slice(after.to_string().as_bytes()).ok()?;
     let mut found = Vec::new();
     compare("", &printed(name, before, &specs.deployed), &printed(name, &after, &specs.desired), &mut found);
     Some(found)
