@@ -24,6 +24,10 @@ pub fn cargo(args: &[&str]) -> Command {
             command.env_remove(name.as_ref());
         }
     }
+    if matches!(args, ["build" | "install", ..]) {
+        // The compiler allocates with jemalloc. Huge pages spare it nine of ten page faults.
+        command.env("MALLOC_CONF", "thp:always,metadata_thp:always");
+    }
     command.current_dir(root());
     command.args(args);
     command
