@@ -50,6 +50,7 @@ const USERS: &[(&[&str], Users)] = &[
     // What these two decide is part of the key: the list of files, and the command line.
     (&["xtask/src/release_check/inputs.rs", "xtask/src/release_check/steps.rs"], &[]),
     (&["xtask/src/bench", "xtask/src/demo/", "xtask/src/tidy/", "xtask/ratchet.toml", "rustfmt.toml", ".ci/"], &[]),
+    (&["tests/durations.txt"], &[]),
 ];
 
 struct File {

@@ -8,7 +8,9 @@ pub fn find(path: &str, text: &str) -> Vec<String> {
     let after = |marker: &'static str| text.match_indices(marker).map(move |(at, _)| &text[at + marker.len()..]);
     let included = ["include_str!(", "include_bytes!(", "include!(", "#[path ="].into_iter().flat_map(after);
     let literals = included.filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
-    let mut found: Vec<String> = literals.map(|relative| resolve(path, relative)).collect();
+    // An inline module with an empty path includes no file itself.
+    let mut found: Vec<String> =
+        literals.filter(|relative| !relative.is_empty()).map(|relative| resolve(path, relative)).collect();
     if path.split('/').any(|name| name == "tests") {
         let pages = ["\"docs/", "../docs/"].into_iter().flat_map(after);
         found.extend(pages.filter_map(|rest| rest.split(['"', '{']).next()).map(|page| format!("docs/{page}")));

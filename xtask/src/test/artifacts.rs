@@ -1,4 +1,4 @@
-//! Builds every program of the workspace in one cargo run, and finds the test programs.
+//! Builds and lints the programs of the workspace, and finds the test programs.
 
 use super::group::Group;
 use super::lint;
@@ -6,7 +6,8 @@ use crate::cargo;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 /// A compiled libtest program.
 #[derive(Clone)]
@@ -26,24 +27,42 @@ pub struct Artifacts {
     pub lint_findings: Vec<String>,
 }
 
-/// Builds and lints what the groups need. For `unit`, that is the product, the examples, the fuzz targets and all tests.
-pub fn build(groups: &[Group]) -> Result<Artifacts> {
+/// Builds the product and the suites of the groups that need root.
+pub fn build_suites(groups: &[Group]) -> Result<Vec<TestProgram>> {
     cargo::build_whoami()?;
     if groups.contains(&Group::Kubernetes) || groups.contains(&Group::Package) {
         cargo::build_cni_plugin()?;
     }
-    // Every selection names the whole workspace, so that the dependencies get the same features and are compiled once.
-    let mut command = lint::cargo(&["build", "--workspace", "--profile=test", "--features=xtask/bench"]);
-    if groups.contains(&Group::Unit) {
-        command.args(["--lib", "--bins", "--tests", "--examples"]);
-    } else {
-        command.args(["--bin=remuda", "--bin=shop"]);
-        command.args(groups.iter().flat_map(|group| group.suites()).map(|suite| format!("--test={suite}")));
+    let suites: Vec<String> =
+        groups.iter().flat_map(|group| group.suites()).map(|suite| format!("--test={suite}")).collect();
+    if suites.is_empty() {
+        return Ok(Vec::new());
     }
+    // Sandboxes start xtask, so the build of the unit tests must not replace it while they run.
+    let xtask = groups.contains(&Group::Unit).then_some("--bin=xtask");
+    Ok(build(command(&["--bin=remuda", "--bin=shop"]).args(xtask).args(suites))?.programs)
+}
+
+/// The build for the group `unit`: the product, the examples, the fuzz targets and all tests.
+pub fn everything() -> Command {
+    command(&["--lib", "--bins", "--tests", "--examples"])
+}
+
+fn command(targets: &[&str]) -> Command {
+    // Every selection names the whole workspace, so that the dependencies get the same features and are compiled once.
+    let mut command = lint::cargo(&["build", "--workspace", "--profile=test", "--features=xtask/bench,xtask/api-diff"]);
     if std::env::var_os("RUSTC_WRAPPER").is_none() {
         command.env("RUSTC_WRAPPER", cargo::at("xtask/src/test/rustc-wrapper.sh"));
     }
-    command.args(["--keep-going", "--message-format=json"]).stderr(Stdio::inherit());
+    // A commit between the two builds must not replace `remuda` under the running tests.
+    static COMMIT: LazyLock<Option<String>> =
+        LazyLock::new(|| std::env::var("REMUDA_COMMIT").or_else(|_| cargo::commit()).ok());
+    command.envs(COMMIT.iter().map(|commit| ("REMUDA_COMMIT", commit)));
+    command.args(targets).args(["--keep-going", "--message-format=json"]).stderr(Stdio::inherit());
+    command
+}
+
+pub fn build(command: &mut Command) -> Result<Artifacts> {
     let output = command.output().context("cannot start cargo")?;
     let messages = cargo::messages(&output.stdout);
     let diagnostics = messages.iter().map(|message| &message["message"]);

@@ -9,15 +9,19 @@ use std::fs::File;
 use std::io::Write;
 use std::process::Command;
 
-pub fn all(lint_findings: Vec<String>, is_full: bool) -> Vec<Job> {
-    let mut jobs = vec![
+/// The checks that need no build.
+pub fn of_sources() -> [Job; 3] {
+    [
         with_cargo("formatting", Lane::Compute, cargo::cargo(&["fmt", "--all", "--check"])),
         Job::new(Group::Unit, Lane::Compute, "tidy", |log| findings(log, tidy::check()?)),
-        Job::new(Group::Unit, Lane::Shared, "clippy", |log| findings(log, lint_findings)),
         Job::new(Group::Unit, Lane::Shared, "web UI checks", |log| {
             execute(Command::new("npm").args(["run", "check"]).current_dir(cargo::at("ui")), log)
         }),
-    ];
+    ]
+}
+
+pub fn after_build(lint_findings: Vec<String>, is_full: bool) -> Vec<Job> {
+    let mut jobs = vec![Job::new(Group::Unit, Lane::Shared, "clippy", |log| findings(log, lint_findings))];
     let doc_tests = lint::cargo(&["test", "--workspace", "--doc"]);
     jobs.extend(has_doc_tests().then(|| with_cargo("doc tests", Lane::Compute, doc_tests)));
     let client = cargo::cargo(&["check", "--package", "remuda-cli", "--no-default-features"]);

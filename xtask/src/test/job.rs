@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use remuda_lab::process;
 use std::fs::{self, File};
 use std::io::Write;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
@@ -25,14 +26,18 @@ pub enum Lane {
     Compute,
     /// It tolerates a busy machine. These jobs run concurrently, after the quiet ones.
     Shared,
+    /// It gets only the CPU time that no other job uses, and so runs beside all of them.
+    Idle,
 }
 
-type Work = Box<dyn FnOnce(&File) -> Result<()> + Send>;
+type Work = Box<dyn FnOnce(&File) -> Result<Option<Vec<Job>>> + Send>;
 
 pub struct Job {
     pub group: Group,
     pub lane: Lane,
     pub name: String,
+    /// Other jobs wait for it.
+    pub is_planning: bool,
     /// Writes its output to the file.
     work: Work,
 }
@@ -45,19 +50,35 @@ pub struct Finished {
     pub output: String,
     pub result: Result<()>,
     pub took: Duration,
+    /// The jobs that a successful [`Job::planning`] returned.
+    pub planned: Option<Vec<Job>>,
 }
 
 impl Job {
     pub fn new(group: Group, lane: Lane, name: &str, work: impl FnOnce(&File) -> Result<()> + Send + 'static) -> Job {
-        Job { group, lane, name: name.to_owned(), work: Box::new(work) }
+        Job { group, lane, name: name.to_owned(), is_planning: false, work: Box::new(|log| work(log).map(|()| None)) }
+    }
+
+    /// A job that is no test itself: it builds what other jobs need, and returns those.
+    pub fn planning(
+        group: Group,
+        lane: Lane,
+        name: &str,
+        work: impl FnOnce() -> Result<Vec<Job>> + Send + 'static,
+    ) -> Job {
+        Job { group, lane, name: name.to_owned(), is_planning: true, work: Box::new(|_| work().map(Some)) }
     }
 
     pub fn run(self) -> Finished {
         let (started, path) = (Instant::now(), self.log_path());
-        let log = File::create(&path).with_context(|| format!("creating {}", path.display()));
-        let result = log.and_then(|log| (self.work)(&log));
+        let Job { group, lane, name, work, .. } = self;
+        let log = fs::create_dir_all(cargo::at(LOGS)).and_then(|()| File::create(&path));
+        let mut result = log.with_context(|| format!("creating {}", path.display())).and_then(|log| {
+            catch_unwind(AssertUnwindSafe(|| work(&log))).unwrap_or_else(|_| bail!("the job panicked"))
+        });
+        let planned = result.as_mut().ok().and_then(Option::take);
         let output = String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).into_owned();
-        Finished { group: self.group, lane: self.lane, name: self.name, output, result, took: started.elapsed() }
+        Finished { group, lane, name, output, result: result.map(drop), took: started.elapsed(), planned }
     }
 
     fn log_path(&self) -> PathBuf {

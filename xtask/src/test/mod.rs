@@ -6,6 +6,8 @@
 
 mod artifacts;
 mod checks;
+mod cpu;
+mod durations;
 mod group;
 mod job;
 mod lint;
@@ -17,14 +19,17 @@ mod report;
 pub mod sandbox;
 mod skips;
 
+use crate::stages::Stages;
 use crate::vm;
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
+use durations::Durations;
 pub use group::Group;
 #[cfg(feature = "bench")]
 pub use plan::FULL_ENV;
 use plan::Selection;
 pub use plan::{BINARY_ENV, DEB_ENV, IMAGE_ENV, RPM_ENV};
+use pool::Concurrency;
 use report::Report;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -48,10 +53,10 @@ pub struct Args {
     /// Run the group vm only on this kernel; repeatable
     #[arg(long, value_name = "SERIES", value_parser = vm::KERNELS, requires = "groups")]
     kernel: Vec<String>,
-    /// How many tests run at the same time
-    #[arg(long, value_name = "N", default_value = "4")]
-    jobs: NonZeroUsize,
-    /// Leave out the jobs whose name contains this text; repeatable
+    /// How many tests run at the same time [default: 4, and up to 8 while cores are idle]
+    #[arg(long, value_name = "N")]
+    jobs: Option<NonZeroUsize>,
+    /// Leave out the jobs and root tests whose name contains this text; repeatable
     #[arg(long, value_name = "TEXT")]
     skip: Vec<String>,
     /// Only tests whose name contains one of these
@@ -75,15 +80,27 @@ fn run_all(args: &Args, report: &mut Report) -> Result<()> {
     let kernels = vm::KERNELS.into_iter().filter(|series| has_guests && is_selected(series)).collect();
     let selection =
         Selection { groups, filter: args.filter.clone(), skip: args.skip.clone(), is_full: args.full, kernels };
+    let durations = Durations::recorded()?;
+    let mut stages = Stages::new(3);
+    stages.start("install the build tools");
+    prepare::install_build_tools(&selection)?;
+    stages.start("build, and install the programs that the tests start");
     let jobs = plan::jobs(&selection, &prepare::build_and_install(&selection)?)?;
+    stages.start(&format!("run the tests, with their output in {}", job::LOGS));
     report.start(jobs.len());
-    pool::run(jobs, args.jobs.get(), |finished| report.record(&finished));
-    Ok(())
+    let (base, max) = args.jobs.map_or((4, 8), |jobs| (jobs.get(), jobs.get()));
+    let mut measured = durations.clone();
+    pool::run(jobs, Concurrency { base, max }, &durations, |job| {
+        measured.update(job.group, &job.name, job.took);
+        report.record(job);
+    });
+    measured.save()
 }
 
 /// Installs what the group needs, and builds its test program.
 pub fn build_suite(group: Group) -> Result<PathBuf> {
     let selection =
         Selection { groups: vec![group], filter: Vec::new(), skip: Vec::new(), is_full: false, kernels: Vec::new() };
-    Ok(plan::suite(&prepare::build_and_install(&selection)?.programs, group)?.path.clone())
+    prepare::install_build_tools(&selection)?;
+    Ok(plan::suite(&prepare::build_and_install(&selection)?, group)?.path.clone())
 }

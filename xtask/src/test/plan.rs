@@ -1,14 +1,15 @@
 //! Turns the selected groups into jobs, and prepares what those need.
 
-use super::artifacts::{Artifacts, TestProgram};
+use super::artifacts::{self, Artifacts, TestProgram};
 use super::group::Group;
-use super::job::{Job, Lane, TIME_LIMIT, execute, execute_within};
+use super::job::{Job, Lane, TIME_LIMIT, execute_within};
 use super::sandbox::Sandbox;
 use super::{checks, released};
 use crate::{cargo, dist, setup, vm};
 use anyhow::{Context, Result, ensure};
 use remuda_lab::conda;
 use remuda_lab::engine::docker26;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
@@ -51,12 +52,16 @@ const QUIET: [(Group, &str); 11] = [
     (Group::Scenarios, "scale::"),
     (Group::Scenarios, LARGE_FLEET_TEST),
 ];
-/// Long unit test programs that only compute. In the compute lane they use the core that the quiet tests leave idle.
+/// Long unit test programs that only compute. They may run beside the quiet tests.
 const COMPUTING: [&str; 4] = ["remuda_decide", "compose", "chance", "kubernetes_source"];
-/// The 10,000 seeds of `--full` can take an hour of CPU time, and share the cores with other jobs.
-const FULL_SIMULATION_LIMIT: Duration = Duration::from_hours(2);
+/// With `--full`, these jobs take up to an hour of CPU time, and share the cores with other jobs.
+const VERY_LONG: [&str; 2] = [" simulation", "::every_backup_of_postgresql_"];
+const VERY_LONG_LIMIT: Duration = Duration::from_hours(2);
+/// The tests below a module of this name run in one process, where they use the same fleet.
+const SHARED_FLEET: &str = "shared_fleet::";
 
 /// What the command line asked for.
+#[derive(Clone)]
 pub struct Selection {
     pub groups: Vec<Group>,
     pub filter: Vec<String>,
@@ -68,41 +73,55 @@ pub struct Selection {
 
 type Env = Vec<(&'static str, PathBuf)>;
 
-/// The jobs in the order in which they start. Groups with long tests come first, so that the run ends evenly.
-pub fn jobs(selection: &Selection, artifacts: &Artifacts) -> Result<Vec<Job>> {
+/// The jobs of the selected groups. Those with long tests come first, for the jobs without a recorded duration.
+pub fn jobs(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
     use Group::*;
-    let (mut jobs, programs) = (Vec::new(), &artifacts.programs);
-    for group in [Kubernetes, Package, Faults, Engine, Scenarios, Unit, Net, Packets, Vm] {
-        if !selection.groups.contains(&group) {
-            continue;
-        }
-        let env = environment(selection, group)?;
+    let mut jobs = Vec::new();
+    for group in [Kubernetes, Faults, Engine, Scenarios, Net, Packets, Vm] {
         match group {
-            Unit => jobs.extend(unit(selection, artifacts, &env)),
+            _ if !selection.groups.contains(&group) => {}
             Vm => jobs.extend(guests(selection, programs)?),
-            // The tests of these two share loaded programs or a Docker engine, so each runs as one process.
-            Packets | Engine => {
-                let args = [&["--test-threads=1".to_owned()], &selection.libtest_args()[..]].concat();
-                jobs.push(sandboxed(group, "all", suite(programs, group)?, args, &env));
-            }
-            Net | Faults | Scenarios | Package | Kubernetes => {
-                let program = suite(programs, group)?;
-                // A skipped test must not cause the build of an earlier release.
-                for name in list(program, selection)?.into_iter().filter(|name| !selection.skips(name)) {
-                    let build = if selection.is_full { extra_binary(&name)? } else { None };
-                    let env = env.iter().cloned().chain(build).collect();
-                    let args = selection.libtest_flags().chain(["--exact".to_owned(), name.clone()]).collect();
-                    jobs.push(sandboxed(group, &name, program, args, &env));
-                }
-            }
+            _ => jobs.extend(root_tests(selection, group, suite(programs, group)?)?),
         }
     }
     if selection.is_full {
         jobs.extend(on_engine_26(selection, programs)?);
         jobs.extend(with_ipvs(selection, programs)?);
     }
+    if selection.groups.contains(&Unit) && selection.filter.is_empty() {
+        jobs.extend(checks::of_sources());
+    }
     jobs.retain(|job| !selection.skips(&job.name));
+    if selection.groups.contains(&Package) {
+        let (selection, program) = (selection.clone(), suite(programs, Package)?.clone());
+        jobs.push(Job::planning(Package, Lane::Compute, "build", move || root_tests(&selection, Package, &program)));
+    }
+    jobs.extend(selection.groups.contains(&Unit).then(|| unit_build(selection.clone())));
     Ok(jobs)
+}
+
+fn root_tests(selection: &Selection, group: Group, program: &TestProgram) -> Result<Vec<Job>> {
+    let env = environment(selection, group)?;
+    let job = |(name, tests): (String, Vec<String>)| {
+        let build = if selection.is_full { extra_binary(&name)? } else { None };
+        Ok(sandboxed(selection, group, &name, program, tests, env.iter().cloned().chain(build).collect()))
+    };
+    by_process(group, list(program, selection)?).into_iter().map(job).collect()
+}
+
+/// Groups the tests that run in one process, by the name of their job.
+fn by_process(group: Group, tests: Vec<String>) -> BTreeMap<String, Vec<String>> {
+    let mut jobs = BTreeMap::<String, Vec<String>>::new();
+    for test in tests {
+        let job = match (group, test.split_once(SHARED_FLEET)) {
+            // The tests of these two share loaded programs or a Docker engine.
+            (Group::Packets | Group::Engine, _) => "all".to_owned(),
+            (_, Some((parent, _))) => format!("{parent}{SHARED_FLEET}*"),
+            (_, None) => test.clone(),
+        };
+        jobs.entry(job).or_default().push(test);
+    }
+    jobs
 }
 
 /// Builds the binary that a test of `--full` needs besides the test build, and returns the variable that names it.
@@ -122,11 +141,8 @@ fn on_engine_26(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<J
         let program = suite(programs, group)?;
         let mut names = list(program, selection)?;
         names.retain(|name| group == Group::Engine || name.starts_with("docker::"));
-        let tests_per_job = if group == Group::Engine { names.len().max(1) } else { 1 };
-        for names in names.chunks(tests_per_job) {
-            let flags = selection.libtest_flags().chain(["--test-threads=1", "--exact"].map(str::to_owned));
-            let name = format!("Engine 26 {}", if group == Group::Engine { "all" } else { &names[0] });
-            jobs.push(sandboxed(group, &name, program, flags.chain(names.iter().cloned()).collect(), &env));
+        for (name, tests) in by_process(group, names) {
+            jobs.push(sandboxed(selection, group, &format!("Engine 26 {name}"), program, tests, env.clone()));
         }
     }
     Ok(jobs)
@@ -156,6 +172,10 @@ fn guest_programs(programs: &[TestProgram]) -> Result<vm::Programs> {
 impl Selection {
     fn skips(&self, job: &str) -> bool {
         self.skip.iter().any(|text| job.contains(text))
+    }
+
+    fn time_limit(&self, job: &str) -> Duration {
+        if self.is_full && VERY_LONG.iter().any(|text| job.contains(text)) { VERY_LONG_LIMIT } else { TIME_LIMIT }
     }
 
     /// Tests that only `--full` runs are marked `#[ignore = "needs --full"]`.
@@ -197,23 +217,46 @@ fn list(program: &TestProgram, selection: &Selection) -> Result<Vec<String>> {
     let text = cargo::output(Command::new(&program.path).args(["--list", "--format=terse"]).args(&selection.filter))?;
     let names: Vec<String> = text.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect();
     ensure!(!names.is_empty() || !selection.filter.is_empty(), "the test program `{}` has no tests", program.name);
-    Ok(names)
+    // A skipped test must not cause the build of an earlier release.
+    Ok(names.into_iter().filter(|name| !selection.skips(name)).collect())
 }
 
-fn sandboxed(group: Group, name: &str, program: &TestProgram, args: Vec<String>, env: &Env) -> Job {
+fn sandboxed(
+    selection: &Selection,
+    group: Group,
+    name: &str,
+    program: &TestProgram,
+    tests: Vec<String>,
+    env: Env,
+) -> Job {
     let lane = match group {
         Group::Packets | Group::Engine => Lane::Compute,
         Group::Kubernetes => Lane::Quiet,
         _ if QUIET.iter().any(|(quiet, module)| *quiet == group && name.starts_with(module)) => Lane::Quiet,
         _ => Lane::Shared,
     };
-    let (program, env) = (program.clone(), env.clone());
+    let serial = (tests.len() > 1).then(|| "--test-threads=1".to_owned());
+    let args: Vec<String> =
+        selection.libtest_flags().chain(serial).chain(["--exact".to_owned()]).chain(tests).collect();
+    let (program, limit) = (program.clone(), selection.time_limit(name));
     Job::new(group, lane, name, move |mut log| {
         let sandbox = Sandbox::new()?;
-        let result =
-            execute(sandbox.command(&program.path)?.args(args).envs(env).current_dir(&program.package_dir), log);
+        let mut command = sandbox.command(&program.path)?;
+        let result = execute_within(limit, command.args(args).envs(env).current_dir(&program.package_dir), log);
         writeln!(log, "CPU time: {:.1?}", sandbox.cpu_time().unwrap_or_default())?;
         result
+    })
+}
+
+/// Compiles the unit tests with the CPU time that the other groups leave idle, or else without a fleet beside it.
+fn unit_build(selection: Selection) -> Job {
+    let mut build = artifacts::everything();
+    let cgroup = (selection.groups != [Group::Unit]).then(Sandbox::new).and_then(Result::ok);
+    let is_idle = cgroup.as_ref().is_some_and(|cgroup| cgroup.run_when_idle(&mut build).is_ok());
+    Job::planning(Group::Unit, if is_idle { Lane::Idle } else { Lane::Quiet }, "build", move || {
+        let artifacts = artifacts::build(&mut build)?;
+        drop(cgroup);
+        Ok(unit(&selection, &artifacts, &environment(&selection, Group::Unit)?))
     })
 }
 
@@ -227,13 +270,14 @@ fn unit(selection: &Selection, artifacts: &Artifacts, env: &Env) -> Vec<Job> {
         let is_computing = COMPUTING.contains(&program.name.as_str());
         let lane = if is_computing { Lane::Compute } else { Lane::Shared };
         command.args(is_computing.then_some("--test-threads=1"));
-        let limit = if selection.is_full && program.name == "simulation" { FULL_SIMULATION_LIMIT } else { TIME_LIMIT };
+        let limit = selection.time_limit(&name);
         Job::new(Group::Unit, lane, &name, move |log| execute_within(limit, &mut command, log))
     };
     let mut jobs: Vec<Job> = artifacts.programs.iter().filter(|program| !program.needs_root).map(job).collect();
     if selection.filter.is_empty() {
-        jobs.extend(checks::all(artifacts.lint_findings.clone(), selection.is_full));
+        jobs.extend(checks::after_build(artifacts.lint_findings.clone(), selection.is_full));
     }
+    jobs.retain(|job| !selection.skips(&job.name));
     jobs
 }
 
@@ -255,4 +299,12 @@ fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
     let kernels = selection.kernels.iter().map(|series| job(series, selection.filter.clone()));
     let has_arm64 = selection.is_full && is_unfiltered && selection.kernels == vm::KERNELS;
     Ok(kernels.chain(has_arm64.then_some(arm64)).collect())
+}
+
+#[test]
+fn only_the_tests_of_one_shared_fleet_run_in_one_process() {
+    let tests = ["a::b", "docker::shared_fleet::c", "shared_fleet::d::e", "shared_fleet::f"].map(str::to_owned);
+    let jobs = by_process(Group::Scenarios, tests.to_vec());
+    let sizes: Vec<_> = jobs.iter().map(|(name, tests)| (name.as_str(), tests.len())).collect();
+    assert_eq!(sizes, [("a::b", 1), ("docker::shared_fleet::*", 1), ("shared_fleet::*", 2)]);
 }

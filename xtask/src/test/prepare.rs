@@ -1,24 +1,28 @@
-//! Builds the tests, and meanwhile installs the programs that they start.
+//! Builds the tests that need root, and meanwhile installs the programs that they start.
 
-use super::artifacts::{self, Artifacts};
+use super::artifacts::{self, TestProgram};
 use super::group::Group;
 use super::plan::Selection;
 use super::sandbox;
 use crate::{dist, setup, toolchain, vm};
 use anyhow::Result;
 
-/// Installing mostly waits for the network and the disk, so it runs beside the build.
-pub fn build_and_install(selection: &Selection) -> Result<Artifacts> {
+/// Installs the compilers and linters.
+pub fn install_build_tools(selection: &Selection) -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
         // Without root this only reports what is missing, which should not wait for the build.
         install(selection)?;
     }
     setup::web_ui_tools()?;
     setup::lint()?;
-    toolchain::find()?;
+    toolchain::find().map(drop)
+}
+
+/// Installing mostly waits for the network and the disk, so it runs beside the build.
+pub fn build_and_install(selection: &Selection) -> Result<Vec<TestProgram>> {
     std::thread::scope(|scope| {
         let installing = scope.spawn(|| install(selection));
-        let built = artifacts::build(&selection.groups);
+        let built = artifacts::build_suites(&selection.groups);
         installing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         built
     })
@@ -39,7 +43,8 @@ fn install(selection: &Selection) -> Result<()> {
     }
     if has(Group::Vm) {
         setup::vm()?;
-        vm::unpacked(vm::KERNELS[0])?;
+        // Guests can start side by side, but the downloads share a directory.
+        vm::KERNELS[..1].iter().chain(&selection.kernels).try_for_each(|series| vm::unpacked(series).map(drop))?;
     }
     if has(Group::Package) {
         dist::install_tools()?;

@@ -1,5 +1,6 @@
 //! Prints each finished job, then the totals per group and the closing line.
 
+use super::cpu::IdleMeter;
 use super::group::Group;
 use super::job::{Finished, LOGS, Lane};
 use super::skips;
@@ -16,6 +17,7 @@ pub struct Report {
     /// Also print the output of jobs that passed.
     is_verbose: bool,
     started: Instant,
+    load: IdleMeter,
     job_count: usize,
     finished_count: usize,
     total: Counts,
@@ -34,6 +36,7 @@ impl Report {
             allowed_skips: fs::read_to_string(cargo::at(skips::LIST)).context(skips::LIST)?,
             is_verbose,
             started: Instant::now(),
+            load: IdleMeter::start(),
             job_count: 0,
             finished_count: 0,
             total: Counts::default(),
@@ -46,12 +49,12 @@ impl Report {
 
     pub fn start(&mut self, job_count: usize) {
         (self.job_count, self.build_time) = (job_count, self.started.elapsed());
-        println!("built in {} s; running {job_count} jobs, with their output in {LOGS}", self.build_time.as_secs());
     }
 
     pub fn record(&mut self, job: &Finished) {
         let (counts, notes) = judge(job, &self.allowed_skips);
         self.finished_count += 1;
+        self.job_count += job.planned.as_ref().map_or(0, Vec::len);
         if counts.failed > 0 || (self.is_verbose && counts != Counts::default()) {
             println!("{}", job.output.trim());
         }
@@ -95,7 +98,11 @@ impl Report {
         if passed + failed == 0 {
             println!("failed: no test ran");
         }
-        println!("finished in {} s", self.started.elapsed().as_secs());
+        println!(
+            "finished in {} s, with {:.2} cores idle on average",
+            self.started.elapsed().as_secs(),
+            self.load.idle_cores()
+        );
         println!("{passed} passed, {failed} failed, {skipped} skipped");
         failed == 0 && passed > 0
     }
@@ -104,7 +111,8 @@ impl Report {
 /// Counts the tests in a job's output. A job without libtest output is one check.
 fn judge(job: &Finished, allowed_skips: &str) -> (Counts, Vec<String>) {
     let summaries: Vec<Counts> = job.output.lines().filter_map(libtest::result_line).collect();
-    let mut counts = Counts { passed: usize::from(summaries.is_empty() && job.result.is_ok()), ..Counts::default() };
+    let is_check = summaries.is_empty() && job.planned.is_none();
+    let mut counts = Counts { passed: usize::from(is_check && job.result.is_ok()), ..Counts::default() };
     summaries.into_iter().for_each(|summary| counts += summary);
     let mut notes = Vec::new();
     if counts.failed > 0 || job.result.is_err() {
@@ -135,8 +143,10 @@ mod tests {
 
     fn counts(output: &str, result: Result<()>) -> (usize, usize, usize) {
         let (group, lane, took) = (Group::Net, Lane::Shared, Duration::ZERO);
-        let (counts, _) =
-            judge(&Finished { group, lane, name: "x".into(), output: output.into(), result, took }, "no VLANs");
+        let (counts, _) = judge(
+            &Finished { group, lane, name: "x".into(), output: output.into(), result, took, planned: None },
+            "no VLANs",
+        );
         (counts.passed, counts.failed, counts.skipped)
     }
 

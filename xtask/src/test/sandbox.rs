@@ -12,6 +12,7 @@ use nix::sys::wait::{WaitStatus, wait};
 use remuda_lab::{cgroup, netns, process};
 use std::ffi::OsString;
 use std::fs;
+use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -51,6 +52,19 @@ impl Sandbox {
         let root = cgroup::hierarchies().into_iter().find(|root| root.is_v2)?;
         let stat = fs::read_to_string(root.path.join(&self.name).join("cpu.stat")).ok()?;
         stat.lines().find_map(|line| line.strip_prefix("usage_usec ")?.parse().ok()).map(Duration::from_micros)
+    }
+
+    /// Gives the cgroup only the CPU time that nothing else uses, and makes `command` start in it, without namespaces.
+    ///
+    /// A nice value would not do: it has no effect between sessions or cgroups.
+    pub fn run_when_idle(&self, command: &mut Command) -> Result<()> {
+        let mut dirs = cgroup::hierarchies().into_iter().map(|root| root.path.join(&self.name));
+        let dir = dirs.find(|dir| dir.join("cpu.idle").exists()).context("no cgroup has the cpu controller")?;
+        fs::write(dir.join("cpu.idle"), "1").context("setting cpu.idle")?;
+        let mut members = fs::File::options().write(true).open(dir.join("cgroup.procs"))?;
+        // SAFETY: write is a system call that is safe between fork and exec.
+        unsafe { command.pre_exec(move || members.write_all(b"0")) };
+        Ok(())
     }
 
     /// A command that runs `program` in the sandbox. Arguments added to it go to `program`.
