@@ -3,24 +3,20 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use remuda_lab::{process, wait_for};
+use remuda_lab::engine::docker26;
+use remuda_lab::{cgroup, process};
 
 use crate::image;
 
 /// Everything of a test's engines has a name that begins with this, then the test's process id.
 const PREFIX: &str = "rmd";
-/// One that starts needs two seconds; on a machine that is busy longer.
-const READY_LIMIT: Duration = Duration::from_secs(60);
-/// One that is asked to end stops its containers, unless they go on.
-const END_LIMIT: Duration = Duration::from_secs(60);
 
 /// How an engine is run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,8 +33,7 @@ pub struct Options {
 pub struct Engine {
     /// Short: sockets lie below it.
     dir: PathBuf,
-    options: Options,
-    process: Option<Child>,
+    daemon: remuda_lab::Engine,
 }
 
 impl Engine {
@@ -47,10 +42,16 @@ impl Engine {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         clean_up_after_the_dead();
         let name = format!("{PREFIX}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let mut engine = Engine { dir: std::env::temp_dir().join(name), options, process: None };
+        let dir = std::env::temp_dir().join(&name);
+        let mut daemon = remuda_lab::Engine::standalone(&dir, &format!("/{name}"));
+        if !options.live_restore {
+            daemon = daemon.without_live_restore();
+        }
+        if options.has_containerd_store {
+            daemon = daemon.with_env("PATH", docker26::path()?).with_env("TEST_INTEGRATION_USE_SNAPSHOTTER", "1");
+        }
+        let mut engine = Engine { dir, daemon };
         fs::create_dir_all(engine.data())?;
-        // This machine's is none of ours.
-        fs::write(engine.dir.join("daemon.json"), "{}")?;
         if options.disk_bytes != 0 {
             let size = format!("size={}", options.disk_bytes);
             mount(Some("tmpfs"), &engine.data(), Some("tmpfs"), MsFlags::empty(), Some(size.as_str()))?;
@@ -61,7 +62,7 @@ impl Engine {
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.dir.join("s")
+        self.daemon.socket().to_owned()
     }
 
     /// Where its volumes and containers lie.
@@ -71,74 +72,31 @@ impl Engine {
 
     /// Starts dockerd (again); returns when it answers.
     pub fn run(&mut self) -> Result<()> {
-        // dockerd takes a process of that number for one that runs, whatever it is.
-        for file in ["pid", "x/containerd/containerd.pid"] {
-            let _ = fs::remove_file(self.dir.join(file));
-        }
-        let below = |name: &str| self.dir.join(name).display().to_string();
-        let log = File::options().create(true).append(true).open(self.dir.join("log"))?;
-        let mut command = Command::new("dockerd");
-        command.args(["--bridge=none", "--iptables=false", "--ip-masq=false", "--exec-opt"]);
-        command.arg("native.cgroupdriver=cgroupfs");
-        for (flag, value) in [
-            ("--config-file", below("daemon.json")),
-            ("--data-root", below("data")),
-            ("--exec-root", below("x")),
-            ("--pidfile", below("pid")),
-            ("--cgroup-parent", format!("/{}", self.name())),
-            ("--host", format!("unix://{}", below("s"))),
-        ] {
-            command.args([flag, value.as_str()]);
-        }
-        if self.options.has_containerd_store {
-            command.env("PATH", remuda_lab::engine::docker26::path()?).env("TEST_INTEGRATION_USE_SNAPSHOTTER", "1");
-        }
-        if self.options.live_restore {
-            command.arg("--live-restore");
-        }
-        let started = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
-        self.process = Some(started.context("cannot start dockerd (package docker.io)")?);
-        let answers = wait_for("dockerd answers", READY_LIMIT, || {
-            if let Some(status) =
-                self.process.as_mut().and_then(|process| process.try_wait().transpose()).transpose()?
-            {
-                return Ok(Some(Err(anyhow::anyhow!("dockerd has ended: {status}"))));
-            }
-            self.docker(&["version"]).map(|_| Some(Ok(())))
-        });
-        answers.and_then(|answers| answers).with_context(|| self.last_words())
+        self.daemon.start()
     }
 
     pub fn pid(&self) -> u32 {
-        self.process.as_ref().map_or(0, Child::id)
+        self.daemon.pid().unwrap_or(0)
     }
 
     /// Without a word, as the kernel does when memory is short. Its containerd is left behind and ends.
     pub fn kill(&mut self) -> Result<()> {
-        self.signal(Signal::SIGKILL)?;
-        self.reap()
+        self.daemon.pid().context("dockerd is not running")?;
+        self.daemon.kill();
+        Ok(())
     }
 
     /// As an init system does.
     pub fn terminate(&mut self) -> Result<()> {
-        self.signal(Signal::SIGTERM)?;
-        wait_for("dockerd ends", END_LIMIT, || Ok((!process::is_alive(self.pid())).then_some(())))?;
-        self.reap()
+        self.daemon.stop()
     }
 
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = Pid::from_raw(self.pid().try_into()?);
+        let pid = Pid::from_raw(self.daemon.pid().context("dockerd is not running")?.try_into()?);
         kill(pid, signal).with_context(|| format!("{signal} to dockerd"))?;
         if signal == Signal::SIGSTOP {
             // Its other threads keep answering until the one that received the signal has been scheduled.
             nix::sys::wait::waitpid(pid, Some(nix::sys::wait::WaitPidFlag::WUNTRACED))?;
-        }
-        Ok(())
-    }
-
-    fn reap(&mut self) -> Result<()> {
-        if let Some(mut process) = self.process.take() {
-            process.wait()?;
         }
         Ok(())
     }
@@ -150,12 +108,7 @@ impl Engine {
 
     fn docker_with(&self, args: &[&str], stdin: Stdio) -> Result<String> {
         let mut command = Command::new("timeout");
-        command
-            .args(["--signal=KILL", "60", "docker"])
-            .arg("--host")
-            .arg(format!("unix://{}", self.socket().display()))
-            .args(args)
-            .stdin(stdin);
+        command.args(["--signal=KILL", "60", "docker", "--host", &self.daemon.url()]).args(args).stdin(stdin);
         let out = command.output().context("cannot start docker (package docker.io)")?;
         if !out.status.success() {
             bail!("docker {}: {}", args.join(" "), String::from_utf8_lossy(&out.stderr).trim());
@@ -178,26 +131,14 @@ impl Engine {
         let args: Vec<&str> = ["import"].into_iter().chain(changes).chain(["-", name]).collect();
         self.docker_with(&args, File::open(path)?.into()).map(drop)
     }
-
-    fn name(&self) -> String {
-        self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned()
-    }
-
-    fn last_words(&self) -> String {
-        let text = fs::read(self.dir.join("log")).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let lines: Vec<&str> = text.lines().collect();
-        format!("the engine's log ends with:\n{}", lines[lines.len().saturating_sub(12)..].join("\n"))
-    }
 }
 
 impl Drop for Engine {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", self.last_words());
+            eprintln!("{}", self.daemon.log_tail());
         }
         clean_up(&self.dir);
-        let _ = self.reap();
     }
 }
 
@@ -213,9 +154,7 @@ fn clean_up(dir: &Path) {
         process::kill_all(&pids);
     }
     unmount_below(dir);
-    for hierarchy in fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten() {
-        remove_cgroup(&hierarchy.path().join(&name));
-    }
+    cgroup::hierarchies().iter().for_each(|root| cgroup::remove_empty(&root.path.join(&name)));
     let _ = fs::remove_dir_all(dir);
 }
 
@@ -241,15 +180,6 @@ fn mounts_below(dir: &Path) -> Vec<PathBuf> {
     let mut below: Vec<PathBuf> = points.filter(|point| point.starts_with(dir)).collect();
     below.reverse();
     below
-}
-
-fn remove_cgroup(cgroup: &Path) {
-    for entry in fs::read_dir(cgroup).into_iter().flatten().flatten() {
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            remove_cgroup(&entry.path());
-        }
-    }
-    let _ = fs::remove_dir(cgroup);
 }
 
 /// Engines of test programs that were killed.

@@ -17,6 +17,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -29,8 +30,8 @@ pub(crate) const SOCKET: &str = "docker.sock";
 const FILES: &str = "docker";
 /// One that starts needs a second; with others on a loaded machine longer.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-/// One that was asked to stop leaves its containers running, so this is soon.
-const STOP_LIMIT: Duration = Duration::from_secs(20);
+/// Without live-restore, an engine stops its containers before it exits.
+const STOP_LIMIT: Duration = Duration::from_secs(60);
 /// `sun_path` of unix(7) without its end.
 const SOCKET_PATH_LIMIT: usize = 107;
 /// The longest name of a socket that dockerd makes below its files.
@@ -39,13 +40,21 @@ const LONGEST_SOCKET: &str = "exec/containerd/containerd-debug.sock";
 /// The dockerd of one host; a name for it, the processes go on without.
 #[derive(Clone, Debug)]
 pub struct Engine {
-    lab: String,
-    netns: String,
+    /// `None` for a [standalone](Engine::standalone) engine.
+    host: Option<LabHost>,
+    cgroup_parent: String,
+    env: Vec<(&'static str, OsString)>,
     /// Its data, logs and process ids.
     files: PathBuf,
     socket: PathBuf,
     has_live_restore: bool,
     has_bridge: bool,
+}
+
+#[derive(Clone, Debug)]
+struct LabHost {
+    lab: String,
+    netns: String,
 }
 
 impl Engine {
@@ -54,15 +63,30 @@ impl Engine {
     }
 
     fn at(lab: &str, netns: &str, host_dir: &Path) -> Engine {
-        let (files, socket) = (host_dir.join(FILES), host_dir.join(SOCKET));
         Engine {
-            lab: lab.to_owned(),
-            netns: netns.to_owned(),
-            files,
-            socket,
+            host: Some(LabHost { lab: lab.to_owned(), netns: netns.to_owned() }),
+            socket: host_dir.join(SOCKET),
+            ..Engine::standalone(&host_dir.join(FILES), &format!("/{CGROUP}/{lab}"))
+        }
+    }
+
+    /// An engine outside any lab, in the caller's namespaces, with its files and socket in `dir`. The caller cleans up.
+    pub fn standalone(dir: &Path, cgroup_parent: &str) -> Engine {
+        Engine {
+            host: None,
+            cgroup_parent: cgroup_parent.to_owned(),
+            env: Vec::new(),
+            files: dir.to_owned(),
+            socket: dir.join(SOCKET),
             has_live_restore: true,
             has_bridge: false,
         }
+    }
+
+    /// The same engine, which starts with this variable in its environment from now on.
+    pub fn with_env(mut self, name: &'static str, value: impl Into<OsString>) -> Engine {
+        self.env.push((name, value.into()));
+        self
     }
 
     /// The same engine, which starts without live-restore from now on. Swarm mode requires that.
@@ -149,21 +173,33 @@ impl Engine {
         }
         fs::create_dir_all(&self.files).with_context(|| format!("making {}", self.files.display()))?;
         // This machine's daemon.json is none of ours.
-        fs::write(self.files.join("daemon.json"), "{}")?;
-        self.forget_the_dead()?;
-        let namespace = self.mount_namespace()?;
-        let mut command = netns::command(&self.netns, "dockerd")?;
-        // SAFETY: between fork and exec only system calls are made, which are async-signal-safe and touch no memory.
-        unsafe {
-            command.pre_exec(move || Ok(setns(&namespace, CloneFlags::CLONE_NEWNS)?));
+        let config = self.files.join("daemon.json");
+        if !config.exists() {
+            fs::write(config, "{}")?;
         }
-        command.args(self.flags()).env(MARK, &self.lab).stdin(Stdio::null());
+        self.forget_the_dead()?;
+        let mut command = self.command()?;
+        command.args(self.flags()).envs(self.env.clone()).stdin(Stdio::null());
         let child = netns::detach(&mut command, &self.files.join("log")).context("package docker.io")?;
         fs::write(self.files.join(ENGINE_PID), child.id().to_string())?;
         // Spawning returns before the kernel has laid out the command line, by which it is known from here on.
         wait_for("dockerd has begun", READY_LIMIT, || {
             Ok((self.pid().is_some() || !process::is_alive(child.id())).then_some(()))
         })
+    }
+
+    /// dockerd in the namespaces of its host, if it has one. Its label `host` says where it runs.
+    fn command(&self) -> Result<Command> {
+        let Some(host) = &self.host else { return Ok(Command::new("dockerd")) };
+        let namespace = self.mount_namespace(host)?;
+        let mut command = netns::command(&host.netns, "dockerd")?;
+        // SAFETY: between fork and exec only system calls are made, which are async-signal-safe and touch no memory.
+        unsafe {
+            command.pre_exec(move || Ok(setns(&namespace, CloneFlags::CLONE_NEWNS)?));
+        }
+        let name = self.files.parent().and_then(Path::file_name).unwrap_or_default().display();
+        command.args([&format!("--label=host={name}"), "--host", "unix:///run/docker.sock"]).env(MARK, &host.lab);
+        Ok(command)
     }
 
     /// dockerd takes any process of a number in these files for one that runs, and waits for it in vain. Its containerd is killed
@@ -179,35 +215,32 @@ impl Engine {
     }
 
     pub(crate) fn wait_ready(&self) -> Result<()> {
-        let waited = wait_for(&format!("dockerd of {} answers", self.netns), READY_LIMIT, || {
+        let waited = wait_for(&format!("dockerd at {} answers", self.url()), READY_LIMIT, || {
             if self.pid().is_none() {
-                return Ok(Some(Err(anyhow::anyhow!("dockerd of {} has ended", self.netns))));
+                return Ok(Some(Err(anyhow::anyhow!("dockerd at {} has ended", self.url()))));
             }
             talk::request(&self.socket, "GET", "/_ping", &[]).map(|_| Some(Ok(())))
         });
-        waited.and_then(|answers| answers).or_else(|error| bail!("{error:#}\n{}", self.last_words()))
+        waited.and_then(|answers| answers).or_else(|error| bail!("{error:#}\n{}", self.log_tail()))
     }
 
-    /// By default, no bridge and no rules: only Remuda connects what it runs. Its label `host` says where it runs.
+    /// By default, no bridge and no rules: only Remuda connects what it runs.
     fn flags(&self) -> Vec<String> {
         let below = |name: &str| self.files.join(name).display().to_string();
-        let host = self.files.parent().and_then(Path::file_name).unwrap_or_default().display();
         let mut flags = Vec::new();
         if !self.has_bridge {
             flags.extend(["--bridge=none", "--iptables=false", "--ip-masq=false"].map(str::to_owned));
         }
         flags.push("--exec-opt".into());
         flags.push("native.cgroupdriver=cgroupfs".into());
-        flags.push(format!("--label=host={host}"));
         flags.extend(self.has_live_restore.then(|| "--live-restore".into()));
         for (flag, value) in [
             ("--config-file", below("daemon.json")),
             ("--data-root", below("data")),
             ("--exec-root", below("exec")),
             ("--pidfile", below(OWN_PID)),
-            ("--cgroup-parent", format!("/{CGROUP}/{}", self.lab)),
+            ("--cgroup-parent", self.cgroup_parent.clone()),
             ("--host", self.url()),
-            ("--host", "unix:///run/docker.sock".into()),
         ] {
             flags.extend([flag.to_owned(), value]);
         }
@@ -215,17 +248,17 @@ impl Engine {
     }
 
     /// Of the keeper, which is started when there is none.
-    fn mount_namespace(&self) -> Result<File> {
+    fn mount_namespace(&self, host: &LabHost) -> Result<File> {
         let pid = match self.process(KEEPER_PID, "sleep") {
             Some(pid) => pid,
-            None => self.spawn_keeper()?,
+            None => self.spawn_keeper(host)?,
         };
         File::open(format!("/proc/{pid}/ns/mnt")).context("opening the mount namespace of an engine")
     }
 
-    fn spawn_keeper(&self) -> Result<u32> {
-        let mut command = netns::command(&self.netns, "sleep")?;
-        command.arg("infinity").env(MARK, &self.lab).stdin(Stdio::null());
+    fn spawn_keeper(&self, host: &LabHost) -> Result<u32> {
+        let mut command = netns::command(&host.netns, "sleep")?;
+        command.arg("infinity").env(MARK, &host.lab).stdin(Stdio::null());
         // SAFETY: between fork and exec only system calls are made, with paths short enough to stay on the stack.
         unsafe {
             command.pre_exec(|| Ok(own_run_directory()?));
@@ -242,7 +275,8 @@ impl Engine {
         (is_it && process::is_alive(pid)).then_some(pid)
     }
 
-    fn last_words(&self) -> String {
+    /// The last lines of its log.
+    pub fn log_tail(&self) -> String {
         let path = self.files.join("log");
         let text = fs::read(&path).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
