@@ -1,13 +1,20 @@
 //! A lab whose hosts read their assignments from files, with containers that only sleep: tests bring the sockets.
 
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use remuda_api::assignment::{Assignment, Container, Endpoint, Service, ServicePort};
-use remuda_lab::{Lab, Options, assignment, process, wait_for};
+use remuda_lab::{Options, assignment, process, wait_for, wait_until};
+
+use crate::stack;
+
+pub use self::Assigned as Fleet;
 
 /// Containers of a test run within this, or the agent is stuck.
 const START_LIMIT: Duration = Duration::from_secs(20);
+/// An agent that needs longer to remove its containers is stuck.
+const CLEAR_LIMIT: Duration = Duration::from_secs(60);
 /// Ids below belong to hosts.
 const FIRST_ENDPOINT_ID: u32 = 1000;
 
@@ -29,9 +36,9 @@ pub struct Wanted {
     pub host_ports: Vec<ServicePort>,
 }
 
-/// A lab with these containers running.
-pub struct Fleet {
-    pub lab: Lab,
+/// A [`stack::Fleet`] without a server, and the assignments that a test has given it.
+pub struct Assigned {
+    fleet: stack::Fleet,
     wanted: Vec<Wanted>,
     services: Vec<Service>,
     /// Addresses where published ports answer on every host, from the next assignment on; empty = the lab's own.
@@ -39,18 +46,31 @@ pub struct Fleet {
     generation: u64,
 }
 
-impl Fleet {
+impl Deref for Assigned {
+    type Target = stack::Fleet;
+
+    fn deref(&self) -> &stack::Fleet {
+        &self.fleet
+    }
+}
+
+impl DerefMut for Assigned {
+    fn deref_mut(&mut self) -> &mut stack::Fleet {
+        &mut self.fleet
+    }
+}
+
+impl Assigned {
     /// `hosts` hosts, told from files; ends when dropped.
-    pub fn up(name: &str, hosts: usize) -> Result<Fleet> {
-        Fleet::with_args(name, hosts, &[])
+    pub fn up(name: &str, hosts: usize) -> Result<Assigned> {
+        Assigned::with_args(name, hosts, &[])
     }
 
     /// The same with more on every agent's command line.
-    pub fn with_args(name: &str, hosts: usize, args: &[&str]) -> Result<Fleet> {
-        let options = Options::new(&format!("{name}-{}", std::process::id()), hosts).from_files();
+    pub fn with_args(name: &str, hosts: usize, args: &[&str]) -> Result<Assigned> {
         let extra_args = args.iter().map(ToString::to_string).collect();
-        let lab = Lab::up(&Options { extra_args, ..options })?;
-        Ok(Fleet { lab, wanted: Vec::new(), services: Vec::new(), external_ips: Vec::new(), generation: 1 })
+        let fleet = stack::Fleet::start(Options { extra_args, ..Options::new(name, hosts).from_files() })?;
+        Ok(Assigned { fleet, wanted: Vec::new(), services: Vec::new(), external_ips: Vec::new(), generation: 1 })
     }
 
     /// Tells every host of exactly these services and containers, and waits until the containers run.
@@ -67,6 +87,14 @@ impl Fleet {
             self.pid(container.name)?;
         }
         Ok(())
+    }
+
+    /// Removes all services and containers, and waits until they are gone.
+    pub fn clear(&mut self) -> Result<()> {
+        let pids = self.wanted.iter().map(|container| self.pid(container.name)).collect::<Result<Vec<_>>>()?;
+        self.assign(&[], &[])?;
+        self.synced(CLEAR_LIMIT)?;
+        wait_until("the containers have ended", CLEAR_LIMIT, || !pids.iter().copied().any(process::is_alive))
     }
 
     /// Waits until every host has done what it was told last.

@@ -4,60 +4,61 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use remuda_lab::{Lab, Options, Source, Xdp, wait_for};
+use remuda_lab::{Lab, Options, Xdp, wait_for};
 use serde_json::Value;
 
 /// Generous: scenario figures are measured by `cargo xtask demo`, tests only ask whether it happens.
 const CONVERGE_LIMIT: Duration = Duration::from_secs(45);
 
-/// A fleet with an orchestrator; ends when dropped.
+/// The fleet of a test, with a server unless its options exclude one; ends when dropped.
 pub struct Fleet {
     pub lab: Lab,
 }
 
 impl Fleet {
+    /// Starts a lab. The process id is appended to its name.
+    pub fn start(options: Options) -> Result<Fleet> {
+        let name = format!("{}-{}", options.name, std::process::id());
+        Ok(Fleet { lab: Lab::up(&Options { name, ..options })? })
+    }
+
+    /// The same with Docker on every host. `None`, and the test counts as skipped, if no engine can run.
+    pub fn start_with_docker(options: Options) -> Result<Option<Fleet>> {
+        // The check starts a dockerd of its own, so it runs only after a failure.
+        Fleet::start(options.with_docker()).map(Some).or_else(|error| {
+            remuda_lab::skip(&remuda_lab::engine::check().err().ok_or(error)?);
+            Ok(None)
+        })
+    }
+
     pub fn up(name: &str, hosts: usize) -> Result<Fleet> {
         Fleet::with_args(name, hosts, &[])
     }
 
     /// `extra`: added to every agent's command line.
     pub fn with_args(name: &str, hosts: usize, extra: &[&str]) -> Result<Fleet> {
-        let mut options = Options::new(&format!("{name}-{}", std::process::id()), hosts);
-        options.extra_args = extra.iter().map(|arg| (*arg).to_owned()).collect();
-        if options.source != Source::Server {
-            bail!("this remuda has no `server`");
-        }
-        Ok(Fleet { lab: Lab::up(&options)? })
+        let extra_args = extra.iter().map(ToString::to_string).collect();
+        Fleet::start(Options { extra_args, ..Options::new(name, hosts) })
     }
 
     /// Hosts start the file at `program`, whatever it is by then.
     pub fn with_program(name: &str, hosts: usize, program: &Path) -> Result<Fleet> {
-        let mut options = Options::new(&format!("{name}-{}", std::process::id()), hosts);
-        options.remuda = program.to_path_buf();
-        Ok(Fleet { lab: Lab::up(&options)? })
+        Fleet::start(Options { remuda: program.to_path_buf(), ..Options::new(name, hosts) })
     }
 
     /// With XDP in this mode on every uplink.
     pub fn with_xdp(name: &str, hosts: usize, xdp: Xdp) -> Result<Fleet> {
-        let options = Options::new(&format!("{name}-{}", std::process::id()), hosts).with_xdp(xdp);
-        Ok(Fleet { lab: Lab::up(&options)? })
+        Fleet::start(Options::new(name, hosts).with_xdp(xdp))
     }
 
     /// With IPv6: `prefix` as the server's option takes it.
     pub fn with_ipv6(name: &str, hosts: usize, prefix: &str) -> Result<Fleet> {
-        let mut options = Options::new(&format!("{name}-{}", std::process::id()), hosts);
-        options.server_args = vec!["--ipv6-prefix".into(), prefix.into()];
-        Ok(Fleet { lab: Lab::up(&options)? })
+        Fleet::start(Options { server_args: vec!["--ipv6-prefix".into(), prefix.into()], ..Options::new(name, hosts) })
     }
 
     /// The same with a container engine on every host; `None`, and the test counts as skipped, where none can run.
     pub fn with_docker(name: &str, hosts: usize) -> Result<Option<Fleet>> {
-        if let Err(reason) = remuda_lab::engine::check() {
-            remuda_lab::skip(&reason);
-            return Ok(None);
-        }
-        let options = Options::new(&format!("{name}-{}", std::process::id()), hosts).with_docker();
-        Ok(Some(Fleet { lab: Lab::up(&options)? }))
+        Fleet::start_with_docker(Options::new(name, hosts))
     }
 
     /// A compose file of this test in the lab's directory.

@@ -25,8 +25,8 @@ struct Cluster(Crowd);
 
 impl Cluster {
     fn up(name: &str) -> Cluster {
-        let options = Options::new(&format!("{name}-{}", std::process::id()), 3).with_servers(3);
-        Cluster(Crowd::on(Fleet { lab: Lab::up(&options).unwrap() }, REPLICAS, BACKEND, &version(0)).unwrap())
+        let options = Options::new(name, 3).with_servers(3);
+        Cluster(Crowd::on(Fleet::start(options).unwrap(), REPLICAS, BACKEND, &version(0)).unwrap())
     }
 
     fn lab(&mut self) -> &mut Lab {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use remuda_lab::Families::{self, Dual, Ipv4, Ipv6};
 use remuda_lab::underlay::with_port;
-use remuda_lab::{Lab, Options, netns, wait_for};
+use remuda_lab::{Options, netns, wait_for};
 use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 use serde_json::Value;
@@ -22,8 +22,8 @@ const WEB: &str = "services:
 ";
 
 fn fleet(name: &str, families: &[Families], servers: usize) -> Fleet {
-    let options = Options::new(&format!("{name}-{}", std::process::id()), families.len());
-    Fleet { lab: Lab::up(&options.with_families(families).with_servers(servers)).unwrap() }
+    let options = Options::new(name, families.len());
+    Fleet::start(options.with_families(families).with_servers(servers)).unwrap()
 }
 
 /// A `web` container that answers in both families.

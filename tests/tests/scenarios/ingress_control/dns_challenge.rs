@@ -7,7 +7,7 @@ use std::path::Path;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use remuda_lab::{Lab, Options, conda, process, wait_for, wait_until};
+use remuda_lab::{Options, conda, process, wait_for, wait_until};
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
@@ -78,8 +78,8 @@ fn names(certificates: &[Value]) -> Vec<&str> {
 #[test]
 #[ignore = "needs --full"]
 fn a_wildcard_is_issued_and_then_renewed_by_the_next_leader() {
-    let options = Options::new(&format!("acme-dns-{}", std::process::id()), 3).with_servers(3);
-    let mut diagnosis = Diagnosis(Fleet { lab: Lab::up(&options).unwrap() });
+    let options = Options::new("acme-dns", 3).with_servers(3);
+    let mut diagnosis = Diagnosis(Fleet::start(options).unwrap());
     let fleet = &mut diagnosis.0;
     let world = World::start(fleet, 20);
     fleet.deploy("shop", &shop(1, ", '*.wild.test', a.wild.test").replace("shop.test, ", "")).unwrap();
@@ -205,8 +205,8 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
 #[test]
 #[ignore = "needs --full"]
 fn lego_ends_when_its_server_stops_leading() {
-    let options = Options::new(&format!("acme-cut-{}", std::process::id()), 3).with_servers(3);
-    let fleet = &Fleet { lab: Lab::up(&options).unwrap() };
+    let options = Options::new("acme-cut", 3).with_servers(3);
+    let fleet = &Fleet::start(options).unwrap();
     let world = World::start(fleet, 86_400);
     fleet.deploy("shop", &shop(1, "")).unwrap();
     world.enable(fleet, TSIG_SECRET, "10m");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 use anyhow::{Context, Result, ensure};
-use remuda_lab::{Lab, Options, wait_for};
+use remuda_lab::{Options, wait_for};
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
@@ -60,8 +60,8 @@ fn wait_for_result(query: &str) -> Result<()> {
 #[test]
 #[ignore = "needs --full"]
 fn prometheus_fills_the_dashboard_through_a_follower_and_statistics_survive_the_leader() -> Result<()> {
-    let options = Options { servers: 3, ..Options::new(&format!("stats-servers-{}", std::process::id()), 3) };
-    let mut fleet = Fleet { lab: Lab::up(&options)? };
+    let options = Options { servers: 3, ..Options::new("stats-servers", 3) };
+    let mut fleet = Fleet::start(options)?;
     fleet.deploy("shop", STACK)?;
     let leader = fleet.lab.leader()?;
     let follower = fleet.lab.server_names().into_iter().find(|name| *name != leader).context("no follower")?;

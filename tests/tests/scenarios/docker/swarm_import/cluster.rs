@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use remuda_lab::image::{self, ARCHITECTURE};
-use remuda_lab::{Engine, Lab, Options, wait_for};
+use remuda_lab::{Engine, Options, wait_for};
 use remuda_tests::stack::Fleet;
 use serde_json::{Value, json};
 
@@ -40,13 +40,9 @@ impl Cluster {
 
     /// The same with `hosts`, which must be a prefix of [`HOSTS`].
     pub fn of(name: &str, hosts: &[&str]) -> Result<Option<Cluster>> {
-        if let Err(reason) = remuda_lab::engine::check() {
-            remuda_lab::skip(&reason);
-            return Ok(None);
-        }
-        let mut options = Options::new(&format!("{name}-{}", std::process::id()), hosts.len()).with_docker();
+        let mut options = Options::new(name, hosts.len());
         options.server_args = vec!["--tunnel-port".into(), TUNNEL_PORT.to_string()];
-        let fleet = Fleet { lab: Lab::up(&options)? };
+        let Some(fleet) = Fleet::start_with_docker(options)? else { return Ok(None) };
         let layer = remuda_tests::image::busybox()?;
         let archive =
             image::single_layer(&["localhost/busybox:1"], ARCHITECTURE, &json!({"Env": ["PATH=/bin"]}), &layer)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use remuda_lab::image::{self, ARCHITECTURE};
-use remuda_lab::{Engine, Lab, Options, wait_for};
+use remuda_lab::{Engine, Options, wait_for};
 use remuda_tests::stack::{Fleet, text};
 use serde_json::{Value, json};
 
@@ -27,12 +27,8 @@ pub struct Site {
 impl Site {
     /// `None`, and the test counts as skipped, if no engine can run.
     pub fn up(name: &str, database: &'static Database, servers: usize) -> Result<Option<Site>> {
-        if let Err(reason) = remuda_lab::engine::check() {
-            remuda_lab::skip(&reason);
-            return Ok(None);
-        }
-        let options = Options::new(&format!("{name}-{}", std::process::id()), 3).with_docker().with_servers(servers);
-        let fleet = Fleet { lab: Lab::up(&options)? };
+        let options = Options::new(name, 3).with_servers(servers);
+        let Some(fleet) = Fleet::start_with_docker(options)? else { return Ok(None) };
         let path = "PATH=/usr/lib/postgresql/15/bin:/usr/sbin:/usr/bin:/sbin:/bin";
         let config = json!({"Env": [path, "PGDATA=/data/pg", "PGHOST=/tmp", "PGUSER=postgres"]});
         let archive = image::single_layer(&["localhost/db:1"], ARCHITECTURE, &config, &database.layer()?)?;
