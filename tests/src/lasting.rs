@@ -37,7 +37,7 @@ impl Echo {
                         let name = name.clone();
                         move || echo(stream, &name)
                     })),
-                    Err(_) => std::thread::sleep(TICK),
+                    Err(_) => crate::talk::wait_for_client(&listener),
                 }
             }
         });

@@ -2,12 +2,14 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use nix::poll::{PollFd, PollFlags, poll};
 use remuda_lab::netns;
 
 /// An answer that takes longer will not come.
@@ -57,9 +59,14 @@ fn serve_tcp(listener: &TcpListener, name: &str, is_over: &AtomicBool) {
             Ok((mut stream, from)) => {
                 let _ = stream.write_all(format!("{name} {from}").as_bytes());
             }
-            Err(_) => std::thread::sleep(Duration::from_millis(1)),
+            Err(_) => wait_for_client(listener),
         }
     }
+}
+
+/// Returns when a connection can be accepted, or after [`TICK`].
+pub(crate) fn wait_for_client(listener: &TcpListener) {
+    let _ = poll(&mut [PollFd::new(listener.as_fd(), PollFlags::POLLIN)], TICK.as_millis() as u16);
 }
 
 fn serve_udp(socket: &UdpSocket, name: &str, is_over: &AtomicBool) {

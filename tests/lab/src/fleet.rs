@@ -35,12 +35,6 @@ pub(crate) const API_PORT: u16 = 8443;
 /// Added to a process's environment.
 pub(crate) type Env = [(&'static str, String)];
 
-/// Whether this binary can be a server.
-pub(crate) fn has_server(remuda: &Path) -> bool {
-    let help = Command::new(remuda).args(["server", "--help"]).stdin(Stdio::null()).output();
-    help.is_ok_and(|out| out.status.success())
-}
-
 /// Starts everything and waits until every host is ready; how long that took after the last was started.
 pub(crate) fn start(options: &Options, underlay: &Underlay, dir: &Path) -> Result<(State, Duration)> {
     let mut state = State::default_for(underlay);

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::built;
 use crate::xdp::Xdp;
-use crate::{built, fleet};
 
 /// How a lab is made.
 #[derive(Clone, Debug)]
@@ -58,18 +58,16 @@ pub enum Runtime {
 }
 
 impl Options {
-    /// `hosts` hosts from the built `remuda`, with a server if that binary has one.
+    /// `hosts` hosts from the built `remuda`, with a server.
     pub fn new(name: &str, hosts: usize) -> Self {
-        let remuda = built("remuda");
-        let source = if fleet::has_server(&remuda) { Source::Server } else { Source::File };
         Self {
             name: name.to_owned(),
             hosts,
             servers: 1,
-            source,
+            source: Source::Server,
             runtime: Runtime::default(),
             xdp: Xdp::default(),
-            remuda,
+            remuda: built("remuda"),
             extra_args: Vec::new(),
             server_args: Vec::new(),
             disk_bytes: None,

@@ -8,7 +8,9 @@ const POLL: Duration = Duration::from_millis(10);
 /// A check that starts a process would use a whole core, so tests pause this many times as long as the check took.
 /// Benchmarks use the release build and keep the short pause, because it limits the precision of their times.
 const PAUSE_FACTOR: u32 = if cfg!(debug_assertions) { 4 } else { 0 };
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The longest pause is a quarter of the time waited so far, within these bounds. A longer one could miss a brief state.
+const EARLY_PAUSE_MAX: Duration = Duration::from_millis(200);
+const LATE_PAUSE_MAX: Duration = Duration::from_millis(600);
 
 /// How many times longer a limit is in an emulated guest.
 const GUEST_FACTOR: u32 = 6;
@@ -26,7 +28,7 @@ pub fn extended(limit: Duration) -> Duration {
 /// Waits until `look` finds something; errors with `what` and what was seen last when `limit` is over.
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let limit = extended(limit);
-    let deadline = Instant::now() + limit;
+    let began = Instant::now();
     loop {
         let started = Instant::now();
         let last = match look() {
@@ -34,10 +36,11 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result
             Ok(None) => String::from("not yet"),
             Err(error) => format!("{error:#}"),
         };
-        if Instant::now() >= deadline {
+        if began.elapsed() >= limit {
             bail!("{what}: not within {:.1} s; last seen: {last}", limit.as_secs_f32());
         }
-        std::thread::sleep((started.elapsed() * PAUSE_FACTOR).clamp(POLL, PAUSE_MAX));
+        let pause_max = (began.elapsed() / 4).clamp(EARLY_PAUSE_MAX, LATE_PAUSE_MAX);
+        std::thread::sleep((started.elapsed() * PAUSE_FACTOR).clamp(POLL, pause_max));
     }
 }
 
