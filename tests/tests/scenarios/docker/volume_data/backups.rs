@@ -125,7 +125,8 @@ fn under_load(file_system: &str) -> Result<()> {
 fn put_labs_on(file_system: &str) -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let image = dir.join(format!("{file_system}-{}.img", std::process::id()));
+    // The directory is shared between sandboxes, in which tests have the same process id.
+    let image = dir.join(format!("{file_system}-{:016x}.img", rand::random::<u64>()));
     fs::create_dir_all(dir)?;
     fs::File::create(&image)?.set_len(30 << 30)?;
     let script = "mount --make-rslave / && mkdir -p \"$2\" && mkfs.$0 -q \"$1\" && mount -o loop \"$1\" \"$2\"";
