@@ -79,7 +79,7 @@ impl Machine {
     }
 
     /// Repeats a script until it succeeds.
-    pub fn eventually(&self, script: &str) -> Result<String> {
+    pub fn retry(&self, script: &str) -> Result<String> {
         wait_for(script, LIMIT, || self.sh(script).map(Some))
     }
 

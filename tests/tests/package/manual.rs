@@ -63,7 +63,7 @@ pub fn follow_on(site: &Site, page: &str, prelude: &str) -> String {
         match step {
             Step::Run { host, command, is_retried } => {
                 let script = format!("exec 2>&1\n{prelude}\n{}", command.replace("TOKEN", &token));
-                let output = if is_retried { machine(host).eventually(&script) } else { machine(host).sh(&script) };
+                let output = if is_retried { machine(host).retry(&script) } else { machine(host).sh(&script) };
                 let output = output.unwrap_or_else(|error| panic!("{transcript}{error:#}"));
                 if let Some((before, _)) = output.split_once(" | remuda join") {
                     token = before.split_whitespace().last().unwrap().to_owned();
@@ -91,7 +91,7 @@ fn the_readme_leads_to_nginx_answering_on_both_hosts_with_the_clients_address() 
     for host in &site.hosts {
         assert!(site.get(&format!("http://{}:8000/?via={}", host.ip, host.name)).unwrap().contains("Welcome to nginx"));
         let logged = format!("{} .*via={}", crate::site::CLIENT_IP, host.name);
-        h1.eventually(&format!("remuda logs hello/web | grep '{logged}'")).unwrap();
+        h1.retry(&format!("remuda logs hello/web | grep '{logged}'")).unwrap();
     }
     for name in ["web.hello", "vip.web.hello"] {
         let page = h1.sh(&format!("remuda exec hello-web-1 -- curl -fsS http://{name}/")).unwrap();

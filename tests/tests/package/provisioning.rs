@@ -22,7 +22,7 @@ fn assert_agent_is_replaced(site: &Site, host: &Machine, script: &str) {
     host.sh(&script.replace("AGENT", agent)).unwrap();
     let is_back =
         format!("systemctl is-active remuda-agent; [ $(systemctl show -p MainPID --value remuda-agent) != {agent} ]");
-    host.eventually(&is_back).unwrap();
+    host.retry(&is_back).unwrap();
     site.wait_ready(3).unwrap();
     assert_eq!(container(), before);
 }
@@ -45,7 +45,7 @@ fn provisioning_makes_a_fleet_whose_agents_systemd_keeps_running() {
     site.wait_ready(3).unwrap();
     h1.pipe("remuda up -f - -s try", STACK.as_bytes()).unwrap();
     h1.sh(include_str!("swarm-commands.sh")).unwrap();
-    h1.eventually(r#"[ "$(remuda ps try -o json | grep -c '"state": "running"')" = 3 ]"#).unwrap();
+    h1.retry(r#"[ "$(remuda ps try -o json | grep -c '"state": "running"')" = 3 ]"#).unwrap();
 
     assert_agent_is_replaced(&site, h2, "sh provision.sh agent 192.0.2.1 192.0.2.2 /opt/remuda token");
     assert_agent_is_replaced(&site, h2, "kill -9 AGENT");
@@ -58,6 +58,6 @@ fn provisioning_makes_a_fleet_whose_agents_systemd_keeps_running() {
 
     // systemd tries to restart the agent of a host that has left, and the unit's condition stops it.
     h3.sh("remuda leave").unwrap();
-    h3.eventually("[ $(systemctl show -p ActiveState --value remuda-agent) = inactive ]").unwrap();
+    h3.retry("[ $(systemctl show -p ActiveState --value remuda-agent) = inactive ]").unwrap();
     assert!(!h3.sh("ip -o link").unwrap().contains("remuda0"));
 }

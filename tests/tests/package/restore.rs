@@ -25,7 +25,7 @@ fn the_packaged_server_is_restored_in_place_and_on_a_new_machine() {
 
     assert!(h1.sh("remuda restore fleet.backup").is_err(), "the server is running");
     h1.sh("systemctl stop remuda-server; : > /var/lib/remuda/state.redb; remuda restore fleet.backup").unwrap();
-    h1.eventually(&ready_hosts(2)).unwrap();
+    h1.retry(&ready_hosts(2)).unwrap();
     assert_eq!(h1.sh("cat /etc/remuda/server.env").unwrap(), env);
 
     h3.write("fleet.backup", &h1.run("cat fleet.backup", &[]).unwrap().stdout).unwrap();
@@ -35,7 +35,7 @@ fn the_packaged_server_is_restored_in_place_and_on_a_new_machine() {
     for host in [h1, h2] {
         host.sh(reconnect).unwrap();
     }
-    h3.eventually(&ready_hosts(3)).unwrap();
+    h3.retry(&ready_hosts(3)).unwrap();
     let env = h3.sh("systemctl is-enabled remuda-server; cat /etc/remuda/server.env").unwrap();
     assert!(env.contains("--tls-name fleet.example") && !env.contains("rack=a"), "{env}");
     assert_eq!(h2.sh(CONTAINERS).unwrap(), containers);

@@ -88,7 +88,7 @@ impl Site {
 
     pub fn wait_ready(&self, host_count: usize) -> Result<()> {
         let count = format!(r#"[ "$(remuda hosts -o json | grep -c '"state": "ready"')" = {host_count} ]"#);
-        self.hosts[0].eventually(&count).map(drop)
+        self.hosts[0].retry(&count).map(drop)
     }
 
     /// The body of a page, fetched by the client.

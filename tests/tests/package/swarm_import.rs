@@ -35,8 +35,8 @@ fn the_guide_takes_over_a_swarm_and_the_services_outlive_it() {
         "printf hunter2 >password; docker stack deploy --resolve-image never -c stack.yml blog; rm stack.yml password",
     )
     .unwrap();
-    h2.eventually("docker exec $(docker ps -qf name=blog_db) redis-cli set post hello").unwrap();
-    h1.eventually("[ $(docker stack ps blog | grep -c 'Running  *Running') = 3 ]").unwrap();
+    h2.retry("docker exec $(docker ps -qf name=blog_db) redis-cli set post hello").unwrap();
+    h1.retry("[ $(docker stack ps blog | grep -c 'Running  *Running') = 3 ]").unwrap();
     for host in &site.hosts {
         host.sh(&format!("apt install -y {DEB}")).unwrap();
     }
