@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use remuda_api::assignment::{Service, ServicePort};
 use remuda_tests::fleet::{Fleet, Wanted, service};
 use remuda_tests::lasting::{Echo, Talkers};
+use remuda_tests::shared::Shared;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
 const WEB: u32 = 50;
@@ -54,8 +55,8 @@ fn wanted(draining: &[&str], unborn: &[&str]) -> Vec<Wanted> {
     all.map(one).to_vec()
 }
 
-fn fleet(name: &str) -> Result<Fleet> {
-    let mut fleet = Fleet::up(name, HOSTS.len())?;
+fn fleet() -> Result<Shared<Fleet>> {
+    let mut fleet = Shared::of("balancer", |name| Fleet::up(name, HOSTS.len()))?;
     fleet.assign(&services(), &wanted(&[], &[]))?;
     fleet.synced(SYNC_LIMIT)?;
     Ok(fleet)
@@ -67,7 +68,7 @@ fn published_at(fleet: &Fleet) -> Result<Vec<SocketAddr>> {
 
 #[test]
 fn outside_and_inside_reach_the_targets_at_their_own_port_and_are_seen_as_who_they_are() -> Result<()> {
-    let fleet = fleet("lb")?;
+    let fleet = fleet()?;
     let at: SocketAddr = format!("0.0.0.0:{TARGET}").parse()?;
     let mirrors = ["web1", "web2", "api1"].map(|name| Mirror::start(&fleet.netns(name)?, name, at));
     let _mirrors = mirrors.into_iter().collect::<Result<Vec<_>>>()?;
@@ -104,7 +105,7 @@ fn outside_and_inside_reach_the_targets_at_their_own_port_and_are_seen_as_who_th
 
 #[test]
 fn connections_through_a_balancer_live_through_targets_that_come_drain_and_go() -> Result<()> {
-    let mut fleet = fleet("lbscale")?;
+    let mut fleet = fleet()?;
     let at: SocketAddr = format!("0.0.0.0:{TARGET}").parse()?;
     let echoes = ["web1", "web2", "api1"].map(|name| Echo::start(&fleet.netns(name)?, name, at));
     let _echoes = echoes.into_iter().collect::<Result<Vec<_>>>()?;

@@ -1,7 +1,6 @@
 //! Real traffic over namespaces: run with `cargo xtask test net` (root).
 
 mod adopt;
-mod balancer;
 mod bpf_log;
 mod certificate;
 mod chance;
@@ -16,13 +15,11 @@ mod hosts;
 mod ipv6;
 mod kernel;
 mod layout;
-mod matrix;
 mod native_mtu;
 mod netpolicy;
 mod pair;
 mod peers;
 mod ports;
-mod publish;
 mod refuse;
 mod rules;
 mod runtime;
@@ -30,3 +27,11 @@ mod tunnel6;
 mod updates;
 mod uplinks;
 mod xdp;
+
+/// These tests run in one process and reuse fleets; see [`remuda_tests::shared`].
+#[path = ""]
+mod shared_fleet {
+    mod balancer;
+    mod matrix;
+    mod publish;
+}

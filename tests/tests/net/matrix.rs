@@ -6,6 +6,7 @@ use remuda_lab::underlay::BEYOND;
 use remuda_lab::{assignment, residue};
 use remuda_tests::counters::dropped;
 use remuda_tests::fleet::{Fleet, Wanted};
+use remuda_tests::shared::Shared;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
 const PORT: u16 = 7000;
@@ -24,8 +25,8 @@ fn mirror_at(namespace: &str, name: &str, ip: &str) -> Result<Mirror> {
 }
 
 /// `a` and `near` on h1, `far` on h2, `inner` (internal networks only) on h1.
-fn fleet(name: &str) -> Result<Fleet> {
-    let mut fleet = Fleet::up(name, 2)?;
+fn fleet() -> Result<Shared<Fleet>> {
+    let mut fleet = Shared::of("matrix", |name| Fleet::up(name, 2))?;
     fleet.assign(
         &[],
         &[
@@ -49,7 +50,7 @@ fn expect_source(from: &str, to: &str, seen: &str) {
 
 #[test]
 fn a_container_reaches_containers_here_and_elsewhere_with_its_own_address() {
-    let fleet = fleet("m1").unwrap();
+    let fleet = fleet().unwrap();
     let from = fleet.netns("a").unwrap();
     for name in ["near", "far"] {
         let _mirror = mirror(&fleet.netns(name).unwrap(), name).unwrap();
@@ -59,7 +60,7 @@ fn a_container_reaches_containers_here_and_elsewhere_with_its_own_address() {
 
 #[test]
 fn a_container_reaches_its_own_host_with_its_own_address_but_not_its_infrastructure_ports() {
-    let fleet = fleet("m2").unwrap();
+    let fleet = fleet().unwrap();
     let (from, host) = (fleet.netns("a").unwrap(), fleet.host_netns("h1").unwrap());
     let underlay = fleet.lab.host("h1").unwrap().underlay_ip.clone();
     for ip in [assignment::address(0, 1), underlay.clone()] {
@@ -79,7 +80,7 @@ fn a_container_reaches_its_own_host_with_its_own_address_but_not_its_infrastruct
 
 #[test]
 fn a_container_reaches_other_hosts_and_the_outside_with_the_hosts_address() {
-    let fleet = fleet("m3").unwrap();
+    let fleet = fleet().unwrap();
     let from = fleet.netns("a").unwrap();
     let own = fleet.lab.host("h1").unwrap().underlay_ip.clone();
     let there = fleet.lab.host("h2").unwrap().underlay_ip.clone();
@@ -93,7 +94,7 @@ fn a_container_reaches_other_hosts_and_the_outside_with_the_hosts_address() {
 
 #[test]
 fn a_container_on_internal_networks_does_not_leave_the_fleet() {
-    let fleet = fleet("m4").unwrap();
+    let fleet = fleet().unwrap();
     let from = fleet.netns("inner").unwrap();
     let _outside = mirror(&fleet.host_netns("client").unwrap(), "client").unwrap();
     assert!(ask_tcp(&from, &at(BEYOND)).is_err(), "an internal container reached the outside");
@@ -104,7 +105,7 @@ fn a_container_on_internal_networks_does_not_leave_the_fleet() {
 
 #[test]
 fn a_host_process_reaches_containers_everywhere_with_the_hosts_overlay_address() {
-    let fleet = fleet("m5").unwrap();
+    let fleet = fleet().unwrap();
     let from = fleet.host_netns("h1").unwrap();
     for name in ["near", "far"] {
         let _mirror = mirror(&fleet.netns(name).unwrap(), name).unwrap();
@@ -114,7 +115,7 @@ fn a_host_process_reaches_containers_everywhere_with_the_hosts_overlay_address()
 
 #[test]
 fn the_host_endpoint_of_another_host_answers_through_the_overlay() {
-    let fleet = fleet("m6").unwrap();
+    let fleet = fleet().unwrap();
     let _mirror = mirror_at(&fleet.host_netns("h2").unwrap(), "h2", &assignment::address(1, 1)).unwrap();
     let far_endpoint = at(&assignment::address(1, 1));
     expect_source(&fleet.netns("a").unwrap(), &far_endpoint, &fleet.ip("a").unwrap());
@@ -124,18 +125,19 @@ fn the_host_endpoint_of_another_host_answers_through_the_overlay() {
 
 #[test]
 fn the_outside_does_not_reach_a_container_by_its_address() {
-    let fleet = fleet("m7").unwrap();
+    let fleet = fleet().unwrap();
     let _mirror = mirror(&fleet.netns("near").unwrap(), "near").unwrap();
     let via = fleet.lab.host("h1").unwrap().underlay_ip.clone();
     fleet.lab.output("client", &["ip", "route", "add", "10.42.0.0/16", "via", &via]).unwrap();
     let client = fleet.host_netns("client").unwrap();
     assert!(ask_tcp(&client, &at(&fleet.ip("near").unwrap())).is_err(), "the outside reached a container");
     assert!(dropped(&fleet.lab, "h1", DropReason::OutsideToOverlay).unwrap() > 0);
+    fleet.lab.output("client", &["ip", "route", "del", "10.42.0.0/16"]).unwrap();
 }
 
 #[test]
 fn a_container_cannot_speak_with_another_address_than_its_own() {
-    let fleet = fleet("m8").unwrap();
+    let fleet = fleet().unwrap();
     let pid = fleet.pid("a").unwrap().to_string();
     let net = format!("--net=/proc/{pid}/ns/net");
     let forged = fleet.ip("near").unwrap();
@@ -148,7 +150,7 @@ fn a_container_cannot_speak_with_another_address_than_its_own() {
 
 #[test]
 fn nothing_is_left_of_a_fleet_that_ended() {
-    let fleet = fleet("m9").unwrap();
+    let fleet = fleet().unwrap().into_inner();
     let name = fleet.lab.name.clone();
     drop(fleet);
     assert_eq!(residue(&name), Vec::<String>::new());

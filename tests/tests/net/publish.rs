@@ -10,6 +10,7 @@ use remuda_lab::underlay::EXTERNAL;
 use remuda_tests::counters::{counted, dropped};
 use remuda_tests::fleet::{Fleet, Wanted, service};
 use remuda_tests::lasting::{Echo, Talkers};
+use remuda_tests::shared::Shared;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
@@ -47,8 +48,14 @@ fn assign(fleet: &mut Fleet, serving: &[&str], ask: impl FnOnce(&mut Service)) -
     fleet.synced(SYNC_LIMIT)
 }
 
-fn fleet(name: &str, ask: impl FnOnce(&mut Service)) -> Result<Fleet> {
-    let mut fleet = Fleet::up(name, HOSTS.len())?;
+fn shared() -> Result<Shared<Fleet>> {
+    Shared::of("publish", |name| Fleet::up(name, HOSTS.len()))
+}
+
+fn fleet(ask: impl FnOnce(&mut Service)) -> Result<Shared<Fleet>> {
+    let mut fleet = shared()?;
+    // A ring depends on the order in which backends join it. If all run before they serve, every host builds the same one.
+    assign(&mut fleet, &[], |_| ())?;
     assign(&mut fleet, &NAMES, ask)?;
     Ok(fleet)
 }
@@ -108,7 +115,8 @@ fn an_external_address_is_served_by_every_host_and_outlives_the_host_a_connectio
 
 #[test]
 fn a_direct_reply_does_not_pass_the_host_its_client_came_in_by() -> Result<()> {
-    let mut fleet = fleet("dsr", |_| ())?;
+    let mut fleet = Fleet::up("dsr", HOSTS.len())?;
+    assign(&mut fleet, &NAMES, |_| ())?;
     let _mirrors = mirrors(&fleet)?;
     let to = at_host(&fleet, "h3")?;
     assert_eq!(met(&fleet, &to, 24)?, NAMES);
@@ -124,7 +132,8 @@ fn a_direct_reply_does_not_pass_the_host_its_client_came_in_by() -> Result<()> {
 
 #[test]
 fn only_clients_of_the_source_ranges_are_served_and_the_next_agent_finds_them_as_they_are() -> Result<()> {
-    let mut fleet = fleet("ranges", |_| ())?;
+    let mut fleet = Fleet::up("ranges", HOSTS.len())?;
+    assign(&mut fleet, &NAMES, |_| ())?;
     let _mirrors = mirrors(&fleet)?;
     let (to, client) = (at_host(&fleet, "h1")?, fleet.lab.state.client.ip.clone());
     for (ranges, is_in) in [
@@ -151,7 +160,7 @@ fn only_clients_of_the_source_ranges_are_served_and_the_next_agent_finds_them_as
 #[test]
 fn source_a_client_keeps_its_container_by_every_host_and_while_others_come() -> Result<()> {
     let ask = |web: &mut Service| (web.balance, web.affinity_s) = ("source".into(), 600);
-    let mut fleet = fleet("source", ask)?;
+    let mut fleet = fleet(ask)?;
     let _mirrors = mirrors(&fleet)?;
     let everywhere = |fleet: &Fleet| -> Result<Vec<String>> {
         let at_hosts = HOSTS.iter().map(|host| at_host(fleet, host));
@@ -181,7 +190,7 @@ fn source_a_client_keeps_its_container_by_every_host_and_while_others_come() -> 
 
 #[test]
 fn local_only_the_hosts_own_containers_answer_there() -> Result<()> {
-    let mut fleet = fleet("local", |web| web.balance = "local".into())?;
+    let mut fleet = fleet(|web| web.balance = "local".into())?;
     let _mirrors = mirrors(&fleet)?;
     for (host, name) in [("h1", "web1"), ("h2", "web2")] {
         assert_eq!(met(&fleet, &at_host(&fleet, host)?, 12)?, [name]);
@@ -205,7 +214,7 @@ fn a_host_port_leads_to_its_hosts_own_container_from_wherever_it_is_dialled() ->
         mode: "host".into(),
         ..ServicePort::default()
     };
-    let mut fleet = Fleet::up("hostport", HOSTS.len())?;
+    let mut fleet = shared()?;
     let one = |(host, name)| {
         let host_ports = vec![port("tcp"), port("udp")];
         Wanted { name, host, service_id: 5, host_ports, ..Wanted::default() }

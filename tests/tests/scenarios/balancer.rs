@@ -1,6 +1,7 @@
 //! A balancer and a service outside of the fleet, from the file a user types to the packet.
 
 use remuda_lab::{netns, wait_until};
+use remuda_tests::shared::Shared;
 use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp};
 use std::time::Duration;
@@ -30,7 +31,7 @@ fn service(fleet: &Fleet, name: &str) -> serde_json::Value {
 
 #[test]
 fn a_balancer_leads_to_its_targets_from_everywhere_without_a_container_of_its_own() {
-    let fleet = Fleet::up("balancer", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("app", STACK).unwrap();
     let lb = service(&fleet, "lb");
     assert_eq!((text(&lb, "kind"), text(&lb, "health")), ("balancer", "healthy"));

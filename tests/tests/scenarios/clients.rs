@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use remuda_lab::{netns, wait_for};
-use remuda_tests::stack::{Fleet, text};
+use remuda_tests::shared::Shared;
+use remuda_tests::stack::text;
 
 const BACKEND: &str = env!("CARGO_BIN_EXE_backend");
 /// Behind the outside client, all of which lead to one program there: as A records more than 512 bytes, less than 1,232.
@@ -128,7 +129,7 @@ fn compile_musl(files: &Path) {
 
 #[test]
 fn resolvers_that_others_wrote_hear_every_address_of_names_that_have_no_aaaa() {
-    let fleet = Fleet::up("clients", 1).unwrap();
+    let fleet = Shared::up(2).unwrap();
     let files = fleet.lab.dir().to_path_buf();
     for (name, content) in FILES {
         fleet.file(name, content).unwrap();
@@ -187,7 +188,7 @@ const LINKED: &str = "services:
 
 #[test]
 fn a_link_leads_where_it_says_whatever_else_is_called_so() {
-    let fleet = Fleet::up("bare", 1).unwrap();
+    let fleet = Shared::up(2).unwrap();
     let files = fleet.lab.dir().to_path_buf();
     fleet.file("musl.c", FILES[0].1).unwrap();
     let installed = Installed::find();

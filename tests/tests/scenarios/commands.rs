@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 
 use remuda_lab::process;
-use remuda_tests::stack::Fleet;
+use remuda_tests::shared::Shared;
 
 const STACK: &str = "services:
   web: {command: [sleep, '86400'], deploy: {placement: {constraints: ['node.hostname == h2']}}}
@@ -30,7 +30,7 @@ impl Running {
 
 #[test]
 fn a_port_of_a_containers_localhost_is_one_of_this_machine_and_a_command_runs_once() {
-    let fleet = Fleet::up("commands", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("app", STACK).unwrap();
     let netns = fleet.netns("app-web-1").unwrap();
     let serve = "import socket

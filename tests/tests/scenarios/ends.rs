@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use remuda_lab::wait_for;
+use remuda_tests::shared::Shared;
 use remuda_tests::stack::{Fleet, text};
 
 const LIMIT: Duration = Duration::from_secs(45);
@@ -17,7 +18,7 @@ const FAILING: &str = "services:
 
 #[test]
 fn what_fails_at_once_is_given_up_as_asked_and_shows_its_last_lines_in_up_and_ps() {
-    let fleet = Fleet::up("ends", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     let path = fleet.file("app.yml", FAILING).unwrap().display().to_string();
     // `up` prints the failures that hosts have reported before its timeout, and a busy host can be later than that.
     let up = || {
@@ -57,7 +58,7 @@ const TWO: &str = "services:
 
 #[test]
 fn a_service_is_stopped_and_started_by_hand_and_its_file_changes_nothing_about_that() {
-    let fleet = Fleet::up("rest", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("app", TWO).unwrap();
     let states = |fleet: &Fleet| {
         let all = fleet.list(&["services"]).unwrap();

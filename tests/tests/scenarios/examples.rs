@@ -1,12 +1,13 @@
 //! The examples do what their comments say.
 
-use remuda_tests::stack::{Fleet, text};
+use remuda_tests::shared::Shared;
+use remuda_tests::stack::text;
 
 const HEALTH: &str = include_str!("../../../examples/health.yaml");
 
 #[test]
 fn a_page_that_is_gone_takes_its_container_out_and_another_one_takes_its_place() {
-    let fleet = Fleet::up("health", 3).unwrap();
+    let fleet = Shared::up(3).unwrap();
     fleet.deploy("health", HEALTH).unwrap();
     fleet.remuda(&["exec", "health-web-1", "--", "rm", "/dev/shm/html/ping"]).unwrap();
     let events = || fleet.list(&["events"]).unwrap();
@@ -29,7 +30,7 @@ fn a_page_that_is_gone_takes_its_container_out_and_another_one_takes_its_place()
 
 #[test]
 fn a_cache_that_ends_is_started_again_and_is_healthy_once_it_answers() {
-    let fleet = Fleet::up("cache", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("health", HEALTH).unwrap();
     // Its end cuts the session too, so how that ends says nothing.
     fleet.lab.remuda(&["exec", "health-cache-1", "--", "redis-cli", "shutdown"]).unwrap();
@@ -43,7 +44,7 @@ fn a_cache_that_ends_is_started_again_and_is_healthy_once_it_answers() {
 
 #[test]
 fn a_host_is_emptied_and_used_again_with_what_its_user_reads() {
-    let fleet = Fleet::up("empty", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("health", HEALTH).unwrap();
     let said = fleet.lab.remuda(&["host", "drain", "h1"]).unwrap();
     let said = String::from_utf8_lossy(&said.stderr).into_owned();

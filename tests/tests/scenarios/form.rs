@@ -1,6 +1,7 @@
 //! E1, E6, E7: a fleet forms, a stack runs, a service grows.
 
 use remuda_lab::{netns, process, residue};
+use remuda_tests::shared::Shared;
 use remuda_tests::stack::{Fleet, running_by_host, text};
 
 const WEB: &str = "services:
@@ -12,7 +13,7 @@ const WEB: &str = "services:
 
 #[test]
 fn e1_three_commands_make_a_fleet_of_three_ready_hosts() {
-    let fleet = Fleet::up("e1", 3).unwrap();
+    let fleet = Shared::up(3).unwrap();
     let hosts = fleet.list(&["hosts"]).unwrap();
     let states: Vec<(&str, &str)> = hosts.iter().map(|h| (text(h, "name"), text(h, "state"))).collect();
     assert_eq!(states, [("h1", "ready"), ("h2", "ready"), ("h3", "ready")]);
@@ -20,7 +21,7 @@ fn e1_three_commands_make_a_fleet_of_three_ready_hosts() {
 
 #[test]
 fn e6_e7_six_replicas_run_and_thirty_are_spread_evenly() {
-    let fleet = Fleet::up("e7", 3).unwrap();
+    let fleet = Shared::up(3).unwrap();
     let took = fleet.deploy("app", WEB).unwrap();
     println!("E6: 6 replicas running after {:.2} s", took.as_secs_f64());
     let begin = std::time::Instant::now();
@@ -60,7 +61,7 @@ fn a_host_that_leaves_is_forgotten_by_the_fleet_and_keeps_nothing() {
 
 #[test]
 fn a_scale_that_was_declared_is_kept_when_a_container_exits() {
-    let fleet = Fleet::up("keep", 2).unwrap();
+    let fleet = Shared::up(3).unwrap();
     fleet.deploy("app", &WEB.replace('6', "2")).unwrap();
     let victim = fleet.containers().unwrap()[0].clone();
     let pid = victim["pid"].as_u64().unwrap().to_string();
@@ -83,7 +84,7 @@ fn nothing_is_left_of_a_fleet_with_containers_that_ended() {
 
 #[test]
 fn a_container_that_removes_a_device_removes_it_for_nobody() {
-    let fleet = Fleet::up("dev", 1).unwrap();
+    let fleet = Shared::up(3).unwrap();
     let file = "services:
   web:
     command: [sh, -c, 'rm -f /dev/full; exec sleep 86400']

@@ -13,6 +13,7 @@ use remuda_tests::http_load::Load;
 use remuda_tests::stack::{Fleet, text};
 
 use self::pebble::Pebble;
+use crate::diagnosis::Diagnosis;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -34,29 +35,6 @@ networks:
   private: {{internal: true}}
 "
     )
-}
-
-/// Prints the state of the ingress if the test fails.
-struct Diagnosis(Fleet);
-
-impl Drop for Diagnosis {
-    fn drop(&mut self) {
-        let commands: [&[&str]; 6] = [
-            &["ps"],
-            &["routes"],
-            &["cert", "ls"],
-            &["events"],
-            &["drops"],
-            &["logs", "--tail", "15", "remuda-ingress"],
-        ];
-        for args in commands.iter().filter(|_| std::thread::panicking()) {
-            println!("{args:?}:\n{}", self.0.remuda(args).unwrap_or_else(|error| error.to_string()));
-        }
-        if std::thread::panicking() {
-            let pebble = std::fs::read_to_string(self.0.lab.dir().join("pebble.log")).unwrap_or_default();
-            println!("{}\n{}\n{pebble}", self.0.lab.log("server", 30), self.0.lab.log("h2", 30));
-        }
-    }
 }
 
 /// Requests `url` from outside, at the address of `host`.

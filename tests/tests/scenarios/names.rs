@@ -9,6 +9,7 @@ use remuda_lab::netns;
 use remuda_tests::lasting::Echo;
 use remuda_tests::lookup::look_up;
 use remuda_tests::probe::Names;
+use remuda_tests::shared::Shared;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
@@ -41,7 +42,7 @@ fn addresses(fleet: &Fleet, service: &str) -> Vec<String> {
 
 #[test]
 fn e13_a_service_answers_its_shuffled_addresses_each_first_equally_often() {
-    let fleet = Fleet::up("e13", 3).unwrap();
+    let fleet = Shared::up(3).unwrap();
     fleet.deploy("hms", STACK).unwrap();
     let client = fleet.netns("hms-client-1").unwrap();
     let wanted = addresses(&fleet, "web");
@@ -61,7 +62,7 @@ fn e13_a_service_answers_its_shuffled_addresses_each_first_equally_often() {
 
 #[test]
 fn every_spelling_of_a_name_answers_and_other_types_are_nodata() {
-    let fleet = Fleet::up("names", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("hms", STACK).unwrap();
     let client = fleet.netns("hms-client-1").unwrap();
     let web = addresses(&fleet, "web");
@@ -104,7 +105,7 @@ const OTHER_NAMES: &str = "services:
 
 #[test]
 fn e22_links_aliases_sidekicks_and_ports_are_names_too() {
-    let fleet = Fleet::up("links", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("hms", OTHER_NAMES).unwrap();
     let (client, api) = (fleet.netns("hms-client-1").unwrap(), fleet.netns("hms-api-1").unwrap());
     let (web, only_api) = (addresses(&fleet, "web"), addresses(&fleet, "api"));
@@ -214,7 +215,7 @@ fn visits_until_gone(name: &str) -> Result<usize, String> {
 
 #[test]
 fn the_name_of_a_removed_service_goes_before_its_vip_refuses_anybody() {
-    let fleet = Fleet::up("gone", 2).unwrap();
+    let fleet = Shared::up(2).unwrap();
     fleet.deploy("app", BEHIND_VIP).unwrap();
     let _web = Echo::start(&fleet.netns("app-web-1").unwrap(), "web", ([0, 0, 0, 0], PORT).into()).unwrap();
     let client = fleet.netns("app-client-1").unwrap();

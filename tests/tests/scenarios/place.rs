@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use remuda_tests::figure;
+use remuda_tests::shared::Shared;
 use remuda_tests::stack::{Fleet, running_by_host, text};
 
 fn reason_of(fleet: &Fleet, container: &str) -> String {
@@ -36,7 +37,7 @@ fn e23_a_global_service_comes_to_a_new_host_that_has_its_label_and_to_no_other()
 
 #[test]
 fn e24_a_constraint_nobody_meets_is_explained_and_met_after_a_label() {
-    let fleet = Fleet::up("e24", 3).unwrap();
+    let fleet = Shared::up(3).unwrap();
     let file = "services:
   web:
     command: [sleep, '86400']
@@ -57,6 +58,7 @@ fn e24_a_constraint_nobody_meets_is_explained_and_met_after_a_label() {
     assert!(why.contains("the only eligible host"), "{why}");
     let why = fleet.remuda(&["why", "app-web-1"]).unwrap();
     assert!(why.contains("is on h2") && why.contains("2 lack label zone=b ("), "{why}");
+    fleet.remuda(&["host", "label", "h2", "zone-"]).unwrap();
 }
 
 #[test]
@@ -82,7 +84,7 @@ fn e25_reservations_are_never_oversubscribed_and_the_rest_waits_with_a_reason() 
 
 #[test]
 fn e26_a_host_mode_port_is_given_once_per_host() {
-    let fleet = Fleet::up("e26", 3).unwrap();
+    let fleet = Shared::up(3).unwrap();
     let file = "services:
   web:
     command: [sleep, '86400']

@@ -1,6 +1,7 @@
 //! E27: a published port answers on every host, and the container sees the client's own address.
 
-use remuda_tests::stack::{Fleet, text};
+use remuda_tests::shared::Shared;
+use remuda_tests::stack::text;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
 const STACK: &str = "services:
@@ -14,8 +15,8 @@ const STACK: &str = "services:
 ";
 
 /// A stack whose one replica runs on h2, with a server in it that says whom it saw.
-fn published(name: &str) -> (Fleet, Mirror) {
-    let fleet = Fleet::up(name, 3).unwrap();
+fn published() -> (Shared, Mirror) {
+    let fleet = Shared::up(3).unwrap();
     fleet.deploy("app", STACK).unwrap();
     let netns = fleet.netns("app-web-1").unwrap();
     let mirror = Mirror::start(&netns, "web", "0.0.0.0:7000".parse().unwrap()).unwrap();
@@ -24,7 +25,7 @@ fn published(name: &str) -> (Fleet, Mirror) {
 
 #[test]
 fn e27_an_outside_client_keeps_its_address_on_every_host() {
-    let (fleet, _mirror) = published("e27");
+    let (fleet, _mirror) = published();
     let client = fleet.lab.netns("client").unwrap();
     for host in fleet.lab.state.hosts.clone() {
         let to = format!("{}:8080", host.underlay_ip);
@@ -38,7 +39,7 @@ fn e27_an_outside_client_keeps_its_address_on_every_host() {
 
 #[test]
 fn containers_reach_vip_and_published_ports_of_any_host_with_their_own_address() {
-    let (fleet, _mirror) = published("vip");
+    let (fleet, _mirror) = published();
     let services = fleet.list(&["services"]).unwrap();
     let vip = services.iter().find(|s| s["name"] == "web").map(|s| text(s, "vip").to_owned()).unwrap();
     let mut targets = vec![format!("{vip}:7000")];
@@ -57,7 +58,7 @@ fn containers_reach_vip_and_published_ports_of_any_host_with_their_own_address()
 
 #[test]
 fn a_host_process_reaches_vip_published_port_and_localhost_with_the_hosts_overlay_address() {
-    let (fleet, _mirror) = published("hostproc");
+    let (fleet, _mirror) = published();
     let services = fleet.list(&["services"]).unwrap();
     let vip = services.iter().find(|s| s["name"] == "web").map(|s| text(s, "vip").to_owned()).unwrap();
     for host in fleet.lab.state.hosts.clone() {
@@ -82,7 +83,8 @@ const ASKING: &str = "services:
 
 #[test]
 fn an_external_address_direct_replies_and_source_ranges_are_had_by_command_and_by_compose_file() {
-    let (fleet, _mirror) = published("asks");
+    let (fleet, _mirror) = published();
+    let fleet = fleet.into_inner();
     let client = fleet.lab.netns("client").unwrap();
     let external = fleet.lab.state.external_ip.clone().expect("a lab has one");
     assert_eq!(fleet.list(&["address", "ls"]).unwrap()[0]["address"], external.as_str());

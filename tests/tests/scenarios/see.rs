@@ -1,10 +1,12 @@
 //! What an operator sees of packets: `remuda trace`, `flows`, `drops` and `top` against real traffic.
 
 use std::io::{BufRead, BufReader};
+use std::ops::Deref;
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use remuda_lab::Xdp;
+use remuda_tests::shared::Shared;
 use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 use serde_json::Value;
@@ -20,11 +22,16 @@ const STACK: &str = "services:
 ";
 
 /// A client on h1 and a service on h2, with a server in it.
-fn shop(name: &str) -> (Fleet, Mirror) {
-    shop_in(Fleet::up(name, 2).unwrap())
+fn shop() -> (Shared, Mirror) {
+    // Its tests expect no flows, so they cannot use a fleet that has carried traffic.
+    shop_in(Shared::of("traces", |name| Fleet::up(name, 2)).unwrap())
 }
 
-fn shop_in(fleet: Fleet) -> (Fleet, Mirror) {
+fn xdp_fleet() -> Shared {
+    Shared::of("traces with XDP", |name| Fleet::with_xdp(name, 2, Xdp::Generic)).unwrap()
+}
+
+fn shop_in<F: Deref<Target = Fleet>>(fleet: F) -> (F, Mirror) {
     fleet.deploy("shop", STACK).unwrap();
     let netns = fleet.netns("shop-web-1").unwrap();
     let mirror = Mirror::start(&netns, "web", "[::]:7000".parse().unwrap()).unwrap();
@@ -51,7 +58,7 @@ fn assert_agree(trace: &Value) {
 
 #[test]
 fn a_trace_follows_a_packet_from_container_to_container_across_hosts_and_from_outside() {
-    let (fleet, _mirror) = shop("see-trace");
+    let (fleet, _mirror) = shop();
     let vip = vip(&fleet);
     let (code, traced, said) = trace(&fleet, &["--from", "shop-client-1", "--to", &format!("{vip}:7000")]);
     assert_eq!(code, Some(0), "{said}");
@@ -90,7 +97,7 @@ fn a_trace_follows_a_packet_from_container_to_container_across_hosts_and_from_ou
 #[test]
 fn a_trace_over_ipv6_follows_its_packet_as_one_over_ipv4_does() {
     const EXTERNAL: &str = "2001:db8:ffff::10";
-    let (fleet, _mirror) = shop_in(Fleet::with_ipv6("see-six", 2, "fd52:454d:5544::/96").unwrap());
+    let (fleet, _mirror) = shop_in(Box::new(Fleet::with_ipv6("see-six", 2, "fd52:454d:5544::/96").unwrap()));
     let (code, traced, said) = trace(&fleet, &["-6", "--from", "shop/client", "--to", "vip.web.shop:7000"]);
     assert!(code == Some(0) && said.contains("vip.web.shop resolves to fd52:454d:5544::"), "{said}");
     let expected =
@@ -121,7 +128,7 @@ fn a_trace_over_ipv6_follows_its_packet_as_one_over_ipv4_does() {
 
 #[test]
 fn where_xdp_is_on_the_uplink_a_trace_from_outside_begins_with_what_it_does() {
-    let (fleet, _mirror) = shop_in(Fleet::with_xdp("see-xdp", 2, Xdp::Generic).unwrap());
+    let (fleet, _mirror) = shop_in(xdp_fleet());
     let from_outside = |at: &str| trace(&fleet, &["--from", "outside", "--at", at, "--to", ":8080"]).1;
     // Its backend is on h2: from h1 the packet leaves before tc sees it, if the way there is known.
     let pushed = remuda_lab::wait_for("h1 knows the way to h2", std::time::Duration::from_secs(20), || {
@@ -150,7 +157,7 @@ fn vip(fleet: &Fleet) -> String {
 
 #[test]
 fn what_does_not_exist_is_refused_with_what_is_like_it() {
-    let (fleet, _mirror) = shop("see-like");
+    let (fleet, _mirror) = shop();
     let (code, _, said) = trace(&fleet, &["--from", "shop-clint-1", "--to", "10.43.0.1:80"]);
     assert!(code == Some(1) && said.contains("shop-client-1"), "{said}");
     let (code, _, said) = trace(&fleet, &["--from", "shop-client-1", "--to", "wbe.shop:80"]);
@@ -163,7 +170,7 @@ fn what_does_not_exist_is_refused_with_what_is_like_it() {
 
 #[test]
 fn flows_drops_and_top_tell_what_real_traffic_did() {
-    let (mut fleet, _mirror) = shop("see-real");
+    let (mut fleet, _mirror) = shop_in(Box::new(Fleet::up("see-real", 2).unwrap()));
     let client = fleet.lab.netns("client").unwrap();
     let host = fleet.lab.state.hosts[0].underlay_ip.clone();
     let to = format!("{host}:8080");
@@ -251,7 +258,7 @@ fn flows_drops_and_top_tell_what_real_traffic_did() {
 
 #[test]
 fn a_trace_to_a_port_that_remembers_its_clients_says_so_and_leaves_nobody_remembered() {
-    let fleet = Fleet::with_xdp("see-source", 2, Xdp::Generic).unwrap();
+    let fleet = xdp_fleet();
     fleet.deploy("shop", &STACK.replacen("    ports:", "    x-remuda: {balance: source}\n    ports:", 1)).unwrap();
     // XDP at h1; tc at h2, where the container is.
     for at in ["h1", "h1", "h2", "h2"] {

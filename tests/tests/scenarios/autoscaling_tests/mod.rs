@@ -16,21 +16,9 @@ use serde_json::Value;
 
 use crate::players::{Player, User};
 
+use crate::diagnosis::Diagnosis;
+
 const LIMIT: Duration = Duration::from_secs(60);
-
-/// Prints the state of the fleet if the test fails.
-struct Diagnosis(Fleet);
-
-impl Drop for Diagnosis {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            for args in [&["services", "-o", "wide"][..], &["ps"], &["why", "s/web"], &["events"], &["drops"]] {
-                println!("{args:?}:\n{}", self.0.remuda(args).unwrap_or_else(|error| error.to_string()));
-            }
-            ["h1", "h2"].iter().for_each(|name| println!("{name}:\n{}", self.0.lab.log(name, 10)));
-        }
-    }
-}
 
 /// A service that starts to listen only after `delay` seconds.
 fn sleeper(name: &str, delay: &str, ports: &str, more: &str) -> String {

@@ -1,6 +1,6 @@
 //! Sidekicks from images: in their primary's network namespace, and with its data.
 
-use remuda_tests::stack::Fleet;
+use remuda_tests::shared::Shared;
 
 const UNIT: &str = "services:
   web: {image: 'example/web:1'}
@@ -11,7 +11,7 @@ const UNIT: &str = "services:
 
 #[test]
 fn a_sidekick_shares_localhost_with_its_primary_and_follows_it_into_a_new_one() {
-    let Some(fleet) = Fleet::with_docker("beside", 1).unwrap() else { return };
+    let Some(fleet) = Shared::with_docker(1).unwrap() else { return };
     for (image, port) in [("example/web:1", 8080), ("example/web:2", 8080), ("example/proxy:1", 9090)] {
         fleet.lab.load_image(image, port).unwrap();
     }
@@ -30,7 +30,6 @@ fn a_sidekick_shares_localhost_with_its_primary_and_follows_it_into_a_new_one() 
     let first = check();
     fleet.deploy("app", &UNIT.replace("web:1", "web:2")).unwrap();
     assert_ne!(check(), first, "another container, another namespace");
-    super::end(fleet);
 }
 
 const WITH_DATA: &str = "version: '2'
@@ -45,7 +44,7 @@ services:
 
 #[test]
 fn each_replica_has_the_volume_of_its_own_data_container_also_after_an_update() {
-    let Some(fleet) = Fleet::with_docker("seats", 1).unwrap() else { return };
+    let Some(fleet) = Shared::with_docker(1).unwrap() else { return };
     ["example/db:1", "example/db:2"].iter().for_each(|image| fleet.lab.load_image(image, 8080).unwrap());
     let files = || -> Vec<String> {
         let running =
@@ -65,5 +64,4 @@ fn each_replica_has_the_volume_of_its_own_data_container_also_after_an_update() 
         volumes.iter().map(|volume| &volume["name"]).collect::<Vec<_>>(),
         ["app_data-var-lib-db_db_1", "app_data-var-lib-db_db_2"]
     );
-    super::end(fleet);
 }

@@ -1,6 +1,6 @@
 //! E34, E33: an entry of a Rancher catalog, and a plan for it that somebody overtakes.
 
-use super::{end, fleet, pages};
+use super::{pages, shared};
 
 const COMPOSE: &str = "version: '2'
 services:
@@ -18,7 +18,7 @@ services:
 
 #[test]
 fn e34_e33_an_entry_is_installed_with_its_answers_and_a_plan_holds_until_somebody_else_comes() {
-    let Some(fleet) = fleet("e34", &[("blog", 80)]) else { return };
+    let Some(fleet) = shared(&[("blog", 80)]) else { return };
     let here = fleet.lab.dir();
     for version in ["blog/9", "blog/10"] {
         std::fs::create_dir_all(here.join(version)).unwrap();
@@ -47,5 +47,4 @@ fn e34_e33_an_entry_is_installed_with_its_answers_and_a_plan_holds_until_somebod
     let (code, said) = up("TITLE=mules", &["--check-index", index]);
     assert!(code == 1 && said.contains("has changed") && said.contains("mules"), "{said}");
     assert!(pages(&fleet, 8081).iter().all(|page| page.contains("name    horses")));
-    end(fleet);
 }

@@ -1,6 +1,6 @@
 //! E2 to E5: a stack of Rancher's, unedited, and its upgrades.
 
-use super::{LIMIT, corpus, end, fleet, ours_everywhere, pages};
+use super::{LIMIT, corpus, ours_everywhere, pages, shared};
 use remuda_lab::wait_for;
 use remuda_tests::figure;
 use remuda_tests::stack::{Fleet, text};
@@ -8,7 +8,7 @@ use std::time::Instant;
 
 #[test]
 fn e2_the_hms_stack_runs_as_it_is_written_and_answers_on_every_host() {
-    let Some(fleet) = fleet("hms", &[("rawmind/hms", 8080)]) else { return };
+    let Some(fleet) = shared(&[("rawmind/hms", 8080)]) else { return };
     let begin = Instant::now();
     fleet.remuda_in(&corpus("hms"), &["up", "-d", "-s", "HMS"]).unwrap();
     figure::seconds("up -d of the HMS stack", begin.elapsed());
@@ -28,7 +28,6 @@ fn e2_the_hms_stack_runs_as_it_is_written_and_answers_on_every_host() {
     assert_eq!(ours_everywhere(&fleet).len(), 1, "web, and nothing for the balancer");
     fleet.remuda(&["down", "HMS"]).unwrap();
     assert_eq!(ours_everywhere(&fleet), Vec::<String>::new());
-    end(fleet);
 }
 
 /// Image, state and id of every container of `web`, as the engines say it.
@@ -43,7 +42,7 @@ fn webs(fleet: &Fleet) -> Vec<[String; 3]> {
 #[test]
 #[ignore = "needs --full"]
 fn e3_e4_e5_an_upgrade_keeps_the_old_container_until_it_is_taken_back_or_confirmed() {
-    let Some(fleet) = fleet("e3", &[("rawmind/hms:1", 8080), ("rawmind/hms:2", 8080)]) else { return };
+    let Some(fleet) = shared(&[("rawmind/hms:1", 8080), ("rawmind/hms:2", 8080)]) else { return };
     let given = |name: &str| std::fs::read_to_string(corpus("hms").join(name)).unwrap();
     fleet.file("rancher-compose.yml", &given("rancher-compose.yml")).unwrap();
     let up = |tag: u32, words: &[&str]| {
@@ -86,5 +85,4 @@ fn e3_e4_e5_an_upgrade_keeps_the_old_container_until_it_is_taken_back_or_confirm
     assert_ne!(until("active", &["1 running"]), first);
     figure::seconds("up -c until the old container is gone", begin.elapsed());
     assert!(up(1, &["-r"]).is_err());
-    end(fleet);
 }

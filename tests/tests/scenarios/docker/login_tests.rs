@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::Command;
 
 use remuda_lab::wait_for;
-use remuda_tests::stack::Fleet;
+use remuda_tests::shared::Shared;
 use serde_json::Value;
 
-use super::{LIMIT, end};
+use super::LIMIT;
 
 const FILE: &str = "services:
   web: {image: some/web, x-remuda: {identity: {role: ROLE}}}
@@ -27,7 +27,7 @@ fn whoami(pid: u64) -> (String, Value) {
 
 #[test]
 fn containers_reach_the_api_with_a_key_that_is_replaced_while_they_run() {
-    let Some(fleet) = Fleet::with_docker("identity", 1).unwrap() else { return };
+    let Some(fleet) = Shared::with_docker(1).unwrap() else { return };
     let had_folder = Path::new("/run/secrets").exists();
     fleet.lab.load_image("some/web", 80).unwrap();
     let pids = || -> Vec<u64> { fleet.containers().unwrap().iter().filter_map(|c| c["pid"].as_u64()).collect() };
@@ -51,7 +51,7 @@ fn containers_reach_the_api_with_a_key_that_is_replaced_while_they_run() {
         .unwrap();
         assert_ne!(key, old);
     }
-    end(fleet);
+    drop(fleet);
     if !had_folder {
         let _ = std::fs::remove_dir("/run/secrets");
     }

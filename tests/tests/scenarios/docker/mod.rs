@@ -4,24 +4,32 @@
 
 mod adoption;
 mod applications;
-mod beside;
-mod catalog;
 mod data;
 mod gate;
-mod hms;
 mod images;
-mod login_tests;
 mod pre_start;
 mod rejoin;
 mod scale;
-mod secrets;
 mod semantics;
-mod swarm_app;
 mod swarm_import;
-mod trouble;
 mod volume_data;
 
+/// These tests run in one process and reuse fleets; see [`remuda_tests::shared`].
+#[path = ""]
+mod shared_fleet {
+    use super::{LIMIT, corpus, ours_everywhere, page, pages, shared};
+
+    mod beside;
+    mod catalog;
+    mod hms;
+    mod login_tests;
+    mod secrets;
+    mod swarm_app;
+    mod trouble;
+}
+
 use remuda_lab::{residue, wait_for};
+use remuda_tests::shared::Shared;
 use remuda_tests::stack::Fleet;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -33,6 +41,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Three hosts whose engines have these images; `None` where no engine can run.
 fn fleet(name: &str, images: &[(&str, u16)]) -> Option<Fleet> {
     let fleet = Fleet::with_docker(name, 3).unwrap()?;
+    images.iter().for_each(|(image, port)| fleet.lab.load_image(image, *port).unwrap());
+    Some(fleet)
+}
+
+/// The same, shared with other tests. It is checked for leftovers when the process exits.
+fn shared(images: &[(&str, u16)]) -> Option<Shared> {
+    let fleet = Shared::with_docker(3).unwrap()?;
     images.iter().for_each(|(image, port)| fleet.lab.load_image(image, *port).unwrap());
     Some(fleet)
 }

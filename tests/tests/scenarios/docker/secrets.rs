@@ -1,6 +1,6 @@
 //! Secrets and configs, of both runtimes: found by containers and by nobody else, replaced when they change.
 
-use super::{LIMIT, end, fleet};
+use super::{LIMIT, shared};
 use remuda_lab::wait_for;
 use remuda_tests::stack::Fleet;
 use std::path::Path;
@@ -26,7 +26,7 @@ const BY_HAND: &str = "typed-once-and-for-all";
 
 #[test]
 fn secrets_reach_containers_of_both_runtimes_change_with_the_file_and_lie_on_no_disk() {
-    let Some(fleet) = fleet("secrets", &[("some/web", 80)]) else { return };
+    let Some(fleet) = shared(&[("some/web", 80)]) else { return };
     let had_folder = Path::new("/run/secrets").exists();
     let path = fleet.file("shop.yml", FILE).unwrap().display().to_string();
     let up = ["up", "-f", &path, "-s", "shop"];
@@ -63,7 +63,7 @@ fn secrets_reach_containers_of_both_runtimes_change_with_the_file_and_lie_on_no_
     let left: Vec<String> = fleet.list(&["secret", "ls"]).unwrap().iter().map(|s| s["name"].to_string()).collect();
     assert_eq!(left, ["\"by-hand\""]);
     fleet.remuda(&["secret", "rm", "by-hand"]).unwrap();
-    end(fleet);
+    drop(fleet);
     if !had_folder {
         // Programs of a host find theirs in a folder of the host, which is this machine's here.
         let _ = std::fs::remove_dir("/run/secrets");

@@ -1,6 +1,6 @@
 //! Stacks of a Swarm user's, unedited.
 
-use super::{corpus, end, fleet, ours_everywhere, pages};
+use super::{corpus, ours_everywhere, pages, shared};
 use remuda_tests::stack::{Fleet, running_by_host};
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ const IMAGES: [(&str, u16); 3] =
 
 #[test]
 fn a_swarm_stack_deploys_as_it_is_written_and_answers_on_every_host() {
-    let Some(fleet) = fleet("swarm-app", &IMAGES) else { return };
+    let Some(fleet) = shared(&IMAGES) else { return };
     let said = fleet.remuda_in(&corpus("swarm-app"), &["stack", "deploy", "-c", "docker-compose.yml", "app"]).unwrap();
     let warnings: Vec<&str> = said.lines().filter(|line| line.contains("docker.sock")).collect();
     assert_eq!(warnings.len(), 1, "one line for the one use of docker.sock: {said}");
@@ -27,7 +27,6 @@ fn a_swarm_stack_deploys_as_it_is_written_and_answers_on_every_host() {
     fleet.remuda(&["down", "app"]).unwrap();
     fleet.remuda(&["down", "votes"]).unwrap();
     assert_eq!(ours_everywhere(&fleet), Vec::<String>::new());
-    end(fleet);
 }
 
 fn one_on_each_host(fleet: &Fleet) {

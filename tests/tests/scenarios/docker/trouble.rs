@@ -1,6 +1,6 @@
 //! What goes wrong with images and their programs says so where its user looks; and what one does with one container.
 
-use super::{LIMIT, end, fleet};
+use super::{LIMIT, shared};
 use remuda_lab::{process, wait_for};
 use remuda_tests::stack::{Fleet, text};
 use std::io::{BufRead, BufReader};
@@ -19,7 +19,7 @@ const FILE: &str = "services:
 
 #[test]
 fn images_and_programs_that_fail_say_why_and_the_others_are_used_as_ever() {
-    let Some(fleet) = fleet("trouble", &[("some/web", 80)]) else { return };
+    let Some(fleet) = shared(&[("some/web", 80)]) else { return };
     let path = fleet.file("app.yml", FILE).unwrap();
     fleet.remuda(&["up", "-d", "-f", &path.display().to_string(), "-s", "app"]).unwrap();
     let reason = reason(&fleet, "ends", "no database");
@@ -32,7 +32,6 @@ fn images_and_programs_that_fail_say_why_and_the_others_are_used_as_ever() {
     logs_follow(&fleet);
     fleet.remuda(&["down", "app"]).unwrap();
     assert_eq!(super::ours_everywhere(&fleet), Vec::<String>::new());
-    end(fleet);
 }
 
 /// Why a service's container does not run, once it says so with these words.

@@ -5,7 +5,8 @@
 use remuda_lab::{image, wait_until};
 use remuda_tests::stack::Fleet;
 
-use super::support::{Diagnosed, LIMIT, TRAEFIK_OFFLINE, expect, installed, program_image, request, running};
+use super::support::{LIMIT, TRAEFIK_OFFLINE, expect, installed, program_image, request, running};
+use crate::diagnosis::Diagnosis;
 use crate::ingress_control::pebble::Pebble;
 
 /// The files in `tests/corpus/routed`. Each stack's `DOMAIN` is its name followed by `.test`.
@@ -65,8 +66,8 @@ fn has_engine(fleet: &Fleet, stack: &str, service: &str) -> bool {
 fn the_stacks_are_routed_by_the_ingress_and_then_by_traefik() {
     let Some(traefik) = installed("traefik") else { return };
     let Some(fleet) = Fleet::with_docker("sock-rocks", 2).unwrap() else { return };
-    let diagnosed = Diagnosed(fleet, &["traefik", "remuda-ingress"]);
-    let fleet = &diagnosed.0;
+    let diagnosis = Diagnosis(fleet);
+    let fleet = &diagnosis.0;
     let pebble = Pebble::start(fleet, &fleet.lab.host("h2").unwrap().underlay_ip, 90 * 86_400);
     prepare(fleet);
     fleet

@@ -8,7 +8,8 @@ use remuda_lab::wait_for;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
-use self::support::{Diagnosed, LIMIT, deploy, request, running};
+use self::support::{LIMIT, deploy, request, running};
+use crate::diagnosis::Diagnosis;
 
 const SOCKET: &str = "/var/run/docker.sock";
 /// The requests that the Swarm visualizer repeats.
@@ -53,8 +54,8 @@ fn check_visualizer(container: &Value) {
 #[test]
 fn the_socket_is_read_only_and_survives_agent_restarts() {
     let Some(fleet) = Fleet::with_docker("socket", 1).unwrap() else { return };
-    let mut diagnosed = Diagnosed(fleet, &[]);
-    let fleet = &mut diagnosed.0;
+    let mut diagnosis = Diagnosis(fleet);
+    let fleet = &mut diagnosis.0;
     fleet.lab.load_image("localhost/app", 80).unwrap();
     fleet.remuda(&["env", "set", "docker_socket=read-only"]).unwrap();
     let warnings = deploy(fleet, "tools", STACK);

@@ -15,23 +15,6 @@ pub const LIMIT: Duration = Duration::from_secs(90);
 /// Traefik's flags that keep it from contacting its makers.
 pub const TRAEFIK_OFFLINE: [&str; 2] = ["--global.checknewversion=false", "--global.sendanonymoususage=false"];
 
-/// A fleet that prints its state, and the logs of these stacks, if the test fails.
-pub struct Diagnosed(pub Fleet, pub &'static [&'static str]);
-
-impl Drop for Diagnosed {
-    fn drop(&mut self) {
-        if !std::thread::panicking() {
-            return;
-        }
-        let logs = self.1.iter().map(|stack| vec!["logs", "--tail", "40", *stack]);
-        for args in [vec!["ps"], vec!["hosts"], vec!["routes"], vec!["events"]].into_iter().chain(logs) {
-            let output = self.0.lab.remuda(&args).map(|output| [output.stdout, output.stderr].concat());
-            println!("{args:?}:\n{}", String::from_utf8_lossy(&output.unwrap_or_default()));
-        }
-        self.0.lab.host_names().iter().for_each(|host| println!("{host}:\n{}", self.0.lab.log(host, 30)));
-    }
-}
-
 /// Finds a program on `PATH`, or reports the test as skipped.
 pub fn installed(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();

@@ -10,7 +10,8 @@ use remuda_tests::http_load::Load;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
-use super::support::{Diagnosed, LIMIT, TRAEFIK_OFFLINE, deploy, expect, installed, program_image, running};
+use super::support::{LIMIT, TRAEFIK_OFFLINE, deploy, expect, installed, program_image, running};
+use crate::diagnosis::Diagnosis;
 
 const TRAEFIK: &str = "services:
   traefik:
@@ -71,12 +72,12 @@ networks:
 }
 
 /// Two hosts that run two replicas of the shop.
-fn fleet_with_shop(name: &str, logs: &'static [&'static str]) -> Option<Diagnosed> {
-    let diagnosed = Diagnosed(Fleet::with_docker(name, 2).unwrap()?, logs);
-    diagnosed.0.lab.load_image("localhost/app", 8000).unwrap();
-    diagnosed.0.remuda(&["network", "create", "public"]).unwrap();
-    deploy(&diagnosed.0, "shop", &shop(1, 2, "stop-first"));
-    Some(diagnosed)
+fn fleet_with_shop(name: &str) -> Option<Diagnosis> {
+    let diagnosis = Diagnosis(Fleet::with_docker(name, 2).unwrap()?);
+    diagnosis.0.lab.load_image("localhost/app", 8000).unwrap();
+    diagnosis.0.remuda(&["network", "create", "public"]).unwrap();
+    deploy(&diagnosis.0, "shop", &shop(1, 2, "stop-first"));
+    Some(diagnosis)
 }
 
 /// Deploys `file` under load, until only the new containers are left.
@@ -100,8 +101,8 @@ fn update_under_load(fleet: &Fleet, what: &str, file: &str, replicas: usize) {
 #[ignore = "needs --full"]
 fn updates_behind_traefik_lose_no_request() {
     let Some(traefik) = installed("traefik") else { return };
-    let Some(mut diagnosed) = fleet_with_shop("sock-traefik", &["edge"]) else { return };
-    let fleet = &mut diagnosed.0;
+    let Some(mut diagnosis) = fleet_with_shop("sock-traefik") else { return };
+    let fleet = &mut diagnosis.0;
     let image = program_image(&["localhost/traefik:1"], &traefik, &TRAEFIK_OFFLINE, None).unwrap();
     fleet.lab.engine("h2").unwrap().load(&image).unwrap();
     fleet.remuda(&["host", "label", "h2", "edge=true"]).unwrap();
@@ -147,8 +148,8 @@ fn expect_targets(fleet: &Fleet, (job, label, value): (&str, &str, &str), expect
 #[ignore = "needs --full"]
 fn prometheus_discovers_tasks_services_and_nodes() {
     let Some(prometheus) = installed("prometheus") else { return };
-    let Some(mut diagnosed) = fleet_with_shop("sock-prom", &["mon"]) else { return };
-    let fleet = &mut diagnosed.0;
+    let Some(mut diagnosis) = fleet_with_shop("sock-prom") else { return };
+    let fleet = &mut diagnosis.0;
     let image = program_image(&["localhost/prometheus:1"], &prometheus, &[], None).unwrap();
     fleet.lab.engine("h1").unwrap().load(&image).unwrap();
     fleet.remuda(&["env", "set", "docker_socket=read-only"]).unwrap();

@@ -10,6 +10,7 @@ use remuda_tests::figure;
 use remuda_tests::stack::{Fleet, text};
 
 use self::load::{Load, Worker, answers, failures, serve};
+use crate::diagnosis::Diagnosis;
 
 const LIMIT: Duration = Duration::from_secs(30);
 const REPLICAS: [&str; 3] = ["app-web-1", "app-web-2", "app-web-3"];
@@ -25,23 +26,12 @@ const STACK: &str = "services:
     command: [sleep, '86400']
 ";
 
-/// A fleet that prints its state if the test fails.
-struct App(Fleet);
-
-impl Drop for App {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            for args in [&["hosts"][..], &["why", "app/web", "-o", "wide"], &["events"], &["drops"]] {
-                println!("{args:?}:\n{}", self.0.remuda(args).unwrap_or_else(|error| error.to_string()));
-            }
-            println!("{}\n{}", self.0.lab.log("h1", 20), self.0.lab.log("h2", 20));
-        }
-    }
-}
+/// A fleet that runs the stack `app`.
+struct App(Diagnosis);
 
 impl App {
     fn up(name: &str, stack: &str) -> App {
-        let app = App(Fleet::up(name, 2).unwrap());
+        let app = App(Diagnosis(Fleet::up(name, 2).unwrap()));
         app.0.deploy("app", stack).unwrap();
         app
     }
