@@ -44,8 +44,10 @@ export async function type(control, text) {
 export async function choose(control, label) {
   await control.getByRole("option", { name: label, exact: true }).waitFor({ state: "attached" });
   await activate(control, "Home");
-  for (let left = await control.getByRole("option").count(); left > 0; left--) {
-    if ((await control.evaluate((select) => select.selectedOptions[0]?.label)) === label) return;
+  for (const option of await control.locator("option:enabled").all()) {
+    // A list whose value is in the URL shows the former option until the router has rendered the change.
+    await option.and(control.locator(":checked")).waitFor({ state: "attached" });
+    if ((await option.evaluate((element) => element.label)) === label) return;
     await control.page().keyboard.press("ArrowDown");
   }
   assert.fail(`the arrow keys do not select "${label}" in ${control}`);
