@@ -95,7 +95,10 @@ fn through_gate(command: &[&str]) -> Output {
 
 #[test]
 fn the_gate_finds_the_program_restores_the_signal_mask_and_explains_a_failure() {
-    assert_eq!(through_gate(&["grep", "SigBlk", "/proc/self/status"]).stdout, b"SigBlk:\t0000000000000000\n");
+    // The mask is inherited, and a parent such as perf blocks signals.
+    let mask = Command::new("grep").args(["SigBlk", "/proc/self/status"]).output().unwrap().stdout;
+    assert!(mask.starts_with(b"SigBlk:"));
+    assert_eq!(through_gate(&["grep", "SigBlk", "/proc/self/status"]).stdout, mask);
     for (command, code, reason) in [
         ("no-such-program", 127, "executable file not found in $PATH"),
         ("/no/such/program", 127, "no such file or directory"),
