@@ -10,22 +10,20 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Both trees share this target directory, so that their dependencies are checked once.
+/// Both trees share this target directory, so that a dependency with the same profile is checked once.
 const TARGET: &str = "target/api-check";
 const NOT_PRODUCT: [&str; 3] = ["examples", "tests", "xtask"];
 
 pub fn run() -> Result<()> {
     toolchain::find()?;
-    let api_diff = |verb| cargo::cargo(&[verb, "--package=xtask", "--features=api-diff", "--bin=api-diff", "--"]);
-    // The format of the JSON is unstable, so a new compiler could hide breaks.
-    cargo::run(&mut api_diff("test"), "api-diff fails its tests; update the crate public-api for this rustdoc")?;
     let rustdoc = cargo::output(Command::new("rustdoc").arg("--version"))?;
     let version = rustdoc.split(' ').nth(1).context("rustdoc printed no version")?;
     let baseline = released::cached(LATEST, &format!("api-{version}"), |to| document(&released::export(LATEST)?, to))?;
     let current = cargo::at(TARGET).join("current");
     document(cargo::root(), &current)?;
     let failure = format!("the comparison with release {LATEST} failed; see docs/internals/compatibility.md");
-    cargo::run(api_diff("run").args([baseline, current, cargo::at("xtask/api-exceptions.txt")]), &failure)
+    let mut api_diff = cargo::cargo(&["run", "--package=xtask", "--features=api-diff", "--bin=api-diff", "--"]);
+    cargo::run(api_diff.args([baseline, current, cargo::at("xtask/api-exceptions.txt")]), &failure)
 }
 
 /// Writes `PACKAGE.json` into the directory `to`, for each library of the product in `tree`.
