@@ -89,14 +89,14 @@ fn build(commit: &str, to: &Path) -> Result<()> {
 
 #[test]
 fn a_failed_build_is_not_cached_and_a_finished_one_is_not_repeated() {
-    let dir = std::env::temp_dir().join(format!("remuda-released-{}", std::process::id()));
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("release");
     let failed = create_once(&dir, "remuda", |to| {
         fs::write(to, "half")?;
         anyhow::bail!("interrupted")
     });
     let build = |text| fs::read_to_string(create_once(&dir, "remuda", |to| Ok(fs::write(to, text)?)).unwrap());
     let contents = ["first", "second"].map(|text| build(text).unwrap());
-    fs::remove_dir_all(&dir).unwrap();
     assert!(failed.is_err());
     assert_eq!(contents, ["first", "first"]);
 }
