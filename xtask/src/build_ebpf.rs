@@ -6,7 +6,8 @@ use std::fs;
 
 /// Build the kernel programs.
 ///
-/// Uses rustup's nightly (with rust-src) or Debian's rustc-web and rust-web-src. As root on Debian it installs what
+/// Uses rustup's nightly (with rust-src) or Debian's rustc-web, rust-web-src and libstd-rust-web-dev-bpf.
+/// As root on Debian it installs what
 /// is missing; otherwise it prints the commands. After that, a plain `cargo build` compiles the programs itself.
 #[derive(clap::Args)]
 #[command(

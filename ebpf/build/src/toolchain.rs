@@ -133,7 +133,7 @@ fn compiler_instructions() -> String {
     format!(
         "the eBPF programs need Rust {major}.{minor} or newer with the sources of `core` and LLVM {} to {}, \
          and bpf-linker.\nOn Debian 12 with the bookworm-security repository, run:\n\n  \
-         sudo apt-get update\n  sudo apt-get install -y rustc-web rust-web-src\n{}\n\n\
+         sudo apt-get update\n  sudo apt-get install -y rustc-web rust-web-src libstd-rust-web-dev-bpf\n{}\n\n\
          On other systems, run `rustup toolchain install nightly --component rust-src` instead of the first two \
          commands, and use the LLVM version that `rustc +nightly -vV` prints.\n{CLIENT_ONLY}",
         LINKER_LLVM.start(),
