@@ -24,6 +24,7 @@ pub mod encryption;
 pub mod engine;
 pub mod environment;
 pub mod event;
+pub mod former_names;
 pub mod health;
 pub mod image;
 pub mod ingress;

@@ -49,6 +49,7 @@ pub fn change_with<T, E>(
         control(&mut next);
         next.vacancies.clear();
     }
+    next.record_former_names(old, now_ms);
     let writes = persist::writes(old, &next).map_err(Unchanged::Unwritable)?;
     if writes.is_empty() {
         next.revision = old.revision;

@@ -88,6 +88,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         audit::list,
         audit::retention,
         audit::set_retention,
+        super::access::former_names::list,
         quotas::list,
         quotas::set_environment,
         quotas::set_stack,

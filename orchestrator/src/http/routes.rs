@@ -64,6 +64,7 @@ fn access_control() -> Vec<Route> {
         get("/v1/audit", "audit.read", Own, audit::list),
         get("/v1/audit/retention", "audit.read", Own, audit::retention),
         put("/v1/audit/retention", "audit.configure", Admin, audit::set_retention),
+        get("/v1/former-names", "former-name.list", Read, super::access::former_names::list).scope(Scope::Open),
         get("/v1/quotas", "quota.list", Read, quotas::list).scope(Scope::Open),
         put("/v1/quotas", "quota.set", Admin, quotas::set_environment),
         put("/v1/quotas/{stack}", "quota.set", Own, quotas::set_stack),

@@ -15,6 +15,7 @@ mod environment;
 mod failure;
 mod family;
 mod fleet;
+mod former_name;
 mod health;
 mod history;
 mod images;
@@ -63,6 +64,7 @@ pub use environment::Environment;
 pub use failure::{Crashes, Failing, Penalty};
 pub use family::FamilyChoice;
 pub use fleet::{Cursors, FleetRecord};
+pub use former_name::FormerName;
 pub use health::Asked;
 pub use health::{Checkers, Recreation};
 pub use history::{History, Past};
@@ -143,6 +145,8 @@ tables! {
         pub notified: Map<String, Arc<Notified>>,
         /// By the problem's ID.
         pub problem_starts: Map<String, Arc<ProblemStart>>,
+        /// By kind and name, such as `service/shop/web`.
+        pub former_names: Map<String, Arc<FormerName>>,
         /// Oldest first, ids growing.
         pub events: VecDeque<Arc<Event>>,
     }

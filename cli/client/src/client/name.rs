@@ -1,6 +1,7 @@
 //! What a typed name means: a container, a service, or the beginning of exactly one of them.
 
 mod like;
+mod prefix;
 
 use remuda_api::resource::{Container, Host, Service};
 
@@ -8,6 +9,7 @@ use crate::client::{Client, Refusal};
 use crate::common::failure::Failure;
 use like::ambiguous;
 pub use like::{instead, unknown};
+pub use prefix::Meant;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -71,6 +73,9 @@ impl Known {
             if spellings[..to_begin].iter().any(|spelling| spelling.starts_with(&typed)) {
                 begun.push(target);
             }
+        }
+        if !prefix::is_enabled() {
+            begun.clear();
         }
         (exact, begun)
     }
@@ -176,6 +181,20 @@ pub async fn find_service(client: &Client, typed: &str) -> Result<(String, Strin
     service_named(&client.get::<Vec<Service>>(&["services"]).await?, typed)
 }
 
+/// Like [`find_service`], for a command that changes the service. See [`Meant::confirm`].
+pub async fn service_to_change(client: &Client, typed: &str) -> Result<(String, String), Failure> {
+    let (stack, service) = find_service(client, typed).await?;
+    Meant::workload(typed, &format!("{stack}/{service}")).confirm(client, true).await?;
+    Ok((stack, service))
+}
+
+/// Like [`find_service`], for a Docker command that changes the service. A prefix is an error.
+pub async fn exact_service(client: &Client, typed: &str) -> Result<(String, String), Failure> {
+    let (stack, service) = find_service(client, typed).await?;
+    Meant::workload(typed, &format!("{stack}/{service}")).require_exact()?;
+    Ok((stack, service))
+}
+
 /// The host that a word means: its name, its id, or the beginning of no other name.
 pub fn host_of(hosts: &[Host], typed: &str) -> Result<String, Failure> {
     let is_named = hosts.iter().any(|host| host.name.eq_ignore_ascii_case(typed));
@@ -239,7 +258,8 @@ pub fn one_of<'a>(kind: &str, typed: &str, names: &'a [String], list: &str) -> R
         return Ok(exact);
     }
     let lower = typed.to_ascii_lowercase();
-    let begun: Vec<&String> = names.iter().filter(|name| name.to_ascii_lowercase().starts_with(&lower)).collect();
+    let candidates = if prefix::is_enabled() { names } else { &[] };
+    let begun: Vec<&String> = candidates.iter().filter(|name| name.to_ascii_lowercase().starts_with(&lower)).collect();
     match begun.as_slice() {
         [only] => Ok(only),
         [] => Err(unknown(kind, typed, names.to_vec(), list)),

@@ -9,7 +9,7 @@ use reqwest::Method;
 use super::tasks::{self, TaskOptions};
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
-use crate::command::fleet::host::{self, host_named, label_changes};
+use crate::command::fleet::host::{self, exact_host, host_named, label_changes};
 use crate::command::fleet::{drain, servers};
 use crate::common::failure::{Failure, Outcome};
 use crate::output::confirm::Confirm;
@@ -57,7 +57,7 @@ pub enum Command {
 
 The hosts and the existing server need etcd (`apt install etcd-server`).")]
     Promote {
-        /// Names or unique prefixes
+        /// Full names or IDs (prefixes are not accepted)
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
@@ -65,7 +65,7 @@ The hosts and the existing server need etcd (`apt install etcd-server`).")]
     #[command(after_help = "Examples:
   remuda node demote h3        same as `remuda servers rm` for the server on that host")]
     Demote {
-        /// Names or unique prefixes
+        /// Full names or IDs (prefixes are not accepted)
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
@@ -98,7 +98,7 @@ pub struct UpdateArgs {
     label_rm: Vec<String>,
     #[command(flatten)]
     confirm: Confirm,
-    /// Name or unique prefix
+    /// Full name or ID (prefixes are not accepted)
     name: String,
 }
 
@@ -141,7 +141,7 @@ async fn list(options: &ListOptions, client: &Client) -> Outcome {
 
 /// Prints the name, as Swarm does.
 async fn update(typed: &str, patch: &HostPatch, confirm: Confirm, client: &Client) -> Outcome {
-    let name = host_named(client, typed).await?;
+    let name = exact_host(client, typed).await?;
     if patch.availability == Some(Availability::Drain) {
         drain::announce(&name, &[], confirm, client).await?;
     }

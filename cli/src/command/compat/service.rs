@@ -62,7 +62,7 @@ pub enum Command {
   remuda service logs shop_web
   remuda service logs -f --tail 20 shop_web")]
     Logs(logs::Args),
-    /// Set the number of replicas of services (same as `remuda scale`)
+    /// Set the number of replicas of services (like `remuda scale`, but needs full names)
     #[command(after_help = "Examples:
   remuda service scale shop_web=6
   remuda service scale shop_web=6 shop_api=3 --detach")]
@@ -120,7 +120,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Ps { services, options } => containers(&services, &options, &client()?).await,
         Command::Inspect { services } => inspect_all(services, &client()?).await,
         Command::Logs(args) => logs::run(args, &client()?).await,
-        Command::Scale(args) => scale::run(args, connection).await,
+        Command::Scale(args) => scale::run_exact(args, connection).await,
         Command::Rm(args) => {
             let names = args.services.iter().map(|typed| ServiceName::parse(typed));
             let names = names.collect::<Result<Vec<_>, Failure>>()?;

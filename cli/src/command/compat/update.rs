@@ -55,13 +55,13 @@ pub struct Args {
     cause: String,
     #[command(flatten)]
     follow: Follow,
-    /// Service, as STACK_SERVICE, STACK/SERVICE or a unique prefix
+    /// Service, as STACK_SERVICE or STACK/SERVICE (prefixes are not accepted)
     #[arg(value_name = "SERVICE")]
     service: String,
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    let (stack, service) = name::find_service(client, &args.service).await?;
+    let (stack, service) = name::exact_service(client, &args.service).await?;
     // The index first: what changes after it is noticed.
     let held: Stack = client.get(&["stacks", &stack]).await?;
     let mut spec: StackSpec = client.get(&["stacks", &stack, "spec"]).await?;

@@ -63,6 +63,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
         }
         Command::Run { name, detach } => {
             let (stack, service) = name::service_named(&services, &name)?;
+            name::Meant::workload(&name, &format!("{stack}/{service}")).confirm(client, true).await?;
             let sent = client.send::<JobRun>(Method::POST, &["services", &stack, &service, "run"], &()).await;
             let run = sent.map_err(Refusal::into_failure)?;
             errln!("{stack}/{service}: run {} is {}", run.number, run.state.name());

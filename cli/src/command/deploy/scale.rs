@@ -16,7 +16,7 @@ use crate::follow::converge::Goal;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Services and their new replica counts
+    /// Services and their new replica counts (`REMUDA_EXACT_NAMES=1` turns prefixes off)
     #[arg(required = true, value_name = "STACK/SERVICE=N", value_parser = wish)]
     services: Vec<Wish>,
     #[command(flatten)]
@@ -38,12 +38,29 @@ struct Scaled {
     replicas: u32,
 }
 
-/// The words are checked before a server is looked for.
 pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
+    scale(args, false, connection).await
+}
+
+/// `remuda service scale`, which accepts no prefixes.
+pub async fn run_exact(args: Args, connection: &ConnectionArgs) -> Outcome {
+    scale(args, true, connection).await
+}
+
+/// The words are checked before a server is looked for.
+async fn scale(args: Args, is_exact: bool, connection: &ConnectionArgs) -> Outcome {
     once_each(args.services.iter().map(|wish| wish.name.clone()))?;
     let client = &Client::new(connection.connection()?)?;
     let wishes = resolved(&args.services, client).await?;
     once_each(wishes.iter().map(|wish| format!("{}/{}", wish.stack, wish.service)))?;
+    for (typed, found) in args.services.iter().zip(&wishes) {
+        let full = format!("{}/{}", found.stack, found.service);
+        let meant = name::Meant::workload(&typed.name, &full);
+        if is_exact {
+            meant.require_exact()?;
+        }
+        meant.confirm(client, true).await?;
+    }
     let body = Scale {
         services: wishes.iter().map(|wish| (format!("{}/{}", wish.stack, wish.service), wish.replicas)).collect(),
     };

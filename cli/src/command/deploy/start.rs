@@ -16,7 +16,7 @@ use crate::output::listing::{out, outln};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Stacks or services, by name or unique prefix; `restart` also accepts containers
+    /// Stacks or services, by name or unique prefix; `restart` also accepts containers (`REMUDA_EXACT_NAMES=1` turns prefixes off)
     #[arg(required = true, value_name = "STACK[/SERVICE]")]
     names: Vec<String>,
     #[command(flatten)]
@@ -67,6 +67,13 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
         }
     } else if let Some(Target::Container(name)) = chosen.iter().find(|target| matches!(target, Target::Container(_))) {
         return Err(alone(name, ask, &known));
+    }
+    for word in &args.names {
+        let full = match stack_meant(word, &known)? {
+            Some(stack) => stack,
+            None => known.target(word)?.name(),
+        };
+        name::Meant::workload(word, &full).confirm(client, true).await?;
     }
     let meant = chosen.len();
     let (mut goals, mut failed) = (Vec::new(), Vec::new());
@@ -145,22 +152,26 @@ fn all_of(mut failed: Vec<(String, Failure)>, meant: usize, ask: Ask) -> Result<
     Err(Failure::new(format!("cannot {} {}", ask.word(), names.join(", "))).details(lines))
 }
 
-/// Each once, in the order typed; a stack means all of its services. The whole name of a stack goes before that of a service or
-/// container, the beginning of one after it.
-fn chosen(typed: &[String], known: &Known) -> Result<Vec<Target>, Failure> {
-    let living = || known.services.iter().filter(|service| service.state != ServiceState::Removing);
+/// The stack that a word selects, if any. The full name of a stack takes precedence over a service or container, and their
+/// full names over the prefix of a stack.
+fn stack_meant(word: &str, known: &Known) -> Result<Option<String>, Failure> {
     let stacks: Vec<String> =
         known.services.iter().map(|service| service.stack.clone()).collect::<BTreeSet<_>>().into_iter().collect();
+    let begins = |stack: &String| stack.to_ascii_lowercase().starts_with(&word.to_ascii_lowercase());
+    let is_stack =
+        stacks.iter().any(|stack| stack.eq_ignore_ascii_case(word)) || (!known.has(word) && stacks.iter().any(begins));
+    is_stack.then(|| name::one_of("stack", word, &stacks, "remuda stacks").cloned()).transpose()
+}
+
+/// Each once, in the order typed; a stack means all of its services.
+fn chosen(typed: &[String], known: &Known) -> Result<Vec<Target>, Failure> {
+    let living = || known.services.iter().filter(|service| service.state != ServiceState::Removing);
     let mut found: Vec<Target> = Vec::new();
     for word in typed {
-        let begins = |stack: &String| stack.to_ascii_lowercase().starts_with(&word.to_ascii_lowercase());
-        let is_stack = stacks.iter().any(|stack| stack.eq_ignore_ascii_case(word))
-            || (!known.has(word) && stacks.iter().any(begins));
-        let meant: Vec<Target> = match is_stack {
-            false => vec![known.target(word)?],
-            true => {
-                let stack = name::one_of("stack", word, &stacks, "remuda stacks")?;
-                let own = living().filter(|service| service.stack == *stack);
+        let meant: Vec<Target> = match stack_meant(word, known)? {
+            None => vec![known.target(word)?],
+            Some(stack) => {
+                let own = living().filter(|service| service.stack == stack);
                 own.map(|s| Target::Service { stack: s.stack.clone(), service: s.name.clone() }).collect()
             }
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use remuda_api::resource::{Address, Availability, DrainPlan, Host, HostPatch, HostState, MoveVolumes};
 use reqwest::Method;
 
-use super::host::host_named;
+use super::host::{host_named, host_to_change};
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{EXIT_USAGE, Failure, Outcome};
@@ -71,7 +71,11 @@ pub struct NameArgs {
 
 /// Gives every container away and follows until none is left.
 pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
-    let (name, query) = (host_named(client, &args.name).await?, args.plan_query());
+    let name = match args.plan {
+        true => host_named(client, &args.name).await?,
+        false => host_to_change(client, &args.name, !args.confirm.yes).await?,
+    };
+    let query = args.plan_query();
     // An older server has no operations, so this fails before it could return a plan that ignores the volumes.
     let evacuation = match args.move_volumes {
         true => Some(Evacuation::prepare(&name, &query, client).await?),
@@ -176,7 +180,7 @@ pub async fn activate(args: NameArgs, client: &Client) -> Outcome {
 
 /// Sets it on the host of this name or beginning.
 async fn set(typed: &str, availability: Availability, client: &Client) -> Result<Host, Failure> {
-    let name = host_named(client, typed).await?;
+    let name = host_to_change(client, typed, true).await?;
     let patch = HostPatch { availability: Some(availability), ..HostPatch::default() };
     client.send(Method::PATCH, &["hosts", &name], &patch).await.map_err(Refusal::into_failure)
 }

@@ -79,7 +79,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 }
 
 async fn create(args: CreateArgs, client: &Client) -> Result<(), Failure> {
-    let (stack, service) = name::find_service(client, &args.service).await?;
+    let (stack, service) = name::service_to_change(client, &args.service).await?;
     let action = match (args.replicas, args.step) {
         (Some(replicas), _) => HookAction::Scale { replicas },
         (_, Some(step)) => HookAction::ScaleBy { step, min: args.min.unwrap_or(1), max: args.max.unwrap_or(100) },

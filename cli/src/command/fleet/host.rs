@@ -261,7 +261,7 @@ pub async fn inspect(typed: &str, client: &Client) -> Outcome {
 }
 
 async fn label(typed: &str, labels: BTreeMap<String, Option<String>>, client: &Client) -> Outcome {
-    let name = host_named(client, typed).await?;
+    let name = host_to_change(client, typed, true).await?;
     let patch = HostPatch { labels, ..HostPatch::default() };
     let host: Host = client.send(Method::PATCH, &["hosts", &name], &patch).await.map_err(Refusal::into_failure)?;
     let labels: Vec<String> = host.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -292,6 +292,30 @@ pub fn label_changes(words: &[String]) -> Result<BTreeMap<String, Option<String>
 /// The host of this name, id or beginning.
 pub async fn host_named(client: &Client, typed: &str) -> Result<String, Failure> {
     name::host_of(&client.get::<Vec<Host>>(&["hosts"]).await?, typed)
+}
+
+/// Like [`host_named`], for a command that changes the host. See [`name::Meant::confirm`].
+pub async fn host_to_change(client: &Client, typed: &str, may_ask: bool) -> Result<String, Failure> {
+    let (host, is_id) = selected(client, typed).await?;
+    if !is_id {
+        name::Meant::host(typed, &host).confirm(client, may_ask).await?;
+    }
+    Ok(host)
+}
+
+/// The host with this name or ID, for a Docker command that changes it.
+pub async fn exact_host(client: &Client, typed: &str) -> Result<String, Failure> {
+    let (host, is_id) = selected(client, typed).await?;
+    if !is_id {
+        name::Meant::host(typed, &host).require_exact()?;
+    }
+    Ok(host)
+}
+
+/// The host's name, and whether `typed` is its ID. The ID `1` is also a prefix of the name `10-0-0-5`.
+async fn selected(client: &Client, typed: &str) -> Result<(String, bool), Failure> {
+    let hosts: Vec<Host> = client.get(&["hosts"]).await?;
+    Ok((name::host_of(&hosts, typed)?, hosts.iter().any(|host| host.node_id.to_string() == typed)))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use remuda_api::resource::Host;
 use remuda_api::servers::{Server, ServerState};
 use reqwest::Method;
 
-use super::host::host_named;
+use super::host::exact_host;
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
@@ -95,7 +95,7 @@ async fn warn_after_change(client: &Client) {
 
 pub async fn promote(hosts: &[String], client: &Client) -> Outcome {
     for typed in hosts {
-        let name = host_named(client, typed).await?;
+        let name = exact_host(client, typed).await?;
         if server_on(&name, client).await?.is_some_and(|server| server.state != ServerState::Joining) {
             outln!("Host {name} already runs a server.")?;
             continue;
@@ -112,7 +112,7 @@ pub async fn promote(hosts: &[String], client: &Client) -> Outcome {
 
 pub async fn demote(hosts: &[String], client: &Client) -> Outcome {
     for typed in hosts {
-        let name = host_named(client, typed).await?;
+        let name = exact_host(client, typed).await?;
         match server_on(&name, client).await? {
             Some(server) => {
                 client.delete(&["servers", &server.name]).await.map_err(Refusal::into_failure)?;

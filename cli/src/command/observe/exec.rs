@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::client::Client;
-use crate::client::name::Known;
+use crate::client::name::{Known, Meant};
 use crate::client::session::{self, Piece, Socket};
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::terminal::{self, RawMode, Size};
@@ -28,7 +28,7 @@ pub struct Args {
     /// Allocate a pseudo-terminal
     #[arg(short, long)]
     tty: bool,
-    /// Container, service or unique prefix; for a service, its first running container is used
+    /// Container, service or unique prefix; for a service, its first running container is used (`REMUDA_EXACT_NAMES=1` turns prefixes off)
     name: String,
     /// The command and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "CMD")]
@@ -39,7 +39,9 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     if args.tty && args.interactive && !std::io::stdin().is_terminal() {
         return Err(Failure::usage("cannot use -it: standard input is not a terminal").advice("omit -t"));
     }
-    let container = Known::ask(client).await?.container(&args.name)?;
+    let known = Known::ask(client).await?;
+    let container = known.container(&args.name)?;
+    Meant::workload(&args.name, &known.target(&args.name)?.name()).confirm(client, true).await?;
     let size = if args.tty { Some(terminal::size().unwrap_or(Size { rows: 24, columns: 80 })) } else { None };
     let mut url = client.url(&["containers", &container, "exec"])?;
     url.query_pairs_mut().extend_pairs(args.command.iter().map(|word| ("argv", word)));

@@ -12,6 +12,7 @@ mod netpolicy;
 mod networks;
 mod plan;
 mod ports;
+mod prefixes;
 mod prompts;
 mod source;
 mod status_ui;
