@@ -113,6 +113,7 @@ const FEATURES: &[&str] = &[
     remuda_api::assignment::COPIES_FEATURE,
     remuda_api::inspection::FEATURE,
     remuda_api::engine::PRE_START_FEATURE,
+    remuda_api::engine::HOOK_TIME_LIMIT_FEATURE,
     remuda_api::traffic::PORT_HANDOVER_FEATURE,
 ];
 /// The server keeps no more than this.

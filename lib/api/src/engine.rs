@@ -125,6 +125,12 @@ pub struct EngineSpec {
 
 /// The agent runs [`EngineSpec::pre_start`], and knows mounts of the kind `image`.
 pub const PRE_START_FEATURE: &str = "pre-start";
+/// The agent enforces [`PreStartHook::time_limit_ms`].
+pub const HOOK_TIME_LIMIT_FEATURE: &str = "hook-time-limit";
+/// The time limits that a job or a hook can have: one second to 30 days.
+pub const TIME_LIMIT_MS: std::ops::RangeInclusive<u64> = 1_000..=30 * 24 * 3_600_000;
+/// How an agent's reason ends while a hook seems to hang.
+pub const HOOK_OVERDUE: &str = "has been running for more than 10 minutes, and has no time limit";
 
 /// A temporary container with the mounts, network and variables of a service's container.
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, ToSchema)]
@@ -149,6 +155,10 @@ pub struct PreStartHook {
     /// Run it before every container, and not only before the first.
     #[prost(bool, tag = "7")]
     pub per_replica: bool,
+    /// Stop the hook and count it as failed after this time. Omitted if there is no limit.
+    #[prost(uint64, optional, tag = "8")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_limit_ms: Option<u64>,
 }
 
 /// A host path, volume, tmpfs or image that is mounted in a container.

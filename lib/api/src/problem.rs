@@ -75,6 +75,8 @@ kinds! {
         JobFailed = "job-failed";
         /// Warning: a scheduled job has no next run, or a run is still running and made a later one skip.
         JobBlocked = "job-blocked";
+        /// Warning: a job has been running for an hour, or a `pre_start` hook for ten minutes, and has no time limit.
+        RunOverdue = "run-overdue";
         /// Warning: the volume of a sleeping service or scheduled job is on a host that is down or drained.
         VolumeUnavailable = "volume-unavailable";
         /// Warning: the last backup of a volume failed, or its settings cannot be applied.

@@ -215,6 +215,9 @@ pub struct ServiceSpec {
     /// Runs a job at these times instead of once. Omitted if not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Box<crate::scaling::Schedule>>,
+    /// Stop a job's container and count it as failed after this time. Omitted if not set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_limit_ms: Option<u64>,
     /// Gives the containers a short-lived API key with these rights. Omitted if not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<crate::login::identity::ServiceIdentity>,
@@ -295,6 +298,7 @@ impl Default for ServiceSpec {
             docker_socket: None,
             may_overlap: false,
             idle_ms: None,
+            time_limit_ms: None,
             autoscale: None,
             schedule: None,
             identity: None,

@@ -2,6 +2,7 @@
 
 pub mod cron;
 pub(crate) mod one_shot;
+pub mod time_limit;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -10,7 +10,7 @@
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::jobs::{cron, one_shot};
+use crate::jobs::{cron, one_shot, time_limit};
 use crate::network::{balancer, cni};
 use crate::placement::pending;
 use crate::publish::rings;
@@ -57,7 +57,7 @@ impl Rule {
 pub static RULES: &[Rule] = &[
     rule("encryption", workloads, encryption::advance),
     rule("cni-blocks", workloads, |state, _| cni::assign_blocks(state)),
-    rule("one-shot", workloads, |state, _| one_shot::finish(state)),
+    rule("one-shot", workloads, end_runs).timed(time_limit::next_deadline_ms),
     rule("wake-on-change", services, idle::follow),
     rule("removed-hosts", workloads, lifecycle::forget_lost),
     rule("volume-identity", workloads, volumes::identity::follow),
@@ -90,6 +90,11 @@ pub static RULES: &[Rule] = &[
     rule("rings", workloads, |state, _| rings::follow(state)),
     rule("hooks", access, |state, _| state.remove_orphaned_hooks()),
 ];
+
+fn end_runs(state: &mut State, now_ms: u64) {
+    one_shot::finish(state);
+    time_limit::enforce(state, now_ms);
+}
 
 pub fn services(state: &State, _: Version) -> Vec<Version> {
     vec![state.services.version()]

@@ -5,6 +5,7 @@ pub mod disks;
 mod findings;
 mod hosts;
 mod ingress;
+mod overdue;
 mod ports;
 mod security;
 mod servers;

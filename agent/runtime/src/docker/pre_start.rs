@@ -3,12 +3,14 @@
 //! The hook containers are created with the unit and removed after its start. Their states are the only record of
 //! progress, so a restarted agent continues with the hook that was running.
 
-use bollard::models::{ContainerCreateBody, ContainerInspectResponse, ContainerStateStatusEnum};
+use bollard::models::{ContainerCreateBody, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum};
 use bollard::query_parameters::{
     CreateContainerOptions, ListContainersOptions, RemoveContainerOptions, StopContainerOptions,
 };
 use remuda_agent_model::action::UnitSpec;
-use remuda_api::engine::{EngineSpec, PreStartHook};
+use remuda_api::engine::{EngineSpec, HOOK_OVERDUE, PreStartHook};
+use remuda_api::units::duration_ms;
+use remuda_sys::clock::now_ms;
 use remuda_throttle::Backoff;
 
 use super::container::{Container, unix_ms};
@@ -26,6 +28,17 @@ const POLL: Backoff = Backoff::from_millis(20, 1_000);
 const LAST_LINES: usize = 3;
 /// The request to stop a hook must return within [`CHANGE_LIMIT`].
 const GRACE_MAX_S: u64 = 100;
+/// A hook without a time limit is reported after this time, which [`HOOK_OVERDUE`] names.
+const OVERDUE_MS: u64 = 600_000;
+
+/// The duration of a container's current or last run. Docker stores the times, so they outlast the agent.
+fn run_time_ms(state: &ContainerState, now_ms: u64) -> u64 {
+    let end_ms = if state.running == Some(true) { now_ms } else { unix_ms(state.finished_at.clone()) };
+    match unix_ms(state.started_at.clone()) {
+        0 => 0,
+        start_ms => end_ms.saturating_sub(start_ms),
+    }
+}
 
 fn container_name(spec: &UnitSpec, index: usize) -> String {
     format!("{}.pre-start-{index}", spec.name)
@@ -127,6 +140,7 @@ impl Job {
     /// Returns false if the hook has no container.
     async fn run_hook(&self, index: usize) -> Result<bool, Trouble> {
         let (what, mut has_run, mut backoff) = (format!("pre_start[{index}]"), false, POLL);
+        let (limit_ms, mut is_reported) = (self.spec.engine.pre_start[index].time_limit_ms, false);
         self.say(format!("running {what}"));
         loop {
             let found = self.hook_container(index).await.map_err(Trouble::of(format!("inspect {what}")))?;
@@ -134,10 +148,23 @@ impl Job {
                 return Ok(false);
             };
             let code = state.exit_code.unwrap_or_default();
-            if state.running == Some(true) {
+            let (is_running, ran_ms) = (state.running == Some(true), run_time_ms(&state, now_ms()));
+            let exceeded_ms = limit_ms.filter(|limit_ms| ran_ms >= *limit_ms);
+            if let Some(limit_ms) = exceeded_ms.filter(|_| is_running || has_run) {
+                self.stop_pre_start().await;
+                return Err(Trouble::new(format!("{what} exceeded its time limit of {}", duration_ms(limit_ms))));
+            }
+            // A hook that was stopped at its limit may have exited with code 0.
+            let has_passed =
+                state.status == Some(ContainerStateStatusEnum::EXITED) && code == 0 && exceeded_ms.is_none();
+            if is_running {
                 has_run = true;
+                if limit_ms.is_none() && ran_ms >= OVERDUE_MS && !is_reported {
+                    is_reported = true;
+                    self.say(format!("{what} {HOOK_OVERDUE}"));
+                }
                 tokio::time::sleep(backoff.next_delay()).await;
-            } else if state.status == Some(ContainerStateStatusEnum::EXITED) && code == 0 {
+            } else if has_passed {
                 return Ok(true);
             } else if has_run {
                 let since_ms = unix_ms(state.started_at).saturating_sub(super::work::DATED_LATE_MS);
@@ -187,4 +214,17 @@ impl Job {
             found => found.map(|found| Some(found).filter(is_ours)),
         }
     }
+}
+
+#[test]
+fn a_run_lasts_from_its_start_to_its_end_or_until_now() {
+    let state = |running, started: &str, finished: &str| ContainerState {
+        running: Some(running),
+        started_at: Some(started.into()),
+        finished_at: Some(finished.into()),
+        ..ContainerState::default()
+    };
+    let (never, start, end) = ("0001-01-01T00:00:00Z", "1970-01-01T00:00:10Z", "1970-01-01T00:00:13Z");
+    let states = [state(false, never, never), state(true, start, never), state(false, start, end)];
+    assert_eq!(states.map(|state| run_time_ms(&state, 60_000)), [0, 50_000, 3_000]);
 }

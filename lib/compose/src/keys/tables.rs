@@ -218,7 +218,7 @@ tables! {
         now("metadata"), now_in("upgrade_strategy", Map(&rancher::UPGRADE_STRATEGY)),
         now("balance"), now("affinity_timeout"), now("dsr"), now("source_ranges"), now("weight"),
         now_in("dns", Map(&SERVICE_DNS)), now("sidekicks"), now("on_partition"), now_in("policy", Map(&POLICY)),
-        now("idle"), now_in("autoscale", Map(&AUTOSCALE)), now_in("schedule", Map(&SCHEDULE)),
+        now("time_limit"), now("idle"), now_in("autoscale", Map(&AUTOSCALE)), now_in("schedule", Map(&SCHEDULE)),
         now_in("scale_policy", Map(&rancher::SCALE_POLICY)),
         now("docker_socket"), now("eject"), now("rollout_analysis"), now_in("canary", List(&CANARY_STEP)),
         now_in("identity", Map(&IDENTITY)), now("host_firewall"), now("link_local"), now("templates"), now("ship_mounts"), now("http"),
@@ -280,8 +280,9 @@ tables! {
     HOOK, "a map": [part("command"), part("environment"), part("privileged"), part("user"), part("working_dir")];
     PRE_START, "a map": [
         now("command"), now("environment"), now("image"), now("per_replica"), now("privileged"), now("user"),
-        now("working_dir"),
+        now("working_dir"), outside(now_in("x-remuda", Map(&HOOK_X_REMUDA))),
     ];
+    HOOK_X_REMUDA, "a map with `time_limit:`": [now("time_limit")];
     EXTENDS, "the name of a service, or a map with `service:`": [now("file"), now("service")];
     GPU, "a map": [part("capabilities"), part("count"), part("device_ids"), part("driver"), part("options")];
     GENERIC, "a map": [part_in("discrete_resource_spec", Map(&DISCRETE))];

@@ -35,6 +35,7 @@ const SERVICE_KEYS: &[(&str, &[&str])] = &[
     ("policy", &["x-remuda.policy"]),
     ("sidekicks", &["x-remuda.sidekicks"]),
     ("idle_ms", &["x-remuda.idle"]),
+    ("time_limit_ms", &["x-remuda.time_limit"]),
     ("autoscale", &["x-remuda.autoscale", "x-remuda.scale_policy"]),
     ("schedule", &["x-remuda.schedule"]),
     ("metadata", &["x-remuda.metadata"]),

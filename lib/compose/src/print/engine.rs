@@ -34,6 +34,9 @@ fn hook(hook: &PreStartHook) -> Value {
     printed.put_some("working_dir", hook.working_dir.as_str());
     printed.put_some("privileged", hook.privileged);
     printed.put_some("per_replica", hook.per_replica);
+    if let Some(limit_ms) = hook.time_limit_ms {
+        printed.put("x-remuda", serde_json::json!({"time_limit": super::words::duration(limit_ms)}));
+    }
     printed.into()
 }
 

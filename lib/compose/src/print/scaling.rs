@@ -1,4 +1,4 @@
-//! Prints `idle`, `autoscale`, `scale_policy` and `schedule`.
+//! Prints `idle`, `time_limit`, `autoscale`, `scale_policy` and `schedule`.
 
 use remuda_api::scaling::Autoscale;
 use remuda_api::spec::ServiceSpec;
@@ -8,6 +8,7 @@ use super::words::{Object, duration, size};
 
 pub(super) fn print(service: &ServiceSpec, printed: &mut Object) {
     printed.put_some("idle", service.idle_ms.map(duration));
+    printed.put_some("time_limit", service.time_limit_ms.map(duration));
     match service.autoscale.as_deref() {
         Some(Autoscale { min, max, increment: Some(increment), .. }) => {
             printed.put("scale_policy", json!({"min": min, "max": max, "increment": increment}));

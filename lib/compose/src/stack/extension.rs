@@ -1,5 +1,6 @@
 //! `x-remuda`: what Compose has no key for.
 
+use remuda_api::engine::TIME_LIMIT_MS;
 use remuda_api::scaling::IDLE_MS;
 use remuda_api::spec::{DockerSocket, RuntimeKind, ServiceSpec};
 
@@ -31,6 +32,7 @@ pub(crate) fn read(field: &Field, name: &str, service: &mut ServiceSpec, context
             "http" => service.http = crate::network::http::read(&entry, &mut context.report),
             "identity" => service.identity = Some(super::identity::read(&entry, &mut context.report)),
             "idle" => service.idle_ms = quantity::duration_ms(&entry, IDLE_MS, &mut context.report),
+            "time_limit" => service.time_limit_ms = quantity::duration_ms(&entry, TIME_LIMIT_MS, &mut context.report),
             "autoscale" => crate::scheduling::scaling::read_autoscale(&entry, service, &mut context.report),
             "schedule" => service.schedule = crate::scheduling::schedule::read(&entry, &mut context.report),
             "sidekicks" => sidekicks::read(&entry, name, context),

@@ -28,10 +28,24 @@ fn hooks_and_image_mounts_load_without_a_warning_and_print_back() {
 }
 
 #[test]
+fn the_time_limits_of_a_job_and_a_hook_load_and_print_back() {
+    let text = web_file(
+        "deploy: {mode: replicated-job}\nx-remuda: {time_limit: 2h}\n\
+         pre_start: [{command: migrate, x-remuda: {time_limit: 90s}}]",
+    );
+    let spec = try_load_as(&text, Dialect::Swarm).unwrap().spec;
+    let web = &spec.services["web"];
+    assert_eq!((web.time_limit_ms, web.engine.pre_start[0].time_limit_ms), (Some(7_200_000), Some(90_000)));
+    assert_prints_what_it_means(&spec);
+}
+
+#[test]
 fn a_hook_or_an_image_mount_that_names_nothing_is_rejected() {
     for (keys, message) in [
         ("pre_start: [{user: root}]", "neither `command:` nor `image:`"),
         ("pre_start: [{comand: x}]", "`command`"),
+        ("pre_start: [{command: x, x-remuda: {time_limit: 0s}}]", "a duration"),
+        ("pre_start: [{command: x, x-remuda: {time_limt: 1s}}]", "`time_limit`"),
         ("volumes: [{type: image, target: /www}]", "add the image to mount"),
     ] {
         let problems = format!("{:?}", try_load_as(&web_file(keys), Dialect::Swarm).err());

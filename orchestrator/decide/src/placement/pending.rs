@@ -183,7 +183,7 @@ fn place_one(
         c.pending_reason.clear();
         c.is_waiting = !service.spec.depends_on.is_empty();
         (c.heir_of, c.toward, c.was_held, c.runs_pre_start) = (None, 0, false, runs_pre_start);
-        c.spec_revision = service.spec_revision;
+        (c.spec_revision, c.timed_out_revision) = (service.spec_revision, None);
         if container.node_id != 0 {
             (c.status, c.failing) = (None, None);
             c.verdict = Verdict { health: Health::Initializing, since_ms: now_ms, ..Verdict::default() };

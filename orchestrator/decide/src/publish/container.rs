@@ -51,8 +51,8 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
         replica: container.replica(),
         spec_revision: container.spec_revision,
         // What did its work stays for who asks for its log, and is not started again, whatever becomes of it there.
-        stop: container.stage == Stage::Stopping || container.is_done,
-        keep: container.is_kept || container.is_done,
+        stop: container.stage == Stage::Stopping || container.is_done || container.has_timed_out(),
+        keep: container.is_kept || container.is_done || container.has_timed_out(),
         beside: container.beside.clone(),
         has_sidekicks: container.runtime == RuntimeKind::Docker && !service.spec.sidekicks.is_empty(),
         drain_ms: if container.drains { service.spec.drain_timeout_ms } else { 0 },

@@ -85,7 +85,7 @@ fn has_started(container: &Container) -> bool {
 }
 
 fn failing(container: &Container, now_ms: u64) -> Option<Failing> {
-    if !container.is_wanted() || container.is_done {
+    if !container.is_wanted() || container.is_done || container.has_timed_out() {
         return None;
     }
     if has_failed(container) {

@@ -1,7 +1,8 @@
-//! Validates `idle`, `autoscale` and `schedule`.
+//! Validates `idle`, `autoscale`, `schedule` and `time_limit`.
 
 use std::ops::RangeInclusive;
 
+use remuda_api::engine::TIME_LIMIT_MS;
 use remuda_api::scaling::{Autoscale, CATCH_UP_MS, HISTORY_RUNS, IDLE_MS, Overlap, Schedule, WINDOW_MS};
 use remuda_api::spec::{
     EndpointMode, NetworkMode, Protocol, PublishMode, REPLICAS_MAX, ServiceMode, ServiceSpec, StackSpec,
@@ -22,10 +23,11 @@ pub fn check(name: &str, service: &ServiceSpec, stack: &StackSpec) -> Errors {
         ("idle_ms", service.idle_ms.is_some()),
         ("autoscale", service.autoscale.is_some()),
         ("schedule", service.schedule.is_some()),
+        ("time_limit_ms", service.time_limit_ms.is_some()),
     ];
     for (field, _) in used.into_iter().filter(|(_, is_used)| *is_used) {
         let is_sidekick = stack.services.values().any(|other| other.sidekicks.iter().any(|one| one == name));
-        let is_for_jobs = field == "schedule";
+        let is_for_jobs = matches!(field, "schedule" | "time_limit_ms");
         let rules = [
             (!service.has_containers(), "does not apply to a service without containers"),
             (is_sidekick, "does not apply to a sidekick, which follows its primary: set it there"),
@@ -37,6 +39,9 @@ pub fn check(name: &str, service: &ServiceSpec, stack: &StackSpec) -> Errors {
     }
     if let Some(idle_ms) = service.idle_ms {
         idle(idle_ms, service, &mut errors);
+    }
+    if let Some(limit_ms) = service.time_limit_ms {
+        duration(&mut errors, "time_limit_ms", limit_ms, TIME_LIMIT_MS);
     }
     if let Some(settings) = &service.autoscale {
         autoscale(settings, service, &mut errors);

@@ -89,6 +89,9 @@ pub struct Container {
     /// It runs the `pre_start` hooks that its service runs once. Fixed when it is placed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub runs_pre_start: bool,
+    /// The spec revision in which it exceeded its job's time limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timed_out_revision: Option<u64>,
 }
 
 /// What a replacement inherits from the container that it replaces.
@@ -154,6 +157,11 @@ impl Container {
         Vacancy { service_id: self.service_id, replica: self.replica(), seat: self.seat }
     }
 
+    /// It exceeded its job's time limit, and stays stopped until it is replaced or gets a new spec.
+    pub fn has_timed_out(&self) -> bool {
+        self.timed_out_revision == Some(self.spec_revision)
+    }
+
     pub fn is_wanted(&self) -> bool {
         self.stage == Stage::Wanted
     }
@@ -193,6 +201,7 @@ impl Container {
             (Stage::Stopping, Some(status)) if status.state == "stopped" => ContainerState::Stopped,
             (Stage::Stopping, _) => ContainerState::Stopping,
             (Stage::Wanted, _) if self.is_done => ContainerState::Complete,
+            (Stage::Wanted, _) if self.has_timed_out() => ContainerState::Failed,
             (Stage::Wanted, _) if self.node_id == 0 || self.is_waiting => ContainerState::Pending,
             (Stage::Wanted, None) => ContainerState::Starting,
             (Stage::Wanted, Some(status)) => parse_state(&status.state),

@@ -61,8 +61,12 @@ pub(super) fn check(
             let severity = if condition == Condition::Down { Critical } else { Warning };
             findings.add(kind, severity, &path, &message, fix).caused_by(cause);
         }
-        let others =
-            [schedule_problem(record, &service), ejection(state, record), blocked_start(state, record, now_ms)];
+        let others = [
+            schedule_problem(record, &service),
+            ejection(state, record),
+            blocked_start(state, record, now_ms),
+            super::overdue::problem(state, record, now_ms),
+        ];
         for (kind, message, fix) in others.into_iter().flatten() {
             findings.add(kind, Warning, &path, &message, fix);
         }
@@ -232,7 +236,7 @@ fn schedule_problem(record: &state::Service, service: &Service) -> Option<Proble
     Some((ProblemKind::JobFailed, format!("its last run failed: {}", run.reason), fix))
 }
 
-/// A run that hangs never fails. The only sign is that the runs after it are skipped.
+/// Without a time limit, a run that hangs never fails, and the runs after it are skipped.
 fn blocked_schedule(record: &state::Service) -> Option<Problem> {
     let runs = &record.scaling.cron.as_ref()?.runs;
     let running = runs.iter().find(|run| run.state == RunState::Running)?;

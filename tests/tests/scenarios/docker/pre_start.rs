@@ -58,6 +58,22 @@ const GATED: &str = r#"services:
 volumes: {data: {}}
 "#;
 
+/// The hook and the job never end, and exit with code 0 on their stop signal.
+const HUNG: &str = r#"services:
+  app:
+    image: localhost/busybox:1
+    command: sleep 3000
+    restart: "no"
+    pre_start:
+      - command: &hang [sh, -c, "trap 'exit 0' TERM; while sleep 0.1; do :; done"]
+        x-remuda: {time_limit: 1s}
+  job:
+    image: localhost/busybox:1
+    command: *hang
+    deploy: {mode: replicated-job}
+    x-remuda: {time_limit: 1s}
+"#;
+
 #[test]
 fn pre_start_hooks_run_once_in_order_and_hold_the_service_back() -> Result<()> {
     let Some(mut fleet) = Fleet::with_docker("d-hooks", 1)? else { return Ok(()) };
@@ -69,7 +85,8 @@ fn pre_start_hooks_run_once_in_order_and_hold_the_service_back() -> Result<()> {
     like_compose(&fleet)?;
     gated(&mut fleet)?;
     image_mount(&fleet)?;
-    for stack in ["traced", "gated", "mounted"] {
+    time_limits(&fleet)?;
+    for stack in ["traced", "gated", "mounted", "hung"] {
         fleet.remuda(&["down", stack])?;
     }
     let names: Vec<_> = engine.containers()?.iter().map(name).collect();
@@ -133,6 +150,16 @@ fn gated(fleet: &mut Fleet) -> Result<()> {
     fleet.remuda(&["wait", "gated/app"])?;
     assert_eq!(trace(fleet, "gated_data", 2)?, "first\nschema\n", "a hook that has passed or runs is not repeated");
     Ok(())
+}
+
+fn time_limits(fleet: &Fleet) -> Result<()> {
+    deploy_detached(fleet, "hung", HUNG)?;
+    wait_for_reason(fleet, "pre_start[0] exceeded its time limit of 1")?;
+    wait_for_reason(fleet, "stopped because it exceeded its time limit")?;
+    wait_for("the hook and the job have stopped", LIMIT, || {
+        let running = fleet.lab.engine("h1")?.docker(&["ps", "--format", "{{.Names}}"])?;
+        Ok(running.lines().all(|name| name != "hung-job-1" && name != "hung-app-1.pre-start-0").then_some(()))
+    })
 }
 
 fn image_mount(fleet: &Fleet) -> Result<()> {

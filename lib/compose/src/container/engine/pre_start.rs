@@ -1,11 +1,12 @@
 //! The `pre_start` hooks of a service.
 
-use remuda_api::engine::PreStartHook;
+use remuda_api::engine::{PreStartHook, TIME_LIMIT_MS};
 
 use super::text::joined;
 use crate::container::{command, engine::image};
 use crate::document::context::Context;
 use crate::document::field::Field;
+use crate::document::quantity;
 use crate::keys;
 use crate::variables::environment;
 
@@ -26,6 +27,11 @@ fn read_hook(field: &Field, context: &mut Context) -> PreStartHook {
             "user" => hook.user = entry.line("a user name or ID such as `0:0`", report).unwrap_or_default().to_owned(),
             "working_dir" => hook.working_dir = command::read_directory(entry, report).unwrap_or_default(),
             "privileged" => hook.privileged = entry.boolean(report).unwrap_or(false),
+            "x-remuda" => {
+                for limit in keys::acted(entry, &keys::HOOK_X_REMUDA, report) {
+                    hook.time_limit_ms = quantity::duration_ms(&limit, TIME_LIMIT_MS, report);
+                }
+            }
             _ => hook.per_replica = entry.boolean(report).unwrap_or(false),
         }
     }

@@ -8,6 +8,7 @@ use remuda_api::resource::{ContainerState, HostState};
 use remuda_api::scaling::{JobRun, Overlap, RunState, Schedule};
 use remuda_api::spec::RestartPolicy;
 
+use crate::jobs::time_limit;
 use crate::placement::place;
 use crate::replicas::leave::leave;
 use crate::scaling::edit;
@@ -161,6 +162,9 @@ impl<'a> Job<'a> {
 
     /// Whether the container has failed and will not be started again.
     fn has_failed(&self, container: &Container) -> bool {
+        if container.has_timed_out() {
+            return true;
+        }
         let Some(status) = container.status.as_ref().filter(|status| status.state == "failed") else { return false };
         if status.started.is_empty() {
             // An image that cannot be pulled, for example. It would have been moved by now if another host could help.
@@ -178,6 +182,7 @@ impl<'a> Job<'a> {
                 let reason = failed.status.as_ref().map_or(&failed.pending_reason, |status| &status.reason);
                 let is_lost = self.state.is_lost(failed.node_id);
                 let reason = if is_lost { "its host was lost" } else { reason.lines().next().unwrap_or("") };
+                let reason = if failed.has_timed_out() { time_limit::REASON } else { reason };
                 let reason = format!("{}: {reason}", self.state.public_name(failed));
                 self.end(run.number, RunState::Failed, &reason);
             }

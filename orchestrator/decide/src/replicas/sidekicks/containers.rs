@@ -59,7 +59,7 @@ fn is_in_place(state: &State, container: &Container) -> bool {
         return service.sidekick_of == 0 && container.beside.is_empty();
     }
     let Some(primary) = state.containers.get(&container.beside) else { return false };
-    let is_over = primary.is_done || (!primary.is_wanted() && !primary.is_alive());
+    let is_over = primary.is_done || primary.has_timed_out() || (!primary.is_wanted() && !primary.is_alive());
     // One whose host is lost follows to the new one by itself; work that was done for the primary is done again there.
     let follows = state.is_lost(container.node_id) && !container.is_done;
     let is_elsewhere = ![0, primary.node_id].contains(&container.node_id) && !follows;
@@ -71,5 +71,5 @@ fn alone(state: &State, sidekick: &Service) -> Vec<Arc<Container>> {
     let beside = state.containers_of(sidekick.id).filter(|held| held.is_wanted()).map(|held| held.beside.as_str());
     let beside: BTreeSet<&str> = beside.collect();
     let primaries = state.containers_of(sidekick.sidekick_of).filter(|held| held.is_staying() && !held.is_done);
-    primaries.filter(|held| !beside.contains(held.name.as_str())).cloned().collect()
+    primaries.filter(|held| !held.has_timed_out() && !beside.contains(held.name.as_str())).cloned().collect()
 }

@@ -1,6 +1,6 @@
 //! Validates `pre_start` hooks, and that all agents know them and image mounts.
 
-use remuda_api::engine::PRE_START_FEATURE;
+use remuda_api::engine::{HOOK_TIME_LIMIT_FEATURE, PRE_START_FEATURE, TIME_LIMIT_MS};
 use remuda_api::spec::ServiceSpec;
 
 use super::{Faults, shown};
@@ -14,8 +14,13 @@ const HOOKS_MAX_BYTES: usize = 64 << 10;
 pub(super) fn check(state: &State, name: &str, service: &ServiceSpec, faults: &mut Faults) {
     let (hooks, base) = (&service.engine.pre_start, format!("services.{}.engine", shown(name)));
     let has_image_mount = service.engine.mounts.iter().any(|mount| mount.kind == "image");
-    for (field, is_used) in [("pre_start", !hooks.is_empty()), ("mounts", has_image_mount)] {
-        if is_used && let Some(host) = state.host_without(PRE_START_FEATURE) {
+    let needs = [
+        ("pre_start", !hooks.is_empty(), PRE_START_FEATURE),
+        ("pre_start", hooks.iter().any(|hook| hook.time_limit_ms.is_some()), HOOK_TIME_LIMIT_FEATURE),
+        ("mounts", has_image_mount, PRE_START_FEATURE),
+    ];
+    for (field, is_used, feature) in needs {
+        if is_used && let Some(host) = state.host_without(feature) {
             faults.add(format!("{base}.{field}"), format!("the agent on host {host} is too old for it: upgrade it"));
         }
     }
@@ -33,6 +38,9 @@ pub(super) fn check(state: &State, name: &str, service: &ServiceSpec, faults: &m
             () if texts().any(|text| text.contains('\0')) => "must not contain a NUL character",
             () if hook.environment.iter().any(|pair| pair.find('=').unwrap_or(0) == 0) => {
                 "has a variable that is not `KEY=value`"
+            }
+            () if hook.time_limit_ms.is_some_and(|ms| !TIME_LIMIT_MS.contains(&ms)) => {
+                "must have a time limit between 1 second and 30 days"
             }
             () => continue,
         };

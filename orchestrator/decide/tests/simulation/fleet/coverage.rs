@@ -60,7 +60,9 @@ settings! {
         // Passed on to hosts. A change replaces the containers, as one of `environment` does.
         entrypoint labels user working_dir stop_signal image_digest image_is_pushed
         // Only stored, or only passed on to the hosts' DNS servers.
-        metadata service_labels dns;
+        metadata service_labels dns
+        // Simulated hosts do not model how long a job runs. `jobs::time_limit` has the tests.
+        time_limit_ms;
 }
 
 #[derive(Default)]
