@@ -59,10 +59,10 @@ fn exit_with(error: &clap::Error) -> ! {
     std::process::exit(code)
 }
 
-/// Whether an invalid command line is `up --plan` or `drain --plan`. They exit with 2 if there are changes, so their
+/// Whether an invalid command line is `up`, `drain` or `undo` with `--plan`. They exit with 2 if there are changes, so their
 /// errors exit with 1.
 fn asks_for_plan() -> bool {
-    let mut rest = std::env::args_os().skip_while(|word| word != "up" && word != "drain");
+    let mut rest = std::env::args_os().skip_while(|word| word != "up" && word != "drain" && word != "undo");
     rest.any(|word| word.to_string_lossy().split('=').next() == Some("--plan"))
 }
 

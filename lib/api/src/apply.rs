@@ -47,9 +47,31 @@ pub struct StackApply {
     /// `PUT /v1/port-handover` switches them. Requires host access.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold_ports: bool,
+    /// Deploy the content of each secret and config, even if it is unchanged and the value was rotated since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overwrite_rotated: bool,
     /// The files that `spec` was made from, to be stored for the editor. If omitted, the stored ones stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Box<StackSource>>,
+}
+
+/// Request body of `POST /v1/stacks/{stack}/undo`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StackUndo {
+    /// Report the changes without applying them.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Apply only if the stack's index still has this value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_index: Option<u64>,
+}
+
+impl StackUndo {
+    pub fn new(dry_run: bool, check_index: Option<u64>) -> Self {
+        Self { dry_run, check_index }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -66,7 +88,7 @@ pub struct StackApplied {
     pub changes: Vec<String>,
     /// Running services that the spec does not list. Only `prune` removes them.
     pub surplus: Vec<String>,
-    /// One line per warning, for example for each use of host access and each service that stays stopped.
+    /// One line per warning, for example for each reverted change, use of host access and service that stays stopped.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// The effect on each service of the stack, sorted by name.
@@ -123,9 +145,9 @@ pub struct FieldChange {
     /// (`environment`, `log_options`, `driver_options`, `pre_start`).
     pub field: String,
     /// Previous value, or null if the field was not set.
-    #[schema(value_type = Object)]
+    #[schema(value_type = Value)]
     pub old: serde_json::Value,
     /// New value, or null if the field is no longer set.
-    #[schema(value_type = Object)]
+    #[schema(value_type = Value)]
     pub new: serde_json::Value,
 }

@@ -13,7 +13,7 @@ use remuda_api::resource::FieldError;
 use remuda_api::spec::{ServiceSpec, StackSpec};
 
 pub use crate::state::blob_checks::{Offered, faults};
-use crate::state::{Blob, Service, State};
+use crate::state::{Blob, PreviousService, Service, State};
 
 /// Of all kinds, in all versions: a bound on what the server holds in memory.
 pub const BLOBS_MAX: usize = 10_000;
@@ -151,7 +151,8 @@ pub fn users(state: &State) -> BTreeMap<&str, BTreeSet<String>> {
     users
 }
 
-/// Forgets what came with a stack and is in no spec any more, kept revisions included.
+/// Forgets what came with a stack and is in no spec any more, including kept revisions and the services that a
+/// rollback of the stack would restore.
 pub fn sweep(state: &mut State) {
     if state.blobs.values().all(|blob| blob.stack.is_empty()) {
         return;
@@ -160,7 +161,13 @@ pub fn sweep(state: &mut State) {
         let all = std::iter::once(&service.spec).chain(service.history.iter().map(|revision| &revision.spec));
         all.flat_map(named).map(|file| file.blob.clone()).collect()
     };
-    let used: BTreeSet<String> = state.services.values().flat_map(|service| specs(service)).collect();
+    let mut used: BTreeSet<String> = state.services.values().flat_map(|service| specs(service)).collect();
+    let deployments = state.stacks.values().filter_map(|stack| stack.deployments.last.as_ref());
+    for previous in deployments.flat_map(|last| last.services.values()) {
+        if let PreviousService::Pruned(spec) = previous {
+            used.extend(named(spec).map(|file| file.blob.clone()));
+        }
+    }
     state.blobs.retain(|id, blob| blob.stack.is_empty() || used.contains(id));
 }
 

@@ -82,7 +82,11 @@ pub static RULES: &[Rule] = &[
     rule("container-dependencies", workloads, |state, _| depends::release_containers(state)),
     rule("finish-moves", workloads, moving::advance_moving).timed(moving::next_deadline_ms),
     rule("removed-services", workloads, |state, _| lifecycle::sweep(state)),
-    rule("blobs", |state, _| vec![state.services.version(), state.blobs.version()], |state, _| blobs::sweep(state)),
+    rule(
+        "blobs",
+        |state, _| vec![state.services.version(), state.stacks.version(), state.blobs.version()],
+        |state, _| blobs::sweep(state),
+    ),
     rule("volumes", workloads, |state, _| volumes::follow_hosts(state)),
     rule("readmission", workloads, ejection::follow).timed(ejection::next_deadline_ms),
     rule("balancers", generations, balancer::announce),

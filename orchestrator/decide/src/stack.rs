@@ -3,5 +3,8 @@
 pub mod accept;
 pub mod declare;
 pub mod difference;
+pub mod edits;
 pub mod partial;
 pub mod policy;
+pub mod rotations;
+pub mod undo;

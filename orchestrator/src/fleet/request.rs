@@ -1,4 +1,4 @@
-//! What applies to every change that a request makes: its events name the actor, and it must pass admission.
+//! What applies to every change that a request makes: it must pass admission, and its events and edits name the actor.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use remuda_access::trail::Notes;
 use remuda_access::{admission, quota};
 use remuda_api::resource::Event;
+use remuda_decide::stack::edits;
 use remuda_decide::state::State;
 use remuda_ingress::owners::Claims;
 
@@ -23,13 +24,12 @@ pub(super) fn edit_as<T, E>(
     next.author = notes.author;
     let value = edit(next).map_err(ChangeError::Refused)?;
     // What the scheduler does next is not the request's doing.
-    if next.author.take().is_none() {
-        return Ok((value, Vec::new()));
-    }
+    let Some(author) = next.author.take() else { return Ok((value, Vec::new())) };
     // A resync only takes over what already runs.
     if !old.restore.is_waiting {
         fleet.admit(notes.stacks.as_ref(), old, next)?;
         admission::confine(notes.stacks.as_ref(), old, next);
+        edits::record(old, next, &author.actor.replacen(':', " ", 1), fleet.now_ms());
     }
     let last = old.events.back().map_or(0, |event| event.id);
     Ok((value, next.events.range(next.events.partition_point(|event| event.id <= last)..).cloned().collect()))

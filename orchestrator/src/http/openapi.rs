@@ -35,6 +35,7 @@ use super::workloads::{containers, placement, rebalance, rollout, services, stac
         stacks::spec,
         stacks::apply,
         stacks::remove,
+        stacks::undo::undo,
         super::workloads::catalog::list,
         super::workloads::catalog::add,
         super::workloads::catalog::remove,

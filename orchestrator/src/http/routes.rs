@@ -85,6 +85,7 @@ fn workloads() -> Vec<Route> {
         get("/v1/stacks/{stack}/compose", "stack.read", Read, super::workloads::compose::stack),
         get("/v1/stacks/{stack}/source", "stack.source", Deploy, super::workloads::compose::source),
         post("/v1/stacks/{stack}/plan", "stack.plan", Deploy, super::workloads::compose::plan),
+        post("/v1/stacks/{stack}/undo", "stack.undo", Deploy, stacks::undo::undo),
         post("/v1/stacks/{stack}/install", "stack.install", Deploy, catalog::install),
         post("/v1/stacks/{stack}/upgrade", "stack.upgrade", Deploy, catalog::upgrade),
         get("/v1/catalogs", "catalog.list", Read, catalog::list).scope(Scope::Open),

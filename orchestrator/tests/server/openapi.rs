@@ -148,6 +148,7 @@ const TYPES: &[(&str, Check)] = &[
     ("ResyncOrder", check::<ResyncOrder>),
     ("Revision", check::<Revision>),
     ("RolloutOrder", check::<RolloutOrder>),
+    ("StackUndo", check::<remuda_api::apply::StackUndo>),
     ("Scale", check::<Scale>),
     ("Service", check::<Service>),
     ("ServicePatch", check::<remuda_orchestrator::http::ServicePatch>),

@@ -10,6 +10,7 @@ pub mod rollout;
 pub mod run;
 pub mod scale;
 pub mod start;
+mod undo_stack;
 pub mod up;
 mod upgraded;
 pub mod wait;

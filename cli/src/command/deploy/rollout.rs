@@ -4,17 +4,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use remuda_api::apply::StackApplied;
-use remuda_api::resource::Service;
+use remuda_api::resource::{Service, Stack};
 use remuda_api::update::{Change, ChangeState, RolloutOrder};
 use remuda_output::report::revision::History;
 use reqwest::Method;
 
+use super::undo_stack;
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::converge::{Goal, converge};
 use crate::follow::requests::Counting;
+use crate::output::confirm::Confirm;
 use crate::output::listing::{Format, OutputArgs, json, out, outln, plain, print, word};
 
 /// A change may replace many containers one after the other.
@@ -68,20 +71,15 @@ The exit code is 1 if the update is paused, is rolled back automatically, or tak
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Roll a service back to an earlier revision
+    /// Roll back a service to an earlier revision, or the last deployment of a stack
     #[command(after_help = "Examples:
-  remuda rollout undo shop/web             roll back to the previous revision
-  remuda rollout undo shop/web --to 2")]
-    Undo {
-        #[command(flatten)]
-        follow: Follow,
-        /// Revision to roll back to [default: the previous revision]
-        #[arg(long, value_name = "REVISION")]
-        to: Option<u32>,
-        /// Return immediately instead of waiting for the change to finish
-        #[arg(short, long)]
-        detach: bool,
-    },
+  remuda rollout undo shop/web               roll back to the previous revision
+  remuda rollout undo shop/web --to 2
+  remuda rollout undo shop                   roll back the services that the last deployment changed
+  remuda rollout undo --stack shop --plan    show what that would change
+
+The name of a stack with only one service means that service, unless you pass --stack.")]
+    Undo(UndoArgs),
     /// Pause a rolling update
     #[command(after_help = "Examples:
   remuda rollout pause shop/web
@@ -112,6 +110,32 @@ pub struct Follow {
     timeout: Duration,
 }
 
+#[derive(clap::Args)]
+pub struct UndoArgs {
+    /// Service name or unique prefix, or the name of a stack
+    #[arg(value_name = "STACK[/SERVICE]")]
+    service: String,
+    /// Maximum time to wait for the change to finish
+    #[arg(long, default_value = DEFAULT_TIMEOUT, value_name = "TIME", value_parser = quantity::duration)]
+    timeout: Duration,
+    /// Revision to roll back to [default: the previous revision]
+    #[arg(long, value_name = "REVISION", conflicts_with = "stack")]
+    to: Option<u32>,
+    /// Return immediately instead of waiting for the change to finish
+    #[arg(short, long)]
+    detach: bool,
+    /// Treat the name as a stack, even if it also selects a service
+    #[arg(long)]
+    stack: bool,
+    /// Show the changes to a stack without applying them; the exit code is 2 if there are any
+    #[arg(long)]
+    plan: bool,
+    #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Status { follow, output } => status(&follow, output.output, client).await,
@@ -127,7 +151,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             history(&service, client).await?.diff(from, to, show_secrets, output.output)?;
             Ok(ExitCode::SUCCESS)
         }
-        Command::Undo { follow, to, detach } => undo(&follow, to, detach, client).await,
+        Command::Undo(args) => undo(&args, client).await,
         Command::Pause { service } => turn(&service, &RolloutOrder::Pause, client).await,
         Command::Resume { service } => turn(&service, &RolloutOrder::Resume, client).await,
     }
@@ -176,28 +200,83 @@ async fn history(typed: &str, client: &Client) -> Result<History, Failure> {
     Ok(History { stack, service, revisions })
 }
 
-async fn undo(follow: &Follow, to: Option<u32>, detach: bool, client: &Client) -> Outcome {
-    let (stack, name) = name::find_service(client, &follow.service).await?;
-    let counting = Counting::begin(client, &stack).await;
-    let applied = order(&stack, &name, &RolloutOrder::Undo { to }, client).await?;
-    if detach {
-        return Ok(ExitCode::SUCCESS);
+/// `remuda service rollback`, which accepts neither a prefix nor a stack.
+pub async fn undo_exact(follow: Follow, detach: bool, client: &Client) -> Outcome {
+    let Follow { service, timeout } = follow;
+    let (stack, name) = name::exact_service(client, &service).await?;
+    let (confirm, output) = (Confirm::default(), OutputArgs { output: Format::Table });
+    let args = UndoArgs { service, timeout, to: None, detach, stack: false, plan: false, confirm, output };
+    undo_service(&args, &stack, &name, client).await
+}
+
+/// A name that selects a service means that service. Otherwise it can be the full name of a stack.
+async fn undo(args: &UndoArgs, client: &Client) -> Outcome {
+    let typed = &args.service;
+    let no_service = match args.stack {
+        true => None,
+        false => match name::find_service(client, typed).await {
+            Ok((stack, service)) => return undo_service(args, &stack, &service, client).await,
+            Err(failure) if args.to.is_some() || typed.contains('/') => return Err(failure),
+            Err(failure) => Some(failure),
+        },
+    };
+    let stacks: Vec<Stack> = client.get(&["stacks"]).await?;
+    let stacks: Vec<String> = stacks.into_iter().map(|stack| stack.name).collect();
+    let stack = match (stacks.iter().find(|stack| stack.eq_ignore_ascii_case(typed)), no_service) {
+        (Some(stack), _) => stack.clone(),
+        (None, Some(failure)) => return Err(failure),
+        (None, None) => return Err(name::unknown("stack", typed, stacks.clone(), "remuda stacks")),
+    };
+    let options = undo_stack::Options {
+        is_plan: args.plan,
+        detach: args.detach,
+        confirm: args.confirm,
+        format: args.output.output,
+        timeout: args.timeout,
+    };
+    undo_stack::run(&stack, options, client).await
+}
+
+async fn undo_service(args: &UndoArgs, stack: &str, name: &str, client: &Client) -> Outcome {
+    let (typed, path) = (&args.service, format!("{stack}/{name}"));
+    if args.plan {
+        return Err(Failure::new(format!("--plan needs a stack, but `{typed}` means the service {path}"))
+            .advice(format!("use `remuda rollout undo --stack {stack} --plan` or `remuda rollout diff {path}`")));
     }
-    let done = format!("{stack}/{name} is rolled back");
-    let goal = Goal::healthy(&stack, &name, applied.generation, follow.timeout, done);
-    pursue(counting, &name, "during the change", goal, client).await
+    if typed.eq_ignore_ascii_case(stack) {
+        errln!("note: to roll back the last deployment of the whole stack, add --stack");
+    }
+    name::Meant::workload(typed, &path).confirm(client, !args.confirm.yes).await?;
+    let counting = Counting::begin(client, stack).await;
+    let (wanted, is_json) = (RolloutOrder::Undo { to: args.to }, args.output.output == Format::Json);
+    let applied = match is_json {
+        true => send(stack, name, &wanted, client).await?,
+        false => order(stack, name, &wanted, client).await?,
+    };
+    if is_json {
+        out(&json(&applied)?)?;
+    }
+    let goal = Goal::healthy(stack, name, applied.generation, args.timeout, format!("{path} is rolled back"));
+    match (args.detach, is_json) {
+        (true, _) => Ok(ExitCode::SUCCESS),
+        (false, true) => converge(client, &[goal]).await,
+        (false, false) => pursue(counting, name, "during the change", goal, client).await,
+    }
 }
 
 async fn turn(service: &str, wanted: &RolloutOrder, client: &Client) -> Outcome {
-    let (stack, name) = name::find_service(client, service).await?;
+    let (stack, name) = name::service_to_change(client, service).await?;
     order(&stack, &name, wanted, client).await?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Asks for it and prints what it did.
 pub async fn order(stack: &str, service: &str, order: &RolloutOrder, client: &Client) -> Result<StackApplied, Failure> {
-    let path = ["services", stack, service, "rollout"];
-    let applied: StackApplied = client.send(Method::POST, &path, order).await.map_err(Refusal::into_failure)?;
+    let applied = send(stack, service, order, client).await?;
     out(&applied.changes.iter().map(|line| format!("{stack}/{line}\n")).collect::<String>())?;
     Ok(applied)
+}
+
+async fn send(stack: &str, service: &str, order: &RolloutOrder, client: &Client) -> Result<StackApplied, Failure> {
+    client.send(Method::POST, &["services", stack, service, "rollout"], order).await.map_err(Refusal::into_failure)
 }

@@ -51,6 +51,9 @@ pub struct Args {
     /// Let an item such as `ports: ["80"]` publish a port that is deployed as private
     #[arg(long)]
     pub publish_private_ports: bool,
+    /// Deploy the files of secrets and configs even if they are unchanged and the values were rotated since
+    #[arg(long)]
+    pub overwrite_rotated: bool,
     /// Show the changes without applying them; the exit code is 2 if there are any, and 1 on an error
     #[arg(long, conflicts_with = "detach")]
     pub plan: bool,
@@ -205,6 +208,7 @@ async fn apply(client: &Client, spec: &StackSpec, files: Given, args: &Args) -> 
         cause: args.cause.clone(),
         publish_private_ports: args.publish_private_ports,
         hold_ports: false,
+        overwrite_rotated: args.overwrite_rotated,
         resolve_image: args.images.resolve_image.into(),
         source: source(spec, &files, args),
     };

@@ -84,7 +84,7 @@ fn opened_ports(old: Option<&Service>, new: &Service) -> Vec<Port> {
 }
 
 /// What differs between two services, `scale` first.
-fn fields(old: &Service, new: &Service) -> Vec<FieldChange> {
+pub(super) fn fields(old: &Service, new: &Service) -> Vec<FieldChange> {
     let mut found = Vec::new();
     compare("scale", &Value::from(old.scale), &Value::from(new.scale), 0, &mut found);
     match (serde_json::to_value(&old.spec), serde_json::to_value(&new.spec)) {

@@ -11,6 +11,7 @@ use remuda_api::blob::{BlobKind, Content};
 use remuda_api::event::EventKind;
 use remuda_api::resource::Problem;
 use remuda_decide::blobs::{self, BLOBS_MAX};
+use remuda_decide::stack::rotations;
 use remuda_decide::state::{Blob, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -82,6 +83,7 @@ async fn update(
                 format!("no service uses {word} `{name}`, so it would not be kept: deploy stack `{stack}` instead");
             return Err(Refusal::new(StatusCode::CONFLICT, why));
         }
+        rotations::record(state, &new, &caller.to_string(), now_ms);
         if new.version != old.version {
             state.blobs.insert(new.id(), Arc::new(new));
             let event = if kind == BlobKind::Secret { EventKind::SecretCreated } else { EventKind::ConfigCreated };
@@ -91,10 +93,9 @@ async fn update(
             let why = format!("the limit of {BLOBS_MAX} secrets and configs is reached: remove some first");
             return Err(Refusal::new(StatusCode::CONFLICT, why));
         }
-        let mut applied = deploy_draft(&owner, &caller, state, &draft, &format!("{word} {name} updated"), now_ms)?;
+        let mut applied = deploy_draft(&owner, &caller, state, &draft, &rotations::cause(&old), now_ms)?;
         if !stack.is_empty() {
-            let warning =
-                format!("stack `{stack}` defines this {word}: change its source too, or `remuda up` reverts it");
+            let warning = format!("stack `{stack}` defines this {word}: the new value stays until its file changes");
             applied.warnings.push(warning);
         }
         Ok(applied)

@@ -4,6 +4,7 @@ use http::StatusCode;
 use remuda_api::apply::StackApply;
 use remuda_api::blob::Content;
 use remuda_decide::blobs::Offered;
+use remuda_decide::stack::rotations::Contents;
 use remuda_decide::state::Blob;
 use remuda_decide::view;
 use serde_json::{Value, json};
@@ -31,7 +32,8 @@ pub(super) fn check(
     let mut spec = request.spec.clone();
     // The deployment reports the warnings and errors.
     let _ = pinning.apply(&state, &mut spec);
-    let contents: Vec<&String> = offered.values().map(|blob| &blob.version).collect();
+    let contents = Contents::choose(&state, stack, offered, request.overwrite_rotated);
+    let contents: Vec<&String> = contents.offered.values().map(|blob| &blob.version).collect();
     let mut plan = json!([index, request.prune, spec, contents]);
     normalize(&mut plan);
     // A blob's version is a keyed hash, so passwords in the spec cannot be guessed from it.

@@ -68,7 +68,8 @@ pub async fn change(
     // The spec would undo a change that is committed in the meantime.
     let check_index = Some(view::stack_index(&state, &service.stack));
     let request = StackApply { spec, dry_run, check_index, check_plan, cause, ..StackApply::default() };
-    let deployment = Deployment { only: Some(Vec::new()), keeps_isolation: true, ..Deployment::default() };
+    let deployment =
+        Deployment { only: Some(Vec::new()), is_edit: true, keeps_isolation: true, ..Deployment::default() };
     deploy(fleet, caller, path.0, request, deployment).await
 }
 

@@ -1,6 +1,7 @@
 //! `/v1/stacks`: what is declared, whole stacks at a time.
 
 pub(crate) mod amend;
+pub(crate) mod undo;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use remuda_api::image::ResolveImage;
 use remuda_api::resource::{Problem, ServiceState, Stack};
 use remuda_api::spec::StackSpec;
 use remuda_decide::blobs::{self, Offered};
+use remuda_decide::stack::{edits, rotations};
 use remuda_decide::{accept, declare, difference, revisions, state, view};
 
 use crate::fleet::Fleet;
@@ -72,7 +74,9 @@ pub async fn spec(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<Stri
 /// Responds once the change is stored on disk. A rejected request lists all validation errors.
 #[utoipa::path(put, path = "/v1/stacks/{stack}", tag = "stacks", operation_id = "apply_stack",
     params(("stack" = String, Path,), IfMatch, ("resolve" = Option<Vec<String>>, Query,
-        description = "Resolve image tags only for these services, and for those whose image has changed.")),
+        description = "Resolve image tags only for these services, and for those whose image has changed."),
+        ("edit" = Option<bool>, Query, description = "The spec is an edit of the running stack, not of its file, so a \
+            later deployment reports what it reverts. `resolve` implies this.")),
     request_body = StackApply,
     responses((status = 200, body = StackApplied), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn apply(
@@ -87,12 +91,13 @@ pub async fn apply(
     // Clients may send any other parameters, even malformed ones.
     let query = Query::lenient(&uri);
     let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
+    let is_edit = query.text("resolve").is_some() || query.text("edit") == Some("true");
     deploy(
         fleet,
         caller,
         name,
         wish,
-        Deployment { known, only, sent: sent.map(|sent| sent.0), ..Deployment::default() },
+        Deployment { known, only, is_edit, sent: sent.map(|sent| sent.0), ..Deployment::default() },
     )
     .await
 }
@@ -103,6 +108,8 @@ pub(super) struct Deployment {
     pub known: Known,
     /// The services whose image tags are resolved. None means all.
     pub only: Option<Vec<String>>,
+    /// The spec is the running one with some changes, and does not come from the stack's file.
+    pub is_edit: bool,
     /// A stack whose networks do not isolate yet stays so.
     pub keeps_isolation: bool,
     pub once: Once,
@@ -119,7 +126,7 @@ pub(super) async fn deploy(
     caller: Caller,
     name: String,
     mut wish: StackApply,
-    Deployment { known, only, keeps_isolation, once, warnings, origin, sent }: Deployment,
+    Deployment { known, only, is_edit, keeps_isolation, once, warnings, origin, sent }: Deployment,
 ) -> Result<Answer<StackApplied>, Refusal> {
     ingress::require_user_stack(&name)?;
     wish.source.iter().try_for_each(|source| source.check()).map_err(|why| Refusal::invalid_field("source", why))?;
@@ -127,7 +134,7 @@ pub(super) async fn deploy(
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
     let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
     let plan_digest = super::plan::check(&fleet, &name, &mut wish, &offered, &pinning)?;
-    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings, keeps_isolation };
+    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings, keeps_isolation, is_edit };
     if wish.dry_run {
         remuda_access::trail::skip();
         let plan = dry_run(&fleet, &caller, &name, wish, &known, &inputs)?;
@@ -141,6 +148,10 @@ pub(super) async fn deploy(
         let mut declared = admit(&owner, &caller, &before, state, &name, &mut wish, &inputs)?;
         declared.changes.splice(..0, confirmed);
         record(&caller, &before, state, &wish, &declared, now_ms);
+        if !is_edit {
+            remuda_decide::stack::undo::record(&before, state, &name, &caller.to_string(), now_ms);
+            edits::settle(state, &wish.spec);
+        }
         if let Some(origin) = origin {
             remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
         }
@@ -192,6 +203,9 @@ fn admit(
     let mut declared = declare_stack(state, name, request, inputs, caller)?;
     remuda_access::volumes::require_settings(caller, before, state, name)?;
     declared.warnings.extend(ingress::admit(fleet, before, state, name, caller)?);
+    if !inputs.is_edit {
+        declared.warnings.splice(..0, edits::reverted(before, state, name));
+    }
     Ok(declared)
 }
 
@@ -265,6 +279,7 @@ struct Inputs {
     api_address: String,
     warnings: Vec<String>,
     keeps_isolation: bool,
+    is_edit: bool,
 }
 
 /// Looks up the stack's images among the pushed ones, and then in their registries.
@@ -287,7 +302,8 @@ fn declare_stack(
     let sockets = remuda_decide::docker_socket::resolve(state, &mut wish.spec);
     remuda_access::scope::require_own_data(caller, state, &wish.spec)?;
     let ports = declare::ports::prepare(state, &mut wish.spec, wish.publish_private_ports, &inputs.api_address);
-    let mut faults = blobs::resolve(state, &inputs.offered, &mut wish.spec);
+    let mut contents = rotations::Contents::choose(state, name, &inputs.offered, wish.overwrite_rotated);
+    let mut faults = blobs::resolve(state, &contents.offered, &mut wish.spec);
     faults.extend(ports.faults);
     let unpinned = inputs.pinning.apply(state, &mut wish.spec).unwrap_or_else(|rejected| {
         faults.extend(rejected);
@@ -302,8 +318,10 @@ fn declare_stack(
     if !faults.is_empty() {
         return Err(Refusal::invalid(faults));
     }
-    let mut warnings = accept::warnings(state, &wish.spec);
+    let mut warnings = std::mem::take(&mut contents.warnings);
+    warnings.extend(accept::warnings(state, &wish.spec));
     let mut declared = declare::stack(state, &wish.spec, wish.prune).map_err(Refusal::invalid)?;
+    contents.record(state, name);
     super::port_handover::hold(state, &sharing)?;
     if wish.force {
         declared.changes.extend(revisions::force(state, &wish.spec).map_err(Refusal::invalid)?);

@@ -6,7 +6,7 @@ use remuda_api::blob::Content;
 use remuda_api::spec::{NetworkSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
-use super::CatalogOrigin;
+use super::{CatalogOrigin, DeploymentLog};
 use crate::table::{Encrypted, RestoreRule, Schema, Stored};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -24,6 +24,8 @@ pub struct Stack {
     /// The Compose files of the last deployment that had any, and its result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted_source: Option<Content>,
+    #[serde(skip_serializing_if = "DeploymentLog::is_empty")]
+    pub deployments: DeploymentLog,
     /// The revision that last changed it.
     pub generation: u64,
 }

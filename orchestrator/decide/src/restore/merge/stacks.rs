@@ -13,6 +13,7 @@ pub(super) fn merge(winner: &Stack, loser: &Stack) -> Stack {
         }
     }
     merged.encrypted_source = winner.encrypted_source.clone().or(merged.encrypted_source);
+    merged.deployments.clone_from(&winner.deployments);
     merged.is_isolated |= winner.is_isolated;
     merged.networks.extend(winner.networks.clone());
     merged.volumes.extend(winner.volumes.clone());

@@ -37,6 +37,7 @@ pub(crate) fn deploy_draft(
         api_address: fleet.address.clone(),
         warnings: Vec::new(),
         keeps_isolation: true,
+        is_edit: true,
     };
     let mut result = applied(0, Default::default());
     for name in stacks {

@@ -1,0 +1,251 @@
+//! Rolls back the last deployment of a stack, for all of its services in one change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use remuda_api::event::EventKind;
+use remuda_api::moment::rfc3339_seconds;
+use remuda_api::resource::FieldError;
+use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
+
+use super::declare::{self, Declared};
+use super::edits::{self, update_log};
+use super::{accept, rotations};
+use crate::rollouts::{revisions, rollback, rollout, update};
+use crate::state::{LastDeployment, PreviousService, Revision, Service, State};
+use crate::view;
+use crate::volumes::anonymous;
+
+/// Starts the cause of every revision that a rollback creates.
+const ROLLBACK_CAUSE: &str = "rollback ";
+
+/// Records what a deployment that turned `before` into `state` has changed. One without changes leaves the record.
+pub fn record(before: &State, state: &mut State, stack: &str, author: &str, now_ms: u64) {
+    let previous = |new: &Arc<Service>| {
+        let old = before.services.get(&new.id).filter(|old| !old.removing);
+        let previous = match (old, new.removing) {
+            (None, true) => return None,
+            (None, false) => PreviousService::Absent,
+            (Some(old), true) => PreviousService::Pruned(Box::new(view::spec(old))),
+            (Some(old), false) => {
+                // A revision whose update never finished is no place to return to.
+                let working = revisions::before_change(old).filter(|_| rollout::is_open(old));
+                let number = working.map_or(old.about.number, |revision| revision.about.number);
+                let revision = (old.about.number != new.about.number).then_some(number);
+                let scale = (old.scale != new.scale).then_some((old.scale, new.scale));
+                if revision.is_none() && scale.is_none() {
+                    return None;
+                }
+                PreviousService::Changed { revision, scale }
+            }
+        };
+        Some((new.name.clone(), previous))
+    };
+    let services: BTreeMap<_, _> = state.services_of(stack).filter_map(previous).collect();
+    if services.is_empty() {
+        return;
+    }
+    let existed = before.services_of(stack).any(|service| !service.removing);
+    let last = LastDeployment { author: author.to_owned(), at_ms: now_ms, services, undone_ms: None };
+    let generation = state.revision;
+    update_log(state, stack, |log| (log.generation, log.last) = (generation, existed.then_some(last)));
+}
+
+/// The rollback of a stack, before it is validated and applied.
+#[derive(Debug)]
+pub struct StackRollback {
+    /// The whole stack afterwards.
+    spec: StackSpec,
+    /// The services that return to a revision, by id.
+    restored: Vec<(u32, Revision)>,
+    /// `the deployment by key ann at …`.
+    subject: String,
+    warnings: Vec<String>,
+}
+
+impl StackRollback {
+    /// # Errors
+    ///
+    /// With the reason, if the stack has no deployment to roll back.
+    pub fn plan(state: &State, stack: &str) -> Result<Self, String> {
+        let last = last_deployment(state, stack)?;
+        let spec = view::stack_spec(state, stack).unwrap_or_default();
+        let subject = format!("the deployment by {} at {}", last.author, rfc3339_seconds(last.at_ms));
+        let mut plan = Self { spec, restored: Vec::new(), subject, warnings: Vec::new() };
+        let rotated = rotated_since(state, stack, last.at_ms);
+        for (name, previous) in &last.services {
+            match (previous, state.service(stack, name).filter(|service| !service.removing)) {
+                (PreviousService::Absent, Some(service)) => plan.remove(state, service),
+                (PreviousService::Pruned(spec), None) => plan.restore(name, spec, &rotated),
+                (PreviousService::Changed { revision, scale }, Some(service)) => {
+                    if let Some(number) = revision {
+                        plan.return_to(service, *number, &rotated);
+                    }
+                    if let Some(scale) = scale {
+                        plan.rescale(state, service, *scale);
+                    }
+                }
+                (PreviousService::Absent, None) => {}
+                (PreviousService::Pruned(_), Some(_)) => plan.warn(name, "stays, because it was created again since"),
+                (PreviousService::Changed { .. }, None) => plan.warn(name, "was removed since, and does not return"),
+            }
+        }
+        Ok(plan)
+    }
+
+    /// The stack with only the services that get another spec. The caller needs the right to deploy these.
+    pub fn changed_part(&self, state: &State) -> StackSpec {
+        let mut part = self.spec.clone();
+        part.services.retain(|name, spec| {
+            let current = state.service(&self.spec.name, name).filter(|service| !service.removing);
+            current.is_none_or(|service| !declare::is_same(service, spec))
+        });
+        part
+    }
+
+    /// Starts the rollback. The first line of the changes names the deployment.
+    ///
+    /// # Errors
+    ///
+    /// If the earlier specs are no longer valid, or nothing is left to roll back.
+    pub fn apply(self, state: &mut State, author: &str, why: &str, now_ms: u64) -> Result<Declared, Vec<FieldError>> {
+        let (before, stack) = (state.clone(), self.spec.name.as_str());
+        let errors = accept::stack(state, stack, &self.spec, true);
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        let mut declared = declare::stack(state, &self.spec, true)?;
+        for (id, revision) in &self.restored {
+            let is_declared = state.services[id].generation == state.revision;
+            if revisions::prefer(state, *id, revision) && !is_declared {
+                declared.changes.push(format!("{}: containers replaced", state.services[id].name));
+            }
+        }
+        if declared.changes.is_empty() {
+            let reasons = std::iter::once(format!("nothing is left to roll back of {}", self.subject));
+            let message = reasons.chain(self.warnings).collect::<Vec<_>>().join("; ");
+            return Err(vec![FieldError { field: "services".into(), message }]);
+        }
+        let cause = format!("{ROLLBACK_CAUSE}of {}: {why}", self.subject);
+        revisions::remember(&before, state, stack, author, &cause, now_ms);
+        for (id, _) in &self.restored {
+            let service = state.services[id].clone();
+            if service.generation == state.revision {
+                state.record(now_ms, EventKind::ServiceRollingBack, service.path(), cause.clone());
+                rollback::begin_rollback(state, &service, false, why);
+                update::revive(state, *id);
+            }
+        }
+        update_log(state, stack, |log| {
+            let last = log.last.get_or_insert_default();
+            last.services.clear();
+            last.undone_ms = Some(now_ms);
+        });
+        declared.changes.insert(0, format!("rollback of {}", self.subject));
+        state.record(now_ms, EventKind::StackApplied, stack, declared.changes.join("; "));
+        declared.warnings = [edits::reverted(&before, state, stack), self.warnings, declared.warnings].concat();
+        Ok(declared)
+    }
+
+    fn warn(&mut self, service: &str, text: &str) {
+        self.warnings.push(format!("{service}: {text}"));
+    }
+
+    fn remove(&mut self, state: &State, service: &Service) {
+        if has_anonymous_volumes(state, service) {
+            let command = format!("remuda service rm {}", service.path());
+            self.warn(
+                &service.name,
+                &format!("stays, because it has anonymous volumes; to remove it, use `{command}`"),
+            );
+        } else {
+            self.spec.services.remove(&service.name);
+        }
+    }
+
+    fn return_to(&mut self, service: &Service, number: u32, rotated: &BTreeMap<String, String>) {
+        // A service that returns to a revision gives it a new number.
+        let Some(revision) = service.history.iter().find(|revision| revision.about.number == number) else {
+            let text = format!("was already rolled back to revision {number}, or no longer stores it");
+            return self.warn(&service.name, &text);
+        };
+        self.restore(&service.name, &revision.spec, rotated);
+        self.restored.push((service.id, revision.clone()));
+    }
+
+    fn restore(&mut self, name: &str, spec: &ServiceSpec, rotated: &BTreeMap<String, String>) {
+        let mut spec = spec.clone();
+        for file in spec.secrets.iter_mut().chain(&mut spec.configs) {
+            let title = rotations::title_of(&file.blob);
+            if let Some(id) = rotated.get(&title).filter(|id| **id != file.blob) {
+                file.blob.clone_from(id);
+                self.warn(name, &format!("{title} keeps the value that it was given after the deployment"));
+            }
+        }
+        self.spec.services.insert(name.to_owned(), spec);
+    }
+
+    fn rescale(&mut self, state: &State, service: &Service, (from, to): (u32, u32)) {
+        let reason = if service.scale != to {
+            "it was scaled since"
+        } else if from < to && has_anonymous_volumes(state, service) {
+            "its replicas have anonymous volumes"
+        } else {
+            if let Some(spec) = self.spec.services.get_mut(&service.name).filter(|one| one.mode != ServiceMode::Global)
+            {
+                spec.mode = ServiceMode::Replicated { replicas: Some(from) };
+            }
+            return;
+        };
+        self.warn(&service.name, &format!("keeps the scale {}, because {reason}", service.scale));
+    }
+}
+
+/// Hosts eventually delete the anonymous volumes of a replica that is gone.
+fn has_anonymous_volumes(state: &State, service: &Service) -> bool {
+    service.spec.engine.mounts.iter().any(|mount| mount.is_anonymous())
+        || !anonymous::of_service(state, service).is_empty()
+}
+
+/// The current ids of the secrets and configs that got a new value after `since_ms`, by title.
+fn rotated_since(state: &State, stack: &str, since_ms: u64) -> BTreeMap<String, String> {
+    let edits = state.stacks.get(stack).into_iter().flat_map(|record| &record.deployments.edits);
+    let current = edits.filter(|edit| edit.at_ms >= since_ms).filter_map(|edit| {
+        let id = rotations::mounted(&state.service(stack, &edit.service)?.spec).remove(&edit.field)?;
+        Some((edit.field.clone(), id.to_owned()))
+    });
+    current.collect()
+}
+
+/// The recorded deployment. Without one, as for a stack of an older server or the Docker API, the newest revisions.
+fn last_deployment(state: &State, stack: &str) -> Result<LastDeployment, String> {
+    let recorded = state.stacks.get(stack).and_then(|record| record.deployments.last.as_ref());
+    if let Some(last) = recorded.filter(|last| last.undone_ms.is_none()) {
+        return Ok(last.clone());
+    }
+    let services = || state.services_of(stack).filter(|service| !service.removing);
+    let all = services().flat_map(|one| one.history.iter().map(|revision| &revision.about).chain([&one.about]));
+    // An automatic rollback has no author.
+    let newest = all.filter(|about| !about.author.is_empty()).max_by_key(|about| about.created_ms);
+    let first = || format!("stack `{stack}` has no earlier deployment; to remove it, use `remuda down {stack}`");
+    let newest = newest.ok_or_else(first)?;
+    let undone_ms = recorded.and_then(|last| last.undone_ms);
+    if newest.cause.starts_with(ROLLBACK_CAUSE) || undone_ms.is_some_and(|at_ms| at_ms >= newest.created_ms) {
+        return Err(format!(
+            "the last deployment of stack `{stack}` is already rolled back: deploy a file, or choose a revision with \
+             `remuda rollout undo {stack}/SERVICE --to N`"
+        ));
+    }
+    // The revisions of one deployment have the same time.
+    let previous = |service: &Arc<Service>| {
+        let mut earlier = service.history.iter().filter(|one| one.about.created_ms < newest.created_ms);
+        let number = earlier.rfind(|revision| !revision.has_failed)?.about.number;
+        let previous = PreviousService::Changed { revision: Some(number), scale: None };
+        (service.about.created_ms == newest.created_ms).then(|| (service.name.clone(), previous))
+    };
+    let services: BTreeMap<_, _> = services().filter_map(previous).collect();
+    if services.is_empty() {
+        return Err(first());
+    }
+    Ok(LastDeployment { author: newest.author.clone(), at_ms: newest.created_ms, services, undone_ms: None })
+}

@@ -1,0 +1,81 @@
+//! What a stack records about its last deployment and the changes since.
+
+use std::collections::BTreeMap;
+
+use remuda_api::spec::ServiceSpec;
+use serde::{Deserialize, Serialize};
+
+/// Empty for a stack that has not changed since a server without this record stored it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeploymentLog {
+    /// The revision in which a deployment last changed a service.
+    pub generation: u64,
+    /// That deployment, unless it created the stack.
+    pub last: Option<LastDeployment>,
+    /// Changes that were made outside a deployment, oldest first.
+    pub edits: Vec<ServiceEdit>,
+    /// The secrets and configs that came with a deployment, by title, such as `secret shop_db`.
+    pub files: BTreeMap<String, DeployedFile>,
+}
+
+impl DeploymentLog {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastDeployment {
+    pub author: String,
+    pub at_ms: u64,
+    /// The services that it changed, as they were before it.
+    pub services: BTreeMap<String, PreviousService>,
+    /// When it was rolled back.
+    pub undone_ms: Option<u64>,
+}
+
+/// A service before a deployment.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PreviousService {
+    /// The deployment created it.
+    Absent,
+    /// The deployment removed it, and its revisions with it.
+    Pruned(Box<ServiceSpec>),
+    Changed {
+        /// The number of the revision to return to. None if only the scale changed.
+        revision: Option<u32>,
+        /// The scale before and after the deployment, if they differ.
+        scale: Option<(u32, u32)>,
+    },
+}
+
+/// The latest change of one field. It has no values, because they can be passwords.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceEdit {
+    pub service: String,
+    /// A path in the spec, `scale`, or the title of a secret or config. Empty if the service was created or removed.
+    pub field: String,
+    pub author: String,
+    pub at_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeployedFile {
+    /// The blob with the file's content. Its version is a keyed hash, so the content cannot be guessed from it.
+    pub blob: String,
+    pub rotation: Option<FileRotation>,
+}
+
+/// A new value that a secret or config was given after its file was deployed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FileRotation {
+    pub blob: String,
+    pub author: String,
+    pub at_ms: u64,
+}
