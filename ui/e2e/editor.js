@@ -75,5 +75,12 @@ await withPage(loginUrl, async (page, errors) => {
   assert.match(await main.locator(".drift ins").innerText(), /GREETING: goodbye/);
   assert.equal(await shown(), EDITED);
   await assertAccessible(page);
+
+  await activate(main.getByRole("button", { name: "Undo deployment" }));
+  assert.match(await dialog.getByRole("list", { name: "Plan" }).innerText(), /command: .*2000.*1000/s);
+  await dialog.getByText(/this reverts a change by .*environment\.GREETING/).waitFor();
+  await assertAccessible(page);
+  await activate(dialog.getByRole("button", { name: "Roll back" }));
+  await page.getByText("Rolling back notes").waitFor();
   errors.push(...errors.splice(0).filter((error) => !error.includes("status of 401")));
 });

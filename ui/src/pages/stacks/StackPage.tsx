@@ -22,6 +22,7 @@ import { Statistics } from "../../widgets/Statistics";
 import { imageText, ServiceReplicas } from "../services/parts";
 import { RolloutNotice } from "../services/Rollout";
 import { StackCompose } from "./Source";
+import { UndoStack } from "./UndoStack";
 
 const TABS: [string, string][] = [
   ["Services", ""],
@@ -144,6 +145,7 @@ export function StackPage() {
           Map
         </LinkButton>
       )}
+      {can("deploy", name) && <UndoStack name={name} />}
       {can("deploy", name) && <RemoveStack name={name} />}
     </>
   );
