@@ -15,6 +15,7 @@ mod patient;
 mod relay;
 pub mod session;
 pub mod sse;
+mod tagged;
 pub mod tls;
 mod transfer;
 mod trust;

@@ -8,7 +8,6 @@ use remuda_api::policy::{
     Action, Between, Connections, EnvironmentPolicy, EnvironmentRule, PolicyMode, PolicyOverview, Within,
 };
 use remuda_api::spec::StackSpec;
-use reqwest::Method;
 
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
@@ -102,6 +101,9 @@ pub struct SetArgs {
     /// Deny the matching connections; can be repeated
     #[arg(long, value_name = "MATCH", value_parser = parse_match)]
     deny: Vec<EnvironmentRule>,
+    /// Fail if the policy has changed since `policy get` printed this ETag
+    #[arg(long, value_name = "ETAG")]
+    if_match: Option<String>,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -124,13 +126,19 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         }
         Command::Suggest { stack, audit, output } => suggest(&client()?, &stack, audit, output).await?,
         Command::Get { output } => {
-            let overview: PolicyOverview = client()?.get(&["policy"]).await?;
+            let (overview, tag) =
+                client()?.get_tagged::<PolicyOverview>(&["policy"]).await.map_err(Refusal::into_failure)?;
             document(&serde_json::to_value(overview.environment).cannot("print the policy")?, output)?;
+            if let Some(tag) = tag {
+                errln!("note: to detect a concurrent change, save it with `remuda policy set --if-match {tag}`");
+            }
         }
         Command::Set(args) => {
             let wanted = wanted(&args)?;
-            let overview: PolicyOverview =
-                client()?.send(Method::PUT, &["policy"], &wanted).await.map_err(Refusal::into_failure)?;
+            let overview: PolicyOverview = client()?
+                .put_if(&["policy"], args.if_match.as_deref(), &wanted)
+                .await
+                .map_err(Refusal::into_failure)?;
             let rules: Vec<_> = overview.rules.iter().filter(|rule| rule.service.is_none()).cloned().collect();
             print(&rules, args.output.output)?;
             policy::warn(&overview);

@@ -38,6 +38,9 @@ pub struct UpdateArgs {
     name: String,
     /// File to read the content from, or `-` for standard input
     file: PathBuf,
+    /// Fail unless this is still the newest version, as shown by `inspect`
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<String>,
 }
 
 #[derive(clap::Args)]
@@ -68,7 +71,11 @@ pub async fn update(kind: BlobKind, args: UpdateArgs, client: &Client) -> Outcom
         return Err(Failure::new("standard input is empty").advice("to store empty content, specify an empty file"));
     }
     let body = serde_json::json!({ "content": content });
-    let applied: StackApplied = match client.send(Method::PUT, &[kind.plural(), &args.name], &body).await {
+    let tag = match &args.if_version {
+        Some(version) => tag_of_version(kind, &args.name, version, client).await?,
+        None => None,
+    };
+    let applied: StackApplied = match client.put_if(&[kind.plural(), &args.name], tag.as_deref(), &body).await {
         Ok(applied) => applied,
         Err(error) => return Err(explained(kind, &args.name, error, client).await),
     };
@@ -78,6 +85,19 @@ pub async fn update(kind: BlobKind, args: UpdateArgs, client: &Client) -> Outcom
         outln!("{}: updating", change.service)?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The ETag of the newest version, which must be `version`.
+async fn tag_of_version(kind: BlobKind, name: &str, version: &str, client: &Client) -> Result<Option<String>, Failure> {
+    let (newest, tag) = match client.get_tagged::<Blob>(&[kind.plural(), name]).await {
+        Ok(found) => found,
+        Err(error) => return Err(explained(kind, name, error, client).await),
+    };
+    if newest.version != version {
+        let message = format!("{} `{name}` has changed: its version is {}, not {version}", kind.name(), newest.version);
+        return Err(Failure::new(message).advice("no changes were applied: read it again and retry"));
+    }
+    Ok(tag)
 }
 
 pub async fn list(kind: BlobKind, options: &ListOptions, client: &Client) -> Outcome {

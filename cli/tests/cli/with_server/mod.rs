@@ -2,6 +2,7 @@
 
 mod access_control;
 mod backup;
+mod blob_versions;
 mod escaping;
 mod large;
 mod listings;

@@ -39,7 +39,9 @@ fn the_environments_policy_is_set_printed_and_read_again() {
     let set = fleet.list(&["policy", "set", "--default", "deny", "--allow", "within=stack", "--deny", "between=team"]);
     assert_eq!(names(&set), ["environment[0]", "environment[1]", "environment/default"]);
     assert_eq!((set[0]["action"].as_str(), set[1]["peers"].as_str()), (Some("deny"), Some("within stack")));
-    let printed = fleet.done(&["policy", "get"]).out;
+    let read = fleet.done(&["policy", "get"]);
+    let tag = read.err.split_once("--if-match ").and_then(|(_, rest)| rest.split('`').next()).expect("an ETag");
+    let printed = read.out;
     for (text, message) in [
         ("", "contains no policy"),
         ("default: deny\nrules:\n  - {within: stak, action: allow}\n", "line 3"),
@@ -50,7 +52,10 @@ fn the_environments_policy_is_set_printed_and_read_again() {
         assert!(said.code == 1 && said.err.contains(message), "{text}: {}", said.err);
     }
     assert_eq!(fleet.list(&["policy", "ls"]), set);
-    assert_eq!(fleet.list(&["policy", "set", "--default", "allow"]).len(), 0);
+    assert_eq!(fleet.list(&["policy", "set", "--default", "allow", "--if-match", tag]).len(), 0);
+    let stale = fleet.remuda(&["policy", "set", "--default", "deny", "--if-match", tag]);
+    assert!(stale.code == 1 && stale.err.contains("network policy has changed"), "{}", stale.err);
+    assert_eq!(fleet.list(&["policy", "ls"]).len(), 0);
     assert_eq!(fleet.list(&["policy", "set", "-f", &fleet.folder.file("policy.yaml", printed)]), set);
     let said = fleet.done(&["env", "set", "isolation=stack", "policy_mode=audit"]);
     assert!(

@@ -19,6 +19,7 @@ use utoipa::ToSchema;
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::problem::{Body, Refusal};
+use crate::http::request::tag::{IfMatch, Known, Tag};
 use crate::http::workloads::stacks::amend::deploy_draft;
 
 /// Request body of `PUT /v1/secrets/{name}` and `PUT /v1/configs/{name}`.
@@ -33,32 +34,34 @@ pub struct BlobValue {
 ///
 /// Every service that mounts it gets a rolling update. If the caller may not deploy one of them, nothing changes.
 #[utoipa::path(put, path = "/v1/secrets/{name}", tag = "secrets", operation_id = "update_secret",
-    params(("name" = String, Path,)), request_body = BlobValue,
+    params(("name" = String, Path,), IfMatch), request_body = BlobValue,
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
-        (status = 422, body = Problem)))]
+        (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn secret(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
+    known: Known,
     Body(value): Body<BlobValue>,
 ) -> Result<Json<StackApplied>, Refusal> {
-    update(BlobKind::Secret, fleet, caller, name, value.content).await
+    update(BlobKind::Secret, fleet, caller, name, known, value.content).await
 }
 
 /// Give a config new content
 ///
 /// Every service that mounts it gets a rolling update. If the caller may not deploy one of them, nothing changes.
 #[utoipa::path(put, path = "/v1/configs/{name}", tag = "configs", operation_id = "update_config",
-    params(("name" = String, Path,)), request_body = BlobValue,
+    params(("name" = String, Path,), IfMatch), request_body = BlobValue,
     responses((status = 200, body = StackApplied), (status = 404, body = Problem), (status = 409, body = Problem),
-        (status = 422, body = Problem)))]
+        (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn config(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
+    known: Known,
     Body(value): Body<BlobValue>,
 ) -> Result<Json<StackApplied>, Refusal> {
-    update(BlobKind::Config, fleet, caller, name, value.content).await
+    update(BlobKind::Config, fleet, caller, name, known, value.content).await
 }
 
 async fn update(
@@ -66,6 +69,7 @@ async fn update(
     fleet: Arc<Fleet>,
     caller: Caller,
     name: String,
+    known: Known,
     content: Content,
 ) -> Result<Json<StackApplied>, Refusal> {
     let errors = blobs::faults("", &name, &content, &Default::default());
@@ -75,6 +79,7 @@ async fn update(
     let (owner, word) = (fleet.clone(), kind.name());
     let outcome = fleet.change(move |state, now_ms| {
         let old = blobs::newest(state, kind, &name).cloned().ok_or_else(|| Refusal::not_found(word, &name))?;
+        known.check(&Tag::blob(&old))?;
         // A name refers to its newest version, also if the clock was set back or an earlier value returns.
         let new = owner.vault.seal(Blob { created_ms: now_ms.max(old.created_ms + 1), ..(*old).clone() }, &content);
         let (mut draft, stack) = (state.clone(), &old.stack);

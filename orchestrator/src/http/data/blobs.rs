@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::blob::{Blob, BlobCreate, BlobKind, Content};
@@ -16,6 +15,7 @@ use crate::http::request::once::{Answer, Once};
 use crate::http::request::page::{Place, page};
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
+use crate::http::request::tag::{Known, Tag};
 
 pub(super) fn list(kind: BlobKind, fleet: &Fleet, query: Query) -> Result<Response, Refusal> {
     let (state, query) = (fleet.state(), query.only(&["limit", "after"])?);
@@ -26,14 +26,14 @@ pub(super) fn list(kind: BlobKind, fleet: &Fleet, query: Query) -> Result<Respon
 }
 
 /// The newest version, or that of `name@version`.
-pub(super) fn show(kind: BlobKind, fleet: &Fleet, name: &str) -> Result<Json<Blob>, Refusal> {
+pub(super) fn show(kind: BlobKind, fleet: &Fleet, name: &str) -> Result<Response, Refusal> {
     let state = fleet.state();
     let blob = blobs::newest(&state, kind, name).ok_or_else(|| Refusal::not_found(kind.name(), name))?;
     let content: Option<Content> = match kind {
         BlobKind::Config => fleet.vault.open_blob(blob),
         BlobKind::Secret => None,
     };
-    Ok(Json(blobs::view(blob, &blobs::users(&state), content)))
+    Ok(Tag::blob(blob).on(blobs::view(blob, &blobs::users(&state), content)))
 }
 
 pub(super) async fn create(
@@ -86,12 +86,12 @@ pub(super) async fn remove(
     fleet: &Arc<Fleet>,
     caller: Caller,
     name: String,
+    known: Known,
 ) -> Result<StatusCode, Refusal> {
     let outcome = fleet.change(move |state, now_ms| {
+        let newest = blobs::newest(state, kind, &name).ok_or_else(|| Refusal::not_found(kind.name(), &name))?;
+        known.check(&Tag::blob(newest))?;
         let ids: Vec<String> = blobs::versions(state, kind, &name).map(|blob| blob.id()).collect();
-        if ids.is_empty() {
-            return Err(Refusal::not_found(kind.name(), &name));
-        }
         let users = blobs::users(state);
         let users: Vec<&str> =
             ids.iter().filter_map(|id| users.get(id.as_str())).flatten().map(String::as_str).collect();

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::Path;
 use axum::response::Response;
-use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::blob::{Blob, BlobCreate, BlobKind};
 use remuda_api::resource::Problem;
@@ -17,6 +17,7 @@ use crate::http::request::page::Paged;
 use crate::http::request::problem::Body;
 use crate::http::request::problem::Refusal;
 use crate::http::request::query::Query;
+use crate::http::request::tag::{IfMatch, Known};
 
 /// List configs
 ///
@@ -32,7 +33,7 @@ pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Resu
 /// Returns the newest version, or a specific one with `name@version`.
 #[utoipa::path(get, path = "/v1/configs/{name}", tag = "configs", operation_id = "show_config", params(("name" = String, Path,)),
     responses((status = 200, body = Blob), (status = 404, body = Problem)))]
-pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Json<Blob>, Refusal> {
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
     blobs::show(BlobKind::Config, &fleet, &name)
 }
 
@@ -54,12 +55,14 @@ pub async fn create(
 ///
 /// Removes all versions, or one with `name@version`. Fails while a service uses it.
 #[utoipa::path(delete, path = "/v1/configs/{name}", tag = "configs", operation_id = "remove_config",
-    params(("name" = String, Path,)),
-    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
+    params(("name" = String, Path,), IfMatch),
+    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem),
+        (status = 412, body = Problem)))]
 pub async fn remove(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
+    known: Known,
 ) -> Result<StatusCode, Refusal> {
-    blobs::remove(BlobKind::Config, &fleet, caller, name).await
+    blobs::remove(BlobKind::Config, &fleet, caller, name, known).await
 }

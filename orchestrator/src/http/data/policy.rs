@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::response::Response;
 use axum::{Extension, Json};
 use remuda_api::event::EventKind;
 use remuda_api::policy::{Connections, EnvironmentPolicy, PolicyOverview};
@@ -13,32 +14,37 @@ use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::problem::{Body, Refusal};
 use crate::http::request::query::Query;
+use crate::http::request::tag::{IfMatch, Known, Tag};
 
 /// Show the network policy
 ///
 /// The response has the environment's policy, the rules of all services, and the hosts that cannot enforce them.
 #[utoipa::path(get, path = "/v1/policy", tag = "networks", operation_id = "show_policy",
     responses((status = 200, body = PolicyOverview)))]
-pub async fn show(Extension(fleet): Extension<Arc<Fleet>>) -> Json<PolicyOverview> {
-    Json(policy::overview(&fleet.state()))
+pub async fn show(Extension(fleet): Extension<Arc<Fleet>>) -> Response {
+    let state = fleet.state();
+    Tag::policy(&state).on(policy::overview(&state))
 }
 
 /// Replace the environment's network policy
 ///
 /// Hosts apply it immediately, also to open connections. No container is restarted.
 #[utoipa::path(put, path = "/v1/policy", tag = "networks", operation_id = "set_policy",
-    request_body = EnvironmentPolicy,
-    responses((status = 200, body = PolicyOverview), (status = 422, body = Problem)))]
+    params(IfMatch), request_body = EnvironmentPolicy,
+    responses((status = 200, body = PolicyOverview), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn set(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
+    known: Known,
     Body(wanted): Body<EnvironmentPolicy>,
-) -> Result<Json<PolicyOverview>, Refusal> {
+) -> Result<Response, Refusal> {
     let outcome = fleet.change(move |state, now_ms| {
+        known.check(&Tag::policy(state))?;
         store(state, wanted, &caller, now_ms)?;
-        Ok::<_, Refusal>(policy::overview(state))
+        Ok::<_, Refusal>((Tag::policy(state), policy::overview(state)))
     });
-    Ok(Json(outcome.await?.0))
+    let (tag, overview) = outcome.await?.0;
+    Ok(tag.on(overview))
 }
 
 pub(super) fn store(state: &mut State, wanted: EnvironmentPolicy, caller: &Caller, now_ms: u64) -> Result<(), Refusal> {

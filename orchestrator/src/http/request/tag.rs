@@ -9,7 +9,8 @@ use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
 use remuda_api::environment::EnvironmentSettings;
-use remuda_decide::state::{Node, Service, State};
+use remuda_api::policy::EnvironmentPolicy;
+use remuda_decide::state::{Blob, Node, Service, State};
 use remuda_decide::view;
 use serde::Serialize;
 
@@ -62,6 +63,22 @@ impl Tag {
     pub fn environment(settings: &EnvironmentSettings) -> Tag {
         let now = settings.to_string();
         Tag { text: short(&now), what: "the environment".into(), now }
+    }
+
+    /// The content and labels of one version of a secret or config.
+    pub fn blob(blob: &Blob) -> Tag {
+        // The version is a keyed hash, so the tag reveals nothing about the content.
+        let text = short(&format!("{} {:?}", blob.version, blob.labels));
+        Tag { text, what: format!("{} `{}`", blob.kind.name(), blob.name), now: format!("version {}", blob.version) }
+    }
+
+    /// The environment's default action and rules. The rules of a service belong to the service's tag.
+    pub fn policy(state: &State) -> Tag {
+        let unset = EnvironmentPolicy::default();
+        let policy = state.fleet.policy.as_deref().unwrap_or(&unset);
+        let text = short(&serde_json::to_string(policy).unwrap_or_default());
+        let now = format!("default {}, rules: {}", policy.default_action.name(), policy.rules.len());
+        Tag { text, what: "the network policy".into(), now }
     }
 
     /// This with the resource it is of.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::Path;
+use axum::response::Response;
 use axum::{Extension, Json};
 use remuda_access::Caller;
 use remuda_api::apply::StackApply;
@@ -16,6 +17,7 @@ use super::{services, stacks};
 use crate::fleet::Fleet;
 use crate::http::request::once::Answer;
 use crate::http::request::problem::{Body, Refusal, computed};
+use crate::http::request::tag::Tag;
 
 /// Show a stack as a Compose file
 #[utoipa::path(get, path = "/v1/stacks/{stack}/compose", tag = "stacks", operation_id = "show_stack_compose",
@@ -23,11 +25,12 @@ use crate::http::request::problem::{Body, Refusal, computed};
 pub async fn stack(
     Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
-) -> Result<Json<ComposeText>, Refusal> {
+) -> Result<Response, Refusal> {
     let state = fleet.state();
     let (index, missing) = (view::stack_index(&state, &name), Refusal::not_found("stack", &name));
+    let tag = Tag::stack(&state, &name);
     let text = computed(move || compose::of_stack(&state, &name)).await?.ok_or(missing)?;
-    Ok(Json(ComposeText { text, index }))
+    Ok(tag.on(ComposeText { text, index }))
 }
 
 /// Show the files that a stack was deployed from
@@ -38,9 +41,12 @@ pub async fn stack(
 pub async fn source(
     Extension(fleet): Extension<Arc<Fleet>>,
     Path(name): Path<String>,
-) -> Result<Json<StoredSource>, Refusal> {
+) -> Result<Response, Refusal> {
     let missing = Refusal::not_found("stack", &name);
-    computed(move || remuda_status::source::show(&fleet.state(), &name, &fleet.vault)).await?.map(Json).ok_or(missing)
+    let state = fleet.state();
+    let tag = Tag::stack(&state, &name);
+    let stored = computed(move || remuda_status::source::show(&state, &name, &fleet.vault)).await?;
+    Ok(tag.on(stored.ok_or(missing)?))
 }
 
 /// Show a revision of a service as a Compose file
