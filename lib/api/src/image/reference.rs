@@ -85,10 +85,14 @@ impl<'a> Reference<'a> {
     pub fn is_valid(self) -> bool {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:@[]".contains(&byte);
         let is_component = |part: &str| part.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '[');
+        // Only the first of several components can be a registry, which may have capitals and a port.
+        let path = self.repository.split_once('/').map_or(self.repository, |(_, path)| path);
         self.image.len() <= REFERENCE_MAX_BYTES
+            && !path.contains(|c: char| c.is_ascii_uppercase() || ":[]".contains(c))
             && self.image.bytes().all(is_allowed)
             && self.image.split('/').all(is_component)
             && self.tag != Some("")
+            && self.digest.is_none_or(|digest| digest.contains(':') && !digest.contains(['@', '/']))
     }
 
     /// Whether a login address, such as `https://index.docker.io/v1/`, means `registry`.
@@ -182,7 +186,9 @@ mod tests {
 
     #[test]
     fn malformed_names_are_invalid() {
-        for image in ["", "a b", "../a", "a//b", "a?b", "a:", "-a", "a/", &"a".repeat(600)] {
+        for image in
+            ["", "a b", "../a", "a//b", "a?b", "a:", "-a", "a/", "App", "a/B:1", "a:1:2", "a@", "a@1", &"a".repeat(600)]
+        {
             assert!(!Reference::of(image).is_valid(), "{image}");
         }
         assert!(Reference::of("[2001:db8::1]:5000/team/my_app:1.0-rc").is_valid());

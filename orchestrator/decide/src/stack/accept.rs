@@ -10,6 +10,7 @@ mod dns;
 mod engine;
 mod health;
 mod identity;
+mod images;
 mod links;
 mod partition;
 mod placement;
@@ -78,6 +79,7 @@ pub fn stack_sharing_ports(
             &mut faults,
         );
         program::check(state, service_name, service, &mut faults);
+        images::check(state, name, service_name, service, &mut faults);
         pre_start::check(state, service_name, service, &mut faults);
         blobs::check(state, service_name, service, &mut faults);
         identity::check(state, service_name, service, &mut faults);
