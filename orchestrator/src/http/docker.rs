@@ -29,13 +29,21 @@ pub(super) fn attach(router: Router) -> Router {
     router.clone().layer(Extension(Rest(router))).layer(Extension(ExecTable::default()))
 }
 
+/// An error in the form of the Docker Engine API.
+#[derive(utoipa::ToSchema)]
+#[expect(dead_code, reason = "only described here; `remuda_docker_api` writes it")]
+pub struct DockerError {
+    message: String,
+}
+
 /// Call the Docker Engine API
 ///
 /// Serves the Swarm part of the Docker Engine API, with Docker's methods and bodies. A change needs the same permission
 /// as the corresponding route of this API. `remuda docker-api` relays a Unix socket to this path.
 #[utoipa::path(get, path = "/v1/docker/{path}", tag = "system", operation_id = "call_docker_api",
     params(("path" = String, Path, description = "Docker's path, such as `v1.47/services`.")),
-    responses((status = 200, description = "Docker's response."), (status = 413, body = Problem)))]
+    responses((status = 200, description = "Docker's response."), (status = 413, body = Problem),
+        (status = 501, description = "Remuda does not implement this part of Docker's API.", body = DockerError)))]
 pub async fn serve(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,

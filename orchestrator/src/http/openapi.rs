@@ -271,6 +271,11 @@ fn complete(rule: Rule, method: &str, operation: &mut Value) {
         }
         false => operation["security"] = json!([]),
     }
+    // Authentication fails with a problem, and the Docker API itself with Docker's form of error.
+    if operation["operationId"] == "call_docker_api" {
+        let content = operation["responses"]["501"]["content"]["application/json"].clone();
+        operation["responses"]["default"]["content"]["application/json"] = content;
+    }
     if method == "post" && needs_key {
         let words = "A unique value for each request. A retry with the same value returns the first response and has no \
              further effect.";

@@ -42,6 +42,11 @@ fn missing(said: &Value, read: &Value) -> Result<(), String> {
     }
 }
 
+#[derive(Serialize, serde::Deserialize)]
+struct DockerError {
+    message: String,
+}
+
 type Check = fn(&Value) -> Result<(), String>;
 
 /// Every type that is sent or answered, by its name in the document.
@@ -78,6 +83,7 @@ const TYPES: &[(&str, Check)] = &[
     ("IngressStatus", check::<remuda_api::ingress::IngressStatus>),
     ("RouteTrace", check::<remuda_api::ingress::RouteTrace>),
     ("DnsAnswer", check::<DnsAnswer>),
+    ("DockerError", check::<DockerError>),
     ("DrainPlan", check::<DrainPlan>),
     ("Environment", check::<Environment>),
     ("EncryptionStatus", check::<remuda_api::encryption::EncryptionStatus>),
