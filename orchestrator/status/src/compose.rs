@@ -7,10 +7,13 @@ use remuda_api::resource::ui::{ComposeDiagnostic, ComposeDraft, ComposePlan};
 use remuda_api::source::StackSource;
 use remuda_api::spec::{ServiceMode, StackSpec};
 use remuda_compose::source::{self, Deployed, Reloaded};
-use remuda_compose::{Position, Problem};
+use remuda_compose::{FILE_MAX_BYTES, Position, Problem, dotenv};
 use remuda_decide::state::{Service, State};
 use remuda_decide::{blobs, view};
 use serde_json::Value;
+
+/// The file name of errors in [`ComposeDraft::dotenv`].
+const DOTENV_FILE: &str = "<dotenv>";
 
 /// The stack as a file without defaults that changes nothing when it is applied.
 pub fn of_stack(state: &State, name: &str) -> Option<String> {
@@ -53,7 +56,11 @@ pub fn load_over(state: &State, stack: &str, draft: &ComposeDraft) -> ComposePla
         image: &|service| state.service(stack, service)?.spec.image.clone(),
     };
     let before = of_stack(state, stack).unwrap_or_default();
-    match source::reload(stack, &source_of(draft), &deployed) {
+    let (written, errors) = source_of(draft);
+    if !errors.is_empty() {
+        return ComposePlan { errors, before, ..ComposePlan::default() };
+    }
+    match source::reload(stack, &written, &deployed) {
         Err(problems) => ComposePlan { before, ..failed(&problems) },
         Ok(Reloaded { spec, notices, source }) => ComposePlan {
             warnings: notices.iter().map(|notice| diagnostic(&notice.at, &notice.field, &notice.message)).collect(),
@@ -68,11 +75,25 @@ pub fn load_over(state: &State, stack: &str, draft: &ComposeDraft) -> ComposePla
 
 /// Gives the server's validation errors their positions in the draft.
 pub fn reject(stack: &str, draft: &ComposeDraft, spec: &StackSpec, errors: &[FieldError]) -> ComposePlan {
-    failed(&source::locate_rejection(stack, &source_of(draft), spec, errors))
+    failed(&source::locate_rejection(stack, &source_of(draft).0, spec, errors))
 }
 
-fn source_of(draft: &ComposeDraft) -> StackSource {
-    StackSource { text: draft.text.clone(), variables: draft.variables.clone(), project: draft.project.clone() }
+/// The draft with all of its variables, and the errors in its `.env` text.
+fn source_of(draft: &ComposeDraft) -> (StackSource, Vec<ComposeDiagnostic>) {
+    let given = &draft.variables;
+    let parsed = dotenv::parse(&draft.dotenv, dotenv::Style::Compose, &|name| given.get(name), FILE_MAX_BYTES);
+    let pairs = parsed.pairs.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    let mut variables: BTreeMap<String, String> = pairs.collect();
+    variables.extend(given.clone());
+    let errors = parsed.faults.into_iter().map(|fault| ComposeDiagnostic {
+        file: Some(DOTENV_FILE.to_owned()),
+        line: u32::try_from(fault.line).unwrap_or(u32::MAX),
+        column: 1,
+        length: 0,
+        field: String::new(),
+        message: fault.message,
+    });
+    (StackSource { text: draft.text.clone(), variables, project: draft.project.clone() }, errors.collect())
 }
 
 fn failed(problems: &[Problem]) -> ComposePlan {

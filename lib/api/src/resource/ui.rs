@@ -46,6 +46,10 @@ pub struct ComposeDraft {
     /// The values for `${NAME}`.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
+    /// More values, as the text of a `.env` file. `variables` takes precedence, as the shell does for `remuda up`.
+    /// Errors in it have the file name `<dotenv>`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub dotenv: String,
     /// As in the stack's stored source.
     #[serde(default)]
     pub project: ComposeProject,

@@ -96,3 +96,49 @@ async fn the_source_is_kept_for_those_who_may_deploy_and_shows_later_changes() {
     assert_eq!((&changed["source"], &changed["deployed"]), (&stored["source"], &stored["running"]));
     assert_eq!(changed["running"], stored["running"].as_str().unwrap().replace("GREETING: one", "GREETING: two"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dotenv_text_is_read_as_up_reads_it_and_its_errors_have_a_line() {
+    const TEXT: &str = "services:
+  web:
+    command: [sleep, '1']
+    environment: {TITLE: $TITLE, LEVEL: $LEVEL, MODE: '${MODE:-dev}', URL: $URL, HOST: $HOST, ODD: $ODD}
+    secrets: [pw]
+secrets:
+  pw: {environment: PW}
+";
+    const DOTENV: &str = r#"TITLE="Team wiki"
+LEVEL=info # or debug
+export MODE=prod
+PW="s3cret-value"
+HOST=overridden
+URL=https://${HOST}/$MODE
+ODD=" \"a\" 'b' \\n \$c \$\${d} #e\r\n"
+"#;
+    let fleet = Fleet::start().await;
+    let request = |dotenv: &str| json!({"text": TEXT, "dotenv": dotenv, "variables": {"HOST": "wiki"}});
+    let planned = ok(&fleet.api, "POST", "/v1/stacks/wiki/plan", request(DOTENV)).await;
+    let values = json!({"TITLE": "Team wiki", "LEVEL": "info", "MODE": "prod", "URL": "https://wiki/prod",
+        "HOST": "wiki", "ODD": " \"a\" 'b' \\n $c $${d} #e\r\n"});
+    assert_eq!(planned["spec"]["services"]["web"]["environment"], values, "{planned}");
+    assert_eq!(planned["source"]["variables"], values);
+    assert!(planned["spec"]["secrets"].to_string().contains("\"czNjcmV0LXZhbHVl\""), "the secret has no quotes");
+
+    let planned = ok(&fleet.api, "POST", "/v1/stacks/wiki/plan", request("A=1\n\nB=\"open")).await;
+    let error = &planned["errors"][0];
+    assert_eq!((&error["file"], &error["line"], &planned["spec"]), (&json!("<dotenv>"), &json!(3), &Value::Null));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invalid_image_name_is_rejected_by_every_route() {
+    let fleet = Fleet::start().await;
+    let api = &fleet.api;
+    let (status, body) = api.put_stack("shop", json!({"web": {"image": "a b"}})).await;
+    assert_eq!((status, &body["errors"][0]["field"]), (422, &json!("services.web.image")), "{body}");
+    let planned = plan(api, "shop", "services:\n  web:\n    image: a b\n").await;
+    assert_eq!(planned["errors"][0]["line"], 3, "{planned}");
+    let service = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "a b"}}});
+    let (status, body) = api.send("POST", "/v1/docker/v1.47/services/create", Some(service)).await;
+    assert!(status == 400 && body.to_string().contains("is not an image name"), "{status} {body}");
+    assert_eq!(api.get::<Value>("/v1/stacks").await, json!([]));
+}
