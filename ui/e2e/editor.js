@@ -82,5 +82,39 @@ await withPage(loginUrl, async (page, errors) => {
   await assertAccessible(page);
   await activate(dialog.getByRole("button", { name: "Roll back" }));
   await page.getByText("Rolling back notes").waitFor();
+
+  const read = (path) => page.evaluate(async (url) => (await fetch(url)).json(), `/v1/stacks/notes/${path}`);
+  await type(variables, 'A=1\nB="open');
+  await main.getByText("Line 2: a quote is not closed").waitFor();
+  await type(variables, "");
+  const buffer = Buffer.from('export GREETING="it\'s \\"\\$5\\" #1\\r\\n\\\\ " # a comment\r\n');
+  await main.getByLabel("Add a .env file").setInputFiles({ name: ".env", mimeType: "text/plain", buffer });
+  await main.getByText("# a comment").waitFor();
+  for (const comment of ["# Uploaded.", "# Read back from the server."]) {
+    await write(`${comment}\n${EDITED}`);
+    await applyAndReopen();
+    assert.equal((await read("spec")).services.web.environment.GREETING, 'it\'s "$5" #1\r\n\\ ');
+  }
+
+  await write(`# Mine.\n${EDITED}`);
+  const source = { ...(await read("source")).source, text: `# Theirs.\n${EDITED}` };
+  const status = await page.evaluate(
+    async ([key, body]) => {
+      const headers = { Authorization: `Bearer ${key}`, "Content-Type": "application/json" };
+      return (await fetch("/v1/stacks/notes", { method: "PUT", credentials: "omit", headers, body })).status;
+    },
+    [apiKey, JSON.stringify({ spec: await read("spec"), source })],
+  );
+  assert.equal(status, 200);
+  await activate(main.getByRole("button", { name: "Review changes" }));
+  await dialog.getByRole("alert").getByText("Conflict with another change").waitFor();
+  await dialog.locator("del").getByText("# Theirs.").waitFor();
+  await assertAccessible(page);
+  await activate(dialog.getByRole("button", { name: "Apply" }));
+  assert.equal((await read("source")).source.text, source.text);
+  await dialog.getByLabel("Overwrite the other change").check();
+  await activate(dialog.getByRole("button", { name: "Apply" }));
+  await page.waitForURL("/stacks/notes");
+  assert.equal((await read("source")).source.text, `# Mine.\n${EDITED}`);
   errors.push(...errors.splice(0).filter((error) => !error.includes("status of 401")));
 });

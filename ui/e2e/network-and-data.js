@@ -10,7 +10,7 @@ import { activate, choose, type } from "./keyboard.js";
 const loginUrl = process.argv[2];
 const { part, repository } = JSON.parse(process.argv[3]);
 
-await withPage(loginUrl, async (page) => {
+await withPage(loginUrl, async (page, errors) => {
   const main = page.getByRole("main");
   const dialog = page.getByRole("dialog");
   const button = (name, within = main) => within.getByRole("button", { name, exact: true });
@@ -84,7 +84,21 @@ await withPage(loginUrl, async (page) => {
     await submit("Save", { Name: "page", Content: "grüße" });
     await press("Change page");
     assert.equal(await dialog.getByLabel("Content").inputValue(), "grüße");
-    await submit("Save", { Content: MARKUP });
+    await fill({ Content: MARKUP });
+    const colleague = await page.context().newPage();
+    await colleague.goto(page.url());
+    await activate(button("Change page", colleague));
+    await fill({ Content: "from a colleague" }, colleague.getByRole("dialog"));
+    await press("Save", colleague.getByRole("dialog"));
+    await colleague.getByRole("dialog").waitFor({ state: "detached" });
+    await colleague.close();
+    await press("Save", dialog);
+    await see("Conflict with another change", dialog);
+    assert.match(await dialog.locator(".diff del").innerText(), /from a colleague/);
+    assert.equal(await dialog.getByLabel("Content").inputValue(), MARKUP);
+    await check("conflict");
+    await submit("Overwrite");
+    errors.push(...errors.splice(0).filter((error) => !error.includes("status of 412")));
     await see("older version");
     await activate(button("Show page").first());
     await assertStaysText(dialog);

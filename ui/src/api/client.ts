@@ -72,10 +72,25 @@ export async function send<T = unknown>(method: Method, url: string, options: Op
   return (text ? JSON.parse(text, quotesOutput ? withoutEscapes : undefined) : null) as T;
 }
 
+/** Whether a change was rejected because another one came first. */
+export const isConflict = (error: unknown) => error instanceof ApiError && error.status === 412;
+
+export interface Tagged<T> {
+  data: T;
+  etag: string | null;
+}
+
+export async function getTagged<T>(url: string, signal?: AbortSignal): Promise<Tagged<T>> {
+  const response = await request("GET", url, { signal });
+  return { data: (await response.json()) as T, etag: response.headers.get("ETag") };
+}
+
 export const api = {
   get: <T>(url: string, signal?: AbortSignal) => send<T>("GET", url, { signal }),
   post: <T = unknown>(url: string, body?: unknown) => send<T>("POST", url, { body }),
-  put: <T = unknown>(url: string, body: unknown) => send<T>("PUT", url, { body }),
+  /** With an `etag`, it fails with a conflict if the object has changed. */
+  put: <T = unknown>(url: string, body: unknown, etag?: string | null) =>
+    send<T>("PUT", url, { body, headers: etag ? { "If-Match": etag } : {} }),
   patch: <T = unknown>(url: string, body: unknown) => send<T>("PATCH", url, { body }),
   delete: <T = unknown>(url: string) => send<T>("DELETE", url),
 };

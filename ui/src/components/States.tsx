@@ -3,6 +3,7 @@
 import {
   CircleAlert,
   CircleCheck,
+  GitCompareArrows,
   Info,
   Inbox,
   Lock,
@@ -12,7 +13,7 @@ import {
   type LucideIcon,
 } from "lucide-react";
 import type { ReactNode } from "react";
-import { ApiError } from "../api/client";
+import { ApiError, isConflict } from "../api/client";
 import type { Read } from "../api/query";
 import type { Tone } from "./Badge";
 import { Button } from "./Button";
@@ -118,9 +119,29 @@ export function Notices({ tone, texts = [] }: { tone: Tone; texts?: string[] }) 
   ));
 }
 
+/** Reports that someone else changed what the user is editing. */
+export function ConflictNotice({ children }: { children: ReactNode }) {
+  return (
+    <div className="notice conflict tone-bad" role="alert">
+      <GitCompareArrows aria-hidden />
+      <div>
+        <strong>Conflict with another change</strong>
+        {children}
+      </div>
+    </div>
+  );
+}
+
 /** The error of a change, with all of its validation errors. */
 export function ErrorNotice({ error }: { error: Error | null }) {
   if (!error) return null;
+  if (isConflict(error)) {
+    return (
+      <ConflictNotice>
+        <Message text={error.message} />
+      </ConflictNotice>
+    );
+  }
   const fields = error instanceof ApiError ? error.errors : [];
   return (
     <Notice tone="bad">

@@ -1,8 +1,9 @@
 // Secrets and configs. They differ only in that the content of a config can be read.
 
+import { useQuery } from "@tanstack/react-query";
 import { Eye, Pencil } from "lucide-react";
 import { useState, type ReactNode } from "react";
-import { api } from "../../api/client";
+import { api, ApiError, getTagged, isConflict, type Tagged } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { Secret, StackApplied } from "../../api/types";
@@ -10,11 +11,13 @@ import { FormDialog, type Fields } from "../../components/Action";
 import { Button } from "../../components/Button";
 import { Dialog } from "../../components/Dialog";
 import { Input, TextArea } from "../../components/Field";
-import { Loaded, Notice } from "../../components/States";
+import { Card } from "../../components/Page";
+import { Empty, Loaded, Notice } from "../../components/States";
 import { textColumn } from "../../components/Table";
 import { toast } from "../../components/Toasts";
 import { base64, bytes, capitalize, plural } from "../../util/format";
 import { path } from "../../util/url";
+import { Diff } from "../../widgets/Diff";
 import { AddButton, ListCard, RemoveButton, timeColumn, usedByColumn } from "../../widgets/ResourceList";
 
 type Kind = "secret" | "config";
@@ -98,7 +101,7 @@ export function Blobs({ kind }: { kind: Kind }) {
       {shown && (
         <Dialog wide title={shown.name} onClose={() => setShown(undefined)}>
           <div className="dialog-body">
-            <ConfigText row={shown}>{(text) => <pre>{text}</pre>}</ConfigText>
+            <ShownConfig row={shown} />
           </div>
         </Dialog>
       )}
@@ -121,29 +124,51 @@ function decodeText(encoded: string): string | undefined {
   }
 }
 
-function ConfigText({ row, children }: { row: Row; children: (text: string) => ReactNode }) {
+function ConfigText({ config, children }: { config: Secret; children: (text: string) => ReactNode }) {
+  const text = config.content == null ? undefined : decodeText(config.content);
+  if (text === undefined) return <Notice>The content cannot be read as text. Use `remuda config`.</Notice>;
+  return children(text);
+}
+
+function ShownConfig({ row }: { row: Row }) {
   return (
     <Loaded read={useApi<Secret>(path`/v1/configs/${row.name}@${row.version}`, { once: true })}>
-      {({ content }) => {
-        const text = content == null ? undefined : decodeText(content);
-        return text === undefined ? (
-          <Notice>The content cannot be read as text. Use `remuda config`.</Notice>
-        ) : (
-          children(text)
-        );
-      }}
+      {(config) => <ConfigText config={config}>{(text) => <pre>{text}</pre>}</ConfigText>}
     </Loaded>
   );
 }
 
+/** Reads the newest version once, and saves only over that one. After a conflict, it saves over the version that won. */
+function useEdit(url: string) {
+  const read = useQuery<Tagged<Secret>, ApiError>({
+    queryKey: ["edited", url],
+    queryFn: ({ signal }) => getTagged(url, signal),
+    gcTime: 0,
+    staleTime: Infinity,
+  });
+  const [conflict, setConflict] = useState<Tagged<Secret> & { rejected: string }>();
+  const save = async (text: string) => {
+    try {
+      return await api.put<StackApplied>(url, { content: base64(text) }, (conflict ?? read.data)?.etag);
+    } catch (error) {
+      if (!isConflict(error)) throw error;
+      setConflict({ ...(await getTagged<Secret>(url)), rejected: text });
+      throw new ApiError(
+        412,
+        "Someone else saved a new version first. Merge their change into yours, or overwrite it.",
+      );
+    }
+  };
+  return { read, conflict, save };
+}
+
 function Change({ kind, row, onClose }: { kind: Kind; row: Row; onClose: () => void }) {
   const users = [...(row.users ?? [])].join(", ");
-  const save = async (fields: Fields) => {
+  const { read, conflict, save } = useEdit(path`/v1/${kind}s/${row.name}`);
+  const run = async (fields: Fields) => {
     // The field is missing until a config has loaded, and if it is not text.
     if (!fields("content")) throw new Error("There is no content to save.");
-    const { services = [] } = await api.put<StackApplied>(path`/v1/${kind}s/${row.name}`, {
-      content: base64(fields("content")),
-    });
+    const { services = [] } = await save(fields("content"));
     toast(`Saved ${row.name}.${services.length > 0 ? ` Updating ${plural(services.length, "service")}.` : ""}`);
   };
   const editor = (text: string) => (
@@ -152,12 +177,30 @@ function Change({ kind, row, onClose }: { kind: Kind; row: Row; onClose: () => v
       {text.includes("\r") && <Notice tone="warn">Saving converts the line endings to LF.</Notice>}
     </>
   );
+  const submit = conflict ? { submit: "Overwrite", danger: true } : { submit: "Save" };
   return (
-    <FormDialog wide={kind === "config"} title={`Change ${row.name}`} submit="Save" run={save} onClose={onClose}>
-      {kind === "secret" ? <Value kind={kind} /> : <ConfigText row={row}>{editor}</ConfigText>}
+    <FormDialog wide={kind === "config"} title={`Change ${row.name}`} {...submit} run={run} onClose={onClose}>
+      {kind === "secret" ? (
+        <Value kind={kind} />
+      ) : (
+        <Loaded read={read}>{({ data }) => <ConfigText config={data}>{editor}</ConfigText>}</Loaded>
+      )}
       <p>{users ? `A rolling update replaces the containers of ${users}.` : "No service uses it."}</p>
       {row.stack && (
-        <Notice tone="warn">{`Stack ${row.stack} defines this ${kind}. Change its source too, or the next deployment of that source reverts it.`}</Notice>
+        <Notice tone="warn">{`Stack ${row.stack} defines this ${kind}. The new value stays until a deployment brings a changed file.`}</Notice>
+      )}
+      {conflict && kind === "config" && (
+        <Card title="From their version to yours" flush>
+          <ConfigText config={conflict.data}>
+            {(text) =>
+              text === conflict.rejected ? (
+                <Empty title="The content is the same" />
+              ) : (
+                <Diff before={text} after={conflict.rejected} />
+              )
+            }
+          </ConfigText>
+        </Card>
       )}
     </FormDialog>
   );

@@ -2,7 +2,7 @@
 
 import { Trash2 } from "lucide-react";
 import { useState } from "react";
-import { api } from "../../api/client";
+import { api, getTagged } from "../../api/client";
 import type { EnvironmentRule, PolicyOverview } from "../../api/types";
 import { DialogButton, FormDialog, type Fields } from "../../components/Action";
 import { Button } from "../../components/Button";
@@ -12,8 +12,8 @@ import { AddButton } from "../../widgets/ResourceList";
 
 /** The API replaces the whole policy, so each edit starts from the latest one. */
 async function edit(change: (rules: EnvironmentRule[]) => object) {
-  const { environment } = await api.get<PolicyOverview>("/v1/policy");
-  await api.put("/v1/policy", { ...environment, ...change(environment.rules) });
+  const { data, etag } = await getTagged<PolicyOverview>("/v1/policy");
+  await api.put("/v1/policy", { ...data.environment, ...change(data.environment.rules) }, etag);
 }
 
 export function PolicySettings({ policy }: { policy: PolicyOverview }) {

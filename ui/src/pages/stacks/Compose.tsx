@@ -1,25 +1,28 @@
 // Edits a stack's Compose files, shows the plan and applies it.
 
-import { useEffect, useRef, useState, type ReactNode, type RefObject } from "react";
+import { useEffect, useMemo, useRef, useState, type ReactNode, type RefObject } from "react";
 import { useBlocker, useNavigate } from "react-router-dom";
-import { api } from "../../api/client";
+import { api, withParams } from "../../api/client";
 import { useCan } from "../../api/session";
 import type { ComposePlan } from "../../api/types";
 import { FormDialog, useTask } from "../../components/Action";
 import { Badge } from "../../components/Badge";
 import { Button } from "../../components/Button";
 import { Dialog } from "../../components/Dialog";
-import { Checkbox, Input, TextArea } from "../../components/Field";
+import { Checkbox, Input } from "../../components/Field";
 import { Card } from "../../components/Page";
 import { ErrorNotice, Notice } from "../../components/States";
 import { plural } from "../../util/format";
 import { path } from "../../util/url";
 import { Diff } from "../../widgets/Diff";
 import { OutdatedPlan, Plan } from "../../widgets/Plan";
+import { Conflict } from "./Conflict";
+import { DOTENV_FILE } from "./dotenv";
 import { useDraft, withText, type Draft } from "./draft";
 import "./editor.css";
 import { ProjectEditor } from "./ProjectEditor";
 import { requestPlan, useValidation } from "./usePlan";
+import { Variables } from "./Variables";
 
 export function Compose({ original, actions }: { original: Draft; actions?: ReactNode }) {
   const { draft, setDraft, isChanged, isRestored, reset, remove } = useDraft(original);
@@ -37,6 +40,7 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
   const isApplied = useRef(false);
 
   const errors = validation.findings.filter((finding) => finding.severity === "error").length;
+  const inFiles = useMemo(() => validation.findings.filter(({ file }) => file !== DOTENV_FILE), [validation]);
   const isChecked = validation.draft === draft && !validation.error;
   const openReview = async () => {
     setReviewed(null);
@@ -46,7 +50,7 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
   };
   const apply = async (cause: string) => {
     const { prune, upgrade } = draft;
-    await api.put(path`/v1/stacks/${stack}`, {
+    await api.put(withParams(path`/v1/stacks/${stack}`, { edit: draft.isSource ? undefined : true }), {
       spec: planned?.spec,
       source: draft.isSource ? planned?.source : undefined,
       prune,
@@ -101,12 +105,20 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
         <ProjectEditor
           key={String(isRestored)}
           draft={draft}
-          findings={validation.findings}
+          findings={inFiles}
           readOnly={!canDeploy}
           actions={buttons}
           onChange={(file, text) => setDraft((latest) => withText(latest, file, text))}
         />
-        {canDeploy && <DeployOptions draft={draft} change={change} />}
+        {canDeploy && (
+          <DeployOptions draft={draft} change={change}>
+            <Variables
+              text={draft.variables}
+              errors={validation.findings.filter(({ file }) => file === DOTENV_FILE)}
+              onChange={(edit) => setDraft((latest) => ({ ...latest, variables: edit(latest.variables) }))}
+            />
+          </DeployOptions>
+        )}
       </div>
       {planned?.plan && (
         <FormDialog
@@ -117,13 +129,12 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
           run={(fields) => apply(fields("cause"))}
           onClose={() => setReviewed(null)}
         >
-          {(planned.plan.index ?? 0) !== draft.index && (
-            <Notice tone="warn">
-              {isNew
-                ? "A stack with this name exists already, and this changes it."
-                : "The stack has changed since you opened the file. Check that the plan does not undo those changes."}
-            </Notice>
-          )}
+          {(planned.plan.index ?? 0) !== draft.index &&
+            (isNew ? (
+              <Notice tone="warn">A stack with this name exists already, and this changes it.</Notice>
+            ) : (
+              <Conflict draft={draft} />
+            ))}
           <Plan plan={planned.plan} />
           {planned.before !== "" && planned.before !== planned.after && (
             <Card flush>
@@ -138,18 +149,18 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
   );
 }
 
-function DeployOptions({ draft, change }: { draft: Draft; change: (fields: Partial<Draft>) => void }) {
-  const multiline = Object.keys(draft.multiline).join(", ");
+interface OptionsProps {
+  draft: Draft;
+  change: (fields: Partial<Draft>) => void;
+  children: ReactNode;
+}
+
+function DeployOptions({ draft, change, children }: OptionsProps) {
+  const unlisted = Object.keys(draft.unlisted ?? {}).join(", ");
   return (
     <Card title="Options">
-      <TextArea
-        label="Variables"
-        rows={8}
-        hint="Values for ${NAME} in the file, one NAME=VALUE per line. Those of secrets are not stored with the file."
-        value={draft.variables}
-        onChange={(event) => change({ variables: event.target.value })}
-      />
-      {multiline && <small>These variables keep their values, which have several lines: {multiline}</small>}
+      {children}
+      {unlisted && <small>These variables cannot be edited here, and keep their values: {unlisted}</small>}
       <Checkbox
         label="Remove services that are not in the file"
         checked={draft.prune}

@@ -5,6 +5,7 @@ import { environment } from "../../api/environment";
 import { useSession } from "../../api/session";
 import type { ComposeProject, StackSource } from "../../api/types";
 import { readDraft, removeDraft, writeDraft } from "../../util/drafts";
+import { printDotenv } from "./dotenv";
 
 export interface Draft {
   stack: string;
@@ -12,10 +13,10 @@ export interface Draft {
   index: number;
   text: string;
   project?: ComposeProject;
-  /** One `NAME=VALUE` per line. */
+  /** The text of a `.env` file. */
   variables: string;
-  /** The stored variables that do not fit on one line. */
-  multiline: Record<string, string>;
+  /** The stored variables whose names cannot be written in that text. */
+  unlisted?: Record<string, string>;
   prune: boolean;
   upgrade: boolean;
   /** Whether applying it replaces the stack's stored source. */
@@ -23,12 +24,9 @@ export interface Draft {
 }
 
 export function draftOf(stack: string, index: number, { text, project, variables = {} }: StackSource): Draft {
-  const pairs = Object.entries(variables);
-  const isMultiline = ([, value]: [string, string]) => /[\r\n]/.test(value);
-  const lines = pairs.filter((pair) => !isMultiline(pair)).map((pair) => pair.join("="));
-  const multiline = Object.fromEntries(pairs.filter(isMultiline));
+  const printed = printDotenv(variables);
   const options = { prune: index !== 0, upgrade: false, isSource: true };
-  return { stack, index, text, project, variables: lines.join("\n"), multiline, ...options };
+  return { stack, index, text, project, variables: printed.text, unlisted: printed.unlisted, ...options };
 }
 
 /** The files that can be edited. The first Compose file has an empty path. */

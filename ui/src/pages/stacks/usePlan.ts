@@ -3,7 +3,6 @@
 import { useEffect, useState } from "react";
 import { send } from "../../api/client";
 import type { ComposePlan } from "../../api/types";
-import { parsePairs } from "../../util/format";
 import { path } from "../../util/url";
 import type { Finding } from "../../widgets/Editor";
 import type { Draft } from "./draft";
@@ -12,7 +11,7 @@ const TYPING_PAUSE_MS = 600;
 
 export async function requestPlan(draft: Draft, signal?: AbortSignal): Promise<ComposePlan> {
   const { stack, text, project, prune, upgrade } = draft;
-  const body = { text, project, prune, upgrade, variables: { ...draft.multiline, ...parsePairs(draft.variables) } };
+  const body = { text, project, prune, upgrade, dotenv: draft.variables, variables: draft.unlisted };
   return send("POST", path`/v1/stacks/${stack}/plan`, { body, signal });
 }
 
