@@ -130,9 +130,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         }
         Command::Create(args) => crate::command::deploy::run::run(args, connection).await,
         Command::Update(args) => update::run(args, &client()?).await,
-        Command::Rollback(RollbackArgs { follow, detach }) => {
-            rollout::undo_exact(follow, detach, &client()?).await
-        }
+        Command::Rollback(RollbackArgs { follow, detach }) => rollout::undo_exact(follow, detach, &client()?).await,
     }
 }
 

@@ -22,10 +22,7 @@ use crate::http::request::tag::Tag;
 /// Show a stack as a Compose file
 #[utoipa::path(get, path = "/v1/stacks/{stack}/compose", tag = "stacks", operation_id = "show_stack_compose",
     params(("stack" = String, Path,)), responses((status = 200, body = ComposeText), (status = 404, body = Problem)))]
-pub async fn stack(
-    Extension(fleet): Extension<Arc<Fleet>>,
-    Path(name): Path<String>,
-) -> Result<Response, Refusal> {
+pub async fn stack(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
     let state = fleet.state();
     let (index, missing) = (view::stack_index(&state, &name), Refusal::not_found("stack", &name));
     let tag = Tag::stack(&state, &name);
@@ -38,10 +35,7 @@ pub async fn stack(
 /// The response also shows how the running stack has changed since.
 #[utoipa::path(get, path = "/v1/stacks/{stack}/source", tag = "stacks", operation_id = "show_stack_source",
     params(("stack" = String, Path,)), responses((status = 200, body = StoredSource), (status = 404, body = Problem)))]
-pub async fn source(
-    Extension(fleet): Extension<Arc<Fleet>>,
-    Path(name): Path<String>,
-) -> Result<Response, Refusal> {
+pub async fn source(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
     let missing = Refusal::not_found("stack", &name);
     let state = fleet.state();
     let tag = Tag::stack(&state, &name);
