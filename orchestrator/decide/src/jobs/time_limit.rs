@@ -5,6 +5,7 @@ use remuda_api::moment::unix_ns;
 use remuda_api::resource::{ContainerState, HostState};
 use remuda_api::units::duration_ms;
 
+use crate::replicas::select::keys;
 use crate::state::{Container, State};
 
 pub(crate) const REASON: &str = "stopped because it exceeded its time limit";
@@ -42,6 +43,13 @@ pub(crate) fn enforce(state: &mut State, now_ms: u64) {
     for (name, limit_ms) in due {
         state.edit_container(&name, |container| container.timed_out_revision = Some(container.spec_revision));
         state.record(now_ms, EventKind::ContainerFailed, name, format!("{REASON} of {}", duration_ms(limit_ms)));
+    }
+}
+
+/// Starts the containers of a job again that exceeded its previous limit.
+pub(crate) fn retry(state: &mut State, service_id: u32) {
+    for name in keys(state.containers_of(service_id).filter(|container| container.has_timed_out())) {
+        state.edit_container(&name, |container| (container.timed_out_revision, container.status) = (None, None));
     }
 }
 
@@ -93,6 +101,18 @@ mod tests {
         let shown = view::container(&state, &state.containers[NAME]);
         assert_eq!((shown.state, shown.reason.as_deref()), (ContainerState::Failed, Some(REASON)));
         assert_eq!(next_deadline_ms(&state), None);
+    }
+
+    #[test]
+    fn a_stopped_job_runs_again_with_a_new_limit() {
+        let mut state = declared(None);
+        report_state(&mut state, "running");
+        reconcile(&mut state, 6_000);
+        let spec = ServiceSpec { job: true, time_limit_ms: Some(60_000), ..service(1, 0, None) };
+        declare_service(&mut state, "work", spec);
+        report_state(&mut state, "running");
+        reconcile(&mut state, 7_000);
+        assert_eq!((state.containers[NAME].state(), next_deadline_ms(&state)), (ContainerState::Running, Some(61_000)));
     }
 
     #[test]

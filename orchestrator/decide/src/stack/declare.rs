@@ -161,6 +161,9 @@ fn service(
         // What failed may be mended by how it is watched.
         next.rollout = Rollout::begin(state.revision);
     }
+    if held.spec.time_limit_ms != next.spec.time_limit_ms {
+        crate::jobs::time_limit::retry(state, held.id);
+    }
     next.generation = state.revision;
     let line = describe(&held, &next);
     state.services.insert(next.id, Arc::new(next));
