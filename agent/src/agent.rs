@@ -318,7 +318,10 @@ fn spawn_link(
     let (encryptor, encryption) =
         crate::encryption::Encryptor::new(data_dir, agent.parts.kernel.clone(), problems.clone());
     tasks.spawn(encryptor.run(agent.shown.clone()));
+    let (results, trials) = watch::channel(Default::default());
+    tasks.spawn(remuda_agent_health::trials::run(agent.shown.clone(), agent.parts.runtimes.clone(), results));
     let seen = Seen {
+        trials,
         wake: report::watch_sleepers(tasks, agent.lately.clone(), agent.parts.runtimes.clone(), agent.shown.clone()),
         inspection: crate::inspection::spawn(tasks, host, &agent),
         volumes: agent.volumes.as_ref().map_or_else(|| watch::channel(None).1, Volumes::reports),

@@ -111,6 +111,7 @@ const FEATURES: &[&str] = &[
     remuda_api::network::ROUTED_CLIENTS_FEATURE,
     remuda_api::resource::history::FEATURE,
     remuda_api::assignment::COPIES_FEATURE,
+    remuda_api::assignment::TRIAL_FEATURE,
     remuda_api::inspection::FEATURE,
     remuda_api::engine::PRE_START_FEATURE,
     remuda_api::engine::HOOK_TIME_LIMIT_FEATURE,

@@ -4,6 +4,7 @@ mod breaks;
 mod datagrams;
 mod disconnected;
 mod ended;
+mod failed_ports;
 mod failures;
 mod netpolicy;
 mod parts;

@@ -49,6 +49,7 @@ pub(super) async fn run_with_images(identity: Arc<Identity>, seen: Seen, images:
 pub(crate) struct Seen {
     pub(crate) shown: watch::Receiver<Arc<Shown>>,
     pub(crate) checks: watch::Receiver<Results>,
+    pub(crate) trials: watch::Receiver<remuda_agent_health::trials::Results>,
     pub(crate) peers: Peers,
     pub(crate) stats: remuda_agent_stats::Latest,
     pub(crate) inspection: crate::inspection::Latest,
@@ -119,6 +120,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
     loop {
         let made_ms = began.elapsed().as_millis() as u64;
         let shown = seen.wake.borrow_and_update().gate(seen.shown.borrow_and_update().clone());
+        let shown = seen.trials.borrow_and_update().add_to(shown);
         let mut report = told.report(&shown, seen.problems.lines());
         drop(shown);
         seen.wake.borrow().add_to(&mut report);
@@ -155,6 +157,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
             Ok(()) = images.changed() => {}
             Ok(()) = seen.volumes.changed() => has_volume_news = true,
             Ok(()) = seen.wake.changed() => {}
+            Ok(()) = seen.trials.changed() => {}
             () = seen.connections.backends.has_fault() => {}
             Ok(()) = seen.encryption.changed() => {}
         }
@@ -188,6 +191,7 @@ impl Told {
             gone,
             complete,
             problems,
+            failed_ports: shown.failed_ports.clone(),
             ..Report::default()
         }
     }
@@ -243,6 +247,7 @@ mod tests {
         let (_find, checks) = watch::channel(Results::new());
         let seen = Seen {
             wake: watch::channel(Default::default()).1,
+            trials: watch::channel(Default::default()).1,
             connections: crate::connections::Connections::default(),
             encryption: watch::channel(None).1,
             shown,

@@ -1,11 +1,12 @@
 //! Chooses among the backends of a route: by weight, by sticky cookie, and around those that failed.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use http::{HeaderMap, HeaderValue, header};
-use remuda_routes::{BackendProtocol, Cookie, SameSite};
+use remuda_routes::{BackendProtocol, BackendTls, Cookie, SameSite};
 use remuda_sys::clock::boot_ns;
 
 use crate::backend::{Connector, Trust};
@@ -28,6 +29,7 @@ pub(crate) struct Upstream {
 pub(crate) struct Backend {
     pub address: SocketAddr,
     pub weight: u32,
+    pub protocol: BackendProtocol,
     pub tls: Option<Box<Connector>>,
     /// The DNS name that led to the address.
     name: Option<Box<str>>,
@@ -57,17 +59,27 @@ impl Upstream {
         upstream: &remuda_routes::Upstream,
         resolved: &[(remuda_routes::Backend, &str)],
     ) -> Result<Upstream, String> {
-        let trust = (upstream.protocol == BackendProtocol::Https).then(|| Trust::new(&upstream.tls)).transpose()?;
+        let other_protocols: HashMap<_, _> = upstream.other_protocols.iter().copied().collect();
+        // While an update turns TLS off, the settings that verified the old containers are gone.
+        let unverified = BackendTls { insecure_skip_verify: true, ..BackendTls::default() };
+        let tls = match upstream.protocol {
+            BackendProtocol::Https => Some(&upstream.tls),
+            _ => other_protocols.values().any(|other| *other == BackendProtocol::Https).then_some(&unverified),
+        };
+        let trust = tls.map(Trust::new).transpose()?;
         let fixed = upstream.backends.iter().map(|backend| (*backend, None));
         let all = fixed.chain(resolved.iter().map(|(backend, dns_name)| (*backend, Some(*dns_name))));
         let (mut backends, mut total_weight) = (Vec::with_capacity(upstream.backends.len() + resolved.len()), 0);
         for (remuda_routes::Backend { address, weight }, dns_name) in all {
             total_weight += u64::from(weight);
+            let protocol = other_protocols.get(&address).copied().unwrap_or(upstream.protocol);
+            let trust = trust.as_ref().filter(|_| protocol == BackendProtocol::Https);
             backends.push(Backend {
+                protocol,
                 is_sleeping: upstream.sleeping.contains(&address.ip()),
                 address,
                 weight,
-                tls: trust.as_ref().map(|trust| trust.connector(dns_name, address.ip()).map(Box::new)).transpose()?,
+                tls: trust.map(|trust| trust.connector(dns_name, address.ip()).map(Box::new)).transpose()?,
                 name: dns_name.map(Box::from),
                 weight_end: total_weight,
                 id: (crate::digest::short(format!("{name} {address}").as_bytes()) >> 64) as u64,
@@ -82,7 +94,7 @@ impl Upstream {
 
     /// Shares the counters of the backends that `before` has too, because requests in progress still count there.
     pub(crate) fn with_counts_of(mut self, before: Option<&Upstream>) -> Upstream {
-        let known: std::collections::HashMap<_, _> =
+        let known: HashMap<_, _> =
             before.iter().flat_map(|before| &before.backends).map(|one| (one.address, &one.responses)).collect();
         for backend in &mut self.backends {
             if let Some(responses) = known.get(&backend.address) {

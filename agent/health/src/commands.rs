@@ -90,7 +90,7 @@ pub async fn run(
 
 /// Runs the command in the unit. Errors with the reason in words; None if nobody could be asked, which says nothing
 /// about the unit. What still runs when its time is over is killed.
-async fn take(runtimes: &Runtimes, turn: &Turn) -> Option<Result<(), String>> {
+pub(super) async fn take(runtimes: &Runtimes, turn: &Turn) -> Option<Result<(), String>> {
     let mut output = Output::default();
     let began_ms = unix_ms();
     let mut ended = execute(runtimes, turn, &mut output).await;

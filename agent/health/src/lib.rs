@@ -5,6 +5,8 @@
 //! and what its results amount to ([`tally`], [`slot`]), [`probe`] does one, with [`patience`]. [`commands`] runs the health commands of
 //! this host's own containers: [`rota`] says whose turn it is, [`streak`] judges, [`kept`] remembers over a restart of
 //! the agent. `book`, `tally`, `slot`, `rota` and `streak` are pure. Both go on while there is no orchestrator.
+//!
+//! [`trials`] tests the checks and target ports of an update on this host's containers, without affecting their health.
 
 pub mod book;
 pub mod checks;
@@ -16,6 +18,8 @@ pub mod rota;
 pub mod slot;
 pub mod streak;
 pub mod tally;
+mod target_port;
+pub mod trials;
 
 use remuda_agent_model::{desired, observed};
 use remuda_agent_runtime as runtime;

@@ -57,6 +57,13 @@ pub struct Turn {
     serial: u64,
 }
 
+impl Turn {
+    /// A run of `command` outside the unit's schedule.
+    pub(super) fn extra(unit: &str, command: &HealthCommand) -> Turn {
+        Turn { unit: unit.into(), argv: command.argv.clone(), timeout_ms: command.timeout_ms, began_ms: 0, serial: 0 }
+    }
+}
+
 #[cfg(test)]
 impl Turn {
     /// One of a unit that nobody follows.

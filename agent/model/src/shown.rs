@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use remuda_api::link::ContainerStatus;
+use remuda_api::link::{ContainerStatus, FailedPort};
 
 use crate::desired::Desired;
 use crate::observed::Observed;
@@ -20,6 +20,7 @@ pub struct Shown {
     /// The host was looked at: `containers` is all there is.
     pub is_observed: bool,
     pub containers: Vec<ContainerStatus>,
+    pub failed_ports: Vec<FailedPort>,
     pub told: Option<Told>,
     pub desired: Option<Arc<Desired>>,
     pub observed: Observed,

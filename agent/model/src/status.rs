@@ -93,6 +93,7 @@ fn status(
         started: unit.filter(|unit| unit.started_ms != 0).map_or_else(String::new, |unit| rfc3339(unit.started_ms)),
         spec_revision: unit.map_or(0, |unit| unit.spec_revision),
         image_port: unit.map_or(0, |unit| unit.image_port.into()),
+        trial: None,
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) async fn run(host: Host, facts: HostFacts, identity: Arc<Identity>) {
         volumes: watch::channel(None).1,
         inspection: watch::channel(None).1,
         wake: watch::channel(Default::default()).1,
+        trials: watch::channel(Default::default()).1,
         connections: crate::connections::Connections::default(),
         encryption: watch::channel(None).1,
         shown,

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use remuda_api::assignment::Blob;
+use remuda_api::assignment::{Blob, Endpoint, TargetPort};
 use remuda_api::ingress::BLOB_PREFIX;
 use remuda_api::traffic::WEIGHT_DEFAULT;
 use remuda_routes::part::{Part, Target, Targets};
-use remuda_routes::{Backend, Config, Touched, Upstream};
+use remuda_routes::{Backend, BackendProtocol, Config, Touched, Upstream};
 
 use crate::told::Told;
 
@@ -124,10 +124,15 @@ impl Assembly {
         let sleeping = services.services.iter().filter(|one| one.wakes && !serving.contains_key(&one.id));
         let vips: HashMap<u32, IpAddr> = sleeping.filter_map(|one| Some((one.id, one.vip.parse().ok()?))).collect();
         serving.extend(vips.iter().map(|(id, vip)| (*id, vec![*vip])));
-        let backends = |target: &Target| {
-            let Target { service_id, port, weight } = *target;
-            let addresses = serving.get(&service_id).into_iter().flatten();
-            addresses.map(move |ip| Backend { address: SocketAddr::new(*ip, port), weight })
+        let earlier = earlier_targets(&services.endpoints);
+        let members = |target: &Target, protocol: BackendProtocol| {
+            let (Target { service_id, port, weight }, earlier) = (*target, &earlier);
+            serving.get(&service_id).into_iter().flatten().map(move |ip| {
+                let mut moved = earlier.get(&(service_id, *ip)).into_iter().flatten();
+                let own = moved.find(|(target, _)| *target == (port, protocol)).map(|(_, own)| own);
+                let address = SocketAddr::new(*ip, own.map_or(port, |(port, _)| *port));
+                (Backend { address, weight }, own.map(|(_, protocol)| *protocol))
+            })
         };
         let weighted = services.endpoints.iter().filter(|endpoint| endpoint.serving && endpoint.weight != 0);
         let weights: HashMap<IpAddr, u32> =
@@ -135,7 +140,10 @@ impl Assembly {
         for name in upstreams {
             let Some(targets) = self.targets.get(&name) else { continue };
             let fixed = targets.addresses.iter().copied();
-            let mut backends: Vec<Backend> = targets.services.iter().flat_map(backends).chain(fixed).collect();
+            let all = || targets.services.iter().flat_map(|target| members(target, targets.protocol));
+            let mut backends: Vec<Backend> = all().map(|(backend, _)| backend).chain(fixed).collect();
+            let other_protocols = all().filter_map(|(backend, own)| Some((backend.address, own?)));
+            let other_protocols = other_protocols.filter(|(_, own)| *own != targets.protocol).collect();
             let mut names = targets.names.clone();
             if backends.iter().any(|backend| weights.contains_key(&backend.address.ip())) {
                 for backend in &mut backends {
@@ -145,16 +153,37 @@ impl Assembly {
                 names.iter_mut().for_each(|named| named.weight = named.weight.saturating_mul(WEIGHT_DEFAULT));
             }
             let sleeping = targets.services.iter().filter_map(|one| vips.get(&one.service_id).copied()).collect();
-            let upstream = Upstream { backends, protocol: targets.protocol, sleeping, names, tls: targets.tls.clone() };
+            let (protocol, tls) = (targets.protocol, targets.tls.clone());
+            let upstream = Upstream { backends, protocol, sleeping, names, tls, other_protocols };
             self.config.upstreams.insert(name.clone(), upstream);
             self.touched.upstreams.insert(name);
         }
     }
 }
 
+/// A container port, and what the proxy speaks there.
+type Port = (u16, BackendProtocol);
+
+/// For each container whose revision has other route targets, by service ID and address: each target and its own.
+fn earlier_targets(endpoints: &[Endpoint]) -> HashMap<(u32, IpAddr), Vec<(Port, Port)>> {
+    let port = |target: &TargetPort| {
+        let protocol = match target.scheme.as_str() {
+            "h2c" => BackendProtocol::H2c,
+            "https" => BackendProtocol::Https,
+            _ => BackendProtocol::Http,
+        };
+        Some((target.port.try_into().ok()?, protocol))
+    };
+    let of = |endpoint: &Endpoint| {
+        let routes = endpoint.ports.as_ref()?.routes.iter().filter_map(|one| port(&one.target).zip(port(&one.own)));
+        Some(((endpoint.service_id, endpoint.ip.parse().ok()?), routes.collect()))
+    };
+    endpoints.iter().filter(|one| one.serving).filter_map(of).collect()
+}
+
 #[cfg(test)]
 mod ingress_control {
-    use remuda_api::assignment::{Assignment, Delta, Endpoint};
+    use remuda_api::assignment::{Assignment, Delta, EndpointPorts, RoutePort};
     use remuda_routes::{Route, Settings};
 
     use super::*;
@@ -178,6 +207,21 @@ mod ingress_control {
         assembly.touched = Touched::default();
         assembly.follow(&assembly.assignment.after(delta).unwrap());
         assembly.touched.upstreams.iter().cloned().collect()
+    }
+
+    #[test]
+    fn an_old_container_is_reached_at_the_port_and_with_the_protocol_of_its_revision() {
+        let ports = EndpointPorts::of(
+            Vec::new(),
+            vec![RoutePort::new(TargetPort::new(3000, "http"), TargetPort::new(80, "h2c"))],
+        );
+        let endpoints = vec![Endpoint { ports, ..endpoint(2, 7, true) }, endpoint(3, 7, true)];
+        let (mut assembly, blobs) = (Assembly::default(), vec![blob("a", &site("web", 7, 3000))]);
+        assembly.follow(&Assignment { blobs, endpoints, ..Assignment::default() }.into());
+        let upstream = &assembly.config.upstreams["web"];
+        let addresses: Vec<String> = upstream.backends.iter().map(|backend| backend.address.to_string()).collect();
+        assert_eq!(addresses, ["10.42.0.2:80", "10.42.0.3:3000"]);
+        assert_eq!(upstream.other_protocols, [(upstream.backends[0].address, BackendProtocol::H2c)]);
     }
 
     #[test]

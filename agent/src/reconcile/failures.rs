@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::action::Action;
+use crate::action::{Action, FrontendKey};
 use crate::plan::{is_due, wait_ms};
 use crate::problems::Problems;
 
@@ -18,7 +18,11 @@ struct Failure {
     unit: Option<String>,
     error: String,
     kind: Kind,
+    frontend: Option<FrontendKey>,
 }
+
+/// A port whose step has failed this often is not just waiting for a map region to be released.
+const PORT_FAILURES_MIN: u32 = 3;
 
 /// The steps that a container needs before it can run, in their order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,7 +128,8 @@ impl Failures {
         let count = held.map_or(1, |failure| failure.count.saturating_add(1));
         let next_ms = now_ms.saturating_add(wait_ms(count.saturating_add(1)));
         let (unit, kind) = (action.unit().map(str::to_owned), Kind::of(action));
-        self.steps.insert(step, Failure { count, next_ms, unit, error, kind });
+        let frontend = if let Action::PutFrontend(frontend) = action { Some(frontend.key) } else { None };
+        self.steps.insert(step, Failure { count, next_ms, unit, error, kind, frontend });
     }
 
     pub fn done(&mut self, action: &Action, problems: &Problems) {
@@ -135,6 +140,12 @@ impl Failures {
         if self.steps.remove(&step).is_some() {
             problems.clear(&step);
         }
+    }
+
+    /// The frontends that keep failing, each with its error.
+    pub fn of_frontends(&self) -> impl Iterator<Item = (FrontendKey, &str)> {
+        let lasting = self.steps.values().filter(|failure| failure.count >= PORT_FAILURES_MIN);
+        lasting.filter_map(|failure| Some((failure.frontend?, failure.error.as_str())))
     }
 
     /// Why a unit does not get on, by its name.

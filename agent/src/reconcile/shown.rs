@@ -38,6 +38,9 @@ impl Reconciler {
             synced: self.current.synced,
             is_observed: true,
             containers,
+            failed_ports: self.current.told.as_ref().map_or_else(Vec::new, |assignment| {
+                super::failed_ports::by_service(self.failures.of_frontends(), desired, assignment)
+            }),
             told: self.current.told.clone(),
             desired: Some(told.clone()),
             observed,

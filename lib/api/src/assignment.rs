@@ -15,10 +15,12 @@ mod container;
 mod copy;
 mod delta;
 mod dns;
+mod endpoint_ports;
 pub mod floating;
 mod policy;
 mod ring;
 mod service;
+mod trial;
 
 use serde::{Deserialize, Serialize};
 
@@ -30,9 +32,11 @@ pub use container::Container;
 pub use copy::{COPIES_FEATURE, StateCopy};
 pub use delta::{ApplyError, Delta};
 pub use dns::ServiceDns;
+pub use endpoint_ports::{EndpointPorts, PortBackend, RoutePort};
 pub use policy::{Identity, Policy, PolicyAction, PolicyCidr, PolicyPorts, PolicyRule};
 pub use ring::{Ring, RingMember};
 pub use service::{Attachment, Service, ServicePort};
+pub use trial::{TRIAL_FEATURE, TargetPort, Trial, TrialResult};
 
 /// Everything one host must know. `generation` is the fleet's store revision it reflects.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -304,6 +308,10 @@ pub struct Endpoint {
     #[prost(bool, tag = "102")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub is_per_packet: bool,
+    /// Absent unless an update is changing the target ports of its service.
+    #[prost(message, optional, boxed, tag = "14")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<Box<EndpointPorts>>,
 }
 
 impl Assignment {

@@ -25,6 +25,7 @@ pub mod docker_api;
 pub mod metadata;
 mod orders;
 mod permit;
+mod ports;
 mod resync;
 mod volumes;
 
@@ -37,6 +38,7 @@ use crate::tunnel::PeerPath;
 pub use crate::image::{Chunk, ContentRequest, ImageManifest};
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
+pub use ports::FailedPort;
 pub use resync::{RESYNC_HEADER, ResyncReply, ResyncRequest};
 pub use volumes::{
     AnonymousVolume, HostVolume, KeptVolumes, LEGACY_VOLUME_ID_PREFIX, RETIRED_VOLUME_DAYS, UNLABELLED_VOLUME_ID,
@@ -239,6 +241,9 @@ pub struct Report {
     /// The state of every image that this host was asked to prefetch. Each report has all of them.
     #[prost(message, repeated, tag = "12")]
     pub images: Vec<ImageStatus>,
+    /// One entry for each service with a published port that this host cannot open. Each report has all of them.
+    #[prost(message, repeated, tag = "13")]
+    pub failed_ports: Vec<FailedPort>,
     /// Absent without encryption, and just after the agent has started.
     #[prost(message, optional, tag = "55")]
     pub encryption: Option<crate::encryption::HostReport>,
@@ -338,6 +343,10 @@ pub struct ContainerStatus {
     /// The lowest TCP port that its image exposes, or 0.
     #[prost(uint32, tag = "10")]
     pub image_port: u32,
+    /// Set once its [`crate::assignment::Container::trial`] has ended.
+    #[prost(message, optional, tag = "11")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial: Option<crate::assignment::TrialResult>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -63,7 +63,7 @@ kinds! {
         ServiceStarting = "service-starting";
         /// Warning: a container has crashed three times in ten minutes. It ends when the container has run for three times the mean time between its crashes, and at least 30 seconds.
         ServiceRestarting = "service-restarting";
-        /// Warning: a container does not listen on a published or routed TCP port. Critical if no container listens on a routed port, or on any published one.
+        /// Warning: a host cannot open a published port, or a container does not listen on a published or routed TCP port. Critical if no host can open the port, or no container listens on a routed port or on any published one.
         PortClosed = "port-closed";
         /// Warning: a service shares its published ports with another program, because a Swarm import or its undo has not finished.
         PortHandover = "port-handover";

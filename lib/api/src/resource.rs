@@ -92,6 +92,9 @@ pub struct Service {
     /// Omitted unless it shares its published ports with another program of the hosts, as during a Swarm import.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port_handover: Option<crate::traffic::PortHandover>,
+    /// Why a host cannot open one of its published ports. Omitted if all are open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port_error: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

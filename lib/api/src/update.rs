@@ -119,7 +119,7 @@ pub struct Change {
     /// Whether it is returning to the last working revision, so that there is nothing to roll back. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restoring: bool,
-    /// The canary step or the check of traffic that it is waiting for.
+    /// What it is waiting for, such as a new container, a canary step or the delay between batches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
 }

@@ -99,6 +99,9 @@ pub struct Upstream {
     /// Applies if `protocol` is [`BackendProtocol::Https`].
     #[serde(skip_serializing_if = "is_default")]
     pub tls: BackendTls,
+    /// The backends that speak another protocol, because an update has not replaced them yet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_protocols: Vec<(SocketAddr, BackendProtocol)>,
 }
 
 /// A backend that is known by its DNS name. Each IPv4 address of the name becomes a backend, or else each IPv6 address.

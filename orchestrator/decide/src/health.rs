@@ -37,6 +37,7 @@ use remuda_api::health::HealthCheck;
 use remuda_api::link::REPORT_INTERVAL_MS;
 use remuda_api::resource::Health;
 use remuda_api::scaling::NOT_LISTENING;
+use remuda_api::spec::ServiceSpec;
 
 pub use crate::state::Recreation;
 pub use checkers::{Checks, ask};
@@ -85,9 +86,14 @@ pub fn next_deadline_ms(state: &State) -> Option<u64> {
     deadlines.chain(recreate::next_deadline_ms(state)).min()
 }
 
-/// Whether other hosts check the service. Their votes can change the verdict on a steady container.
-fn has_checkers(service: &Service, _: &Tally) -> bool {
-    service.spec.health_check.is_some()
+/// Whether other hosts may check a container of the service. Their votes can change the verdict on a steady container.
+fn has_checkers(service: &Service, tally: &Tally) -> bool {
+    service.spec.health_check.is_some() || tally.spec_revision != Some(service.spec_revision)
+}
+
+/// The network check of the container's own revision.
+fn check_of<'a>(service: &'a Service, container: &Container) -> Option<&'a HealthCheck> {
+    service.spec_as_of(container.spec_revision).health_check.as_ref()
 }
 
 /// Time alone may change the verdict on this running container.
@@ -114,6 +120,9 @@ pub fn reason(state: &State, container: &Container) -> Option<String> {
             Finding::Fails(why) => Some(why),
             Finding::Open if container.status.as_ref().is_some_and(|status| status.reason == NOT_LISTENING) => {
                 Some(NOT_LISTENING.into())
+            }
+            Finding::Open if container.trial.is_some() && !evidence::is_initializing(container) => {
+                Some("its new target ports are not open yet".into())
             }
             Finding::Open => Some("its health check command has not passed yet".into()),
             Finding::Passes => {
@@ -151,22 +160,24 @@ fn verdict(state: &State, liars: &BTreeSet<u32>, container: &Container, now_ms: 
 
 /// Nothing speaks against a container that is healthy. It needs few look-ups.
 fn passes_on(state: &State, liars: &BTreeSet<u32>, service: &Service, container: &Container) -> bool {
-    let is_checked_outside = service.spec.health_check.is_some() && container.endpoint_id != 0;
+    let is_checked_outside = check_of(service, container).is_some() && container.endpoint_id != 0;
     inside(service, container) == Finding::Passes
         && (!is_checked_outside || evidence::is_passed(state, liars, container.endpoint_id))
 }
 
-fn is_checked(service: &Service) -> bool {
-    service.spec.health_check.is_some() || service.spec.healthcheck.is_some()
+fn is_checked(spec: &ServiceSpec) -> bool {
+    spec.health_check.is_some() || spec.healthcheck.is_some()
 }
 
 /// What the health command says, or the check that an image brings, of which only the container's host knows; a host
 /// that looks at nothing has nothing to say against the container.
 fn inside(service: &Service, container: &Container) -> Finding {
-    match evidence::inside(container) {
-        Finding::Open if service.spec.healthcheck.is_none() && !evidence::is_initializing(container) => Finding::Passes,
+    let has_command = service.spec_as_of(container.spec_revision).healthcheck.is_some();
+    let found = match evidence::inside(container) {
+        Finding::Open if !has_command && !evidence::is_initializing(container) => Finding::Passes,
         found => found,
-    }
+    };
+    found.and(evidence::ports(container))
 }
 
 /// What the checkers' words mean for a container with this verdict: one that is initializing has until its timeout.
@@ -194,7 +205,7 @@ fn outside<'a>(
     since_ms: u64,
 ) -> Option<(&'a HealthCheck, Outside)> {
     let service = state.services.get(&container.service_id)?;
-    let check = service.spec.health_check.as_ref().filter(|_| container.endpoint_id != 0)?;
+    let check = check_of(service, container).filter(|_| container.endpoint_id != 0)?;
     Some((check, Outside::of(state, liars, container, check, since_ms)))
 }
 
@@ -221,7 +232,7 @@ fn noticed_ms(check: &HealthCheck, checks: u32, since_ms: u64) -> u64 {
 /// Writes a change of health into the events; that a container without a check runs is said already.
 fn announce(state: &mut State, name: &str, next: &Verdict, now_ms: u64) {
     let Some(held) = state.containers.get(name) else { return };
-    let is_checked = state.services.get(&held.service_id).is_some_and(|service| is_checked(service));
+    let is_checked = state.services.get(&held.service_id).is_some_and(|s| is_checked(s.spec_as_of(held.spec_revision)));
     // Nothing is unhealthy that is not checked: by its image, then.
     let was_or_is_unwell = held.verdict.health == Health::Unhealthy || next.health == Health::Unhealthy;
     if held.verdict.health == next.health || !(is_checked || was_or_is_unwell) {

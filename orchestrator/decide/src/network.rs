@@ -8,7 +8,9 @@ pub mod floating;
 pub(crate) mod heir;
 pub mod native;
 pub mod pools;
+pub(crate) mod port_backends;
 pub mod routed;
+pub mod targets;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -25,7 +25,7 @@ use remuda_api::traffic::Balance;
 use crate::blobs;
 use crate::health::Checks;
 use crate::hosts::underlay;
-use crate::network::balancer;
+use crate::network::{balancer, port_backends};
 use crate::placement::runtime;
 use crate::state::{self, State};
 use crate::traffic::{analysis, canary};
@@ -139,7 +139,9 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
     // A port that passed on to another service is that one's; hosts refuse an assignment with two.
     let is_own = |port: &PortSpec| !service.removing || !has_successor(state, port);
     let ports = service.spec.ports.iter().zip(service.frontend_ids.iter().copied().chain(std::iter::repeat(0)));
+    let serving = port_backends::serving_revisions(state, service);
     let ports = ports.filter(|(port, _)| is_own(port)).map(|(port, id)| ServicePort {
+        target: port_backends::common_target(service, &serving, port).into(),
         is_floating: crate::network::floating::is_forwarded(state, service, port),
         ..self::port(port, id)
     });
@@ -315,6 +317,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         hostname: container::host_name(state, container),
         is_running: container.is_wanted() && container.is_running() && !state.is_down(container.node_id),
         task_name: crate::replicas::templates::task_name(state, container),
+        ports: port_backends::of_endpoint(state, container),
         ..Endpoint::default()
     })
 }

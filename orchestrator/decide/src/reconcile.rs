@@ -11,11 +11,11 @@
 pub(crate) mod tests;
 
 use crate::jobs::{cron, one_shot, time_limit};
-use crate::network::{balancer, cni};
+use crate::network::{balancer, cni, port_backends};
 use crate::placement::pending;
 use crate::publish::rings;
 use crate::replicas::{depends, failing, leave, lifecycle, moving, numbers, sidekicks, surplus};
-use crate::rollouts::update;
+use crate::rollouts::{trial, update};
 use crate::scaling::idle;
 use crate::state::State;
 use crate::table::Version;
@@ -63,6 +63,7 @@ pub static RULES: &[Rule] = &[
     rule("volume-identity", workloads, volumes::identity::follow),
     rule("leases", workloads, single::note_ends).timed(single::next_deadline_ms),
     rule("untie", workloads, |state, _| lifecycle::untie(state)),
+    rule("trials", workloads, trial::follow),
     rule("health", workloads, health::judge).timed(health::next_deadline_ms),
     rule("leaving", generations, leave::advance_leaving).timed(leave::next_deadline_ms),
     rule("ordinals", workloads, |state, _| seats::assign(state)),
@@ -91,6 +92,7 @@ pub static RULES: &[Rule] = &[
     rule("readmission", workloads, ejection::follow).timed(ejection::next_deadline_ms),
     rule("balancers", generations, balancer::announce),
     rule("checkers", workloads, |state, _| health::ask(state)),
+    rule("port-backends", containers, |state, _| port_backends::follow(state)),
     rule("rings", workloads, |state, _| rings::follow(state)),
     rule("hooks", access, |state, _| state.remove_orphaned_hooks()),
 ];
@@ -102,6 +104,10 @@ fn end_runs(state: &mut State, now_ms: u64) {
 
 pub fn services(state: &State, _: Version) -> Vec<Version> {
     vec![state.services.version()]
+}
+
+fn containers(state: &State, _: Version) -> Vec<Version> {
+    vec![Version::of(&state.fleet), state.nodes.version(), state.services.version(), state.containers.version()]
 }
 
 fn access(state: &State, _: Version) -> Vec<Version> {

@@ -32,10 +32,11 @@ pub fn resume(state: &mut State, now_ms: u64) {
             *container = Arc::new(resumed);
         }
     }
-    for service in state.services.values_mut() {
-        let resumed = resumed_service(service, now_ms);
-        if **service != resumed {
-            *service = Arc::new(resumed);
+    for service in state.services.values().cloned().collect::<Vec<_>>() {
+        let mut resumed = resumed_service(&service, now_ms);
+        crate::rollouts::revisions::relabel_restart(state, &mut resumed);
+        if *service != resumed {
+            state.services.insert(resumed.id, Arc::new(resumed));
         }
     }
     crate::volumes::operations::resume(state, now_ms);

@@ -3,6 +3,7 @@
 mod change;
 mod containerless;
 mod history;
+mod ports;
 
 use std::collections::BTreeMap;
 
@@ -12,11 +13,13 @@ use remuda_api::spec::{NetworkMode, PublishMode, ServiceMode, ServiceSpec, Stack
 use remuda_api::update::{Change, ChangeState};
 
 use crate::placement::place;
+use crate::rollouts::waiting;
 use crate::state::{self, HostPort, Rest, State};
 use crate::{health, volumes};
 
 pub use change::revisions;
 pub use history::history;
+pub use ports::{failed_ports, port_error};
 
 pub fn container(state: &State, container: &state::Container) -> Container {
     let status = container.status.clone().unwrap_or_default();
@@ -119,8 +122,8 @@ pub fn service(state: &State, service: &state::Service) -> Service {
     let wanted = containers.iter().filter(|container| container.is_wanted());
     let count = |test: &dyn Fn(&state::Container) -> bool| wanted.clone().filter(|c| test(c)).count() as u32;
     let behind = count(&|container| !container.is_current(service) && service.spec.schedule.is_none());
-    let change = change::of(service, &containers);
-    let desired = desired(state, service);
+    let change = change::of(state, service, &containers);
+    let (desired, port_error) = (desired(state, service), port_error(state, service));
     let healthy = count(&|container| {
         shown_state(state, container) == ContainerState::Running && shown_health(state, container) == Health::Healthy
     });
@@ -160,7 +163,8 @@ pub fn service(state: &State, service: &state::Service) -> Service {
             None => wanted
                 .clone()
                 .find_map(|c| reason(state, c).filter(|_| shown_health(state, c) != Health::Healthy))
-                .or_else(|| pulling(state, service))
+                .or_else(|| port_error.clone())
+                .or_else(|| waiting::pulling(state, service))
                 .or_else(|| service.port_handover.map(|step| crate::traffic::port_handover::describe(step).to_owned()))
                 .or_else(|| contended(state, service))
                 .or_else(|| crate::scaling::view::reason(service)),
@@ -170,6 +174,7 @@ pub fn service(state: &State, service: &state::Service) -> Service {
         scaling: crate::scaling::view::summary(service),
         anonymous_volumes: volumes::anonymous::targets(state, service),
         port_handover: service.port_handover,
+        port_error,
     }
 }
 
@@ -177,17 +182,6 @@ pub fn service(state: &State, service: &state::Service) -> Service {
 fn counts(state: &State, container: &state::Container) -> bool {
     let primary = state.containers.get(&container.beside).map_or(container, |primary| primary);
     container.is_done || !state.is_down(primary.pinned_node)
-}
-
-/// The hosts whose pull an update is waiting for.
-fn pulling(state: &State, service: &state::Service) -> Option<String> {
-    let awaited = service.rollout.awaited_hosts.iter().filter(|_| service.rollout.is_under_way());
-    let mut hosts = awaited.filter_map(|node_id| state.nodes.get(node_id));
-    let first = &hosts.next()?.name;
-    Some(match hosts.count() {
-        0 => format!("pulling the new image on {first}"),
-        more => format!("pulling the new image on {first} and {more} more"),
-    })
 }
 
 /// A port it publishes on every host that a program of some host listens on as well, since after it was accepted.

@@ -144,7 +144,7 @@ pub fn declare(state: &mut State, stack: &str) {
         for (name, spec) in mounted(state, service, 0) {
             remember(state, stack, name, &spec);
         }
-        let current = state.containers_of(service.id).filter(|c| c.spec_revision == service.spec_revision);
+        let current = state.containers_of(service.id).filter(|c| c.program() == service.program());
         // A host that is gone has nothing for those that wait for another one.
         let is_there = |id: u32| state.nodes.contains_key(&id) && !state.is_lost(id);
         let hosts: Vec<(u32, u32)> =

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 use remuda_api::ingress::IngressSettings;
-use remuda_api::spec::{self, ServiceSpec};
+pub(crate) use remuda_decide::network::targets::known_ports;
 use remuda_decide::state::Service;
 use remuda_routes::part::{Target, Targets};
 use remuda_routes::{EntryPoint, Middleware, Protocol, Route, Rule};
@@ -224,18 +224,6 @@ pub(crate) fn target(service: &Service, port: u16) -> Result<Target, String> {
         return Err(format!("service {} has no containers with an address of their own", service.path()));
     }
     Ok(Target { service_id: service.id, port, weight: service.spec.weight })
-}
-
-/// The TCP ports that a service lists under `ports` and `expose`, or else the port of its health check. Sorted.
-pub(crate) fn known_ports(spec: &ServiceSpec) -> Vec<u16> {
-    let tcp = spec.ports.iter().filter(|port| port.protocol == spec::Protocol::Tcp);
-    let mut ports: Vec<u16> = tcp.map(|port| port.target).collect();
-    ports.sort_unstable();
-    ports.dedup();
-    if ports.is_empty() {
-        ports.extend(spec.health_check.as_ref().map(|check| check.port));
-    }
-    ports
 }
 
 /// Parses an address or a CIDR range.

@@ -2,6 +2,7 @@
 
 use remuda_api::ingress::IngressSettings;
 use remuda_api::spec::{self, HttpRoute};
+use remuda_decide::network::targets;
 use remuda_decide::state::Service;
 use remuda_routes::{BackendProtocol, Cookie, Middleware, Rule, SameSite, User};
 
@@ -82,10 +83,9 @@ fn fill(entry: &mut Entry, service: &Service, route: &HttpRoute, path: Option<&s
 }
 
 fn port(service: &Service, route: &HttpRoute) -> Result<u16, String> {
-    match (route.port, entry::known_ports(&service.spec).as_slice()) {
-        (Some(0), _) => Err("0 is not a valid port".into()),
-        (Some(port), _) | (None, &[port]) => Ok(port),
-        (None, ports) if ports.is_empty() || ports.contains(&80) => Ok(80),
-        (None, _) => Err("the service has several TCP ports: choose one with `port`".into()),
+    match route.port.or_else(|| targets::default_route_port(&service.spec)) {
+        Some(0) => Err("0 is not a valid port".into()),
+        Some(port) => Ok(port),
+        None => Err("the service has several TCP ports: choose one with `port`".into()),
     }
 }

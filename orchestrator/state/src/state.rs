@@ -58,7 +58,7 @@ pub use answered::Answered;
 pub use blob::{Blob, checks as blob_checks};
 pub use catalog::{CatalogOrigin, CatalogSource};
 pub use census::{Census, Tally};
-pub use container::{Container, Decided, Revived, Stage, Vacancy, Verdict};
+pub use container::{Container, Decided, OpenTrial, Revived, Stage, Vacancy, Verdict};
 pub use deployment::{DeployedFile, DeploymentLog, FileRotation, LastDeployment, PreviousService, ServiceEdit};
 pub use docker::{DockerRecord, SentField, Spelling};
 pub use encryption::EncryptionRecord;

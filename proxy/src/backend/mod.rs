@@ -113,7 +113,6 @@ impl Outgoing<'_> {
         let sticky = cookie.and_then(|cookie| upstream.sticky(cookie, &self.parts.headers));
         let session = self.owner.and_then(|owner| pool::private_backend(owner, upstream)).or(sticky);
         let mut backend = session.or_else(|| upstream.choose(None)).ok_or(Failure::NoBackend)?;
-        let mut protocol = upstream.protocol;
         let mut latest;
         let mut attempts = 0;
         loop {
@@ -125,7 +124,7 @@ impl Outgoing<'_> {
             }
             // If one idle connection was dead, the others may be too.
             let may_reuse = attempts == 0;
-            let result = if self.is_grpc || (protocol == BackendProtocol::H2c && !self.is_upgrade) {
+            let result = if self.is_grpc || (backend.protocol == BackendProtocol::H2c && !self.is_upgrade) {
                 Box::pin(self.send_http2(backend, may_reuse)).await
             } else {
                 self.send_http1(backend, may_reuse, is_repeatable).await
@@ -155,7 +154,6 @@ impl Outgoing<'_> {
                 Box::pin(tokio::time::sleep(self.retry.interval + growth)).await;
             }
             latest = current().ok_or(Failure::NoBackend)?;
-            protocol = latest.protocol;
             // A session is not given up for one dead idle connection.
             let keeps_session = attempts == 1 && session.is_some();
             let same = latest.backends.iter().find(|one| keeps_session && one.address == address && !one.is_avoided());

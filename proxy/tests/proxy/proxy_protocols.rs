@@ -65,6 +65,21 @@ async fn bodies_stream_in_both_directions_at_once() {
 }
 
 #[tokio::test]
+async fn each_backend_is_reached_with_its_own_protocol() {
+    let mut ingress = Ingress::start().await;
+    ingress.route("site", "Host(`a.test`)", &[backend("old").await, backend("new").await]);
+    let upstream = ingress.config.upstreams.get_mut("site").unwrap();
+    upstream.other_protocols = vec![(upstream.backends[0].address, BackendProtocol::H2c)];
+    ingress.apply().await;
+    let mut seen = std::collections::BTreeSet::new();
+    for _ in 0..40 {
+        let response = ingress.get("/").await;
+        seen.insert((response.contains("old"), response.contains("HTTP/2.0")));
+    }
+    assert_eq!(seen, [(false, false), (true, true)].into());
+}
+
+#[tokio::test]
 async fn a_client_that_expects_100_is_told_to_continue() {
     let mut ingress = Ingress::start().await;
     ingress.route("site", "Host(`a.test`)", &[backend("site").await]);

@@ -1,7 +1,7 @@
 //! E27: a published port answers on every host, and the container sees the client's own address.
 
 use remuda_tests::shared::Shared;
-use remuda_tests::stack::text;
+use remuda_tests::stack::{Fleet, text};
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
 const STACK: &str = "services:
@@ -110,4 +110,20 @@ fn an_external_address_direct_replies_and_source_ranges_are_had_by_command_and_b
     }
     assert!(fleet.lab.remuda(&["address", "rm", &external]).unwrap().status.success());
     assert!(fleet.list(&["address", "ls"]).unwrap().is_empty());
+}
+
+#[test]
+fn a_deployment_fails_if_a_port_cannot_be_opened_and_succeeds_once_it_fits() {
+    // The hosts of a lab have 8 MiB for Maglev tables.
+    let fleet = Fleet::up("no-ring", 1).unwrap();
+    let stack = |count: u16| {
+        let ports: Vec<String> = (0..count).map(|at| format!("{}:7000", 10_000 + 2 * at)).collect();
+        format!("services: {{web: {{command: [sleep, '86400'], ports: {ports:?}}}}}")
+    };
+    let error = fleet.deploy("app", &stack(400)).unwrap_err().to_string();
+    assert!(error.contains("app/web is not reachable: port ") && error.contains("cannot be opened on h1"), "{error}");
+    let error = fleet.remuda(&["rollout", "status", "app/web"]).unwrap_err().to_string();
+    assert!(error.contains("cannot be opened on h1"), "{error}");
+    fleet.deploy("app", &stack(1)).unwrap();
+    fleet.remuda(&["rollout", "status", "app/web"]).unwrap();
 }

@@ -322,6 +322,8 @@ fn place(
     };
     (value.ring_base, value.ring_slots) = region;
     (value.list_base, value.list_count) = place_list(kernel.balance, frontend, old, lists)?;
+    // `locals::put` repeats this, and reports a failure.
+    let _ = locals::prepare(kernel, frontend);
     // A port that passes to another service gets other rules, and no program must see half of each.
     value.traffic = traffic_cell(kernel, old.filter(|old| old.id == frontend.id));
     let is_same_list = (was.list_base, was.list_count) == (value.list_base, value.list_count);

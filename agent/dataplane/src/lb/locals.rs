@@ -81,6 +81,17 @@ pub(crate) fn put(kernel: &mut LbState, frontend: &Frontend) -> Result<(), Kerne
     write_served(kernel, frontend.id, served)
 }
 
+/// Before the frontend is written: if it leaves the port to its backends, no packet may find them missing.
+pub(crate) fn prepare(kernel: &mut LbState, frontend: &Frontend) -> Result<(), KernelError> {
+    let added = by_endpoint(kernel, frontend);
+    if added.is_empty() {
+        return Ok(());
+    }
+    let mut entries = kernel.balance.locals.by_endpoint.get(&frontend.id).cloned().unwrap_or_default();
+    entries.extend(added);
+    write_by_endpoint(kernel, frontend.id, entries)
+}
+
 /// The reverse of [`put`].
 pub(crate) fn remove(kernel: &mut LbState, frontend_id: u32) -> Result<(), KernelError> {
     write_by_endpoint(kernel, frontend_id, BTreeMap::new())?;

@@ -14,6 +14,7 @@ mod hosts;
 mod index;
 mod near;
 mod next;
+mod port_backends;
 mod ports;
 mod rescues;
 mod units;
@@ -64,6 +65,7 @@ pub struct Desired {
     choosing: Shelf<FrontendKey, Frontend>,
     /// Of backends on this host: the frontends they are in.
     serves: Shelf<(u32, FrontendKey), ()>,
+    port_backends: port_backends::PortBackends,
 }
 
 /// A unit this host should run, and how it ends and comes back.
@@ -129,8 +131,9 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
     let (external_ips, external6) = external_ips(assignment, &mut check);
     let (floating, floating6) = floating_ips(assignment, &mut check);
     let host = HostConfig { external6, floating6, ..host(assignment, uplinks, &nodes, &mut check) };
-    let backends = backends::backends(assignment, &nodes, &mut check);
+    let mut backends = backends::backends(assignment, &nodes, &mut check);
     let mut frontends = frontends::frontends(assignment, &backends, &mut check);
+    let port_backends = port_backends::apply(assignment, &mut backends, &mut frontends, &mut check);
     let units = units::units(assignment, &host, &mut check);
     let mut checks = checks::checks(assignment, &mut check);
     hosts::redirect_checks(&mut checks, &nodes);
@@ -155,6 +158,7 @@ pub fn desired(assignment: &Assignment, uplinks: &[String]) -> Result<Desired, V
         taken,
         choosing,
         serves,
+        port_backends,
         units,
         backends: backends.into_iter().collect(),
         frontends,
@@ -193,6 +197,7 @@ impl Desired {
             taken: Taken::default(),
             choosing: Shelf::new(),
             serves: Shelf::new(),
+            port_backends: Shelf::new(),
             ..self.clone()
         }
     }
@@ -222,10 +227,15 @@ impl Desired {
         let lives = |unit: &Unit| matches!(unit.state, UnitState::Running { .. } | UnitState::Stopping { .. });
         let living: BTreeSet<u32> =
             self.endpoints.iter().filter(|(name, _)| units.get(*name).is_some_and(lives)).map(|(_, id)| *id).collect();
+        let further = |id: &u32| {
+            let pairs = self.port_backends.keys_from(&(*id, 0)).take_while(|(of, _)| of == id);
+            pairs.map(|(_, further)| *further).collect::<Vec<_>>()
+        };
+        let unlisted = &unlisted.iter().flat_map(further).chain(unlisted.iter().copied()).collect::<BTreeSet<_>>();
         let mut rest = self.clone();
         for id in unlisted {
             let Some(backend) = self.backends.get(id) else { continue };
-            match living.contains(id) {
+            match living.contains(id) || living.contains(&backend.endpoint_id) {
                 true => rest.backends.insert(*id, Backend { draining: true, ..backend.clone() }),
                 false => rest.backends.remove(id),
             };

@@ -51,6 +51,7 @@ fn changed(held: &Desired, before: &Told, told: &Told, uplinks: &[String]) -> Op
     replace(&mut next.frontends, &was.frontends, &is.frontends)?;
     replace(&mut next.choosing, &was.choosing, &is.choosing)?;
     replace(&mut next.serves, &was.serves, &is.serves)?;
+    replace(&mut next.port_backends, &was.port_backends, &is.port_backends)?;
     replace(&mut next.rescues, &was.rescues, &is.rescues)?;
     replace(&mut next.taken.ids, &was.taken.ids, &is.taken.ids)?;
     replace(&mut next.taken.ips, &was.taken.ips, &is.taken.ips)?;

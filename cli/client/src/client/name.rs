@@ -293,6 +293,7 @@ mod tests {
             scaling: None,
             anonymous_volumes: Vec::new(),
             port_handover: None,
+            port_error: None,
         }
     }
 

@@ -189,6 +189,11 @@ async fn watch(
         if let Some(service) = services().find(|service| service.given_up.is_some() && !is_rolling_back) {
             return Ok(Err(given_up(service)));
         }
+        if let Some((name, error)) = services().find_map(|service| Some((&service.name, service.port_error.as_ref()?)))
+        {
+            let advice = "the host keeps retrying; `remuda status` shows its problems";
+            return Ok(Err(Failure::new(format!("{name} is not reachable: {error}")).advice(advice)));
+        }
         let verdict = patience.judge(&progress, Instant::now());
         if verdict == Verdict::DoneButLate {
             display.say(&format!("note: {}", late(&progress)));

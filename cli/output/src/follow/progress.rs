@@ -71,6 +71,8 @@ pub struct ServiceProgress {
     pub given_up: Option<(ChangeState, String)>,
     /// See [`Change::is_restoring`].
     pub is_restoring: bool,
+    /// See [`Service::port_error`].
+    pub port_error: Option<String>,
 }
 
 /// Measures what `scope` lacks. `generation`: hosts must have got this far (0 = any).
@@ -215,6 +217,7 @@ fn measure_service(stack: &str, name: &str, want: Want, generation: u64, seen: &
         let waiting_for = service.change.as_ref().and_then(|change| change.waiting_for.clone());
         progress.reasons.extend(waiting_for.map(|what| (what, service.desired)));
         progress.is_restoring = service.change.as_ref().is_some_and(|change| change.is_restoring);
+        progress.port_error = service.port_error.clone().filter(|_| want == Want::Healthy);
         progress.given_up = service.change.as_ref().and_then(|change| given_up(change, generation));
     }
     if want == Want::Gone && service.is_some() && progress.others.is_empty() {

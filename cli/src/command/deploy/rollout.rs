@@ -30,7 +30,8 @@ pub enum Command {
   remuda rollout status shop/web
   remuda rollout status shop/web -o json | jq .change     show the current status without waiting
 
-The exit code is 1 if the update is paused, is rolled back automatically, or takes longer than --timeout.")]
+The exit code is 1 if the latest update is paused or was rolled back automatically, if a published port cannot
+be opened, or if the service is not healthy within --timeout.")]
     Status {
         #[command(flatten)]
         follow: Follow,
@@ -164,13 +165,17 @@ async fn status(follow: &Follow, format: Format, client: &Client) -> Outcome {
         out(&json(&service)?)?;
         return Ok(ExitCode::SUCCESS);
     }
+    let until =
+        |generation| Goal::healthy(&stack, &name, generation, follow.timeout, format!("{stack}/{name} is up to date"));
     let Some(change) = &service.change else {
         outln!("{stack}/{name}: no update in progress")?;
-        return Ok(ExitCode::SUCCESS);
+        let serves = service.healthy >= service.desired && service.port_error.is_none();
+        let is_job = service.completed.is_some();
+        return if serves || is_job { Ok(ExitCode::SUCCESS) } else { converge(client, &[until(0)]).await };
     };
     format!("{stack}/{name}: {}", said(change)).lines().try_for_each(|line| outln!("{line}"))?;
     // What ended long ago is told as what has just ended.
-    let goal = Goal::healthy(&stack, &name, change.generation, follow.timeout, format!("{stack}/{name} is up to date"));
+    let goal = until(change.generation);
     if !matches!(change.state, ChangeState::Updating | ChangeState::RollingBack) {
         return converge(client, &[goal]).await;
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{File, ServicePort};
+use super::{File, ServicePort, Trial};
 use crate::dns::Link;
 use crate::engine::EngineSpec;
 use crate::health::HealthCommand;
@@ -130,4 +130,7 @@ pub struct Container {
     #[prost(bool, tag = "135")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub has_sidekicks: bool,
+    #[prost(message, optional, boxed, tag = "50")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Box<Trial>>,
 }

@@ -47,7 +47,7 @@ pub fn ask(state: &mut State) {
 
 /// Containers that are checked from outside, and how: those that run and shall run.
 fn checked(state: &State) -> impl Iterator<Item = (&Container, &HealthCheck)> {
-    let check = |c: &Container| state.services.get(&c.service_id)?.spec.health_check.as_ref();
+    let check = |c: &Container| super::check_of(state.services.get(&c.service_id)?, c);
     let is_checked = |c: &Container| c.is_wanted() && c.is_running() && c.endpoint_id != 0 && check(c).is_some();
     scoped(state, super::has_checkers, is_checked).into_iter().filter_map(move |c| Some((&**c, check(c)?)))
 }

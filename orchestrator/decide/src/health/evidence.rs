@@ -43,6 +43,16 @@ pub(super) fn inside(container: &Container) -> Finding {
     }
 }
 
+/// The trial of a new container, which tests the target ports that its update has moved.
+pub(super) fn ports(container: &Container) -> Finding {
+    match container.trial_result() {
+        _ if container.trial.is_none() || container.is_trying_revision() => Finding::Passes,
+        Some(Ok(())) => Finding::Passes,
+        Some(Err(error)) => Finding::Fails(error.to_owned()),
+        None => Finding::Open,
+    }
+}
+
 /// Its host looks at it from inside, and has not come to a verdict.
 pub(super) fn is_initializing(container: &Container) -> bool {
     container.status.as_ref().is_some_and(|status| status.health == "initializing")

@@ -20,7 +20,7 @@ use remuda_api::resource::{Availability, Health, HostState};
 use remuda_api::spec::RestartPolicy;
 
 use super::evidence::{Finding, Outside};
-use super::{has_checkers, inside, settled_ms};
+use super::{check_of, has_checkers, inside, settled_ms};
 use crate::replicas::select::scoped;
 use crate::state::{Container, Penalty, Service, State, Verdict};
 use crate::volumes;
@@ -84,7 +84,7 @@ fn candidates<'a>(state: &'a State, news: &'a BTreeMap<String, Verdict>) -> impl
     worst.into_iter().filter_map(move |(service_id, (sure_ms, container))| {
         let service = state.services.get(&service_id).filter(|service| !service.removing)?;
         let healthy = || state.containers_of(service_id).filter(|c| is(c, Health::Healthy)).count();
-        let due_ms = match (&service.spec.health_check, strategy(service)) {
+        let due_ms = match (check_of(service, container), strategy(service, container)) {
             (_, Strategy::None) => return None,
             (_, Strategy::RecreateOnQuorum { quorum }) if healthy() < quorum as usize => return None,
             (Some(check), Strategy::RecreateOnQuorum { .. }) => settled_ms(check, latest(news, container)),
@@ -96,8 +96,8 @@ fn candidates<'a>(state: &'a State, news: &'a BTreeMap<String, Verdict>) -> impl
 
 /// A service with a health command alone has no word for it: another container takes the place of an unhealthy one, as
 /// Swarm does, unless what ends shall not come back.
-fn strategy(service: &Service) -> Strategy {
-    match (&service.spec.health_check, service.spec.restart) {
+fn strategy(service: &Service, container: &Container) -> Strategy {
+    match (check_of(service, container), service.spec.restart) {
         (Some(check), _) => check.strategy,
         (None, RestartPolicy::Never) => Strategy::None,
         (None, RestartPolicy::Always | RestartPolicy::OnFailure) => Strategy::Recreate,
@@ -128,7 +128,7 @@ fn is_bound_to_host(state: &State, container: &Container) -> bool {
 /// then. None = nobody is there who could. Its health command needs nobody.
 fn sure_ms(state: &State, container: &Container, held: &Verdict) -> Option<u64> {
     let service = state.services.get(&container.service_id)?;
-    match service.spec.health_check.as_ref().filter(|_| container.endpoint_id != 0) {
+    match check_of(service, container).filter(|_| container.endpoint_id != 0) {
         Some(check) if !matches!(inside(service, container), Finding::Fails(_)) => {
             let outside = Outside::of(state, &BTreeSet::new(), container, check, held.since_ms);
             outside.heard_ms.map(|heard_ms| heard_ms.max(held.since_ms))

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use remuda_api::assignment::TrialResult;
 use remuda_api::event::EventKind;
 use remuda_api::inspection::Inspection;
-use remuda_api::link::{ContainerStatus, HostFacts, Report};
+use remuda_api::link::{ContainerStatus, FailedPort, HostFacts, Report};
 use remuda_api::resource::{ContainerState, HostState};
 
 use crate::health;
@@ -186,7 +187,7 @@ fn note_image_port(state: &mut State, node_id: u32, status: &ContainerStatus) {
     let held = state.containers.get(&status.name).filter(|held| held.node_id == node_id);
     let service = held.and_then(|held| state.services.get(&held.service_id));
     let is_news =
-        |service: &&Arc<Service>| service.spec_revision == status.spec_revision && service.image_port != Some(port);
+        |service: &&Arc<Service>| service.program() == status.spec_revision && service.image_port != Some(port);
     if let Some(id) = service.filter(is_news).map(|service| service.id) {
         state.services.entry(id).and_modify(|service| Arc::make_mut(service).image_port = Some(port));
     }
@@ -196,7 +197,7 @@ fn update_container(state: &mut State, node_id: u32, status: &ContainerStatus, n
     let Some(held) = state.containers.get(&status.name).filter(|container| container.node_id == node_id) else {
         return;
     };
-    let status = clipped(status);
+    let status = ContainerStatus { spec_revision: reported_revision(held, status), ..clipped(status) };
     if held.status.as_ref() == Some(&status) {
         return;
     }
@@ -210,6 +211,11 @@ fn update_container(state: &mut State, node_id: u32, status: &ContainerStatus, n
     if let Some((kind, message)) = happened {
         state.record(now_ms, kind, name, message);
     }
+}
+
+/// The revision that a container runs. Its host knows only its program, which several revisions can share.
+fn reported_revision(held: &Container, status: &ContainerStatus) -> u64 {
+    if status.spec_revision == held.program() { held.spec_revision } else { status.spec_revision }
 }
 
 /// The work of a job's container is done: it ended well, and was made of what its service says now.
@@ -226,6 +232,7 @@ fn clipped(status: &ContainerStatus) -> ContainerStatus {
         health: clip(&status.health, WORD_MAX_BYTES),
         started: clip(&status.started, WORD_MAX_BYTES),
         reason: shorten(&status.reason),
+        trial: status.trial.as_ref().map(|result| TrialResult::new(result.id, result.error.as_deref().map(shorten))),
         ..status.clone()
     }
 }
@@ -300,6 +307,10 @@ fn update_host(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
     live.generation = report.generation;
     live.is_upgrading &= !report.has_applied();
     live.prefetched.clone_from(&report.images);
+    let failed = report.failed_ports.iter().take(FailedPort::LISTED_MAX);
+    live.failed_ports = failed
+        .map(|one| FailedPort::new(one.service_id, clip(&one.port, WORD_MAX_BYTES), shorten(&one.error)))
+        .collect();
     live.native = report.native;
     live.is_disk_full = report.inspection.as_ref().map_or(live.is_disk_full, Inspection::is_disk_full);
     let new: Vec<String> = problems.iter().filter(|problem| !live.problems.contains(problem)).cloned().collect();

@@ -18,14 +18,11 @@ pub(crate) struct Used {
 
 impl Used {
     pub(crate) fn of(state: &State) -> Used {
-        let hosts = state.nodes.values().map(|node| node.host_endpoint_id);
-        let leftovers = || state.nodes.values().flat_map(|node| &node.leftovers);
-        let ids = state.containers.values().map(|c| c.endpoint_id).chain(leftovers().map(|l| l.endpoint_id));
+        let leftovers = state.nodes.values().flat_map(|node| &node.leftovers);
         let addresses = state.containers.values().flat_map(|c| c.ip.into_iter().chain(c.heir_of));
-        Used {
-            endpoint_ids: ids.chain(hosts).collect(),
-            addresses: addresses.chain(leftovers().filter_map(|l| l.ip)).collect(),
-        }
+        let mut endpoint_ids = endpoint_ids(state);
+        endpoint_ids.extend(state.containers.values().flat_map(|c| c.port_backends.values()));
+        Used { endpoint_ids, addresses: addresses.chain(leftovers.filter_map(|l| l.ip)).collect() }
     }
 
     /// An endpoint id and, where the mode has one, an overlay address of the host; takes another block if needed. `kept` = this one, wherever
@@ -72,6 +69,13 @@ impl Used {
         alloc::next_address(&node.blocks, &mut node.address_cursor, is_used)
             .ok_or_else(|| "no overlay address is left".into())
     }
+}
+
+/// The IDs of all hosts' and containers' endpoints.
+pub(super) fn endpoint_ids(state: &State) -> BTreeSet<u32> {
+    let leftovers = state.nodes.values().flat_map(|node| &node.leftovers).map(|left| left.endpoint_id);
+    let hosts = state.nodes.values().map(|node| node.host_endpoint_id);
+    state.containers.values().map(|container| container.endpoint_id).chain(leftovers).chain(hosts).collect()
 }
 
 /// Blocks of hosts, and those of addresses that moved away from the host whose block it was: nobody gets these while such

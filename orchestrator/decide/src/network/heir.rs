@@ -73,6 +73,7 @@ pub(crate) fn waiting(held: &Container) -> Container {
         seat: held.seat,
         heir_of: held.ip,
         spec_revision: held.spec_revision,
+        program_revision: held.program_revision,
         created_ms: held.created_ms,
         ..Container::default()
     }

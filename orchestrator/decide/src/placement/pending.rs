@@ -177,13 +177,14 @@ fn place_one(
         leave_behind(state, container, node_id, now_ms);
     }
     volumes::settle(state, service, container.seat, node_id);
+    let trial = crate::rollouts::trial::for_new(state, service, node_id);
     state.edit_container(&container.name, |c| {
         (c.node_id, c.endpoint_id, c.ip, c.claim, c.runtime) = (node_id, endpoint_id, ip, claim, runtime);
         c.decision = Some(Arc::new(Decided { at_ms: now_ms, decision }));
         c.pending_reason.clear();
         c.is_waiting = !service.spec.depends_on.is_empty();
         (c.heir_of, c.toward, c.was_held, c.runs_pre_start) = (None, 0, false, runs_pre_start);
-        (c.spec_revision, c.timed_out_revision) = (service.spec_revision, None);
+        c.recreate_from(service, trial);
         if container.node_id != 0 {
             (c.status, c.failing) = (None, None);
             c.verdict = Verdict { health: Health::Initializing, since_ms: now_ms, ..Verdict::default() };

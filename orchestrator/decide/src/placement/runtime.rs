@@ -41,7 +41,12 @@ pub fn has_program(spec: &ServiceSpec) -> bool {
 /// Of its containers that run what it now says.
 fn held(state: &State, service: &Service) -> Option<RuntimeKind> {
     let is_placed = |c: &crate::state::Container| c.is_wanted() && c.node_id != 0;
-    let mut current = state.containers_of(service.id).filter(|c| c.spec_revision == service.spec_revision);
+    let mut current = state.containers_of(service.id).filter(|c| c.program() == service.program());
+    // A rollback must not keep the runtime that the failed update has named.
+    let stored = state.services.get(&service.id).filter(|stored| crate::rollouts::rollout::is_open(stored));
+    if stored.is_some_and(|stored| stored.spec.runtime.is_some()) {
+        return None;
+    }
     current.find(|container| is_placed(container)).map(|container| container.runtime)
 }
 

@@ -49,7 +49,8 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
             body.hostname.clone()
         },
         replica: container.replica(),
-        spec_revision: container.spec_revision,
+        spec_revision: container.program(),
+        trial: container.trial.as_ref().map(|trial| Box::new(trial.tests.clone())),
         // What did its work stays for who asks for its log, and is not started again, whatever becomes of it there.
         stop: container.stage == Stage::Stopping || container.is_done || container.has_timed_out(),
         keep: container.is_kept || container.is_done || container.has_timed_out(),

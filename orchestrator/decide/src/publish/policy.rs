@@ -1,6 +1,6 @@
 //! The network policy part of assignments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::assignment::{Identity, Policy};
@@ -9,6 +9,8 @@ use remuda_policy::{Compiled, Membership, Model, Proxy, Workload};
 
 use super::records::Records;
 use super::{DEFAULT_NETWORK, attachments, full_network};
+use crate::network::targets;
+use crate::rollouts::rollout;
 use crate::state::{Service, State};
 
 /// The compiler's input. A service that is being removed keeps its policy until its containers are gone.
@@ -40,7 +42,21 @@ pub(crate) fn workload<'a>(state: &State, service: &'a Service) -> Workload<'a> 
 }
 
 pub fn compile(state: &State) -> Compiled {
-    remuda_policy::compile(&model(state))
+    let (targets, mut model) = (proxy_targets(state), model(state));
+    model.proxy.iter_mut().for_each(|proxy| proxy.targets = &targets);
+    remuda_policy::compile(&model)
+}
+
+/// The ports that routes lead to, by service ID. During an update, those of the old containers count too.
+fn proxy_targets(state: &State) -> BTreeMap<u32, BTreeSet<u16>> {
+    let mut all = state.ingress.targets.clone();
+    for (id, ports) in &mut all {
+        let Some(service) = state.services.get(id).filter(|service| rollout::is_open(service)) else { continue };
+        let earlier =
+            service.history.iter().flat_map(|revision| targets::earlier_routes(&revision.spec, &service.spec));
+        ports.extend(earlier.filter_map(|(_, own)| u16::try_from(own.port).ok()));
+    }
+    all
 }
 
 /// The compiled policy, record by record. It is compiled again only if its input changed.
@@ -65,6 +81,7 @@ impl Published {
         });
         is_current &= update(&mut held.services, &state.services, |old, new| {
             (&old.stack, &old.name, old.sidekick_of, &old.spec) == (&new.stack, &new.name, new.sidekick_of, &new.spec)
+                && (!state.ingress.targets.contains_key(&new.id) || rollout::is_open(old) == rollout::is_open(new))
         });
         if !is_current {
             let Compiled { identities, policies } = compile(state);
@@ -78,7 +95,7 @@ impl Published {
 fn update<K: Ord + Clone, V>(
     held: &mut BTreeMap<K, Arc<V>>,
     now: &BTreeMap<K, Arc<V>>,
-    is_alike: fn(&V, &V) -> bool,
+    is_alike: impl Fn(&V, &V) -> bool,
 ) -> bool {
     if !held.keys().eq(now.keys()) {
         held.clone_from(now);

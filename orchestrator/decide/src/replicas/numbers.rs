@@ -109,6 +109,7 @@ pub(crate) fn create(state: &mut State, service: &Service, pinned_node: u32, num
         pinned_node,
         heir_of: heir::inherited(state, service, pinned_node, number),
         spec_revision: service.spec_revision,
+        program_revision: service.program_revision,
         created_ms: now_ms,
         ..Container::default()
     };

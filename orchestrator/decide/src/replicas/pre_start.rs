@@ -10,11 +10,12 @@ pub(crate) fn is_first(state: &State, service: &Service, container: &Container) 
     }
     let peers = || {
         let placed = state.containers_of(service.id).filter(|other| other.node_id != 0 && other.name != container.name);
-        placed.filter(|other| other.spec_revision == service.spec_revision)
+        placed.filter(|other| other.program() == service.program())
     };
     // After an update in place, the status is still that of the previous revision.
-    let mut statuses = peers().filter_map(|other| other.status.as_ref());
-    if statuses.any(|status| status.spec_revision == service.spec_revision && !status.started.is_empty()) {
+    let mut statuses =
+        peers().filter_map(|other| other.status.as_ref().filter(|s| s.spec_revision == other.spec_revision));
+    if statuses.any(|status| !status.started.is_empty()) {
         return Ok(false);
     }
     // One that is leaving may still be in a hook. One on a lost host would block the service until the host returns.

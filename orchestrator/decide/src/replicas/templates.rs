@@ -30,8 +30,8 @@ impl<'a> Expander<'a> {
             architecture: node.map_or("", |node| node.facts.arch.as_str()),
             ..context(service, spec, container.replica())
         };
-        let Container { name, created_ms, node_id, endpoint_id, spec_revision, .. } = container;
-        let identity = format!("{name} {created_ms} {node_id} {endpoint_id} {spec_revision}");
+        let Container { name, created_ms, node_id, endpoint_id, .. } = container;
+        let identity = format!("{name} {created_ms} {node_id} {endpoint_id} {}", container.program());
         let mut task_id = format!("{:x}", Sha256::digest(identity));
         task_id.truncate(TASK_ID_LEN_BYTES);
         Some(Expander { context, task_id })

@@ -16,7 +16,7 @@ use crate::text::shown;
 /// The listed containers that still exist and have not been updated since.
 pub(super) fn newer(state: &State) -> impl Iterator<Item = &Arc<Container>> {
     state.restore.containers.iter().filter_map(|(key, identity)| {
-        state.containers.get(key).filter(|c| c.is_wanted() && (c.created_ms, c.spec_revision) == *identity)
+        state.containers.get(key).filter(|c| c.is_wanted() && (c.created_ms, c.program()) == *identity)
     })
 }
 

@@ -45,6 +45,10 @@ pub(crate) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
                 format!("service {}/{}, sidekick {}: {why}", one.stack, one.service, replica_name(&one.name))
             })
         };
+        if container.is_trying_revision() {
+            let failure = container.trial_result().and_then(Result::err).map(str::to_owned);
+            return Member { name: container.name.clone(), failure, is_placed: true, ..Member::default() };
+        }
         let is_behind = is_behind(container, service);
         // An old container that serves is not free to replace, whatever the state of a new sidekick beside it.
         let mut awaited = all().take(if is_behind { 1 } else { usize::MAX });
@@ -98,7 +102,7 @@ fn failure(container: &Container) -> Option<String> {
     let status = container.status.as_ref().filter(|status| status.spec_revision == container.spec_revision)?;
     let said = || if status.reason.is_empty() { "the process exited".to_owned() } else { status.reason.clone() };
     let revived = container.revived.as_ref();
-    let restarts = revived.map_or(0, |revived| revived.restarts + 1);
+    let restarts = revived.map_or(container.earlier_restarts, |revived| revived.restarts + 1);
     match status.state.as_str() {
         _ if revived.is_some_and(|revived| revived.started == status.started) => None,
         "failed" => Some(said()),

@@ -7,6 +7,7 @@ use remuda_api::resource::HostState;
 use remuda_api::spec::NetworkMode;
 use remuda_api::update::UpdateOrder;
 
+use super::trial;
 use crate::placement::place::{self, Candidate};
 use crate::placement::runtime;
 use crate::placement::whole::Whole;
@@ -16,6 +17,8 @@ use crate::volumes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
+    /// It keeps running, and takes on the new checks and target ports after a trial.
+    Reconfigure,
     /// Its host recreates it under the same key and address, if the new spec fits there.
     InPlace,
     /// It serves until its replacement does.
@@ -41,6 +44,9 @@ pub(crate) fn plan(state: &State, service: &Service, names: &[String], order: Up
         !crate::replicas::overlap::is_one_per_host(service) && !is_sidekick && !single::takes_turns(state, service);
     let mut room = (order == UpdateOrder::StartFirst && may_be_two).then(|| Room::of(state));
     let replacement = |container: &Arc<Container>| {
+        if trial::is_possible(state, service, container, order) {
+            return Replacement { container: container.clone(), method: Method::Reconfigure };
+        }
         let is_kept = is_to_keep(service, container);
         let is_idle = !container.is_serving() && !shares_network;
         let is_start_first = !is_kept
@@ -52,7 +58,8 @@ pub(crate) fn plan(state: &State, service: &Service, names: &[String], order: Up
         let method = match () {
             () if is_kept => Method::Keep,
             () if is_start_first => Method::StartFirst,
-            () if must_wait() => Method::StopFirst,
+            // A host recreates a container only if its program changes.
+            () if must_wait() || container.program() == service.program() => Method::StopFirst,
             () if is_idle || (is_alone && !shares_network) => Method::InPlace,
             () => Method::StopFirst,
         };

@@ -14,7 +14,8 @@ pub use crate::rollouts::rollout::open_upgrade;
 
 use super::replace::Room;
 use crate::replicas::leave::leave;
-use crate::rollouts::{rollout, update};
+use crate::replicas::select::keys;
+use crate::rollouts::{fields, rollout, update};
 use crate::stack::declare;
 use crate::state::{About, Container, Phase, REVISIONS_MAX, Revision, Rollout, Service, State, replica_name};
 use crate::traffic::canary;
@@ -40,17 +41,16 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
                 about: held.about.clone(),
                 spec: held.spec.clone(),
                 spec_revision: held.spec_revision,
+                program_revision: held.program_revision,
                 body: self::body(before, held),
                 has_failed: held.rollout.phase == Phase::Paused && held.spec_revision != held.settled_revision(),
             };
             service.history.push(was);
-            // Of several that are alike, the one that worked.
-            let alike = service.history.iter().filter(|revision| revision.body == body);
-            if service.spec_revision == state.revision
-                && !service.rollout.is_forced
-                && let Some(same) = alike.max_by_key(|revision| revision.spec_revision == held.settled_revision())
-            {
-                service.spec_revision = same.spec_revision;
+            if service.spec_revision == state.revision && !service.rollout.is_forced {
+                reuse_revision(&mut service, &body, held.settled_revision());
+            }
+            if service.spec_revision != held.spec_revision {
+                label_unrestarted(state, held);
             }
         }
         service
@@ -73,6 +73,59 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
             service.allows_net_raw = state.author.as_ref().map_or_else(by_name, |author| author.host_access);
         }
         state.services.insert(service.id, Arc::new(service));
+    }
+}
+
+/// Gives a service with a new revision the program of an earlier one with the same `body`, so that its containers stay. If
+/// their checks and target ports are the same too, the service returns to that revision.
+fn reuse_revision(service: &mut Service, body: &str, settled: u64) {
+    let keeps_program = service.program_revision != 0;
+    let alike = service.history.iter().filter(|one| one.body == body);
+    let alike = alike.filter(|one| !keeps_program || one.program() == service.program());
+    let is_same = |one: &Revision| !fields::reconfigures(service.spec_as_of(one.spec_revision), &service.spec);
+    let settled_program = service.history.iter().rfind(|one| one.spec_revision == settled).map(Revision::program);
+    // Of several that are alike, the one that worked.
+    let rank = |one: &&Revision| (Some(one.program()) == settled_program, is_same(one), one.spec_revision == settled);
+    match alike.max_by_key(rank) {
+        Some(one) if is_same(one) => {
+            (service.spec_revision, service.program_revision) = (one.spec_revision, one.program_revision);
+        }
+        Some(one) => service.program_revision = one.program(),
+        None => {}
+    }
+}
+
+/// A restart adds nothing to the history. Its remaining old containers get the revision of `held`, whose spec they have,
+/// so that the next spec does not apply to them.
+fn label_unrestarted(state: &mut State, held: &Service) {
+    let is_known = |revision| held.history.iter().any(|one| one.spec_revision == revision);
+    let is_restarting = held.rollout.from == 0 && rollout::is_open(held) && !held.spec.job;
+    let old =
+        state.containers_of(held.id).filter(|c| c.spec_revision != held.spec_revision && !is_known(c.spec_revision));
+    for name in keys(old.filter(|_| is_restarting)) {
+        state.edit_container(&name, |container| container.relabel(held.spec_revision));
+    }
+}
+
+/// A restart that an older server began has not relabelled the history as [`restart`] does. Its old containers would get
+/// the checks and target ports of an earlier entry.
+pub(crate) fn relabel_restart(state: &State, service: &mut Service) {
+    let is_restarting = service.rollout.from == 0 && rollout::is_open(service) && service.program_revision == 0;
+    if !is_restarting || service.history.is_empty() {
+        return;
+    }
+    let (body, revision) = (body(state, service), service.spec_revision);
+    let alike = service.history.iter_mut().filter(|earlier| earlier.program_revision == 0 && earlier.body == body);
+    alike.for_each(|earlier| earlier.spec_revision = revision);
+}
+
+/// Before a deployment of `spec` is recorded: an earlier rollback of one of its services is no longer that service's result.
+/// `only` limits this to the services that the request is about.
+pub fn forget_results(state: &mut State, spec: &StackSpec, only: Option<&[String]>) {
+    let names = spec.services.keys().filter(|name| only.is_none_or(|only| only.contains(name)));
+    let rolled_back = names.filter_map(|name| state.service(&spec.name, name)).filter(|s| !s.rollout.reason.is_empty());
+    for id in rolled_back.map(|service| service.id).collect::<Vec<_>>() {
+        state.services.entry(id).and_modify(|service| Arc::make_mut(service).rollout.forget_result());
     }
 }
 
@@ -116,7 +169,7 @@ pub fn force(state: &mut State, spec: &StackSpec) -> Result<Vec<String>, Vec<Fie
     let named = spec.services.keys().filter_map(|name| state.service(&spec.name, name));
     let named: Vec<Arc<Service>> =
         named.filter(|held| held.is_active() && held.spec.has_containers()).cloned().collect();
-    let left: Vec<Arc<Service>> = named.iter().filter(|held| held.spec_revision != state.revision).cloned().collect();
+    let left: Vec<Arc<Service>> = named.iter().filter(|held| held.program() != state.revision).cloned().collect();
     let waits = |held: &Arc<Service>| {
         let message = open_upgrade(held).filter(|_| held.rollout.phase != Phase::Paused)?;
         Some(FieldError { field: format!("services.{}", held.name), message })
@@ -125,7 +178,7 @@ pub fn force(state: &mut State, spec: &StackSpec) -> Result<Vec<String>, Vec<Fie
     if !faults.is_empty() {
         return Err(faults);
     }
-    left.iter().for_each(|service| aim_at(state, service.id, state.revision));
+    left.iter().for_each(|service| aim_at(state, service.id, state.revision, 0));
     for service in named {
         let changing = state.services.get_mut(&service.id).filter(|held| held.rollout.is_under_way());
         changing.into_iter().for_each(|held| Arc::make_mut(held).rollout.is_forced = true);
@@ -151,20 +204,26 @@ pub fn give_up_old(state: &mut State, spec: &StackSpec, now_ms: u64) -> Vec<Stri
 
 /// Between a declaration and [`remember`]: containers that there are of `revision` are the right ones again, although others
 /// were made of the same since. Whether that changes anything.
-pub(crate) fn prefer(state: &mut State, service_id: u32, revision: &Revision) -> bool {
-    let is_alike =
-        |held: &Arc<Service>| held.spec_revision != revision.spec_revision && body(state, held) == revision.body;
+pub(crate) fn prefer(before: &State, state: &mut State, service_id: u32, revision: &Revision) -> bool {
+    // In a history that an older server wrote, entries with different checks can share a revision.
+    let running = before.services.get(&service_id).map_or(&revision.spec, |was| was.spec_as_of(revision.spec_revision));
+    let is_alike = |held: &Arc<Service>| {
+        held.spec_revision != revision.spec_revision
+            && body(state, held) == revision.body
+            && !fields::reconfigures(running, &held.spec)
+    };
     let has_any = state.containers_of(service_id).any(|container| container.spec_revision == revision.spec_revision);
     let is_preferred = has_any && state.services.get(&service_id).is_some_and(is_alike);
     if is_preferred {
-        aim_at(state, service_id, revision.spec_revision);
+        aim_at(state, service_id, revision.spec_revision, revision.program_revision);
     }
     is_preferred
 }
 
-fn aim_at(state: &mut State, service_id: u32, spec_revision: u64) {
+fn aim_at(state: &mut State, service_id: u32, spec_revision: u64, program_revision: u64) {
     if let Some(service) = state.services.get_mut(&service_id).map(Arc::make_mut) {
         (service.spec_revision, service.generation) = (spec_revision, state.revision);
+        service.program_revision = program_revision;
         service.rollout = Rollout::begin(state.revision);
     }
 }
@@ -185,7 +244,15 @@ pub fn restart(state: &mut State, service: &Service) -> Result<String, String> {
     if let Some(words) = open_upgrade(service) {
         return Err(format!("`{path}` {words}"));
     }
-    let mut next = Service { spec_revision: state.revision, generation: state.revision, ..service.clone() };
+    let revision = state.revision;
+    let mut next = Service { spec_revision: revision, program_revision: 0, generation: revision, ..service.clone() };
+    // Otherwise the old containers would get the settings of the last entry that shares their revision or program.
+    for earlier in next.history.iter_mut().filter(|earlier| earlier.program() == service.program()) {
+        match earlier.spec_revision == service.spec_revision {
+            true => (earlier.spec_revision, earlier.program_revision) = (revision, 0),
+            false => earlier.program_revision = revision,
+        }
+    }
     next.rollout = begun(state, &next);
     let line = format!("{}: containers replaced", service.name);
     state.services.insert(next.id, Arc::new(next));
@@ -248,7 +315,7 @@ pub fn keep_old(before: &State, state: &mut State, stack: &str, is_asked: bool) 
         let is_mended = held.rollout.keeps_old;
         if is_mended && service.spec_revision == service.rollout.from {
             update::revive(state, service.id);
-        } else if is_movable && (is_asked || is_mended) {
+        } else if is_movable && (is_mended || (is_asked && service.program() != held.program())) {
             let next = state.services.get_mut(&service.id);
             next.into_iter().for_each(|next| Arc::make_mut(next).rollout.keeps_old = true);
         }

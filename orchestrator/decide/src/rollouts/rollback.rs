@@ -92,10 +92,10 @@ pub fn wish(state: &State, service: &Service, revision: &Revision) -> StackSpec 
 pub(crate) fn prefer_with_sidekicks(before: &State, state: &mut State, service: &Service, revision: &Revision) -> bool {
     for (sidekick, earlier) in affected_sidekicks(before, service, revision) {
         if let Some(earlier) = earlier {
-            prefer(state, sidekick.id, &earlier);
+            prefer(before, state, sidekick.id, &earlier);
         }
     }
-    prefer(state, service.id, revision)
+    prefer(before, state, service.id, revision)
 }
 
 /// Marks the change that has just been declared for `service` and its sidekicks as a rollback.

@@ -15,7 +15,7 @@ use remuda_api::update::{FailureAction, UpdateSpec};
 
 use super::members::{counted, is_behind, is_counted, members, unsettled_sidekicks};
 use super::replace::{self, Method, Replacement};
-use super::{prefetch, rollback};
+use super::{prefetch, rollback, trial};
 use crate::placement::place::{self, Candidate};
 use crate::placement::runtime;
 use crate::replicas::leave::leave;
@@ -140,14 +140,21 @@ fn set(state: &mut State, service_id: u32, rollout: Rollout) {
 /// All are new but those that serve until their successors do. These wait for room and for a start; for successors that
 /// fail they serve on until somebody says that they shall not.
 fn conclude(state: &mut State, service: &Service, rollout: Rollout, now_ms: u64) {
-    let serving_on = keys(state.containers_of(service.id).filter(|c| c.is_wanted() && c.is_superseded));
+    let serves_on = |c: &&Arc<Container>| c.is_wanted() && (c.is_superseded || c.is_trying_revision());
+    let serving_on: Vec<Arc<Container>> = state.containers_of(service.id).filter(serves_on).cloned().collect();
     let unplaced = state.containers_of(service.id).filter(|c| c.is_staying() && c.node_id == 0).count();
+    let is_testing = serving_on.iter().any(|c| c.is_trying_revision() && c.trial_result().is_none());
     match () {
         () if serving_on.is_empty() => finish(state, service, rollout, now_ms),
-        () if unplaced > rollout.unplaced as usize => set(state, service.id, rollout),
+        () if is_testing || unplaced > rollout.unplaced as usize => set(state, service.id, rollout),
         () if rollout.failures() > 0 => pause_failed(state, service, rollout, now_ms),
         () if rollout.forgiven > 0 => {
-            serving_on.iter().for_each(|name| leave(state, name, now_ms));
+            for container in serving_on {
+                match container.is_superseded {
+                    true => leave(state, &container.name, now_ms),
+                    false => trial::adopt(state, &container.name, service.spec_revision, now_ms),
+                }
+            }
             finish(state, service, rollout, now_ms);
         }
         () => set(state, service.id, rollout),
@@ -205,7 +212,11 @@ fn pause_failed(state: &mut State, service: &Service, rollout: Rollout, now_ms: 
 
 /// Replaces the named containers once their hosts have the new image.
 fn replace_batch(state: &mut State, service: &Service, names: &[String], pace: &UpdateSpec, now_ms: u64) {
-    let batch = replace::plan(state, service, names, pace.order);
+    // The stored record has the update's generation, even if it has only just begun.
+    let Some(service) = &state.services.get(&service.id).cloned() else { return };
+    let (staying, batch): (Vec<_>, Vec<_>) =
+        replace::plan(state, service, names, pace.order).into_iter().partition(|one| one.method == Method::Reconfigure);
+    staying.iter().for_each(|one| trial::begin(state, service, &one.container, now_ms));
     let awaited = prefetch::request(state, service, &batch);
     let Some(rollout) = state.services.get(&service.id).map(|held| held.rollout.clone()) else { return };
     match awaited {
@@ -246,8 +257,10 @@ fn change_in_place(state: &mut State, service: &Service, container: &Container, 
     {
         host.take(service.id, &claim);
         state.add_to_history(container, now_ms);
+        let trial = trial::for_new(state, service, container.node_id);
         state.edit_container(&container.name, |c| {
-            (c.claim, c.spec_revision, c.is_done, c.failing) = (claim, service.spec_revision, false, None);
+            c.recreate_from(service, trial);
+            (c.claim, c.is_done, c.failing) = (claim, false, None);
             c.runs_pre_start = runs_pre_start;
         });
         volumes::settle(state, service, container.seat, container.node_id);

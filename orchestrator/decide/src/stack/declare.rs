@@ -18,6 +18,7 @@ use remuda_api::spec::{AttachmentSpec, PortSpec, PublishMode, RuntimeKind, Servi
 use crate::network::alloc;
 use crate::placement::runtime;
 use crate::replicas::sidekicks;
+use crate::rollouts::fields;
 use crate::state::{Phase, Rest, Rollout, Service, Stack, State};
 use crate::volumes::operations::settings;
 use crate::{publish, volumes};
@@ -155,11 +156,16 @@ fn service(
     next.frontend_ids = frontend_ids(state, &held, spec)?;
     next.vip = vip(state, &held, spec)?;
     if must_restart || claims_differ(&held, &next) {
-        next.spec_revision = state.revision;
+        (next.spec_revision, next.program_revision) = (state.revision, 0);
+        next.rollout = Rollout::begin(state.revision);
+    } else if fields::reconfigures(&held.spec, &next.spec) {
+        (next.spec_revision, next.program_revision) = (state.revision, held.program());
         next.rollout = Rollout::begin(state.revision);
     } else if held.rollout.phase == Phase::Paused && held.spec != next.spec {
         // What failed may be mended by how it is watched.
         next.rollout = Rollout::begin(state.revision);
+    } else if held.spec != next.spec {
+        next.rollout.forget_result();
     }
     if held.spec.time_limit_ms != next.spec.time_limit_ms {
         crate::jobs::time_limit::retry(state, held.id);
@@ -225,7 +231,7 @@ fn describe(held: &Service, next: &Service) -> String {
         return format!("{}: created", next.name);
     }
     let scale = (held.scale != next.scale).then(|| format!("scale {} -> {}", held.scale, next.scale));
-    let replaced = (held.spec_revision != next.spec_revision).then(|| "containers replaced".to_owned());
+    let replaced = (held.program() != next.program()).then(|| "containers replaced".to_owned());
     let started = (held.rest.is_some() && next.rest.is_none()).then(|| "started".to_owned());
     let other = (held.spec != next.spec && replaced.is_none()).then(|| "changed in place".to_owned());
     let parts: Vec<String> = scale.into_iter().chain(started).chain(replaced).chain(other).collect();
@@ -348,7 +354,8 @@ mod tests {
         let check = HealthCheck { port: 80, ..HealthCheck::default() };
         let patient = HealthCheck { strategy: Strategy::None, ..check.clone() };
         let mut state = fleet();
-        let first = spec_revision(&state);
+        let program = |state: &State| state.service("s", "web").expect("web").program();
+        let first = program(&state);
         for spec in [
             ServiceSpec { health_check: Some(check), ..web() },
             ServiceSpec { health_check: Some(patient), ..web() },
@@ -358,7 +365,7 @@ mod tests {
             web(),
         ] {
             assert_eq!(declare(&mut state, spec), ["web: changed in place"]);
-            assert_eq!(spec_revision(&state), first);
+            assert_eq!(program(&state), first);
             assert_eq!(state.service("s", "web").expect("web").generation, state.revision);
         }
         assert_eq!(

@@ -117,7 +117,7 @@ impl StackRollback {
         let mut declared = declare::stack(state, &self.spec, true)?;
         for (id, revision) in &self.restored {
             let is_declared = state.services[id].generation == state.revision;
-            if revisions::prefer(state, *id, revision) && !is_declared {
+            if revisions::prefer(&before, state, *id, revision) && !is_declared {
                 declared.changes.push(format!("{}: containers replaced", state.services[id].name));
             }
         }

@@ -6,12 +6,12 @@ use remuda_api::moment::rfc3339;
 use remuda_api::spec::ServiceSpec;
 use remuda_api::update::{Change, ChangeState, Revision};
 
-use crate::state::{About, Container, Phase, Service};
+use crate::state::{About, Container, Phase, Service, State};
 
 /// What is under way or was left so, among all `containers` of `service`; None = nothing to tell.
-pub(super) fn of(service: &Service, containers: &[&Arc<Container>]) -> Option<Change> {
+pub(super) fn of(state: &State, service: &Service, containers: &[&Arc<Container>]) -> Option<Change> {
     let rollout = &service.rollout;
-    let state = match rollout.phase {
+    let phase = match rollout.phase {
         Phase::Settled if rollout.reason.is_empty() => return None,
         Phase::Settled => ChangeState::RolledBack,
         Phase::Updating => ChangeState::Updating,
@@ -22,14 +22,15 @@ pub(super) fn of(service: &Service, containers: &[&Arc<Container>]) -> Option<Ch
     let wanted = containers.iter().filter(|container| container.is_wanted() && !container.is_superseded);
     let updated = wanted.clone().filter(|container| container.is_current(service) && container.is_serving());
     Some(Change {
-        state,
+        state: phase,
         generation: rollout.generation,
         updated: updated.count() as u32,
         desired: if service.is_global() { wanted.count() as u32 } else { service.wanted() },
         reason: Some(rollout.reason.clone()).filter(|reason| !reason.is_empty()),
         keeps_old: rollout.keeps_old,
         is_restoring: crate::rollouts::rollout::is_restoring(service),
-        waiting_for: crate::traffic::canary::waiting_for(service, containers),
+        waiting_for: crate::traffic::canary::waiting_for(service, containers)
+            .or_else(|| crate::rollouts::waiting::reason(state, service)),
     })
 }
 

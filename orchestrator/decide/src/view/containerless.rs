@@ -26,6 +26,7 @@ pub(super) fn service(state: &State, service: &state::Service) -> Service {
         completed: None,
         anonymous_volumes: Vec::new(),
         port_handover: service.port_handover,
+        port_error: super::port_error(state, service),
         state: match (service.removing, service.rest) {
             (true, _) => ServiceState::Removing,
             (false, Some(_)) => ServiceState::Inactive,

@@ -17,7 +17,7 @@ mod focus;
 mod host;
 mod judge;
 mod ledger;
-mod operator;
+pub(crate) mod operator;
 mod platform;
 mod release;
 mod server;

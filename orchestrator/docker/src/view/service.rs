@@ -90,7 +90,10 @@ fn status(view: View, service: &Service) -> Value {
 
 fn update_status(view: View, service: &Service) -> Option<Object> {
     let rollout = &service.rollout;
+    let port_error = remuda_decide::view::port_error(view.state, service).filter(|_| !rollout.is_under_way());
     let (state, summary) = match (rollout.phase, rollout.goes_back) {
+        // This is the only state in which the CLI stops waiting and fails.
+        (Phase::Settled | Phase::Upgraded, _) if port_error.is_some() => ("paused", "a published port is not open"),
         // The CLI stops waiting when it sees a completed update, so a later change, such as scaling, must clear it.
         (Phase::Settled | Phase::Upgraded, _) if rollout.generation != service.generation => return None,
         (Phase::Settled | Phase::Upgraded, false) => ("completed", "update completed"),
@@ -100,7 +103,7 @@ fn update_status(view: View, service: &Service) -> Option<Object> {
         (Phase::Paused, false) => ("paused", "update paused"),
         (Phase::Paused, true) => ("rollback_paused", "rollback paused"),
     };
-    let message = match rollout.reason.lines().next().filter(|_| !view.is_redacted()) {
+    let message = match rollout.reason.lines().next().or(port_error.as_deref()).filter(|_| !view.is_redacted()) {
         Some(reason) => format!("{summary}: {reason}"),
         None => summary.to_owned(),
     };

@@ -40,7 +40,7 @@ impl<'a> Task<'a> {
         let Container { name, created_ms, node_id, endpoint_id, spec_revision, .. } = container;
         Task {
             // The same as `{{.Task.ID}}`.
-            id: names::hashed(&format!("{name} {created_ms} {node_id} {endpoint_id} {spec_revision}")),
+            id: names::hashed(&format!("{name} {created_ms} {node_id} {endpoint_id} {}", container.program())),
             service,
             node_id: if *node_id == 0 { container.pinned_node } else { *node_id },
             replica: container.replica(),

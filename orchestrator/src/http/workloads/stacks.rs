@@ -132,6 +132,7 @@ pub(super) async fn deploy(
     wish.source.iter().try_for_each(|source| source.check()).map_err(|why| Refusal::invalid_field("source", why))?;
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
+    let deployed = only.clone();
     let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
     let plan_digest = super::plan::check(&fleet, &name, &mut wish, &offered, &pinning)?;
     let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings, keeps_isolation, is_edit };
@@ -147,6 +148,7 @@ pub(super) async fn deploy(
         let before = state.clone();
         let mut declared = admit(&owner, &caller, &before, state, &name, &mut wish, &inputs)?;
         declared.changes.splice(..0, confirmed);
+        revisions::forget_results(state, &wish.spec, deployed.as_deref());
         record(&caller, &before, state, &wish, &declared, now_ms);
         if !is_edit {
             remuda_decide::stack::undo::record(&before, state, &name, &caller.to_string(), now_ms);

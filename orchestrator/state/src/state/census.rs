@@ -32,7 +32,7 @@ pub struct Tally {
 }
 
 impl Container {
-    /// Whether it runs, its host and its verdict both say that it is healthy, and it is not being moved or replaced.
+    /// Whether it runs, its host and its verdict both say that it is healthy, and it is not being moved, replaced or changed.
     pub fn is_steady(&self) -> bool {
         let is_staying = self.is_staying() && !self.is_superseded && self.toward == 0 && !self.is_kept;
         let is_placed = self.node_id != 0 && !self.is_waiting && !self.is_done;
@@ -40,7 +40,8 @@ impl Container {
         let is_judged = self.status.as_ref().is_some_and(|status| {
             status.health == "healthy" && self.verdict.since_ms != 0 && self.verdict.started == status.started
         });
-        is_staying && is_placed && is_well && is_judged && self.is_running()
+        let is_changing = self.trial.is_some() || !self.port_backends.is_empty();
+        is_staying && is_placed && is_well && is_judged && !is_changing && self.is_running()
     }
 }
 

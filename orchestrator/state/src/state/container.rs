@@ -1,8 +1,10 @@
 //! One container: what is wished for it, where it is, what its host says and what was found of its health.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use remuda_api::assignment::Trial;
 use remuda_api::link::ContainerStatus;
 use remuda_api::placement::Decision;
 use remuda_api::resource::{ContainerState, Health};
@@ -70,6 +72,17 @@ pub struct Container {
     /// Why it is not placed, or not placed elsewhere although its host is lost.
     pub pending_reason: String,
     pub spec_revision: u64,
+    /// See [`Container::program`]. 0 means `spec_revision`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub program_revision: u64,
+    /// Its restarts before it took on its revision without being replaced. They are no failures of that update.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub earlier_restarts: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Arc<OpenTrial>>,
+    /// Its backend IDs by frontend ID, for the published ports whose target differs among the service's containers.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub port_backends: BTreeMap<u32, u32>,
     pub created_ms: u64,
     /// As its host last said; None = nothing yet.
     pub status: Option<ContainerStatus>,
@@ -92,6 +105,23 @@ pub struct Container {
     /// The spec revision in which it exceeded its job's time limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timed_out_revision: Option<u64>,
+}
+
+/// A test of the checks and target ports of a revision on one container.
+///
+/// If the container has another revision, it serves with that one meanwhile. Otherwise it is new, and does not serve yet.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct OpenTrial {
+    pub spec_revision: u64,
+    pub tests: Trial,
+}
+
+impl OpenTrial {
+    pub fn new(spec_revision: u64, tests: Trial) -> Arc<OpenTrial> {
+        Arc::new(OpenTrial { spec_revision, tests })
+    }
 }
 
 /// What a replacement inherits from the container that it replaces.
@@ -160,6 +190,42 @@ impl Container {
     /// It exceeded its job's time limit, and stays stopped until it is replaced or gets a new spec.
     pub fn has_timed_out(&self) -> bool {
         self.timed_out_revision == Some(self.spec_revision)
+    }
+
+    /// The revision by which its host knows it. It stays while the container takes on new checks or target ports.
+    pub fn program(&self) -> u64 {
+        if self.program_revision == 0 { self.spec_revision } else { self.program_revision }
+    }
+
+    /// Gives it another revision without a change to [`Container::program`], so that its host does not recreate it.
+    pub fn relabel(&mut self, spec_revision: u64) {
+        if let Some(status) = self.status.as_mut().filter(|status| status.spec_revision == self.spec_revision) {
+            status.spec_revision = spec_revision;
+        }
+        (self.program_revision, self.spec_revision) = (self.program(), spec_revision);
+    }
+
+    /// Makes it a container that its host has yet to create from `service`.
+    pub fn recreate_from(&mut self, service: &Service, trial: Option<Arc<OpenTrial>>) {
+        let (old_revision, old_program) = (self.spec_revision, self.program());
+        if let Some(status) = &mut self.status {
+            // If the process of that program still runs, its host keeps it and reports nothing new.
+            let running = if status.spec_revision == old_revision { old_program } else { status.spec_revision };
+            status.spec_revision = if running == service.program() { service.spec_revision } else { running };
+        }
+        (self.spec_revision, self.program_revision) = (service.spec_revision, service.program_revision);
+        (self.earlier_restarts, self.trial, self.timed_out_revision) = (0, trial, None);
+    }
+
+    /// The result of its trial. `None` if it has no trial, or its host has not reported the end.
+    pub fn trial_result(&self) -> Option<Result<(), &str>> {
+        let (trial, result) = (self.trial.as_ref()?, self.status.as_ref()?.trial.as_ref()?);
+        (result.id == trial.tests.id).then(|| result.error.as_deref().map_or(Ok(()), Err))
+    }
+
+    /// Whether it keeps its revision while its host tests the settings of another one.
+    pub fn is_trying_revision(&self) -> bool {
+        self.trial.as_ref().is_some_and(|trial| trial.spec_revision != self.spec_revision)
     }
 
     pub fn is_wanted(&self) -> bool {

@@ -30,6 +30,7 @@ pub struct Past {
     /// The name of that host, which may have left the fleet since.
     pub host: String,
     pub endpoint_id: u32,
+    /// Its [`Container::program`].
     pub spec_revision: u64,
     pub image: Option<String>,
     pub state: ContainerState,
@@ -46,7 +47,7 @@ impl History {
         let record = (&container.name, container.node_id, container.endpoint_id, container.created_ms);
         let is_of_record = |past: &Past| (&past.name, past.node_id, past.endpoint_id, past.created_ms) == record;
         let last = self.containers.iter().rposition(is_of_record)?;
-        (self.containers[last].spec_revision == container.spec_revision).then_some(last)
+        (self.containers[last].spec_revision == container.program()).then_some(last)
     }
 }
 
@@ -61,7 +62,7 @@ impl State {
             node_id: container.node_id,
             host: self.nodes.get(&container.node_id).map(|node| node.name.clone()).unwrap_or_default(),
             endpoint_id: container.endpoint_id,
-            spec_revision: container.spec_revision,
+            spec_revision: container.program(),
             image: service.spec_as_of(container.spec_revision).image.clone(),
             state,
             reason,

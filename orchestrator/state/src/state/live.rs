@@ -48,6 +48,8 @@ pub struct Live {
     pub is_disk_full: bool,
     /// Its answers to prefetch requests, from its last report.
     pub prefetched: Vec<ImageStatus>,
+    /// The published ports that it cannot open, from its last report.
+    pub failed_ports: Vec<remuda_api::link::FailedPort>,
     /// The state of its WireGuard devices, from its last report.
     pub encryption: Option<Arc<remuda_api::encryption::HostReport>>,
     /// How many peers it reaches natively, from its last report.

@@ -26,7 +26,7 @@ pub struct Restore {
     pub newest: Roster,
     /// The generation of the newest copy of each record, by its key.
     pub versions: BTreeMap<String, u64>,
-    /// Containers that the backup lacks, by key, with their `created_ms` and `spec_revision`.
+    /// Containers that the backup lacks, by key, with their `created_ms` and program revision.
     pub containers: BTreeMap<String, (u64, u64)>,
     /// The backup's replica count of services that have changed, by id. `None` if the backup lacks the service.
     pub scales: BTreeMap<u32, Option<u32>>,

@@ -93,6 +93,13 @@ impl Rollout {
         self.buried += u32::from(self.failed.remove(name));
     }
 
+    /// Forgets that the last update was rolled back, because a later deployment has taken its place.
+    pub fn forget_result(&mut self) {
+        if self.phase == Phase::Settled && !self.reason.is_empty() {
+            (self.reason, self.generation) = (String::new(), 0);
+        }
+    }
+
     pub fn knows(&self, name: &str) -> bool {
         self.settled.contains(name) || self.failed.contains(name)
     }
@@ -110,11 +117,25 @@ pub struct Revision {
     pub spec: ServiceSpec,
     /// What containers made from it bear.
     pub spec_revision: u64,
+    /// See [`super::Service::program`]. 0 means `spec_revision`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub program_revision: u64,
     /// SHA-256 of what such containers are made of, in hex: with an equal one none has to be replaced.
     pub body: String,
     /// Its update was paused or rolled back automatically. A rollback goes to it only if the user names it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_failed: bool,
+}
+
+impl Revision {
+    /// See [`super::Service::program`].
+    pub fn program(&self) -> u64 {
+        if self.program_revision == 0 { self.spec_revision } else { self.program_revision }
+    }
+}
+
+fn is_zero(revision: &u64) -> bool {
+    *revision == 0
 }
 
 /// Who made a revision, when and why.

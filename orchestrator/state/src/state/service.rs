@@ -26,8 +26,11 @@ pub struct Service {
     pub vip: Option<Ipv4Addr>,
     /// One per `spec.ports`; 0 for ports that are not published by ingress.
     pub frontend_ids: Vec<u32>,
-    /// The revision that last changed what its containers are made of.
+    /// The revision that last changed what its containers are made of, or their checks, links or target ports.
     pub spec_revision: u64,
+    /// See [`Service::program`]. 0 means `spec_revision`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub program_revision: u64,
     /// The revision that last changed anything of it.
     pub generation: u64,
     /// Its containers leave; forgotten with the last one.
@@ -68,8 +71,8 @@ pub struct Service {
     pub port_handover: Option<remuda_api::traffic::PortHandover>,
 }
 
-fn is_zero(id: &u32) -> bool {
-    *id == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 /// Why a service is inactive.
@@ -96,16 +99,25 @@ impl Service {
     }
     /// It as it was when containers of `spec_revision` were made; itself where nobody remembers.
     pub fn as_of(&self, spec_revision: u64) -> Cow<'_, Service> {
-        let held = self.history.iter().rev().find(|held| held.spec_revision == spec_revision);
-        match held.filter(|_| spec_revision != self.spec_revision) {
+        match self.earlier(spec_revision) {
             Some(held) => Cow::Owned(Service { spec: held.spec.clone(), history: Vec::new(), ..self.clone() }),
             None => Cow::Borrowed(self),
         }
     }
     /// The spec of [`Self::as_of`], without copying the service.
     pub fn spec_as_of(&self, spec_revision: u64) -> &ServiceSpec {
-        let held = self.history.iter().rev().find(|held| held.spec_revision == spec_revision);
-        held.filter(|_| spec_revision != self.spec_revision).map_or(&self.spec, |held| &held.spec)
+        self.earlier(spec_revision).map_or(&self.spec, |held| &held.spec)
+    }
+    /// The last history entry of `spec_revision`, or else of that program. `None` for the current revision.
+    fn earlier(&self, spec_revision: u64) -> Option<&Revision> {
+        let entries = || self.history.iter().filter(|_| spec_revision != self.spec_revision);
+        let exact = entries().rfind(|held| held.spec_revision == spec_revision);
+        exact.or_else(|| entries().rfind(|held| held.program() == spec_revision))
+    }
+    /// The revision that last required new containers. Revisions with the same program differ only in settings that a
+    /// running container can take on.
+    pub fn program(&self) -> u64 {
+        if self.program_revision == 0 { self.spec_revision } else { self.program_revision }
     }
     /// It as containers that are made now are to be: while a change is paused, as it was before.
     pub fn as_made_now(&self) -> Cow<'_, Service> {
@@ -116,7 +128,8 @@ impl Service {
         if !is_other {
             return Cow::Borrowed(self);
         }
-        Cow::Owned(Service { spec_revision: from, ..made.into_owned() })
+        let program_revision = self.earlier(from).map_or(0, |held| held.program_revision);
+        Cow::Owned(Service { spec_revision: from, program_revision, ..made.into_owned() })
     }
     /// What its containers were made of when no change was under way.
     pub fn settled_revision(&self) -> u64 {

@@ -1,11 +1,14 @@
-//! Whether containers listen on the TCP ports to which published ports and routes send their clients.
+//! Whether hosts have opened the published ports, and containers listen on the TCP ports to which those and routes lead.
 
 use std::collections::BTreeSet;
 
 use remuda_api::problem::ProblemKind;
+use remuda_api::resource::HostState;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::spec::Protocol;
+use remuda_decide::network::targets;
 use remuda_decide::state::{Container, Service, State};
+use remuda_decide::view;
 
 use super::findings::{Findings, tally};
 use crate::inspections::Inspections;
@@ -14,7 +17,7 @@ use crate::inspections::Inspections;
 const GRACE_MS: u64 = 10_000;
 
 /// A serving container and its ports.
-type Reading<'a> = (&'a Container, &'a [u32]);
+type Reading<'a> = (&'a Container, Vec<u32>);
 
 /// An environment without such ports does not get this area.
 pub(super) fn check(
@@ -31,10 +34,12 @@ pub(super) fn check(
             let message = remuda_decide::traffic::port_handover::describe(step);
             findings.add(ProblemKind::PortHandover, Warning, &service.path(), message, fix.to_owned());
         }
+        let is_unopened = report_unopened(state, service, findings);
         let tcp = service.spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp && port.published.is_some());
         let published: BTreeSet<u16> = tcp.map(|port| port.target).collect();
         let routed = state.ingress.targets.get(&service.id).cloned().unwrap_or_default();
-        if published.is_empty() && routed.is_empty() {
+        if is_unopened || (published.is_empty() && routed.is_empty()) {
+            (total, closed) = (total + u32::from(is_unopened), closed + u32::from(is_unopened));
             continue;
         }
         let serving = state.containers_of(service.id).filter(|c| c.is_serving() && !state.is_down(c.node_id));
@@ -59,13 +64,29 @@ fn reading<'a>(
     inspections: &'a Inspections,
     now_ms: u64,
 ) -> Option<Reading<'a>> {
-    // A sandbox such as gVisor has its own network stack, and an older spec may have had other ports.
-    let has_kernel_sockets = ["", "runc", "crun"].contains(&service.spec.engine.oci_runtime.as_str());
+    let spec = service.spec_as_of(container.spec_revision);
+    // A sandbox such as gVisor has its own network stack.
+    let has_kernel_sockets = ["", "runc", "crun"].contains(&spec.engine.oci_runtime.as_str());
     let (inspection, at_ms) = inspections.get(state, container.node_id, now_ms).filter(|_| has_kernel_sockets)?;
-    let is_settled = container.is_current(service) && at_ms >= container.verdict.since_ms + GRACE_MS;
+    let is_settled = at_ms >= container.verdict.since_ms + GRACE_MS;
     let started = &container.status.as_ref().filter(|_| is_settled)?.started;
     let listeners = inspection.listeners.iter().find(|one| one.name == container.name && one.started == *started)?;
-    Some((container, &listeners.ports))
+    // An old container serves a moved port at its own target.
+    let moves = targets::moves(spec, &service.spec);
+    let open = moves.iter().filter(|one| listeners.ports.contains(&one.old.port)).map(|one| one.new.port);
+    Some((container, listeners.ports.iter().copied().chain(open).collect()))
+}
+
+/// Reports a published port that hosts cannot open. Returns whether there is one.
+fn report_unopened(state: &State, service: &Service, findings: &mut Findings) -> bool {
+    let Some(message) = view::port_error(state, service) else { return false };
+    let failed = view::failed_ports(state, service);
+    let ready = state.live.values().filter(|live| live.state == HostState::Ready).count();
+    let severity = if failed.len() >= ready { Critical } else { Warning };
+    let fix =
+        format!("`remuda host inspect {}` lists the failed steps", failed.first().map_or("HOST", |(host, _)| host));
+    findings.add(ProblemKind::PortClosed, severity, &service.path(), &message, fix);
+    true
 }
 
 /// Returns whether the service has a problem.

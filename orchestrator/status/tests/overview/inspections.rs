@@ -74,6 +74,21 @@ fn a_closed_port_is_critical_only_if_all_of_its_clients_fail() {
 }
 
 #[test]
+fn a_port_that_no_host_can_open_is_critical() {
+    let mut state = fleet(2, 1);
+    let port = PortSpec { target: 80, published: Some(8080), ..PortSpec::default() };
+    Arc::make_mut(state.services.get_mut(&1).unwrap()).spec.ports = vec![port];
+    let ids: Vec<u32> = state.live.keys().copied().collect();
+    for (id, expected) in ids.into_iter().zip([Severity::Warning, Severity::Critical]) {
+        let failed = remuda_api::link::FailedPort::new(1, "8080/tcp".into(), "no room".into());
+        state.live.get_mut(&id).unwrap().failed_ports = vec![failed];
+        let status = inspected(&state, Inspection::default(), 0);
+        assert_eq!(status.severity, expected);
+        assert!(status.problems[0].message.contains("port 8080/tcp cannot be opened"), "{status:#?}");
+    }
+}
+
+#[test]
 fn the_ports_of_a_container_that_has_just_started_are_unknown() {
     let status = listening(&[80], &[], &[], &[], 3_000);
     assert!(status.problems.is_empty() && is_unknown(&status, "ports"), "{status:#?}");

@@ -16,6 +16,7 @@ fn service(name: &str, desired: u32) -> Service {
         completed: None,
         anonymous_volumes: Vec::new(),
         port_handover: None,
+        port_error: None,
         state: ServiceState::Active,
         image: None,
         generation: 7,

@@ -107,8 +107,8 @@ impl Merge<'_> {
             }
         }
         for (copy, rivals) in &accepted {
-            let identity = (copy.created_ms, copy.spec_revision);
-            let is_same = |old: &Arc<Container>| (old.created_ms, old.spec_revision) == identity;
+            let identity = (copy.created_ms, copy.program());
+            let is_same = |old: &Arc<Container>| (old.created_ms, old.program()) == identity;
             if !self.state.containers.get(&copy.name).is_some_and(is_same) {
                 self.restore.containers.insert(copy.name.clone(), identity);
             }

@@ -92,6 +92,7 @@ fn with_history(winner: &Service, loser: &Service) -> Service {
         about: loser.about.clone(),
         spec: loser.spec.clone(),
         spec_revision: loser.spec_revision,
+        program_revision: loser.program_revision,
         ..Revision::default()
     };
     for revision in loser.history.iter().chain([&last]) {

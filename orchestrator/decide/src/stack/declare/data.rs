@@ -78,7 +78,7 @@ fn must_move(state: &State, service: &Service, (node, volume): (&Node, &Anonymou
     let Ok(whole) = Whole::of(state, primary, current.map_or(0, |container| container.seat)) else { return false };
     let wish = whole.wish(state, primary, runtime::of(state, primary), 0);
     let Some(host) = hosts.iter().find(|host| host.node_id == node.id) else { return false };
-    if primary.spec_revision != state.revision {
+    if primary.program() != state.revision {
         return place::lack_of_label(&wish, host).is_some();
     }
     let Some(mut home) = anonymous::as_candidate(state, &wish, host) else { return true };

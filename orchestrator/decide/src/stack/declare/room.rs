@@ -10,7 +10,7 @@ use crate::state::{Claim, Phase, Service, State};
 /// One line for each service of `stack` whose update began in this revision and has to stop a container first.
 pub(super) fn warnings(state: &State, stack: &str) -> Vec<String> {
     let starts_first = |service: &Service| {
-        service.spec_revision == state.revision
+        service.program() == state.revision
             && service.is_active()
             && service.sidekick_of == 0
             && rollout::pace(&service.spec, Phase::Updating).order == UpdateOrder::StartFirst

@@ -1,11 +1,13 @@
 //! One container as it really is on its host, from what its host is told and from time.
 
-use remuda_api::assignment::Container;
+use remuda_api::assignment::{Container, Trial, TrialResult};
+use remuda_api::health::HealthCommand;
 use remuda_api::link::ContainerStatus;
 use remuda_api::moment::rfc3339;
 
 use super::disk::Data;
 use super::settings::WORK;
+use super::wish::MISTYPED;
 use crate::random::Random;
 
 /// How often in a row a program that ends is started again: then it stays ended, so that a run comes to rest.
@@ -192,10 +194,14 @@ impl Unit {
         let health = match self.healthy_ms {
             _ if state != "running" || !is_checked => "",
             NEVER_MS => "unhealthy",
+            _ if told.is_some_and(|told| is_mistyped(&told.health_command)) => "unhealthy",
             at_ms if at_ms <= now_ms => "healthy",
             _ => "initializing",
         };
+        let trial = told.and_then(|told| told.trial.as_ref());
+        let trial = trial.filter(|_| state == "running" && ["", "healthy"].contains(&health));
         ContainerStatus {
+            trial: trial.map(|trial| TrialResult::new(trial.id, self.trial_error(trial, now_ms))),
             state: state.into(),
             health: health.into(),
             reason: match state {
@@ -210,11 +216,21 @@ impl Unit {
         }
     }
 
+    fn trial_error(&self, trial: &Trial, now_ms: u64) -> Option<String> {
+        let fails_command = trial.command.is_some() && (is_mistyped(&trial.command) || self.healthy_ms == NEVER_MS);
+        let connects = trial.check.is_some() || !trial.ports.is_empty();
+        (fails_command || (connects && !self.listens(now_ms))).then(|| "the trial failed".to_owned())
+    }
+
     /// When something about it changes by itself.
     pub fn due_ms(&self, now_ms: u64) -> u64 {
         let is_getting_well = self.phase == Phase::Running && self.healthy_ms > now_ms;
         if is_getting_well { self.until_ms.min(self.healthy_ms) } else { self.until_ms }
     }
+}
+
+fn is_mistyped(command: &Option<HealthCommand>) -> bool {
+    command.as_ref().is_some_and(|command| command.argv == [MISTYPED])
 }
 
 /// What became of a unit.

@@ -18,6 +18,9 @@ pub const GIB: u64 = 1 << 30;
 /// What is wrong with a program, as its environment says.
 const FAULTS: [&str; 3] = ["ends", "ends-later", "sick"];
 
+/// A health command that always fails.
+pub const MISTYPED: &str = "chekc";
+
 /// The file of a fleet that begins.
 pub fn file(random: &mut Random) -> StackSpec {
     let count = random.range(1, SERVICES.len() as u64) as usize;
@@ -91,7 +94,7 @@ pub fn edit(file: &mut StackSpec, version: u64, random: &mut Random) -> String {
         return format!("{name}: added");
     };
     let mut set = |key: &str, value: &str| spec.environment.insert(key.to_owned(), value.to_owned());
-    let what = match random.range(0, 15) {
+    let what = match random.range(0, 17) {
         0..=5 => {
             set("VERSION", &version.to_string());
             spec.environment.remove("FAULT");
@@ -130,6 +133,14 @@ pub fn edit(file: &mut StackSpec, version: u64, random: &mut Random) -> String {
             spec.update = update(random);
             format!("{:?}", spec.update)
         }
+        15 => {
+            spec.healthcheck = Some(HealthCommand::new(vec![MISTYPED.into()]));
+            "a mistyped health command".into()
+        }
+        16 | 17 if !spec.ports.is_empty() => {
+            spec.ports.iter_mut().for_each(|port| port.target += 1);
+            "another target port".into()
+        }
         _ => {
             spec.healthcheck = spec.healthcheck.is_none().then(|| HealthCommand::new(vec!["check".into()]));
             format!("health command {}", spec.healthcheck.is_some())
@@ -148,6 +159,9 @@ fn constraints(random: &mut Random) -> Vec<Constraint> {
 pub fn mend(file: &mut StackSpec, version: u64) {
     for spec in file.services.values_mut().filter(|spec| spec.environment.contains_key("FAULT")) {
         spec.environment = BTreeMap::from([("VERSION".to_owned(), version.to_string())]);
+    }
+    for spec in file.services.values_mut() {
+        spec.healthcheck.take_if(|command| command.argv == [MISTYPED]);
     }
     for schedule in file.services.values_mut().filter_map(|spec| spec.schedule.as_mut()) {
         schedule.cron = "0 0 1 1 *".into();

@@ -344,8 +344,10 @@ impl World {
         let n = self.joined;
         let cni = one_in(&mut self.random, 10).then_some(remuda_api::network::CNI_FEATURE);
         let volumes = self.focus.has_operations().then_some(remuda_api::volume::FEATURE);
+        // Every fourth host has an older agent.
+        let trials = (!n.is_multiple_of(4)).then_some(remuda_api::assignment::TRIAL_FEATURE);
         let facts = HostFacts {
-            features: FEATURES.into_iter().chain(cni).chain(volumes).map(str::to_owned).collect(),
+            features: FEATURES.into_iter().chain(cni).chain(volumes).chain(trials).map(str::to_owned).collect(),
             runtimes: vec!["process".into(), "docker".into()],
             arch: if n.is_multiple_of(3) { "aarch64".into() } else { "x86_64".into() },
             name: format!("h{n}"),

@@ -28,7 +28,7 @@ impl Canaries {
     pub fn counted(&mut self, state: &State, counts: &BackendCounts, unit: Option<&Unit>, now_ms: u64) {
         let Some(service) = state.services.get(&counts.service_id).filter(|_| counts.failures() > 0) else { return };
         self.failed.insert((service.id, counts.endpoint_id, unit.map_or(0, |unit| unit.spec_revision)));
-        let is_dead = unit.is_some_and(|unit| unit.never_listens() && unit.spec_revision == service.spec_revision);
+        let is_dead = unit.is_some_and(|unit| unit.never_listens() && unit.spec_revision == service.program());
         let is_fresh = self.fresh.contains(&(counts.endpoint_id, service.spec_revision));
         let is_observed =
             |c: &Container| (is_fresh || c.verdict.since_ms + REPORT_DELAY_MS <= now_ms) && is_canary(service, c);
@@ -53,8 +53,9 @@ impl Canaries {
                 self.refused_ms.retain(|(_, id), _| before.containers_of(was.id).all(|c| c.endpoint_id != *id));
             }
             // If the old containers fail too, the fault may be the client's.
-            let is_excused =
-                self.failed.iter().any(|(id, _, revision)| *id == was.id && *revision != was.spec_revision);
+            let is_excused = self.failed.iter().any(|(id, _, revision)| *id == was.id && *revision != was.program());
+            // Containers that take on a revision keep their program, and with it the failures from before.
+            let is_excused = is_excused || was.program_revision != 0;
             let is_same_update = service.generation == was.generation && service.rollout.phase != Phase::Paused;
             // The steps are skipped once no old container is left to protect.
             let is_skipped = || events(before, after).any(|event| event.message.contains("steps are skipped"));

@@ -67,7 +67,7 @@ fn taken_out<'a>(before: &'a State, after: &'a State, service: &Service) -> Vec<
     let is_out = |was: &&Arc<Container>| {
         // One that went with its host leaves its name to the next.
         let is = after.containers.get(&was.name).filter(|is| is.node_id == was.node_id);
-        let is_told = is.is_some_and(|is| (!is.is_wanted() && is.drains) || is.spec_revision != was.spec_revision);
+        let is_told = is.is_some_and(|is| (!is.is_wanted() && is.drains) || is.program() != was.program());
         // Its host may have said in the same change that it fails.
         let is_well = is
             .and_then(|is| is.status.as_ref())

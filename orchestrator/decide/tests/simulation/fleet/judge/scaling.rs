@@ -26,7 +26,7 @@ impl Scaling {
         }
         for container in after.containers.values().filter(|container| container.is_done && container.node_id != 0) {
             let is_news = before.containers.get(&container.name).is_some_and(|held| !held.is_done);
-            let has_finished = |host: &Host| host.finished.contains(&(container.name.clone(), container.spec_revision));
+            let has_finished = |host: &Host| host.finished.contains(&(container.name.clone(), container.program()));
             if is_news && !before.restore.suspends(container.node_id) && !hosts.iter().any(has_finished) {
                 return Err(format!("{} counts as done, and its program has not finished", container.name));
             }

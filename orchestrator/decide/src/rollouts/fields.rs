@@ -1,0 +1,59 @@
+//! How a change to each field of a service's spec reaches its containers.
+
+use remuda_api::spec::ServiceSpec;
+
+use crate::network::targets;
+
+/// The way in which a changed field takes effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Effect {
+    /// A rolling update replaces the containers.
+    Replaces,
+    /// A rolling update gives the running containers the new value, after a trial where there is something to test.
+    Reconfigures,
+    /// The scheduler applies it. A container that has to move serves until its replacement does.
+    Schedules,
+    /// It applies at once, because its purpose is to start, stop or redirect traffic.
+    DirectsTraffic,
+    /// It applies at once, and no value stops a container from serving.
+    Immediate,
+}
+
+/// Declares the effect of each field. The pattern has no `..`, so a field that is not listed does not compile.
+macro_rules! fields {
+    ($($effect:ident: $($field:ident)*;)*) => {
+        /// Every field of [`ServiceSpec`], with its effect.
+        pub const FIELDS: &[(&str, Effect)] = &[$($((stringify!($field), Effect::$effect),)*)*];
+
+        /// Whether two specs differ in a field that has `effect`.
+        fn differ(old: &ServiceSpec, new: &ServiceSpec, effect: Effect) -> bool {
+            let ServiceSpec { $($($field,)*)* } = new;
+            $($((effect == Effect::$effect && old.$field != *$field))||*)||*
+        }
+    };
+}
+
+fields! {
+    Replaces:
+        image image_digest image_is_pushed command entrypoint environment labels user working_dir hostname resources runtime
+        stop_grace_ms stop_signal restart restart_limits engine on_partition secrets configs templates docker_socket identity;
+    // Of `ports`, `http` and `service_labels`, only the target ports and schemes. The rest directs traffic.
+    Reconfigures: health_check healthcheck links ports http service_labels;
+    Schedules: constraints placement max_replicas_per_node image_platforms depends_on sidekicks;
+    // `networks` and `network_mode` also replace the containers.
+    DirectsTraffic:
+        mode job time_limit_ms schedule autoscale idle_ms start_on_create networks network_mode policy traffic balancer external proxy;
+    Immediate: endpoint_mode dns weight drain_timeout_ms retain_ip metadata upgrade_strategy update rollback may_overlap;
+}
+
+/// Whether containers that run the program of both specs have to take on other settings to get from `old` to `new`.
+///
+/// A job serves no clients, and a new revision would run it again.
+pub(crate) fn reconfigures(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    if new.job || !new.has_containers() || !differ(old, new, Effect::Reconfigures) {
+        return false;
+    }
+    (&old.health_check, &old.healthcheck, &old.links) != (&new.health_check, &new.healthcheck, &new.links)
+        || !targets::moves(old, new).is_empty()
+}

@@ -1,0 +1,143 @@
+//! Gives running containers new health checks and target ports, once their hosts have tested them.
+//!
+//! During its trial, a container keeps its revision and serves with that revision's settings. If the trial passes, it takes
+//! on the new revision and is monitored like a new container. If the trial fails, the update fails and nothing has changed.
+//!
+//! A new container has a trial too if its update moves a target port. It is not healthy until that port is open.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use remuda_api::assignment::{Check, TRIAL_FEATURE, TargetPort, Trial};
+use remuda_api::health::HealthCheck;
+use remuda_api::resource::{ContainerState, Health};
+use remuda_api::spec::ServiceSpec;
+use remuda_api::update::UpdateOrder;
+
+use crate::network::targets;
+use crate::replicas::select::unsteady;
+use crate::state::{Container, OpenTrial, Service, State};
+
+/// How long a target port may take to open in a container that is known to have started.
+const PORT_TIMEOUT_MS: u64 = 5_000;
+
+/// Whether a container can take on the service's revision without being replaced.
+pub(crate) fn is_possible(state: &State, service: &Service, container: &Container, order: UpdateOrder) -> bool {
+    let has_other_links = service.spec_as_of(container.spec_revision).links != service.spec.links;
+    match () {
+        // Only a new container can test links without a risk to clients.
+        () if has_other_links && order == UpdateOrder::StartFirst => false,
+        () if container.program() != service.program() || container.state() == ContainerState::Failed => false,
+        // Its verdict would count against the new revision.
+        () if container.is_running() && container.verdict.health == Health::Unhealthy => false,
+        () => state.has_feature(container.node_id, TRIAL_FEATURE) || tests(service, container).is_empty(),
+    }
+}
+
+/// Starts the trial of a container. One that does not serve has nothing to lose, and takes on the revision at once.
+pub(crate) fn begin(state: &mut State, service: &Service, container: &Container, now_ms: u64) {
+    let tests = tests(service, container);
+    if !tests.is_empty() {
+        let trial = OpenTrial::new(service.spec_revision, tests);
+        return state.edit_container(&container.name, |c| c.trial = Some(trial));
+    }
+    let trial = for_new(state, service, container.node_id).filter(|_| !container.is_serving() && !container.is_done);
+    adopt(state, &container.name, service.spec_revision, now_ms);
+    state.edit_container(&container.name, |c| c.trial = trial);
+}
+
+/// Gives a container a revision with the same program.
+pub(crate) fn adopt(state: &mut State, name: &str, revision: u64, now_ms: u64) {
+    state.edit_container(name, |c| {
+        c.relabel(revision);
+        c.trial = None;
+        c.earlier_restarts = c.status.as_ref().map_or(0, |status| status.restarts);
+        c.revived = None;
+        if c.verdict.health == Health::Healthy {
+            // The update's delay, monitoring and traffic analysis count from here.
+            c.verdict.since_ms = now_ms.max(1);
+        }
+    });
+}
+
+/// The trial of a container that `node_id` is about to create from `service`.
+pub(crate) fn for_new(state: &State, service: &Service, node_id: u32) -> Option<Arc<OpenTrial>> {
+    let (rollout, spec) = (&service.rollout, &service.spec);
+    let is_release = rollout.is_under_way() && !rollout.goes_back && rollout.forgiven == 0;
+    if !is_release || spec.job || !spec.network_mode.is_reachable() || !state.has_feature(node_id, TRIAL_FEATURE) {
+        return None;
+    }
+    let mut tests = Trial::default();
+    (tests.id, tests.ports) = (rollout.generation, moved_ports(service.spec_as_of(rollout.from), spec));
+    // The trial starts when the health command has passed.
+    tests.port_timeout_ms = match (&spec.health_check, &spec.healthcheck) {
+        (None, Some(_)) => PORT_TIMEOUT_MS,
+        (check, _) => check.clone().unwrap_or_default().initializing_timeout_ms,
+    };
+    (!tests.is_empty()).then(|| OpenTrial::new(service.spec_revision, tests))
+}
+
+/// What the service's revision changes for a serving container.
+fn tests(service: &Service, container: &Container) -> Trial {
+    let (old, new) = (service.spec_as_of(container.spec_revision), &service.spec);
+    let mut tests = Trial::default();
+    if !container.is_serving() {
+        return tests;
+    }
+    (tests.id, tests.port_timeout_ms) = (service.rollout.generation, PORT_TIMEOUT_MS);
+    tests.command = new.healthcheck.clone().filter(|_| old.healthcheck != new.healthcheck);
+    if container.endpoint_id != 0 {
+        tests.check = new.health_check.as_ref().filter(|_| old.health_check != new.health_check).map(check);
+        tests.ports = moved_ports(old, new);
+    }
+    tests
+}
+
+fn check(check: &HealthCheck) -> Check {
+    Check {
+        port: check.port.into(),
+        request_line: check.request_line.clone().unwrap_or_default(),
+        interval_ms: check.interval_ms,
+        timeout_ms: check.response_timeout_ms,
+        rise: check.healthy_threshold,
+        fall: check.unhealthy_threshold,
+        ..Check::default()
+    }
+}
+
+/// The new targets, without ranges of three or more ports: programs such as FTP servers open those on demand.
+fn moved_ports(old: &ServiceSpec, new: &ServiceSpec) -> Vec<TargetPort> {
+    let moved: BTreeSet<TargetPort> = targets::moves(old, new).into_iter().map(|one| one.new).collect();
+    let numbers: BTreeSet<u32> = moved.iter().map(|one| one.port).collect();
+    let is_in_range =
+        |port: u32| (port.saturating_sub(2)..=port).any(|first| (first..first + 3).all(|one| numbers.contains(&one)));
+    moved.into_iter().filter(|one| !is_in_range(one.port)).collect()
+}
+
+/// Ends the trials that have passed or lost their purpose. A failed one stays until its update has acted on it.
+pub(crate) fn follow(state: &mut State, now_ms: u64) {
+    let on_trial: Vec<_> = unsteady(state, |container| container.trial.is_some()).into_iter().cloned().collect();
+    for container in on_trial {
+        let Some((service, trial)) = state.services.get(&container.service_id).zip(container.trial.as_ref()) else {
+            continue;
+        };
+        let (rollout, is_latest) = (&service.rollout, trial.spec_revision == service.spec_revision);
+        let has_passed = container.trial_result() == Some(Ok(()));
+        let is_needed = if container.is_trying_revision() {
+            let is_of_update = is_latest && rollout.is_under_way() && trial.tests.id == rollout.generation;
+            let is_open =
+                is_of_update && container.is_staying() && container.is_serving() && !state.is_down(container.node_id);
+            if is_open && has_passed {
+                adopt(state, &container.name, trial.spec_revision, now_ms);
+                continue;
+            }
+            is_open
+        } else {
+            // `rollout resume` accepts a port that does not open.
+            !has_passed && (!is_latest || rollout.forgiven == 0)
+        };
+        if !is_needed || !state.has_feature(container.node_id, TRIAL_FEATURE) {
+            state.edit_container(&container.name, |c| c.trial = None);
+        }
+    }
+}
