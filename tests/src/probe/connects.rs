@@ -41,6 +41,25 @@ pub struct Connects {
 
 impl Connects {
     pub fn start(what: &str, namespace: &str, to: &str, per_second: u32) -> Result<Connects> {
+        Connects::asking(what, namespace, to, per_second, ask_line)
+    }
+
+    /// Each connection requests `/` of the HTTP host `host`, and must get status 200.
+    pub fn with_requests(namespace: &str, to: &str, host: &str, per_second: u32) -> Result<Connects> {
+        let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+        Connects::asking(&format!("to {host} at {to}"), namespace, to, per_second, move |to| {
+            let status = first_line(to, request.as_bytes())?;
+            if status.contains(" 200 ") { Ok(status) } else { Err(std::io::Error::other(status)) }
+        })
+    }
+
+    fn asking(
+        what: &str,
+        namespace: &str,
+        to: &str,
+        per_second: u32,
+        exchange: impl Fn(SocketAddr) -> std::io::Result<String> + Clone + Send + Sync + 'static,
+    ) -> Result<Connects> {
         let target = Target::of(to);
         let pause = Duration::from_secs(WORKERS as u64) / per_second.max(1);
         let crew = Crew::start(namespace, WORKERS, move |is_over, index| {
@@ -48,7 +67,7 @@ impl Connects {
             std::thread::sleep(pause / WORKERS as u32 * index as u32);
             repeat(is_over, pause, || {
                 let at = Instant::now();
-                tally.count(at, ask(&target).map(drop));
+                tally.count(at, ask(&target, &exchange).map(drop));
             });
             tally
         })?;
@@ -61,12 +80,12 @@ impl Connects {
 }
 
 /// Connects, asks, and returns who answered as whom we were seen: `NAME CLIENT`.
-fn ask(target: &Target) -> Result<String, String> {
+fn ask(target: &Target, exchange: impl Fn(SocketAddr) -> std::io::Result<String>) -> Result<String, String> {
     let to = match target {
         Target::At(to) => *to,
         Target::Named(name, port) => SocketAddr::from((first_address(name)?, *port)),
     };
-    ask_line(to).map_err(|error| format!("{to}: {error}"))
+    exchange(to).map_err(|error| format!("{to}: {error}"))
 }
 
 fn first_address(name: &str) -> Result<std::net::Ipv4Addr, String> {
@@ -76,9 +95,13 @@ fn first_address(name: &str) -> Result<std::net::Ipv4Addr, String> {
 
 /// The same for one address, from the namespace this thread is in.
 pub fn ask_line(to: SocketAddr) -> std::io::Result<String> {
+    first_line(to, b"\n")
+}
+
+fn first_line(to: SocketAddr, request: &[u8]) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&to, ANSWER_LIMIT)?;
     stream.set_read_timeout(Some(ANSWER_LIMIT))?;
-    stream.write_all(b"\n")?;
+    stream.write_all(request)?;
     let mut answer = String::new();
     BufReader::new(stream).read_line(&mut answer)?;
     if answer.ends_with('\n') {

@@ -4,6 +4,7 @@
 
 mod adoption;
 mod applications;
+mod bad_edits;
 mod data;
 mod gate;
 mod images;

@@ -3,7 +3,7 @@
 //! Swarm's VIPs and routing mesh need IPVS, which not every kernel has. Only [`mesh`] uses them; the other stacks have
 //! `dnsrr` and host-mode ports.
 
-mod cluster;
+pub(super) mod cluster;
 mod faults;
 mod mesh;
 mod round_trip;
