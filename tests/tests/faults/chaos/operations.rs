@@ -20,6 +20,14 @@ const MAINTENANCE: Duration = Duration::from_secs(5);
 const SURGE_CLIENTS: usize = 24;
 const SURGE_PAUSE: Duration = Duration::from_millis(250);
 
+/// Replacements in the shop's file that break `web`: its health check, its published port, its route and its program.
+const MISTAKES: [(&str, &str); 4] = [
+    ("tls: false}\n      health_check: *check", "tls: false}\n      health_check: {port: 8, interval: 500}"),
+    ("\"8080:80\"", "\"8080:8\""),
+    ("port: 80, tls: false", "port: 8, tls: false"),
+    ("  web:\n", "  web:\n    entrypoint: [\"false\"]\n"),
+];
+
 /// With `is_planned`, it waits until the operation has finished.
 pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &str, is_planned: bool) -> Result<()> {
     let (cli, wait) = (site.cli.clone(), if is_planned { WAIT } else { "--detach" });
@@ -32,6 +40,11 @@ pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &st
         Operation::UpdateApi => {
             site.api_version += 1;
             site.deploy_shop(wait)
+        }
+        Operation::BadRelease if is_planned => MISTAKES.iter().try_for_each(|mistake| release(site, *mistake)),
+        Operation::BadRelease => {
+            site.bad_releases += 1;
+            site.deploy_shop_with(MISTAKES[site.bad_releases % MISTAKES.len()], wait)
         }
         Operation::ScaleApi => ["shop/api=4", "shop/api=2"].iter().try_for_each(|to| remuda(&["scale", to, wait])),
         Operation::RestartIngress => remuda(&["restart", INGRESS, wait]),
@@ -51,6 +64,12 @@ pub fn run(site: &mut Site, recorder: &Recorder, operation: Operation, host: &st
         Operation::BackUpVolume => volumes::start_backup(site, is_planned),
         Operation::FailOver => volumes::fail_over(site, recorder),
     }
+}
+
+fn release(site: &Site, mistake: (&str, &str)) -> Result<()> {
+    let error = site.deploy_shop_with(mistake, WAIT).err().with_context(|| format!("{mistake:?} was deployed"))?;
+    ensure!(error.to_string().contains("the update of shop/web was rolled back"), "{mistake:?}: {error}");
+    Ok(())
 }
 
 fn restart(site: &mut Site, who: &str) -> Result<()> {

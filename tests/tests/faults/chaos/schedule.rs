@@ -16,6 +16,7 @@ pub const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 pub enum Operation {
     UpdateWeb,
     UpdateApi,
+    BadRelease,
     ScaleApi,
     RestartIngress,
     RotateKeys,
@@ -58,9 +59,9 @@ pub enum Kind {
 }
 
 /// Operations that are a single request, and can therefore be tried during a fault.
-const REQUESTS: [Operation; 7] = {
+const REQUESTS: [Operation; 8] = {
     use Operation::*;
-    [UpdateWeb, UpdateApi, ScaleApi, RestartIngress, RotateKeys, MoveVolume, BackUpVolume]
+    [UpdateWeb, UpdateApi, BadRelease, ScaleApi, RestartIngress, RotateKeys, MoveVolume, BackUpVolume]
 };
 const PROCEDURES: [Operation; 6] = {
     use Operation::*;

@@ -14,7 +14,7 @@ services:
       replicas: 3
       update_config: {order: start-first, failure_action: rollback, monitor: 2s}
     x-remuda:
-      http: {host: shop.test, tls: false}
+      http: {host: shop.test, port: 80, tls: false}
       health_check: *check
       eject: true
       canary: [{weight: 30, pause: 3s}]

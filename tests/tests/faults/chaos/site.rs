@@ -46,6 +46,8 @@ pub struct Site {
     /// In the last file that was deployed, or tried.
     pub web_version: u32,
     pub api_version: u32,
+    /// How many were tried during faults.
+    pub bad_releases: usize,
     /// Whether the database's volume asks for a standby copy.
     pub has_standby: bool,
 }
@@ -93,6 +95,7 @@ impl Site {
             floating_ip,
             web_version: 1,
             api_version: 1,
+            bad_releases: 0,
             has_standby: false,
         };
         site.load_images()?;
@@ -123,7 +126,14 @@ impl Site {
 
     /// `wait` is `--detach` or a `--timeout`.
     pub fn deploy_shop(&self, wait: &str) -> Result<()> {
-        let file = include_str!("shop.yaml").replace("@WEB@", &self.web_version.to_string());
+        self.deploy_shop_with(("", ""), wait)
+    }
+
+    /// The same with `new` in place of `old` in the file.
+    pub fn deploy_shop_with(&self, (old, new): (&str, &str), wait: &str) -> Result<()> {
+        let file = include_str!("shop.yaml");
+        ensure!(file.contains(old), "the shop has no {old:?}");
+        let file = file.replacen(old, new, 1).replace("@WEB@", &self.web_version.to_string());
         let file = file.replace("@DATA@", if self.has_standby { "{standby: {every: 15s}}" } else { "{}" });
         self.deploy("shop", &file.replace("@API@", &self.api_version.to_string()), wait)
     }
