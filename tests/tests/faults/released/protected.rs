@@ -34,7 +34,7 @@ fn site() -> String {
 }
 
 /// The process of each running container of the ingress, or of each other one.
-fn pids(fleet: &Fleet, of_ingress: bool) -> BTreeMap<String, u32> {
+pub fn pids(fleet: &Fleet, of_ingress: bool) -> BTreeMap<String, u32> {
     let all = fleet.containers().unwrap().into_iter().filter(|one| (one["stack"] == INGRESS) == of_ingress);
     let running = all.filter(|one| one["state"] == "running");
     running.map(|one| (text(&one, "name").to_owned(), one["pid"].as_u64().unwrap() as u32)).collect()
