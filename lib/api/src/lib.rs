@@ -45,6 +45,7 @@ pub mod scaling;
 pub mod see;
 pub mod selector;
 pub mod servers;
+#[cfg(not(test))]
 mod shared_codecs;
 pub mod source;
 pub mod spec;
