@@ -43,7 +43,7 @@ impl Trial {
 pub struct TargetPort {
     #[prost(uint32, tag = "1")]
     pub port: u32,
-    /// `tcp` or `udp` for a published port, and `http`, `h2c` or `https` for a route.
+    /// `tcp` or `udp` for a published port, and `http`, `h2c`, `https` or `tcp` for a route.
     #[prost(string, tag = "2")]
     pub scheme: String,
 }

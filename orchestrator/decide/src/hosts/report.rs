@@ -190,6 +190,7 @@ fn note_image_port(state: &mut State, node_id: u32, status: &ContainerStatus) {
         |service: &&Arc<Service>| service.program() == status.spec_revision && service.image_port != Some(port);
     if let Some(id) = service.filter(is_news).map(|service| service.id) {
         state.services.entry(id).and_modify(|service| Arc::make_mut(service).image_port = Some(port));
+        crate::rollouts::trial::include_image_port(state, id);
     }
 }
 

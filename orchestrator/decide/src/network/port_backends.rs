@@ -8,7 +8,8 @@ use std::sync::Arc;
 use remuda_api::assignment::{EndpointPorts, PortBackend, RoutePort};
 use remuda_api::spec::PortSpec;
 
-use super::{alloc, targets};
+use super::alloc;
+use super::targets::{self, Targets};
 use crate::state::{Container, Service, State};
 
 /// Bounds the IDs and the record of one container. Further ports of a moved range use [`common_target`].
@@ -63,10 +64,18 @@ pub(crate) fn follow(state: &mut State) {
 fn disputed(state: &State, service: &Service) -> Vec<u32> {
     let placed = state.containers_of(service.id).filter(|c| c.endpoint_id != 0 && !c.is_shelved());
     let revisions: BTreeSet<u64> = placed.map(|container| container.spec_revision).collect();
+    if have_current_ports(service, &revisions) {
+        return Vec::new();
+    }
     let differs = |port: &PortSpec| {
         revisions.iter().map(|revision| target(service, *revision, port)).collect::<BTreeSet<_>>().len() > 1
     };
     published(service).filter(|(port, _)| differs(port)).map(|(_, id)| id).take(PORTS_MAX).collect()
+}
+
+/// Spares most updates the search for each port, which is quadratic in a range.
+fn have_current_ports<'a>(service: &Service, revisions: impl IntoIterator<Item = &'a u64>) -> bool {
+    revisions.into_iter().all(|revision| service.spec_as_of(*revision).ports == service.spec.ports)
 }
 
 fn published(service: &Service) -> impl Iterator<Item = (&PortSpec, u32)> {
@@ -81,7 +90,7 @@ fn target(service: &Service, revision: u64, port: &PortSpec) -> u16 {
     targets::published_target(service.spec_as_of(revision), port).unwrap_or(port.target)
 }
 
-/// How many serving containers each revision has. Empty if all containers are current.
+/// How many serving containers each revision has. Empty if they all have the current ports.
 pub(crate) fn serving_revisions(state: &State, service: &Service) -> BTreeMap<u64, usize> {
     let mut counts = BTreeMap::new();
     if state.census().services.get(&service.id).is_some_and(|tally| tally.spec_revision != Some(service.spec_revision))
@@ -90,7 +99,7 @@ pub(crate) fn serving_revisions(state: &State, service: &Service) -> BTreeMap<u6
             *counts.entry(container.spec_revision).or_default() += 1;
         }
     }
-    counts
+    if have_current_ports(service, counts.keys()) { BTreeMap::new() } else { counts }
 }
 
 /// The target of `port` in the revision that has most of the [`serving_revisions`]. A tie goes to an earlier one.
@@ -110,7 +119,7 @@ pub(crate) fn of_endpoint(state: &State, container: &Container) -> Option<Box<En
         let id = *container.port_backends.get(&frontend_id)?;
         Some(PortBackend::new(frontend_id, id, target(service, revision, port).into()))
     };
-    let routes = targets::earlier_routes(service.spec_as_of(revision), &service.spec);
+    let routes = targets::earlier_routes(Targets::as_of(service, revision), Targets::of(service));
     let routes = routes.into_iter().map(|(target, own)| RoutePort::new(target, own));
     EndpointPorts::of(published(service).filter_map(backend).collect(), routes.collect())
 }

@@ -1,9 +1,37 @@
 //! The container ports to which a spec sends the clients of its published ports and routes, and how two specs differ in them.
 
-use std::collections::BTreeMap;
+mod routes;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::assignment::TargetPort;
-use remuda_api::spec::{BackendProtocol, PortSpec, Protocol, ServiceSpec};
+use remuda_api::spec::{PortSpec, ServiceSpec};
+
+pub use self::routes::{default_route_port, known_ports};
+use crate::state::Service;
+
+/// What decides the target ports of one revision.
+#[derive(Clone, Copy)]
+pub struct Targets<'a> {
+    pub(crate) spec: &'a ServiceSpec,
+    pub(crate) image_port: Option<u16>,
+}
+
+impl<'a> Targets<'a> {
+    pub fn of(service: &'a Service) -> Targets<'a> {
+        Targets { spec: &service.spec, image_port: service.image_port }
+    }
+
+    pub fn as_of(service: &'a Service, spec_revision: u64) -> Targets<'a> {
+        Targets { spec: service.spec_as_of(spec_revision), image_port: service.image_port_as_of(spec_revision) }
+    }
+
+    /// Everything that [`routes::of`] reads.
+    fn route_inputs(self) -> impl PartialEq {
+        let ServiceSpec { http, labels, service_labels, ports, health_check, .. } = self.spec;
+        (http, labels, service_labels, ports, health_check, self.image_port)
+    }
+}
 
 /// A published port or route that two specs both have, with different targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,11 +43,11 @@ pub struct Move {
 }
 
 /// The published ports and routes whose target port or scheme differs between two specs.
-pub fn moves(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Move> {
+pub fn moves<'a>(old: Targets<'a>, new: Targets<'a>) -> Vec<Move> {
     let mut found = Vec::new();
-    if old.ports != new.ports {
+    if old.spec.ports != new.spec.ports {
         let target = |port: &PortSpec, number| TargetPort::new(number, port.protocol.name());
-        let published = new.ports.iter().filter_map(|port| Some((port, published_target(old, port)?)));
+        let published = new.spec.ports.iter().filter_map(|port| Some((port, published_target(old.spec, port)?)));
         let published = published.map(|(port, before)| (target(port, before), target(port, port.target)));
         found.extend(published.map(|(old, new)| Move { is_route: false, old, new }));
     }
@@ -28,15 +56,23 @@ pub fn moves(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Move> {
     found
 }
 
-/// For each target of the routes of `new`, the target of the same routes in `old`, if that is another one.
-///
-/// Proxies distinguish a service's routes only by their target. If routes with different targets now share one, an
-/// unchanged route decides.
-pub fn earlier_routes(old: &ServiceSpec, new: &ServiceSpec) -> BTreeMap<TargetPort, TargetPort> {
-    let (unchanged, moved): (Vec<_>, Vec<_>) = route_moves(old, new).into_iter().partition(|one| one.old == one.new);
-    let mut earlier: BTreeMap<_, _> = moved.into_iter().map(|one| (one.new, one.old)).collect();
-    earlier.retain(|target, _| !unchanged.iter().any(|one| one.new == *target));
+/// For each target of the routes of `new`, the targets of the same routes in `old`, unless a route already had it.
+pub fn earlier_targets<'a>(old: Targets<'a>, new: Targets<'a>) -> BTreeMap<TargetPort, BTreeSet<TargetPort>> {
+    let mut earlier: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for one in route_moves(old, new) {
+        earlier.entry(one.new).or_default().insert(one.old);
+    }
+    earlier.retain(|target, before| !before.contains(target));
     earlier
+}
+
+/// Where the routes of `new` reach a container of `old`, by their target.
+///
+/// Proxies distinguish a service's routes only by their target. Of several earlier targets none is chosen, because a
+/// public route could then reach the port of a protected one.
+pub(crate) fn earlier_routes<'a>(old: Targets<'a>, new: Targets<'a>) -> BTreeMap<TargetPort, TargetPort> {
+    let unique = earlier_targets(old, new).into_iter().filter(|(_, before)| before.len() == 1);
+    unique.filter_map(|(target, mut before)| Some((target, before.pop_first()?))).collect()
 }
 
 /// The target in `spec` of the port that is published with the same number as `port`.
@@ -47,98 +83,24 @@ pub(crate) fn published_target(spec: &ServiceSpec, port: &PortSpec) -> Option<u1
     spec.ports.iter().filter(is_same).min_by_key(|own| own.host_ip != port.host_ip).map(|own| own.target)
 }
 
-/// Every route that both specs have, even if its target is the same.
-fn route_moves(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Move> {
-    let mut pairs = Vec::new();
-    let (before, after) = (native_routes(old), native_routes(new));
-    pairs.extend(after.into_iter().filter_map(|(key, target)| Some((before.get(&key)?.clone(), target))));
-    if let Some((before, after)) = Traefik::of(old).zip(Traefik::of(new)) {
-        let mut names: Vec<&str> = before.service_names().chain(after.service_names()).collect();
-        names.sort_unstable();
-        names.dedup();
-        if names.is_empty() {
-            // Without a definition, routers use an implicit service.
-            names.push("");
+/// If any route may differ, every route that both specs have. A renamed route is known by its rule.
+fn route_moves<'a>(old: Targets<'a>, new: Targets<'a>) -> Vec<Move> {
+    if old.route_inputs() == new.route_inputs() {
+        return Vec::new();
+    }
+    let [before, after] = [old, new].map(|one| routes::of(one.spec, one.image_port));
+    let (mut by_name, mut added, mut pairs) = (BTreeMap::new(), Vec::new(), Vec::new());
+    by_name.extend(before.iter().map(|route| (&route.name, route)));
+    for route in &after {
+        match by_name.remove(&route.name) {
+            Some(earlier) => pairs.push((earlier, route)),
+            None => added.push(route),
         }
-        // A service that one spec defines takes the place of the implicit one, but not of another definition.
-        names.retain(|name| before.has(name) && after.has(name));
-        pairs.extend(names.into_iter().filter_map(|name| before.target(name).zip(after.target(name))));
     }
-    pairs.into_iter().map(|(old, new)| Move { is_route: true, old, new }).collect()
-}
-
-/// The TCP ports that a service lists under `ports` and `expose`, or else the port of its health check. Sorted.
-pub fn known_ports(spec: &ServiceSpec) -> Vec<u16> {
-    let tcp = spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
-    let mut ports: Vec<u16> = tcp.map(|port| port.target).collect();
-    ports.sort_unstable();
-    ports.dedup();
-    if ports.is_empty() {
-        ports.extend(spec.health_check.as_ref().map(|check| check.port));
+    for route in added.into_iter().filter(|route| route.rule.is_some()) {
+        pairs.extend(by_name.values().filter(|removed| removed.rule == route.rule).map(|removed| (*removed, route)));
     }
-    ports
-}
-
-/// The port of an `x-remuda.http` route that names none. `None` if the service has several to choose from.
-pub fn default_route_port(spec: &ServiceSpec) -> Option<u16> {
-    match known_ports(spec)[..] {
-        [port] => Some(port),
-        ref ports => (ports.is_empty() || ports.contains(&80)).then_some(80),
-    }
-}
-
-/// The targets of `x-remuda.http`, by host name and path.
-fn native_routes(spec: &ServiceSpec) -> BTreeMap<(String, &str), TargetPort> {
-    let mut routes = BTreeMap::new();
-    for route in &spec.http {
-        let Some(port) = route.port.or_else(|| default_route_port(spec)) else { continue };
-        let target = TargetPort::new(port, if route.protocol == BackendProtocol::H2c { "h2c" } else { "http" });
-        let path = route.path.as_deref().unwrap_or_default().trim_end_matches('/');
-        routes.extend(route.hosts.iter().map(|host| ((host.to_ascii_lowercase(), path), target.clone())));
-    }
-    routes
-}
-
-/// The Traefik labels of a service, with keys in lower case. Service labels override container labels.
-struct Traefik<'a> {
-    labels: BTreeMap<String, &'a str>,
-    default_port: Option<u16>,
-}
-
-impl<'a> Traefik<'a> {
-    /// `None` unless Traefik is enabled for the service.
-    fn of(spec: &'a ServiceSpec) -> Option<Traefik<'a>> {
-        let all = spec.labels.iter().chain(&spec.service_labels);
-        let all = all.map(|(key, value)| (key.to_ascii_lowercase(), value.trim()));
-        let labels: BTreeMap<_, _> = all.filter(|(key, _)| key.starts_with("traefik.")).collect();
-        is_true(labels.get("traefik.enable")?)
-            .then(|| Traefik { labels, default_port: known_ports(spec).first().copied() })
-    }
-
-    /// The prefixes of its service definitions, such as `traefik.http.services.web`, with repetitions.
-    fn service_names(&self) -> impl Iterator<Item = &str> {
-        let defined = self.labels.keys().filter(|key| key.split('.').nth(2) == Some("services"));
-        defined.filter_map(|key| Some(key.split_once(".loadbalancer.")?.0))
-    }
-
-    fn has(&self, name: &str) -> bool {
-        self.service_names().next().is_none() || self.service_names().any(|own| own == name)
-    }
-
-    /// `None` if the definition leads elsewhere, or only the image knows the port.
-    fn target(&self, name: &str) -> Option<TargetPort> {
-        let server = |key: &str| self.labels.get(&format!("{name}.loadbalancer.server.{key}")).copied();
-        if server("url").or(server("address")).is_some() {
-            return None;
-        }
-        let port = server("port").map_or(self.default_port, |text| text.parse().ok())?;
-        let scheme = if server("tls").is_some_and(is_true) { "https" } else { server("scheme").unwrap_or("http") };
-        ["http", "h2c", "https"].contains(&scheme).then(|| TargetPort::new(port, scheme))
-    }
-}
-
-fn is_true(text: &str) -> bool {
-    ["true", "t", "1"].iter().any(|word| text.eq_ignore_ascii_case(word))
+    pairs.iter().map(|(old, new)| Move { is_route: true, old: old.target.clone(), new: new.target.clone() }).collect()
 }
 
 #[cfg(test)]
@@ -150,11 +112,22 @@ mod tests {
     fn moved(old: Value, new: Value) -> Vec<String> {
         let [old, new] = [old, new].map(|spec| serde_json::from_value::<ServiceSpec>(spec).expect("a spec"));
         let text = |one: Move| format!("{}:{} -> {}:{}", one.old.scheme, one.old.port, one.new.scheme, one.new.port);
-        moves(&old, &new).into_iter().map(text).collect()
+        let unique: BTreeSet<String> = moves(targets(&old), targets(&new)).into_iter().map(text).collect();
+        unique.into_iter().collect()
+    }
+
+    fn targets(spec: &ServiceSpec) -> Targets<'_> {
+        Targets { spec, image_port: None }
+    }
+
+    fn labelled(labels: &str) -> Value {
+        let pairs = labels.split(' ').chain(["enable=true"]).filter_map(|label| label.split_once('='));
+        let labels: BTreeMap<_, _> = pairs.map(|(key, value)| (format!("traefik.{key}"), value)).collect();
+        json!({"ports": [{"target": 80}], "service_labels": labels})
     }
 
     fn traefik(labels: &[(&str, &str)]) -> Value {
-        let mut spec = json!({"ports": [{"target": 80}], "service_labels": {"traefik.enable": "true"}});
+        let mut spec = labelled("http.routers.site.rule=Host(`a.test`)");
         for (key, value) in labels {
             spec["service_labels"][format!("traefik.http.services.{key}")] = (*value).into();
         }
@@ -187,20 +160,42 @@ mod tests {
             moved(traefik(&[]), traefik(&[("web.loadbalancer.server.scheme", "https")])),
             ["http:80 -> https:80"]
         );
-        let both = traefik(&[("web.loadbalancer.server.port", "80"), ("admin.loadbalancer.server.port", "81")]);
+        let mut both = traefik(&[("web.loadbalancer.server.port", "80"), ("admin.loadbalancer.server.port", "81")]);
+        both["service_labels"]["traefik.http.routers.site.service"] = "web".into();
         assert!(moved(web(), both).is_empty());
     }
 
     #[test]
-    fn an_unchanged_route_keeps_its_port_if_another_one_moves_there() {
-        let spec = |port: u16| {
-            let routes = json!({"http": [{"hosts": ["a.test"], "port": 80}, {"hosts": ["b.test"], "port": port}]});
+    fn a_renamed_route_moves_if_it_takes_the_same_requests() {
+        let old = || traefik(&[("web.loadbalancer.server.port", "80")]);
+        let renamed = |host: &str| {
+            labelled(&format!("http.routers.app.rule=Host(`{host}`) http.services.app.loadbalancer.server.port=81"))
+        };
+        let native = json!({"http": [{"hosts": ["a.test"], "port": 81}]});
+        for new in [traefik(&[("app.loadbalancer.server.port", "81")]), renamed("a.test"), native] {
+            assert_eq!(moved(old(), new), ["http:80 -> http:81"]);
+        }
+        assert!(moved(old(), renamed("b.test")).is_empty());
+    }
+
+    #[test]
+    fn a_stream_may_speak_any_protocol_and_an_unused_port_is_no_target() {
+        let at = |kind: &str, port: u16| labelled(&format!("{kind}.services.s.loadbalancer.server.port={port}"));
+        assert_eq!(moved(at("tcp", 443), at("tcp", 8443)), ["tcp:443 -> tcp:8443"]);
+        assert!(moved(at("udp", 53), at("udp", 54)).is_empty());
+        let dashboard = "http.routers.api.service=api@internal";
+        let dummy = format!("{dashboard} http.services.dummy.loadbalancer.server.port=9999");
+        assert!(moved(labelled(dashboard), labelled(&dummy)).is_empty());
+    }
+
+    #[test]
+    fn routes_that_move_to_one_port_never_reach_each_others_old_port() {
+        let spec = |a: u16, b: u16| {
+            let routes = json!({"http": [{"hosts": ["a.test"], "port": a}, {"hosts": ["b.test"], "port": b}]});
             serde_json::from_value::<ServiceSpec>(routes).expect("a spec")
         };
-        assert_eq!(
-            earlier_routes(&spec(81), &spec(82)),
-            [(TargetPort::new(82, "http"), TargetPort::new(81, "http"))].into()
-        );
-        assert!(earlier_routes(&spec(81), &spec(80)).is_empty());
+        let earlier = |a, b| earlier_routes(targets(&spec(80, 81)), targets(&spec(a, b)));
+        assert_eq!(earlier(80, 82), [(TargetPort::new(82, "http"), TargetPort::new(81, "http"))].into());
+        assert!(earlier(80, 80).is_empty() && earlier(82, 82).is_empty());
     }
 }

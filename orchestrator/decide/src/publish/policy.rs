@@ -9,7 +9,7 @@ use remuda_policy::{Compiled, Membership, Model, Proxy, Workload};
 
 use super::records::Records;
 use super::{DEFAULT_NETWORK, attachments, full_network};
-use crate::network::targets;
+use crate::network::targets::{self, Targets};
 use crate::rollouts::rollout;
 use crate::state::{Service, State};
 
@@ -52,8 +52,8 @@ fn proxy_targets(state: &State) -> BTreeMap<u32, BTreeSet<u16>> {
     let mut all = state.ingress.targets.clone();
     for (id, ports) in &mut all {
         let Some(service) = state.services.get(id).filter(|service| rollout::is_open(service)) else { continue };
-        let earlier =
-            service.history.iter().flat_map(|revision| targets::earlier_routes(&revision.spec, &service.spec));
+        let revisions = service.history.iter().map(|revision| Targets::as_of(service, revision.spec_revision));
+        let earlier = revisions.flat_map(|old| targets::earlier_routes(old, Targets::of(service)));
         ports.extend(earlier.filter_map(|(_, own)| u16::try_from(own.port).ok()));
     }
     all

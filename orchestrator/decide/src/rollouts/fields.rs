@@ -2,7 +2,8 @@
 
 use remuda_api::spec::ServiceSpec;
 
-use crate::network::targets;
+use crate::network::targets::{self, Targets};
+use crate::state::Service;
 
 /// The way in which a changed field takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,13 +48,14 @@ fields! {
     Immediate: endpoint_mode dns weight drain_timeout_ms retain_ip metadata upgrade_strategy update rollback may_overlap;
 }
 
-/// Whether containers that run the program of both specs have to take on other settings to get from `old` to `new`.
+/// Whether containers that run the program of both specs have to take on other settings to get from `old` to `service`.
 ///
 /// A job serves no clients, and a new revision would run it again.
-pub(crate) fn reconfigures(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+pub(crate) fn reconfigures(old: &ServiceSpec, service: &Service) -> bool {
+    let (new, targets) = (&service.spec, Targets::of(service));
     if new.job || !new.has_containers() || !differ(old, new, Effect::Reconfigures) {
         return false;
     }
     (&old.health_check, &old.healthcheck, &old.links) != (&new.health_check, &new.healthcheck, &new.links)
-        || !targets::moves(old, new).is_empty()
+        || !targets::moves(Targets { spec: old, ..targets }, targets).is_empty()
 }

@@ -42,6 +42,7 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
                 spec: held.spec.clone(),
                 spec_revision: held.spec_revision,
                 program_revision: held.program_revision,
+                image_port: held.image_port,
                 body: self::body(before, held),
                 has_failed: held.rollout.phase == Phase::Paused && held.spec_revision != held.settled_revision(),
             };
@@ -49,6 +50,9 @@ pub fn remember(before: &State, state: &mut State, stack: &str, author: &str, ca
             if service.spec_revision == state.revision && !service.rollout.is_forced {
                 reuse_revision(&mut service, &body, held.settled_revision());
             }
+            // Containers that stay do not report their image's port again.
+            let same_program = service.history.iter().rfind(|one| one.program() == service.program());
+            service.image_port = same_program.and_then(|one| one.image_port).or(service.image_port);
             if service.spec_revision != held.spec_revision {
                 label_unrestarted(state, held);
             }
@@ -82,7 +86,7 @@ fn reuse_revision(service: &mut Service, body: &str, settled: u64) {
     let keeps_program = service.program_revision != 0;
     let alike = service.history.iter().filter(|one| one.body == body);
     let alike = alike.filter(|one| !keeps_program || one.program() == service.program());
-    let is_same = |one: &Revision| !fields::reconfigures(service.spec_as_of(one.spec_revision), &service.spec);
+    let is_same = |one: &Revision| !fields::reconfigures(service.spec_as_of(one.spec_revision), service);
     let settled_program = service.history.iter().rfind(|one| one.spec_revision == settled).map(Revision::program);
     // Of several that are alike, the one that worked.
     let rank = |one: &&Revision| (Some(one.program()) == settled_program, is_same(one), one.spec_revision == settled);
@@ -210,7 +214,7 @@ pub(crate) fn prefer(before: &State, state: &mut State, service_id: u32, revisio
     let is_alike = |held: &Arc<Service>| {
         held.spec_revision != revision.spec_revision
             && body(state, held) == revision.body
-            && !fields::reconfigures(running, &held.spec)
+            && !fields::reconfigures(running, held)
     };
     let has_any = state.containers_of(service_id).any(|container| container.spec_revision == revision.spec_revision);
     let is_preferred = has_any && state.services.get(&service_id).is_some_and(is_alike);

@@ -11,10 +11,9 @@ use std::sync::Arc;
 use remuda_api::assignment::{Check, TRIAL_FEATURE, TargetPort, Trial};
 use remuda_api::health::HealthCheck;
 use remuda_api::resource::{ContainerState, Health};
-use remuda_api::spec::ServiceSpec;
 use remuda_api::update::UpdateOrder;
 
-use crate::network::targets;
+use crate::network::targets::{self, Targets};
 use crate::replicas::select::unsteady;
 use crate::state::{Container, OpenTrial, Service, State};
 
@@ -68,13 +67,23 @@ pub(crate) fn for_new(state: &State, service: &Service, node_id: u32) -> Option<
         return None;
     }
     let mut tests = Trial::default();
-    (tests.id, tests.ports) = (rollout.generation, moved_ports(service.spec_as_of(rollout.from), spec));
+    (tests.id, tests.ports) = (rollout.generation, moved_ports(service, rollout.from));
     // The trial starts when the health command has passed.
     tests.port_timeout_ms = match (&spec.health_check, &spec.healthcheck) {
         (None, Some(_)) => PORT_TIMEOUT_MS,
         (check, _) => check.clone().unwrap_or_default().initializing_timeout_ms,
     };
     (!tests.is_empty()).then(|| OpenTrial::new(service.spec_revision, tests))
+}
+
+/// Adds the port of a new image to the trials of its containers. Only their first report has named it.
+pub(crate) fn include_image_port(state: &mut State, service_id: u32) {
+    let Some(service) = state.services.get(&service_id) else { return };
+    let new = state.containers_of(service_id).filter(|c| c.spec_revision == service.spec_revision && c.is_wanted());
+    let trials: Vec<_> = new.filter_map(|c| Some((c.name.clone(), for_new(state, service, c.node_id)?))).collect();
+    for (name, trial) in trials {
+        state.edit_container(&name, |c| c.trial = Some(trial));
+    }
 }
 
 /// What the service's revision changes for a serving container.
@@ -88,7 +97,7 @@ fn tests(service: &Service, container: &Container) -> Trial {
     tests.command = new.healthcheck.clone().filter(|_| old.healthcheck != new.healthcheck);
     if container.endpoint_id != 0 {
         tests.check = new.health_check.as_ref().filter(|_| old.health_check != new.health_check).map(check);
-        tests.ports = moved_ports(old, new);
+        tests.ports = moved_ports(service, container.spec_revision);
     }
     tests
 }
@@ -105,13 +114,15 @@ fn check(check: &HealthCheck) -> Check {
     }
 }
 
-/// The new targets, without ranges of three or more ports: programs such as FTP servers open those on demand.
-fn moved_ports(old: &ServiceSpec, new: &ServiceSpec) -> Vec<TargetPort> {
-    let moved: BTreeSet<TargetPort> = targets::moves(old, new).into_iter().map(|one| one.new).collect();
-    let numbers: BTreeSet<u32> = moved.iter().map(|one| one.port).collect();
+/// The targets that have moved since `revision`, without published ranges of three or more ports: programs such as FTP
+/// servers open those on demand.
+fn moved_ports(service: &Service, revision: u64) -> Vec<TargetPort> {
+    let moves = targets::moves(Targets::as_of(service, revision), Targets::of(service));
+    let numbers: BTreeSet<u32> = moves.iter().filter(|one| !one.is_route).map(|one| one.new.port).collect();
     let is_in_range =
         |port: u32| (port.saturating_sub(2)..=port).any(|first| (first..first + 3).all(|one| numbers.contains(&one)));
-    moved.into_iter().filter(|one| !is_in_range(one.port)).collect()
+    let tested = moves.into_iter().filter(|one| one.is_route || !is_in_range(one.new.port));
+    tested.map(|one| one.new).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Ends the trials that have passed or lost their purpose. A failed one stays until its update has acted on it.

@@ -158,7 +158,7 @@ fn service(
     if must_restart || claims_differ(&held, &next) {
         (next.spec_revision, next.program_revision) = (state.revision, 0);
         next.rollout = Rollout::begin(state.revision);
-    } else if fields::reconfigures(&held.spec, &next.spec) {
+    } else if fields::reconfigures(&held.spec, &next) {
         (next.spec_revision, next.program_revision) = (state.revision, held.program());
         next.rollout = Rollout::begin(state.revision);
     } else if held.rollout.phase == Phase::Paused && held.spec != next.spec {

@@ -120,6 +120,9 @@ pub struct Revision {
     /// See [`super::Service::program`]. 0 means `spec_revision`.
     #[serde(skip_serializing_if = "is_zero")]
     pub program_revision: u64,
+    /// See [`super::Service::image_port`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_port: Option<u16>,
     /// SHA-256 of what such containers are made of, in hex: with an equal one none has to be replaced.
     pub body: String,
     /// Its update was paused or rolled back automatically. A rollback goes to it only if the user names it.

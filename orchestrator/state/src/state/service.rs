@@ -108,6 +108,10 @@ impl Service {
     pub fn spec_as_of(&self, spec_revision: u64) -> &ServiceSpec {
         self.earlier(spec_revision).map_or(&self.spec, |held| &held.spec)
     }
+    /// The [`Service::image_port`] of a revision.
+    pub fn image_port_as_of(&self, spec_revision: u64) -> Option<u16> {
+        self.earlier(spec_revision).and_then(|held| held.image_port).or(self.image_port)
+    }
     /// The last history entry of `spec_revision`, or else of that program. `None` for the current revision.
     fn earlier(&self, spec_revision: u64) -> Option<&Revision> {
         let entries = || self.history.iter().filter(|_| spec_revision != self.spec_revision);

@@ -6,7 +6,7 @@ use remuda_api::problem::ProblemKind;
 use remuda_api::resource::HostState;
 use remuda_api::resource::status::Severity::{Critical, Warning};
 use remuda_api::spec::Protocol;
-use remuda_decide::network::targets;
+use remuda_decide::network::targets::{self, Targets};
 use remuda_decide::state::{Container, Service, State};
 use remuda_decide::view;
 
@@ -72,7 +72,7 @@ fn reading<'a>(
     let started = &container.status.as_ref().filter(|_| is_settled)?.started;
     let listeners = inspection.listeners.iter().find(|one| one.name == container.name && one.started == *started)?;
     // An old container serves a moved port at its own target.
-    let moves = targets::moves(spec, &service.spec);
+    let moves = targets::moves(Targets::as_of(service, container.spec_revision), Targets::of(service));
     let open = moves.iter().filter(|one| listeners.ports.contains(&one.old.port)).map(|one| one.new.port);
     Some((container, listeners.ports.iter().copied().chain(open).collect()))
 }

@@ -93,6 +93,7 @@ fn with_history(winner: &Service, loser: &Service) -> Service {
         spec: loser.spec.clone(),
         spec_revision: loser.spec_revision,
         program_revision: loser.program_revision,
+        image_port: loser.image_port,
         ..Revision::default()
     };
     for revision in loser.history.iter().chain([&last]) {

@@ -19,17 +19,18 @@ pub fn backends(held: &Assignment, routes: &Table) -> Vec<(String, Vec<Backend>)
         ("VIP".to_owned(), direct().filter(|_| !service.vip.is_empty()).collect()),
     ];
 
-    let port = service.ports.iter().find(|port| port.published == PUBLISHED).expect("the port is published");
-    let ring = held.rings.iter().find(|ring| ring.frontend_id == port.frontend_id);
-    let members = all().filter(|one| {
-        ring.is_some_and(|ring| ring.members.iter().any(|member| member.id == one.id && member.weight > 0))
-    });
-    let at_port = |endpoint: &Endpoint| {
-        let mut backends = endpoint.ports.iter().flat_map(|ports| &ports.backends);
-        let own = backends.find(|backend| backend.frontend_id == port.frontend_id);
-        (endpoint.id, own.map_or(port.target, |backend| backend.port), "tcp".to_owned())
-    };
-    found.push(("published port".to_owned(), members.map(at_port).collect()));
+    if let Some(port) = service.ports.iter().find(|port| port.published == PUBLISHED) {
+        let ring = held.rings.iter().find(|ring| ring.frontend_id == port.frontend_id);
+        let members = all().filter(|one| {
+            ring.is_some_and(|ring| ring.members.iter().any(|member| member.id == one.id && member.weight > 0))
+        });
+        let at_port = |endpoint: &Endpoint| {
+            let mut backends = endpoint.ports.iter().flat_map(|ports| &ports.backends);
+            let own = backends.find(|backend| backend.frontend_id == port.frontend_id);
+            (endpoint.id, own.map_or(port.target, |backend| backend.port), "tcp".to_owned())
+        };
+        found.push(("published port".to_owned(), members.map(at_port).collect()));
+    }
 
     for entry in routes.entries().filter(|entry| entry.is_installed() && !entry.targets.services.is_empty()) {
         let port = u32::from(entry.targets.services[0].port);

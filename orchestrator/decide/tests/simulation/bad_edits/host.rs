@@ -1,7 +1,8 @@
 //! A host that applies its assignment at once. Its containers take a second to start.
 //!
 //! A container listens on the ports in its variable `PORTS` and speaks HTTP/1.1 there. Only the health command `check`
-//! passes, and only the request `GET / HTTP/1.0`. A link to a service other than `db` breaks the container.
+//! passes, and only the request `GET / HTTP/1.0`. A link to a service other than `db` breaks the container. An image
+//! exposes the port in its tag, or else 80.
 
 use std::collections::BTreeMap;
 
@@ -80,6 +81,7 @@ impl Unit {
             started: if state == "starting" { String::new() } else { rfc3339(self.started_ms) },
             reason: if self.is_healthy() { String::new() } else { "it is broken".into() },
             spec_revision: self.told.spec_revision,
+            image_port: self.told.image.split_once(':').and_then(|(_, tag)| tag.parse().ok()).unwrap_or(80),
             trial: ended.map(|trial| TrialResult::new(trial.id, self.error_of(&trial, now_ms))),
             ..ContainerStatus::default()
         }

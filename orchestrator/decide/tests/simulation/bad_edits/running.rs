@@ -227,3 +227,18 @@ fn a_service_shows_a_port_that_hosts_cannot_open_until_they_can() {
     world.step();
     assert_eq!(world.view().port_error, None);
 }
+
+#[test]
+fn a_route_without_a_port_reaches_each_container_at_the_port_of_its_image() {
+    let labels = json!({"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`labels.test`)"});
+    let http = json!([{"hosts": ["web.test"], "port": 7000}]);
+    let base = json!({"ports": [], "health_check": null, "http": http, "service_labels": labels});
+    for replicas in [1, 3] {
+        let mut world = World::new(replicas);
+        assert_eq!(world.deploy(&base), Applied);
+        assert_eq!(world.deploy(&with(base.clone(), "service_labels", traefik_labels(8, "http"))), RolledBack);
+        let moved = with(base.clone(), "image", json!("localhost/web:3000"));
+        assert_eq!(world.deploy(&moved), RolledBack);
+        assert_eq!(world.deploy(&with(moved, "environment", json!({"PORTS": "3000,7000"}))), Applied);
+    }
+}

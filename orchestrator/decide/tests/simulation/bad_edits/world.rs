@@ -236,7 +236,7 @@ impl World {
         let (units, routes) = (self.units(), Cache::default().table(&self.state));
         for host in self.hosts.values() {
             let all = clients::backends(&host.held, &routes);
-            assert!(all.len() >= 5, "a route is missing: {all:?}");
+            assert!(all.len() >= 4 + self.service().spec.ports.len(), "a port or route is missing: {all:?}");
             for (client, backends) in all {
                 assert!(backends.len() as u32 >= self.replicas, "the {client} has only {backends:?}");
                 for (id, port, scheme) in backends {
