@@ -1,10 +1,12 @@
 //! Checks the routes of a stack that has just been declared.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::ingress::STACK;
 use remuda_api::resource::FieldError;
-use remuda_decide::state::State;
+use remuda_decide::network::targets::{self, Targets};
+use remuda_decide::state::{Service, State};
 
 use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
@@ -41,7 +43,16 @@ pub fn stack(
         let mut known = old.services.get(&entry.service_id).into_iter().flat_map(|service| &service.entries);
         !known.any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
     };
-    let (mut errors, mut warnings) = (Vec::new(), Vec::new());
+    let is_in_use = |entry: &Entry| {
+        let known = || old.services.get(&entry.service_id).into_iter().flat_map(|service| &service.entries);
+        let same = known().find(|known| known.route.name == entry.route.name);
+        let same = same.or_else(|| known().find(|known| known.route.rule == entry.route.rule));
+        same.is_some_and(|known| known.standing == Standing::Active)
+            && !serving_revisions(before, state, entry.service_id).is_empty()
+    };
+    let mut errors: Vec<_> =
+        state.services_of(stack).filter_map(|service| merged_ports(before, state, service)).collect();
+    let mut warnings = Vec::new();
     let outdated = outdated::hosts(state, &state.ingress.settings);
     let affected = table.services.iter().filter(|(id, service)| {
         service.stack == stack || old.services.get(id).is_none_or(|known| !Arc::ptr_eq(known, service))
@@ -71,7 +82,7 @@ pub fn stack(
                     ),
                 })
             }
-            Standing::Disabled(error) if is_own && entry.source != Source::Traefik => {
+            Standing::Disabled(error) if is_own && (entry.source != Source::Traefik || is_in_use(entry)) => {
                 errors.push(own_error(format!("route {name}: {error}")));
             }
             Standing::Disabled(message) | Standing::Conflict { message, .. } if is_own || is_new(entry) => {
@@ -90,4 +101,27 @@ pub fn stack(
         warnings.push("the stack has HTTP routes, but the ingress is off: run `remuda ingress enable`".into());
     }
     Ok(warnings)
+}
+
+/// The revisions of the containers whose clients a deployment puts at risk. Empty if the service returns to an earlier
+/// spec, because nothing may block a rollback.
+fn serving_revisions(before: &State, state: &State, service_id: u32) -> BTreeSet<u64> {
+    let both = before.services.get(&service_id).zip(state.services.get(&service_id));
+    let is_rollback = both
+        .is_some_and(|(old, new)| old.spec != new.spec && old.history.iter().any(|earlier| earlier.spec == new.spec));
+    let serving = before.containers_of(service_id).filter(|container| container.is_serving() && !is_rollback);
+    serving.map(|container| container.spec_revision).collect()
+}
+
+/// An error if routes move from several ports to a new one. Proxies could not send each to its old port meanwhile.
+fn merged_ports(before: &State, state: &State, service: &Service) -> Option<FieldError> {
+    let old = before.services.get(&service.id).filter(|old| old.spec != service.spec)?;
+    let earlier = |revision| targets::earlier_targets(Targets::as_of(old, revision), Targets::of(service));
+    let mut moves = serving_revisions(before, state, service.id).into_iter().flat_map(earlier);
+    let port = moves.find(|(_, sources)| sources.len() > 1)?.0.port;
+    let message = format!(
+        "routes that lead to different ports cannot all move to port {port} at once: move one of them first, and the \
+         others in a second deployment"
+    );
+    Some(FieldError { field: format!("services.{}", service.name), message })
 }

@@ -7,6 +7,7 @@ mod ingress_control {
     mod certificates;
     mod changes;
     mod differential;
+    mod edits;
     mod entry_points;
     mod servers;
     mod sources;

@@ -1,0 +1,60 @@
+//! Edits that would interrupt the routes of a service with serving containers.
+
+use std::sync::Arc;
+
+use remuda_api::link::ContainerStatus;
+use remuda_api::resource::Health;
+use remuda_decide::state::{Container, Revision, Service};
+
+use super::support::{Fleet, stack};
+
+const ROUTER: &str = "routers.r.rule=Host(`a.test`)";
+
+fn serving(file: &str) -> Fleet {
+    let mut fleet = Fleet::on();
+    fleet.deploy("s", file).unwrap();
+    let Service { id: service_id, spec_revision, .. } = **fleet.state.service("s", "app").unwrap();
+    let status = Some(ContainerStatus { state: "running".into(), spec_revision, ..Default::default() });
+    let mut container =
+        Container { name: "s-app-1".into(), service_id, node_id: 1, spec_revision, status, ..Default::default() };
+    container.verdict.health = Health::Healthy;
+    assert!(container.is_serving());
+    fleet.state.containers.insert(container.name.clone(), Arc::new(container));
+    fleet
+}
+
+#[test]
+fn a_label_that_would_disable_a_working_router_is_rejected() {
+    let mut fleet = serving(&stack(&[ROUTER]));
+    for router in [ROUTER, "routers.renamed.rule=Host(`a.test`)"] {
+        for option in ["scheme=htps", "port=80a", "port=0", "prot=80"] {
+            let label = format!("services.x.loadbalancer.server.{option}");
+            let error = fleet.deploy("s", &stack(&[router, &label])).unwrap_err();
+            assert!(error.contains("route s/app@r"), "{option}: {error}");
+        }
+    }
+    let added = [ROUTER, "routers.new.rule=Host(`b.test`)", "routers.new.middlewares=missing"];
+    assert!(fleet.deploy("s", &stack(&added)).unwrap().concat().contains("route s/app@new is disabled"));
+    assert_eq!(fleet.targets("http://a.test/"), ["s/app:8000"]);
+}
+
+#[test]
+fn a_rollback_may_disable_a_router_again() {
+    let broken = stack(&[ROUTER, "routers.r.middlewares=missing"]);
+    let mut fleet = serving(&broken);
+    let earlier = Revision { spec: fleet.state.service("s", "app").unwrap().spec.clone(), ..Revision::default() };
+    fleet.deploy("s", &stack(&[ROUTER])).unwrap();
+    fleet.edit("s", |service| service.history = vec![earlier.clone()]);
+    assert!(fleet.deploy("s", &broken).unwrap().concat().contains("is disabled"));
+}
+
+#[test]
+fn two_routes_do_not_move_to_one_new_port_at_once() {
+    let file = |a: u16, b: u16| {
+        let routes = format!("[{{host: a.test, port: {a}}}, {{host: b.test, port: {b}}}]");
+        format!("services: {{app: {{image: localhost/app, x-remuda: {{http: {routes}}}}}}}")
+    };
+    let mut fleet = serving(&file(80, 81));
+    assert!(fleet.deploy("s", &file(82, 82)).unwrap_err().contains("cannot all move to port 82"));
+    fleet.deploy("s", &file(80, 80)).unwrap();
+}
