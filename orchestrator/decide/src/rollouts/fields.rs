@@ -1,9 +1,11 @@
 //! How a change to each field of a service's spec reaches its containers.
 
-use remuda_api::spec::ServiceSpec;
+use remuda_api::spec::{RuntimeKind, ServiceSpec};
+use remuda_api::update::UpdateOrder;
 
+use super::rollout;
 use crate::network::targets::{self, Targets};
-use crate::state::Service;
+use crate::state::{Phase, Service};
 
 /// The way in which a changed field takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,4 +60,19 @@ pub(crate) fn reconfigures(old: &ServiceSpec, service: &Service) -> bool {
     }
     (&old.health_check, &old.healthcheck, &old.links) != (&new.health_check, &new.healthcheck, &new.links)
         || !targets::moves(Targets { spec: old, ..targets }, targets).is_empty()
+}
+
+/// Whether only a new container can test a change of these settings.
+pub(crate) fn needs_new_container(old: &ServiceSpec, new: &ServiceSpec, order: UpdateOrder) -> bool {
+    // A container that was created with a health command has the check of its image switched off.
+    let has_image = new.image.is_some() && new.runtime != Some(RuntimeKind::Process);
+    let returns_to_image = has_image && old.healthcheck.is_some() && new.healthcheck.is_none();
+    (returns_to_image && !new.engine.no_healthcheck) || (old.links != new.links && order == UpdateOrder::StartFirst)
+}
+
+/// Whether the declaration that turned `old` into `new` replaces healthy containers.
+pub(crate) fn replaces_containers(old: &Service, new: &Service) -> bool {
+    let (running, order) = (old.spec_as_of(old.settled_revision()), rollout::pace(&new.spec, Phase::Updating).order);
+    let has_update = old.spec_revision != new.spec_revision;
+    old.program() != new.program() || (has_update && needs_new_container(running, &new.spec, order))
 }

@@ -11,10 +11,13 @@ use std::sync::Arc;
 use remuda_api::assignment::{Check, TRIAL_FEATURE, TargetPort, Trial};
 use remuda_api::health::HealthCheck;
 use remuda_api::resource::{ContainerState, Health};
+use remuda_api::spec::NetworkMode;
 use remuda_api::update::UpdateOrder;
 
+use super::fields;
 use crate::network::targets::{self, Targets};
 use crate::replicas::select::unsteady;
+use crate::replicas::sidekicks;
 use crate::state::{Container, OpenTrial, Service, State};
 
 /// How long a target port may take to open in a container that is known to have started.
@@ -22,15 +25,20 @@ const PORT_TIMEOUT_MS: u64 = 5_000;
 
 /// Whether a container can take on the service's revision without being replaced.
 pub(crate) fn is_possible(state: &State, service: &Service, container: &Container, order: UpdateOrder) -> bool {
-    let has_other_links = service.spec_as_of(container.spec_revision).links != service.spec.links;
     match () {
-        // Only a new container can test links without a risk to clients.
-        () if has_other_links && order == UpdateOrder::StartFirst => false,
+        () if fields::needs_new_container(service.spec_as_of(container.spec_revision), &service.spec, order) => false,
+        () if has_outdated_sidekick(state, service, container) => false,
         () if container.program() != service.program() || container.state() == ContainerState::Failed => false,
         // Its verdict would count against the new revision.
         () if container.is_running() && container.verdict.health == Health::Unhealthy => false,
         () => state.has_feature(container.node_id, TRIAL_FEATURE) || tests(service, container).is_empty(),
     }
+}
+
+/// A sidekick in the container's network namespace may be the program that opens the new port or answers the new check.
+fn has_outdated_sidekick(state: &State, service: &Service, container: &Container) -> bool {
+    let mut sharing = sidekicks::of(state, service).filter(|one| one.spec.network_mode == NetworkMode::Shared);
+    sharing.any(|one| state.containers_of(one.id).any(|c| c.beside == container.name && c.program() != one.program()))
 }
 
 /// Starts the trial of a container. One that does not serve has nothing to lose, and takes on the revision at once.

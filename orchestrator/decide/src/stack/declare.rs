@@ -231,7 +231,7 @@ fn describe(held: &Service, next: &Service) -> String {
         return format!("{}: created", next.name);
     }
     let scale = (held.scale != next.scale).then(|| format!("scale {} -> {}", held.scale, next.scale));
-    let replaced = (held.program() != next.program()).then(|| "containers replaced".to_owned());
+    let replaced = fields::replaces_containers(held, next).then(|| "containers replaced".to_owned());
     let started = (held.rest.is_some() && next.rest.is_none()).then(|| "started".to_owned());
     let other = (held.spec != next.spec && replaced.is_none()).then(|| "changed in place".to_owned());
     let parts: Vec<String> = scale.into_iter().chain(started).chain(replaced).chain(other).collect();

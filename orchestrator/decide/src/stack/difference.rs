@@ -43,7 +43,7 @@ fn service(
         Some(_) if new.removing => change(ChangeAction::Removed, false, Vec::new()),
         Some(old) if !old.removing => {
             let fields = [fields(old, new), of_volumes].concat();
-            let is_replaced = old.program() != new.program();
+            let is_replaced = crate::rollouts::fields::replaces_containers(old, new);
             let action = match (fields.is_empty() && !is_replaced, is_named) {
                 (true, true) => ChangeAction::Unchanged,
                 (true, false) => ChangeAction::Kept,

@@ -41,8 +41,7 @@ fn working_checks_and_ports_replace_no_container() {
         assert_eq!(starts(&world), before, "{edit}");
         assert!(world.state.containers.values().all(|one| one.trial.is_none() && one.port_backends.is_empty()));
     }
-    assert_eq!(world.deploy(&json!({"healthcheck": null, "health_check": null})), Applied);
-    assert!(world.containers().iter().all(|(_, told)| told.health_command.is_none()));
+    assert_eq!(world.deploy(&json!({"health_check": null})), Applied);
     assert!(world.hosts.values().all(|host| host.held.checks.is_empty()));
     assert_eq!(starts(&world), before);
 }
@@ -240,5 +239,20 @@ fn a_route_without_a_port_reaches_each_container_at_the_port_of_its_image() {
         let moved = with(base.clone(), "image", json!("localhost/web:3000"));
         assert_eq!(world.deploy(&moved), RolledBack);
         assert_eq!(world.deploy(&with(moved, "environment", json!({"PORTS": "3000,7000"}))), Applied);
+    }
+}
+
+#[test]
+fn new_containers_test_the_check_of_the_image_and_the_port_of_a_changed_sidekick() {
+    let sidekick = |port: u16| {
+        let log = json!({"image": "localhost/log", "command": [port.to_string()], "network_mode": "shared"});
+        with(with(at_port(port), "sidekicks", json!(["log"])), "log", log)
+    };
+    for (first, second) in [(json!({}), json!({"healthcheck": null})), (sidekick(80), sidekick(81))] {
+        let mut world = World::new(3);
+        assert_eq!(world.deploy(&first), Applied);
+        let before = starts(&world);
+        assert_eq!(world.deploy(&second), Applied);
+        assert!(starts(&world).iter().all(|start| !before.contains(start)), "{second}");
     }
 }

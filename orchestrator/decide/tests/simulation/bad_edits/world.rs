@@ -112,7 +112,7 @@ impl World {
         world
     }
 
-    /// The stack, with `edit` in place of the same fields of `web`.
+    /// The stack, with `edit` in place of the same fields of `web`. Its key `log` is the spec of a sidekick.
     fn stack(&self, edit: &Value) -> StackSpec {
         let mut web = json!({
             "mode": {"kind": "replicated", "replicas": self.replicas},
@@ -131,7 +131,8 @@ impl World {
         edit.as_object().unwrap().iter().for_each(|(field, value)| web[field] = value.clone());
         let mut services = json!({"web": web, "db": {"command": ["db"]}});
         if edit.get("sidekicks").is_some() {
-            services["log"] = json!({"command": ["log"]});
+            let own = services["web"].as_object_mut().unwrap().remove("log");
+            services["log"] = own.unwrap_or_else(|| json!({"command": ["log"]}));
         }
         let mut stack: StackSpec = serde_json::from_value(json!({"name": "s", "services": services})).unwrap();
         let file = BlobSpec { content: Some(Content(b"text".to_vec())), ..BlobSpec::default() };
