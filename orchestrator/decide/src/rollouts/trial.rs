@@ -18,7 +18,7 @@ use super::fields;
 use crate::network::targets::{self, Targets};
 use crate::replicas::select::unsteady;
 use crate::replicas::sidekicks;
-use crate::state::{Container, OpenTrial, Service, State};
+use crate::state::{Container, OpenTrial, Rollout, Service, State};
 
 /// How long a target port may take to open in a container that is known to have started.
 const PORT_TIMEOUT_MS: u64 = 5_000;
@@ -70,7 +70,7 @@ pub(crate) fn adopt(state: &mut State, name: &str, revision: u64, now_ms: u64) {
 /// The trial of a container that `node_id` is about to create from `service`.
 pub(crate) fn for_new(state: &State, service: &Service, node_id: u32) -> Option<Arc<OpenTrial>> {
     let (rollout, spec) = (&service.rollout, &service.spec);
-    let is_release = rollout.is_under_way() && !rollout.goes_back && rollout.forgiven == 0;
+    let is_release = rollout.is_under_way() && !rollout.goes_back && !accepts_closed_ports(rollout);
     if !is_release || spec.job || !spec.network_mode.is_reachable() || !state.has_feature(node_id, TRIAL_FEATURE) {
         return None;
     }
@@ -152,11 +152,21 @@ pub(crate) fn follow(state: &mut State, now_ms: u64) {
             }
             is_open
         } else {
-            // `rollout resume` accepts a port that does not open.
-            !has_passed && (!is_latest || rollout.forgiven == 0)
+            !has_passed && (!is_latest || !accepts_closed_ports(rollout))
         };
+        let is_closed = !container.is_trying_revision() && matches!(container.trial_result(), Some(Err(_)));
+        if is_closed && is_latest && rollout.forgiven_at_closed_port.is_none() {
+            let forgiven = Some(rollout.forgiven);
+            let service = state.services.entry(container.service_id);
+            service.and_modify(|service| Arc::make_mut(service).rollout.forgiven_at_closed_port = forgiven);
+        }
         if !is_needed || !state.has_feature(container.node_id, TRIAL_FEATURE) {
             state.edit_container(&container.name, |c| c.trial = None);
         }
     }
+}
+
+/// Whether the update was resumed after a port did not open.
+fn accepts_closed_ports(rollout: &Rollout) -> bool {
+    rollout.forgiven_at_closed_port.is_some_and(|then| rollout.forgiven > then)
 }

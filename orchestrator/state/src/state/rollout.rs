@@ -26,6 +26,9 @@ pub struct Rollout {
     pub buried: u32,
     /// Failures that somebody has looked at and let go on in spite of.
     pub forgiven: u32,
+    /// The value of `forgiven` when a new container first failed to open a moved target port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forgiven_at_closed_port: Option<u32>,
     /// How many containers have had no host ever since it began.
     pub unplaced: u32,
     /// Why it is paused, or went back.

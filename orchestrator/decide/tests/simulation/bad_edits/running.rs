@@ -6,6 +6,7 @@ use remuda_decide::{reconcile, revisions};
 use serde_json::{Value, json};
 
 use super::clients::PUBLISHED;
+use super::host::Fault;
 use super::world::Outcome::{Applied, Paused, RolledBack, Waits};
 use super::world::{World, command, traefik_labels};
 
@@ -255,4 +256,20 @@ fn new_containers_test_the_check_of_the_image_and_the_port_of_a_changed_sidekick
         assert_eq!(world.deploy(&second), Applied);
         assert!(starts(&world).iter().all(|start| !before.contains(start)), "{second}");
     }
+}
+
+#[test]
+fn resuming_accepts_a_closed_port_only_if_that_has_paused_the_update() {
+    let mut world = World::new(3);
+    let id = world.service().id;
+    let resume = |world: &mut World| world.change(|state, _| assert!(reconcile::resume(state, id)));
+    let edit = with(with(at_port(8), "command", json!(["web", "2"])), "update", json!({"order": "start-first"}));
+    world.fault = Some(Fault::Exits);
+    assert_eq!(world.deploy(&edit), Paused);
+    world.fault = None;
+    resume(&mut world);
+    assert_eq!(world.settle(), Paused);
+    assert!(world.service().rollout.reason.contains("port 8 is closed"));
+    resume(&mut world);
+    assert!(world.state.containers.values().all(|one| one.trial.is_none()));
 }
