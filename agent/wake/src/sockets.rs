@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use remuda_agent_dataplane::netlink::inbound::{Inbound, inbound};
 use remuda_agent_model::shown::Shown;
+use remuda_api::assignment::{Endpoint, Service};
 use remuda_api::scaling::{OpenConnections, OpenCount};
 use tokio::sync::watch;
 
@@ -109,10 +110,10 @@ fn track(tracked: &mut BTreeMap<Run, Tracked>, watched: &Watched, shown: &Shown)
         let Some(service) = service else { continue };
         let status = shown.containers.iter().find(|one| one.name == container.name && one.state == "running");
         let Some(run) = status.map(|status| (status.name.clone(), status.started.clone())) else { continue };
-        let tcp = service.ports.iter().filter(|port| port.protocol == "tcp");
+        let endpoint = watched.assignment.endpoint(container.endpoint_id);
         let new = || Tracked {
             endpoint_id: container.endpoint_id,
-            awaited_ports: service.wakes.then(|| tcp.filter_map(|port| u16::try_from(port.target).ok()).collect()),
+            awaited_ports: service.wakes.then(|| tcp_ports(service, endpoint)),
             first_seen: Instant::now(),
             partly_since: None,
             connections: BTreeSet::new(),
@@ -120,6 +121,15 @@ fn track(tracked: &mut BTreeMap<Run, Tracked>, watched: &Watched, shown: &Shown)
         let one = before.remove(&run).unwrap_or_else(new);
         tracked.insert(run, one);
     }
+}
+
+/// The ports that a container should open. While an update moves one, the service's record can name another revision's.
+fn tcp_ports(service: &Service, endpoint: Option<&Endpoint>) -> BTreeSet<u16> {
+    let own = endpoint.and_then(|endpoint| endpoint.ports.as_ref()).map_or(&[][..], |ports| &ports.backends);
+    let tcp = service.ports.iter().filter(|port| port.protocol == "tcp");
+    let ports =
+        tcp.map(|port| own.iter().find(|one| one.frontend_id == port.frontend_id).map_or(port.target, |one| one.port));
+    ports.filter_map(|port| port.try_into().ok()).collect()
 }
 
 /// Reads the sockets of the containers that are starting, or of all if `is_counting`. Returns the counts.
@@ -148,7 +158,18 @@ async fn look(tracked: &mut BTreeMap<Run, Tracked>, namespaces: &Namespaces, is_
 
 #[cfg(test)]
 mod autoscaling_tests {
+    use remuda_api::assignment::{EndpointPorts, PortBackend, ServicePort};
+
     use super::*;
+
+    #[test]
+    fn a_container_is_awaited_at_the_target_port_of_its_own_revision() {
+        let port =
+            |frontend_id, target| ServicePort { protocol: "tcp".into(), frontend_id, target, ..Default::default() };
+        let service = Service { ports: vec![port(5, 80), port(6, 81)], ..Service::default() };
+        let ports = EndpointPorts::of(vec![PortBackend::new(5, 600, 3000)], Vec::new());
+        assert_eq!(tcp_ports(&service, Some(&Endpoint { ports, ..Endpoint::default() })), [81, 3000].into());
+    }
 
     fn tracked(declared: &[u16]) -> Tracked {
         let awaited_ports = Some(declared.iter().copied().collect());
