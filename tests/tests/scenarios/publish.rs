@@ -124,6 +124,10 @@ fn a_deployment_fails_if_a_port_cannot_be_opened_and_succeeds_once_it_fits() {
     assert!(error.contains("app/web is not reachable: port ") && error.contains("cannot be opened on h1"), "{error}");
     let error = fleet.remuda(&["rollout", "status", "app/web"]).unwrap_err().to_string();
     assert!(error.contains("cannot be opened on h1"), "{error}");
+    // The port of `other` fails until `app` has released its tables.
+    let other = "services: {web: {command: [sleep, '86400'], ports: ['9000:7000']}}";
+    assert!(fleet.deploy("other", other).unwrap_err().to_string().contains("port 9000/tcp cannot be opened"));
     fleet.deploy("app", &stack(1)).unwrap();
+    fleet.deploy("other", other).unwrap();
     fleet.remuda(&["rollout", "status", "app/web"]).unwrap();
 }

@@ -21,6 +21,8 @@ use crate::output::listing::word;
 pub const DEFAULT_TIMEOUT: &str = "60s";
 /// A watch that is silent for this long is asked again: the connection may be dead without saying so.
 const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+/// Hosts retry a failed port at least every 10 s. Until then, its error may be older than the deployment that mends it.
+const PORT_RETRY_LIMIT: Duration = Duration::from_secs(15);
 /// First and last pause before a lost server is tried again.
 const RETRY: Backoff = Backoff::from_millis(100, 2_000);
 
@@ -169,6 +171,7 @@ async fn watch(
     let mut serving_generation = None;
     // The first tick comes at once.
     let mut limit = SILENCE_LIMIT;
+    let began = Instant::now();
     loop {
         next_tick(&mut ticks, limit).await?;
         let seen = look(client).await?;
@@ -190,6 +193,7 @@ async fn watch(
             return Ok(Err(given_up(service)));
         }
         if let Some((name, error)) = services().find_map(|service| Some((&service.name, service.port_error.as_ref()?)))
+            && began.elapsed() >= PORT_RETRY_LIMIT
         {
             let advice = "the host keeps retrying; `remuda status` shows its problems";
             return Ok(Err(Failure::new(format!("{name} is not reachable: {error}")).advice(advice)));

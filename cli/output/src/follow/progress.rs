@@ -149,7 +149,7 @@ impl ServiceProgress {
     }
 
     pub fn is_done(&self) -> bool {
-        self.done == self.desired && self.others.is_empty()
+        self.done == self.desired && self.others.is_empty() && self.port_error.is_none()
     }
 }
 
@@ -218,6 +218,7 @@ fn measure_service(stack: &str, name: &str, want: Want, generation: u64, seen: &
         progress.reasons.extend(waiting_for.map(|what| (what, service.desired)));
         progress.is_restoring = service.change.as_ref().is_some_and(|change| change.is_restoring);
         progress.port_error = service.port_error.clone().filter(|_| want == Want::Healthy);
+        progress.reasons.extend(progress.port_error.clone().map(|error| (error, service.desired)));
         progress.given_up = service.change.as_ref().and_then(|change| given_up(change, generation));
     }
     if want == Want::Gone && service.is_some() && progress.others.is_empty() {
