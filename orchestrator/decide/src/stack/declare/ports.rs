@@ -24,6 +24,19 @@ pub struct Prepared {
     pub warnings: Vec<String>,
 }
 
+/// The first port that was published on every host, and is now published only where a container runs.
+fn moved_to_host_mode(old: &[PortSpec], new: &[PortSpec]) -> Option<u16> {
+    let numbers = |ports: &[PortSpec], mode| -> BTreeSet<_> {
+        ports
+            .iter()
+            .filter(|port| port.mode == mode)
+            .filter_map(|port| Some((port.published?, port.protocol)))
+            .collect()
+    };
+    let closed = &numbers(old, PublishMode::Ingress) - &numbers(new, PublishMode::Ingress);
+    closed.intersection(&numbers(new, PublishMode::Host)).next().map(|(port, _)| *port)
+}
+
 /// Gives every port with `auto_publish` a number, and checks the ports against the server's `api_address` (`ADDR:PORT`).
 ///
 /// A port keeps the number that it has. A port that is stored as private stays private unless `publish_private` is set,
@@ -35,6 +48,12 @@ pub fn prepare(state: &State, spec: &mut StackSpec, publish_private: bool, api_a
         let unbound = unpublish_unbindable(state, &mut service.ports);
         prepared.warnings.extend(unbound.iter().map(|port| format!("service {name} does not publish {port}")));
         let Some(stored) = state.service(&spec.name, name) else { continue };
+        prepared.warnings.extend(moved_to_host_mode(&stored.spec.ports, &service.ports).map(|port| {
+            format!(
+                "service {name} moves port {port} to `mode: host`: the port closes at once, and opens on each host when a new \
+                 container runs there"
+            )
+        }));
         let private = keep_stored(&stored.spec.ports, &mut service.ports, publish_private);
         if !private.is_empty() {
             prepared.warnings.push(format!(

@@ -273,3 +273,13 @@ fn resuming_accepts_a_closed_port_only_if_that_has_paused_the_update() {
     resume(&mut world);
     assert!(world.state.containers.values().all(|one| one.trial.is_none()));
 }
+
+#[test]
+fn a_port_that_moves_to_host_mode_gets_a_warning() {
+    let world = World::new(1);
+    for (mode, count) in [("ingress", 0), ("host", 1)] {
+        let mut stack = world.stack(&json!({"ports": [{"published": PUBLISHED, "target": 80, "mode": mode}]}));
+        let warnings = remuda_decide::declare::ports::prepare(&world.state, &mut stack, false, "").warnings;
+        assert_eq!(warnings.iter().filter(|line| line.contains("moves port 8080 to `mode: host`")).count(), count);
+    }
+}

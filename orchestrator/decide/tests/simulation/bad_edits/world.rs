@@ -113,7 +113,7 @@ impl World {
     }
 
     /// The stack, with `edit` in place of the same fields of `web`. Its key `log` is the spec of a sidekick.
-    fn stack(&self, edit: &Value) -> StackSpec {
+    pub fn stack(&self, edit: &Value) -> StackSpec {
         let mut web = json!({
             "mode": {"kind": "replicated", "replicas": self.replicas},
             "image": "localhost/web",
