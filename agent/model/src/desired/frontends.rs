@@ -45,7 +45,7 @@ pub(super) fn frontends(
     }
     for service in &assignment.services {
         found.of_service(service, check);
-        found.at_floating_addresses(service, check);
+        found.at_floating_addresses(service, &assignment.containers, check);
     }
     let with_ports: BTreeSet<_> = assignment
         .containers
@@ -224,10 +224,15 @@ impl Frontends {
     }
 
     /// A host serves a `mode: host` port at a floating address with its own containers, or else with those of other hosts.
-    fn at_floating_addresses(&mut self, service: &Service, check: &mut Checker) {
+    fn at_floating_addresses(&mut self, service: &Service, containers: &[Container], check: &mut Checker) {
         let name = Name::Service(&service.name, &service.stack);
         for record in service.ports.iter().filter(|port| port.is_floating) {
-            let (protocol, port, target_port) = self.port(record, name, check);
+            // The local container gets the connections, and during an update its target can differ from the service's.
+            let serving = of(&self.members, &[service.id]);
+            let mut local =
+                containers.iter().filter(|one| serving.contains(&one.endpoint_id)).flat_map(|one| &one.host_ports);
+            let own = local.find(|own| (&own.protocol, own.published) == (&record.protocol, record.published));
+            let (protocol, port, target_port) = self.port(own.unwrap_or(record), name, check);
             for ip in self.floating.clone() {
                 let [backends, draining, silent] =
                     [&self.members, &self.draining, &self.silent].map(|all| of(all, &[service.id]));

@@ -71,6 +71,7 @@ fn substitute(frontend: &mut Frontend, ids: &BTreeMap<u32, u32>) {
 mod tests {
     use std::collections::BTreeSet;
 
+    use remuda_api::assignment::floating::FloatingAddress;
     use remuda_api::assignment::{Endpoint, EndpointPorts, PortBackend, Service, ServicePort};
     use remuda_ring::Member;
 
@@ -142,5 +143,20 @@ mod tests {
         let desired = desired(&assignment, &[]).expect("valid");
         let frontend = desired.frontends.get(&PORT).expect("published");
         assert_eq!((frontend.target_port, &frontend.backends[..]), (80, &[501, 502][..]));
+    }
+
+    #[test]
+    fn a_host_port_at_a_floating_address_leads_to_the_target_of_the_local_container() {
+        let (mut assignment, address) = (two_hosts(), "198.51.100.9");
+        let environment = assignment.environment.as_mut().unwrap();
+        environment.external_ips.push(address.into());
+        environment.floating.push(FloatingAddress { address: address.into(), ..Default::default() });
+        let (protocol, mode) = ("tcp".into(), "host".into());
+        let port = ServicePort { protocol, mode, published: 9000, target: 80, is_floating: true, ..Default::default() };
+        let container = assignment.containers.iter_mut().find(|one| one.name == "shop-web-1").unwrap();
+        container.host_ports = vec![ServicePort { target: 3000, ..port.clone() }];
+        assignment.services.iter_mut().find(|one| one.name == "web").unwrap().ports.push(port);
+        let key = FrontendKey::External { ip: address.parse().unwrap(), protocol: 6, port: 9000 };
+        assert_eq!(desired(&assignment, &[]).unwrap().frontends.get(&key).unwrap().target_port, 3000);
     }
 }
