@@ -124,6 +124,8 @@ fn a_deployment_fails_if_a_port_cannot_be_opened_and_succeeds_once_it_fits() {
     assert!(error.contains("app/web is not reachable: port ") && error.contains("cannot be opened on h1"), "{error}");
     let error = fleet.remuda(&["rollout", "status", "app/web"]).unwrap_err().to_string();
     assert!(error.contains("cannot be opened on h1"), "{error}");
+    let (is_done, _, error) = crate::swarm_api::Docker::start(&fleet).run(&["service", "scale", "app_web=1"]);
+    assert!(!is_done && error.contains("cannot be opened on h1"), "{error}");
     // The port of `other` fails until `app` has released its tables.
     let other = "services: {web: {command: [sleep, '86400'], ports: ['9000:7000']}}";
     assert!(fleet.deploy("other", other).unwrap_err().to_string().contains("port 9000/tcp cannot be opened"));

@@ -22,13 +22,13 @@ fn load_busybox(fleet: &Fleet) {
     }
 }
 
-struct Docker {
+pub struct Docker {
     relay: Child,
     socket: PathBuf,
 }
 
 impl Docker {
-    fn start(fleet: &Fleet) -> Docker {
+    pub fn start(fleet: &Fleet) -> Docker {
         Docker::with_key(fleet, "api", fleet.lab.state.key_file.clone().unwrap())
     }
 
@@ -60,7 +60,7 @@ impl Docker {
     }
 
     /// Whether the command succeeded, its standard output and its standard error.
-    fn run(&self, args: &[&str]) -> (bool, String, String) {
+    pub fn run(&self, args: &[&str]) -> (bool, String, String) {
         let output = self.command(&["docker"]).args(args).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         (output.status.success(), text(&output.stdout), text(&output.stderr))
@@ -118,6 +118,13 @@ fn the_docker_cli_follows_a_service_through_its_life() {
     assert_eq!(docker.done("service logs --tail 0 web"), "");
     docker.done("service rollback web");
     assert_eq!(docker.done("service inspect web --format {{.Spec.TaskTemplate.ContainerSpec.Env}}"), "[WORD=one]");
+    let tasks = docker.running("web");
+    let check = |command| docker.run(&["service", "update", "--health-interval=1s", "--health-cmd", command, "web"]);
+    let (is_done, _, error) = check("ture");
+    assert!(!is_done && error.contains("the new health check command failed"), "{error}");
+    let (is_done, _, error) = check("true");
+    assert!(is_done, "{error}");
+    assert_eq!(docker.running("web"), tasks);
     docker.done("node update --availability drain --label-rm zone h2");
     assert_eq!(docker.done("node ls -f name=h2 --format {{.Availability}}"), "Drain");
     docker.done("service rm web");
