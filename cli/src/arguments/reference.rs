@@ -10,6 +10,7 @@ const INTRODUCTION: &str = "\
 <!-- Generated from the code. To update it, run `REMUDA_BLESS=1 cargo test -p remuda-cli --bin remuda reference`. -->
 
 `remuda COMMAND --help` prints the same text. A command exits with 0 on success, 1 on failure and 2 on wrong usage.
+Exit code 2 also means changes in a `--plan`, or a critical problem in `remuda status`.
 ";
 
 pub fn page(mut root: Command) -> String {
