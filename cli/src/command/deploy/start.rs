@@ -69,11 +69,10 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
         return Err(alone(name, ask, &known));
     }
     for word in &args.names {
-        let full = match stack_meant(word, &known)? {
-            Some(stack) => stack,
-            None => known.target(word)?.name(),
-        };
-        name::Meant::workload(word, &full).confirm(client, true).await?;
+        match stack_meant(word, &known)? {
+            Some(stack) => name::Meant::workload(word, &stack).confirm(client, true).await?,
+            None => known.target(word)?.confirm(word, client).await?,
+        }
     }
     let meant = chosen.len();
     let (mut goals, mut failed) = (Vec::new(), Vec::new());

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::client::Client;
-use crate::client::name::{Known, Meant};
+use crate::client::name::Known;
 use crate::client::session::{self, Piece, Socket};
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::terminal::{self, RawMode, Size};
@@ -41,7 +41,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     }
     let known = Known::ask(client).await?;
     let container = known.container(&args.name)?;
-    Meant::workload(&args.name, &known.target(&args.name)?.name()).confirm(client, true).await?;
+    known.target(&args.name)?.confirm(&args.name, client).await?;
     let size = if args.tty { Some(terminal::size().unwrap_or(Size { rows: 24, columns: 80 })) } else { None };
     let mut url = client.url(&["containers", &container, "exec"])?;
     url.query_pairs_mut().extend_pairs(args.command.iter().map(|word| ("argv", word)));

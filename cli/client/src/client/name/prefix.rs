@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 
 use remuda_api::former_names::FormerNames;
 
+use super::Target;
 use crate::client::{Client, Refusal};
 use crate::common::escape::{self, errln};
 use crate::common::failure::{Context, Failure};
@@ -18,16 +19,21 @@ pub struct Meant<'a> {
     typed: &'a str,
     full: &'a str,
     is_host: bool,
+    is_container: bool,
 }
 
 impl<'a> Meant<'a> {
-    /// `full` is a stack, `STACK/SERVICE` or a container.
+    /// `full` is a stack or `STACK/SERVICE`.
     pub fn workload(typed: &'a str, full: &'a str) -> Self {
-        Self { typed, full, is_host: false }
+        Self { typed, full, is_host: false, is_container: false }
+    }
+
+    fn container(typed: &'a str, full: &'a str) -> Self {
+        Self { is_container: true, ..Self::workload(typed, full) }
     }
 
     pub fn host(typed: &'a str, full: &'a str) -> Self {
-        Self { typed, full, is_host: true }
+        Self { is_host: true, ..Self::workload(typed, full) }
     }
 
     /// Call this before the change. For a prefix, it asks on a terminal if `may_ask`, and otherwise prints a warning.
@@ -85,7 +91,17 @@ impl<'a> Meant<'a> {
         else {
             return false;
         };
-        typed.contains('-') && typed.eq_ignore_ascii_case(full) && is_number(typed_number) && is_number(number)
+        self.is_container && typed.eq_ignore_ascii_case(full) && is_number(typed_number) && is_number(number)
+    }
+}
+
+impl Target {
+    /// [`Meant::confirm`] for the container or service that `typed` selects.
+    pub async fn confirm(&self, typed: &str, client: &Client) -> Result<(), Failure> {
+        match self {
+            Self::Container(name) => Meant::container(typed, name).confirm(client, true).await,
+            Self::Service { .. } => Meant::workload(typed, &self.name()).confirm(client, true).await,
+        }
     }
 }
 
@@ -131,8 +147,10 @@ mod tests {
             serde_json::from_str(r#"{"stacks": ["blog"], "services": ["shop/web"], "hosts": ["h1"]}"#).unwrap();
         let is_former = |typed, full| Meant::workload(typed, full).is_former(&former);
         assert!(is_former("Blog", "blog-prod") && is_former("shop_web", "shop/webhooks"));
-        assert!(is_former("shop-web", "shop-webhooks-1") && is_former("shop-api-1", "shop-api-12"));
         assert!(!is_former("shop/webh", "shop/webhooks") && !is_former("h1", "h1-app"));
+        assert!(!is_former("my-app-2", "my-app-2027"));
+        let is_former = |typed, full| Meant::container(typed, full).is_former(&former);
+        assert!(is_former("shop-web", "shop-webhooks-1") && is_former("shop-api-1", "shop-api-12"));
         assert!(!is_former("shop-api-", "shop-api-12"));
         assert!(Meant::host("h1", "h10").is_former(&former) && !Meant::host("blog", "blog-1").is_former(&former));
     }
