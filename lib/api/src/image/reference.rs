@@ -9,6 +9,7 @@ const DOCKER_HUB_NAMES: [&str; 3] = ["docker.io", "index.docker.io", "registry-1
 const PUSHED_PREFIX: &str = "localhost/remuda-pushed/";
 /// A name of 255 bytes, a tag of 128 and a digest fit.
 const REFERENCE_MAX_BYTES: usize = 512;
+const TAG_MAX_BYTES: usize = 128;
 
 /// An image as users write it: `nginx`, `team/app:1.2`, `registry.example:5000/app@sha256:…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +92,10 @@ impl<'a> Reference<'a> {
             && !path.contains(|c: char| c.is_ascii_uppercase() || ":[]".contains(c))
             && self.image.bytes().all(is_allowed)
             && self.image.split('/').all(is_component)
-            && self.tag != Some("")
+            && self.repository.split('/').all(|part| !part.ends_with(['-', '_']))
+            && !self.repository.ends_with('.')
+            && !self.image.ends_with(':')
+            && self.tag.is_none_or(is_tag)
             && self.digest.is_none_or(|digest| digest.contains(':') && !digest.contains(['@', '/']))
     }
 
@@ -107,6 +111,13 @@ impl<'a> Reference<'a> {
         let path = path.unwrap_or(self.repository);
         path.strip_prefix("library/").filter(|name| !name.contains('/')).unwrap_or(path)
     }
+}
+
+/// The tag grammar of the OCI distribution specification.
+fn is_tag(text: &str) -> bool {
+    (1..=TAG_MAX_BYTES).contains(&text.len())
+        && !text.starts_with(['.', '-'])
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
 /// Whether `text` is `sha256:` and 64 lower-case hex digits.
@@ -192,5 +203,13 @@ mod tests {
             assert!(!Reference::of(image).is_valid(), "{image}");
         }
         assert!(Reference::of("[2001:db8::1]:5000/team/my_app:1.0-rc").is_valid());
+    }
+
+    #[test]
+    fn a_name_that_an_empty_variable_left_incomplete_is_invalid() {
+        for image in ["nginx:-alpine", "nginx:.1", "app-:1", "team_/app", "app.", "app@sha256:"] {
+            assert!(!Reference::of(image).is_valid(), "{image}");
+        }
+        assert!(Reference::of("team/my--app:_1-").is_valid());
     }
 }
