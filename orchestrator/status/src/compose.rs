@@ -14,6 +14,8 @@ use serde_json::Value;
 
 /// The file name of errors in [`ComposeDraft::dotenv`].
 const DOTENV_FILE: &str = "<dotenv>";
+/// Each of these warnings scans the `.env` text for its line.
+const UNSET_WARNINGS_MAX: usize = 20;
 
 /// The stack as a file without defaults that changes nothing when it is applied.
 pub fn of_stack(state: &State, name: &str) -> Option<String> {
@@ -56,14 +58,18 @@ pub fn load_over(state: &State, stack: &str, draft: &ComposeDraft) -> ComposePla
         image: &|service| state.service(stack, service)?.spec.image.clone(),
     };
     let before = of_stack(state, stack).unwrap_or_default();
-    let (written, errors) = source_of(draft);
+    let (written, ComposePlan { errors, warnings, .. }) = source_of(draft);
     if !errors.is_empty() {
         return ComposePlan { errors, before, ..ComposePlan::default() };
     }
     match source::reload(stack, &written, &deployed) {
-        Err(problems) => ComposePlan { before, ..failed(&problems) },
+        Err(problems) => ComposePlan { before, warnings, ..failed(&problems) },
         Ok(Reloaded { spec, notices, source }) => ComposePlan {
-            warnings: notices.iter().map(|notice| diagnostic(&notice.at, &notice.field, &notice.message)).collect(),
+            warnings: notices
+                .iter()
+                .map(|notice| diagnostic(&notice.at, &notice.field, &notice.message))
+                .chain(warnings)
+                .collect(),
             after: text(&remuda_compose::print_brief(&spec)),
             spec: Some(spec),
             before,
@@ -78,22 +84,31 @@ pub fn reject(stack: &str, draft: &ComposeDraft, spec: &StackSpec, errors: &[Fie
     failed(&source::locate_rejection(stack, &source_of(draft).0, spec, errors))
 }
 
-/// The draft with all of its variables, and the errors in its `.env` text.
-fn source_of(draft: &ComposeDraft) -> (StackSource, Vec<ComposeDiagnostic>) {
+/// The draft with all of its variables, and the errors and warnings of its `.env` text.
+fn source_of(draft: &ComposeDraft) -> (StackSource, ComposePlan) {
     let given = &draft.variables;
     let parsed = dotenv::parse(&draft.dotenv, dotenv::Style::Compose, &|name| given.get(name), FILE_MAX_BYTES);
     let pairs = parsed.pairs.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let mut variables: BTreeMap<String, String> = pairs.collect();
     variables.extend(given.clone());
-    let errors = parsed.faults.into_iter().map(|fault| ComposeDiagnostic {
+    let at = |line: usize, message| ComposeDiagnostic {
         file: Some(DOTENV_FILE.to_owned()),
-        line: u32::try_from(fault.line).unwrap_or(u32::MAX),
+        line: u32::try_from(line).unwrap_or(u32::MAX),
         column: 1,
         length: 0,
         field: String::new(),
-        message: fault.message,
+        message,
+    };
+    let errors = parsed.faults.into_iter().map(|fault| at(fault.line, fault.message)).collect();
+    // `PW=pa$word` sets `pa`.
+    let warnings = parsed.unset.iter().take(UNSET_WARNINGS_MAX).map(|name| {
+        let uses = [format!("${name}"), format!("${{{name}")];
+        let line = draft.dotenv.lines().position(|line| uses.iter().any(|text| line.contains(text)));
+        let message = format!("`${name}` is not set and becomes empty; to keep a `$`, put the value in single quotes");
+        at(line.unwrap_or(0) + 1, message)
     });
-    (StackSource { text: draft.text.clone(), variables, project: draft.project.clone() }, errors.collect())
+    let findings = ComposePlan { errors, warnings: warnings.collect(), ..ComposePlan::default() };
+    (StackSource { text: draft.text.clone(), variables, project: draft.project.clone() }, findings)
 }
 
 fn failed(problems: &[Problem]) -> ComposePlan {

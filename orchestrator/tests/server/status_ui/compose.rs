@@ -124,6 +124,10 @@ ODD=" \"a\" 'b' \\n \$c \$\${d} #e\r\n"
     assert_eq!(planned["source"]["variables"], values);
     assert!(planned["spec"]["secrets"].to_string().contains("\"czNjcmV0LXZhbHVl\""), "the secret has no quotes");
 
+    let planned = ok(&fleet.api, "POST", "/v1/stacks/wiki/plan", request("A='$kept'\nPW=pa$word")).await;
+    let warnings = planned["warnings"].as_array().unwrap().iter().filter(|warning| warning["file"] == "<dotenv>");
+    assert_eq!(warnings.map(|warning| &warning["line"]).collect::<Vec<_>>(), [&json!(2)], "{planned}");
+
     let planned = ok(&fleet.api, "POST", "/v1/stacks/wiki/plan", request("A=1\n\nB=\"open")).await;
     let error = &planned["errors"][0];
     assert_eq!((&error["file"], &error["line"], &planned["spec"]), (&json!("<dotenv>"), &json!(3), &Value::Null));

@@ -114,7 +114,7 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
           <DeployOptions draft={draft} change={change}>
             <Variables
               text={draft.variables}
-              errors={validation.findings.filter(({ file }) => file === DOTENV_FILE)}
+              findings={validation.findings.filter(({ file }) => file === DOTENV_FILE)}
               onChange={(edit) => setDraft((latest) => ({ ...latest, variables: edit(latest.variables) }))}
             />
           </DeployOptions>

@@ -2,6 +2,7 @@
 
 import { useTask } from "../../components/Action";
 import { Input, TextArea } from "../../components/Field";
+import { Notices } from "../../components/States";
 import type { Finding } from "../../widgets/Editor";
 
 /** A larger file is almost certainly the wrong one, and would freeze the text field. */
@@ -19,12 +20,14 @@ async function readText(file: File): Promise<string> {
 
 interface Props {
   text: string;
-  errors: Finding[];
+  findings: Finding[];
   onChange: (edit: (text: string) => string) => void;
 }
 
-export function Variables({ text, errors, onChange }: Props) {
+export function Variables({ text, findings, onChange }: Props) {
   const upload = useTask();
+  const texts = (severity: Finding["severity"]) =>
+    findings.filter((finding) => finding.severity === severity).map(({ line, message }) => `Line ${line}: ${message}.`);
   const append = async (file: File) => {
     const added = await readText(file);
     onChange((old) => (old === "" || old.endsWith("\n") ? old + added : `${old}\n${added}`));
@@ -35,10 +38,11 @@ export function Variables({ text, errors, onChange }: Props) {
         label="Variables"
         rows={8}
         hint="Values for ${NAME} in the file, written as in a .env file. Those of secrets are not stored with the file."
-        error={errors.map(({ line, message }) => `Line ${line}: ${message}.`).join(" ") || undefined}
+        error={texts("error").join(" ") || undefined}
         value={text}
         onChange={({ target: { value } }) => onChange(() => value)}
       />
+      <Notices tone="warn" texts={texts("warning")} />
       <Input
         label="Add a .env file"
         type="file"
