@@ -82,6 +82,8 @@ await withPage(loginUrl, async (page, errors) => {
   await assertAccessible(page);
   await activate(dialog.getByRole("button", { name: "Roll back" }));
   await page.getByText("Rolling back notes").waitFor();
+  await page.waitForURL("/stacks/notes");
+  await activate(link("Compose file"));
 
   const read = (path) => page.evaluate(async (url) => (await fetch(url)).json(), `/v1/stacks/notes/${path}`);
   await type(variables, 'A=1\nB="open');
@@ -116,5 +118,10 @@ await withPage(loginUrl, async (page, errors) => {
   await activate(dialog.getByRole("button", { name: "Apply" }));
   await page.waitForURL("/stacks/notes");
   assert.equal((await read("source")).source.text, `# Mine.\n${EDITED}`);
+
+  // The caller checks this value in the container.
+  await activate(link("Compose file"));
+  await type(variables, "GREETING=goodbye");
+  await applyAndReopen();
   errors.push(...errors.splice(0).filter((error) => !error.includes("status of 401")));
 });

@@ -2,6 +2,7 @@
 
 import { Undo2 } from "lucide-react";
 import { useState } from "react";
+import { useNavigate } from "react-router-dom";
 import { api } from "../../api/client";
 import type { StackApplied } from "../../api/types";
 import { FormDialog } from "../../components/Action";
@@ -14,6 +15,12 @@ export function UndoStack({ name }: { name: string }) {
   const [review, setReview] = useState<{ plan?: StackApplied; error?: Error }>();
   const [isBusy, setBusy] = useState(false);
   const url = path`/v1/stacks/${name}/undo`;
+  const navigate = useNavigate();
+  const undo = async () => {
+    await api.post(url, { check_index: review?.plan?.index });
+    // An open editor would keep the stack as it was, and report the rollback as a conflict.
+    navigate(path`/stacks/${name}`);
+  };
   const open = () => {
     setBusy(true);
     void api
@@ -36,7 +43,7 @@ export function UndoStack({ name }: { name: string }) {
           wide
           disabled={!review.plan}
           done={`Rolling back ${name}`}
-          run={() => api.post(url, { check_index: review.plan?.index })}
+          run={undo}
           onClose={() => setReview(undefined)}
         >
           <ErrorNotice error={review.error ?? null} />
