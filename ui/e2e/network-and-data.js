@@ -122,6 +122,19 @@ await withPage(loginUrl, async (page, errors) => {
 
   async function backUp() {
     await tab("Backups");
+    // The fleet has no S3 server, so the browser answers this request itself.
+    let variables;
+    await page.route("/v1/volume-targets", (route) => {
+      if (route.request().method() !== "POST") return route.continue();
+      ({ variables } = route.request().postDataJSON().repository);
+      return route.fulfill({ json: {} });
+    });
+    await press("Add target");
+    await fill({ Name: "s3", Repository: "s3:https://localhost/bucket", Password: "correct horse" });
+    await submit("Save", { "Access key ID": "id ", "Secret access key": "a$b #c" });
+    assert.deepEqual(variables, { AWS_ACCESS_KEY_ID: "id", AWS_SECRET_ACCESS_KEY: "a$b #c" });
+    await page.unroute("/v1/volume-targets");
+
     await press("Add target");
     await submit("Save", { Name: "disk", Repository: repository + MARKUP, Password: "correct horse" });
     await assertStaysText(main);

@@ -5,9 +5,15 @@ import type { Target } from "../../api/types";
 import type { Fields } from "../../components/Action";
 import { Checkbox, Input, TextArea } from "../../components/Field";
 import { textColumn } from "../../components/Table";
-import { parsePairs } from "../../util/format";
 import { path } from "../../util/url";
 import { AddButton, nameColumn, RemoveButton, ResourceList, usedByColumn } from "../../widgets/ResourceList";
+
+const S3_FIELDS = [
+  { name: "AWS_ACCESS_KEY_ID", label: "Access key ID", required: true },
+  { name: "AWS_SECRET_ACCESS_KEY", label: "Secret access key", required: true, type: "password" },
+  { name: "AWS_SESSION_TOKEN", label: "Session token", hint: "Optional.", type: "password" },
+  { name: "AWS_DEFAULT_REGION", label: "Region", hint: "Optional." },
+];
 
 function add(fields: Fields) {
   // OpenSSH rejects a key without a final newline.
@@ -19,7 +25,7 @@ function add(fields: Fields) {
     repository: {
       location: fields("location"),
       password: fields("password"),
-      variables: parsePairs(fields("variables")),
+      variables: Object.fromEntries(S3_FIELDS.map(({ name }) => [name, fields(name).trim() || undefined])),
       ca_certificate: file("ca"),
       ssh_key: file("ssh_key"),
       known_hosts: file("known_hosts"),
@@ -77,13 +83,9 @@ function TargetFields() {
       />
       {location.startsWith("s3:") && (
         <>
-          <TextArea
-            label="Credentials"
-            name="variables"
-            required
-            autoComplete="off"
-            hint="AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, one per line."
-          />
+          {S3_FIELDS.map((field) => (
+            <Input key={field.name} {...field} autoComplete={field.type ? "new-password" : "off"} />
+          ))}
           <TextArea label="CA certificate" name="ca" rows={2} hint="Optional. In PEM format, for a private CA." />
         </>
       )}
