@@ -96,6 +96,10 @@ await withPage(loginUrl, async (page, errors) => {
     await see("Conflict with another change", dialog);
     assert.match(await dialog.locator(".diff del").innerText(), /from a colleague/);
     assert.equal(await dialog.getByLabel("Content").inputValue(), MARKUP);
+    await page.waitForFunction(() => {
+      const box = (selector) => document.querySelector(selector).getBoundingClientRect();
+      return box(".conflict").bottom <= box("dialog footer").top;
+    });
     await check("conflict");
     await submit("Overwrite");
     errors.push(...errors.splice(0).filter((error) => !error.includes("status of 412")));

@@ -73,6 +73,11 @@ export function FormDialog({
       isOpen.current = false;
     };
   }, []);
+  // The error is at the end of the form, which can be taller than the dialog.
+  const body = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    if (task.error) body.current?.lastElementChild?.scrollIntoView();
+  }, [task.error]);
   // Closing the dialog does not cancel its request.
   const reportIfClosed = (error: Error) => {
     if (!isOpen.current) toast(`${title}: ${error.message}`, "bad");
@@ -87,7 +92,7 @@ export function FormDialog({
   return (
     <Dialog title={title} wide={wide} onClose={onClose}>
       <form onSubmit={(event) => void onSubmit(fieldsOf(event))}>
-        <div className="dialog-body">
+        <div className="dialog-body" ref={body}>
           {children}
           <ErrorNotice error={task.error} />
         </div>
