@@ -275,6 +275,8 @@ fn complete(rule: Rule, method: &str, operation: &mut Value) {
     if operation["operationId"] == "call_docker_api" {
         let content = operation["responses"]["501"]["content"]["application/json"].clone();
         operation["responses"]["default"]["content"]["application/json"] = content;
+        // JSON, text or a stream, depending on the path.
+        operation["responses"]["200"]["content"] = json!({"*/*": {"schema": {}, "example": "OK"}});
     }
     if method == "post" && needs_key {
         let words = "A unique value for each request. A retry with the same value returns the first response and has no \

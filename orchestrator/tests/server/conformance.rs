@@ -57,7 +57,8 @@ async fn call(api: &Api, method: &str, pattern: &str, path: &str, body: &Value) 
     let responses = &document()["paths"][pattern][method.to_lowercase()]["responses"];
     let declared = responses.get(status.to_string()).unwrap_or(&responses["default"]);
     let at = format!("{method} {path}, {status}");
-    let content = declared["content"].get(&kind).ok_or_else(|| format!("{at}: {kind} is not declared"))?;
+    let content = declared["content"].get(&kind).or(declared["content"].get("*/*"));
+    let content = content.ok_or_else(|| format!("{at}: {kind} is not declared"))?;
     let body: Value = response.json().await.map_err(|error| format!("{at}: {error}"))?;
     validate(&content["schema"], &body).map_err(|why| format!("{at}: {why}"))?;
     Ok(status)
@@ -105,7 +106,7 @@ async fn responses_match_the_document() {
     }
     assert!(errors.is_empty(), "{errors:#?}");
     assert!(successes >= 40, "only {successes} reads succeeded");
-    for (path, status) in [("containers/json", 501), ("services/missing", 404)] {
+    for (path, status) in [("services", 200), ("system/df", 501), ("services/missing", 404)] {
         let path = format!("/v1/docker/v1.47/{path}");
         assert_eq!(call(&fleet.api, "GET", "/v1/docker/{path}", &path, &Value::Null).await, Ok(status));
     }
