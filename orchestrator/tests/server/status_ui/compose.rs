@@ -141,7 +141,7 @@ async fn an_invalid_image_name_is_rejected_by_every_route() {
     assert_eq!((status, &body["errors"][0]["field"]), (422, &json!("services.web.image")), "{body}");
     let planned = plan(api, "shop", "services:\n  web:\n    image: a b\n").await;
     assert_eq!(planned["errors"][0]["line"], 3, "{planned}");
-    let service = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "a b"}}});
+    let service = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "localhost/App"}}});
     let (status, body) = api.send("POST", "/v1/docker/v1.47/services/create", Some(service)).await;
     assert!(status == 400 && body.to_string().contains("is not an image name"), "{status} {body}");
     assert_eq!(api.get::<Value>("/v1/stacks").await, json!([]));

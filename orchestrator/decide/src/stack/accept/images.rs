@@ -71,6 +71,7 @@ mod tests {
     #[test]
     fn a_stored_service_may_keep_its_invalid_name() {
         let mut state = State::default();
+        std::sync::Arc::make_mut(&mut state.fleet).vip_pools = vec!["10.43.0.0/16".parse().unwrap()];
         let stored = ServiceSpec { image: Some("a b".into()), ..ServiceSpec::default() };
         let services = [("web".to_owned(), stored.clone())].into();
         let stack = StackSpec { name: "s".into(), services, ..StackSpec::default() };
