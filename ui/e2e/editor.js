@@ -100,14 +100,16 @@ await withPage(loginUrl, async (page, errors) => {
 
   await write(`# Mine.\n${EDITED}`);
   const source = { ...(await read("source")).source, text: `# Theirs.\n${EDITED}` };
-  const status = await page.evaluate(
-    async ([key, body]) => {
-      const headers = { Authorization: `Bearer ${key}`, "Content-Type": "application/json" };
-      return (await fetch("/v1/stacks/notes", { method: "PUT", credentials: "omit", headers, body })).status;
-    },
-    [apiKey, JSON.stringify({ spec: await read("spec"), source })],
-  );
-  assert.equal(status, 200);
+  const deploy = (request) =>
+    page.evaluate(
+      async ([key, body]) => {
+        const headers = { Authorization: `Bearer ${key}`, "Content-Type": "application/json" };
+        return (await fetch("/v1/stacks/notes", { method: "PUT", credentials: "omit", headers, body })).json();
+      },
+      [apiKey, JSON.stringify(request)],
+    );
+  const spec = await read("spec");
+  await deploy({ spec, source });
   await activate(main.getByRole("button", { name: "Review changes" }));
   await dialog.getByRole("alert").getByText("Conflict with another change").waitFor();
   await dialog.locator("del").getByText("# Theirs.").waitFor();
@@ -123,5 +125,7 @@ await withPage(loginUrl, async (page, errors) => {
   await activate(link("Compose file"));
   await type(variables, "GREETING=goodbye");
   await applyAndReopen();
+  const { warnings } = await deploy({ spec, dry_run: true });
+  assert.match(warnings.join("\n"), /this reverts a change by .*environment\.GREETING/);
   errors.push(...errors.splice(0).filter((error) => !error.includes("status of 401")));
 });

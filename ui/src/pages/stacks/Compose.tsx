@@ -50,7 +50,7 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
   };
   const apply = async (cause: string) => {
     const { prune, upgrade } = draft;
-    await api.put(withParams(path`/v1/stacks/${stack}`, { edit: draft.isSource ? undefined : true }), {
+    await api.put(withParams(path`/v1/stacks/${stack}`, { edit: isNew ? undefined : true }), {
       spec: planned?.spec,
       source: draft.isSource ? planned?.source : undefined,
       prune,
