@@ -23,7 +23,7 @@ pub fn record(before: &State, state: &mut State, author: &str, now_ms: u64) {
             continue;
         }
         for field in changed_fields(old.map(Arc::as_ref), service) {
-            let edit = ServiceEdit { service: service.name.clone(), field, author: author.to_owned(), at_ms: now_ms };
+            let edit = ServiceEdit::new(&service.name, field, author, now_ms);
             edits.entry(service.stack.clone()).or_default().push(edit);
         }
     }

@@ -35,7 +35,7 @@ impl Contents {
             }
             let (blob, rotation) = kept.unzip();
             contents.offered.insert(key.clone(), blob.unwrap_or(file).clone());
-            contents.files.insert(title, DeployedFile { blob: file.id(), rotation });
+            contents.files.insert(title, DeployedFile::new(file.id(), rotation));
         }
         contents
     }
@@ -63,7 +63,7 @@ pub fn record(state: &mut State, blob: &Blob, author: &str, now_ms: u64) {
     let stacks: Vec<String> = defining.map(|stack| stack.name.clone()).collect();
     for stack in stacks {
         let Some(mut file) = deployed_file(state, &stack, blob) else { continue };
-        let rotation = FileRotation { blob: blob.id(), author: author.to_owned(), at_ms: now_ms };
+        let rotation = FileRotation::new(blob.id(), author, now_ms);
         file.rotation = Some(rotation).filter(|rotation| rotation.blob != file.blob);
         update_log(state, &stack, |log| {
             log.files.insert(title.clone(), file);
@@ -99,7 +99,7 @@ fn deployed_file(state: &State, stack: &str, blob: &Blob) -> Option<DeployedFile
         return Some(file.clone());
     }
     state.services_of(stack).filter(|service| !service.removing).find_map(|service| {
-        let mut file = DeployedFile { blob: mounted(&service.spec).remove(&title)?.to_owned(), rotation: None };
+        let mut file = DeployedFile::new(mounted(&service.spec).remove(&title)?.to_owned(), None);
         let mut about = &service.about;
         for earlier in service.history.iter().rev() {
             let Some(id) = mounted(&earlier.spec).remove(&title) else { break };
@@ -108,11 +108,7 @@ fn deployed_file(state: &State, stack: &str, blob: &Blob) -> Option<DeployedFile
                     break;
                 }
                 let blob = std::mem::replace(&mut file.blob, id.to_owned());
-                file.rotation.get_or_insert(FileRotation {
-                    blob,
-                    author: about.author.clone(),
-                    at_ms: about.created_ms,
-                });
+                file.rotation.get_or_insert(FileRotation::new(blob, &about.author, about.created_ms));
             }
             about = &earlier.about;
         }

@@ -46,7 +46,7 @@ pub fn record(before: &State, state: &mut State, stack: &str, author: &str, now_
         return;
     }
     let existed = before.services_of(stack).any(|service| !service.removing);
-    let last = LastDeployment { author: author.to_owned(), at_ms: now_ms, services, undone_ms: None };
+    let last = LastDeployment::new(author, now_ms, services);
     let generation = state.revision;
     update_log(state, stack, |log| (log.generation, log.last) = (generation, existed.then_some(last)));
 }
@@ -85,9 +85,9 @@ impl StackRollback {
                         plan.rescale(state, service, *scale);
                     }
                 }
-                (PreviousService::Absent, None) => {}
                 (PreviousService::Pruned(_), Some(_)) => plan.warn(name, "stays, because it was created again since"),
                 (PreviousService::Changed { .. }, None) => plan.warn(name, "was removed since, and does not return"),
+                _ => {}
             }
         }
         Ok(plan)
@@ -247,5 +247,5 @@ fn last_deployment(state: &State, stack: &str) -> Result<LastDeployment, String>
     if services.is_empty() {
         return Err(first());
     }
-    Ok(LastDeployment { author: newest.author.clone(), at_ms: newest.created_ms, services, undone_ms: None })
+    Ok(LastDeployment::new(&newest.author, newest.created_ms, services))
 }

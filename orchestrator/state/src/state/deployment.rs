@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// Empty for a stack that has not changed since a server without this record stored it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct DeploymentLog {
     /// The revision in which a deployment last changed a service.
     pub generation: u64,
@@ -27,6 +28,7 @@ impl DeploymentLog {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct LastDeployment {
     pub author: String,
     pub at_ms: u64,
@@ -36,9 +38,16 @@ pub struct LastDeployment {
     pub undone_ms: Option<u64>,
 }
 
+impl LastDeployment {
+    pub fn new(author: &str, at_ms: u64, services: BTreeMap<String, PreviousService>) -> Self {
+        Self { author: author.to_owned(), at_ms, services, ..Self::default() }
+    }
+}
+
 /// A service before a deployment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub enum PreviousService {
     /// The deployment created it.
     Absent,
@@ -55,6 +64,7 @@ pub enum PreviousService {
 /// The latest change of one field. It has no values, because they can be passwords.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct ServiceEdit {
     pub service: String,
     /// A path in the spec, `scale`, or the title of a secret or config. Empty if the service was created or removed.
@@ -63,19 +73,39 @@ pub struct ServiceEdit {
     pub at_ms: u64,
 }
 
+impl ServiceEdit {
+    pub fn new(service: &str, field: String, author: &str, at_ms: u64) -> Self {
+        Self { service: service.to_owned(), field, author: author.to_owned(), at_ms }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct DeployedFile {
     /// The blob with the file's content. Its version is a keyed hash, so the content cannot be guessed from it.
     pub blob: String,
     pub rotation: Option<FileRotation>,
 }
 
+impl DeployedFile {
+    pub fn new(blob: String, rotation: Option<FileRotation>) -> Self {
+        Self { blob, rotation }
+    }
+}
+
 /// A new value that a secret or config was given after its file was deployed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct FileRotation {
     pub blob: String,
     pub author: String,
     pub at_ms: u64,
+}
+
+impl FileRotation {
+    pub fn new(blob: String, author: &str, at_ms: u64) -> Self {
+        Self { blob, author: author.to_owned(), at_ms }
+    }
 }
