@@ -13,7 +13,7 @@ use remuda_api::resource::FieldError;
 use remuda_api::spec::{ServiceSpec, StackSpec};
 
 pub use crate::state::blob_checks::{Offered, faults};
-use crate::state::{Blob, PreviousService, Service, State};
+use crate::state::{Blob, Service, State};
 
 /// Of all kinds, in all versions: a bound on what the server holds in memory.
 pub const BLOBS_MAX: usize = 10_000;
@@ -162,12 +162,8 @@ pub fn sweep(state: &mut State) {
         all.flat_map(named).map(|file| file.blob.clone()).collect()
     };
     let mut used: BTreeSet<String> = state.services.values().flat_map(|service| specs(service)).collect();
-    let deployments = state.stacks.values().filter_map(|stack| stack.deployments.last.as_ref());
-    for previous in deployments.flat_map(|last| last.services.values()) {
-        if let PreviousService::Pruned(spec) = previous {
-            used.extend(named(spec).map(|file| file.blob.clone()));
-        }
-    }
+    let pruned = state.stacks.values().flat_map(|stack| stack.deployments.pruned());
+    used.extend(pruned.flat_map(named).map(|file| file.blob.clone()));
     state.blobs.retain(|id, blob| blob.stack.is_empty() || used.contains(id));
 }
 

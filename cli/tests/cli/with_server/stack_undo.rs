@@ -124,3 +124,15 @@ fn a_key_without_host_access_cannot_restore_a_privileged_service() {
     assert!(denied.code == 1 && denied.err.contains("no host access"), "{}", denied.err);
     assert_eq!(services(&fleet), before);
 }
+
+#[test]
+fn a_pruned_service_that_was_stopped_stays_stopped_and_a_changed_volume_is_named() {
+    let fleet = Fleet::new();
+    let db = "db: {image: 'localhost/db:1', volumes: ['data:/data']}";
+    deploy(&fleet, &format!("services: {{{db}, old: {{command: [a]}}}}\nvolumes: {{data: {{name: one}}}}"));
+    fleet.done(&["stop", "shop/old", "-d"]);
+    deploy(&fleet, &format!("services: {{{db}}}\nvolumes: {{data: {{name: two}}}}"));
+    let undone = fleet.done(&["rollout", "undo", "--stack", "shop", "-d"]);
+    assert!(undone.out.contains("old: stopped"), "{}", undone.out);
+    assert!(undone.err.contains("volume data: its earlier definition"), "{}", undone.err);
+}

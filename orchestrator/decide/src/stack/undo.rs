@@ -1,6 +1,6 @@
 //! Rolls back the last deployment of a stack, for all of its services in one change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
@@ -12,7 +12,7 @@ use super::declare::{self, Declared};
 use super::edits::{self, update_log};
 use super::{accept, rotations};
 use crate::rollouts::{revisions, rollback, rollout, update};
-use crate::state::{LastDeployment, PreviousService, Revision, Service, State};
+use crate::state::{LastDeployment, PreviousService, Rest, Revision, Service, State};
 use crate::view;
 use crate::volumes::anonymous;
 
@@ -46,7 +46,13 @@ pub fn record(before: &State, state: &mut State, stack: &str, author: &str, now_
         return;
     }
     let existed = before.services_of(stack).any(|service| !service.removing);
-    let last = LastDeployment::new(author, now_ms, services);
+    let mut last = LastDeployment::new(author, now_ms, services);
+    let stopped = before.services_of(stack).filter(|old| old.rest == Some(Rest::Stopped)).map(|old| old.name.clone());
+    last.stopped = stopped.filter(|name| matches!(last.services.get(name), Some(PreviousService::Pruned(_)))).collect();
+    if let (Some(old), Some(new)) = (before.stacks.get(stack), state.stacks.get(stack)) {
+        let changed = old.volumes.iter().filter(|(key, volume)| new.volumes.get(*key) != Some(*volume));
+        last.volumes = changed.map(|(key, _)| key.clone()).collect();
+    }
     let generation = state.revision;
     update_log(state, stack, |log| (log.generation, log.last) = (generation, existed.then_some(last)));
 }
@@ -58,6 +64,8 @@ pub struct StackRollback {
     spec: StackSpec,
     /// The services that return to a revision, by id.
     restored: Vec<(u32, Revision)>,
+    /// The services that are created again, but not started.
+    stopped: BTreeSet<String>,
     /// `the deployment by key ann at …`.
     subject: String,
     warnings: Vec<String>,
@@ -71,12 +79,15 @@ impl StackRollback {
         let last = last_deployment(state, stack)?;
         let spec = view::stack_spec(state, stack).unwrap_or_default();
         let subject = format!("the deployment by {} at {}", last.author, rfc3339_seconds(last.at_ms));
-        let mut plan = Self { spec, restored: Vec::new(), subject, warnings: Vec::new() };
+        let mut plan = Self { spec, restored: Vec::new(), stopped: BTreeSet::new(), subject, warnings: Vec::new() };
         let rotated = rotated_since(state, stack, last.at_ms);
         for (name, previous) in &last.services {
             match (previous, state.service(stack, name).filter(|service| !service.removing)) {
                 (PreviousService::Absent, Some(service)) => plan.remove(state, service),
-                (PreviousService::Pruned(spec), None) => plan.restore(name, spec, &rotated),
+                (PreviousService::Pruned(spec), None) => {
+                    plan.restore(name, spec, &rotated);
+                    plan.stopped.extend(last.stopped.get(name).cloned());
+                }
                 (PreviousService::Changed { revision, scale }, Some(service)) => {
                     if let Some(number) = revision {
                         plan.return_to(service, *number, &rotated);
@@ -89,6 +100,11 @@ impl StackRollback {
                 (PreviousService::Changed { .. }, None) => plan.warn(name, "was removed since, and does not return"),
                 _ => {}
             }
+        }
+        for key in &last.volumes {
+            let text =
+                "its earlier definition and backup settings do not return; to restore them, deploy the earlier file";
+            plan.warn(&format!("volume {key}"), text);
         }
         Ok(plan)
     }
@@ -115,6 +131,10 @@ impl StackRollback {
             return Err(errors);
         }
         let mut declared = declare::stack(state, &self.spec, true)?;
+        for name in &self.stopped {
+            let id = state.service(stack, name).map(|service| service.id);
+            declared.changes.extend(id.and_then(|id| declare::rest(state, id, Some(Rest::Stopped))));
+        }
         for (id, revision) in &self.restored {
             let is_declared = state.services[id].generation == state.revision;
             if revisions::prefer(&before, state, *id, revision) && !is_declared {

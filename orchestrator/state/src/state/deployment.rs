@@ -1,6 +1,6 @@
 //! What a stack records about its last deployment and the changes since.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::spec::ServiceSpec;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,14 @@ impl DeploymentLog {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+
+    /// The services that a rollback would create again. Their secrets, configs and images must be kept.
+    pub fn pruned(&self) -> impl Iterator<Item = &ServiceSpec> {
+        self.last.iter().flat_map(|last| last.services.values()).filter_map(|previous| match previous {
+            PreviousService::Pruned(spec) => Some(&**spec),
+            _ => None,
+        })
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -34,6 +42,10 @@ pub struct LastDeployment {
     pub at_ms: u64,
     /// The services that it changed, as they were before it.
     pub services: BTreeMap<String, PreviousService>,
+    /// The pruned services that were stopped.
+    pub stopped: BTreeSet<String>,
+    /// The keys of the volumes whose definition or backup settings it changed.
+    pub volumes: BTreeSet<String>,
     /// When it was rolled back.
     pub undone_ms: Option<u64>,
 }
