@@ -60,3 +60,21 @@ async fn the_second_of_two_editors_gets_a_conflict() {
     assert_conflict(api, "/v1/stacks/shop/source", ("PUT", "/v1/stacks/shop"), sources, "stack `shop`").await;
     assert_eq!(tag(api, "/v1/stacks/shop/compose").await, tag(api, "/v1/stacks/shop").await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_another_file_reverts_the_edits_of_the_stored_file() {
+    let fleet = Fleet::start().await;
+    let deploy = async |query: &str, a: &str, b: &str| {
+        let mut service = web(0);
+        service["environment"] = json!({"A": a, "B": b});
+        let body = json!({"spec": {"name": "shop", "services": {"web": service}}, "source": {"text": "#"}});
+        ok(&fleet.api, "PUT", &format!("/v1/stacks/shop{query}"), body).await["warnings"].to_string()
+    };
+    deploy("", "1", "1").await;
+    deploy("?edit=true", "2", "2").await;
+    assert!(!deploy("?edit=true", "2", "3").await.contains("reverts"));
+    let undo = ok(&fleet.api, "POST", "/v1/stacks/shop/undo", json!({"dry_run": true})).await.to_string();
+    assert!(undo.contains("environment.B") && !undo.contains("reverts"), "{undo}");
+    let warnings = deploy("", "1", "1").await;
+    assert!(warnings.contains("by key admin") && warnings.contains("environment.A, environment.B"), "{warnings}");
+}

@@ -14,16 +14,26 @@ const EDITS_MAX: usize = 500;
 
 /// Records what a request of `author` changed, except in a stack that it deployed.
 pub fn record(before: &State, state: &mut State, author: &str, now_ms: u64) {
+    add(before, state, author, now_ms, false);
+}
+
+/// Records what `author` changed by editing the stored file of a stack and deploying it.
+pub fn record_in_source(before: &State, state: &mut State, author: &str, now_ms: u64) {
+    add(before, state, author, now_ms, true);
+}
+
+fn add(before: &State, state: &mut State, author: &str, now_ms: u64, is_in_source: bool) {
+    let is_deployed =
+        |stack: &str| state.stacks.get(stack).is_none_or(|one| one.deployments.generation == state.revision);
     let mut edits: BTreeMap<String, Vec<ServiceEdit>> = BTreeMap::new();
     for service in state.services.values() {
         let old = before.services.get(&service.id);
-        if old.is_some_and(|old| Arc::ptr_eq(old, service))
-            || state.stacks.get(&service.stack).is_none_or(|stack| stack.deployments.generation == state.revision)
-        {
+        if old.is_some_and(|old| Arc::ptr_eq(old, service)) || (!is_in_source && is_deployed(&service.stack)) {
             continue;
         }
         for field in changed_fields(old.map(Arc::as_ref), service) {
-            let edit = ServiceEdit::new(&service.name, field, author, now_ms);
+            let mut edit = ServiceEdit::new(&service.name, field, author, now_ms);
+            edit.is_in_source = is_in_source;
             edits.entry(service.stack.clone()).or_default().push(edit);
         }
     }
@@ -39,11 +49,13 @@ pub fn record(before: &State, state: &mut State, author: &str, now_ms: u64) {
 }
 
 /// One warning for each service and author whose edits are lost when `before` becomes `after`.
-pub fn reverted(before: &State, after: &State, stack: &str) -> Vec<String> {
+/// `knows_source` omits the edits of the stored file.
+pub fn reverted(before: &State, after: &State, stack: &str, knows_source: bool) -> Vec<String> {
     let Some(record) = before.stacks.get(stack) else { return Vec::new() };
     let mut warnings = Vec::new();
     for service in after.services_of(stack) {
-        let edits: Vec<_> = record.deployments.edits.iter().filter(|edit| edit.service == service.name).collect();
+        let edits = record.deployments.edits.iter().filter(|edit| !(knows_source && edit.is_in_source));
+        let edits: Vec<_> = edits.filter(|edit| edit.service == service.name).collect();
         if edits.is_empty() {
             continue;
         }
@@ -70,14 +82,17 @@ pub fn reverted(before: &State, after: &State, stack: &str) -> Vec<String> {
     warnings
 }
 
-/// Drops the edits that the deployment of `spec` has replaced or adopted. Rotations that it kept stay on record.
-pub fn settle(state: &mut State, spec: &StackSpec) {
+/// Drops the edits that the deployment of `spec` has replaced or adopted. Rotations that it kept stay on record, and
+/// so do the edits of the stored file if `spec` comes from it.
+pub fn settle(state: &mut State, spec: &StackSpec, is_from_source: bool) {
     let others = state.services_of(&spec.name).filter(|one| !one.removing && !spec.services.contains_key(&one.name));
     let others: BTreeSet<String> = others.map(|service| service.name.clone()).collect();
     update_log(state, &spec.name, |log| {
         let DeploymentLog { edits, files, .. } = log;
         let is_rotated = |title: &str| files.get(title).is_some_and(|file| file.rotation.is_some());
-        edits.retain(|edit| others.contains(&edit.service) || is_rotated(&edit.field));
+        edits.retain(|edit| {
+            others.contains(&edit.service) || is_rotated(&edit.field) || (is_from_source && edit.is_in_source)
+        });
     });
 }
 

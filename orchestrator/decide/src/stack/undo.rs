@@ -163,7 +163,7 @@ impl StackRollback {
         });
         declared.changes.insert(0, format!("rollback of {}", self.subject));
         state.record(now_ms, EventKind::StackApplied, stack, declared.changes.join("; "));
-        declared.warnings = [edits::reverted(&before, state, stack), self.warnings, declared.warnings].concat();
+        declared.warnings = [edits::reverted(&before, state, stack, true), self.warnings, declared.warnings].concat();
         Ok(declared)
     }
 
@@ -230,7 +230,7 @@ fn has_anonymous_volumes(state: &State, service: &Service) -> bool {
 /// The current ids of the secrets and configs that got a new value after `since_ms`, by title.
 fn rotated_since(state: &State, stack: &str, since_ms: u64) -> BTreeMap<String, String> {
     let edits = state.stacks.get(stack).into_iter().flat_map(|record| &record.deployments.edits);
-    let current = edits.filter(|edit| edit.at_ms >= since_ms).filter_map(|edit| {
+    let current = edits.filter(|edit| edit.at_ms >= since_ms && !edit.is_in_source).filter_map(|edit| {
         let id = rotations::mounted(&state.service(stack, &edit.service)?.spec).remove(&edit.field)?;
         Some((edit.field.clone(), id.to_owned()))
     });

@@ -77,7 +77,8 @@ pub async fn plan(
     if let Some(spec) = result.spec.clone() {
         let (prune, upgrade) = (draft.prune, draft.upgrade);
         let request = StackApply { spec: spec.clone(), prune, upgrade, dry_run: true, ..StackApply::default() };
-        match Box::pin(stacks::deploy(fleet, caller, name.clone(), request, stacks::Deployment::default())).await {
+        let deployment = stacks::Deployment { is_from_source: true, ..stacks::Deployment::default() };
+        match Box::pin(stacks::deploy(fleet, caller, name.clone(), request, deployment)).await {
             Ok(Answer::First(plan)) => result.plan = Some(plan),
             // Only a request with an idempotency key is answered again.
             Ok(Answer::Again(_)) => {}

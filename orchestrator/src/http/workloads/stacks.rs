@@ -76,7 +76,8 @@ pub async fn spec(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<Stri
     params(("stack" = String, Path,), IfMatch, ("resolve" = Option<Vec<String>>, Query,
         description = "Resolve image tags only for these services, and for those whose image has changed."),
         ("edit" = Option<bool>, Query, description = "The spec is an edit of the running stack, not of its file, so a \
-            later deployment reports what it reverts. `resolve` implies this.")),
+            later deployment reports what it reverts. `resolve` implies this. With `source`, it is an edit of the stored \
+            file, which can also be undone like any deployment.")),
     request_body = StackApply,
     responses((status = 200, body = StackApplied), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn apply(
@@ -92,12 +93,14 @@ pub async fn apply(
     let query = Query::lenient(&uri);
     let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
     let is_edit = query.text("resolve").is_some() || query.text("edit") == Some("true");
+    let is_from_source = is_edit && wish.source.is_some();
+    let is_edit = is_edit && !is_from_source;
     deploy(
         fleet,
         caller,
         name,
         wish,
-        Deployment { known, only, is_edit, sent: sent.map(|sent| sent.0), ..Deployment::default() },
+        Deployment { known, only, is_edit, is_from_source, sent: sent.map(|sent| sent.0), ..Deployment::default() },
     )
     .await
 }
@@ -110,6 +113,8 @@ pub(super) struct Deployment {
     pub only: Option<Vec<String>>,
     /// The spec is the running one with some changes, and does not come from the stack's file.
     pub is_edit: bool,
+    /// The spec comes from an edit of the stored file.
+    pub is_from_source: bool,
     /// A stack whose networks do not isolate yet stays so.
     pub keeps_isolation: bool,
     pub once: Once,
@@ -126,7 +131,7 @@ pub(super) async fn deploy(
     caller: Caller,
     name: String,
     mut wish: StackApply,
-    Deployment { known, only, is_edit, keeps_isolation, once, warnings, origin, sent }: Deployment,
+    Deployment { known, only, is_edit, is_from_source, keeps_isolation, once, warnings, origin, sent }: Deployment,
 ) -> Result<Answer<StackApplied>, Refusal> {
     ingress::require_user_stack(&name)?;
     wish.source.iter().try_for_each(|source| source.check()).map_err(|why| Refusal::invalid_field("source", why))?;
@@ -135,7 +140,8 @@ pub(super) async fn deploy(
     let deployed = only.clone();
     let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
     let plan_digest = super::plan::check(&fleet, &name, &mut wish, &offered, &pinning)?;
-    let inputs = Inputs { offered, pinning, api_address: fleet.address.clone(), warnings, keeps_isolation, is_edit };
+    let api_address = fleet.address.clone();
+    let inputs = Inputs { offered, pinning, api_address, warnings, keeps_isolation, is_edit, is_from_source };
     if wish.dry_run {
         remuda_access::trail::skip();
         let plan = dry_run(&fleet, &caller, &name, wish, &known, &inputs)?;
@@ -152,7 +158,10 @@ pub(super) async fn deploy(
         record(&caller, &before, state, &wish, &declared, now_ms);
         if !is_edit {
             remuda_decide::stack::undo::record(&before, state, &name, &caller.to_string(), now_ms);
-            edits::settle(state, &wish.spec);
+            edits::settle(state, &wish.spec, is_from_source);
+        }
+        if is_from_source {
+            edits::record_in_source(&before, state, &caller.to_string(), now_ms);
         }
         if let Some(origin) = origin {
             remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
@@ -206,7 +215,7 @@ fn admit(
     remuda_access::volumes::require_settings(caller, before, state, name)?;
     declared.warnings.extend(ingress::admit(fleet, before, state, name, caller)?);
     if !inputs.is_edit {
-        declared.warnings.splice(..0, edits::reverted(before, state, name));
+        declared.warnings.splice(..0, edits::reverted(before, state, name, inputs.is_from_source));
     }
     Ok(declared)
 }
@@ -282,6 +291,7 @@ struct Inputs {
     warnings: Vec<String>,
     keeps_isolation: bool,
     is_edit: bool,
+    is_from_source: bool,
 }
 
 /// Looks up the stack's images among the pushed ones, and then in their registries.

@@ -83,11 +83,13 @@ pub struct ServiceEdit {
     pub field: String,
     pub author: String,
     pub at_ms: u64,
+    /// It was made in the stored Compose file, so only a deployment of another file can revert it unnoticed.
+    pub is_in_source: bool,
 }
 
 impl ServiceEdit {
     pub fn new(service: &str, field: String, author: &str, at_ms: u64) -> Self {
-        Self { service: service.to_owned(), field, author: author.to_owned(), at_ms }
+        Self { service: service.to_owned(), field, author: author.to_owned(), at_ms, is_in_source: false }
     }
 }
 

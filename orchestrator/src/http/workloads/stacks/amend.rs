@@ -38,6 +38,7 @@ pub(crate) fn deploy_draft(
         warnings: Vec::new(),
         keeps_isolation: true,
         is_edit: true,
+        is_from_source: false,
     };
     let mut result = applied(0, Default::default());
     for name in stacks {
