@@ -136,3 +136,14 @@ fn a_pruned_service_that_was_stopped_stays_stopped_and_a_changed_volume_is_named
     assert!(undone.out.contains("old: stopped"), "{}", undone.out);
     assert!(undone.err.contains("volume data: its earlier definition"), "{}", undone.err);
 }
+
+#[test]
+fn a_one_off_service_does_not_hide_the_last_deployment() {
+    let fleet = Fleet::new();
+    release(&fleet, "a", "a");
+    release(&fleet, "b", "b");
+    fleet.done(&["run", "-d", "--name", "shop/migrate", "localhost/app:1"]);
+    fleet.done(&UNDO);
+    let after = services(&fleet);
+    assert!(after["web"]["command"] == json!(["a"]) && after["migrate"].is_object(), "{after}");
+}
