@@ -147,3 +147,14 @@ fn a_one_off_service_does_not_hide_the_last_deployment() {
     let after = services(&fleet);
     assert!(after["web"]["command"] == json!(["a"]) && after["migrate"].is_object(), "{after}");
 }
+
+#[test]
+fn a_route_that_another_stack_has_taken_does_not_return() {
+    let fleet = Fleet::new();
+    let routed = "services: {web: {command: [a], x-remuda: {http: [{host: shop.test, port: 80}]}}}";
+    deploy(&fleet, routed);
+    release(&fleet, "a", "a");
+    fleet.done(&["up", "-d", "-s", "blog", "-f", &fleet.folder.file("blog.yaml", routed)]);
+    let rejected = fleet.remuda(&UNDO);
+    assert!(rejected.code == 1 && rejected.err.contains("conflict"), "{}", rejected.err);
+}

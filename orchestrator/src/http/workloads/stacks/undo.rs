@@ -70,7 +70,8 @@ fn roll_back(
         return Err(Refusal::invalid(errors));
     }
     let (before, why) = (state.clone(), format!("requested by {caller}"));
-    let declared = rollback.apply(state, &caller.key, &why, now_ms).map_err(Refusal::invalid)?;
+    let mut declared = rollback.apply(state, &caller.key, &why, now_ms).map_err(Refusal::invalid)?;
+    declared.warnings.extend(ingress::admit(fleet, &before, state, name, caller)?);
     let services = service_changes(fleet, &before, state, &view::stack_spec(state, name).unwrap_or_default());
     let blocked_connections = fleet.connections.blocked(&before, state);
     let index = Some(view::stack_index(state, name));
