@@ -129,22 +129,37 @@ mod tests {
         Blob { kind: BlobKind::Secret, name: "s_db".into(), version: version.into(), ..Blob::default() }
     }
 
-    /// The version that a file with `offered` deploys, in a stack without a log that went from `old` to `new`.
-    fn deployed(cause: &str, offered: &str) -> String {
+    /// A stack without a log that went from `old` to `new`.
+    fn unrecorded(cause: &str) -> State {
         let spec = |version: &str| {
             let secrets = vec![BlobFile { blob: secret(version).id(), ..BlobFile::default() }];
             ServiceSpec { secrets, ..ServiceSpec::default() }
         };
-        let about = About { cause: cause.into(), author: "ann".into(), ..About::default() };
+        let about = About { cause: cause.into(), author: "ann".into(), number: 2, created_ms: 1 };
         let history = vec![Revision { spec: spec("old"), ..Revision::default() }];
         let service = Service { id: 1, stack: "s".into(), spec: spec("new"), about, history, ..Service::default() };
         let mut state = State::default();
         state.stacks.insert("s".into(), Arc::new(Stack { name: "s".into(), ..Stack::default() }));
         state.services.insert(1, Arc::new(service));
         state.blobs.insert(secret("new").id(), Arc::new(secret("new")));
+        state
+    }
+
+    /// The version that a file with `offered` deploys.
+    fn deployed(cause: &str, offered: &str) -> String {
+        let state = unrecorded(cause);
         let key = (BlobKind::Secret, "db".to_owned());
         let contents = Contents::choose(&state, "s", &Offered::from([(key.clone(), secret(offered))]), false);
         contents.offered[&key].version.clone()
+    }
+
+    #[test]
+    fn the_rollback_of_a_stack_keeps_a_rotation_that_an_older_server_made() {
+        for (cause, count) in [("secret s_db updated", 0), ("web: containers replaced", 1)] {
+            let state = unrecorded(cause);
+            let rollback = crate::stack::undo::StackRollback::plan(&state, "s").expect("an earlier revision");
+            assert_eq!(rollback.changed_part(&state).services.len(), count, "{cause}");
+        }
     }
 
     #[test]

@@ -80,6 +80,9 @@ impl StackRollback {
         let spec = view::stack_spec(state, stack).unwrap_or_default();
         let subject = format!("the deployment by {} at {}", last.author, rfc3339_seconds(last.at_ms));
         let mut plan = Self { spec, restored: Vec::new(), stopped: BTreeSet::new(), subject, warnings: Vec::new() };
+        if state.stacks.get(stack).and_then(|record| record.deployments.last.as_ref()) != Some(&last) {
+            plan.warn(stack, "no deployment is on record, so only the services that changed last return");
+        }
         let rotated = rotated_since(state, stack, last.at_ms);
         for (name, previous) in &last.services {
             match (previous, state.service(stack, name).filter(|service| !service.removing)) {
@@ -234,7 +237,13 @@ fn rotated_since(state: &State, stack: &str, since_ms: u64) -> BTreeMap<String, 
         let id = rotations::mounted(&state.service(stack, &edit.service)?.spec).remove(&edit.field)?;
         Some((edit.field.clone(), id.to_owned()))
     });
-    current.collect()
+    // An older server recorded a rotation only as the cause of a revision.
+    let unrecorded = state.services_of(stack).filter(|one| one.about.created_ms >= since_ms).flat_map(|one| {
+        let is_rotated =
+            move |id: &str| state.blobs.get(id).is_some_and(|blob| one.about.cause == rotations::cause(blob));
+        rotations::mounted(&one.spec).into_iter().filter(move |(_, id)| is_rotated(id))
+    });
+    unrecorded.map(|(title, id)| (title, id.to_owned())).chain(current).collect()
 }
 
 /// The recorded deployment. Without one, as for a stack of an older server or the Docker API, the newest revisions.
@@ -247,7 +256,8 @@ fn last_deployment(state: &State, stack: &str) -> Result<LastDeployment, String>
     let all = services().flat_map(|one| one.history.iter().map(|revision| &revision.about).chain([&one.about]));
     // An automatic rollback has no author.
     let newest = all.filter(|about| !about.author.is_empty()).max_by_key(|about| about.created_ms);
-    let first = || format!("stack `{stack}` has no earlier deployment; to remove it, use `remuda down {stack}`");
+    let first =
+        || format!("stack `{stack}` has no earlier deployment on record: see `remuda rollout history {stack}/SERVICE`");
     let newest = newest.ok_or_else(first)?;
     let undone_ms = recorded.and_then(|last| last.undone_ms);
     if newest.cause.starts_with(ROLLBACK_CAUSE) || undone_ms.is_some_and(|at_ms| at_ms >= newest.created_ms) {
