@@ -5,6 +5,7 @@ use remuda_api::moment::unix_ns;
 use remuda_api::resource::{ContainerState, HostState};
 use remuda_api::units::duration_ms;
 
+use crate::replicas::leave::leave;
 use crate::replicas::select::keys;
 use crate::state::{Container, State};
 
@@ -46,9 +47,15 @@ pub(crate) fn enforce(state: &mut State, now_ms: u64) {
     }
 }
 
-/// Starts the containers of a job again that exceeded its previous limit.
+/// Before a job gets a new limit: replaces the containers that exceeded the old one. If they were only released, their
+/// hosts would report the exit code of the interrupted run as the result.
 pub(crate) fn retry(state: &mut State, service_id: u32) {
-    for name in keys(state.containers_of(service_id).filter(|container| container.has_timed_out())) {
+    let limit_ms = state.services.get(&service_id).and_then(|service| service.spec.time_limit_ms).unwrap_or(0);
+    for name in keys(state.containers_of(service_id).filter(|one| one.is_wanted() && one.has_timed_out())) {
+        let container = &state.containers[&name];
+        let started_ns = container.status.as_ref().and_then(|status| unix_ns(&status.started));
+        let ended_ms = started_ns.map_or(container.created_ms, |ns| ns / 1_000_000) + limit_ms;
+        leave(state, &name, ended_ms);
         state.edit_container(&name, |container| (container.timed_out_revision, container.status) = (None, None));
     }
 }
@@ -110,9 +117,11 @@ mod tests {
         reconcile(&mut state, 6_000);
         let spec = ServiceSpec { job: true, time_limit_ms: Some(60_000), ..service(1, 0, None) };
         declare_service(&mut state, "work", spec);
-        report_state(&mut state, "running");
+        assert!(!state.containers[NAME].is_wanted());
+        report_state(&mut state, "stopped");
         reconcile(&mut state, 7_000);
-        assert_eq!((state.containers[NAME].state(), next_deadline_ms(&state)), (ContainerState::Running, Some(61_000)));
+        let wanted = state.containers.values().filter(|container| container.is_wanted());
+        assert_eq!(wanted.map(|container| container.created_ms).collect::<Vec<_>>(), [7_000]);
     }
 
     #[test]
