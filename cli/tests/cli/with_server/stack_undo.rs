@@ -87,11 +87,15 @@ fn a_later_rotation_and_a_service_with_anonymous_volumes_stay() {
         format!("services: {{web: {{command: [{web}], secrets: [key]}}, {more}}}\nsecrets: {{key: {{file: ./key}}}}")
     };
     deploy(&fleet, &file("a", ""));
-    deploy(&fleet, &file("b", "db: {image: 'localhost/db:1', volumes: [/data]}"));
+    deploy(
+        &fleet,
+        &file("b", "db: {image: 'localhost/db:1', volumes: [/data], depends_on: [log]}, log: {command: [a]}"),
+    );
     fleet.done(&["secret", "update", "shop_key", &fleet.folder.file("new", "fresh")]);
     let before = services(&fleet);
     let err = fleet.done(&UNDO).err;
     assert!(err.contains("db: stays, because it has anonymous volumes"), "{err}");
+    assert!(err.contains("log: stays, because another service needs it"), "{err}");
     let after = services(&fleet);
     assert_eq!(after["web"]["command"], json!(["a"]));
     assert_eq!((&after["web"]["secrets"], &after["db"]), (&before["web"]["secrets"], &before["db"]));

@@ -10,7 +10,7 @@ use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
 
 use super::declare::{self, Declared};
 use super::edits::{self, update_log};
-use super::{accept, rotations};
+use super::{accept, partial, rotations};
 use crate::rollouts::{revisions, rollback, rollout, update};
 use crate::state::{LastDeployment, PreviousService, Rest, Revision, Service, State};
 use crate::view;
@@ -104,6 +104,7 @@ impl StackRollback {
                 _ => {}
             }
         }
+        plan.keep_needed(state);
         for key in &last.volumes {
             let text =
                 "its earlier definition and backup settings do not return; to restore them, deploy the earlier file";
@@ -184,6 +185,18 @@ impl StackRollback {
         } else {
             self.spec.services.remove(&service.name);
         }
+    }
+
+    /// Cancels the removal of the dependencies and sidekicks of the services that stay.
+    fn keep_needed(&mut self, state: &State) {
+        let mut all = view::stack_spec(state, &self.spec.name).unwrap_or_default();
+        all.services.extend(self.spec.services.clone());
+        let staying = self.spec.services.iter();
+        let mut needed: BTreeMap<_, _> =
+            staying.flat_map(|(name, spec)| partial::related(&all, name, spec.clone())).collect();
+        needed.retain(|name, _| !self.spec.services.contains_key(name));
+        needed.keys().for_each(|name| self.warn(name, "stays, because another service needs it"));
+        self.spec.services.extend(needed);
     }
 
     fn return_to(&mut self, service: &Service, number: u32, rotated: &BTreeMap<String, String>) {
