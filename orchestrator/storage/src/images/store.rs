@@ -170,10 +170,11 @@ impl ImageStore {
     }
 }
 
-/// The IDs of the pushed images that a current or kept revision uses.
+/// The IDs of the pushed images that a current or kept revision uses, or that the rollback of a stack would.
 pub fn used_ids(state: &State) -> BTreeSet<String> {
     let services = state.services.values();
     let specs = services.flat_map(|service| service.history.iter().map(|kept| &kept.spec).chain([&service.spec]));
+    let specs = specs.chain(state.stacks.values().flat_map(|stack| stack.deployments.pruned()));
     specs.filter(|spec| spec.image_is_pushed).filter_map(|spec| spec.image_digest.clone()).collect()
 }
 
@@ -254,6 +255,15 @@ mod tests {
         file.set_modified(std::time::SystemTime::now() - 2 * ORPHAN_LIFETIME).unwrap();
         store.collect(BTreeSet::new).unwrap();
         assert_eq!(store.blobs.size(&blob("a").digest), None);
+    }
+
+    #[test]
+    fn the_image_of_a_pruned_service_is_in_use_while_it_can_return() {
+        let services = serde_json::json!({"web": {"pruned": {"image_is_pushed": true, "image_digest": "id"}}});
+        let stack = serde_json::json!({"deployments": {"last": {"services": services}}});
+        let mut state = State::default();
+        state.stacks.insert("shop".into(), Arc::new(serde_json::from_value(stack).unwrap()));
+        assert_eq!(used_ids(&state), BTreeSet::from(["id".to_owned()]));
     }
 
     #[tokio::test]
