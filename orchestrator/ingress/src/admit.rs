@@ -11,6 +11,7 @@ use remuda_decide::state::{Service, State};
 use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
 use crate::service::{self, Context};
+use crate::table::Table;
 use crate::{outdated, server_names};
 
 const PLAIN_TEXT: &str = "names no entry point and is served only in plain text: for HTTPS, run \
@@ -43,17 +44,10 @@ pub fn stack(
         let mut known = old.services.get(&entry.service_id).into_iter().flat_map(|service| &service.entries);
         !known.any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
     };
-    let is_in_use = |entry: &Entry| {
-        let known = || old.services.get(&entry.service_id).into_iter().flat_map(|service| &service.entries);
-        let same = known().find(|known| known.route.name == entry.route.name);
-        let same = same.or_else(|| known().find(|known| known.route.rule == entry.route.rule));
-        same.is_some_and(|known| known.standing == Standing::Active)
-            && !serving_revisions(before, state, entry.service_id).is_empty()
-    };
+    let is_in_use = |one: &Entry| was_active(&old, one) && !serving_revisions(before, state, one.service_id).is_empty();
     let mut errors: Vec<_> =
         state.services_of(stack).filter_map(|service| merged_ports(before, state, service)).collect();
-    let mut warnings = Vec::new();
-    let outdated = outdated::hosts(state, &state.ingress.settings);
+    let (mut warnings, outdated) = (Vec::new(), outdated::hosts(state, &state.ingress.settings));
     let affected = table.services.iter().filter(|(id, service)| {
         service.stack == stack || old.services.get(id).is_none_or(|known| !Arc::ptr_eq(known, service))
     });
@@ -101,6 +95,14 @@ pub fn stack(
         warnings.push("the stack has HTTP routes, but the ingress is off: run `remuda ingress enable`".into());
     }
     Ok(warnings)
+}
+
+/// Whether `old` served this route, under its name or else with its rule.
+fn was_active(old: &Table, entry: &Entry) -> bool {
+    let known = || old.services.get(&entry.service_id).into_iter().flat_map(|service| &service.entries);
+    let same = known().find(|known| known.route.name == entry.route.name);
+    let same = same.or_else(|| known().find(|known| known.route.rule == entry.route.rule));
+    same.is_some_and(|known| known.standing == Standing::Active)
 }
 
 /// The revisions of the containers whose clients a deployment puts at risk. Empty if the service returns to an earlier
