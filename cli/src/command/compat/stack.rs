@@ -106,6 +106,9 @@ pub struct DeployArgs {
     /// Let an item such as `ports: ["80"]` publish a port that is deployed as private
     #[arg(long)]
     publish_private_ports: bool,
+    /// Deploy the files of secrets and configs even if they are unchanged and the values were rotated since
+    #[arg(long)]
+    overwrite_rotated: bool,
     #[command(flatten)]
     follow: Follow,
     /// Store the local Docker's credentials for the stack's registries on the server, as `remuda registry login` does
@@ -167,6 +170,7 @@ impl DeployArgs {
             prune: self.prune,
             confirm: self.confirm,
             publish_private_ports: self.publish_private_ports,
+            overwrite_rotated: self.overwrite_rotated,
             ..up::Args::default()
         }
     }

@@ -47,6 +47,9 @@ fn a_rotation_stays_until_it_is_overwritten_or_the_file_changes() {
     assert!(err.contains("web: this reverts a change by key admin") && err.contains(": secret shop_db"), "{err}");
     assert_eq!(secret(&fleet), first);
     rotate(&fleet, "fresh");
+    fleet.done(&["stack", "deploy", "-d", "--overwrite-rotated", "-c", &fleet.folder.file("shop.yaml", FILE), "shop"]);
+    assert_eq!(secret(&fleet), first);
+    rotate(&fleet, "fresh");
     fleet.folder.file("db", "edited");
     assert_eq!(up(&fleet, &["-d"]).code, 0);
     assert!(![first, rotated].contains(&secret(&fleet)));
