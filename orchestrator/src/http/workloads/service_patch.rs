@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::extract::Path;
 use http::StatusCode;
 use remuda_api::apply::{StackApplied, StackApply};
+use remuda_api::image::Reference;
 use remuda_api::resource::Problem;
 use remuda_api::spec::{ServiceMode, ServiceSpec};
 use remuda_decide::stack::partial;
@@ -75,6 +76,9 @@ pub async fn change(
 fn patched(state: &State, service: &Service, patch: &ServicePatch) -> Result<ServiceSpec, Refusal> {
     let mut spec = view::spec(service);
     if let Some(image) = &patch.image {
+        if !Reference::of(image).is_valid() {
+            return Err(Refusal::invalid_field("image", "is not an image name such as `nginx:1.27`".into()));
+        }
         spec.image = Some(image.clone());
     }
     for (name, value) in &patch.environment {

@@ -145,4 +145,7 @@ async fn an_invalid_image_name_is_rejected_by_every_route() {
     let (status, body) = api.send("POST", "/v1/docker/v1.47/services/create", Some(service)).await;
     assert!(status == 400 && body.to_string().contains("is not an image name"), "{status} {body}");
     assert_eq!(api.get::<Value>("/v1/stacks").await, json!([]));
+    assert_eq!(api.put_stack("shop", json!({"web": {"command": ["web"]}})).await.0, 200);
+    let (status, body) = api.send("PATCH", "/v1/services/shop/web", Some(json!({"image": "a b"}))).await;
+    assert_eq!((status, &body["errors"][0]["field"]), (422, &json!("image")), "{body}");
 }
