@@ -98,7 +98,7 @@ fn candidates<'a>(state: &'a State, news: &'a BTreeMap<String, Verdict>) -> impl
 /// Swarm does, unless what ends shall not come back.
 fn strategy(service: &Service, container: &Container) -> Strategy {
     match (check_of(service, container), service.spec.restart) {
-        (Some(check), _) => check.strategy,
+        (Some(own), _) => service.spec.health_check.as_ref().unwrap_or(own).strategy,
         (None, RestartPolicy::Never) => Strategy::None,
         (None, RestartPolicy::Always | RestartPolicy::OnFailure) => Strategy::Recreate,
     }

@@ -1,5 +1,6 @@
 //! How a change to each field of a service's spec reaches its containers.
 
+use remuda_api::health::{HealthCheck, Strategy};
 use remuda_api::spec::{RuntimeKind, ServiceSpec};
 use remuda_api::update::UpdateOrder;
 
@@ -58,8 +59,14 @@ pub(crate) fn reconfigures(old: &ServiceSpec, service: &Service) -> bool {
     if new.job || !new.has_containers() || !differ(old, new, Effect::Reconfigures) {
         return false;
     }
-    (&old.health_check, &old.healthcheck, &old.links) != (&new.health_check, &new.healthcheck, &new.links)
+    (probe(old), &old.healthcheck, &old.links) != (probe(new), &new.healthcheck, &new.links)
         || !targets::moves(Targets { spec: old, ..targets }, targets).is_empty()
+}
+
+/// The network check without its strategy. That applies at once, because an update would replace the unhealthy
+/// containers that the new strategy is meant to keep.
+pub(super) fn probe(spec: &ServiceSpec) -> Option<HealthCheck> {
+    spec.health_check.clone().map(|check| HealthCheck { strategy: Strategy::None, ..check })
 }
 
 /// Whether only a new container can test a change of these settings.

@@ -104,7 +104,7 @@ fn tests(service: &Service, container: &Container) -> Trial {
     (tests.id, tests.port_timeout_ms) = (service.rollout.generation, PORT_TIMEOUT_MS);
     tests.command = new.healthcheck.clone().filter(|_| old.healthcheck != new.healthcheck);
     if container.endpoint_id != 0 {
-        tests.check = new.health_check.as_ref().filter(|_| old.health_check != new.health_check).map(check);
+        tests.check = new.health_check.as_ref().filter(|_| fields::probe(old) != fields::probe(new)).map(check);
         tests.ports = moved_ports(service, container.spec_revision);
     }
     tests
