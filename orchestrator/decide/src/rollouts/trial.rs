@@ -26,7 +26,7 @@ const PORT_TIMEOUT_MS: u64 = 5_000;
 /// Whether a container can take on the service's revision without being replaced.
 pub(crate) fn is_possible(state: &State, service: &Service, container: &Container, order: UpdateOrder) -> bool {
     match () {
-        () if fields::needs_new_container(service.spec_as_of(container.spec_revision), &service.spec, order) => false,
+        () if fields::needs_new_container(service.spec_as_of(container.spec_revision), service, order) => false,
         () if has_outdated_sidekick(state, service, container) => false,
         () if container.program() != service.program() || container.state() == ContainerState::Failed => false,
         // Its verdict would count against the new revision.

@@ -283,3 +283,15 @@ fn a_port_that_moves_to_host_mode_gets_a_warning() {
         assert_eq!(warnings.iter().filter(|line| line.contains("moves port 8080 to `mode: host`")).count(), count);
     }
 }
+
+#[test]
+fn undoing_an_added_health_command_replaces_no_container() {
+    let mut world = World::new(1);
+    assert_eq!(world.deploy(&json!({"healthcheck": null})), Applied);
+    let before = world.containers();
+    assert_eq!(world.deploy(&json!({})), Applied);
+    let service = world.service().clone();
+    let revision = revisions::wanted(&service, None).unwrap().clone();
+    world.change(|state, now_ms| drop(reconcile::go_back(state, &service, &revision, "user", "", now_ms).unwrap()));
+    assert_eq!((world.settle(), world.containers()), (Applied, before));
+}
