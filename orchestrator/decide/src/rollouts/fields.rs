@@ -1,12 +1,12 @@
 //! How a change to each field of a service's spec reaches its containers.
 
 use remuda_api::health::{HealthCheck, Strategy};
-use remuda_api::spec::{RuntimeKind, ServiceSpec};
+use remuda_api::spec::{NetworkMode, RuntimeKind, ServiceSpec};
 use remuda_api::update::UpdateOrder;
 
 use super::rollout;
 use crate::network::targets::{self, Targets};
-use crate::state::{Phase, Service};
+use crate::state::{Phase, Service, State};
 
 /// The way in which a changed field takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,4 +83,14 @@ pub(crate) fn replaces_containers(old: &Service, new: &Service) -> bool {
     let (running, order) = (old.spec_as_of(old.settled_revision()), rollout::pace(&new.spec, Phase::Updating).order);
     let has_update = old.spec_revision != new.spec_revision;
     old.program() != new.program() || (has_update && needs_new_container(running, new, order))
+}
+
+/// Whether a service gets a new revision together with a new program for a sidekick in its network namespace.
+pub(crate) fn is_replaced_with_sidekick(before: &State, after: &State, service: &Service) -> bool {
+    let is_changed = |name: &String| {
+        let both = before.service(&service.stack, name).zip(after.service(&service.stack, name));
+        both.is_some_and(|(old, new)| new.spec.network_mode == NetworkMode::Shared && old.program() != new.program())
+    };
+    before.services.get(&service.id).is_some_and(|old| old.spec_revision != service.spec_revision)
+        && service.spec.sidekicks.iter().any(is_changed)
 }

@@ -9,6 +9,7 @@ use remuda_api::resource::Port;
 use remuda_api::spec::{PortSpec, StackSpec};
 use serde_json::{Map, Value};
 
+use crate::rollouts::fields;
 use crate::state::{Service, State};
 
 /// Fields whose values are not said.
@@ -21,7 +22,10 @@ pub fn stack(before: &State, after: &State, stack: &str, spec: &StackSpec) -> Ve
     let names: BTreeSet<&str> = after.services_of(stack).map(|service| service.name.as_str()).collect();
     let of = |name: &&str| {
         let (old, new) = (before.service(stack, name), after.service(stack, name)?);
-        service(old.map(|old| &**old), new, spec.services.contains_key(*name), volume_fields(before, after, new))
+        let is_named = spec.services.contains_key(*name);
+        let mut change = service(old.map(|old| &**old), new, is_named, volume_fields(before, after, new))?;
+        change.replaces_containers |= fields::is_replaced_with_sidekick(before, after, new);
+        Some(change)
     };
     names.iter().filter_map(of).collect()
 }
@@ -43,7 +47,7 @@ fn service(
         Some(_) if new.removing => change(ChangeAction::Removed, false, Vec::new()),
         Some(old) if !old.removing => {
             let fields = [fields(old, new), of_volumes].concat();
-            let is_replaced = crate::rollouts::fields::replaces_containers(old, new);
+            let is_replaced = fields::replaces_containers(old, new);
             let action = match (fields.is_empty() && !is_replaced, is_named) {
                 (true, true) => ChangeAction::Unchanged,
                 (true, false) => ChangeAction::Kept,

@@ -252,8 +252,11 @@ fn new_containers_test_the_check_of_the_image_and_the_port_of_a_changed_sidekick
     for (first, second) in [(json!({}), json!({"healthcheck": null})), (sidekick(80), sidekick(81))] {
         let mut world = World::new(3);
         assert_eq!(world.deploy(&first), Applied);
-        let before = starts(&world);
-        assert_eq!(world.deploy(&second), Applied);
+        let (before, state) = (starts(&world), world.state.clone());
+        assert!(world.begin(&second));
+        let plan = remuda_decide::stack::difference::stack(&state, &world.state, "s", &world.stack(&second));
+        assert!(plan.iter().any(|change| change.service == "web" && change.replaces_containers), "{plan:?}");
+        assert_eq!(world.settle(), Applied);
         assert!(starts(&world).iter().all(|start| !before.contains(start)), "{second}");
     }
 }
