@@ -12,7 +12,7 @@ use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
 use crate::service::{self, Context};
 use crate::table::Table;
-use crate::{outdated, server_names};
+use crate::{outdated, server_names, traefik};
 
 const PLAIN_TEXT: &str = "names no entry point and is served only in plain text: for HTTPS, run \
     `remuda ingress enable` with `--default-tls` or `--from-traefik FILE`";
@@ -45,8 +45,8 @@ pub fn stack(
         !known.any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
     };
     let is_in_use = |one: &Entry| was_active(&old, one) && !serving_revisions(before, state, one.service_id).is_empty();
-    let mut errors: Vec<_> =
-        state.services_of(stack).filter_map(|service| merged_ports(before, state, service)).collect();
+    let error_of = |one: &Arc<Service>| merged_ports(before, state, one).or_else(|| mistyped_switch(&old, state, one));
+    let mut errors: Vec<_> = state.services_of(stack).filter_map(error_of).collect();
     let (mut warnings, outdated) = (Vec::new(), outdated::hosts(state, &state.ingress.settings));
     let affected = table.services.iter().filter(|(id, service)| {
         service.stack == stack || old.services.get(id).is_none_or(|known| !Arc::ptr_eq(known, service))
@@ -125,5 +125,14 @@ fn merged_ports(before: &State, state: &State, service: &Service) -> Option<Fiel
         "routes that lead to different ports cannot all move to port {port} at once: move one of them first, and the \
          others in a second deployment"
     );
+    Some(FieldError { field: format!("services.{}", service.name), message })
+}
+
+/// An error if a value of `traefik.enable` that is not a boolean would remove working routers.
+fn mistyped_switch(old: &Table, state: &State, service: &Service) -> Option<FieldError> {
+    let value = traefik::invalid_switch(&service.spec).filter(|_| state.ingress.is_enabled)?;
+    let mut entries = old.services.get(&service.id)?.entries.iter();
+    entries.find(|entry| entry.source == Source::Traefik && entry.standing == Standing::Active)?;
+    let message = format!("`traefik.enable` must be true or false, not {value:?}");
     Some(FieldError { field: format!("services.{}", service.name), message })
 }

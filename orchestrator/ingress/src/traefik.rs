@@ -21,6 +21,7 @@ use remuda_decide::state::Service;
 use remuda_routes::Rule;
 
 use self::labels::Labels;
+pub(crate) use self::labels::invalid_switch;
 pub(crate) use self::lookup::Definitions;
 use self::lookup::{Lookup, Rights, Scope};
 use self::router::Router;

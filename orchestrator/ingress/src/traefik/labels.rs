@@ -24,13 +24,11 @@ pub(super) struct Options<'a>(BTreeMap<String, &'a str>);
 impl<'a> Labels<'a> {
     /// None unless the service has `traefik.enable=true`. Service labels override container labels.
     pub fn of(spec: &'a ServiceSpec) -> Option<Labels<'a>> {
-        let all = || spec.labels.iter().chain(&spec.service_labels);
-        let (_, enable) = all().rfind(|(key, _)| key.eq_ignore_ascii_case("traefik.enable"))?;
-        if boolean(enable) != Some(true) {
+        if boolean(switch(spec)?) != Some(true) {
             return None;
         }
         let mut labels = Labels::default();
-        for (label, value) in all() {
+        for (label, value) in spec.labels.iter().chain(&spec.service_labels) {
             let key = label.split_once('.').filter(|(first, _)| first.eq_ignore_ascii_case("traefik")).unzip().1;
             if key.is_some_and(|key| !labels.insert(key, value, false)) {
                 labels.malformed = Some(label);
@@ -89,6 +87,16 @@ impl<'a> Labels<'a> {
 }
 
 /// Go's `strconv.ParseBool`, which Traefik uses.
+/// The value of `traefik.enable`, if it is not a boolean.
+pub(crate) fn invalid_switch(spec: &ServiceSpec) -> Option<&str> {
+    switch(spec).filter(|text| boolean(text).is_none())
+}
+
+fn switch(spec: &ServiceSpec) -> Option<&str> {
+    let mut all = spec.labels.iter().chain(&spec.service_labels);
+    all.rfind(|(key, _)| key.eq_ignore_ascii_case("traefik.enable")).map(|(_, value)| value.as_str())
+}
+
 fn boolean(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "t" | "1" => Some(true),

@@ -33,6 +33,8 @@ fn a_label_that_would_disable_a_working_router_is_rejected() {
             assert!(error.contains("route s/app@r"), "{option}: {error}");
         }
     }
+    let mistyped = stack(&[ROUTER]).replace("=true", "=ture");
+    assert!(fleet.deploy("s", &mistyped).unwrap_err().contains("must be true or false"));
     let added = [ROUTER, "routers.new.rule=Host(`b.test`)", "routers.new.middlewares=missing"];
     assert!(fleet.deploy("s", &stack(&added)).unwrap().concat().contains("route s/app@new is disabled"));
     assert_eq!(fleet.targets("http://a.test/"), ["s/app:8000"]);
