@@ -62,6 +62,7 @@ const TYPES: &[(&str, Check)] = &[
     ("ApiKey", check::<ApiKey>),
     ("AuditEntry", check::<AuditEntry>),
     ("AuditRetention", check::<AuditRetention>),
+    ("FormerNames", check::<remuda_api::former_names::FormerNames>),
     ("Hook", check::<Hook>),
     ("HookCreate", check::<HookCreate>),
     ("HookCreated", check::<HookCreated>),
