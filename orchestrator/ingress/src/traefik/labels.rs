@@ -86,7 +86,6 @@ impl<'a> Labels<'a> {
     }
 }
 
-/// Go's `strconv.ParseBool`, which Traefik uses.
 /// The value of `traefik.enable`, if it is not a boolean.
 pub(crate) fn invalid_switch(spec: &ServiceSpec) -> Option<&str> {
     switch(spec).filter(|text| boolean(text).is_none())
@@ -97,6 +96,7 @@ fn switch(spec: &ServiceSpec) -> Option<&str> {
     all.rfind(|(key, _)| key.eq_ignore_ascii_case("traefik.enable")).map(|(_, value)| value.as_str())
 }
 
+/// Go's `strconv.ParseBool`, which Traefik uses.
 fn boolean(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "t" | "1" => Some(true),
