@@ -25,8 +25,14 @@ const PORT_TIMEOUT_MS: u64 = 5_000;
 
 /// Whether a container can take on the service's revision without being replaced.
 pub(crate) fn is_possible(state: &State, service: &Service, container: &Container, order: UpdateOrder) -> bool {
+    let (old, new) = (service.spec_as_of(container.spec_revision), &service.spec);
+    let has_other_checks = old.healthcheck != new.healthcheck || fields::probe(old) != fields::probe(new);
     match () {
-        () if fields::needs_new_container(service.spec_as_of(container.spec_revision), service, order) => false,
+        // A late result of its old check could let it serve, and stop the container that it replaces.
+        () if has_other_checks && order == UpdateOrder::StartFirst && !container.is_serving() && !container.is_done => {
+            false
+        }
+        () if fields::needs_new_container(old, service, order) => false,
         () if has_outdated_sidekick(state, service, container) => false,
         () if container.program() != service.program() || container.state() == ContainerState::Failed => false,
         // Its verdict would count against the new revision.
