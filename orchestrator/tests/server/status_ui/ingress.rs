@@ -53,7 +53,10 @@ async fn a_stopped_ingress_a_missing_certificate_and_a_broken_route_are_problems
     until_problems(api, &["certificate-missing:shop/web:shop.test"]).await;
 
     let unknown = json!({"traefik.http.routers.site.middlewares": "missing"});
-    api.up("shop", json!({"web": routed("Host(`shop.test`)", unknown)})).await;
+    let broken = json!({"web": routed("Host(`shop.test`)", unknown)});
+    assert_eq!(api.put_stack("shop", broken.clone()).await.0, 422, "the router is in use");
+    api.up("shop", json!({"web": routed("Host(`shop.test`)", json!({"traefik.enable": "false"}))})).await;
+    api.up("shop", broken).await;
     until_problems(api, &["route-disabled:shop/web:shop/web@site"]).await;
 
     api.up("shop", json!({"web": routed("Host(`shop.test`)", json!({}))})).await;
