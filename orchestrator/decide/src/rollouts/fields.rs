@@ -70,19 +70,18 @@ pub(super) fn probe(spec: &ServiceSpec) -> Option<HealthCheck> {
 }
 
 /// Whether only a new container can test the change from `old`.
-pub(crate) fn needs_new_container(old: &ServiceSpec, service: &Service, order: UpdateOrder) -> bool {
-    let new = &service.spec;
+pub(crate) fn needs_new_container(old: &ServiceSpec, new: &ServiceSpec, order: UpdateOrder) -> bool {
     // A container that was created with a health command has the check of its image switched off.
     let has_image = new.image.is_some() && new.runtime != Some(RuntimeKind::Process) && !new.engine.no_healthcheck;
     let returns_to_image = has_image && old.healthcheck.is_some() && new.healthcheck.is_none();
-    (returns_to_image && !service.rollout.goes_back) || (old.links != new.links && order == UpdateOrder::StartFirst)
+    returns_to_image || (old.links != new.links && order == UpdateOrder::StartFirst)
 }
 
 /// Whether the declaration that turned `old` into `new` replaces healthy containers.
 pub(crate) fn replaces_containers(old: &Service, new: &Service) -> bool {
     let (running, order) = (old.spec_as_of(old.settled_revision()), rollout::pace(&new.spec, Phase::Updating).order);
     let has_update = old.spec_revision != new.spec_revision;
-    old.program() != new.program() || (has_update && needs_new_container(running, new, order))
+    old.program() != new.program() || (has_update && needs_new_container(running, &new.spec, order))
 }
 
 /// Whether a service gets a new revision together with a new program for a sidekick in its network namespace.

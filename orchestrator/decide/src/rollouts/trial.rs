@@ -32,7 +32,7 @@ pub(crate) fn is_possible(state: &State, service: &Service, container: &Containe
         () if has_other_checks && order == UpdateOrder::StartFirst && !container.is_serving() && !container.is_done => {
             false
         }
-        () if fields::needs_new_container(old, service, order) => false,
+        () if fields::needs_new_container(old, new, order) => false,
         () if has_outdated_sidekick(state, service, container) => false,
         () if container.program() != service.program() || container.state() == ContainerState::Failed => false,
         // Its verdict would count against the new revision.

@@ -288,13 +288,14 @@ fn a_port_that_moves_to_host_mode_gets_a_warning() {
 }
 
 #[test]
-fn undoing_an_added_health_command_replaces_no_container() {
+fn undoing_an_added_health_command_returns_to_the_check_of_the_image() {
     let mut world = World::new(1);
     assert_eq!(world.deploy(&json!({"healthcheck": null})), Applied);
-    let before = world.containers();
+    let before = starts(&world);
     assert_eq!(world.deploy(&json!({})), Applied);
     let service = world.service().clone();
     let revision = revisions::wanted(&service, None).unwrap().clone();
     world.change(|state, now_ms| drop(reconcile::go_back(state, &service, &revision, "user", "", now_ms).unwrap()));
-    assert_eq!((world.settle(), world.containers()), (Applied, before));
+    assert_eq!(world.settle(), Applied);
+    assert_ne!(starts(&world), before);
 }
