@@ -45,7 +45,7 @@ pub fn stack(
         !known.any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
     };
     let is_in_use = |one: &Entry| was_active(&old, one) && !serving_revisions(before, state, one.service_id).is_empty();
-    let error_of = |one: &Arc<Service>| merged_ports(before, state, one).or_else(|| mistyped_switch(&old, state, one));
+    let error_of = |one: &Arc<_>| merged_ports(before, state, one).or(mistyped_switch(&old, before, state, one));
     let mut errors: Vec<_> = state.services_of(stack).filter_map(error_of).collect();
     let (mut warnings, outdated) = (Vec::new(), outdated::hosts(state, &state.ingress.settings));
     let affected = table.services.iter().filter(|(id, service)| {
@@ -129,10 +129,11 @@ fn merged_ports(before: &State, state: &State, service: &Service) -> Option<Fiel
 }
 
 /// An error if a value of `traefik.enable` that is not a boolean would remove working routers.
-fn mistyped_switch(old: &Table, state: &State, service: &Service) -> Option<FieldError> {
+fn mistyped_switch(old: &Table, before: &State, state: &State, service: &Service) -> Option<FieldError> {
     let value = traefik::invalid_switch(&service.spec).filter(|_| state.ingress.is_enabled)?;
     let mut entries = old.services.get(&service.id)?.entries.iter();
     entries.find(|entry| entry.source == Source::Traefik && entry.standing == Standing::Active)?;
+    serving_revisions(before, state, service.id).first()?;
     let message = format!("`traefik.enable` must be true or false, not {value:?}");
     Some(FieldError { field: format!("services.{}", service.name), message })
 }

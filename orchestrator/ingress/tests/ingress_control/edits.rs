@@ -42,12 +42,14 @@ fn a_label_that_would_disable_a_working_router_is_rejected() {
 
 #[test]
 fn a_rollback_may_disable_a_router_again() {
-    let broken = stack(&[ROUTER, "routers.r.middlewares=missing"]);
-    let mut fleet = serving(&broken);
-    let earlier = Revision { spec: fleet.state.service("s", "app").unwrap().spec.clone(), ..Revision::default() };
-    fleet.deploy("s", &stack(&[ROUTER])).unwrap();
-    fleet.edit("s", |service| service.history = vec![earlier.clone()]);
-    assert!(fleet.deploy("s", &broken).unwrap().concat().contains("is disabled"));
+    for broken in [stack(&[ROUTER, "routers.r.middlewares=missing"]), stack(&[ROUTER]).replace("=true", "=ture")] {
+        let mut fleet = serving(&broken);
+        let earlier = Revision { spec: fleet.state.service("s", "app").unwrap().spec.clone(), ..Revision::default() };
+        fleet.deploy("s", &stack(&[ROUTER])).unwrap();
+        fleet.edit("s", |service| service.history = vec![earlier.clone()]);
+        fleet.deploy("s", &broken).unwrap();
+        assert!(fleet.routes().iter().all(|route| route.error.is_some()));
+    }
 }
 
 #[test]
