@@ -102,6 +102,15 @@ impl Fleet {
         self.list(&["ps"])
     }
 
+    /// The field `change` of every service, which their listing omits.
+    pub fn changes(&self) -> Result<Vec<Value>> {
+        let inspect = |service: &Value| {
+            let path = format!("{}/{}", text(service, "stack"), text(service, "name"));
+            Ok(serde_json::from_str::<Value>(&self.remuda(&["inspect", &path])?)?["change"].take())
+        };
+        self.list(&["services"])?.iter().map(inspect).collect()
+    }
+
     /// Waits until `look` at all containers finds something.
     pub fn wait<T>(&self, what: &str, mut look: impl FnMut(&[Value]) -> Option<T>) -> Result<T> {
         wait_for(what, CONVERGE_LIMIT, || Ok(look(&self.containers()?)))

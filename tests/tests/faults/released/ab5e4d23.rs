@@ -58,7 +58,7 @@ fn an_upgrade_during_an_update_and_a_restart_replaces_no_container() -> Result<(
     fleet.remuda(&["restart", "--detach", "restarting/web"])?;
     let mut crowd = Crowd::on(fleet, 3, BACKEND, "")?;
     let updated = |crowd: &Crowd| -> Result<Vec<u64>> {
-        Ok(crowd.fleet.list(&["services"])?.iter().filter_map(|one| one["change"]["updated"].as_u64()).collect())
+        Ok(crowd.fleet.changes()?.iter().filter_map(|change| change["updated"].as_u64()).collect())
     };
     let before = wait_for("both changes wait after their first batch", LIMIT, || {
         let (progress, containers) = (updated(&crowd)?, crowd.fleet.containers()?);
@@ -71,7 +71,7 @@ fn an_upgrade_during_an_update_and_a_restart_replaces_no_container() -> Result<(
     let clients = [8091, 8092, 8093].map(connect);
 
     program.go_back()?;
-    ["h3", "server", "h2"].iter().for_each(|who| replace(&mut crowd, &program, who));
+    ["h3", "server", "h2", "h1"].iter().for_each(|who| replace(&mut crowd, &program, who));
     crowd.fleet.deploy("settled", &site(8091, 1, 600, 7000))?;
     assert_eq!(updated(&crowd)?, [1, 1]);
     assert_eq!(pids(&crowd.fleet, false), before);

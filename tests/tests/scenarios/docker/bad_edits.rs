@@ -86,8 +86,7 @@ fn pids(fleet: &Fleet) -> Result<BTreeMap<String, Value>> {
 /// Waits until `count` services are rolled back, and the containers of the failed release have gone.
 fn await_rollback(fleet: &Fleet, count: usize, before: &BTreeMap<String, Value>) -> Result<()> {
     wait_for("the services are rolled back", LIMIT, || {
-        let services = fleet.list(&["services"])?;
-        let changes: Vec<&Value> = services.iter().map(|service| &service["change"]).collect();
+        let changes = fleet.changes()?;
         ensure!(changes.iter().filter(|change| change["state"] == "rolled-back").count() == count, "{changes:?}");
         let now = pids(fleet)?;
         ensure!(now == *before, "the containers were {before:?}, and are {now:?}");
