@@ -213,7 +213,7 @@ impl World {
         all.map(|unit| (unit.told.endpoint_id, unit.clone())).collect()
     }
 
-    /// What the hosts are told about each container of `web`, with the time of its start.
+    /// The assignment record of each container of `web`, with the time of its start.
     pub fn containers(&self) -> Vec<(u64, Container)> {
         let own = self.units().into_values().filter(|unit| unit.told.service == "web");
         own.map(|unit| (unit.started_ms, unit.told)).collect()
