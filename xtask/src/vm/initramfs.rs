@@ -44,8 +44,13 @@ mount -t tmpfs -o size=80% over /over
 mkdir /over/upper /over/work
 mount -t overlay -o lowerdir=/host,upperdir=/over/upper,workdir=/over/work over /new || echo REMUDA-VM no layer
 for place in proc sys dev; do mount --move /$place /new/$place; done
+# The checkout may be under /tmp, where the new file system would hide it.
+checkout="/new$(cat /checkout)"
+mkdir /kept
+mount --bind "$checkout" /kept
 mount -t tmpfs run /new/run
 mount -t tmpfs tmp /new/tmp
+[ -d "$checkout" ] || { mkdir -p "$checkout" && mount --move /kept "$checkout"; }
 mkdir -p /new/dev/pts /new/dev/shm /new/run/netns
 mount -t devpts pts /new/dev/pts
 mount -t tmpfs shm /new/dev/shm
@@ -85,6 +90,7 @@ pub fn with_script(kernel: &Kernel, archive: &Path, script: &str) -> Result<Path
     let tree = kernel.root.join("script");
     fs::create_dir_all(&tree).with_context(|| format!("creating {}", tree.display()))?;
     fs::write(tree.join(SCRIPT), script)?;
+    fs::write(tree.join("checkout"), cargo::root().as_os_str().as_encoded_bytes())?;
     let small = kernel.root.join("script.cpio");
     pack(&tree, &small)?;
     let both = kernel.root.join("boot.cpio");
