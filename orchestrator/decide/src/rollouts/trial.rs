@@ -8,13 +8,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use remuda_api::assignment::{Check, TRIAL_FEATURE, TargetPort, Trial};
-use remuda_api::health::HealthCheck;
+use remuda_api::assignment::{TRIAL_FEATURE, TargetPort, Trial};
 use remuda_api::resource::{ContainerState, Health};
 use remuda_api::spec::NetworkMode;
 use remuda_api::update::UpdateOrder;
 
 use super::fields;
+use crate::health::checkers;
 use crate::network::targets::{self, Targets};
 use crate::replicas::select::unsteady;
 use crate::replicas::sidekicks;
@@ -110,22 +110,11 @@ fn tests(service: &Service, container: &Container) -> Trial {
     (tests.id, tests.port_timeout_ms) = (service.rollout.generation, PORT_TIMEOUT_MS);
     tests.command = new.healthcheck.clone().filter(|_| old.healthcheck != new.healthcheck);
     if container.endpoint_id != 0 {
-        tests.check = new.health_check.as_ref().filter(|_| fields::probe(old) != fields::probe(new)).map(check);
+        tests.check =
+            new.health_check.as_ref().filter(|_| fields::probe(old) != fields::probe(new)).map(checkers::settings);
         tests.ports = moved_ports(service, container.spec_revision);
     }
     tests
-}
-
-fn check(check: &HealthCheck) -> Check {
-    Check {
-        port: check.port.into(),
-        request_line: check.request_line.clone().unwrap_or_default(),
-        interval_ms: check.interval_ms,
-        timeout_ms: check.response_timeout_ms,
-        rise: check.healthy_threshold,
-        fall: check.unhealthy_threshold,
-        ..Check::default()
-    }
 }
 
 /// The targets that have moved since `revision`, without published ranges of three or more ports: programs such as FTP
