@@ -77,19 +77,21 @@ pub(crate) fn needs_new_container(old: &ServiceSpec, new: &ServiceSpec, order: U
     returns_to_image || (old.links != new.links && order == UpdateOrder::StartFirst)
 }
 
-/// Whether the declaration that turned `old` into `new` replaces healthy containers.
-pub(crate) fn replaces_containers(old: &Service, new: &Service) -> bool {
-    let (running, order) = (old.spec_as_of(old.settled_revision()), rollout::pace(&new.spec, Phase::Updating).order);
-    let has_update = old.spec_revision != new.spec_revision;
-    old.program() != new.program() || (has_update && needs_new_container(running, &new.spec, order))
-}
-
-/// Whether a service gets a new revision together with a new program for a sidekick in its network namespace.
-pub(crate) fn is_replaced_with_sidekick(before: &State, after: &State, service: &Service) -> bool {
-    let is_changed = |name: &String| {
-        let both = before.service(&service.stack, name).zip(after.service(&service.stack, name));
-        both.is_some_and(|(old, new)| new.spec.network_mode == NetworkMode::Shared && old.program() != new.program())
+/// Whether the declaration that turned `before` into `after` replaces healthy containers of `new`.
+pub(crate) fn replaces_containers(before: &State, after: &State, new: &Service) -> bool {
+    let Some(old) = before.services.get(&new.id) else { return false };
+    if old.spec_revision == new.spec_revision {
+        return old.program() != new.program();
+    }
+    let is_new_in_network = |name: &String| {
+        let both = before.service(&new.stack, name).zip(after.service(&new.stack, name));
+        both.is_some_and(|(was, is)| is.spec.network_mode == NetworkMode::Shared && was.program() != is.program())
     };
-    before.services.get(&service.id).is_some_and(|old| old.spec_revision != service.spec_revision)
-        && service.spec.sidekicks.iter().any(is_changed)
+    // During an update, some containers have already left the settled revision.
+    let serving = before.containers_of(old.id).filter(|container| container.is_serving());
+    let mut running = serving.map(|container| container.spec_revision).chain([old.settled_revision()]);
+    let order = rollout::pace(&new.spec, Phase::Updating).order;
+    old.program() != new.program()
+        || running.any(|revision| needs_new_container(old.spec_as_of(revision), &new.spec, order))
+        || new.spec.sidekicks.iter().any(is_new_in_network)
 }

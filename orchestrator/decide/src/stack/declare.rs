@@ -38,13 +38,15 @@ pub fn stack(state: &mut State, spec: &StackSpec, prune: bool) -> Result<Declare
     let mut declared = Declared::default();
     let before = state.clone();
     sections(state, spec);
-    let mut faults = Vec::new();
+    let (mut changed, mut faults) = (Vec::new(), Vec::new());
     for (name, wanted) in &spec.services {
         match service(&before, state, &spec.name, name, wanted) {
-            Ok(lines) => declared.changes.extend(lines),
+            Ok(id) => changed.extend(id),
             Err(why) => faults.push(FieldError { field: format!("services.{name}"), message: why }),
         }
     }
+    // A primary's line depends on its sidekicks, so all services are declared first.
+    declared.changes.extend(changed.iter().map(|id: &u32| describe(&before, state, &state.services[id])));
     let unnamed = state.services_of(&spec.name).filter(|s| !s.removing && !spec.services.contains_key(&s.name));
     let unnamed: Vec<(u32, String)> = unnamed.map(|s| (s.id, s.name.clone())).collect();
     for (id, name) in unnamed {
@@ -122,13 +124,14 @@ pub fn remove(state: &mut State, id: u32) -> Option<String> {
     Some(line)
 }
 
+/// Returns the ID of the service if it is new or has changed.
 fn service(
     before: &State,
     state: &mut State,
     stack: &str,
     name: &str,
     spec: &ServiceSpec,
-) -> Result<Option<String>, String> {
+) -> Result<Option<u32>, String> {
     let Some(held) = before.service(stack, name).cloned() else {
         return create(state, stack, name, spec).map(Some);
     };
@@ -171,9 +174,8 @@ fn service(
         crate::jobs::time_limit::retry(state, held.id);
     }
     next.generation = state.revision;
-    let line = describe(&held, &next);
     state.services.insert(next.id, Arc::new(next));
-    Ok(Some(line))
+    Ok(Some(held.id))
 }
 
 /// `spec` declared again changes nothing but perhaps the scale.
@@ -226,19 +228,19 @@ fn claims_differ(held: &Service, next: &Service) -> bool {
     old.resources != new.resources
 }
 
-fn describe(held: &Service, next: &Service) -> String {
-    if held.removing {
+fn describe(before: &State, after: &State, next: &Service) -> String {
+    let Some(held) = before.services.get(&next.id).filter(|held| !held.removing) else {
         return format!("{}: created", next.name);
-    }
+    };
     let scale = (held.scale != next.scale).then(|| format!("scale {} -> {}", held.scale, next.scale));
-    let replaced = fields::replaces_containers(held, next).then(|| "containers replaced".to_owned());
+    let replaced = fields::replaces_containers(before, after, next).then(|| "containers replaced".to_owned());
     let started = (held.rest.is_some() && next.rest.is_none()).then(|| "started".to_owned());
     let other = (held.spec != next.spec && replaced.is_none()).then(|| "changed in place".to_owned());
     let parts: Vec<String> = scale.into_iter().chain(started).chain(replaced).chain(other).collect();
     format!("{}: {}", next.name, parts.join(", "))
 }
 
-fn create(state: &mut State, stack: &str, name: &str, spec: &ServiceSpec) -> Result<String, String> {
+fn create(state: &mut State, stack: &str, name: &str, spec: &ServiceSpec) -> Result<u32, String> {
     let used = ids_in_use(state);
     let id = next_id(state, &used)?;
     let revision = state.revision;
@@ -262,7 +264,7 @@ fn create(state: &mut State, stack: &str, name: &str, spec: &ServiceSpec) -> Res
     service.frontend_ids = frontend_ids(state, &service, spec)?;
     service.vip = vip(state, &service, spec)?;
     state.services.insert(id, Arc::new(service));
-    Ok(format!("{name}: created"))
+    Ok(id)
 }
 
 /// Ids of the ingress-published ports of `spec`; a port that was published before keeps its id.
@@ -373,6 +375,22 @@ mod tests {
             ["web: containers replaced"]
         );
         assert_eq!(spec_revision(&state), state.revision);
+    }
+
+    #[test]
+    fn a_primary_that_is_replaced_with_its_sidekick_is_reported_as_replaced() {
+        let mut state = fleet();
+        let mut deploy = |port: u16| {
+            let spec = serde_json::json!({"name": "s", "services": {
+                "app": {"image": "app", "sidekicks": ["proxy"], "health_check": {"port": port}},
+                "proxy": {"image": "proxy", "command": [port.to_string()], "network_mode": "shared"},
+            }});
+            let spec: StackSpec = serde_json::from_value(spec).expect("a spec");
+            state.revision += 1;
+            stack(&mut state, &spec, false).expect("room").changes
+        };
+        assert_eq!(deploy(80), ["app: created", "proxy: created"]);
+        assert_eq!(deploy(81), ["app: containers replaced", "proxy: containers replaced"]);
     }
 
     #[test]

@@ -20,23 +20,13 @@ const DEPTH_MAX: usize = 12;
 /// Every service of `stack` by name: `after` is `before` with `spec` declared.
 pub fn stack(before: &State, after: &State, stack: &str, spec: &StackSpec) -> Vec<ServiceChange> {
     let names: BTreeSet<&str> = after.services_of(stack).map(|service| service.name.as_str()).collect();
-    let of = |name: &&str| {
-        let (old, new) = (before.service(stack, name), after.service(stack, name)?);
-        let is_named = spec.services.contains_key(*name);
-        let mut change = service(old.map(|old| &**old), new, is_named, volume_fields(before, after, new))?;
-        change.replaces_containers |= fields::is_replaced_with_sidekick(before, after, new);
-        Some(change)
-    };
+    let of = |name: &&str| service(before, after, after.service(stack, name)?, spec.services.contains_key(*name));
     names.iter().filter_map(of).collect()
 }
 
 /// None = it was on its way out before, and still is.
-fn service(
-    old: Option<&Service>,
-    new: &Service,
-    is_named: bool,
-    of_volumes: Vec<FieldChange>,
-) -> Option<ServiceChange> {
+fn service(before: &State, after: &State, new: &Service, is_named: bool) -> Option<ServiceChange> {
+    let old = before.service(&new.stack, &new.name).map(|old| &**old);
     let change = |action, replaces_containers, fields| {
         let opened_ports = opened_ports(old, new);
         let service = new.name.clone();
@@ -46,8 +36,8 @@ fn service(
         Some(old) if old.removing && new.removing => None,
         Some(_) if new.removing => change(ChangeAction::Removed, false, Vec::new()),
         Some(old) if !old.removing => {
-            let fields = [fields(old, new), of_volumes].concat();
-            let is_replaced = fields::replaces_containers(old, new);
+            let fields = [fields(old, new), volume_fields(before, after, new)].concat();
+            let is_replaced = fields::replaces_containers(before, after, new);
             let action = match (fields.is_empty() && !is_replaced, is_named) {
                 (true, true) => ChangeAction::Unchanged,
                 (true, false) => ChangeAction::Kept,

@@ -299,3 +299,18 @@ fn undoing_an_added_health_command_returns_to_the_check_of_the_image() {
     assert_eq!(world.settle(), Applied);
     assert_ne!(starts(&world), before);
 }
+
+#[test]
+fn undoing_a_health_command_during_its_update_reports_the_replacement() {
+    let mut world = World::new(3);
+    assert_eq!(world.deploy(&json!({"healthcheck": null})), Applied);
+    assert!(world.begin(&json!({})));
+    (0..10).for_each(|_| world.step());
+    let service = world.service().clone();
+    assert!(service.rollout.is_under_way());
+    let revision = revisions::wanted(&service, None).unwrap().clone();
+    world.change(|state, now_ms| {
+        let declared = reconcile::go_back(state, &service, &revision, "user", "", now_ms).unwrap();
+        assert_eq!(declared.changes, ["web: containers replaced"]);
+    });
+}
