@@ -56,6 +56,31 @@ pub fn moves<'a>(old: Targets<'a>, new: Targets<'a>) -> Vec<Move> {
     found
 }
 
+/// The targets of the published ports and routes that `new` adds in place of removed ones with other targets.
+///
+/// These are not [`moves`]: their clients never reach the old target, which may have been a protected one.
+pub(crate) fn substitutes<'a>(old: Targets<'a>, new: Targets<'a>) -> BTreeSet<TargetPort> {
+    if old.route_inputs() == new.route_inputs() {
+        return BTreeSet::new();
+    }
+    let [before, after] = [old, new].map(by_frontend);
+    let [removed, added] = [(&before, &after), (&after, &before)].map(|(own, other)| {
+        let only = own.iter().filter(|(name, _)| !other.contains_key(*name));
+        only.map(|(_, target)| target.clone()).collect::<BTreeSet<_>>()
+    });
+    if removed.is_subset(&added) { BTreeSet::new() } else { &added - &removed }
+}
+
+/// The target of each published port, by number and protocol, and of each route, by name.
+fn by_frontend(targets: Targets<'_>) -> BTreeMap<String, TargetPort> {
+    let published = targets.spec.ports.iter().filter_map(|port| {
+        let protocol = port.protocol.name();
+        Some((format!("{}/{protocol}", port.published?), TargetPort::new(port.target, protocol)))
+    });
+    let routed = routes::of(targets.spec, targets.image_port).into_iter().filter(|route| route.rule.is_some());
+    published.chain(routed.map(|route| (route.name, route.target))).collect()
+}
+
 /// For each target of the routes of `new`, the targets of the same routes in `old`, unless a route already had it.
 pub fn earlier_targets<'a>(old: Targets<'a>, new: Targets<'a>) -> BTreeMap<TargetPort, BTreeSet<TargetPort>> {
     let mut earlier: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
@@ -140,6 +165,19 @@ mod tests {
         assert_eq!(moved(port(8080, 80), port(8080, 3000)), ["tcp:80 -> tcp:3000"]);
         assert!(moved(port(8080, 80), port(8081, 80)).is_empty());
         assert!(moved(json!({"ports": [{"target": 80}]}), json!({"ports": [{"target": 81}]})).is_empty());
+    }
+
+    #[test]
+    fn an_added_port_is_a_substitute_only_if_one_with_another_target_is_removed() {
+        let spec = |pairs: &[(u16, u16)]| {
+            let ports: Vec<_> = pairs.iter().map(|pair| json!({"published": pair.0, "target": pair.1})).collect();
+            serde_json::from_value::<ServiceSpec>(json!({"ports": ports})).expect("a spec")
+        };
+        let after = |pairs: &[(u16, u16)]| substitutes(targets(&spec(&[(8080, 80)])), targets(&spec(pairs)));
+        assert_eq!(after(&[(8081, 8)]), BTreeSet::from([TargetPort::new(8, "tcp")]));
+        assert!(after(&[(8081, 80)]).is_empty());
+        assert!(after(&[(8080, 80), (8081, 8)]).is_empty());
+        assert!(after(&[]).is_empty());
     }
 
     #[test]

@@ -117,15 +117,23 @@ fn tests(service: &Service, container: &Container) -> Trial {
     tests
 }
 
-/// The targets that have moved since `revision`, without published ranges of three or more ports: programs such as FTP
-/// servers open those on demand.
+/// The targets that have moved or taken the place of others since `revision`, without published ranges.
 fn moved_ports(service: &Service, revision: u64) -> Vec<TargetPort> {
-    let moves = targets::moves(Targets::as_of(service, revision), Targets::of(service));
-    let numbers: BTreeSet<u32> = moves.iter().filter(|one| !one.is_route).map(|one| one.new.port).collect();
-    let is_in_range =
-        |port: u32| (port.saturating_sub(2)..=port).any(|first| (first..first + 3).all(|one| numbers.contains(&one)));
-    let tested = moves.into_iter().filter(|one| one.is_route || !is_in_range(one.new.port));
-    tested.map(|one| one.new).collect::<BTreeSet<_>>().into_iter().collect()
+    let (old, new) = (Targets::as_of(service, revision), Targets::of(service));
+    let published = service.spec.ports.iter().filter(|port| port.published.is_some());
+    let published: BTreeSet<u32> = published.map(|port| u32::from(port.target)).collect();
+    let mut tested = targets::substitutes(old, new);
+    tested.retain(|target| !is_in_range(&published, target.port));
+    let moves = targets::moves(old, new);
+    let moved: BTreeSet<u32> = moves.iter().filter(|one| !one.is_route).map(|one| one.new.port).collect();
+    tested
+        .extend(moves.into_iter().filter(|one| one.is_route || !is_in_range(&moved, one.new.port)).map(|one| one.new));
+    tested.into_iter().collect()
+}
+
+/// Whether `port` is one of three or more consecutive `ports`. Programs such as FTP servers open those on demand.
+fn is_in_range(ports: &BTreeSet<u32>, port: u32) -> bool {
+    (port.saturating_sub(2)..=port).any(|first| (first..first + 3).all(|one| ports.contains(&one)))
 }
 
 /// Ends the trials that have passed or lost their purpose. A failed one stays until its update has acted on it.

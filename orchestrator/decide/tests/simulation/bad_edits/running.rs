@@ -314,3 +314,19 @@ fn undoing_a_health_command_during_its_update_reports_the_replacement() {
         assert_eq!(declared.changes, ["web: containers replaced"]);
     });
 }
+
+#[test]
+fn a_port_or_route_that_replaces_another_must_reach_the_containers() {
+    let mut healthy = World::new(3);
+    healthy.checks_clients = false;
+    for (port, expected) in [(8, RolledBack), (81, Applied)] {
+        let renumbered = json!({"ports": [{"published": 8081, "target": port}]});
+        for edit in [renumbered, json!({"http": [{"hosts": ["new.test"], "port": port}]})] {
+            let mut world = healthy.clone();
+            assert_eq!(world.deploy(&edit), expected, "{edit}");
+            assert_eq!(starts(&world), starts(&healthy), "{edit}");
+            world.checks_clients = expected == RolledBack;
+            world.step();
+        }
+    }
+}

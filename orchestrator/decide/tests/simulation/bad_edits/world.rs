@@ -47,6 +47,8 @@ pub struct World {
     pub hosts: BTreeMap<u32, Host>,
     /// What happens to new containers, unless they have a program that has already run.
     pub fault: Option<Fault>,
+    /// False while a test closes a port or route on purpose.
+    pub checks_clients: bool,
     /// The last rejection.
     pub error: String,
     store: BTreeMap<String, Vec<u8>>,
@@ -78,6 +80,7 @@ impl World {
             state: State::default(),
             hosts: BTreeMap::new(),
             fault: None,
+            checks_clients: true,
             error: String::new(),
             store: BTreeMap::new(),
             replicas,
@@ -234,6 +237,9 @@ impl World {
     /// Panics unless every client has as many backends as there are replicas, and all of them answer.
     pub fn step(&mut self) {
         self.advance();
+        if !self.checks_clients {
+            return;
+        }
         let (units, routes) = (self.units(), Cache::default().table(&self.state));
         for host in self.hosts.values() {
             let all = clients::backends(&host.held, &routes);
