@@ -279,9 +279,11 @@ pub(super) fn admit(
     state: &mut State,
     stack: &str,
     caller: &Caller,
+    is_rollback: bool,
 ) -> Result<Vec<String>, Refusal> {
     // The routes depend on the author's rights, and the revision that records them is written later.
     revisions::grant(before, state, stack, caller.host_access);
     let context = Context { api_address: &fleet.address, now_ms: fleet.now_ms() };
-    admit::stack(&fleet.memory.routes, before, state, stack, context).map_err(Refusal::invalid)
+    let check = if is_rollback { admit::rollback } else { admit::stack };
+    check(&fleet.memory.routes, before, state, stack, context).map_err(Refusal::invalid)
 }

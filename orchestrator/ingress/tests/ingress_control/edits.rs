@@ -41,13 +41,15 @@ fn a_label_that_would_disable_a_working_router_is_rejected() {
 }
 
 #[test]
-fn a_rollback_may_disable_a_router_again() {
-    for broken in [stack(&[ROUTER, "routers.r.middlewares=missing"]), stack(&[ROUTER]).replace("=true", "=ture")] {
+fn a_rollback_may_disable_a_router_again_but_a_stale_file_may_not() {
+    let missing = stack(&[ROUTER, "routers.r.middlewares=missing"]);
+    for (broken, has_router) in [(missing, true), (stack(&[ROUTER]).replace("=true", "=ture"), false)] {
         let mut fleet = serving(&broken);
         let earlier = Revision { spec: fleet.state.service("s", "app").unwrap().spec.clone(), ..Revision::default() };
         fleet.deploy("s", &stack(&[ROUTER])).unwrap();
         fleet.edit("s", |service| service.history = vec![earlier.clone()]);
-        fleet.deploy("s", &broken).unwrap();
+        fleet.deploy("s", &broken).unwrap_err();
+        assert_eq!(fleet.roll_back("s", &broken).unwrap().concat().contains("is disabled"), has_router);
         assert!(fleet.routes().iter().all(|route| route.error.is_some()));
     }
 }
@@ -61,4 +63,12 @@ fn two_routes_do_not_move_to_one_new_port_at_once() {
     let mut fleet = serving(&file(80, 81));
     assert!(fleet.deploy("s", &file(82, 82)).unwrap_err().contains("cannot all move to port 82"));
     fleet.deploy("s", &file(80, 80)).unwrap();
+}
+
+#[test]
+fn a_mistyped_switch_is_rejected_even_while_no_container_serves() {
+    let mut fleet = Fleet::on();
+    fleet.deploy("s", &stack(&[ROUTER])).unwrap();
+    let error = fleet.deploy("s", &stack(&[ROUTER]).replace("=true", "=ture")).unwrap_err();
+    assert!(error.contains("must be true or false"), "{error}");
 }

@@ -90,6 +90,14 @@ impl Fleet {
 
     /// Returns the warnings, or the errors as one text.
     pub fn deploy(&mut self, stack: &str, text: &str) -> Result<Vec<String>, String> {
+        self.declare(stack, text, false)
+    }
+
+    pub fn roll_back(&mut self, stack: &str, text: &str) -> Result<Vec<String>, String> {
+        self.declare(stack, text, true)
+    }
+
+    fn declare(&mut self, stack: &str, text: &str, is_rollback: bool) -> Result<Vec<String>, String> {
         let spec = load(stack, text)?;
         let mut next = State { revision: self.state.revision + 1, ..self.state.clone() };
         let errors = accept::stack(&next, stack, &spec, true);
@@ -97,8 +105,8 @@ impl Fleet {
             return Err(format!("{errors:?}"));
         }
         declare::stack(&mut next, &spec, true).unwrap();
-        let warnings =
-            admit::stack(&self.cache, &self.state, &mut next, stack, CONTEXT).map_err(|e| format!("{e:?}"))?;
+        let check = if is_rollback { admit::rollback } else { admit::stack };
+        let warnings = check(&self.cache, &self.state, &mut next, stack, CONTEXT).map_err(|e| format!("{e:?}"))?;
         self.state = next;
         Ok(warnings)
     }

@@ -71,7 +71,7 @@ fn roll_back(
     }
     let (before, why) = (state.clone(), format!("requested by {caller}"));
     let mut declared = rollback.apply(state, &caller.key, &why, now_ms).map_err(Refusal::invalid)?;
-    declared.warnings.extend(ingress::admit(fleet, &before, state, name, caller)?);
+    declared.warnings.extend(ingress::admit(fleet, &before, state, name, caller, true)?);
     let services = service_changes(fleet, &before, state, &view::stack_spec(state, name).unwrap_or_default());
     let blocked_connections = fleet.connections.blocked(&before, state);
     let index = Some(view::stack_index(state, name));
