@@ -17,18 +17,37 @@ pub(super) fn errors(before: &State, state: &State, old: &Table, table: &Table, 
         return errors;
     }
     errors.extend(state.services_of(stack).filter_map(|service| mistyped_switch(old, service)));
+    let mut foreign = Vec::new();
     for entry in table.entries() {
         let Standing::Disabled(error) = &entry.standing else { continue };
         if !was_active(old, entry) || !is_in_use(before, entry.service_id) {
             continue;
         }
-        let name = &entry.route.name;
-        if entry.stack == stack && entry.source == Source::Traefik {
-            let message = format!("route {name}: {error}");
+        if entry.stack != stack {
+            foreign.push(error.as_str());
+        } else if entry.source == Source::Traefik {
+            let message = format!("route {}: {error}", entry.route.name);
             errors.push(FieldError { field: format!("services.{}", entry.service), message });
         }
     }
+    if !foreign.is_empty() {
+        errors.extend(broken_middlewares(before, state, stack, &foreign));
+    }
     errors
+}
+
+/// An error for each middleware that the deployment makes invalid, if that causes one of the `foreign` routes' errors.
+///
+/// A stack may always remove a middleware or give it another valid definition, so that its users cannot block the stack.
+fn broken_middlewares(before: &State, state: &State, stack: &str, foreign: &[&str]) -> Vec<FieldError> {
+    let known = traefik::invalid_middlewares(before, stack);
+    let mut broken = traefik::invalid_middlewares(state, stack);
+    broken.retain(|key, error| !known.contains_key(key) && foreign.iter().any(|text| text.contains(error.as_str())));
+    let describe = |((service, name), error): ((String, String), String)| FieldError {
+        field: format!("services.{service}"),
+        message: format!("middleware {name:?} would disable the routes of other stacks: {error}"),
+    };
+    broken.into_iter().map(describe).collect()
 }
 
 /// Whether `old` served this route, under its name or else with its rule.

@@ -78,6 +78,11 @@ fn resolve<'a>(
     Ok((author, converted.map_err(|error| secrets::hide_values(lookup.settings(), author, error))?))
 }
 
+/// The error in one definition. The members of a chain depend on the router, and are not looked up.
+pub(super) fn error_of<'a>(lookup: &mut Lookup<'_, 'a>, kind: Kind, found: Found<'a>) -> Option<String> {
+    convert(lookup, found.scope, kind, found, &mut Vec::new()).err()
+}
+
 fn convert<'a>(
     lookup: &mut Lookup<'_, 'a>,
     scope: Scope<'a>,

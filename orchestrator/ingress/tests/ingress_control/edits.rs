@@ -72,3 +72,15 @@ fn a_mistyped_switch_is_rejected_even_while_no_container_serves() {
     let error = fleet.deploy("s", &stack(&[ROUTER]).replace("=true", "=ture")).unwrap_err();
     assert!(error.contains("must be true or false"), "{error}");
 }
+
+#[test]
+fn a_shared_middleware_may_change_or_go_but_not_become_invalid() {
+    let shared = |average: &str| stack(&[&format!("middlewares.limit.ratelimit.average={average}")]);
+    let mut fleet = serving(&stack(&[ROUTER, "routers.r.middlewares=limit"]));
+    fleet.deploy("shared", &shared("10")).unwrap();
+    let error = fleet.deploy("shared", &shared("1o")).unwrap_err();
+    assert!(error.contains("would disable the routes of other stacks"), "{error}");
+    fleet.deploy("shared", &shared("20")).unwrap();
+    assert_eq!(fleet.targets("http://a.test/"), ["s/app:8000"]);
+    assert!(fleet.deploy("shared", &stack(&[])).unwrap().concat().contains("route s/app@r is disabled"));
+}
