@@ -131,6 +131,8 @@ pub const HOOK_TIME_LIMIT_FEATURE: &str = "hook-time-limit";
 pub const TIME_LIMIT_MS: std::ops::RangeInclusive<u64> = 1_000..=30 * 24 * 3_600_000;
 /// How an agent's reason ends while a hook seems to hang.
 pub const HOOK_OVERDUE: &str = "has been running for more than 10 minutes, and has no time limit";
+/// The reason of a container that exceeded its job's time limit.
+pub const JOB_TIMED_OUT: &str = "stopped because it exceeded its time limit";
 
 /// A temporary container with the mounts, network and variables of a service's container.
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, ToSchema)]

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use remuda_api::engine::JOB_TIMED_OUT;
 use remuda_api::update::ChangeState;
 use remuda_throttle::Backoff;
 use tokio::time::timeout_at;
@@ -192,6 +193,9 @@ async fn watch(
         if let Some(service) = services().find(|service| service.given_up.is_some() && !is_rolling_back) {
             return Ok(Err(given_up(service)));
         }
+        if let Some(job) = services().find(|service| service.has_timed_out(&seen)) {
+            return Ok(Err(timed_out(&job.name)));
+        }
         if let Some((name, error)) = services().find_map(|service| Some((&service.name, service.port_error.as_ref()?)))
             && began.elapsed() >= PORT_RETRY_LIMIT
         {
@@ -215,6 +219,11 @@ async fn watch(
             Verdict::Again(after) => limit = after.min(SILENCE_LIMIT),
         }
     }
+}
+
+fn timed_out(job: &str) -> Failure {
+    Failure::new(format!("job {job} was {JOB_TIMED_OUT}"))
+        .advice(format!("see `remuda logs {job}`, then raise `time_limit` or run `remuda restart {job}`"))
 }
 
 /// A change that the fleet ended itself.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use remuda_api::engine::JOB_TIMED_OUT;
 use remuda_api::resource::{Container, ContainerState, Health, Host, HostState, Service, ServiceState};
 use remuda_api::update::{Change, ChangeState};
 
@@ -137,6 +138,19 @@ impl ServiceProgress {
     pub fn last_words(&self) -> Vec<String> {
         let Some((name, lines)) = &self.last_lines else { return Vec::new() };
         [format!("{name}, last lines:")].into_iter().chain(lines.iter().map(|line| format!("  {line}"))).collect()
+    }
+
+    /// Whether an awaited container has exceeded its job's time limit. It is not retried.
+    pub(super) fn has_timed_out(&self, seen: &Seen) -> bool {
+        // A replaced container keeps its reason until it is removed, and is shown as failed if its host is dead.
+        let is_final = |container: &Container| {
+            let is_its_host = |host: &&Host| container.host.as_ref() == Some(&host.name);
+            container.state == ContainerState::Failed
+                && container.reason.as_deref() == Some(JOB_TIMED_OUT)
+                && self.name == format!("{}/{}", container.stack, container.service)
+                && seen.hosts.iter().find(is_its_host).is_none_or(|host| host.state != HostState::Dead)
+        };
+        self.reasons.contains_key(JOB_TIMED_OUT) && seen.containers.iter().any(is_final)
     }
 
     /// `2 pending` for each state of containers; a state of the whole service has no count.

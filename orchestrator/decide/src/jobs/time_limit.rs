@@ -9,7 +9,7 @@ use crate::replicas::leave::leave;
 use crate::replicas::select::keys;
 use crate::state::{Container, State};
 
-pub(crate) const REASON: &str = "stopped because it exceeded its time limit";
+pub(crate) const REASON: &str = remuda_api::engine::JOB_TIMED_OUT;
 
 /// When the current attempt of a running container started (unix ms).
 ///

@@ -250,3 +250,20 @@ fn a_deployment_does_not_wait_for_a_scheduled_run_but_for_any_other_job() {
     assert!(is_done(Some("@daily"), Want::Deployed));
     assert!(!is_done(None, Want::Deployed) && !is_done(Some("@daily"), Want::Healthy));
 }
+
+#[test]
+fn a_job_over_its_time_limit_ends_the_wait_unless_it_is_being_replaced_or_removed() {
+    let has_timed_out = |want: Want, state: ContainerState, reason: &str, host_state: HostState| {
+        let seen = Seen {
+            services: vec![Service { completed: Some(0), ..service("job", 1) }],
+            containers: vec![container("job", 1, state, Some(reason))],
+            hosts: vec![Host { state: host_state, ..host(7) }],
+        };
+        measure(&scope(), want, 7, &seen).services[0].has_timed_out(&seen)
+    };
+    assert!(has_timed_out(Want::Deployed, ContainerState::Failed, JOB_TIMED_OUT, HostState::Ready));
+    assert!(!has_timed_out(Want::Deployed, ContainerState::Failed, "exit code 1", HostState::Ready));
+    assert!(!has_timed_out(Want::Deployed, ContainerState::Stopping, JOB_TIMED_OUT, HostState::Ready));
+    assert!(!has_timed_out(Want::Deployed, ContainerState::Failed, JOB_TIMED_OUT, HostState::Dead));
+    assert!(!has_timed_out(Want::Gone, ContainerState::Failed, JOB_TIMED_OUT, HostState::Ready));
+}
