@@ -255,3 +255,18 @@ fn what_config_prints_reads_as_the_same_again() {
         assert!(first.out.contains(line), "{line} is missing:\n{}", first.out);
     }
 }
+
+#[test]
+fn an_unset_variable_in_an_env_file_warns_once() {
+    let folder = Folder::new();
+    let variables = folder.file(".env", "A='$kept'\nPW=pa$word\n");
+    let file = folder.file("compose.yaml", "name: shop\nservices: {web: {image: 'x:1'}}");
+    for result in [
+        remuda_in(&folder, &["config"], &[]),
+        remuda(&["config", "-f", &file]),
+        remuda(&["config", "-f", &file, "--env-file", &variables]),
+    ] {
+        assert_eq!((result.code, result.err.matches("is not set").count()), (0, 1), "{}", result.err);
+        assert!(result.err.contains(".env:2: `$word` is not set"), "{}", result.err);
+    }
+}

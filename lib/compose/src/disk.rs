@@ -56,7 +56,12 @@ pub fn stack_name(text: &str) -> Result<String, String> {
 
 /// The `KEY=VALUE` lines of the files. Later files take precedence, and the environment is not read.
 pub fn read_answers(paths: &[PathBuf]) -> Result<BTreeMap<String, String>, Error> {
-    variables::with_files(&read_all(paths, "check --answers FILE")?, BTreeMap::new())
+    read_answers_with_log(paths, |_| {})
+}
+
+/// Like [`read_answers`]. `log` receives warnings for the user.
+pub fn read_answers_with_log(paths: &[PathBuf], log: fn(&str)) -> Result<BTreeMap<String, String>, Error> {
+    variables::with_files(&read_all(paths, "check --answers FILE")?, BTreeMap::new(), log)
 }
 
 /// A stack that is ready to be deployed.
@@ -88,9 +93,9 @@ impl Files {
         let has_env_files = !args.env_files.is_empty();
         let skips_dot_env = has_env_files || args.dialect == Dialect::Swarm;
         let env = match has_env_files {
-            true => variables::with_files(&read_all(args.env_files, "check --env-file FILE")?, environment())?,
+            true => variables::with_files(&read_all(args.env_files, "check --env-file FILE")?, environment(), log)?,
             false if skips_dot_env => environment(),
-            false => here.with_dot_env(environment())?,
+            false => here.with_dot_env(environment(), log)?,
         };
         let Chosen { compose, rancher, is_found } = choose(args, &env)?;
         if args.files.is_empty() && std::env::var_os("COMPOSE_FILE").is_none() && env.contains_key("COMPOSE_FILE") {
@@ -105,7 +110,9 @@ impl Files {
         }
         let mut files = read_all(&all, "check -f FILE")?;
         let project = Project::new(&first, args.allowed_folders)?;
-        let mut env = if skips_dot_env { env } else { project.with_dot_env(env)? };
+        // The `.env` of the current directory was read above, and must not warn twice.
+        let project_log: fn(&str) = if project.directory == here.directory { |_| {} } else { log };
+        let mut env = if skips_dot_env { env } else { project.with_dot_env(env, project_log)? };
         let has_dot_env = |project: &Project| Path::new(&project.directory).join(".env").is_file();
         if skips_dot_env && !has_env_files && (has_dot_env(&here) || has_dot_env(&project)) {
             log(

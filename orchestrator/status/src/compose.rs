@@ -14,8 +14,6 @@ use serde_json::Value;
 
 /// The file name of errors in [`ComposeDraft::dotenv`].
 const DOTENV_FILE: &str = "<dotenv>";
-/// Each of these warnings scans the `.env` text for its line.
-const UNSET_WARNINGS_MAX: usize = 20;
 
 /// The stack as a file without defaults that changes nothing when it is applied.
 pub fn of_stack(state: &State, name: &str) -> Option<String> {
@@ -88,6 +86,7 @@ pub fn reject(stack: &str, draft: &ComposeDraft, spec: &StackSpec, errors: &[Fie
 fn source_of(draft: &ComposeDraft) -> (StackSource, ComposePlan) {
     let given = &draft.variables;
     let parsed = dotenv::parse(&draft.dotenv, dotenv::Style::Compose, &|name| given.get(name), FILE_MAX_BYTES);
+    let warnings = parsed.warnings(&draft.dotenv);
     let pairs = parsed.pairs.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let mut variables: BTreeMap<String, String> = pairs.collect();
     variables.extend(given.clone());
@@ -100,13 +99,7 @@ fn source_of(draft: &ComposeDraft) -> (StackSource, ComposePlan) {
         message,
     };
     let errors = parsed.faults.into_iter().map(|fault| at(fault.line, fault.message)).collect();
-    // `PW=pa$word` sets `pa`.
-    let warnings = parsed.unset.iter().take(UNSET_WARNINGS_MAX).map(|name| {
-        let uses = [format!("${name}"), format!("${{{name}")];
-        let line = draft.dotenv.lines().position(|line| uses.iter().any(|text| line.contains(text)));
-        let message = format!("`${name}` is not set and becomes empty; to keep a `$`, put the value in single quotes");
-        at(line.unwrap_or(0) + 1, message)
-    });
+    let warnings = warnings.into_iter().map(|(line, message)| at(line, message));
     let findings = ComposePlan { errors, warnings: warnings.collect(), ..ComposePlan::default() };
     (StackSource { text: draft.text.clone(), variables, project: draft.project.clone() }, findings)
 }

@@ -65,7 +65,7 @@ pub fn name(args: &FileArgs) -> Result<String, Failure> {
 
 /// The `KEY=VALUE` lines of the files. Later files take precedence, and the environment is not read.
 pub fn read_answers(paths: &[PathBuf]) -> Result<BTreeMap<String, String>, Failure> {
-    Ok(disk::read_answers(paths)?)
+    Ok(disk::read_answers_with_log(paths, |line| errln!("{line}"))?)
 }
 
 /// What a stack is read from.

@@ -93,11 +93,15 @@ impl Project {
     }
 
     /// `env`, and what the `.env` file of the folder adds to it.
-    pub fn with_dot_env(&self, env: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Error> {
+    pub fn with_dot_env(
+        &self,
+        env: BTreeMap<String, String>,
+        log: fn(&str),
+    ) -> Result<BTreeMap<String, String>, Error> {
         let path = format!("{}/.env", self.directory);
         let Some(text) = self.read(&path).transpose().map_err(|why| cannot(format!("read {path}"), why, None))? else {
             return Ok(env);
         };
-        variables::with_files(&[SourceFile { path, text }], env)
+        variables::with_files(&[SourceFile { path, text }], env, log)
     }
 }

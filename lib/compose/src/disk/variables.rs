@@ -13,7 +13,11 @@ pub const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 pub const PROFILES: &str = "COMPOSE_PROFILES";
 
 /// `env`, and what dotenv files add to it: of several the last counts.
-pub fn with_files(files: &[SourceFile], env: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Error> {
+pub fn with_files(
+    files: &[SourceFile],
+    env: BTreeMap<String, String>,
+    log: fn(&str),
+) -> Result<BTreeMap<String, String>, Error> {
     let mut all: BTreeMap<String, String> = BTreeMap::new();
     for SourceFile { path, text } in files {
         let parsed = dotenv::parse_after(all.clone(), text, Style::Compose, &|name| env.get(name), FILE_MAX_BYTES);
@@ -21,6 +25,9 @@ pub fn with_files(files: &[SourceFile], env: BTreeMap<String, String>) -> Result
             let lines = parsed.faults.iter().map(|fault| format!("{path}:{}: {}", fault.line, fault.message));
             let advice = Some("write one KEY=VALUE per line; # starts a comment");
             return Err(Error::Failed { message: format!("cannot parse {path}"), details: lines.collect(), advice });
+        }
+        for (line, message) in parsed.warnings(text) {
+            log(&format!("warning: {path}:{line}: {message}"));
         }
         all.extend(parsed.pairs.into_iter().filter_map(|(name, value)| Some((name, value?))));
     }
@@ -74,7 +81,7 @@ mod tests {
     #[test]
     fn of_several_files_of_variables_the_last_counts_and_the_environment_before_all() {
         let env = BTreeMap::from([("A".to_owned(), "0".to_owned())]);
-        let all = with_files(&[file("A=1\nB=1\nC=1"), file("B=2\nD=$A$B$C")], env).unwrap();
+        let all = with_files(&[file("A=1\nB=1\nC=1"), file("B=2\nD=$A$B$C")], env, |_| {}).unwrap();
         assert_eq!(all.into_values().collect::<Vec<_>>(), ["0", "2", "1", "021"]);
     }
 }

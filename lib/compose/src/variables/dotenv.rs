@@ -7,6 +7,8 @@ use crate::variables::interpolate::{self, LookUp};
 
 /// Most faults kept of one file; more are not read by anyone.
 const FAULTS_MAX: usize = 20;
+/// Each of these warnings scans the text for its line.
+const UNSET_WARNINGS_MAX: usize = 20;
 
 /// How values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,20 @@ pub struct Parsed {
     pub faults: Vec<Fault>,
     /// Variables in values that are not set anywhere; empty text stands for them.
     pub unset: BTreeSet<String>,
+}
+
+impl Parsed {
+    /// The line number in `text` and a warning for each unset variable. For example, `PW=pa$word` sets `pa`.
+    pub fn warnings(&self, text: &str) -> Vec<(usize, String)> {
+        let warning = |name: &String| {
+            let uses = [format!("${name}"), format!("${{{name}")];
+            let line = text.lines().position(|line| uses.iter().any(|used| line.contains(used.as_str())));
+            let message =
+                format!("`${name}` is not set and becomes empty; to keep a `$`, put the value in single quotes");
+            (line.unwrap_or(0) + 1, message)
+        };
+        self.unset.iter().take(UNSET_WARNINGS_MAX).map(warning).collect()
+    }
 }
 
 /// A line that is none of `NAME=value`.
