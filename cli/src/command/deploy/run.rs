@@ -5,11 +5,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use futures::StreamExt;
-use remuda_api::apply::{StackApplied, StackApply};
+use remuda_api::apply::StackApply;
 use remuda_api::resource::{Container, ContainerState};
 use remuda_api::spec::StackSpec;
 use remuda_compose::{SourceFile, Sources};
-use reqwest::Method;
 use serde_json::{Map, Value, json};
 
 use super::attach;
@@ -81,8 +80,8 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     }
     attach::attach(&mut spec, &args.networks, client).await?;
     let body = StackApply { spec, cause: "remuda run".into(), ..StackApply::default() };
-    let applied: StackApplied =
-        client.send(Method::PUT, &["stacks", stack], &body).await.map_err(Refusal::into_stack_failure)?;
+    // Naming the service makes this an edit, so it does not replace the deployment that `rollout undo` returns.
+    let applied = client.apply_resolving(stack, &body, Some(name)).await.map_err(Refusal::into_stack_failure)?;
     applied.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
     plan::opened_ports(&applied).iter().for_each(|port| errln!("{stack}/{port}"));
     if args.rm {

@@ -162,3 +162,15 @@ fn a_route_that_another_stack_has_taken_does_not_return() {
     let rejected = fleet.remuda(&UNDO);
     assert!(rejected.code == 1 && rejected.err.contains("conflict"), "{}", rejected.err);
 }
+
+#[test]
+fn the_cause_does_not_decide_what_a_deployment_is() {
+    let fleet = Fleet::new();
+    release(&fleet, "a", "a");
+    release(&fleet, "b", "b");
+    let before = services(&fleet);
+    let file = fleet.folder.file("shop.yaml", "services: {web: {command: [c]}, api: {command: [c]}}");
+    fleet.done(&["up", "-d", "-s", "shop", "-f", &file, "--cause", "remuda run"]);
+    fleet.done(&UNDO);
+    assert_eq!(services(&fleet), before);
+}

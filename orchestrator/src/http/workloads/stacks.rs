@@ -92,8 +92,7 @@ pub async fn apply(
     // Clients may send any other parameters, even malformed ones.
     let query = Query::lenient(&uri);
     let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
-    // The cause is all that identifies `remuda run`, which adds a service that is in no file.
-    let is_edit = query.text("resolve").is_some() || query.text("edit") == Some("true") || wish.cause == "remuda run";
+    let is_edit = query.text("resolve").is_some() || query.text("edit") == Some("true");
     let is_from_source = is_edit && wish.source.is_some();
     let is_edit = is_edit && !is_from_source;
     deploy(
