@@ -68,3 +68,16 @@ fn a_former_name_is_no_prefix_even_after_a_restart() {
     assert_eq!(fleet.list(&["services"])[0]["desired"], 1);
     fleet.done(&["stop", "-d", "blog-p"]);
 }
+
+#[test]
+fn wait_warns_of_a_prefix() {
+    let fleet = Fleet::new();
+    deploy(&fleet, "shop", "webhooks");
+    fleet.done(&["stop", "-d", "shop"]);
+    for (name, warns) in
+        [("shop/web", true), ("sho/webhooks", true), ("sho", true), ("Shop", false), ("shop_webhooks", false)]
+    {
+        let err = fleet.remuda(&["wait", name, "--timeout", "1s"]).err;
+        assert_eq!(err.contains("prefix of `shop"), warns, "{name}: {err}");
+    }
+}
