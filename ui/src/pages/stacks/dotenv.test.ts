@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { printDotenv } from "./dotenv";
+import { fromLiteralLines, printDotenv } from "./dotenv";
 
 test("values are quoted only if the parser would change them", () => {
   expect(printDotenv({ A: "nginx:1.27", B: "", C: "two words" }).text).toBe('A=nginx:1.27\nB=\nC="two words"');
@@ -11,4 +11,11 @@ test("values are quoted only if the parser would change them", () => {
 
 test("a name that the file cannot hold keeps its value", () => {
   expect(printDotenv({ "a b": "1", C: "2" })).toEqual({ text: "C=2", unlisted: { "a b": "1" } });
+});
+
+test("a draft from release 0.2.0 keeps its values", () => {
+  expect(fromLiteralLines("PW=pa$word\na b=1\n# X=1\nunfinished", { KEY: "a\nb" })).toEqual({
+    variables: 'KEY="a\\nb"\nPW="pa\\$word"\n# X=1\nunfinished',
+    unlisted: { "a b": "1" },
+  });
 });

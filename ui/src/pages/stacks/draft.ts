@@ -5,7 +5,7 @@ import { environment } from "../../api/environment";
 import { useSession } from "../../api/session";
 import type { ComposeProject, StackSource } from "../../api/types";
 import { readDraft, removeDraft, writeDraft } from "../../util/drafts";
-import { printDotenv } from "./dotenv";
+import { fromLiteralLines, printDotenv } from "./dotenv";
 
 export interface Draft {
   stack: string;
@@ -46,10 +46,18 @@ export function withText(draft: Draft, path: string, text: string): Draft {
 
 const content = ({ text, project, variables }: Draft) => JSON.stringify([text, project, variables]);
 
+/** Only a draft from release 0.2.0 has `multiline`. */
+function restoreDraft(key: string): Draft | undefined {
+  const stored = readDraft<Draft & { multiline?: Record<string, string> }>(key);
+  if (!stored) return undefined;
+  const { multiline, ...draft } = stored;
+  return multiline ? { ...draft, ...fromLiteralLines(draft.variables, multiline) } : draft;
+}
+
 /** Starts from this user's unfinished edit of the same file, if the tab has one. */
 export function useDraft(original: Draft) {
   const key = JSON.stringify([useSession().name, environment, original.stack, original.isSource]);
-  const [restored, setRestored] = useState(() => readDraft<Draft>(key));
+  const [restored, setRestored] = useState(() => restoreDraft(key));
   const [draft, setDraft] = useState(restored ?? original);
   const isChanged = useMemo(() => content(draft) !== content(original), [draft, original]);
   useEffect(() => (isChanged ? writeDraft(key, draft) : removeDraft(key)), [key, draft, isChanged]);
