@@ -53,8 +53,28 @@ pub fn record(before: &State, state: &mut State, stack: &str, author: &str, now_
         let changed = old.volumes.iter().filter(|(key, volume)| new.volumes.get(*key) != Some(*volume));
         last.volumes = changed.map(|(key, _)| key.clone()).collect();
     }
+    let last = merge_retry(before, state, stack, &last).unwrap_or(last);
     let generation = state.revision;
     update_log(state, stack, |log| (log.generation, log.last) = (generation, existed.then_some(last)));
+}
+
+/// The recorded deployment combined with `retry`, if that only repeats the specs that failed in it.
+fn merge_retry(before: &State, state: &State, stack: &str, retry: &LastDeployment) -> Option<LastDeployment> {
+    let mut last = before.stacks.get(stack)?.deployments.last.clone()?;
+    let attempt_ms = last.retried_ms.unwrap_or(last.at_ms);
+    for (name, previous) in &retry.services {
+        let failed = before.service(stack, name)?.history.last().filter(|revision| revision.has_failed)?;
+        if failed.about.created_ms != attempt_ms || failed.spec != state.service(stack, name)?.spec {
+            return None;
+        }
+        let PreviousService::Changed { revision: renumbered, scale: None } = previous else { return None };
+        let PreviousService::Changed { revision, .. } = last.services.get_mut(name)? else { return None };
+        // The automatic rollback gave the working revision a new number.
+        *revision = *renumbered;
+    }
+    last.volumes.extend(retry.volumes.iter().cloned());
+    last.retried_ms = Some(retry.at_ms);
+    Some(last)
 }
 
 /// The rollback of a stack, before it is validated and applied.
@@ -291,4 +311,47 @@ fn last_deployment(state: &State, stack: &str) -> Result<LastDeployment, String>
         return Err(first());
     }
     Ok(LastDeployment::new(&newest.author, newest.created_ms, services))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reconcile::tests::{declare_service, fleet, service};
+    use crate::state::Rollout;
+
+    /// Sets the commands of `api` and `web`, and ends their updates. Without an author, `web` rolls back automatically.
+    fn deploy(state: &mut State, author: &str, api: &str, web: &str) {
+        state.revision += 1;
+        let (before, now_ms) = (state.clone(), state.revision);
+        for (name, command) in [("api", api), ("web", web)] {
+            declare_service(state, name, ServiceSpec { command: Some(vec![command.into()]), ..service(1, 0, None) });
+        }
+        revisions::remember(&before, state, "s", author, "", now_ms);
+        if author.is_empty() {
+            let failed = state.service("s", "web").expect("declared").clone();
+            rollback::begin_rollback(state, &failed, true, "unhealthy");
+        } else {
+            record(&before, state, "s", author, now_ms);
+        }
+        for name in ["api", "web"] {
+            let id = state.service("s", name).expect("declared").id;
+            Arc::make_mut(state.services.get_mut(&id).expect("declared")).rollout = Rollout::default();
+        }
+    }
+
+    #[test]
+    fn retries_belong_to_their_deployment_and_a_changed_file_does_not() {
+        for (web, expected) in [("b", ["a", "a"]), ("c", ["b", "a"])] {
+            let mut state = fleet();
+            deploy(&mut state, "ann", "a", "a");
+            for _ in 0..2 {
+                deploy(&mut state, "ann", "b", "b");
+                deploy(&mut state, "", "b", "a");
+            }
+            deploy(&mut state, "ann", "b", web);
+            let plan = StackRollback::plan(&state, "s").expect("a deployment");
+            let commands = plan.spec.services.values().flat_map(|spec| spec.command.clone().unwrap_or_default());
+            assert_eq!(commands.collect::<Vec<String>>(), expected, "{web}");
+        }
+    }
 }

@@ -46,6 +46,9 @@ pub struct LastDeployment {
     pub stopped: BTreeSet<String>,
     /// The keys of the volumes whose definition or backup settings it changed.
     pub volumes: BTreeSet<String>,
+    /// When it was last repeated for the services that had rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retried_ms: Option<u64>,
     /// When it was rolled back.
     pub undone_ms: Option<u64>,
 }
