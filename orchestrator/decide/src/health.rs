@@ -26,6 +26,7 @@
 pub mod checkers;
 mod evidence;
 mod recreate;
+pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 mod votes;

@@ -17,6 +17,7 @@ use remuda_api::assignment::Check;
 use remuda_api::health::HealthCheck;
 use remuda_api::resource::HostState;
 
+use super::settings;
 use crate::hosts::underlay;
 use crate::replicas::select::scoped;
 pub use crate::state::Checkers;
@@ -86,18 +87,5 @@ fn told(state: &State, container: &Container, check: &HealthCheck) -> Option<Che
         Some(ip) => ip.to_string(),
         None => underlay::endpoint_address(state.nodes.get(&container.node_id)?)?,
     };
-    Some(Check { endpoint_id: container.endpoint_id, container: container.name.clone(), ip, ..settings(check) })
-}
-
-/// A health check as agents receive it, without the container to check.
-pub(crate) fn settings(check: &HealthCheck) -> Check {
-    Check {
-        port: check.port.into(),
-        request_line: check.request_line.clone().unwrap_or_default(),
-        interval_ms: check.interval_ms,
-        timeout_ms: check.response_timeout_ms,
-        rise: check.healthy_threshold,
-        fall: check.unhealthy_threshold,
-        ..Check::default()
-    }
+    Some(Check { endpoint_id: container.endpoint_id, container: container.name.clone(), ip, ..settings::of(check) })
 }

@@ -14,7 +14,7 @@ use remuda_api::spec::NetworkMode;
 use remuda_api::update::UpdateOrder;
 
 use super::fields;
-use crate::health::checkers;
+use crate::health::settings;
 use crate::network::targets::{self, Targets};
 use crate::replicas::select::unsteady;
 use crate::replicas::sidekicks;
@@ -110,8 +110,7 @@ fn tests(service: &Service, container: &Container) -> Trial {
     (tests.id, tests.port_timeout_ms) = (service.rollout.generation, PORT_TIMEOUT_MS);
     tests.command = new.healthcheck.clone().filter(|_| old.healthcheck != new.healthcheck);
     if container.endpoint_id != 0 {
-        tests.check =
-            new.health_check.as_ref().filter(|_| fields::probe(old) != fields::probe(new)).map(checkers::settings);
+        tests.check = new.health_check.as_ref().filter(|_| fields::probe(old) != fields::probe(new)).map(settings::of);
         tests.ports = moved_ports(service, container.spec_revision);
     }
     tests
