@@ -74,7 +74,7 @@ fn reason(state: &State, container: &state::Container) -> Option<String> {
         return None;
     }
     if container.has_timed_out() {
-        return Some(crate::jobs::time_limit::REASON.to_owned());
+        return Some(remuda_api::engine::JOB_TIMED_OUT.to_owned());
     }
     if container.node_id == 0 || !container.is_told() {
         return Some(container.pending_reason.clone()).filter(|reason| !reason.is_empty());

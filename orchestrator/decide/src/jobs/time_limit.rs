@@ -1,5 +1,6 @@
 //! Stops the containers of a job that run for longer than its time limit.
 
+use remuda_api::engine::JOB_TIMED_OUT;
 use remuda_api::event::EventKind;
 use remuda_api::moment::unix_ns;
 use remuda_api::resource::{ContainerState, HostState};
@@ -8,8 +9,6 @@ use remuda_api::units::duration_ms;
 use crate::replicas::leave::leave;
 use crate::replicas::select::keys;
 use crate::state::{Container, State};
-
-pub(crate) const REASON: &str = remuda_api::engine::JOB_TIMED_OUT;
 
 /// When the current attempt of a running container started (unix ms).
 ///
@@ -43,7 +42,7 @@ pub(crate) fn enforce(state: &mut State, now_ms: u64) {
     let due: Vec<(String, u64)> = due.map(|(container, limit_ms, _)| (container.name.clone(), limit_ms)).collect();
     for (name, limit_ms) in due {
         state.edit_container(&name, |container| container.timed_out_revision = Some(container.spec_revision));
-        state.record(now_ms, EventKind::ContainerFailed, name, format!("{REASON} of {}", duration_ms(limit_ms)));
+        state.record(now_ms, EventKind::ContainerFailed, name, format!("{JOB_TIMED_OUT} of {}", duration_ms(limit_ms)));
     }
 }
 
@@ -69,7 +68,7 @@ mod tests {
     use remuda_api::moment::rfc3339;
     use remuda_api::scaling::{RunState, Schedule};
 
-    use super::{REASON, next_deadline_ms};
+    use super::{JOB_TIMED_OUT, next_deadline_ms};
     use crate::jobs::cron;
     use crate::publish;
     use crate::reconcile::tests::*;
@@ -106,7 +105,7 @@ mod tests {
         report_state(&mut state, "complete");
         reconcile(&mut state, 100_000);
         let shown = view::container(&state, &state.containers[NAME]);
-        assert_eq!((shown.state, shown.reason.as_deref()), (ContainerState::Failed, Some(REASON)));
+        assert_eq!((shown.state, shown.reason.as_deref()), (ContainerState::Failed, Some(JOB_TIMED_OUT)));
         assert_eq!(next_deadline_ms(&state), None);
     }
 
@@ -144,7 +143,7 @@ mod tests {
         report_state(&mut state, "running");
         reconcile(&mut state, 6_000);
         let run = &state.services[&job.id].scaling.cron.as_ref().expect("a record").runs[0];
-        assert_eq!((run.state, run.reason.clone()), (RunState::Failed, format!("{NAME}: {REASON}")));
+        assert_eq!((run.state, run.reason.clone()), (RunState::Failed, format!("{NAME}: {JOB_TIMED_OUT}")));
         assert!(state.containers.values().all(|container| !container.is_wanted()));
     }
 

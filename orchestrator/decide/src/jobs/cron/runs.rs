@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use remuda_api::engine::JOB_TIMED_OUT;
 use remuda_api::event::EventKind;
 use remuda_api::moment::{rfc3339, rfc3339_seconds};
 use remuda_api::resource::{ContainerState, HostState};
 use remuda_api::scaling::{JobRun, Overlap, RunState, Schedule};
 use remuda_api::spec::RestartPolicy;
 
-use crate::jobs::time_limit;
 use crate::placement::place;
 use crate::replicas::leave::leave;
 use crate::scaling::edit;
@@ -182,7 +182,7 @@ impl<'a> Job<'a> {
                 let reason = failed.status.as_ref().map_or(&failed.pending_reason, |status| &status.reason);
                 let is_lost = self.state.is_lost(failed.node_id);
                 let reason = if is_lost { "its host was lost" } else { reason.lines().next().unwrap_or("") };
-                let reason = if failed.has_timed_out() { time_limit::REASON } else { reason };
+                let reason = if failed.has_timed_out() { JOB_TIMED_OUT } else { reason };
                 let reason = format!("{}: {reason}", self.state.public_name(failed));
                 self.end(run.number, RunState::Failed, &reason);
             }
