@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use remuda_api::assignment::TargetPort;
 use remuda_api::spec::{PortSpec, ServiceSpec};
 
+use self::routes::Route;
 pub use self::routes::{default_route_port, known_ports};
 use crate::state::Service;
 
@@ -44,47 +45,75 @@ pub struct Move {
 
 /// The published ports and routes whose target port or scheme differs between two specs.
 pub fn moves<'a>(old: Targets<'a>, new: Targets<'a>) -> Vec<Move> {
+    all_moves(old.spec, new.spec, &routes_to_compare(old, new))
+}
+
+fn all_moves(old: &ServiceSpec, new: &ServiceSpec, routes: &[Vec<Route>; 2]) -> Vec<Move> {
     let mut found = Vec::new();
-    if old.spec.ports != new.spec.ports {
+    if old.ports != new.ports {
         let target = |port: &PortSpec, number| TargetPort::new(number, port.protocol.name());
-        let published = new.spec.ports.iter().filter_map(|port| Some((port, published_target(old.spec, port)?)));
+        let published = new.ports.iter().filter_map(|port| Some((port, published_target(old, port)?)));
         let published = published.map(|(port, before)| (target(port, before), target(port, port.target)));
         found.extend(published.map(|(old, new)| Move { is_route: false, old, new }));
     }
-    found.extend(route_moves(old, new));
+    found.extend(route_moves(routes));
     found.retain(|one| one.old != one.new);
     found
 }
 
-/// The targets of the published ports and routes that `new` adds in place of removed ones with other targets.
-///
-/// These are not [`moves`]: their clients never reach the old target, which may have been a protected one.
-pub(crate) fn substitutes<'a>(old: Targets<'a>, new: Targets<'a>) -> BTreeSet<TargetPort> {
+/// The routes of both specs. Empty if none can differ.
+fn routes_to_compare<'a>(old: Targets<'a>, new: Targets<'a>) -> [Vec<Route>; 2] {
     if old.route_inputs() == new.route_inputs() {
-        return BTreeSet::new();
+        return Default::default();
     }
-    let [before, after] = [old, new].map(by_frontend);
-    let [removed, added] = [(&before, &after), (&after, &before)].map(|(own, other)| {
-        let only = own.iter().filter(|(name, _)| !other.contains_key(*name));
-        only.map(|(_, target)| target.clone()).collect::<BTreeSet<_>>()
-    });
-    if removed.is_subset(&added) { BTreeSet::new() } else { &added - &removed }
+    [old, new].map(|one| routes::of(one.spec, one.image_port))
+}
+
+/// The target of a published port or a route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Destination {
+    pub is_route: bool,
+    /// It is the new target of a port or route that both specs have.
+    pub has_moved: bool,
+    pub target: TargetPort,
+}
+
+/// The new targets of the [`moves`], and of the published ports and routes that `new` adds in place of removed ones with
+/// other targets.
+///
+/// The latter are not moves: their clients never reach the old target, which may have been a protected one.
+pub(crate) fn changed<'a>(old: Targets<'a>, new: Targets<'a>) -> Vec<Destination> {
+    let routes = routes_to_compare(old, new);
+    let moves = all_moves(old.spec, new.spec, &routes).into_iter();
+    let mut changed: Vec<_> =
+        moves.map(|one| Destination { is_route: one.is_route, has_moved: true, target: one.new }).collect();
+    let (before, mut added) = (by_frontend(old.spec, &routes[0]), by_frontend(new.spec, &routes[1]));
+    let removed = before.into_iter().filter(|(name, _)| added.remove(name).is_none());
+    let removed: BTreeSet<TargetPort> = removed.map(|(_, one)| one.target).collect();
+    if !removed.iter().all(|target| added.values().any(|one| one.target == *target)) {
+        changed.extend(added.into_values().filter(|one| !removed.contains(&one.target)));
+    }
+    changed
 }
 
 /// The target of each published port, by number and protocol, and of each route, by name.
-fn by_frontend(targets: Targets<'_>) -> BTreeMap<String, TargetPort> {
-    let published = targets.spec.ports.iter().filter_map(|port| {
+fn by_frontend(spec: &ServiceSpec, routes: &[Route]) -> BTreeMap<String, Destination> {
+    let published = spec.ports.iter().filter_map(|port| {
         let protocol = port.protocol.name();
-        Some((format!("{}/{protocol}", port.published?), TargetPort::new(port.target, protocol)))
+        let target = TargetPort::new(port.target, protocol);
+        Some((format!("{}/{protocol}", port.published?), Destination { is_route: false, has_moved: false, target }))
     });
-    let routed = routes::of(targets.spec, targets.image_port).into_iter().filter(|route| route.rule.is_some());
-    published.chain(routed.map(|route| (route.name, route.target))).collect()
+    let routed = routes.iter().filter(|route| route.rule.is_some());
+    let routed = routed.map(|route| {
+        (route.name.clone(), Destination { is_route: true, has_moved: false, target: route.target.clone() })
+    });
+    published.chain(routed).collect()
 }
 
 /// For each target of the routes of `new`, the targets of the same routes in `old`, unless a route already had it.
 pub fn earlier_targets<'a>(old: Targets<'a>, new: Targets<'a>) -> BTreeMap<TargetPort, BTreeSet<TargetPort>> {
     let mut earlier: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for one in route_moves(old, new) {
+    for one in route_moves(&routes_to_compare(old, new)) {
         earlier.entry(one.new).or_default().insert(one.old);
     }
     earlier.retain(|target, before| !before.contains(target));
@@ -108,15 +137,11 @@ pub(crate) fn published_target(spec: &ServiceSpec, port: &PortSpec) -> Option<u1
     spec.ports.iter().filter(is_same).min_by_key(|own| own.host_ip != port.host_ip).map(|own| own.target)
 }
 
-/// If any route may differ, every route that both specs have. A renamed route is known by its rule.
-fn route_moves<'a>(old: Targets<'a>, new: Targets<'a>) -> Vec<Move> {
-    if old.route_inputs() == new.route_inputs() {
-        return Vec::new();
-    }
-    let [before, after] = [old, new].map(|one| routes::of(one.spec, one.image_port));
+/// Every route that both specs have. A renamed route is known by its rule.
+fn route_moves([before, after]: &[Vec<Route>; 2]) -> Vec<Move> {
     let (mut by_name, mut added, mut pairs) = (BTreeMap::new(), Vec::new(), Vec::new());
     by_name.extend(before.iter().map(|route| (&route.name, route)));
-    for route in &after {
+    for route in after {
         match by_name.remove(&route.name) {
             Some(earlier) => pairs.push((earlier, route)),
             None => added.push(route),
@@ -173,8 +198,11 @@ mod tests {
             let ports: Vec<_> = pairs.iter().map(|pair| json!({"published": pair.0, "target": pair.1})).collect();
             serde_json::from_value::<ServiceSpec>(json!({"ports": ports})).expect("a spec")
         };
-        let after = |pairs: &[(u16, u16)]| substitutes(targets(&spec(&[(8080, 80)])), targets(&spec(pairs)));
-        assert_eq!(after(&[(8081, 8)]), BTreeSet::from([TargetPort::new(8, "tcp")]));
+        let after = |pairs: &[(u16, u16)]| changed(targets(&spec(&[(8080, 80)])), targets(&spec(pairs)));
+        assert_eq!(
+            after(&[(8081, 8)]),
+            [Destination { is_route: false, has_moved: false, target: TargetPort::new(8, "tcp") }]
+        );
         assert!(after(&[(8081, 80)]).is_empty());
         assert!(after(&[(8080, 80), (8081, 8)]).is_empty());
         assert!(after(&[]).is_empty());

@@ -60,8 +60,7 @@ pub(crate) fn reconfigures(old: &ServiceSpec, service: &Service) -> bool {
         return false;
     }
     (probe(old), &old.healthcheck, &old.links) != (probe(new), &new.healthcheck, &new.links)
-        || !targets::moves(Targets { spec: old, ..targets }, targets).is_empty()
-        || !targets::substitutes(Targets { spec: old, ..targets }, targets).is_empty()
+        || !targets::changed(Targets { spec: old, ..targets }, targets).is_empty()
 }
 
 /// The network check without its strategy. That applies at once, because an update would replace the unhealthy

@@ -15,7 +15,7 @@ use remuda_api::update::UpdateOrder;
 
 use super::fields;
 use crate::health::settings;
-use crate::network::targets::{self, Targets};
+use crate::network::targets::{self, Destination, Targets};
 use crate::replicas::select::unsteady;
 use crate::replicas::sidekicks;
 use crate::state::{Container, OpenTrial, Rollout, Service, State};
@@ -116,18 +116,18 @@ fn tests(service: &Service, container: &Container) -> Trial {
     tests
 }
 
-/// The targets that have moved or taken the place of others since `revision`, without published ranges.
+/// The targets that have moved or taken the place of others since `revision`. A port of a published range counts only
+/// if a route uses it.
 fn moved_ports(service: &Service, revision: u64) -> Vec<TargetPort> {
-    let (old, new) = (Targets::as_of(service, revision), Targets::of(service));
     let published = service.spec.ports.iter().filter(|port| port.published.is_some());
     let published: BTreeSet<u32> = published.map(|port| u32::from(port.target)).collect();
-    let mut tested = targets::substitutes(old, new);
-    tested.retain(|target| !is_in_range(&published, target.port));
-    let moves = targets::moves(old, new);
-    let moved: BTreeSet<u32> = moves.iter().filter(|one| !one.is_route).map(|one| one.new.port).collect();
-    tested
-        .extend(moves.into_iter().filter(|one| one.is_route || !is_in_range(&moved, one.new.port)).map(|one| one.new));
-    tested.into_iter().collect()
+    let changed = targets::changed(Targets::as_of(service, revision), Targets::of(service));
+    let moved = changed.iter().filter(|one| one.has_moved && !one.is_route).map(|one| one.target.port).collect();
+    // A range moves as a whole, whereas a single new port can extend one.
+    let is_in_a_range =
+        |one: &Destination| is_in_range(if one.has_moved { &moved } else { &published }, one.target.port);
+    let tested = changed.into_iter().filter(|one| one.is_route || !is_in_a_range(one));
+    tested.map(|one| one.target).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Whether `port` is one of three or more consecutive `ports`. Programs such as FTP servers open those on demand.

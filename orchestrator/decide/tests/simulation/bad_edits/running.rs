@@ -229,6 +229,19 @@ fn a_service_shows_a_port_that_hosts_cannot_open_until_they_can() {
 }
 
 #[test]
+fn a_port_of_a_published_range_is_tested_only_if_a_route_uses_it() {
+    let edit = |range: [u16; 3], host: &str, routed: u16| {
+        let ports = range.into_iter().map(|port| json!({"published": port, "target": port}));
+        let ports: Vec<_> = ports.chain([json!({"published": PUBLISHED, "target": 80})]).collect();
+        json!({"ports": ports, "http": [{"hosts": ["web.test"], "port": 80}, {"hosts": [host], "port": routed}]})
+    };
+    let mut world = World::new(1);
+    assert_eq!(world.deploy(&edit([900, 901, 902], "a.test", 81)), Applied);
+    assert_eq!(world.deploy(&edit([901, 902, 903], "a.test", 81)), Applied);
+    assert_eq!(world.deploy(&edit([901, 902, 903], "b.test", 902)), RolledBack);
+}
+
+#[test]
 fn a_route_without_a_port_reaches_each_container_at_the_port_of_its_image() {
     let labels = json!({"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`labels.test`)"});
     let http = json!([{"hosts": ["web.test"], "port": 7000}]);
