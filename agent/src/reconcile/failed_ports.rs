@@ -11,7 +11,7 @@ use crate::told::Told;
 
 /// The first failed port of each service.
 pub(super) fn by_service<'a>(
-    failed: impl Iterator<Item = (FrontendKey, &'a str)>,
+    failed: impl Iterator<Item = (FrontendKey, &'a str, u64)>,
     desired: &Desired,
     assignment: &Told,
 ) -> Vec<FailedPort> {
@@ -21,7 +21,7 @@ pub(super) fn by_service<'a>(
     }
     let owners: BTreeMap<u32, u32> =
         assignment.services().flat_map(|one| one.ports.iter().map(|port| (port.frontend_id, one.id))).collect();
-    let of_service = |(key, error): (FrontendKey, &str)| {
+    let of_service = |(key, error, generation): (FrontendKey, &str, u64)| {
         let (protocol, port) = match key {
             FrontendKey::Vip(_) | FrontendKey::VipPort { .. } => return None,
             FrontendKey::Published { protocol, port }
@@ -33,7 +33,7 @@ pub(super) fn by_service<'a>(
         let of_backend = || assignment.service_of(*frontend.backends.iter().chain(&frontend.draining).next()?);
         let service_id = owners.get(&frontend.id).copied().or_else(of_backend)?;
         let port = format!("{port}/{}", if protocol == PROTO_UDP { "udp" } else { "tcp" });
-        Some(FailedPort::new(service_id, port, error.to_owned()))
+        Some(FailedPort::new(service_id, port, error.to_owned()).at(generation))
     };
     let mut found: Vec<FailedPort> = failed.filter_map(of_service).collect();
     found.sort_by_key(|one| one.service_id);

@@ -10,6 +10,8 @@ use crate::problems::Problems;
 #[derive(Default)]
 pub struct Failures {
     steps: BTreeMap<String, Failure>,
+    /// Of the assignment that the steps are for.
+    generation: u64,
 }
 
 struct Failure {
@@ -19,6 +21,10 @@ struct Failure {
     error: String,
     kind: Kind,
     frontend: Option<FrontendKey>,
+    /// The generation at the first of the `count` failures.
+    first_generation: u64,
+    /// The newest generation since which it has failed [`PORT_FAILURES_MIN`] times.
+    failed_generation: Option<u64>,
 }
 
 /// A port whose step has failed this often is not just waiting for a map region to be released.
@@ -67,6 +73,16 @@ impl Failures {
         for step in over {
             self.steps.remove(&step);
             problems.clear(&step);
+        }
+    }
+
+    /// Retries the ports that failed under an earlier assignment at once, because this one may have made room for them.
+    pub fn follow(&mut self, generation: u64) {
+        self.generation = generation;
+        for failure in self.steps.values_mut().filter(|failure| failure.frontend.is_some()) {
+            if failure.count >= PORT_FAILURES_MIN && failure.first_generation != generation {
+                (failure.count, failure.next_ms, failure.first_generation) = (0, 0, generation);
+            }
         }
     }
 
@@ -129,7 +145,11 @@ impl Failures {
         let next_ms = now_ms.saturating_add(wait_ms(count.saturating_add(1)));
         let (unit, kind) = (action.unit().map(str::to_owned), Kind::of(action));
         let frontend = if let Action::PutFrontend(frontend) = action { Some(frontend.key) } else { None };
-        self.steps.insert(step, Failure { count, next_ms, unit, error, kind, frontend });
+        let first_generation = held.map_or(self.generation, |failure| failure.first_generation);
+        let failed_generation =
+            (count >= PORT_FAILURES_MIN).then_some(first_generation).or_else(|| held?.failed_generation);
+        self.steps
+            .insert(step, Failure { count, next_ms, unit, error, kind, frontend, first_generation, failed_generation });
     }
 
     pub fn done(&mut self, action: &Action, problems: &Problems) {
@@ -142,10 +162,9 @@ impl Failures {
         }
     }
 
-    /// The frontends that keep failing, each with its error.
-    pub fn of_frontends(&self) -> impl Iterator<Item = (FrontendKey, &str)> {
-        let lasting = self.steps.values().filter(|failure| failure.count >= PORT_FAILURES_MIN);
-        lasting.filter_map(|failure| Some((failure.frontend?, failure.error.as_str())))
+    /// The frontends that keep failing, each with its error and the generation under which it has failed.
+    pub fn of_frontends(&self) -> impl Iterator<Item = (FrontendKey, &str, u64)> {
+        self.steps.values().filter_map(|one| Some((one.frontend?, one.error.as_str(), one.failed_generation?)))
     }
 
     /// Why a unit does not get on, by its name.
@@ -185,6 +204,23 @@ mod tests {
         assert_eq!(failures.of_network()["shop-web-1"], "no space left");
         failures.failed(&Action::SetHost(desired.host.clone()), "nft is missing".into(), 1100, &problems);
         assert_eq!(failures.of_network()["shop-web-1"], "nft is missing");
+    }
+
+    #[test]
+    fn a_failed_port_is_retried_under_a_new_assignment_and_stays_reported_meanwhile() {
+        let desired = crate::desired::desired(&crate::desired::fixtures::two_hosts(), &[]).expect("valid");
+        let put = Action::PutFrontend(desired.frontends.values().next().expect("a frontend").clone());
+        let (mut failures, problems) = (Failures::default(), Problems::default());
+        for (generation, expected) in [(4, [None, None, Some(4)]), (5, [Some(4), Some(4), Some(5)])] {
+            failures.follow(generation);
+            assert!(failures.is_due(&put, 1000));
+            let reported = [(); 3].map(|()| {
+                failures.failed(&put, "no room".into(), 1000, &problems);
+                failures.follow(generation);
+                failures.of_frontends().next().map(|(.., generation)| generation)
+            });
+            assert_eq!((reported, failures.is_due(&put, 1000)), (expected, false));
+        }
     }
 
     #[test]

@@ -41,6 +41,7 @@ impl Reconciler {
         let Some(told) = self.take_assignment().await else { return Ok(Round::Settled(None)) };
         let (whole, lapses_in_ms) = permits::permitted(self.parts.permits.as_ref(), &told);
         let Found { observed, unlisted, plan, at_ms } = self.look(look, &whole).await?;
+        self.failures.follow(whole.generation);
         self.failures.keep_planned(&plan.actions, &self.parts.problems);
         let blocked = self.failures.block(&plan.actions, at_ms, &self.parts.problems);
         let is_due = plan.actions.iter().any(|action| self.failures.is_due(action, at_ms) && !blocked.contains(action));

@@ -19,7 +19,7 @@ use crate::{health, volumes};
 
 pub use change::revisions;
 pub use history::history;
-pub use ports::{failed_ports, port_error};
+pub use ports::{current_port_error, failed_ports, port_error};
 
 pub fn container(state: &State, container: &state::Container) -> Container {
     let status = container.status.clone().unwrap_or_default();

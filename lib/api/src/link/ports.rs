@@ -11,6 +11,9 @@ pub struct FailedPort {
     pub port: String,
     #[prost(string, tag = "3")]
     pub error: String,
+    /// The generation of the assignment under which it last failed.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
 }
 
 impl FailedPort {
@@ -18,6 +21,11 @@ impl FailedPort {
     pub const LISTED_MAX: usize = 256;
 
     pub fn new(service_id: u32, port: String, error: String) -> FailedPort {
-        FailedPort { service_id, port, error }
+        FailedPort { service_id, port, error, generation: 0 }
+    }
+
+    #[must_use]
+    pub fn at(self, generation: u64) -> FailedPort {
+        FailedPort { generation, ..self }
     }
 }

@@ -310,7 +310,9 @@ fn update_host(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
     live.prefetched.clone_from(&report.images);
     let failed = report.failed_ports.iter().take(FailedPort::LISTED_MAX);
     live.failed_ports = failed
-        .map(|one| FailedPort::new(one.service_id, clip(&one.port, WORD_MAX_BYTES), shorten(&one.error)))
+        .map(|one| {
+            FailedPort::new(one.service_id, clip(&one.port, WORD_MAX_BYTES), shorten(&one.error)).at(one.generation)
+        })
         .collect();
     live.native = report.native;
     live.is_disk_full = report.inspection.as_ref().map_or(live.is_disk_full, Inspection::is_disk_full);

@@ -26,7 +26,17 @@ pub fn failed_ports<'a>(state: &'a State, service: &Service) -> Vec<(&'a str, &'
 
 /// Why a published port of the service is not open everywhere.
 pub fn port_error(state: &State, service: &Service) -> Option<String> {
-    let failed = failed_ports(state, service);
+    describe(&failed_ports(state, service))
+}
+
+/// As [`port_error`], without the hosts that have not tried the service's last change yet. That may have fixed the port.
+pub fn current_port_error(state: &State, service: &Service) -> Option<String> {
+    let mut failed = failed_ports(state, service);
+    failed.retain(|(_, port)| port.generation >= service.generation);
+    describe(&failed)
+}
+
+fn describe(failed: &[(&str, &FailedPort)]) -> Option<String> {
     let ((host, FailedPort { port, error, .. }), others) = failed.split_first()?;
     let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     Some(format!("port {port} cannot be opened on {host}{others}: {error}"))

@@ -128,7 +128,9 @@ impl Host {
             images: pulls
                 .map(|(service_id, request)| ImageStatus { service_id, request, error: String::new() })
                 .collect(),
-            failed_ports: blocked.map(|one| FailedPort::new(one.id, "8080/tcp".into(), "no room".into())).collect(),
+            failed_ports: blocked
+                .map(|one| FailedPort::new(one.id, "8080/tcp".into(), "no room".into()).at(self.held.generation))
+                .collect(),
             containers: self.units.values_mut().map(|unit| unit.status(now_ms)).collect(),
             ..Report::default()
         }

@@ -242,6 +242,19 @@ fn a_port_of_a_published_range_is_tested_only_if_a_route_uses_it() {
 }
 
 #[test]
+fn a_port_error_counts_against_a_deployment_only_once_the_host_has_tried_it() {
+    let mut world = World::new(1);
+    world.hosts.values_mut().for_each(|host| host.blocked_port = Some(PUBLISHED));
+    world.step();
+    let error = |world: &World| remuda_decide::view::current_port_error(&world.state, world.service());
+    assert!(error(&world).is_some());
+    assert!(world.begin(&json!({"weight": 7})));
+    assert_eq!((error(&world), world.view().port_error.is_some()), (None, true));
+    (0..3).for_each(|_| world.step());
+    assert!(error(&world).is_some());
+}
+
+#[test]
 fn a_route_without_a_port_reaches_each_container_at_the_port_of_its_image() {
     let labels = json!({"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`labels.test`)"});
     let http = json!([{"hosts": ["web.test"], "port": 7000}]);
