@@ -11,6 +11,7 @@ use remuda_decide::state::State;
 use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
 use crate::service::{self, Context};
+use crate::table::Table;
 use crate::{outdated, server_names};
 
 const PLAIN_TEXT: &str = "names no entry point and is served only in plain text: for HTTPS, run \
@@ -46,6 +47,14 @@ pub fn rollback(
     check(cache, before, state, stack, context, true)
 }
 
+/// The routes of a stack, and those of other stacks that a change has compiled again.
+fn affected<'a>(old: &Table, table: &'a Table, stack: &str) -> Vec<&'a Entry> {
+    let services = table.services.iter().filter(|(id, service)| {
+        service.stack == stack || old.services.get(id).is_none_or(|known| !Arc::ptr_eq(known, service))
+    });
+    services.flat_map(|(_, service)| &service.entries).collect()
+}
+
 fn check(
     cache: &Cache,
     before: &State,
@@ -65,12 +74,11 @@ fn check(
         let mut known = old.services.get(&entry.service_id).into_iter().flat_map(|service| &service.entries);
         !known.any(|known| known.route.name == entry.route.name && known.standing == entry.standing)
     };
-    let mut errors = if is_rollback { Vec::new() } else { interruptions::errors(before, state, &old, &table, stack) };
+    let affected = affected(&old, &table, stack);
+    let mut errors =
+        if is_rollback { Vec::new() } else { interruptions::errors(before, state, &old, &affected, stack) };
     let (mut warnings, outdated) = (Vec::new(), outdated::hosts(state, &state.ingress.settings));
-    let affected = table.services.iter().filter(|(id, service)| {
-        service.stack == stack || old.services.get(id).is_none_or(|known| !Arc::ptr_eq(known, service))
-    });
-    for entry in affected.flat_map(|(_, service)| &service.entries).filter(|entry| counts(entry.source)) {
+    for entry in affected.into_iter().filter(|entry| counts(entry.source)) {
         let (is_own, name) = (entry.stack == stack, &entry.route.name);
         let own_error = |message| FieldError { field: format!("services.{}", entry.service), message };
         for host in entry.route.rule.hosts().iter().filter(|host| is_own && server_names::find(state, host).is_some()) {

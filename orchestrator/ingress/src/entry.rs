@@ -34,6 +34,8 @@ pub struct Entry {
     pub standing: Standing,
     /// It names middlewares or TLS options that could not be compiled, and which may restrict access.
     pub(crate) has_unknown_guard: bool,
+    /// The definition that disables it, if that is the cause.
+    pub(crate) invalid_middleware: Option<InvalidMiddleware>,
     /// Its first middleware is the ingress's own redirect to HTTPS, which stays ahead of the default middlewares.
     pub(crate) requires_tls: bool,
     /// It is a Traefik router that gets only plain HTTP, because neither it nor the settings choose an entry point.
@@ -42,6 +44,14 @@ pub struct Entry {
     pub(crate) is_confined_stream: bool,
     /// Apart from the default middlewares, it has only a redirect to HTTPS.
     pub(crate) only_redirects: bool,
+}
+
+/// A middleware in the labels of a service that cannot be converted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct InvalidMiddleware {
+    pub service_id: u32,
+    pub name: String,
+    pub error: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +101,7 @@ impl Entry {
             service_id: owner.id,
             standing: Standing::Active,
             has_unknown_guard: false,
+            invalid_middleware: None,
             requires_tls: false,
             is_plain_by_default: false,
             is_confined_stream: false,

@@ -17,16 +17,16 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use remuda_api::ingress::STACK;
-use remuda_decide::state::{Service, State};
+use remuda_decide::state::Service;
 use remuda_routes::Rule;
 
 use self::labels::Labels;
 pub(crate) use self::labels::invalid_switch;
 pub(crate) use self::lookup::Definitions;
-use self::lookup::{Found, Lookup, Rights, Scope};
+use self::lookup::{Lookup, Rights, Scope};
 use self::router::Router;
 use crate::entry::{Entry, Source};
-use crate::index::{Index, Key, Kind, Topic};
+use crate::index::{Key, Kind, Topic};
 use crate::table::{SETTINGS_ID, ServiceRoutes};
 
 /// Stands for the settings as the owner of routes.
@@ -61,36 +61,12 @@ pub(crate) fn defined(service: &Service) -> Vec<Key> {
     keys
 }
 
-/// The error in each invalid middleware that a stack defines, by the names of the service and the middleware.
-pub(crate) fn invalid_middlewares(state: &State, stack: &str) -> BTreeMap<(String, String), String> {
-    let mut definers = Index::default();
-    for service in state.services.values() {
-        definers.insert(&defined(service), service.id);
-    }
-    let definitions = Definitions::new(state, &definers);
-    let mut errors = BTreeMap::new();
-    for owner in state.services_of(stack).filter(|service| !service.removing) {
-        let Some(labels) = Labels::of(&owner.spec) else { continue };
-        let (needs, borrowed) = (&mut Vec::new(), &mut Vec::new());
-        let mut lookup = Lookup { definitions: &definitions, owner, needs, borrowed, warnings: Vec::new() };
-        for kind in [Kind::Middleware, Kind::TcpMiddleware] {
-            for (name, options) in labels.all(kind) {
-                let found = Found { scope: Scope::Stack(owner), options: options.clone() };
-                if let Some(error) = middleware::error_of(&mut lookup, kind, found) {
-                    errors.insert((owner.name.clone(), name.to_owned()), error);
-                }
-            }
-        }
-    }
-    errors
-}
-
 impl<'a> Definitions<'a> {
     /// Adds the routers of `owner` to `routes`, and then gives all its routes the default middlewares. Adds what they
     /// depend on to `needs`.
     pub(crate) fn compile(&self, owner: &'a Service, routes: &mut ServiceRoutes, needs: &mut Vec<Key>) {
         let ServiceRoutes { entries, warnings, borrowed, .. } = routes;
-        let mut lookup = Lookup { definitions: self, owner, needs, borrowed, warnings: Vec::new() };
+        let mut lookup = Lookup { definitions: self, owner, needs, borrowed, warnings: Vec::new(), invalid: None };
         if let Some(labels) = self.labels(owner) {
             routers(&mut lookup, &labels, entries);
             if owner.id == SETTINGS_ID {
@@ -128,6 +104,7 @@ fn routers<'a>(lookup: &mut Lookup<'_, 'a>, labels: &Labels<'a>, entries: &mut V
             let mut router = Router { lookup: &mut *lookup, scope, labels, is_tcp: kind == Kind::TcpRouter, entry };
             let compiled = router.compile(options.clone());
             let mut entry = router.entry;
+            entry.invalid_middleware = lookup.invalid.take();
             // A router on another entry point takes no request that the ingress sees.
             let is_elsewhere = entry.route.entry_points.is_empty() && entry.route.rule != Rule::Always;
             let names_guard = ["middlewares", "middlewares[0]", "tls.options"].iter().any(|key| options.has(key));

@@ -6,48 +6,42 @@ use remuda_api::resource::FieldError;
 use remuda_decide::network::targets::{self, Targets};
 use remuda_decide::state::{Service, State};
 
-use crate::entry::{Entry, Source, Standing};
+use crate::entry::{Entry, InvalidMiddleware, Source, Standing};
 use crate::table::Table;
 use crate::traefik;
 
-/// `old` has the routes of `before`, and `table` those of `state`.
-pub(super) fn errors(before: &State, state: &State, old: &Table, table: &Table, stack: &str) -> Vec<FieldError> {
+/// `old` has the routes of `before`, and `affected` those of `state` that the deployment may have changed.
+pub(super) fn errors(before: &State, state: &State, old: &Table, affected: &[&Entry], stack: &str) -> Vec<FieldError> {
     let mut errors: Vec<_> = state.services_of(stack).filter_map(|service| merged_ports(before, service)).collect();
     if !state.ingress.is_enabled {
         return errors;
     }
     errors.extend(state.services_of(stack).filter_map(|service| mistyped_switch(old, service)));
-    let mut foreign = Vec::new();
-    for entry in table.entries() {
+    let mut invalid = BTreeSet::new();
+    for entry in affected {
         let Standing::Disabled(error) = &entry.standing else { continue };
         if !was_active(old, entry) || !is_in_use(before, entry.service_id) {
             continue;
         }
         if entry.stack != stack {
-            foreign.push(error.as_str());
+            invalid.extend(&entry.invalid_middleware);
         } else if entry.source == Source::Traefik {
             let message = format!("route {}: {error}", entry.route.name);
             errors.push(FieldError { field: format!("services.{}", entry.service), message });
         }
     }
-    if !foreign.is_empty() {
-        errors.extend(broken_middlewares(before, state, stack, &foreign));
-    }
+    errors.extend(invalid.into_iter().filter_map(|middleware| broken_middleware(state, stack, middleware)));
     errors
 }
 
-/// An error for each middleware that the deployment makes invalid, if that causes one of the `foreign` routes' errors.
+/// An error if `stack` defines the middleware that would disable a working route of another stack.
 ///
 /// A stack may always remove a middleware or give it another valid definition, so that its users cannot block the stack.
-fn broken_middlewares(before: &State, state: &State, stack: &str, foreign: &[&str]) -> Vec<FieldError> {
-    let known = traefik::invalid_middlewares(before, stack);
-    let mut broken = traefik::invalid_middlewares(state, stack);
-    broken.retain(|key, error| !known.contains_key(key) && foreign.iter().any(|text| text.contains(error.as_str())));
-    let describe = |((service, name), error): ((String, String), String)| FieldError {
-        field: format!("services.{service}"),
-        message: format!("middleware {name:?} would disable the routes of other stacks: {error}"),
-    };
-    broken.into_iter().map(describe).collect()
+fn broken_middleware(state: &State, stack: &str, middleware: &InvalidMiddleware) -> Option<FieldError> {
+    let InvalidMiddleware { service_id, name, error } = middleware;
+    let definer = state.services.get(service_id).filter(|definer| definer.stack == stack)?;
+    let message = format!("middleware {name:?} would disable the routes of other stacks: {error}");
+    Some(FieldError { field: format!("services.{}", definer.name), message })
 }
 
 /// Whether `old` served this route, under its name or else with its rule.

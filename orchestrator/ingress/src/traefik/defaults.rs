@@ -42,6 +42,7 @@ pub(super) fn apply(lookup: &mut Lookup, mut entry: Entry) -> Vec<Entry> {
         }
         one.route.entry_points = points;
         let expanded = middleware::expand(lookup, Scope::Settings, Kind::Middleware, &names, &mut one.helpers);
+        one.invalid_middleware = lookup.invalid.take();
         let at = usize::from(one.requires_tls);
         let compiled = expanded.map(|first| drop(one.route.middlewares.splice(at..at, first)));
         entries.push(one.checked(compiled.map_err(|error| format!("default {error}"))));

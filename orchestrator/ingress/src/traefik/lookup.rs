@@ -9,6 +9,7 @@ use remuda_decide::ownership::{self, may_reach};
 use remuda_decide::state::{Service, State};
 
 use super::labels::{Labels, Options};
+use crate::entry::InvalidMiddleware;
 use crate::index::{Index, Key, Kind, Topic};
 use crate::table::{Borrowed, SETTINGS_ID};
 
@@ -30,6 +31,8 @@ pub(super) struct Lookup<'r, 'a> {
     pub borrowed: &'r mut Vec<Borrowed>,
     /// Options that have no effect.
     pub warnings: Vec<String>,
+    /// The definition at which the last expansion of middlewares failed.
+    pub invalid: Option<InvalidMiddleware>,
 }
 
 /// Who wrote a name. It decides where the name is looked up, and with which rights.

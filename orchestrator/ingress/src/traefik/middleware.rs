@@ -10,7 +10,7 @@ use super::labels::Options;
 use super::lookup::{self, Found, Lookup, Rights, Scope};
 use super::service::{self, Backends};
 use super::{headers, secrets};
-use crate::entry;
+use crate::entry::{self, InvalidMiddleware};
 use crate::index::Kind;
 
 /// The middleware that stacks expect Traefik's own stack to define.
@@ -33,6 +33,7 @@ pub(super) fn expand<'a>(
     names: &[&'a str],
     helpers: &mut Vec<Targets>,
 ) -> Result<Vec<Middleware>, String> {
+    lookup.invalid = None;
     // The flag says that a stack chose the middleware, and not the settings.
     let is_chosen = scope.service().is_some();
     let mut open: Vec<(Scope, &str, bool)> = names.iter().rev().map(|name| (scope, *name, is_chosen)).collect();
@@ -75,12 +76,11 @@ fn resolve<'a>(
         return Err(format!("{} and {} define it differently", author.path(), second.scope.path()));
     }
     let converted = convert(lookup, scope, kind, Found { scope: author, options: all }, helpers);
+    if let (Err(error), Some(definer)) = (&converted, author.service()) {
+        let name = lookup::without_provider(reference).to_owned();
+        lookup.invalid = Some(InvalidMiddleware { service_id: definer.id, name, error: error.clone() });
+    }
     Ok((author, converted.map_err(|error| secrets::hide_values(lookup.settings(), author, error))?))
-}
-
-/// The error in one definition. The members of a chain depend on the router, and are not looked up.
-pub(super) fn error_of<'a>(lookup: &mut Lookup<'_, 'a>, kind: Kind, found: Found<'a>) -> Option<String> {
-    convert(lookup, found.scope, kind, found, &mut Vec::new()).err()
 }
 
 fn convert<'a>(

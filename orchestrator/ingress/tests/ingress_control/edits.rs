@@ -84,3 +84,15 @@ fn a_shared_middleware_may_change_or_go_but_not_become_invalid() {
     assert_eq!(fleet.targets("http://a.test/"), ["s/app:8000"]);
     assert!(fleet.deploy("shared", &stack(&[])).unwrap().concat().contains("route s/app@r is disabled"));
 }
+
+#[test]
+fn only_the_invalid_middleware_that_a_foreign_route_reaches_is_rejected() {
+    let shared = |used: &str| {
+        let limit = |name: &str, average: &str| format!("middlewares.{name}.ratelimit.average={average}");
+        stack(&["middlewares.all.chain.middlewares=used", &limit("used", used), &limit("spare", used)])
+    };
+    let mut fleet = serving(&stack(&[ROUTER, "routers.r.middlewares=all@docker"]));
+    fleet.deploy("shared", &shared("10")).unwrap();
+    let error = fleet.deploy("shared", &shared("1o")).unwrap_err();
+    assert!(error.contains("used") && !error.contains("spare"), "{error}");
+}
