@@ -24,8 +24,11 @@ Rebalancing first spreads each service evenly across its eligible hosts, and the
 per host, with as few moves as possible. With placement=binpack, only the first step is performed.
 
 Each replacement starts before the old container is drained. If the replacement does not become healthy in time, the
-old container is kept. Containers are not moved if they use a local volume, retain their IP address, or are the
-target of another service's affinity rule.";
+old container is kept.
+
+These containers are not moved: those with a local or anonymous volume, a bind mount or retain_ip, those whose
+restart policy is not `always`, those of global services, sidekicks and their primaries, those named in an affinity
+rule, and those that are not healthy or are being updated.";
 
 /// Replacements may take a minute each to serve, connections as long as they are given to end.
 const TIMEOUT: &str = "5m";

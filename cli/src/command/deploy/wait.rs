@@ -5,7 +5,6 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::client::name;
 use crate::command::observe::ps::scope_named;
-use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::converge::{Aim, DEFAULT_TIMEOUT, Goal, converge, look};
@@ -35,10 +34,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         Some(services) => format!("{}/{}", scope.stack, services.join(",")),
         None => scope.stack.clone(),
     };
-    // Every spelling of a full name has the same length.
-    if args.name.len() < name.len() {
-        errln!("warning: `{}` is only a prefix of `{name}`; use the full name in scripts", args.name);
-    }
+    name::Meant::workload(&args.name, &name).warn();
     let done = format!("{name} is {state}");
     let aim = Aim::Services { scope, want: args.want, generation: 0 };
     converge(client, &[Goal { aim, timeout: args.timeout, done }]).await

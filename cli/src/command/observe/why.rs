@@ -19,13 +19,14 @@ pub const EXAMPLES: &str = "Examples:
   remuda why h2                    show what would go down if this host failed
   remuda why shop/web -o json | jq -r '.[] | .change[]'
 
-The scheduler first filters hosts by state, availability, runtime, constraints, required labels, affinities, ports,
-CPU and memory. It then ranks the remaining hosts by these criteria, in order:
-  1. Most soft affinity rules satisfied
-  2. Fewest replicas of the service in the host's zone (or other spread group)
-  3. Fewest replicas of the service on the host
-  4. Lowest share of resources reserved
-  5. Fewest containers
+The scheduler first filters hosts by local volumes, state, availability, tunnel, free disk space, runtime, platform,
+constraints, required labels, affinities, max_replicas_per_node, ports, CPU and memory. It then ranks the remaining
+hosts by these criteria, in order:
+  1. The service does not keep failing on the host
+  2. Most soft affinity rules satisfied
+  3. Fewest replicas of the service in the host's zone (or other spread group)
+  4. Fewest replicas of the service on the host
+  5. Lowest share of resources reserved, then fewest containers (reversed with placement=binpack)
   6. Image already present
 
 The output describes the fleet at the time of the decision.";

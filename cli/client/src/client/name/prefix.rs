@@ -53,8 +53,15 @@ impl<'a> Meant<'a> {
         if may_ask && std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
             return ask(&format!("`{typed}` is a prefix of `{full}`. Continue with `{full}`?"));
         }
-        errln!("warning: `{typed}` is only a prefix of `{full}`; use the full name in scripts");
+        self.warn();
         Ok(())
+    }
+
+    /// Prints a warning for a prefix.
+    pub fn warn(&self) {
+        if self.is_prefix() {
+            errln!("warning: `{}` is only a prefix of `{}`; use the full name in scripts", self.typed, self.full);
+        }
     }
 
     /// For Docker's commands, which accept no prefix of a name.
@@ -70,7 +77,12 @@ impl<'a> Meant<'a> {
     /// A host's ID and the `shop_web.2` of a container are not prefixes.
     fn is_prefix(&self) -> bool {
         let (typed, full) = (self.typed.to_ascii_lowercase(), self.full.to_ascii_lowercase());
-        typed.len() < full.len() && (full.starts_with(&typed) || full.replace('/', "_").starts_with(&typed))
+        let begins = |whole: &str| whole != typed && whole.starts_with(&typed);
+        match (typed.split_once('/'), full.split_once('/')) {
+            // The stack and the service can each be abbreviated.
+            (Some(typed), Some(full)) => typed != full && full.0.starts_with(typed.0) && full.1.starts_with(typed.1),
+            _ => begins(&full) || begins(&full.replace('/', "_")),
+        }
     }
 
     fn is_former(&self, former: &FormerNames) -> bool {
@@ -136,7 +148,7 @@ mod tests {
             assert!(!Meant::workload(typed, full).is_prefix(), "{typed}");
         }
         assert!(Meant::host("7", "h1").require_exact().is_ok());
-        for typed in ["shop", "shop/web", "SHOP_web"] {
+        for typed in ["shop", "shop/web", "sho/webhooks", "SHOP_web"] {
             assert!(Meant::workload(typed, "shop/webhooks").require_exact().is_err(), "{typed}");
         }
     }
