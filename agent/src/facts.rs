@@ -54,7 +54,8 @@ impl Host {
         let features =
             FEATURES.iter().copied().chain([remuda_api::image::FEATURE]).chain(optional_features(&self.options));
         let state = engine.state().borrow().clone();
-        let volumes = (!state.version.is_empty()).then_some(remuda_api::volume::FEATURE);
+        let volumes = [remuda_api::volume::FEATURE, remuda_api::volume::CHECKS_FEATURE];
+        let volumes = volumes.into_iter().filter(|_| !state.version.is_empty());
         facts.features = features.chain(volumes).map(str::to_owned).collect();
         facts.runtimes = vec!["process".to_owned()];
         facts.runtimes.extend((!state.version.is_empty()).then(|| "docker".to_owned()));
@@ -64,6 +65,7 @@ impl Host {
         facts.engine_labels = state.labels.unwrap_or_default();
         facts.volumes = state.volumes;
         facts.anonymous_volumes = state.anonymous_volumes;
+        facts.data_sources = state.data_sources;
     }
 }
 
@@ -91,6 +93,7 @@ fn underlay_texts(uplinks: &Uplinks) -> (String, String) {
 /// The optional parts of the protocol that every agent of this version implements.
 const FEATURES: &[&str] = &[
     remuda_api::link::PACKED_FEATURE,
+    remuda_api::link::DATA_SOURCES_FEATURE,
     remuda_api::assignment::floating::FEATURE,
     remuda_api::assignment::floating::HOST_PORTS_FEATURE,
     remuda_api::servers::PROMOTE_FEATURE,

@@ -260,10 +260,10 @@ impl Reconciler {
         self.parts.problems.clear("assignment");
         let is_same_rest = self.current.told.as_ref().is_some_and(|told| Arc::ptr_eq(told.rest(), held.told.rest()));
         if !is_same_rest {
-            let registries = held.told.rest().environment.as_ref().map(|environment| &environment.registries);
-            self.parts.runtimes.log_in(registries.map_or(&[], Vec::as_slice));
-            let kept = held.told.rest().environment.as_ref().and_then(|environment| environment.kept_volumes.as_ref());
-            self.parts.runtimes.keep_volumes(kept);
+            let environment = held.told.rest().environment.as_ref();
+            self.parts.runtimes.log_in(environment.map_or(&[], |environment| environment.registries.as_slice()));
+            self.parts.runtimes.keep_volumes(environment.and_then(|environment| environment.kept_volumes.as_ref()));
+            self.parts.runtimes.watch_sources(environment.and_then(|environment| environment.watched_sources.as_ref()));
             self.parts.runtimes.learn(&held.told.rest().blobs);
             self.parts.runtimes.assign(&held.told.rest().containers);
         }

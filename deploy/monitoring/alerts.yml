@@ -96,6 +96,13 @@ groups:
         annotations:
           summary: "The backup or standby copy of volume {{ $labels.object }} has failed or is late"
           description: "Run `remuda volume inspect {{ $labels.object }}`."
+      - alert: RemudaBackupInDoubt
+        expr: remuda_status_problems{kind=~"volume-backup-(unusable|incomplete)|volume-copy-space-low|target-unhealthy"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups of {{ $labels.object }} may not bring its data back"
+          description: "Run `remuda status`, which names the cause and the next step."
       # It allows for a weekly schedule, and also notices a schedule that was removed.
       - alert: RemudaVolumeBackupOld
         expr: time() - (remuda_volume_backup_timestamp_seconds != 0) > 8 * 86400

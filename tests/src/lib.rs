@@ -21,6 +21,7 @@ pub mod pins;
 pub mod probe;
 pub mod registry;
 pub mod ring;
+pub mod share;
 pub mod shared;
 pub mod size;
 pub mod stack;

@@ -194,6 +194,7 @@ fn test_packages() -> Vec<Package> {
         Package::new("attr", "setfattr", "volume tests"),
         Package::new("xfsprogs", "mkfs.xfs", "volume tests: a file system with reflinks"),
         Package::new("openssh-server", "sshd", "volume tests: an SFTP server"),
+        Package::new("rclone", "rclone", "volume tests: an append-only REST server"),
         Package::new("hey", "hey", "DNS tests: Go's client"),
         Package::new("ldnsutils", "drill", "DNS tests: a client"),
         Package::new("haproxy", "haproxy", "DNS tests: a client"),

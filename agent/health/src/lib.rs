@@ -21,5 +21,6 @@ pub mod tally;
 mod target_port;
 pub mod trials;
 
+pub use probe::probe;
 use remuda_agent_model::{desired, observed};
 use remuda_agent_runtime as runtime;

@@ -15,7 +15,7 @@ const STATUS_MAX_BYTES: usize = 4 << 10;
 
 /// Connects to the container from this host's own namespace, so over the overlay by `remuda0`. Errors with the reason
 /// in words; None if this host could not even ask, which says nothing about the container.
-pub(super) async fn probe(check: &Check) -> Option<Result<(), String>> {
+pub async fn probe(check: &Check) -> Option<Result<(), String>> {
     let limit = Duration::from_millis(check.timeout_ms);
     let mut answer = within(limit, ask(check)).await;
     if answer == Err(Late::WeSlept) {

@@ -9,6 +9,9 @@ use ipnetwork::Ipv4Network;
 use crate::action::{Backend, Frontend, FrontendKey, HostConfig, Node, Rescue, Route};
 use crate::shelf::Shelf;
 
+/// The text of [`UnitState::Working`] while a unit is kept stopped for a copy of its volumes.
+pub const SUSPENDED: &str = "stopped for a volume copy";
+
 /// Everything the plan compares with the desired state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Observed {

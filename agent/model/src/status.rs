@@ -6,7 +6,7 @@ use remuda_api::link::ContainerStatus;
 use remuda_api::moment::rfc3339;
 
 use crate::desired::{Desired, DesiredUnit};
-use crate::observed::{Unit, UnitState, Verdict};
+use crate::observed::{SUSPENDED, Unit, UnitState, Verdict};
 use crate::plan::{History, comes_back, drains};
 
 /// The orchestrator keeps this much of a reason.
@@ -103,6 +103,8 @@ fn state(desired: Option<&DesiredUnit>, unit: Option<&Unit>, next: Next) -> (&'s
         return (if is_wanted { "pending" } else { "stopped" }, String::new());
     };
     match &unit.state {
+        // As during a pause it stays in service, so that it needs no server to get traffic again.
+        UnitState::Working { what } if is_wanted && what == SUSPENDED => ("running", what.clone()),
         UnitState::Working { what } if is_wanted => ("starting", what.clone()),
         UnitState::Working { .. } => ("stopping", String::new()),
         UnitState::Created if is_wanted => ("starting", String::new()),
@@ -244,6 +246,16 @@ mod tests {
         assert_eq!(told(Verdict::Healthy, ""), words("running", "healthy", ""));
         let reason = "exited with code 1";
         assert_eq!(told(Verdict::Unhealthy, reason), words("running", "unhealthy", reason));
+    }
+
+    #[test]
+    fn a_container_that_is_stopped_for_a_copy_stays_in_service_without_a_verdict() {
+        let mut assignment = crate::desired::fixtures::two_hosts();
+        assignment.containers[0].health_command = Some(HealthCommand::new(vec!["true".into()]));
+        let desired = crate::desired::desired(&assignment, &[]).expect("valid");
+        let units = crate::desired::fixtures::web_1(UnitState::Working { what: SUSPENDED.into() }, 1);
+        let status = statuses(&desired, &units, &BTreeMap::new(), &History::default()).remove(0);
+        assert_eq!([status.state, status.health, status.reason], ["running", "initializing", SUSPENDED]);
     }
 
     #[test]

@@ -247,6 +247,11 @@ impl Runtimes {
         self.docker.iter().for_each(|docker| docker.keep_volumes(kept));
     }
 
+    /// Sets the sources that are inspected for data besides those of this host's containers.
+    pub fn watch_sources(&self, sources: Option<&remuda_api::link::WatchedSources>) {
+        self.docker.iter().for_each(|docker| docker.watch_sources(sources.cloned().unwrap_or_default()));
+    }
+
     /// Removes a volume of the container engine's; one that is not there is removed already.
     pub async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         match &self.docker {

@@ -6,10 +6,13 @@
 
 mod archive;
 mod command;
+mod disk;
+mod drill;
 mod host;
 mod job;
 mod locks;
 mod pass;
+mod preflight;
 mod requests;
 mod restic;
 mod runner;
@@ -18,6 +21,7 @@ mod snapshot;
 mod source;
 mod space;
 mod stop;
+mod stopped;
 mod store;
 mod survey;
 mod transfer;

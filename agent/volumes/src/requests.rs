@@ -31,7 +31,12 @@ pub(crate) async fn run(
             Ok(())
         }
         Request::Export { source } => archive::export(job, &source, &output).await,
-        Request::Import { copy, volume } => archive::import(job, &copy, &volume, input).await,
+        Request::Import { copy, volume, directory } => {
+            archive::import(job, &copy, &volume, directory.as_deref(), input).await
+        }
+        Request::HasRepository { directory } => {
+            Ok(output.send(restic::exists(job, directory.into()).await?.to_string().into_bytes()).await?)
+        }
         Request::RemoveCopies { copies, volume } => store::remove_volume(job, copies, volume).await,
     }
 }
@@ -39,7 +44,7 @@ pub(crate) async fn run(
 fn locks(request: &Request) -> Vec<(Key, Access)> {
     let write = |copy: &String| (Key::Copy(copy.clone()), Access::Write);
     match request {
-        Request::OpenRepository { .. } | Request::Snapshots { .. } => Vec::new(),
+        Request::OpenRepository { .. } | Request::Snapshots { .. } | Request::HasRepository { .. } => Vec::new(),
         Request::Export { source } => source::locks(source),
         Request::Import { copy, .. } => vec![write(copy)],
         Request::RemoveCopies { copies, .. } => copies.iter().map(write).collect(),

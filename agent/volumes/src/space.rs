@@ -23,6 +23,12 @@ pub(crate) fn available_and_reserve(directory: &Directory) -> Result<(u64, u64)>
     Ok((bytes(found.f_bavail), RESERVE_BYTES.min(bytes(found.f_blocks) / 20)))
 }
 
+/// How much of `needed_bytes` does not fit on the directory's file system. None if [`require`] would succeed.
+pub(crate) fn lacking_bytes(directory: &Directory, needed_bytes: u64) -> Result<Option<u64>> {
+    let (available_bytes, reserve_bytes) = available_and_reserve(directory)?;
+    Ok(Some(needed_bytes.saturating_add(reserve_bytes).saturating_sub(available_bytes)).filter(|bytes| *bytes > 0))
+}
+
 /// Fails unless `needed_bytes` fit on the directory's file system.
 pub(crate) fn require(directory: &Directory, needed_bytes: u64) -> Result<()> {
     require_with_credit(directory, needed_bytes, 0)

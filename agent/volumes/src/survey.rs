@@ -13,6 +13,7 @@ use crate::host::{Host, find_programs};
 use crate::job::Job;
 use crate::stop::Stop;
 use crate::store::{self, Store};
+use crate::tree::mirror;
 use crate::{snapshot, space, tree};
 
 /// How soon a change is noticed that no task made.
@@ -25,8 +26,15 @@ const MEASURE_TICK: Duration = Duration::from_secs(2);
 const SETTLED_INTERVAL: Duration = Duration::from_secs(600);
 /// The time between two measurements is at least this multiple of their duration.
 const IDLE_FACTOR: u32 = 200;
+/// All volumes are measured early if the free space has changed by this fraction of itself.
+const SPACE_CHANGE_DIVISOR: u64 = 20;
+/// As [`IDLE_FACTOR`], for those early measurements together.
+const EARLY_IDLE_FACTOR: u32 = 50;
 /// `IOPRIO_WHO_PROCESS` and the class `IOPRIO_CLASS_IDLE` of ioprio_set(2).
 const IO_PRIORITY: (libc::c_int, libc::c_int) = (1, 3 << 13);
+
+/// By name and ID, the time of each volume's next measurement, and the interval that led to it.
+type Schedule = BTreeMap<(String, String), (Instant, Duration)>;
 
 pub(crate) async fn run(host: Arc<Host>) {
     if host.storage.state().wait_for(|state| state.is_there()).await.is_err() {
@@ -50,8 +58,9 @@ pub(crate) async fn run(host: Arc<Host>) {
         }
     };
     let measuring = async {
-        let mut schedule = BTreeMap::new();
+        let (mut schedule, mut last_early) = (BTreeMap::new(), (0, Instant::now()));
         loop {
+            measure_early(&job, &mut schedule, &mut last_early).await;
             measure_volumes(&job, &mut schedule).await;
             measure_copies(&job).await;
             tokio::time::sleep(MEASURE_TICK).await;
@@ -64,7 +73,7 @@ pub(crate) async fn run(host: Arc<Host>) {
 pub(crate) async fn refresh(job: &Job) {
     let mut sizes = job.host.copy_sizes_bytes.lock().await;
     let listed = list(job).await.inspect_err(|error| tracing::debug!("list volume copies: {error:#}"));
-    let Ok((mut copies, available_bytes)) = listed else { return };
+    let Ok((mut copies, (available_bytes, reserve_bytes), has_reflinks)) = listed else { return };
     sizes.retain(|(id, time_ms, _), _| copies.iter().any(|copy| copy.id == *id && copy.time_ms == *time_ms));
     for copy in &mut copies {
         for (volume, size_bytes) in &mut copy.volumes {
@@ -77,21 +86,45 @@ pub(crate) async fn refresh(job: &Job) {
         if !is_close {
             report.available_bytes = Some(available_bytes);
         }
-        report.copies = Some(copies);
+        (report.copies, report.reserve_bytes, report.has_reflinks) = (Some(copies), reserve_bytes, has_reflinks);
         find_programs(report);
     });
 }
 
-async fn list(job: &Job) -> Result<(Vec<HostCopy>, u64)> {
+/// The copies, the free and the reserved bytes, and whether the file system has reflinks.
+async fn list(job: &Job) -> Result<(Vec<HostCopy>, (u64, u64), Option<bool>)> {
     let copies = match Store::find(job).await? {
         Some(store) => job.in_docker(move || store.list()).await?,
         None => Vec::new(),
     };
-    Ok((copies, space::available_and_reserve(&job.volumes_directory().await?)?.0))
+    let directory = job.volumes_directory().await?;
+    let space = space::available_and_reserve(&directory)?;
+    let known = job.host.report.borrow().as_ref().and_then(|report| report.has_reflinks);
+    let has_reflinks = match known {
+        None => job.blocking(move |_| mirror::can_clone(&directory)).await.ok(),
+        known => known,
+    };
+    Ok((copies, space, has_reflinks))
 }
 
-/// `schedule` has the time of each volume's next measurement, and the interval that led to it.
-async fn measure_volumes(job: &Job, schedule: &mut BTreeMap<(String, String), (Instant, Duration)>) {
+/// Notices a volume that grows quickly. `last` has the free space at the previous early measurement, and the earliest
+/// time of the next.
+async fn measure_early(job: &Job, schedule: &mut Schedule, last: &mut (u64, Instant)) {
+    if schedule.is_empty() || last.1 > Instant::now() {
+        return;
+    }
+    let space = job.volumes_directory().await.and_then(|directory| space::available_and_reserve(&directory));
+    let Ok((available_bytes, _)) = space else { return };
+    if available_bytes.abs_diff(last.0) > available_bytes / SPACE_CHANGE_DIVISOR {
+        let began = Instant::now();
+        schedule.values_mut().for_each(|(due, _)| *due = began);
+        refresh(job).await;
+        measure_volumes(job, schedule).await;
+        *last = (available_bytes, Instant::now() + began.elapsed() * EARLY_IDLE_FACTOR);
+    }
+}
+
+async fn measure_volumes(job: &Job, schedule: &mut Schedule) {
     let volumes = job.host.storage.fleet_volumes();
     schedule.retain(|volume, _| volumes.contains(volume));
     if job.host.report.borrow().is_some() {

@@ -171,6 +171,52 @@ fn a_restore_states_what_it_replaces_and_sends_the_snapshot_that_it_showed() {
     assert_eq!(server.run(&["volume", "restore", "shop_data", "--name", "new"], "").code, 0, "it replaces nothing");
 }
 
+fn listed(id: &str, origin: &str, fleet: &str) -> Value {
+    json!({"id": id, "target": "nas", "time": TIME, "environment": "default", "volumes": ["shop_data"], "host": "h1",
+        "is_scheduled": true, "origin": origin, "fleet": fleet, "size_bytes": 2048})
+}
+
+#[test]
+fn a_restore_takes_this_fleets_snapshot_and_shows_the_origin_of_another() {
+    let (own, staging) = (listed("aa", "current", "f1"), listed("bb", "other-fleet", "f2"));
+    for (all, chosen, origin) in [
+        (json!([own, staging]), Some("aa"), "origin: this fleet"),
+        (json!([staging]), None, "only another fleet has snapshots"),
+        (json!([staging, listed("cc", "other-fleet", "f3")]), None, "so name one"),
+    ] {
+        let server = Server::start(&[
+            ("GET volumes/shop_data/snapshots", ok(all)),
+            ("GET volumes/shop_data", ok(volume("shop_data"))),
+            ("POST volumes/shop_data/restore", ok(operation("restore", "succeeded", "done"))),
+        ]);
+        let (code, output) = run_on_terminal(server.command(&["volume", "restore", "shop_data"]), "y\n");
+        assert!((code == 0) == chosen.is_some() && output.contains(origin), "{output}");
+        assert_eq!(chosen.map(|_| json_body(&server, "POST")["snapshot"].clone()), chosen.map(Value::from));
+        let beside = server.run(&["volume", "restore", "shop_data", "--name", "new"], "");
+        assert_eq!(beside.err.contains("did not order snapshot bb"), origin.starts_with("only"), "{beside:?}");
+    }
+}
+
+#[test]
+fn earlier_snapshots_are_deleted_only_beside_a_current_one_and_with_consent() {
+    let (earlier, list) = (listed("aa", "earlier", "f1"), "GET volumes/shop_data/snapshots");
+    let server = Server::start(&[
+        (list, ok(json!([earlier]))),
+        (list, ok(json!([earlier, listed("bb", "other-fleet", "f2"), listed("cc", "current", "f1")]))),
+        ("POST volume-targets/nas/forget", ok(operation("forget", "succeeded", "done"))),
+    ]);
+    let forget = ["volume", "forget", "--earlier", "shop_data", "--yes"];
+    assert!(server.run(&forget, "").err.contains("no snapshot of its present data"));
+    assert!(server.run(&forget[..4], "").err.contains("--yes") && server.received("POST").is_empty());
+    assert_eq!(server.run(&forget, "").code, 0);
+    assert_eq!(json_body(&server, "POST")["snapshots"], json!(["aa"]));
+    let table = server.run(&["volume", "snapshots", "shop_data"], "").out;
+    assert!(
+        ["2.0 KiB", "this fleet, earlier data", "other fleet f2"].iter().all(|part| table.contains(part)),
+        "{table}"
+    );
+}
+
 #[test]
 fn a_failover_states_the_age_of_the_copy_and_warns_of_a_partition() {
     let server = Server::start(&[
@@ -195,8 +241,8 @@ fn new_columns_come_after_the_released_ones() {
         let table = server.run(&["volume", "ls", "-o", format], "").out;
         let lines: Vec<String> =
             table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-        assert_eq!(lines[0], format!("{released} SIZE LAST BACKUP STANDBY"));
-        assert!(lines[1].contains("3.0 GiB - h2, ") && lines[1].ends_with("years ago (late)"), "{table}");
+        assert_eq!(lines[0], format!("{released} SIZE LAST BACKUP STANDBY VERIFIED"));
+        assert!(lines[1].contains("3.0 GiB - h2, ") && lines[1].ends_with("years ago (late) -"), "{table}");
     }
 }
 

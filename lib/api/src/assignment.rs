@@ -21,6 +21,7 @@ mod policy;
 mod ring;
 mod service;
 mod trial;
+mod volume_task;
 
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,7 @@ pub use policy::{Identity, Policy, PolicyAction, PolicyCidr, PolicyPorts, Policy
 pub use ring::{Ring, RingMember};
 pub use service::{Attachment, Service, ServicePort};
 pub use trial::{TRIAL_FEATURE, TargetPort, Trial, TrialResult};
+pub use volume_task::VolumeTask;
 
 /// Everything one host must know. `generation` is the fleet's store revision it reflects.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -85,7 +87,7 @@ pub struct Assignment {
     /// The steps of volume operations that this host runs now. Held in memory only.
     #[prost(message, repeated, tag = "45")]
     #[serde(skip)]
-    pub volume_tasks: Vec<crate::volume::task::VolumeTask>,
+    pub volume_tasks: Vec<VolumeTask>,
 }
 
 /// The same on every host of the fleet.
@@ -172,6 +174,10 @@ pub struct Environment {
     #[prost(message, optional, tag = "8")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_volumes: Option<crate::link::KeptVolumes>,
+    /// Absent if no replica has data in a bind source, and none has data in an anonymous volume on this host.
+    #[prost(message, optional, tag = "24")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watched_sources: Option<crate::link::WatchedSources>,
     /// The IPv4 ranges, in CIDR notation, whose clients may route to containers and VIPs through any host.
     #[prost(string, repeated, tag = "9")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

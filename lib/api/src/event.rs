@@ -159,6 +159,8 @@ kinds! {
         VolumeRemoved = "volume-removed";
         /// A volume was assigned to a host, because the host proved that it has the data or by `remuda volume adopt`.
         VolumeAdopted = "volume-adopted";
+        /// The data of a bind mount or an anonymous volume was declared disposable with `remuda volume abandon`.
+        DataAbandoned = "data-abandoned";
         /// A volume was moved to another host with its data.
         VolumeMoved = "volume-moved";
         /// A volume was backed up. The event names the snapshot.
@@ -173,6 +175,12 @@ kinds! {
         VolumeOperationFailed = "volume-operation-failed";
         /// Old copies of a volume were deleted.
         VolumeCopyRemoved = "volume-copy-removed";
+        /// A snapshot passed a restore drill. The event states how long the recovery took.
+        VolumeVerified = "volume-verified";
+        /// Retention or a user deleted snapshots. The event names them.
+        VolumeSnapshotsRemoved = "volume-snapshots-removed";
+        /// A check found that a backup target is damaged or lacks snapshots, or could not read it.
+        TargetProblem = "target-problem";
         /// A backup target was added or replaced.
         TargetAdded = "target-added";
         /// A backup target was removed. Its repository is unchanged.

@@ -20,6 +20,7 @@
 //! | `Download` | server stream [`ContentRequest`] -> [`Chunk`] | the same |
 
 mod addresses;
+mod data_sources;
 pub mod discovery;
 pub mod docker_api;
 pub mod metadata;
@@ -36,6 +37,7 @@ use crate::image::ImageStatus;
 use crate::tunnel::PeerPath;
 
 pub use crate::image::{Chunk, ContentRequest, ImageManifest};
+pub use data_sources::{DATA_SOURCES_FEATURE, DataSource, WatchedSources};
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
 pub use ports::FailedPort;
@@ -126,6 +128,10 @@ pub struct HostFacts {
     #[prost(message, repeated, tag = "23")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anonymous_volumes: Vec<AnonymousVolume>,
+    /// What it has found at its containers' bind sources and anonymous volumes, and at the [`WatchedSources`]. Sorted by name.
+    #[prost(message, repeated, tag = "24")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_sources: Vec<DataSource>,
     /// The on-link subnets of the interfaces that serve published ports, in CIDR notation.
     #[prost(string, repeated, tag = "135")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

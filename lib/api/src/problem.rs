@@ -83,10 +83,26 @@ kinds! {
         VolumeBackupFailed = "volume-backup-failed";
         /// Warning: a scheduled backup of a volume is overdue.
         VolumeBackupLate = "volume-backup-late";
+        /// Warning: snapshots of a volume are missing or would be lost with its host, or a restore or a drill failed.
+        VolumeBackupUnusable = "volume-backup-unusable";
+        /// Warning: the containers of a volume have data that its backup leaves out.
+        VolumeBackupIncomplete = "volume-backup-incomplete";
+        /// Warning: the point-in-time copy for a backup will soon not fit on the volume's host.
+        VolumeCopySpaceLow = "volume-copy-space-low";
+        /// Warning: a backup target is damaged, or its check failed or is overdue.
+        TargetUnhealthy = "target-unhealthy";
         /// Warning: the standby copy of a volume is missing or overdue, or the last attempt to update it failed.
         VolumeStandbyLate = "volume-standby-late";
         /// Warning: a host is drained with `--move-volumes`, and a volume could not be moved.
         VolumeMoveFailed = "volume-move-failed";
+        /// Warning: a volume was deleted on its host outside Remuda.
+        VolumeMissing = "volume-missing";
+        /// Warning: the host of a volume is dead, and another host has a copy with the same ID, as a cloned machine does.
+        VolumeCopyFound = "volume-copy-found";
+        /// Warning: a replica has started without the data of a bind mount or an anonymous volume. It ends when that data is deleted or declared disposable.
+        DataLeftBehind = "data-left-behind";
+        /// Warning: a container with `on_partition: stop_after` was replaced, and its dead host has not confirmed that it stopped.
+        SecondCopyPossible = "second-copy-possible";
         /// Warning: a service uses an object that a key which is limited to its stack may not use.
         ReferenceRejected = "reference-rejected";
         /// Critical: the ingress is enabled and has routes, but no proxy serves them.

@@ -113,7 +113,12 @@ pub fn require(caller: &Caller, state: &State, name: &str, need: Need) -> Result
 pub fn require_operation(caller: &Caller, state: &State, operation: &Operation) -> Result<(), Denied> {
     let need = match operation.kind {
         OperationKind::Move | OperationKind::Backup | OperationKind::Standby => Need::Deploy,
-        OperationKind::Restore | OperationKind::Export | OperationKind::Import | OperationKind::Failover => Need::Exec,
+        OperationKind::Restore
+        | OperationKind::Export
+        | OperationKind::Import
+        | OperationKind::Failover
+        | OperationKind::Verify => Need::Exec,
+        OperationKind::Check | OperationKind::Forget => return caller.require_admin("an operation on a backup target"),
     };
     let scope = request::scope(state, operation);
     scope.volumes.iter().try_for_each(|name| require(caller, state, name, need))?;
@@ -126,9 +131,10 @@ pub fn require_operation(caller: &Caller, state: &State, operation: &Operation) 
     if scope.has_host_path { require_host(caller, state, "an operation on a host path") } else { Ok(()) }
 }
 
-/// An operation stays with the stacks that its volumes had when it started.
+/// An operation stays with the stacks that its volumes had when it started. One on a whole target has no stack.
 pub fn may_see_operation(caller: &Caller, operation: &Operation) -> bool {
-    operation.volumes.iter().all(|volume| caller.may_see(&volume.stack))
+    let is_shared = operation.volumes.is_empty() && caller.is_limited();
+    !is_shared && operation.volumes.iter().all(|volume| caller.may_see(&volume.stack))
 }
 
 pub fn may_see_snapshot(caller: &Caller, state: &State, snapshot: &Snapshot) -> bool {
@@ -189,7 +195,10 @@ fn limit_errors(
     backup: &mut Option<BackupStatus>,
     standby: &mut Option<StandbyStatus>,
 ) {
-    let errors = backup.iter_mut().map(|it| &mut it.error).chain(standby.iter_mut().map(|it| &mut it.error));
+    let errors = backup
+        .iter_mut()
+        .flat_map(|it| [&mut it.error, &mut it.fault])
+        .chain(standby.iter_mut().map(|it| &mut it.error));
     for error in errors.flatten() {
         *error = redact::without_other_volumes(state, &|stack| caller.may_see(stack), error);
     }
@@ -211,7 +220,7 @@ pub fn limit_details(caller: &Caller, state: &State, details: &mut VolumeDetails
 }
 
 /// Checks the settings `backup`, `standby` and `snapshot` that a deployment of `stack` has added, changed or removed. They
-/// pause every container that mounts the volume, and their commands are like `exec`.
+/// pause every container that mounts the volume, and their commands and drills are like `exec`.
 pub fn require_settings(caller: &Caller, before: &State, after: &State, stack: &str) -> Result<(), Denied> {
     let settings = |spec: &VolumeSpec| (spec.backup.clone(), spec.standby.clone(), spec.snapshot.clone());
     let commands = |spec: &VolumeSpec| {
@@ -225,7 +234,10 @@ pub fn require_settings(caller: &Caller, before: &State, after: &State, stack: &
         if settings(spec) == settings(&old) {
             continue;
         }
-        let need = if commands(spec).is_some() && commands(spec) != commands(&old) { Need::Exec } else { Need::Deploy };
+        let drill = |spec: &VolumeSpec| spec.backup.as_ref()?.verify.clone();
+        let has_new_commands = commands(spec).is_some() && commands(spec) != commands(&old);
+        let has_new_drill = drill(spec).is_some() && drill(spec) != drill(&old);
+        let need = if has_new_commands || has_new_drill { Need::Exec } else { Need::Deploy };
         if !pattern.ends_with('*') {
             require(caller, after, &pattern, need)?;
         }

@@ -32,7 +32,7 @@ use crate::traffic::{analysis, canary};
 
 pub use crate::state::TUNNEL_PORT;
 pub use container::body;
-use container::told;
+pub(crate) use container::told;
 pub use encoded::Encoded;
 pub use hosts::DNS_IP;
 use hosts::{fleet, nodes};
@@ -78,7 +78,8 @@ fn environment_of(state: &State, environment: &Environment, node_id: u32) -> Env
     };
     let registries = if has_engine { state.registries.values().map(told).collect() } else { Vec::new() };
     let kept_volumes = crate::volumes::anonymous::kept_on(state, node_id);
-    Environment { registries, kept_volumes, ..environment.clone() }
+    let watched_sources = state.watched_sources(node_id).filter(|_| has_engine);
+    Environment { registries, kept_volumes, watched_sources, ..environment.clone() }
 }
 
 /// The part that is the same on every host.
@@ -127,6 +128,7 @@ fn environment(state: &State) -> Environment {
         external_ips: state.fleet.external_ips.iter().map(ToString::to_string).collect(),
         floating: crate::network::floating::assigned(state),
         kept_volumes: None,
+        watched_sources: None,
         routed_clients: state.fleet.settings.routed_clients.clone(),
         is_published_by_identity: state.fleet.settings.published_policy
             == remuda_api::policy::PublishedPolicy::Identity,
@@ -202,7 +204,7 @@ fn prefetch(state: &State, service: &state::Service) -> Option<Prefetch> {
         digest: spec.image_digest.clone().unwrap_or_default(),
         is_pushed: spec.image_is_pushed,
         platform: spec.engine.platform.clone(),
-        pull: spec.engine.pull.clone(),
+        pull: crate::volumes::operations::images::policy(state, service).to_owned(),
         node_ids: pull.node_ids.iter().copied().collect(),
         request: pull.request,
     })

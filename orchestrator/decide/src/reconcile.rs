@@ -61,6 +61,7 @@ pub static RULES: &[Rule] = &[
     rule("wake-on-change", services, idle::follow),
     rule("removed-hosts", workloads, lifecycle::forget_lost),
     rule("volume-identity", workloads, volumes::identity::follow),
+    rule("unnamed-data", workloads, volumes::unnamed::learn::follow),
     rule("leases", workloads, single::note_ends).timed(single::next_deadline_ms),
     rule("untie", workloads, |state, _| lifecycle::untie(state)),
     rule("trials", workloads, trial::follow),
@@ -120,7 +121,7 @@ fn workloads(state: &State, hosts: Version) -> Vec<Version> {
     versions.extend([state.stacks.version(), state.services.version(), state.containers.version()]);
     versions.extend([state.histories.version(), state.volumes.version(), state.networks.version()]);
     versions.extend([state.rings.version(), Version::of(&state.restore), Version::of(&state.checkers)]);
-    versions.push(state.volume_operations.version());
+    versions.extend([state.volume_operations.version(), state.replica_data.version()]);
     versions
 }
 
@@ -128,6 +129,7 @@ fn workloads(state: &State, hosts: Version) -> Vec<Version> {
 fn volume_reports(state: &State, hosts: Version) -> Vec<Version> {
     let mut versions = workloads(state, hosts);
     versions.extend([state.volume_reports.version(), state.volume_discards.version(), state.volume_targets.version()]);
+    versions.extend([state.volume_target_checks.version(), state.volume_snapshots.version()]);
     versions
 }
 

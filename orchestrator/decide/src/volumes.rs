@@ -17,6 +17,7 @@ pub(crate) mod name;
 pub mod operations;
 pub mod options;
 pub(crate) mod seats;
+pub mod unnamed;
 pub mod writers;
 
 use std::collections::BTreeSet;

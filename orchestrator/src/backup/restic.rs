@@ -1,4 +1,4 @@
-//! Runs restic on the server, to store a backup in the server's repository of a target.
+//! Runs restic on the server, to store its own backup in a target and to delete the snapshots of volumes.
 
 use std::fs::{File, Permissions};
 use std::io::Write;
@@ -8,11 +8,12 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use remuda_api::volume::target::{Repository, SERVER_REPOSITORY};
+use remuda_decide::volumes::operations::pruning::ServerTask;
 use remuda_restic::errors::{self, Cause};
 use remuda_restic::location::{self, Location};
-use remuda_restic::settings;
+use remuda_restic::{forget, listing, settings};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 /// The name of the backup in each snapshot.
@@ -21,6 +22,8 @@ const FILE_NAME: &str = "server.backup";
 const PROBE_LIMIT: Duration = Duration::from_secs(60);
 /// A backup without images has at most some hundred megabytes.
 const RUN_LIMIT: Duration = Duration::from_secs(15 * 60);
+/// The operation that waits for a deletion has a shorter limit.
+const FORGET_LIMIT: Duration = Duration::from_secs(7 * 60 * 60);
 /// By time, so that a server which keeps restarting does not displace the backups from before.
 const RETENTION: [&str; 4] = ["--keep-last=3", "--keep-hourly=24", "--keep-daily=7", "--keep-weekly=4"];
 
@@ -63,13 +66,35 @@ pub(super) async fn upload(target: &Repository, password: String, tag: &str, bac
             Restic::new(target.clone())?.probe().await?;
             restic.run(&["init"], None, RUN_LIMIT).await?;
         }
-        probed => probed?,
+        probed => drop(probed?),
     }
     let tag = format!("--tag={tag}");
-    restic.run_locked(&["backup", "--stdin", "--stdin-filename", FILE_NAME, &tag], Some(backup)).await?;
+    restic.run_locked(&["backup", "--stdin", "--stdin-filename", FILE_NAME, &tag], Some(backup), RUN_LIMIT).await?;
     // One group, because the leader changes.
     let forget = [["forget", "--prune", "--group-by=", &tag], RETENTION].concat();
-    restic.run_locked(&forget, None).await.context(NotPruned)
+    restic.run_locked(&forget, None, RUN_LIMIT).await.map(drop).context(NotPruned)
+}
+
+/// The configuration of a repository, which has its ID.
+pub(super) async fn config(repository: Repository) -> Result<Vec<u8>> {
+    Restic::new(repository)?.probe().await
+}
+
+/// Deletes those of a task's snapshots that have all of its tags, and then the unused data.
+pub(super) async fn forget(repository: Repository, task: &ServerTask) -> Result<()> {
+    let restic = Restic::new(repository)?;
+    let list = async || listing::parse(&restic.run(&["snapshots", "--json", "--no-lock"], None, RUN_LIMIT).await?);
+    restic.probe().await?;
+    let (listed, successor) = (list().await?, task.successor.as_slice());
+    let has_successor = forget::select(&listed, successor, &task.tags) == successor;
+    ensure!(has_successor, "the repository lacks the snapshot that the host has reported");
+    for command in forget::commands(&forget::select(&listed, &task.snapshots, &task.tags)) {
+        restic.run_locked(&command.iter().map(String::as_str).collect::<Vec<_>>(), None, FORGET_LIMIT).await?;
+    }
+    // restic can exit with 0 although the storage has rejected a deletion.
+    let left = forget::select(&list().await?, &task.snapshots, &task.tags);
+    ensure!(left.is_empty(), "the snapshots are still there: check that the pruning credentials may delete");
+    Ok(())
 }
 
 struct Restic {
@@ -109,33 +134,36 @@ impl Restic {
         Ok(path)
     }
 
-    async fn probe(&self) -> Result<()> {
+    async fn probe(&self) -> Result<Vec<u8>> {
         self.run(&["cat", "config", "--no-lock"], None, PROBE_LIMIT).await
     }
 
     /// Removes the stale lock of a server that was stopped during an upload.
-    async fn run_locked(&self, args: &[&str], input: Option<&MemoryFile>) -> Result<()> {
-        match self.run(args, input, RUN_LIMIT).await {
+    async fn run_locked(&self, args: &[&str], input: Option<&MemoryFile>, limit: Duration) -> Result<Vec<u8>> {
+        match self.run(args, input, limit).await {
             Err(error) if error.downcast_ref() == Some(&Cause::Locked) => {
                 self.run(&["unlock"], None, PROBE_LIMIT).await?;
-                self.run(args, input, RUN_LIMIT).await
+                self.run(args, input, limit).await
             }
             result => result,
         }
     }
 
-    async fn run(&self, args: &[&str], input: Option<&MemoryFile>, limit: Duration) -> Result<()> {
+    /// Returns the standard output.
+    async fn run(&self, args: &[&str], input: Option<&MemoryFile>, limit: Duration) -> Result<Vec<u8>> {
+        let stdout = MemoryFile::new("")?;
         let (stderr, mut command) = (MemoryFile::new("")?, tokio::process::Command::new(&self.program));
         command.args(&self.options).args(args).env_clear().kill_on_drop(true);
         command.envs(settings::environment(&self.repository, &self.repository.location));
         command.stdin(input.map(|file| File::open(file.path())).transpose()?.map_or_else(Stdio::null, Stdio::from));
-        let mut child = command.stdout(Stdio::null()).stderr(stderr.0.try_clone()?).spawn().context("start restic")?;
+        let mut child =
+            command.stdout(stdout.0.try_clone()?).stderr(stderr.0.try_clone()?).spawn().context("start restic")?;
         let status = tokio::time::timeout(limit, child.wait()).await.ok().transpose()?;
         if status.is_some_and(|status| status.success()) {
-            return Ok(());
+            return Ok(tokio::fs::read(stdout.path()).await?);
         }
         let output = String::from_utf8_lossy(&tokio::fs::read(stderr.path()).await?).into_owned();
-        let output = self.repository.hide_secrets(output);
+        let output = settings::hide_secrets(&self.repository, output);
         tracing::warn!(repository = self.repository.location, "restic failed: {:?}", output.trim());
         // Every reader sees this error, but only an administrator may see the location, which restic's messages have.
         Err(match errors::cause(&output) {

@@ -89,7 +89,7 @@ async fn upload(
     schedule: Schedule,
 ) -> Result<()> {
     ensure!(!schedule.interval.is_zero(), "snapshots are off: start the server with a --snapshot-interval");
-    let repository = targets::repository(target, &fleet.vault)?;
+    let repository = targets::server_repository(target, &fleet.vault)?;
     let password = targets::server_password(target, &fleet.vault)?.context("the target has no server password")?;
     let backup = MemoryFile::new("")?;
     capture::write(environments, Images::Omitted, BufWriter::new(backup.0.try_clone()?)).await?.into_inner()?;

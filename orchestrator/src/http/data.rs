@@ -11,4 +11,5 @@ pub(super) mod policy_rules;
 pub(super) mod registries;
 pub(super) mod secrets;
 pub(super) mod swarm;
+pub(super) mod unnamed;
 pub(super) mod volumes;

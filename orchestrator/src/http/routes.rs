@@ -117,6 +117,12 @@ fn workloads() -> Vec<Route> {
         post("/v1/services/{stack}/{service}/rollout", "service.rollout", Deploy, rollout::order),
         get("/v1/services/{stack}/{service}/scaling", "service.read", Read, super::workloads::scaling::show),
         post("/v1/services/{stack}/{service}/run", "service.run", Deploy, super::workloads::scaling::run),
+        delete(
+            "/v1/services/{stack}/{service}/data/{host}",
+            "service.abandon-data",
+            Deploy,
+            super::data::unnamed::abandon,
+        ),
         post("/v1/scale", "service.scale", Deploy, services::scale).scope(Scope::Open),
         put("/v1/port-handover", "service.port-handover", HostAccess, super::workloads::port_handover::set),
         post("/v1/rebalance", "container.rebalance", Manage, rebalance::rebalance),
@@ -174,6 +180,8 @@ fn volume_data() -> Vec<Route> {
         post("/v1/volumes/{name}/export", "volume.export", Deploy, operations::export),
         post("/v1/volumes/{name}/import", "volume.import", Deploy, operations::import),
         post("/v1/volumes/{name}/failover", "volume.failover", Deploy, operations::failover),
+        post("/v1/volumes/{name}/verify", "volume.verify", Deploy, operations::verify),
+        post("/v1/volumes/{name}/revert", "volume.revert", Deploy, operations::revert),
         get("/v1/volumes/{name}/snapshots", "volume.snapshots", Deploy, snapshots::of_volume),
         delete("/v1/volumes/{name}/copies", "volume.remove-copies", Deploy, copies::remove),
         get("/v1/volume-operations", "volume.operations", Read, operations::list),
@@ -187,6 +195,8 @@ fn volume_data() -> Vec<Route> {
     let administered = [
         post("/v1/volume-targets", "target.add", Admin, targets::add),
         delete("/v1/volume-targets/{name}", "target.remove", Admin, targets::remove),
+        post("/v1/volume-targets/{name}/check", "target.check", Admin, targets::check),
+        post("/v1/volume-targets/{name}/forget", "target.forget", Admin, targets::forget),
     ];
     checked_by_handler.into_iter().map(|route| route.scope(Scope::Open)).chain(administered).collect()
 }

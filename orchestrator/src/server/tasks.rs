@@ -27,6 +27,7 @@ pub(super) async fn on_every_server(
     tokio::join!(
         snapshots::run(environments.clone(), schedule),
         crate::backup::uploads::run(environments.clone(), schedule),
+        crate::backup::pruning::run(environments.clone()),
         admin_key::watch(environments.clone()),
         super::audit::run(environments.clone()),
         crate::servers::watch(environments.clone()),

@@ -5,6 +5,7 @@
 
 mod access;
 mod answered;
+mod backups;
 mod blob;
 mod catalog;
 mod census;
@@ -31,6 +32,7 @@ mod operation;
 mod problem;
 mod protection;
 mod registry;
+mod replica_data;
 mod restore;
 mod ring;
 mod rollout;
@@ -55,6 +57,7 @@ use crate::table::{Map, tables};
 
 pub use access::{Access, ApiKey, Author, Creator, ENVIRONMENT_QUOTA, Grant, Hook, LimitedKey, Member, Token};
 pub use answered::Answered;
+pub use backups::{FailedRestore, Generation, PassedDrill, SnapshotRecord, TargetChecks, Verification};
 pub use blob::{Blob, checks as blob_checks};
 pub use catalog::{CatalogOrigin, CatalogSource};
 pub use census::{Census, Tally};
@@ -77,11 +80,12 @@ pub use names::replica_name;
 pub use network::Network;
 pub use node::{Leftover, Loss, Node};
 pub use notifier::{Notified, Notifier};
-pub use operation::{Capture, CaptureCommand, Discard, Ending, Operation, OperationVolume, Origin, Running};
+pub use operation::{Capture, CaptureCommand, Discard, DrillPlan, Ending, Operation, OperationVolume, Origin, Running};
 pub use problem::ProblemStart;
 pub use protection::{Attempts, BackupRecord, BackupTarget, Evacuation, Pause, Retirement, StandbyCopy, StandbyRecord};
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
+pub use replica_data::{DataLocation, DataUsage, ReplicaData};
 pub use restore::{AwaitCause, Awaited, Inventory, Restore, Roster};
 pub use ring::Ring;
 pub use rollout::{About, Ejection, Phase, Pull, REVISIONS_MAX, Revision, Rollout, TrafficCheck};
@@ -115,6 +119,10 @@ tables! {
         pub volume_discards: Map<String, Arc<Discard>>,
         /// By name.
         pub volume_targets: Map<String, Arc<BackupTarget>>,
+        /// By the name of the target.
+        pub volume_target_checks: Map<String, Arc<TargetChecks>>,
+        /// By [`SnapshotRecord::key`].
+        pub volume_snapshots: Map<String, Arc<SnapshotRecord>>,
         /// Networks that belong to no stack, by name.
         pub networks: Map<String, Arc<Network>>,
         /// Secrets and configs, by id ([`Blob::id`]).
@@ -123,6 +131,8 @@ tables! {
         pub containers: Map<String, Arc<Container>>,
         /// By replica name.
         pub histories: Map<String, Arc<History>>,
+        /// By replica name.
+        pub replica_data: Map<String, Arc<ReplicaData>>,
         /// By frontend id.
         pub rings: Map<u32, Arc<Ring>>,
         /// By hex SHA-256 of the secret.

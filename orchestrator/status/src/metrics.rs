@@ -51,7 +51,7 @@ const ETCD_QUOTA: Metric =
 /// A metric, and its value for a volume that has one.
 type OfVolume = (Metric, fn(&State, &Volume) -> Option<u64>);
 const VOLUME: &[&str] = &["volume", "stack"];
-const VOLUMES: [OfVolume; 3] = [
+const VOLUMES: [OfVolume; 4] = [
     (
         Metric::gauge("remuda_volume_size_bytes", VOLUME, "Disk usage of a volume, once its host has measured it."),
         view::size_bytes,
@@ -64,6 +64,17 @@ const VOLUMES: [OfVolume; 3] = [
         ),
         |state, volume| {
             Some(view::backup(state, volume, state.observed_ms)?.last.map_or(0, |_| volume.backup.last_ms / 1000))
+        },
+    ),
+    (
+        Metric::gauge(
+            "remuda_volume_verified_timestamp_seconds",
+            VOLUME,
+            "Unix time of the last restore drill that a volume passed. It is 0 if the volume has backups and none is verified.",
+        ),
+        |state, volume| {
+            let verified = view::backup(state, volume, state.observed_ms)?.verified;
+            Some(verified.and(volume.verification.passed.as_ref()).map_or(0, |passed| passed.at_ms / 1000))
         },
     ),
     (

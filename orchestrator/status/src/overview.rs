@@ -1,6 +1,7 @@
 //! The one list of problems, from which the status, the listings, the metrics and the notifications are made.
 
 mod addresses;
+mod data;
 pub mod disks;
 mod findings;
 mod hosts;
@@ -123,6 +124,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
         ingress::check(state, ingress, &is_visible, matches!(scope, Scope::Stacks(_)), now_ms, &mut findings);
     }
     volumes::check(state, &is_visible, now_ms, &mut findings);
+    data::check(state, &is_visible, &mut findings);
     if let Scope::Environment(facts) = scope {
         security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
         servers::check_backups(&facts.backups, now_ms, &mut findings);

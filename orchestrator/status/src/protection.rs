@@ -2,6 +2,7 @@
 
 use remuda_api::units::counted;
 use remuda_decide::state::{StandbyCopy, State, Volume};
+use remuda_decide::volumes::operations::evidence;
 use remuda_decide::volumes::operations::view;
 
 /// Keeps the prediction for a host with many volumes readable.
@@ -58,7 +59,8 @@ fn remainder(state: &State, volume: &Volume, now_ms: u64) -> String {
         format!("a standby copy on {} ({} old{outdated}{down})", copy.host, age(copy.time_ms, now_ms))
     });
     let backup = backup_ms.map(|time_ms| {
-        let doubt = if is_in_directory { ", unless that directory is on this host" } else { "" };
+        let unless = if is_in_directory { ", unless that directory is on this host" } else { "" };
+        let doubt = evidence::doubt(state, volume).map_or(unless, |_| ", but `remuda status` puts it in doubt");
         format!("a backup in target {} ({} old){doubt}", volume.backup.target, age(time_ms, now_ms))
     });
     let remaining: Vec<String> = standby.into_iter().chain(backup).collect();

@@ -31,6 +31,9 @@ mount -t tmpfs tmpfs "$root/tmp"
 # Docker's overlay driver cannot work on top of another overlay.
 mkdir -p "$root/var/lib/docker"
 mount -t tmpfs tmpfs "$root/var/lib/docker"
+# All machines have this directory, as they would a network share.
+mkdir -p "$folder/../remuda-share" "$root/mnt/backups"
+mount --bind "$folder/../remuda-share" "$root/mnt/backups"
 : >"$root/etc/resolv.conf"
 
 hostname "$name"

@@ -44,20 +44,23 @@ fn go_to_production(site: &Site) {
     let h1 = &site.hosts[0];
     h1.retry(r#"[ "$(remuda servers -o json | grep -c '"state": "healthy"')" = 3 ]"#).unwrap();
     h1.sh(r#"remuda encryption status -o json | grep '"phase": "on"'"#).unwrap();
-    h1.sh("systemctl is-active fleet-backup.timer; grep -aq age-encryption.org /var/backups/fleet.backup").unwrap();
+    h1.retry("restic -r /mnt/backups/server --password-file server.password dump latest /server.backup >uploaded")
+        .unwrap();
+    h1.sh("remuda restore uploaded --check").unwrap();
     assert!(transcript.contains("/v1/hosts/h3/metrics"), "Prometheus has no target for h3: {transcript}");
 }
 
 fn back_up_and_move_a_volume(site: &Site) {
     let h1 = &site.hosts[0];
-    // Only h1 has the backup guide's directory, so the data has to start there.
+    // The guide moves the volume to h3.
     h1.sh("remuda host pause h2; remuda host pause h3").unwrap();
     follow_on(site, &guide("data/volumes.md"), "");
     h1.sh("remuda host activate h2; remuda host activate h3").unwrap();
     h1.retry("remuda exec shop/db -- redis-cli set greeting hello | grep OK").unwrap();
 
     follow_on(site, &guide("data/back-up-volumes.md"), "");
-    h1.sh("grep -r hello restored/volumes/shop_data").unwrap();
+    h1.sh("grep -r hello restored/volumes/shop_data; remuda volume inspect shop_data | grep '\"fault\": null'")
+        .unwrap();
     follow_on(site, &guide("data/move-volumes.md"), "");
     h1.retry("remuda exec shop/db -- redis-cli get greeting | grep hello").unwrap();
     assert_eq!(site.list("ps shop --host h3").unwrap().len(), 1);

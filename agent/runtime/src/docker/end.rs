@@ -19,7 +19,9 @@ const KILL_AGAIN: Duration = Duration::from_secs(10);
 
 impl Job {
     pub(super) async fn start(self) -> Result<(), Trouble> {
-        let has_run = self.record().and_then(|record| record.unit).is_some_and(|unit| unit.started_ms != 0);
+        // The start after a suspension is no restart.
+        let unit = self.record().filter(|record| record.suspended.is_none()).and_then(|record| record.unit);
+        let has_run = unit.is_some_and(|unit| unit.started_ms != 0);
         self.when_there(|job| job.start_once(has_run)).await
     }
 
@@ -84,6 +86,12 @@ impl Job {
         Ok(())
     }
 
+    /// Stops it with the signal and the grace period that it was created with.
+    pub(super) async fn stop_as_specified(self) -> Result<(), Trouble> {
+        let (signal, grace) = (self.spec.stop_signal.clone(), Duration::from_millis(self.spec.stop_grace_ms));
+        self.stop(signal, grace).await
+    }
+
     /// Its end is seen before the engine says that it killed it: what it died of is noted first, and taken back if the
     /// engine did not.
     async fn kill(&self, unit: &Container) -> Result<(), EngineError> {
@@ -125,6 +133,10 @@ impl Job {
         if !has_any && !self.shared.engine.state().borrow().is_there() {
             self.shared.table.forget(&self.spec.name);
             return Ok(());
+        }
+        // The plan does not see that a suspended container is still shutting down.
+        if self.record().is_some_and(|record| record.suspended.is_some()) {
+            self.clone().stop_as_specified().await?;
         }
         self.stop_pre_start().await;
         self.save_log().await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
-use remuda_api::link::{AnonymousVolume, VolumeInventory};
+use remuda_api::link::{AnonymousVolume, DataSource, VolumeInventory};
 use tokio::sync::{Notify, watch};
 
 /// The oldest API this agent speaks: Docker 20.10's.
@@ -49,6 +49,8 @@ pub struct EngineState {
     pub volumes: Option<VolumeInventory>,
     /// The anonymous volumes that this host keeps for replicas.
     pub anonymous_volumes: Vec<AnonymousVolume>,
+    /// The bind sources and anonymous volumes as they were last inspected.
+    pub data_sources: Vec<DataSource>,
 }
 
 impl EngineState {
@@ -155,6 +157,10 @@ impl Engine {
         self.0
             .state
             .send_if_modified(|state| std::mem::replace(&mut state.anonymous_volumes, all) != state.anonymous_volumes);
+    }
+
+    pub(super) fn set_data_sources(&self, all: Vec<DataSource>) {
+        self.0.state.send_if_modified(|state| std::mem::replace(&mut state.data_sources, all) != state.data_sources);
     }
 
     /// A number that changes whenever the engine may have been restarted with another configuration.

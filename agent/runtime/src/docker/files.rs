@@ -210,7 +210,7 @@ fn is_mounted(folder: &Path) -> bool {
     folder.parent().is_some_and(|parent| device(folder).is_some() && device(folder) != device(parent))
 }
 
-fn put(folder: &Path, files: &[Filled]) -> io::Result<()> {
+pub(super) fn put(folder: &Path, files: &[Filled]) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     if !is_mounted(folder) {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
@@ -230,7 +230,7 @@ fn put(folder: &Path, files: &[Filled]) -> io::Result<()> {
 }
 
 /// Containers that still have one of them open keep it until they end.
-fn remove(folder: &Path) -> io::Result<()> {
+pub(super) fn remove(folder: &Path) -> io::Result<()> {
     if is_mounted(folder) {
         umount2(folder, MntFlags::MNT_DETACH)?;
     }
@@ -246,7 +246,7 @@ fn remove(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn names(folder: &Path) -> io::Result<Vec<String>> {
+pub(super) fn names(folder: &Path) -> io::Result<Vec<String>> {
     match fs::read_dir(folder) {
         Ok(entries) => entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),

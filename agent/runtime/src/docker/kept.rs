@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::container::Container;
 use super::labels::{self, Role};
-use super::record::Record;
+use super::record::{Record, Suspended};
 use super::shared::Shared;
 use super::state::Kept;
 
@@ -35,6 +35,9 @@ struct KeptUnit {
     holder: Option<Container>,
     unit: Option<Container>,
     restarts: u32,
+    /// See [`Suspended::run_ms`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    suspended_run_ms: Option<u64>,
 }
 
 impl Kept {
@@ -59,14 +62,6 @@ impl Kept {
         let _ = std::fs::remove_file(&self.path);
     }
 
-    fn save(&self, content: &[u8]) {
-        let has_left = self.has_left();
-        // Commands may hold secrets.
-        if !*has_left && let Err(error) = durable::write(&self.path, content, 0o600) {
-            tracing::warn!("save the list of Docker containers to {}: {error}", self.path.display());
-        }
-    }
-
     fn has_left(&self) -> MutexGuard<'_, bool> {
         self.has_left.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -76,12 +71,13 @@ impl Content {
     pub(super) fn records(self) -> Vec<Record> {
         let record = |kept: serde_json::Value| {
             // The engine tells of one that cannot be read.
-            let KeptUnit { spec, holder, mut unit, restarts } = serde_json::from_value(kept).ok()?;
+            let KeptUnit { spec, holder, mut unit, restarts, suspended_run_ms } = serde_json::from_value(kept).ok()?;
             // The last agent may have opened a gate after it wrote the file.
             for unit in unit.iter_mut().filter(|unit| unit.is_waiting) {
                 unit.is_waiting = super::gate::process::is_waiting(unit.pid);
             }
-            Some(Record { holder, unit, restarts, ..Record::new(Arc::new(labels::spec_of(spec)?)) })
+            let suspended = suspended_run_ms.map(|run_ms| Suspended { run_ms, is_held: false });
+            Some(Record { holder, unit, restarts, suspended, ..Record::new(Arc::new(labels::spec_of(spec)?)) })
         };
         self.units.into_iter().filter_map(record).collect()
     }
@@ -93,10 +89,8 @@ pub(super) async fn keep(shared: Arc<Shared>) {
     let mut state = shared.engine.state();
     let mut held = Vec::new();
     loop {
-        let content = content(&shared);
-        if content != held {
-            shared.kept.save(&content);
-            held = content;
+        if let Err(error) = store(&shared, &mut held) {
+            tracing::warn!("save the list of Docker containers to {}: {error}", shared.kept.path.display());
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
@@ -106,12 +100,30 @@ pub(super) async fn keep(shared: Arc<Shared>) {
     }
 }
 
+/// Writes the file before it returns.
+pub(super) fn store_now(shared: &Shared) -> io::Result<()> {
+    store(shared, &mut Vec::new())
+}
+
+/// Writes the file, unless its content equals `last`. The content is read under the lock, so no write undoes a later one.
+fn store(shared: &Shared, last: &mut Vec<u8>) -> io::Result<()> {
+    let has_left = shared.kept.has_left();
+    let content = content(shared);
+    if *has_left || content == *last {
+        return Ok(());
+    }
+    *last = content;
+    // Commands may hold secrets.
+    durable::write(&shared.kept.path, last, 0o600)
+}
+
 fn content(shared: &Shared) -> Vec<u8> {
     let engine = shared.engine.state().borrow().version.clone();
     let unit = |record: Record| {
-        let Record { spec, holder, unit, restarts, .. } = record;
+        let Record { spec, holder, unit, restarts, suspended, .. } = record;
+        let suspended_run_ms = suspended.map(|mark| mark.run_ms);
         let spec = serde_json::to_value(labels::remembered(&spec, Role::Unit)).unwrap_or_default();
-        serde_json::to_value(KeptUnit { spec, holder, unit, restarts }).unwrap_or_default()
+        serde_json::to_value(KeptUnit { spec, holder, unit, restarts, suspended_run_ms }).unwrap_or_default()
     };
     let units = shared.table.all().into_iter().map(unit).collect();
     serde_json::to_vec(&Content { engine, units }).unwrap_or_default()
@@ -139,7 +151,13 @@ mod tests {
         let content = Kept::at(dir.path()).load();
         let engine = content.engine.clone();
         let unit = |Record { spec, holder, unit, restarts, .. }| {
-            serde_json::json!(KeptUnit { spec: serde_json::json!(*spec), holder, unit, restarts })
+            serde_json::json!(KeptUnit {
+                spec: serde_json::json!(*spec),
+                holder,
+                unit,
+                restarts,
+                suspended_run_ms: None
+            })
         };
         let read = Content { engine, units: content.records().into_iter().map(unit).collect() };
         assert!(!read.units.is_empty());

@@ -114,6 +114,7 @@ pub async fn remove(engine: &Engine, leftovers: &[Leftover]) -> Result<(), Engin
     owners.dedup();
     for owner in owners {
         super::pre_start::remove_all(engine, owner).await?;
+        super::drill::cleanup::remove_all(engine, owner).await;
         // Secrets that stay in memory are no reason to keep the containers.
         if let Err(error) = files::remove_all(engine, owner).await {
             tracing::warn!("cannot remove the secrets and configs of leftover containers from memory: {error}");

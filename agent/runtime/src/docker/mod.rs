@@ -13,6 +13,8 @@
 mod body;
 mod container;
 mod create;
+mod data_sources;
+mod drill;
 mod end;
 mod engine;
 mod files;
@@ -35,6 +37,7 @@ mod shared;
 mod state;
 mod storage;
 mod streams;
+mod suspension;
 mod swarm;
 mod table;
 #[cfg(test)]
@@ -57,6 +60,7 @@ use remuda_agent_model::action::{Action, UnitSpec};
 use remuda_agent_model::observed::Unit;
 use remuda_api::assignment::Registry;
 
+pub use self::drill::DrillContainer;
 pub use self::engine::{Engine, EngineError, EngineState};
 use self::hold_image::HoldImage;
 pub use self::images::{ImageRequest, ImageSource, Images, Needed};
@@ -67,6 +71,7 @@ use self::shared::{Job, Shared};
 use self::state::Kept;
 pub use self::storage::{ContainerInfo, Storage, VolumeInfo};
 use self::streams::{exec, logs};
+pub use self::suspension::Suspension;
 pub use self::swarm::Swarm;
 use self::table::Table;
 #[cfg(test)]
@@ -149,14 +154,18 @@ impl DockerRuntime {
         shared.table.remember(known.records());
         if shared.engine.state().borrow().is_there() {
             match tokio::time::timeout(ADOPTION_LIMIT, shared.list()).await {
-                Ok(Ok(())) => {}
+                // Before any task can delete the copy that a leftover drill writes to.
+                Ok(Ok(())) => drill::sweep(&shared).await,
                 Ok(Err(error)) => shared.engine.lost(&error),
                 Err(_) => tracing::warn!("Docker is slow to list containers; continuing with the cached list"),
             }
         }
+        suspension::finish_stops(&shared);
+        tokio::spawn(drill::watch(shared.clone()));
         tokio::spawn(watch::watch(shared.clone()));
         tokio::spawn(kept::keep(shared.clone()));
         tokio::spawn(volume_inventory::watch(shared.clone()));
+        tokio::spawn(data_sources::watch(shared.clone()));
         Ok(DockerRuntime { shared })
     }
 
@@ -188,6 +197,10 @@ impl DockerRuntime {
         self.shared.keep_volumes(kept);
     }
 
+    pub(super) fn watch_sources(&self, sources: remuda_api::link::WatchedSources) {
+        self.shared.watched_sources.send_if_modified(|held| std::mem::replace(held, sources) != *held);
+    }
+
     pub(super) async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         let removed = self.shared.remove_kept_volume(name).await;
         removed.map_err(|error| RuntimeError::new(name, error.to_string()))
@@ -199,6 +212,7 @@ impl DockerRuntime {
         let released = self.shared.release_volumes(state.is_there()).await;
         released.map_err(|error| RuntimeError::new("volume keepers", error.to_string()))?;
         if state.is_there() {
+            drill::cleanup::remove_all(&self.shared.engine, &self.shared.owner).await;
             self.shared.images.leave().await;
             let removed = HoldImage::remove(&self.shared.engine).await;
             removed.map_err(|error| RuntimeError::new(HoldImage::name(), error.to_string()))?;

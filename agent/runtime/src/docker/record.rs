@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use remuda_agent_model::action::UnitSpec;
-use remuda_agent_model::observed::{Gate, Health, Unit, UnitState};
+use remuda_agent_model::observed::{Gate, Health, SUSPENDED, Unit, UnitState};
 use remuda_agent_model::outcomes::UNREPORTED_EXIT;
 
 use super::container::{Container, Exit, Phase};
@@ -27,6 +27,16 @@ pub(super) struct Record {
     pub(super) restarts: u32,
     /// We ended it by force; of the run that began at this time.
     pub(super) killed_run_ms: Option<u64>,
+    pub(super) suspended: Option<Suspended>,
+}
+
+/// Marks a run that is stopped for a volume copy, until the next run begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Suspended {
+    /// The start of that run, in Unix milliseconds.
+    pub(super) run_ms: u64,
+    /// The copy has not ended.
+    pub(super) is_held: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +65,8 @@ pub(super) struct Failure {
 
 impl Record {
     pub(super) fn new(spec: Arc<UnitSpec>) -> Record {
-        Record { spec, holder: None, unit: None, work: None, failure: None, restarts: 0, killed_run_ms: None }
+        let (holder, unit, work, failure, killed_run_ms, suspended) = Default::default();
+        Record { spec, holder, unit, work, failure, restarts: 0, killed_run_ms, suspended }
     }
 
     /// The engine told this; what it told later of the same container is kept.
@@ -68,6 +79,7 @@ impl Record {
             if container.is_running() && !container.is_waiting {
                 self.failure = None;
             }
+            self.suspended.take_if(|mark| mark.run_ms != container.started_ms);
             // The unit's own container says what the unit is.
             if *self.spec != spec {
                 self.spec = Arc::new(spec);
@@ -98,6 +110,11 @@ impl Record {
     /// Whether the application runs. A gate that still waits does not count.
     pub(super) fn is_running(&self) -> bool {
         self.unit.as_ref().is_some_and(|unit| unit.is_running() && !unit.is_waiting)
+    }
+
+    /// Whether it is on its way back from a suspension. Behind a gate, that continues after the mark has gone.
+    pub(super) fn is_resuming(&self) -> bool {
+        self.suspended.is_some() || self.unit.as_ref().is_some_and(|unit| unit.is_waiting)
     }
 
     fn is_managed(&self) -> bool {
@@ -162,6 +179,10 @@ impl Record {
             (Some(WorkKind::Removing), _) => UnitState::Stopping { pid },
             (Some(WorkKind::Creating | WorkKind::Starting), _) => {
                 UnitState::Working { what: self.work.as_ref().map_or_else(String::new, |work| work.what.clone()) }
+            }
+            (_, Some(unit)) if self.suspended.is_some() && self.failure.is_none() && unit.stays() => {
+                let is_due = !unit.is_running() && self.suspended.is_some_and(|mark| !mark.is_held);
+                if is_due { UnitState::Created } else { UnitState::Working { what: SUSPENDED.into() } }
             }
             (Some(WorkKind::Stopping), Some(unit)) if unit.is_running() => UnitState::Stopping { pid },
             // On a busy host, the engine reports the exit seconds later.

@@ -15,7 +15,7 @@ use super::labels::Owner;
 use super::logging::DaemonLogging;
 use super::pauses::Pauses;
 use super::retention::state::Retention;
-use super::state::{Kept, Looks, Placed};
+use super::state::{Drills, Kept, Looks, Placed};
 use super::table::Table;
 use crate::api_socket::Sockets;
 use crate::contents::Contents;
@@ -66,7 +66,9 @@ pub(super) struct Shared {
     pub(super) importing: tokio::sync::Mutex<()>,
     pub(super) kept: Kept,
     pub(super) retention: Retention,
+    pub(super) watched_sources: tokio::sync::watch::Sender<remuda_api::link::WatchedSources>,
     pub(super) pauses: Pauses,
+    pub(super) drills: Drills,
     pub(super) logging: DaemonLogging,
     pub(super) places: Places,
     /// Of the work on each unit, by its name.
@@ -102,7 +104,9 @@ impl Shared {
             table,
             kept,
             retention,
+            watched_sources: tokio::sync::watch::Sender::default(),
             pauses: Pauses::default(),
+            drills: Drills::default(),
             logging: DaemonLogging::default(),
             images,
             contents,

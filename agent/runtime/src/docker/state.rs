@@ -2,11 +2,21 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Units that have files, by name.
 #[derive(Default)]
 pub(super) struct Placed(pub(super) Mutex<BTreeSet<String>>);
+
+/// The container names of the restore drills that this agent is running.
+#[derive(Default)]
+pub(super) struct Drills(Mutex<BTreeSet<String>>);
+
+impl Drills {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// Containers that are being looked at, and those that changed meanwhile.
 #[derive(Default)]

@@ -12,6 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use crate::job::Job;
 use crate::locks::Access;
 use crate::sandbox::{Child, Exit, Sandbox, find_program, socket_pair};
+use crate::space;
 use crate::store::Store;
 use crate::tree::Directory;
 
@@ -31,6 +32,8 @@ pub(super) struct Call {
     mounts: Vec<(String, Directory, Access)>,
     is_read_only: bool,
     limit: Option<Duration>,
+    is_decided: Option<fn(&str) -> bool>,
+    keeps_labels: bool,
 }
 
 impl Call {
@@ -56,14 +59,24 @@ impl Call {
     pub fn within(self, limit: Duration) -> Call {
         Call { limit: Some(limit), ..self }
     }
+
+    /// The run ends with the code 1 as soon as its error output passes this test.
+    pub fn until(self, is_decided: fn(&str) -> bool) -> Call {
+        Call { is_decided: Some(is_decided), ..self }
+    }
+
+    /// See [`Sandbox::keeps_labels`].
+    pub fn keeping_labels(self) -> Call {
+        Call { keeps_labels: true, ..self }
+    }
 }
 
 pub(super) struct Restic<'a> {
-    job: &'a Job,
+    pub job: &'a Job,
     repository: &'a Repository,
     is_sftp: bool,
     /// The repository, if it is a directory.
-    directory: Option<Directory>,
+    pub directory: Option<Directory>,
     cache: Option<Directory>,
 }
 
@@ -95,8 +108,9 @@ impl<'a> Restic<'a> {
     }
 
     /// Without a cache, restic downloads each directory's metadata separately. This one lasts as long as the job.
+    /// A disk that has only its reserve left gets none.
     pub async fn with_cache(self) -> Result<Restic<'a>> {
-        if self.directory.is_some() {
+        if self.directory.is_some() || space::require(&self.job.volumes_directory().await?, 0).is_err() {
             return Ok(self);
         }
         Ok(Restic { cache: Some(Store::create(self.job).await?.scratch(self.job).await?), ..self })
@@ -108,23 +122,35 @@ impl<'a> Restic<'a> {
 
     /// The output of a successful run.
     pub async fn output(&self, call: Call) -> Result<Vec<u8>> {
+        Ok(self.output_and_warnings(call).await?.0)
+    }
+
+    /// The output and the error output of a successful run.
+    pub async fn output_and_warnings(&self, call: Call) -> Result<(Vec<u8>, String)> {
         let mut output = Vec::new();
         let mut keep = |line: &[u8]| output.extend(line.iter().take(OUTPUT_MAX_BYTES - output.len()));
         let exit = self.run(&call, &mut keep).await?;
-        self.check(&exit).map(|()| output)
+        self.check(&exit).map(|()| (output, exit.stderr))
     }
 
     pub fn check(&self, exit: &Exit) -> Result<()> {
         match errors::cause(&exit.stderr) {
+            // restic only warns about a file that it cannot delete.
+            Some((Cause::AppendOnly, line)) => Err(self.error(Cause::AppendOnly, line)),
             _ if exit.code == 0 => Ok(()),
             Some((Cause::NoRepository, _)) => Err(self.error(Cause::NoRepository, &exit.summary())),
             Some((cause, line)) => Err(self.error(cause, line)),
-            None => bail!("repository {}: restic failed: {}", self.repository.location, exit.summary()),
+            None => bail!("repository {}: restic failed: {}", self.repository.location, self.quote(&exit.summary())),
         }
     }
 
-    fn error(&self, cause: Cause, detail: &str) -> anyhow::Error {
-        anyhow!("{detail}").context(cause).context(format!("repository {}", self.repository.location))
+    pub fn error(&self, cause: Cause, detail: &str) -> anyhow::Error {
+        anyhow!(self.quote(detail)).context(cause).context(format!("repository {}", self.repository.location))
+    }
+
+    /// A part of restic's output, without secrets.
+    pub fn quote(&self, output: &str) -> String {
+        settings::hide_secrets(self.repository, output.to_owned())
     }
 
     /// Removes stale locks, and waits up to `limit` for the others.
@@ -145,7 +171,7 @@ impl<'a> Restic<'a> {
     pub async fn run(&self, call: &Call, on_line: OnLine<'_>) -> Result<Exit> {
         let ((output, stdout), mut sandbox) = (socket_pair()?, self.sandbox(call));
         sandbox.stdout = Some(stdout);
-        let mut child = sandbox.spawn(self.job).await?;
+        let child = sandbox.spawn(self.job).await?;
         let read = async {
             let (mut output, mut line) = (BufReader::new(output), Vec::new());
             while (&mut output).take(OUTPUT_MAX_BYTES as u64).read_until(b'\n', &mut line).await? > 0 {
@@ -154,12 +180,12 @@ impl<'a> Restic<'a> {
             }
             anyhow::Ok(())
         };
-        Ok(tokio::try_join!(self.watch(&mut child, call.limit), read)?.0)
+        Ok(tokio::try_join!(self.watch(child, call), read)?.0)
     }
 
     /// Waits for restic, which retries most errors for a quarter of an hour, and may wait for a silent server for ever.
-    async fn watch(&self, child: &mut Child, limit: Option<Duration>) -> Result<Exit> {
-        let began = Instant::now();
+    async fn watch(&self, mut child: Child, call: &Call) -> Result<Exit> {
+        let (began, limit) = (Instant::now(), call.limit);
         let (mut progressed, mut progress_bytes) = (began, 0);
         loop {
             if let Ok(exit) = tokio::time::timeout(WATCH_INTERVAL, child.wait()).await {
@@ -171,8 +197,13 @@ impl<'a> Restic<'a> {
             }
             let is_late = limit.is_some_and(|limit| began.elapsed() > limit) || progressed.elapsed() > STALL.1;
             let stderr = child.stderr();
+            if call.is_decided.is_some_and(|is_decided| is_decided(&stderr)) {
+                return Ok(Exit { code: 1, stderr });
+            }
             match errors::cause(&stderr) {
-                Some((cause, line)) if is_late || matches!(cause, Cause::Full | Cause::Untrusted) => {
+                Some((cause, line))
+                    if is_late || matches!(cause, Cause::Full | Cause::Untrusted | Cause::AppendOnly) =>
+                {
                     return Err(self.error(cause, line));
                 }
                 // A long run may get past one rejected request.
@@ -192,6 +223,7 @@ impl<'a> Restic<'a> {
         let Repository { location, ca_certificate, ssh_key, known_hosts, .. } = self.repository;
         let mut restic = Sandbox::new(if self.is_sftp { &["restic", "ssh"] } else { &["restic"] });
         restic.is_network_client = true;
+        restic.keeps_labels = call.keeps_labels;
         restic.args(&call.args);
         let location = if self.directory.is_some() { "/repository" } else { location };
         restic.environment.extend(settings::environment(self.repository, location));

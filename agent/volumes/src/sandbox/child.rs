@@ -12,6 +12,7 @@ use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};
 use tokio::sync::oneshot;
 
+use super::labels;
 use super::root::{PROGRAMS, Root};
 use crate::job::Activity;
 
@@ -29,6 +30,7 @@ pub(super) struct Command {
     pub stdin: Option<OwnedFd>,
     pub stdout: Option<OwnedFd>,
     pub channel: Option<OwnedFd>,
+    pub keeps_labels: bool,
 }
 
 pub(crate) struct Child {
@@ -112,6 +114,12 @@ pub(super) async fn spawn(root: Root, command: Command, activity: Activity) -> R
 fn start(root: Root, command: Command) -> Result<(std::process::Child, OwnedFd)> {
     let has_pid_namespace = !root.has_network;
     root.enter()?;
+    // A container manager may have taken the only listener that a process can have.
+    if command.keeps_labels
+        && let Err(error) = labels::protect()
+    {
+        tracing::warn!("{} may change SELinux labels, because seccomp is unavailable: {error:#}", command.name);
+    }
     if has_pid_namespace {
         // When the first process ends, the kernel kills all that it has started.
         unshare(CloneFlags::CLONE_NEWPID).context("create a PID namespace")?;

@@ -4,6 +4,7 @@
 //! builds the [`root`] in a new mount namespace, starts the [`child`] there and waits for it.
 
 mod child;
+mod labels;
 mod root;
 
 use std::os::fd::OwnedFd;
@@ -36,6 +37,8 @@ pub(crate) struct Sandbox {
     /// It can resolve names and verify certificates. It also keeps its process ID, by which restic detects stale
     /// locks, and is interrupted before it is killed, so that it can remove its own.
     pub is_network_client: bool,
+    /// Its attempts to set or remove SELinux labels succeed without an effect.
+    pub keeps_labels: bool,
     pub stdin: Option<OwnedFd>,
     pub stdout: Option<OwnedFd>,
     /// Its descriptor 3.
@@ -78,16 +81,15 @@ impl Sandbox {
     }
 
     pub async fn spawn(self, job: &Job) -> Result<Child> {
-        let Sandbox { programs, directories, args, environment, files, is_network_client, stdin, stdout, channel } =
-            self;
+        let Sandbox { programs, directories, args, environment, files, stdin, stdout, channel, .. } = self;
         let name = programs.first().copied().unwrap_or_default();
         let found = programs.into_iter().map(|name| Ok((name, find_program(name)?)));
         let programs = found.collect::<Result<_>>()?;
         let clone =
             |(path, directory, access): (String, Directory, Access)| Mount::of_directory(path, &directory, access);
         let mounts = job.in_docker(move || directories.into_iter().map(clone).collect()).await?;
-        let root = Root { programs, mounts, files, has_network: is_network_client };
-        let command = Command { name, args, environment, stdin, stdout, channel };
+        let root = Root { programs, mounts, files, has_network: self.is_network_client };
+        let command = Command { name, args, environment, stdin, stdout, channel, keeps_labels: self.keeps_labels };
         child::spawn(root, command, job.activity()).await.with_context(|| format!("start {name}"))
     }
 

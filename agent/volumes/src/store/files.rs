@@ -103,7 +103,7 @@ impl Store {
         create_private(&self.directory)
     }
 
-    pub(super) fn copy_path(&self, copy: &str) -> Result<PathBuf> {
+    pub fn copy_path(&self, copy: &str) -> Result<PathBuf> {
         check_copy_id(copy)?;
         Ok(self.directory.join(copy))
     }
@@ -147,12 +147,13 @@ impl Store {
     }
 
     /// Whether the copy still has all of its data. An installation that ended before its first rename has taken none.
+    /// The volumes of an old copy are independent, so those that remain stay usable.
     pub(super) fn is_untouched(&self, copy: &str, record: &Record) -> bool {
         let is_staged = |(volume, incoming): (&String, &Incoming)| {
             let found = self.volume_path(copy, volume).ok().and_then(|path| path.symlink_metadata().ok());
             found.is_some_and(|found| found.ino() == incoming.inode)
         };
-        !record.is_installed && record.installing.iter().all(is_staged)
+        record.is_old || (!record.is_installed && record.installing.iter().all(is_staged))
     }
 
     pub(super) fn begin_staging(&self, copy: &str) -> Result<()> {
@@ -170,6 +171,8 @@ impl Store {
         let new = Record { is_old: true, is_complete: true, stack: stack.into(), ..Record::at(now_ms(), [].into()) };
         let mut record = self.read(copy)?.unwrap_or(new);
         ensure!(record.is_old, "copy {copy} exists, and is not an old copy");
+        // An earlier installation from this copy says nothing about the data that arrives now.
+        record.installing.remove(volume);
         if record.stack != stack {
             record.other_stacks.insert(volume.to_owned(), stack.to_owned());
         }

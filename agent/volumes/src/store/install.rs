@@ -2,7 +2,8 @@
 //!
 //! The intent is stored first, with the inode of each new directory. Every later step checks where that inode is, so an
 //! installation can continue after a crash at any point. The new data goes to the old copy and is then exchanged with
-//! the volume's, so the replaced data is never in a copy that the server may discard.
+//! the volume's, so the replaced data is never in a copy that the server may discard. If the source is an old copy
+//! itself, its data passes only through old copies too.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -42,7 +43,7 @@ pub(crate) async fn run(job: &Job, order: Order) -> Result<()> {
     let (store, mut record) = found.with_context(|| format!("this host has no copy {}", order.copy))?;
     let is_same =
         |volume: &VolumeRef| record.installing.get(&volume.name).is_some_and(|new| new.volume_id == volume.id);
-    if !order.volumes.iter().all(is_same) {
+    if !order.volumes.iter().all(is_same) || order.volumes.len() != record.installing.len() {
         record = begin(job, &store, &order, record).await?;
     }
     if !record.is_installed {
@@ -78,7 +79,7 @@ async fn read(job: &Job, copy: &str) -> Result<Option<(Store, Record)>> {
 
 /// Checks everything that can be checked, and stores the intent.
 async fn begin(job: &Job, store: &Store, order: &Arc<Order>, mut record: Record) -> Result<Record> {
-    ensure!(record.is_complete, "copy {} is not complete", order.copy);
+    ensure!(record.is_complete || record.is_old, "copy {} is not complete", order.copy);
     let mut existing = BTreeMap::new();
     for VolumeRef { name, id } in &order.volumes {
         if let Some((path, _)) = data_of(job, name, id).await? {
@@ -91,6 +92,7 @@ async fn begin(job: &Job, store: &Store, order: &Arc<Order>, mut record: Record)
         let Order { copy, old, volumes, .. } = &*order;
         ensure!(store.is_untouched(copy, &record), "copy {copy} has been installed into other volumes");
         record.installing.clear();
+        record.is_installed = false;
         ensure!(store.read(old)?.is_none_or(|record| record.is_old), "copy {old} exists, and is not an old copy");
         for VolumeRef { name, id } in volumes {
             let path = store.volume_path(copy, name)?;
@@ -151,18 +153,29 @@ async fn finish(job: &Job, store: Store, order: Arc<Order>, record: Record) -> R
     }
     stopped_users(job, &record.installing.keys().cloned().collect::<Vec<_>>()).await?;
     job.host.history.remove_copy(&order.copy);
-    for (name, size_bytes) in record.sizes_bytes.iter().filter(|(name, _)| record.installing.contains_key(*name)) {
-        job.host.edit_report(|report| _ = report.sizes_bytes.insert(name.clone(), *size_bytes));
-    }
+    job.host.edit_report(|report| {
+        let copy = report.copies.iter().flatten().find(|copy| copy.id == order.copy);
+        let size = |name: &String| Some((name.clone(), (*copy?.volumes.get(name)?)?));
+        report.sizes_bytes.extend(record.installing.keys().filter_map(size));
+    });
     job.in_docker(move || {
         for ((name, incoming), (data, stack)) in record.installing.iter().zip(targets) {
             switch(&store, &order, name, incoming, &data, &stack).with_context(|| format!("install volume {name}"))?;
         }
-        // It stays if it has other volumes.
-        let _ = fs::remove_dir(store.copy_path(&order.copy)?);
-        store.write(&order.copy, &Record { is_installed: true, time_ms: remuda_sys::clock::now_ms(), ..record })
+        record_installed(&store, &order.copy, record)
     })
     .await
+}
+
+/// Records the end of an installation. The copy stays if it has other volumes.
+fn record_installed(store: &Store, copy: &str, mut record: Record) -> Result<()> {
+    if store.volumes(copy)?.is_empty() {
+        // A record without a directory expires by its time, which may be long past.
+        record.time_ms = remuda_sys::clock::now_ms();
+        store.write(copy, &record)?;
+        let _ = fs::remove_dir(store.copy_path(copy)?);
+    }
+    store.write(copy, &Record { is_installed: true, ..record })
 }
 
 fn switch(store: &Store, order: &Order, name: &str, incoming: &Incoming, data: &Path, stack: &str) -> Result<()> {

@@ -73,6 +73,12 @@ impl Store {
         .await
     }
 
+    /// Replaces an empty volume of a staging copy by the directory `name` in `parent`, which is in the store.
+    pub async fn adopt(&self, job: &Job, copy: &str, volume: &str, parent: Directory, name: String) -> Result<()> {
+        let path = self.volume_path(copy, volume)?;
+        job.in_docker(move || Ok(rustix::fs::renameat(&parent, name, rustix::fs::CWD, path)?)).await
+    }
+
     /// A directory that is deleted when the job ends.
     pub async fn scratch(&self, job: &Job) -> Result<Directory> {
         let path = self.trash_path();

@@ -19,11 +19,13 @@ pub(crate) struct Mirror {
 
 /// Whether files of `source` can be cloned to the file system of `copy`.
 pub(crate) fn has_reflinks(source: &Directory, copy: &Directory) -> bool {
-    let probe = || {
-        rustix::fs::ioctl_ficlone(copy.temporary_file()?, copy.temporary_file()?)?;
-        anyhow::Ok(source.identity()?.0 == copy.identity()?.0)
-    };
+    let probe = || anyhow::Ok(can_clone(copy)? && source.identity()?.0 == copy.identity()?.0);
     probe().unwrap_or(false)
+}
+
+/// Whether the directory's file system has reflinks.
+pub(crate) fn can_clone(directory: &Directory) -> Result<bool> {
+    Ok(rustix::fs::ioctl_ficlone(directory.temporary_file()?, directory.temporary_file()?).is_ok())
 }
 
 /// Fills an empty copy with hard links to the regular files of `base`.

@@ -39,6 +39,12 @@ impl Directory {
         Ok(Directory(Arc::new(open_directory(self, c".")?)))
     }
 
+    /// The directory at a relative path without `..`. None if a part of the path is missing or is not a directory.
+    pub fn descend(&self, names: &[&str]) -> Result<Option<Directory>> {
+        let Some((first, rest)) = names.split_first() else { return Ok(Some(self.clone())) };
+        present(open_directory(self, *first))?.map_or(Ok(None), |child| Directory(Arc::new(child)).descend(rest))
+    }
+
     /// Its device and inode number.
     pub fn identity(&self) -> Result<(u64, u64)> {
         let found = stat(self, c"")?;

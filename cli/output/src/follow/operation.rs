@@ -33,7 +33,7 @@ pub struct Display {
 
 impl Display {
     pub fn show(&mut self, operation: &VolumeOperation) {
-        let (volumes, step) = (listed(&operation.volumes), step_words(operation));
+        let (volumes, step) = (subject(operation), step_words(operation));
         let message = operation.message.as_deref().map(|text| format!(" ({})", plain(text))).unwrap_or_default();
         let line = format!("{volumes}: {step}{}{message}", amounts(operation));
         if std::io::stderr().is_terminal() {
@@ -62,6 +62,14 @@ fn bar() -> ProgressBar {
     ProgressBar::new(1).with_style(style.progress_chars("=> ")).with_finish(ProgressFinish::AndClear)
 }
 
+/// The volumes of an operation, or the target of one that has none.
+fn subject(operation: &VolumeOperation) -> String {
+    match &operation.target {
+        Some(target) if operation.volumes.is_empty() => format!("target {target}"),
+        _ => listed(&operation.volumes),
+    }
+}
+
 fn amounts(operation: &VolumeOperation) -> String {
     match (operation.done_bytes, operation.total_bytes) {
         (0, 0) => String::new(),
@@ -83,7 +91,10 @@ fn step_words(operation: &VolumeOperation) -> String {
         OperationStep::Stopping => "stopping the containers",
         OperationStep::LastPass => "copying the last changes",
         OperationStep::AfterCommand => "running the `after` command",
+        OperationStep::Pruning if operation.kind == OperationKind::Forget => "deleting the snapshots",
         OperationStep::Pruning => "removing old snapshots",
+        OperationStep::Checking if operation.kind == OperationKind::Verify => "testing the service on that copy",
+        OperationStep::Checking => "checking the repository",
         OperationStep::Ready => "ready for the download",
         OperationStep::Switching => "switching to the new copy",
         OperationStep::Starting => "starting the containers",
@@ -143,9 +154,14 @@ pub fn failure(operation: &VolumeOperation) -> Option<Failure> {
         OperationState::Failed => "failed",
         OperationState::Cancelled => "was cancelled",
     };
-    let kind = if operation.kind == OperationKind::Standby { "standby copy".into() } else { word(&operation.kind) };
+    let kind = match operation.kind {
+        OperationKind::Standby => "standby copy of".into(),
+        OperationKind::Verify => "drill of".into(),
+        OperationKind::Forget => "deletion in".into(),
+        kind => format!("{} of", word(&kind)),
+    };
     let why = operation.message.as_deref().map(|text| format!(": {}", plain(text))).unwrap_or_default();
-    Some(Failure::multiline(&format!("the {kind} of {} {ending}{why}", listed(&operation.volumes))))
+    Some(Failure::multiline(&format!("the {kind} {} {ending}{why}", subject(operation))))
 }
 
 /// The result of an operation that has succeeded, as one line.
@@ -156,15 +172,22 @@ pub fn summary(operation: &VolumeOperation) -> String {
     let result = match operation.kind {
         OperationKind::Move => format!("moved from {from} to {to}"),
         OperationKind::Backup => format!("backed up to {target} as snapshot {snapshot}"),
+        OperationKind::Restore if operation.snapshot.is_none() => format!("reverted to an old copy on {to}"),
         OperationKind::Restore => format!("restored on {to} from snapshot {snapshot}"),
         OperationKind::Export => "exported".to_owned(),
         OperationKind::Import => format!("imported on {to}"),
         OperationKind::Standby => format!("copied to {to}"),
         OperationKind::Failover => format!("failed over from {from} to {to}"),
+        OperationKind::Verify => {
+            let took = duration_words(Duration::from_millis(operation.recovery_ms.unwrap_or(0)));
+            format!("snapshot {snapshot} passed the drill on {to}; the recovery took {took}")
+        }
+        OperationKind::Check => format!("checked on {from}; nothing is missing or damaged"),
+        OperationKind::Forget => "deleted the snapshots".to_owned(),
     };
     let interruption = operation.interruption_ms.map(|ms| duration_words(Duration::from_millis(ms)));
     let interruption = interruption.map(|time| format!("; the containers were interrupted for {time}"));
-    format!("{}: {result}{}", listed(&operation.volumes), interruption.unwrap_or_default())
+    format!("{}: {result}{}", subject(operation), interruption.unwrap_or_default())
 }
 
 /// The start of a snapshot's ID, as restic shows it.

@@ -170,7 +170,7 @@ fn problems(problems: &[String]) -> String {
 impl Row for Volume {
     const COLUMNS: &'static [&'static str] = &["NAME", "HOST", "USED BY"];
     const WIDE: &'static [&'static str] = &["STACK", "DRIVER"];
-    const LAST: &'static [&'static str] = &["SIZE", "LAST BACKUP", "STANDBY"];
+    const LAST: &'static [&'static str] = &["SIZE", "LAST BACKUP", "STANDBY", "VERIFIED"];
     fn cells(&self, is_wide: bool) -> Vec<String> {
         let used = match self.used_by.as_slice() {
             [first, _, others @ ..] if !is_wide => format!("{first} and {} more", others.len() + 1),
@@ -185,6 +185,7 @@ impl Row for Volume {
             volume_rows::size(self.size_bytes),
             volume_rows::backup(self.backup.as_ref()),
             volume_rows::standby(self.standby.as_ref()),
+            volume_rows::age(self.backup.as_ref().and_then(|backup| backup.verified.as_ref())),
         ]
     }
 }

@@ -1,7 +1,7 @@
 //! The listings of volume operations, backup targets, snapshots and planned moves.
 
 use remuda_api::volume::operation::{BackupStatus, OperationState, PlannedMove, StandbyStatus, VolumeOperation};
-use remuda_api::volume::target::{Snapshot, Target};
+use remuda_api::volume::target::{Snapshot, SnapshotOrigin, Target};
 
 use crate::common::quantity::memory_words;
 use crate::follow::operation::short_id;
@@ -21,7 +21,24 @@ pub fn time_and_age(time: &str) -> String {
 pub(super) fn backup(status: Option<&BackupStatus>) -> String {
     let Some(status) = status else { return "-".into() };
     let age = status.last.as_deref().and_then(ago).unwrap_or_else(|| "never".into());
-    age + mark(status.error.is_some(), status.is_late)
+    let doubt = if status.fault.is_some() { " (in doubt)" } else { "" };
+    age + mark(status.error.is_some(), status.is_late) + doubt
+}
+
+/// The VERIFIED cell of a volume or a snapshot, and the CHECKED cell of a target.
+pub(super) fn age(time: Option<&String>) -> String {
+    or_dash(&time.and_then(|time| ago(time)))
+}
+
+/// Where a snapshot comes from, such as `other fleet 3f2a9c0d1e4b`.
+pub fn origin(snapshot: &Snapshot) -> String {
+    match snapshot.origin {
+        SnapshotOrigin::Current => "this fleet".into(),
+        SnapshotOrigin::Earlier => "this fleet, earlier data".into(),
+        SnapshotOrigin::Unordered => "not ordered by this server".into(),
+        SnapshotOrigin::OtherFleet => format!("other fleet {}", or_dash(&snapshot.fleet)),
+        _ => "unknown".into(),
+    }
 }
 
 /// The STANDBY cell of a volume.
@@ -55,7 +72,7 @@ impl Row for VolumeOperation {
         vec![
             self.id.clone(),
             word(&self.kind),
-            self.volumes.join(", "),
+            or_dash(&Some(self.volumes.join(", ")).filter(|names| !names.is_empty())),
             word(&self.state),
             step,
             ago(&self.started).filter(|_| !is_wide).unwrap_or_else(|| self.started.clone()),
@@ -72,16 +89,21 @@ impl Row for VolumeOperation {
 impl Row for Target {
     const COLUMNS: &'static [&'static str] = &["NAME", "REPOSITORY", "SERVER BACKUPS", "USED BY"];
     const WIDE: &'static [&'static str] = &["CREATED"];
+    const LAST: &'static [&'static str] = &["CHECKED", "PROBLEM"];
     fn cells(&self, _is_wide: bool) -> Vec<String> {
         let server = if self.has_server_backups { "yes" } else { "no" };
         let repository = or_dash(&Some(&self.repository).filter(|location| !location.is_empty()));
-        vec![self.name.clone(), repository, server.into(), self.used_by.join(", "), self.created.clone()]
+        let only_on = self.only_on.as_ref().map(|host| format!("only {host} has the directory"));
+        let problem = or_dash(&self.error.as_deref().map(first_line).or(only_on));
+        let (used_by, checked) = (self.used_by.join(", "), age(self.checked.as_ref()));
+        vec![self.name.clone(), repository, server.into(), used_by, self.created.clone(), checked, problem]
     }
 }
 
 impl Row for Snapshot {
     const COLUMNS: &'static [&'static str] = &["ID", "TIME", "TARGET", "ENVIRONMENT", "STACK", "VOLUMES"];
     const WIDE: &'static [&'static str] = &["HOST", "SCHEDULED"];
+    const LAST: &'static [&'static str] = &["SIZE", "ORIGIN", "VERIFIED"];
     fn cells(&self, is_wide: bool) -> Vec<String> {
         vec![
             if is_wide { &self.id } else { short_id(&self.id) }.to_owned(),
@@ -92,6 +114,9 @@ impl Row for Snapshot {
             self.volumes.join(", "),
             self.host.clone(),
             if self.is_scheduled { "yes" } else { "no" }.to_owned(),
+            size(self.size_bytes),
+            origin(self),
+            age(self.verified.as_ref()),
         ]
     }
 }
@@ -112,6 +137,8 @@ mod tests {
     fn a_missing_late_or_failed_copy_does_not_look_healthy() {
         let late = BackupStatus { is_late: true, ..BackupStatus::default() };
         assert_eq!([backup(None), backup(Some(&late))], ["-", "never (late)"]);
+        let doubtful = BackupStatus { fault: Some("damaged".into()), ..BackupStatus::default() };
+        assert_eq!(backup(Some(&doubtful)), "never (in doubt)");
         let mut status = StandbyStatus { error: Some("disk full".into()), ..StandbyStatus::default() };
         assert_eq!(standby(Some(&status)), "none (last attempt failed)");
         (status.host, status.time) = (Some("h2".into()), Some("2001-01-01T00:00:00Z".into()));

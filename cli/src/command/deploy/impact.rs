@@ -11,6 +11,10 @@ use crate::common::failure::Failure;
 use crate::follow::progress::containers;
 use crate::output::confirm::{Impact, listed};
 
+/// That command first removes the containers that protect unused volumes.
+pub(super) const PRUNE_WARNING: &str = "note: `docker system prune --volumes` deletes volumes that no running container mounts, \
+                             unless you add `--filter label!=io.remuda.keeper`";
+
 /// The impact of removing these stacks and these services, given as stack and name. A stack that does not exist has none;
 /// its removal reports the error.
 pub async fn of_removal(client: &Client, stacks: &[String], services: &[(String, String)]) -> Result<Impact, Failure> {
@@ -45,7 +49,9 @@ pub async fn of_services(client: &Client, stack: &str, is_removed: impl Fn(&str)
     let names: BTreeSet<&String> = all.iter().map(|container| &container.name).collect();
     let mounted = volumes.into_iter().filter(|volume| volume.used_by.iter().any(|user| names.contains(user)));
     let kept: Vec<String> = mounted.map(|volume| volume.name).collect();
-    impact.lines.extend((!kept.is_empty()).then(|| format!("will keep the data of {}", listed(&kept))));
+    if !kept.is_empty() {
+        impact.lines.extend([format!("will keep the data of {}", listed(&kept)), PRUNE_WARNING.to_owned()]);
+    }
     Ok(impact)
 }
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use remuda_api::apply::StackApplied;
-use remuda_api::resource::ServiceState;
+use remuda_api::resource::{ServiceState, Volume};
 use reqwest::Method;
 
 use crate::client::name::{self, Known, Target};
 use crate::client::{Client, Refusal};
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
 use crate::follow::converge::Goal;
@@ -74,6 +75,9 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
             None => known.target(word)?.confirm(word, client).await?,
         }
     }
+    if ask == Ask::Stop {
+        warn_of_pruning(&chosen, &known, client).await;
+    }
     let meant = chosen.len();
     let (mut goals, mut failed) = (Vec::new(), Vec::new());
     for target in chosen {
@@ -104,6 +108,18 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
             }
             Err(failure)
         }
+    }
+}
+
+/// Prints a note if one of these services mounts a local volume. A failed lookup does not prevent the stop.
+async fn warn_of_pruning(chosen: &[Target], known: &Known, client: &Client) {
+    let volumes: Vec<Volume> = client.get(&["volumes"]).await.unwrap_or_default();
+    let is_stopped = |user: &String| {
+        let (stack, service) = service_of(&Target::Container(user.clone()), known);
+        chosen.iter().any(|target| target.name() == format!("{stack}/{service}"))
+    };
+    if volumes.iter().filter(|volume| volume.host.is_some()).any(|volume| volume.used_by.iter().any(is_stopped)) {
+        errln!("{}", super::impact::PRUNE_WARNING);
     }
 }
 

@@ -1,11 +1,14 @@
 //! `remuda volume …`: named volumes, and the hosts that have their data.
 
+mod abandon;
 mod archive;
 mod copies;
+mod forget;
 mod operations;
 mod relocate;
 mod snapshots;
 mod target;
+mod verify;
 
 use std::process::ExitCode;
 
@@ -111,11 +114,22 @@ standby copy of lost data is kept."
         names: Vec<String>,
     },
     #[command(flatten)]
+    Abandon(abandon::Command),
+    #[command(flatten)]
     Relocate(relocate::Command),
     #[command(flatten)]
     Archive(archive::Command),
     #[command(flatten)]
     Snapshots(snapshots::Command),
+    /// Prove that a backup restores, by starting the service on it
+    #[command(after_help = verify::HELP)]
+    Verify(verify::Args),
+    /// Delete snapshots from a backup target
+    #[command(after_help = forget::HELP)]
+    Forget(forget::Args),
+    /// Return a volume to the data that a restore, an import or a move replaced
+    #[command(after_help = copies::REVERT_HELP)]
+    Revert(copies::RevertArgs),
     #[command(flatten)]
     Operations(operations::Command),
     /// Manage the targets that backups go to
@@ -151,9 +165,13 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
         Command::Adopt { name, host, host_option, output } => {
             adopt(&name, host.or(host_option), output.output, client).await
         }
+        Command::Abandon(command) => abandon::run(command, client).await,
         Command::Relocate(command) => relocate::run(command, client).await,
         Command::Archive(command) => archive::run(command, client).await,
         Command::Snapshots(command) => snapshots::run(command, client).await,
+        Command::Verify(args) => verify::run(args, client).await,
+        Command::Forget(args) => forget::run(args, client).await,
+        Command::Revert(args) => copies::revert(args, client).await,
         Command::Operations(command) => operations::run(command, client).await,
         Command::Target(command) => target::run(command, client).await,
         Command::Rm { old_copies: true, copy, confirm, names, .. } => {

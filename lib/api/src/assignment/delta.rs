@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Assignment, Blob, Check, Container, Endpoint, Environment, Fleet, Node, Ring, Service, StateCopy};
 
+use super::VolumeTask;
 use super::{Identity, Policy};
-use crate::volume::task::VolumeTask;
 
 /// From one generation to the next.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]

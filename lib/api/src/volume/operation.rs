@@ -30,6 +30,9 @@ pub struct VolumeOperation {
     pub snapshot: Option<String>,
     /// How long the containers were paused or kept stopped.
     pub interruption_ms: Option<u64>,
+    /// How long a drill took to restore the snapshot and pass its test.
+    #[serde(default)]
+    pub recovery_ms: Option<u64>,
     /// Who requested it, or `schedule`.
     pub by: String,
     pub started: String,
@@ -47,6 +50,12 @@ pub enum OperationKind {
     Import,
     Standby,
     Failover,
+    /// A restore drill.
+    Verify,
+    /// A check of a backup target.
+    Check,
+    /// The deletion of snapshots by a user.
+    Forget,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -55,7 +64,7 @@ pub enum OperationState {
     #[default]
     Running,
     Succeeded,
-    /// The volumes have the data and the host that they had before.
+    /// The volumes have the data and the host that they had before, unless it failed at the step `starting`.
     Failed,
     Cancelled,
 }
@@ -89,6 +98,8 @@ pub enum OperationStep {
     Switching,
     /// The containers start with the new data.
     Starting,
+    /// A host checks a target, or runs the container of a drill.
+    Checking,
     Done,
 }
 
@@ -117,7 +128,7 @@ pub struct VolumeBackup {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct VolumeRestore {
-    /// An ID or the start of one. The default is the volume's latest snapshot.
+    /// An ID or the start of one. The default is this fleet's latest snapshot of the volume.
     pub snapshot: Option<String>,
     /// The default is the target of the volume's `backup` setting, or the only target.
     pub target: Option<String>,
@@ -147,6 +158,37 @@ pub struct VolumeExport {
 pub struct VolumeImport {
     /// The host for a volume that has no data yet. If null, the server chooses one.
     pub host: Option<String>,
+    /// The directory of the archive that becomes the volume. The default is the whole archive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+}
+
+/// Request body of `POST /v1/volumes/{name}/verify`. The defaults are those of the volume's `backup` setting.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct VolumeVerify {
+    /// An ID or the start of one. The default is this fleet's latest snapshot of the volume.
+    pub snapshot: Option<String>,
+    pub target: Option<String>,
+    pub host: Option<String>,
+    /// The service whose image runs. Required if several services mount the volume.
+    pub service: Option<String>,
+    /// A command that must succeed in the container. Without one, the health check decides.
+    pub command: Vec<String>,
+    /// The limit for the start of the container and the command together.
+    pub timeout_ms: Option<u64>,
+}
+
+/// Request body of `POST /v1/volumes/{name}/revert`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct VolumeRevert {
+    /// The ID of an old copy. The default is the newest one.
+    pub copy: Option<String>,
+    /// See [`VolumeMove::leave_other_data`].
+    pub leave_other_data: bool,
 }
 
 /// Request body of `POST /v1/volumes/{name}/failover`.
@@ -171,6 +213,18 @@ pub struct BackupStatus {
     /// Why the last attempt failed. Null if it succeeded.
     pub error: Option<String>,
     pub is_late: bool,
+    /// The size of the files in the last snapshot.
+    #[serde(default)]
+    pub size_bytes: Option<u64>,
+    /// When a drill last passed. Null if its snapshot is gone, or if a later check, drill or restore has failed.
+    #[serde(default)]
+    pub verified: Option<String>,
+    /// How long that drill took.
+    #[serde(default)]
+    pub recovery_ms: Option<u64>,
+    /// Why the last snapshot may not bring the data back.
+    #[serde(default)]
+    pub fault: Option<String>,
 }
 
 /// The standby copy of a volume.

@@ -17,6 +17,10 @@ pub struct VolumeReport {
     pub sizes_bytes: BTreeMap<String, u64>,
     /// The free space of the file system that has the volumes.
     pub available_bytes: Option<u64>,
+    /// The part of that space that a copy must leave free.
+    pub reserve_bytes: u64,
+    /// That file system clones files, so a point-in-time copy needs little space. Absent while it is unknown.
+    pub has_reflinks: Option<bool>,
     pub has_rsync: bool,
     pub has_restic: bool,
 }
@@ -40,8 +44,23 @@ pub enum TaskStatus {
 pub struct Outcome {
     /// The ID of the uploaded snapshot.
     pub snapshot: Option<String>,
-    /// How long the containers were frozen.
+    /// How long the containers were frozen or stopped.
     pub pause_ms: Option<u64>,
+    /// The size of the files in the uploaded snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size_bytes: Option<u64>,
+    /// The repository of an upload is a directory on the disk that has the volumes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_own_disk: bool,
+    /// The bytes that a local copy would lack. Absent if it fits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lacks_bytes: Option<u64>,
+    /// The snapshots of a check that the repository does not have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
+    /// What a check found wrong with the repository.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub damage: Option<String>,
 }
 
 /// A copy in an agent's store.

@@ -14,6 +14,22 @@ pub const MAX_PAUSE_MS: RangeInclusive<u64> = 100..=10 * 60 * 1_000;
 /// Allowed values of [`SnapshotSpec::command_timeout_ms`].
 pub const COMMAND_TIMEOUT_MS: RangeInclusive<u64> = 1_000..=24 * HOUR_MS;
 
+/// A command is stored with each operation and sent in an assignment.
+const COMMAND_MAX_BYTES: usize = 16 << 10;
+
+/// Checks a command of `snapshot` or `verify`. An empty one is valid.
+///
+/// # Errors
+///
+/// The end of a sentence that starts with the command's name.
+pub fn check_command(argv: &[String]) -> Result<(), String> {
+    let is_long = argv.iter().map(|word| word.len() + 1).sum::<usize>() > COMMAND_MAX_BYTES;
+    if is_long || argv.first().is_some_and(String::is_empty) || argv.iter().any(|word| word.contains('\0')) {
+        return Err(format!("must start with a program, contain no NUL and have at most {COMMAND_MAX_BYTES} bytes"));
+    }
+    Ok(())
+}
+
 /// Backups of a volume, together with the other volumes of its containers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -26,11 +42,32 @@ pub struct BackupSpec {
     pub time_zone: String,
     /// The scheduled backups to keep. If every count is 0, all are kept.
     pub keep: Retention,
+    /// The restore drills of the newest snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verify: Option<VerifySpec>,
+}
+
+/// Restore drills, which start the service's image on a restored snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct VerifySpec {
+    /// A schedule like that of the backup, in its time zone. If null, drills run only on request.
+    pub schedule: Option<String>,
+    /// A command that must succeed in the container. Without one, the health check decides.
+    pub command: Vec<String>,
+    /// The service whose image runs. Required if several services mount the volume.
+    pub service: Option<String>,
+    /// The limit for the start of the container and the command together. The default is 10 minutes.
+    pub timeout_ms: Option<u64>,
+    /// The host that restores the snapshot. If null, the server chooses one.
+    pub host: Option<String>,
 }
 
 impl Default for BackupSpec {
     fn default() -> Self {
-        BackupSpec { target: String::new(), schedule: None, time_zone: "UTC".to_owned(), keep: Retention::default() }
+        let (time_zone, keep) = ("UTC".to_owned(), Retention::default());
+        BackupSpec { target: String::new(), schedule: None, time_zone, keep, verify: None }
     }
 }
 
@@ -101,6 +138,8 @@ pub enum SnapshotMode {
     /// The containers are frozen. The copy is like the disk after a power failure.
     #[default]
     Pause,
-    /// The containers are stopped, and replaced afterwards.
+    /// The containers are stopped, and started again afterwards.
     Stop,
+    /// A backup keeps the containers stopped while it uploads, and needs no space for a copy. Otherwise like `stop`.
+    Direct,
 }

@@ -9,20 +9,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::drill::Drill;
 use super::spec::Retention;
 use super::target::Repository;
-
-/// A task in an assignment. It can contain passwords, so a host never stores it.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-#[prost(skip_debug)]
-pub struct VolumeTask {
-    /// The key. Another attempt has another ID.
-    #[prost(string, tag = "1")]
-    pub id: String,
-    /// A [`Work`] as JSON.
-    #[prost(string, tag = "2")]
-    pub work: String,
-}
+pub use crate::assignment::VolumeTask;
 
 impl VolumeTask {
     pub fn new(id: String, work: &Work) -> Self {
@@ -34,12 +24,6 @@ impl VolumeTask {
     /// If the task comes from a newer server.
     pub fn work(&self) -> Result<Work, serde_json::Error> {
         serde_json::from_str(&self.work)
-    }
-}
-
-impl fmt::Debug for VolumeTask {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "VolumeTask({})", self.id)
     }
 }
 
@@ -96,7 +80,7 @@ pub enum Work {
     Prune { repository: Repository, tags: Vec<String>, keep: Retention },
     /// Fills a new, complete copy from a snapshot. Each pair is a volume in the snapshot and its name in the copy.
     Restore { copy: String, repository: Repository, snapshot: String, volumes: Vec<(String, String)> },
-    /// Moves the data of a complete copy into volumes. A missing volume is created with the given ID. If one exists with
+    /// Moves the data of a complete or old copy into volumes. A missing volume is created with the given ID. If one exists with
     /// that ID, its data is exchanged and goes to the old copy `old`. The task fails without a change if a volume has
     /// another ID or a running container mounts it. Once it has changed something, it retries instead of failing.
     Install {
@@ -113,6 +97,21 @@ pub enum Work {
     Retire { volume: VolumeRef, old: String },
     /// Deletes a copy.
     Discard { copy: String },
+    /// Checks what an operation needs before it stops anything, and changes nothing. It fails unless the repository opens
+    /// and every path in `bind_sources` exists. The outcome tells whether a local copy of `copy_of` fits.
+    Preflight { repository: Option<Repository>, bind_sources: Vec<String>, copy_of: Vec<VolumeRef> },
+    /// Like [`Work::Backup`], but reads the volumes themselves, as [`Source::Stopped`] does. It needs no free space.
+    DirectBackup { volumes: Vec<VolumeRef>, repository: Repository, tags: Vec<String>, limit_bytes_per_s: u64 },
+    /// Stops the running ones of these containers, runs `work`, and starts them again whatever its result. They also
+    /// start again after `limit_ms`, which fails the task, and if the task is cancelled or the agent restarts.
+    WhileStopped { containers: Vec<String>, limit_ms: u64, work: Box<Work> },
+    /// Lists the repository, and reports which of `snapshots` it lacks. With `read_bytes`, it also checks the structure
+    /// and about that much of the data. Damage is an outcome; the task fails only if it cannot check.
+    Check { repository: Repository, snapshots: Vec<String>, read_bytes: Option<u64> },
+    /// Deletes those of these snapshots that exist and have all of these tags, and then the unused data.
+    Forget { repository: Repository, snapshots: Vec<String>, tags: Vec<String> },
+    /// Runs a container on a complete copy, which it changes. It is done if the container passes its test.
+    Drill { copy: String, drill: Box<Drill> },
 }
 
 /// The JSON of [`crate::link::OrderKind::Volume`]: work for which a user waits.
@@ -126,9 +125,17 @@ pub enum Request {
     /// Writes a tar archive of one volume to `Stdout`. The archive is complete only after `Exit` 0.
     Export { source: Source },
     /// Fills a new copy from the tar archive in `Stdin`. After `StdinEnd` and `Exit` 0, it is complete.
-    Import { copy: String, volume: String },
+    Import {
+        copy: String,
+        volume: String,
+        /// The directory of the archive that becomes the volume. The rest is dropped.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        directory: Option<String>,
+    },
     /// Deletes the data of one volume from these copies. Answered by `Exit` 0.
     RemoveCopies { copies: Vec<String>, volume: String },
+    /// Tells whether this host has a repository in a directory, without its password. `Stdout` is `true` or `false`.
+    HasRepository { directory: String },
 }
 
 /// Whether a copy can have this ID, which is also the name of its directory.

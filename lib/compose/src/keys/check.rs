@@ -161,7 +161,7 @@ fn elsewhere(key: &str, table: &Table) -> Option<&'static str> {
         () if std::ptr::eq(table, &VOLUME_EXTENSION) => {
             &[("backup", &VOLUME_BACKUP), ("standby", &VOLUME_STANDBY), ("snapshot", &VOLUME_SNAPSHOT)]
         }
-        () if std::ptr::eq(table, &VOLUME_BACKUP) => &[("keep", &RETENTION)],
+        () if std::ptr::eq(table, &VOLUME_BACKUP) => &[("keep", &RETENTION), ("verify", &VOLUME_VERIFY)],
         () => &[],
     };
     places.iter().find(|(_, table)| table.find(key).is_some()).map(|(place, _)| *place)

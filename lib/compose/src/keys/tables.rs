@@ -179,6 +179,10 @@ tables! {
     ];
     VOLUME_BACKUP, "a map with `target:`": [
         now("target"), now("schedule"), now("time_zone"), now_in("keep", Map(&RETENTION)),
+        now_in("verify", Map(&VOLUME_VERIFY)),
+    ];
+    VOLUME_VERIFY, "a schedule, or a map with keys such as `schedule:` or `command:`": [
+        now("schedule"), now("command"), now("service"), now("timeout"), now("host"),
     ];
     RETENTION, "a map such as `{daily: 7, weekly: 4}`": [
         now("last"), now("hourly"), now("daily"), now("weekly"), now("monthly"), now("yearly"),

@@ -1,7 +1,7 @@
 //! Prints `x-remuda` of a top-level volume.
 
 use remuda_api::spec::VolumeSpec;
-use remuda_api::volume::spec::{BackupSpec, SnapshotMode, SnapshotSpec, StandbySpec};
+use remuda_api::volume::spec::{BackupSpec, SnapshotMode, SnapshotSpec, StandbySpec, VerifySpec};
 
 use super::words::{Object, duration};
 
@@ -22,7 +22,20 @@ fn backup(backup: &BackupSpec) -> Object {
         fields.put("schedule", schedule.as_str());
         fields.put("time_zone", backup.time_zone.as_str());
         fields.put_some("keep", keep);
+    } else if backup.verify.as_ref().is_some_and(|verify| verify.schedule.is_some()) {
+        fields.put("time_zone", backup.time_zone.as_str());
     }
+    fields.put_some("verify", backup.verify.as_ref().map(verify));
+    fields
+}
+
+fn verify(verify: &VerifySpec) -> Object {
+    let mut fields = Object::default();
+    fields.put_some("schedule", verify.schedule.clone());
+    fields.put_some("command", verify.command.clone());
+    fields.put_some("service", verify.service.clone());
+    fields.put_some("timeout", verify.timeout_ms.map(duration));
+    fields.put_some("host", verify.host.clone());
     fields
 }
 
@@ -41,6 +54,7 @@ fn snapshot(snapshot: &SnapshotSpec) -> Object {
             fields.put("max_pause", duration(snapshot.max_pause_ms));
         }
         SnapshotMode::Stop => fields.put("mode", "stop"),
+        SnapshotMode::Direct => fields.put("mode", "direct"),
     }
     fields.put_some("before", snapshot.before.clone());
     fields.put_some("after", snapshot.after.clone());

@@ -5,6 +5,7 @@
 use remuda_api::spec::VolumeSpec;
 use remuda_api::volume::spec::{
     BackupSpec, COMMAND_TIMEOUT_MS, MAX_PAUSE_MS, Retention, STANDBY_EVERY_MS, SnapshotMode, SnapshotSpec, StandbySpec,
+    VerifySpec,
 };
 
 use crate::document::field::Field;
@@ -14,7 +15,8 @@ use crate::document::value::Value;
 use crate::keys;
 use crate::scheduling::schedule;
 
-const MODES: &[(&str, SnapshotMode)] = &[("pause", SnapshotMode::Pause), ("stop", SnapshotMode::Stop)];
+const MODES: &[(&str, SnapshotMode)] =
+    &[("pause", SnapshotMode::Pause), ("stop", SnapshotMode::Stop), ("direct", SnapshotMode::Direct)];
 const COMMAND: &str = "a list of arguments, or a command line for `sh -c`";
 /// More than eleven years of hourly backups.
 const KEEP_MAX: u32 = 100_000;
@@ -57,6 +59,7 @@ fn reject(entries: &[Field], keys: &[&str], why: &str, report: &mut Report) {
 fn read_backup(field: &Field, report: &mut Report) -> Option<BackupSpec> {
     const TARGET: &str = "the name of a target from `remuda volume target add`";
     let (mut backup, entries) = (BackupSpec::default(), keys::acted(field, &keys::VOLUME_BACKUP, report));
+    backup.verify = find(&entries, "verify").map(|entry| read_verify(entry, report));
     match find(&entries, "schedule").map(|entry| entry.line(schedule::CRON, report)) {
         Some(Some(text)) => {
             let parsed = schedule::of_expression(text);
@@ -68,7 +71,8 @@ fn read_backup(field: &Field, report: &mut Report) -> Option<BackupSpec> {
         Some(None) => {}
         None => {
             let why = "applies only to scheduled backups: add `schedule`, or remove it";
-            reject(&entries, &["time_zone", "keep"], why, report);
+            let has_drills = backup.verify.as_ref().is_some_and(|verify| verify.schedule.is_some());
+            reject(&entries, if has_drills { &["keep"] } else { &["time_zone", "keep"] }, why, report);
         }
     }
     let zone = find(&entries, "time_zone").and_then(|entry| entry.line("a time zone such as `Europe/Berlin`", report));
@@ -76,6 +80,33 @@ fn read_backup(field: &Field, report: &mut Report) -> Option<BackupSpec> {
     backup.keep = find(&entries, "keep").map(|entry| read_retention(entry, report)).unwrap_or_default();
     backup.target = required(field, &entries, ("target", TARGET), report)?.line(TARGET, report)?.to_owned();
     Some(backup)
+}
+
+/// Text is short for `{schedule: TEXT}`.
+fn read_verify(field: &Field, report: &mut Report) -> VerifySpec {
+    let mut verify = VerifySpec::default();
+    if matches!(field.node.value, Value::Text { .. }) {
+        verify.schedule = read_drill_schedule(field, report);
+        return verify;
+    }
+    for entry in keys::acted(field, &keys::VOLUME_VERIFY, report) {
+        match entry.key() {
+            "schedule" => verify.schedule = read_drill_schedule(&entry, report),
+            "command" => verify.command = read_command(&entry, report),
+            "service" => verify.service = entry.line("the name of a service", report).map(str::to_owned),
+            "timeout" => verify.timeout_ms = quantity::duration_ms(&entry, COMMAND_TIMEOUT_MS, report),
+            _ => verify.host = entry.line("the name of a host", report).map(str::to_owned),
+        }
+    }
+    verify
+}
+
+fn read_drill_schedule(field: &Field, report: &mut Report) -> Option<String> {
+    let text = field.line(schedule::CRON, report)?;
+    if text.contains("TZ=") {
+        field.problem("drills use the time zone of the backup: set `time_zone` there", report);
+    }
+    Some(schedule::of_expression(text).cron)
 }
 
 fn read_retention(field: &Field, report: &mut Report) -> Retention {
@@ -113,7 +144,7 @@ fn read_snapshot(field: &Field, report: &mut Report) -> SnapshotSpec {
             _ => snapshot.command_timeout_ms = quantity::duration_ms(entry, COMMAND_TIMEOUT_MS, report).unwrap_or(0),
         }
     }
-    if snapshot.mode == SnapshotMode::Stop {
+    if snapshot.mode != SnapshotMode::Pause {
         reject(&entries, &["max_pause"], "applies only to `mode: pause`: remove it", report);
     }
     if find(&entries, "before").or(find(&entries, "after")).is_none() {

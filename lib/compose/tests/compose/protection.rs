@@ -27,6 +27,7 @@ fn backups_and_standby_copies_are_read_and_printed() {
         schedule: Some("0 3 * * *".into()),
         time_zone: "Europe/Berlin".into(),
         keep: Retention { last: 1, hourly: 2, daily: 3, weekly: 4, monthly: 5, yearly: 6 },
+        verify: None,
     };
     assert_eq!(read.backup, Some(expected));
     assert_eq!(read.standby, Some(StandbySpec { every_ms: 300_000, host: Some("h2".into()) }));
@@ -53,6 +54,18 @@ fn a_command_is_a_list_or_a_line_for_the_shell() {
 }
 
 #[test]
+fn a_drill_is_a_schedule_or_a_map() {
+    let short = volume("backup: {target: a, verify: '@weekly', time_zone: Asia/Tokyo}, snapshot: {mode: direct}");
+    let (backup, mode) = (short.backup.unwrap(), short.snapshot.unwrap().mode);
+    let schedule = backup.verify.unwrap().schedule.unwrap();
+    assert_eq!((schedule.as_str(), backup.time_zone.as_str(), mode), ("@weekly", "Asia/Tokyo", SnapshotMode::Direct));
+    let long = volume("backup: {target: a, verify: {command: check, service: db, timeout: 1h, host: h2}}");
+    let long = long.backup.unwrap().verify.unwrap();
+    assert_eq!((long.schedule, long.command.join(" "), long.timeout_ms), (None, "sh -c check".into(), Some(3_600_000)));
+    assert_eq!((long.service.as_deref(), long.host.as_deref()), (Some("db"), Some("h2")));
+}
+
+#[test]
 fn an_external_volume_has_the_settings_too() {
     let read = &spec(&file("external: true\n    x-remuda: {standby: {every: 1m}}")).volumes["data"];
     assert!(read.external && read.standby.is_some(), "{read:?}");
@@ -71,7 +84,9 @@ fn an_error_has_its_position_and_a_suggestion() {
         ("backup: {target: a, schedule: 'TZ=UTC x', time_zone: UTC}", "4:58", "remove one of them"),
         ("standby: {host: h2}", "4:16", "needs `every`"),
         ("standby: {every: 1s}", "4:33", "from 10000 ms"),
-        ("snapshot: {mode: freeze}", "4:33", "`pause` or `stop`"),
+        ("snapshot: {mode: freeze}", "4:33", "`stop` or `direct`"),
+        ("backup: {target: a, verify: {comand: x}}", "4:45", "did you mean `command`?"),
+        ("backup: {target: a, verify: 'TZ=UTC x'}", "4:44", "set `time_zone` there"),
         ("snapshot: {max_pause: 11m}", "4:38", "up to 10 min"),
         ("snapshot: {mode: stop, max_pause: 1s}", "4:39", "only to `mode: pause`"),
         ("snapshot: {service: db}", "4:27", "add `before` or `after`"),
@@ -102,6 +117,7 @@ fn the_servers_errors_name_the_compose_key() {
         ("volumes.data.backup.schedule", "volumes.data.x-remuda.backup.schedule"),
         ("volumes.data.standby", "volumes.data.x-remuda.standby"),
         ("volumes.backup.standby.every_ms", "volumes.backup.x-remuda.standby.every"),
+        ("volumes.data.backup.verify.timeout_ms", "volumes.data.x-remuda.backup.verify.timeout"),
         ("volumes.backup", "volumes.backup"),
     ] {
         assert_eq!(fields::of_stack_field(field), [key]);

@@ -153,6 +153,9 @@ fn outcome(real: &State, copy: &State, container: &Container, hosts: &BTreeMap<u
             left.push(volume.target.clone());
         }
     }
+    if let Some((service, next)) = service.zip(successor) {
+        left.retain(|target| volumes::unnamed::may_lack(real, (service, container), target, next.node_id));
+    }
     DrainedContainer {
         name: replica_name(&container.name).to_owned(),
         stack: container.stack.clone(),

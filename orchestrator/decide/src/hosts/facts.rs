@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
 use remuda_api::assignment::floating;
-use remuda_api::link::{AnonymousVolume, HostFacts, VolumeInventory};
+use remuda_api::link::{AnonymousVolume, DataSource, HostFacts, VolumeInventory};
 use remuda_api::tunnel::family::placeholder_node;
 
 /// More of anything than a machine has.
@@ -54,6 +54,7 @@ pub fn clean(facts: &HostFacts, pools: &[Ipv4Network]) -> HostFacts {
         listening: list(&facts.listening),
         volumes: facts.volumes.clone().map(VolumeInventory::normalized),
         anonymous_volumes: AnonymousVolume::normalized(facts.anonymous_volumes.clone()),
+        data_sources: DataSource::normalized(facts.data_sources.clone()),
         ..facts.clone()
     }
 }

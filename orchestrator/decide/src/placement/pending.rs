@@ -20,6 +20,7 @@ use crate::replicas::select::{number, scoped};
 use crate::replicas::{depends, numbers, single};
 use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};
 use crate::volumes::operations::hold;
+use crate::volumes::unnamed::hosts::Needs;
 use crate::volumes::{self, handover, seats};
 
 /// What may still be given away.
@@ -85,7 +86,9 @@ fn place_round(state: &mut State, mut pending: Vec<Arc<Container>>, now_ms: u64)
     for container in pending {
         let Some(service) = state.services.get(&container.service_id).cloned() else { continue };
         let service = service.as_made_now();
-        let is_alike = is_like_others(&container) && volumes::anonymous::home(state, &service, &container).is_none();
+        let is_alike = is_like_others(&container)
+            && volumes::anonymous::home(state, &service, &container).is_none()
+            && Needs::of(state, &service, &container).is_none();
         let outcome = match refused.get(&service.id) {
             Some(why) if is_alike => Err(why.clone()),
             _ => place_one(state, &mut room, &service, &container, now_ms),

@@ -17,7 +17,7 @@ use crate::{blobs, volumes};
 const NET_RAW: &str = "NET_RAW";
 
 /// The record of a container on its own host.
-pub(super) fn told(state: &State, container: &state::Container) -> Option<Container> {
+pub(crate) fn told(state: &State, container: &state::Container) -> Option<Container> {
     let current = state.services.get(&container.service_id)?;
     let service = current.as_of(container.spec_revision);
     let service = service.as_ref();
@@ -31,6 +31,7 @@ pub(super) fn told(state: &State, container: &state::Container) -> Option<Contai
     }
     if let Some(engine) = &mut body.engine {
         volumes::identity::require(state, container.node_id, &mut engine.mounts);
+        volumes::unnamed::hosts::require(state, container, &mut engine.mounts);
         engine.pre_start.retain(|hook| hook.per_replica || container.runs_pre_start);
         // The service's image is pinned, and may come from the server.
         engine.pre_start.iter_mut().filter(|hook| hook.image == body.image).for_each(|hook| hook.image.clear());

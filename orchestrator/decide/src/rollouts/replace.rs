@@ -14,6 +14,7 @@ use crate::placement::whole::Whole;
 use crate::replicas::{sidekicks, single};
 use crate::state::{Container, Rollout, Service, State};
 use crate::volumes;
+use crate::volumes::unnamed::hosts::Needs;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
@@ -74,6 +75,11 @@ fn is_to_keep(service: &Service, container: &Container) -> bool {
     keeps_old && (from == 0 || from == container.spec_revision) && container.node_id != 0
 }
 
+/// The only host with the files of a replica's bind sources, or 0.
+fn host_of_data(state: &State, service: &Service, container: &Container) -> u32 {
+    Needs::of(state, service, container).and_then(|needs| needs.sole_host()).unwrap_or(0)
+}
+
 /// The hosts as they will be once every container that is leaving or moving has gone.
 pub(crate) struct Room(Vec<Candidate>);
 
@@ -96,7 +102,7 @@ impl Room {
     /// gains nothing and the old container keeps serving. Books the room that the replacement will take.
     pub(crate) fn allows_start_first(&mut self, state: &State, service: &Service, container: &Container) -> bool {
         let Ok(whole) = Whole::of(state, service, container.seat) else { return true };
-        let wish = whole.wish(state, service, runtime::of(state, service), 0);
+        let wish = whole.wish(state, service, runtime::of(state, service), host_of_data(state, service, container));
         let chosen = place::place(&wish, &self.0).ok().map(|choice| choice.node_id);
         let node_id = chosen.unwrap_or(container.node_id);
         let Some(host) = self.0.iter_mut().find(|host| host.node_id == node_id) else { return true };
@@ -129,7 +135,8 @@ pub(crate) fn destinations(state: &State, service: &Service, batch: &[Replacemen
     }
     let destination = |Replacement { container, method }: &Replacement| {
         let whole = Whole::of(state, service, container.seat).ok()?;
-        let wish = whole.wish(state, service, runtime, container.pinned_node);
+        let wish =
+            whole.wish(state, service, runtime, container.pinned_node.max(host_of_data(state, service, container)));
         let suits = |host: &Candidate| host.node_id == container.node_id && place::lack_of_kind(&wish, host).is_none();
         let own = hosts.iter().any(suits).then_some(container.node_id);
         if own.is_some() && (*method == Method::InPlace || service.sidekick_of != 0) {

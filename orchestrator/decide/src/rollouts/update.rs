@@ -275,6 +275,7 @@ fn fits(state: &State, service: &Service, container: &Container, claim: &Claim, 
     let wish =
         place::Wish { data, ..place::wish(state, service, runtime::of(state, service), claim, container.pinned_node) };
     wish.runtime == container.runtime
+        && volumes::unnamed::hosts::Needs::of(state, service, container).is_none_or(|all| all.is_met_on(host.node_id))
         && volumes::operations::hold::require_released(state, service, container.seat).is_ok()
         && place::lack_of_kind(&wish, host).or_else(|| place::lack_of_room(&wish, host)).is_none()
 }

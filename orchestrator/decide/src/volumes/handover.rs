@@ -9,10 +9,11 @@ use remuda_api::resource::{Availability, HostState};
 use crate::placement::place::{self, Candidate, Choice, Shortlist, Wish};
 use crate::replicas::leave::leave;
 use crate::state::{Container, Service, State, replica_name};
+use crate::volumes::unnamed::hosts::Needs;
 use crate::volumes::{anonymous, copies, operations, writers};
 
-/// Prefers the host with the replica's anonymous volumes, and avoids hosts with abandoned data. Stops a predecessor that
-/// would otherwise write beside the new container.
+/// Requires a host with the replica's bind sources, prefers the one with its anonymous volumes, and avoids hosts with
+/// abandoned data. Stops a predecessor that would otherwise write beside the new container.
 ///
 /// # Errors
 ///
@@ -29,15 +30,10 @@ pub(crate) fn choose_host(
     if !abandoned.is_empty() {
         hosts.to_mut().retain(|host| abandoned.iter().all(|(id, _)| *id != host.node_id));
     }
-    // A sidekick belongs to its primary's replica, so it may be placed on a paused host.
-    let pinned = hosts.iter().filter(|_| !container.beside.is_empty()).find(|host| host.node_id == wish.pinned_node);
-    if let Some(paused) = pinned.filter(|host| host.availability == Availability::Pause) {
-        hosts = Cow::Owned(vec![Candidate { availability: Availability::Active, ..paused.clone() }]);
-    }
-    let needed = wish.data.as_ref().map_or(wish.pinned_node, |pin| pin.node_id);
-    let closed = hosts.iter().find(|host| host.node_id == needed && host.availability != Availability::Active);
-    if let Some(host) = closed.filter(|host| operations::may_return(state, container, host.node_id)) {
-        hosts = Cow::Owned(vec![Candidate { availability: Availability::Active, ..host.clone() }]);
+    reopen_required_host(state, container, wish, &mut hosts);
+    let mut bind_source = None;
+    if let Some(needs) = Needs::of(state, service, container).filter(|needs| !needs.is_met_by_volume(wish)) {
+        (hosts, bind_source) = (Cow::Owned(needs.candidates(wish, &hosts)?), Some(needs.location()));
     }
     let home = anonymous::home(state, service, container).and_then(|id| hosts.iter().find(|host| host.node_id == id));
     if let Some(home) = home.and_then(|home| anonymous::as_candidate(state, wish, home)) {
@@ -58,7 +54,7 @@ pub(crate) fn choose_host(
     let choice = choice.map_err(|why| match abandoned.first() {
         Some((_, avoided)) if hosts.is_empty() || wish.data.is_some() => avoided.clone(),
         Some((_, avoided)) => format!("{why}; {avoided}"),
-        None => why,
+        None => bind_source.map_or(why.clone(), |location| format!("{location}; {why}")),
     })?;
     // A replica that is being moved has anonymous volumes on a second host.
     if anonymous::of_replica(state, choice.node_id, &container.name).next().is_some() {
@@ -81,6 +77,20 @@ pub(crate) fn choose_host(
     let is_moving = |old: &Container| writers::is_sole_writer(service) && old.is_wanted() && !old.is_superseded;
     stop_predecessor(state, container, is_moving, "release its volumes", now_ms)?;
     Ok(choice)
+}
+
+/// Makes a paused or drained host the only candidate, if the container belongs there and may return to it.
+fn reopen_required_host(state: &State, container: &Container, wish: &Wish, hosts: &mut Cow<[Candidate]>) {
+    // A sidekick belongs to its primary's replica, so it may be placed on a paused host.
+    let pinned = hosts.iter().filter(|_| !container.beside.is_empty()).find(|host| host.node_id == wish.pinned_node);
+    if let Some(paused) = pinned.filter(|host| host.availability == Availability::Pause) {
+        *hosts = Cow::Owned(vec![Candidate { availability: Availability::Active, ..paused.clone() }]);
+    }
+    let needed = wish.data.as_ref().map_or(wish.pinned_node, |pin| pin.node_id);
+    let closed = hosts.iter().find(|host| host.node_id == needed && host.availability != Availability::Active);
+    if let Some(host) = closed.filter(|host| operations::may_return(state, container, host.node_id)) {
+        *hosts = Cow::Owned(vec![Candidate { availability: Availability::Active, ..host.clone() }]);
+    }
 }
 
 /// As a last resort, a replica returns to its previous host although a disk is full there. Otherwise an update or a wake

@@ -37,7 +37,8 @@ pub fn follow(state: &mut State, now_ms: u64) {
                     VolumeState::Present if is_ready(state, volume.node_id) => {
                         clones.push((found.name.clone(), node.id));
                     }
-                    VolumeState::HostLeft | VolumeState::HostDown | VolumeState::Missing => {
+                    // While its host is only dead, the newer data may return: see `unconfirmed_copy`.
+                    VolumeState::HostLeft | VolumeState::Missing => {
                         proofs.entry(found.name.clone()).or_default().push(node.id);
                     }
                     _ => {}
@@ -59,6 +60,16 @@ pub fn follow(state: &mut State, now_ms: u64) {
             assign(state, &name, node_id, "which has the volume with the same ID", now_ms);
         }
     }
+}
+
+/// A host that reports the same ID as a volume whose own host is dead. It may be a clone with older data, so it is used
+/// only after an operator has adopted it or removed the dead host.
+pub fn unconfirmed_copy<'a>(state: &'a State, volume: &'a Volume) -> Option<&'a Arc<Node>> {
+    if condition(state, volume) != VolumeState::HostDown {
+        return None;
+    }
+    let mut copies = reports(state, &volume.name).filter(|(node, _)| !volume.clones.contains(&node.id));
+    copies.find(|(_, found)| is_proof(volume, found)).map(|(node, _)| node)
 }
 
 /// A report can still list a volume that was just deleted. It is believed again once a container runs on that volume.
@@ -151,7 +162,7 @@ pub(super) fn assign(state: &mut State, name: &str, node_id: u32, why: &str, now
         volume.clones.extend(Some(volume.node_id).filter(|previous| *previous != 0));
         volume.clones.remove(&node_id);
         (volume.node_id, volume.host, volume.must_exist) = (node_id, node.name.clone(), id.is_none());
-        volume.id = id.unwrap_or_default();
+        (volume.id, volume.generation) = (id.unwrap_or_default(), None);
         volume.standby.is_outdated = volume.standby.copy.is_some();
     });
     evict(state, name, |host| host != node_id, now_ms);

@@ -2,27 +2,38 @@
 //!
 //! [`request`], [`schedule`] and [`evacuate`] store an operation. [`advance`] takes it through its steps, from which
 //! [`tasks`] derives the work of the hosts. Their [`reports`] end each step. [`end`] commits or rolls back, and
-//! [`cleanup`] has the hosts set aside or delete what remains.
+//! [`cleanup`] has the hosts set aside or delete what remains. [`backups`] has what concerns the snapshots in a target.
 
 mod advance;
+mod backups;
 mod capture;
+pub mod checks;
 mod cleanup;
 pub mod copies;
+mod drill_container;
+pub mod drills;
 mod end;
 pub mod evacuate;
+pub mod evidence;
 mod group;
 pub(crate) mod hold;
 mod hosts;
+mod ids;
 pub(crate) mod images;
+pub mod ledger;
 mod plan;
+mod preflight;
+pub mod pruning;
 mod queue;
 pub mod redact;
 mod replace;
 pub mod reports;
 mod repository;
 pub mod request;
+mod retention;
 mod schedule;
 pub(crate) mod settings;
+mod start;
 mod switch;
 pub mod targets;
 pub mod tasks;
@@ -74,6 +85,7 @@ pub fn follow(state: &mut State, now_ms: u64) {
     }
     evacuate::follow(state, now_ms);
     schedule::follow(state, now_ms);
+    backups::follow(state, now_ms);
     for id in ids(state, true) {
         advance::advance(state, &id, now_ms);
     }
@@ -84,7 +96,7 @@ pub fn follow(state: &mut State, now_ms: u64) {
 pub fn next_deadline_ms(state: &State) -> Option<u64> {
     let steps = state.running_operations().all.iter().filter_map(|operation| advance::deadline_ms(operation));
     let others = [schedule::deadline_ms(state), evacuate::deadline_ms(state), cleanup::deadline_ms(state)];
-    steps.chain(others.into_iter().flatten()).min()
+    steps.chain(others.into_iter().flatten()).chain(backups::deadline_ms(state)).min()
 }
 
 /// Restarts the timers of the running operations, because no step could end while there was no leader.
@@ -99,6 +111,7 @@ pub(crate) fn resume(state: &mut State, now_ms: u64) {
         store(state, operation);
     }
     schedule::resume(state, now_ms);
+    backups::resume(state, now_ms);
     evacuate::resume(state, now_ms);
 }
 
@@ -115,6 +128,7 @@ pub(crate) fn forget_after_restore(state: &mut State, now_ms: u64) {
         store(state, operation);
     }
     state.volume_discards.retain(|_, _| false);
+    backups::forget_after_restore(state, now_ms);
 }
 
 /// Whether a container may start beside its data on a host that takes no others.

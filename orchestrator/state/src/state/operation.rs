@@ -48,6 +48,29 @@ pub struct Operation {
     pub capture: Option<Capture>,
     /// The services whose images the destination pulls in advance.
     pub prefetch: Vec<u32>,
+    /// The snapshots that it looks for or deletes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub snapshots: Vec<String>,
+    /// The leader deletes them instead of a host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub prunes_on_server: bool,
+    /// How much data a check reads. None if it only lists the snapshots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drill: Option<DrillPlan>,
+    /// The directory of the archive that an import takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// The host paths that its containers need on the destination.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bind_sources: Vec<String>,
+    /// A backup reads the volumes themselves during its last pass, and makes no copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_direct: bool,
+    /// The agent stops the containers for the last pass and starts them again, so there is no hold.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub agent_stops: bool,
 
     pub state: OperationState,
     pub step: OperationStep,
@@ -71,7 +94,16 @@ pub struct Operation {
     /// When the hold stopped its first container.
     pub stopped_ms: Option<u64>,
     pub interruption_ms: Option<u64>,
-    /// The point in time of its copy.
+    /// Its containers run again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_started: bool,
+    /// Set while the step waits for a time after which it can go on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wake_ms: Option<u64>,
+    /// How long a drill has taken to restore and test the snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_ms: Option<u64>,
+    /// The point in time of its copy or snapshot.
     pub point_ms: u64,
     pub finished_ms: Option<u64>,
     /// What the step waits for, or why the operation failed.
@@ -109,6 +141,20 @@ pub struct OperationVolume {
     pub new_id: String,
     /// The destination already has it, and exchanges its data.
     pub is_exchanged: bool,
+    /// The name of the generation that a backup reads.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub generation: String,
+}
+
+/// The replica whose container a drill runs, and its test.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DrillPlan {
+    pub service_id: u32,
+    pub ordinal: u32,
+    pub command: Vec<String>,
+    pub timeout_ms: u64,
 }
 
 /// The `snapshot` settings of all volumes of an operation.
@@ -172,16 +218,22 @@ impl Operation {
         self.is_replacing() && matches!(self.step, OperationStep::Starting | OperationStep::Done)
     }
 
-    /// Whether a host may be exchanging data in place or using up a standby copy, which cannot be rolled back.
+    /// Whether it is a restore from an old copy instead of a snapshot.
+    pub fn is_revert(&self) -> bool {
+        self.kind == OperationKind::Restore && self.target.is_empty()
+    }
+
+    /// Whether a host may be exchanging data in place or using up a standby or old copy, which cannot be rolled back.
     pub fn is_irrevocable(&self) -> bool {
-        self.step == OperationStep::Switching
-            && (self.kind == OperationKind::Failover || self.volumes.iter().any(|volume| volume.is_exchanged))
+        let uses_up_copy = self.kind == OperationKind::Failover || self.is_revert();
+        self.step == OperationStep::Switching && (uses_up_copy || self.volumes.iter().any(|volume| volume.is_exchanged))
     }
 
     /// False once it only reads a copy, so that other operations can use the volumes.
     pub fn uses_volumes(&self) -> bool {
         match (self.kind, self.step) {
             (OperationKind::Backup, OperationStep::Uploading | OperationStep::Pruning) => false,
+            (OperationKind::Verify | OperationKind::Check | OperationKind::Forget, _) => false,
             (OperationKind::Export, _) if self.capture.is_none() => self.copy.is_empty(),
             (_, step) => step != OperationStep::Ready,
         }
@@ -231,7 +283,7 @@ impl Running {
         all.sort_by_key(|operation| operation.revision);
         let mut running = Running::default();
         for operation in &all {
-            for name in operation.all_names() {
+            for name in operation.all_names().filter(|_| operation.kind != OperationKind::Verify) {
                 running.by_volume.entry(name.clone()).or_default().push(operation.clone());
             }
             for id in &operation.prefetch {
@@ -241,7 +293,7 @@ impl Running {
         Running { all, ..running }
     }
 
-    /// The running operations of a volume, oldest first.
+    /// The running operations of a volume, oldest first. A drill is not among them, because it only reads a snapshot.
     pub fn on(&self, volume: &str) -> &[Arc<Operation>] {
         self.by_volume.get(volume).map_or(&[], Vec::as_slice)
     }

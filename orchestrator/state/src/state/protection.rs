@@ -20,10 +20,22 @@ pub struct BackupTarget {
     pub encrypted_repository: Content,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted_server_password: Option<Content>,
+    /// The JSON of the repository as the servers open it, if only they delete snapshots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypted_prune_repository: Option<Content>,
+    /// None means the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_every_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_read_bytes: Option<u64>,
     pub created_ms: u64,
 }
 
 impl BackupTarget {
+    pub fn prune_repository_label(&self) -> String {
+        format!("volume-target/{}/prune-repository", self.name)
+    }
+
     pub fn repository_label(&self) -> String {
         format!("volume-target/{}/repository", self.name)
     }
@@ -45,6 +57,8 @@ impl Stored for BackupTarget {
                 password.as_ref(),
                 title("server password"),
             ));
+            let prune = target.encrypted_prune_repository.as_ref();
+            fields.extend(Encrypted::field(target.prune_repository_label(), prune, title("pruning credentials")));
             fields
         }),
         restore: RestoreRule::Recovered(|name, target| Summary::of(format!("backup target {name}"), target)),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use remuda_api::spec::VolumeSpec;
 use serde::{Deserialize, Serialize};
 
-use super::{BackupRecord, Retirement, StandbyRecord, State};
+use super::{BackupRecord, Generation, Retirement, StandbyRecord, State, Verification};
 use crate::table::{RestoreRule, Schema, Stored};
 
 /// A named volume that a service mounts or once did; kept when its stack goes, as its data is.
@@ -45,6 +45,11 @@ pub struct Volume {
     pub clones: BTreeSet<u32>,
     #[serde(skip_serializing_if = "is_default")]
     pub backup: BackupRecord,
+    /// None until the first backup of its present data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub generation: Option<Generation>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub verification: Verification,
     #[serde(skip_serializing_if = "is_default")]
     pub standby: StandbyRecord,
     #[serde(skip_serializing_if = "Vec::is_empty")]

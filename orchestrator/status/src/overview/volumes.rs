@@ -1,10 +1,13 @@
 //! The problems of volumes, and the ways to recover a volume whose host is down.
 
+use std::collections::BTreeSet;
+
 use remuda_api::problem::ProblemKind;
 use remuda_api::resource::status::Severity::Warning;
 use remuda_api::units::counted;
 use remuda_api::volume::operation::{OperationKind, OperationStep, StandbyStatus};
 use remuda_decide::state::{Container, Operation, Service, State, Volume};
+use remuda_decide::volumes::operations::evidence;
 use remuda_decide::volumes::operations::{evacuate, redact, view};
 use remuda_decide::{balancer, sidekicks, volumes};
 
@@ -21,13 +24,17 @@ pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u6
     for volume in state.volumes.values().filter(|volume| is_visible(&volume.stack)) {
         let Protection { backup_ms, standby, .. } = Protection::of(state, volume, now_ms);
         total += 1;
-        unprotected += u64::from(backup_ms.is_none() && standby.is_none());
+        let is_whole = check_evidence(state, volume, &conceal, findings);
+        let has_backup = backup_ms.is_some() && is_whole && evidence::doubt(state, volume).is_none();
+        unprotected += u64::from(!has_backup && standby.is_none());
         check_backup(state, volume, &conceal, now_ms, findings);
         if let Some(mut standby) = view::standby(state, volume, now_ms) {
             standby.error = standby.error.as_deref().map(conceal);
             check_standby(state, volume, &standby, now_ms, findings);
         }
     }
+    check_targets(state, is_visible, now_ms, findings);
+    check_stops(state, is_visible, findings);
     for evacuate::Failure { host, volume, error, is_final } in evacuate::failures(state) {
         if !is_visible(state.volumes.get(&volume).map_or("", |volume| &volume.stack)) {
             continue;
@@ -44,6 +51,47 @@ pub(super) fn check(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u6
             _ => format!("{unprotected} have neither a backup nor a standby copy"),
         };
         findings.conclude("volumes", format!("{}; {summary}", counted(total, "volume")));
+    }
+}
+
+/// Reports what speaks against the backups of a volume. Returns whether they include all data of its containers.
+fn check_evidence(state: &State, volume: &Volume, conceal: &dyn Fn(&str) -> String, findings: &mut Findings) -> bool {
+    let left_out = evidence::left_out(state, volume);
+    let is_whole = left_out.is_none();
+    let faults = [
+        (ProblemKind::VolumeBackupUnusable, evidence::volume_fault(state, volume)),
+        (ProblemKind::VolumeBackupIncomplete, left_out),
+        (ProblemKind::VolumeCopySpaceLow, evidence::low_space(state, volume)),
+    ];
+    for (kind, fault) in faults.into_iter().filter_map(|(kind, fault)| Some((kind, fault?))) {
+        findings.add(kind, Warning, &volume.name, &conceal(&fault.message), fault.fix);
+    }
+    is_whole
+}
+
+/// Reports the services that their agent has stopped for a copy. Their containers still count as serving.
+fn check_stops(state: &State, is_visible: &dyn Fn(&str) -> bool, findings: &mut Findings) {
+    let all = state.running_operations().all.iter();
+    for operation in all.filter(|one| one.agent_stops && one.step == OperationStep::LastPass && one.is_assigned) {
+        let stopped = operation.containers.iter().filter_map(|name| state.containers.get(name));
+        let stopped = stopped.filter(|container| container.is_serving() && is_visible(&container.stack));
+        let paths: BTreeSet<String> = stopped.map(|one| format!("{}/{}", one.stack, one.service)).collect();
+        let (message, fix) = explain(operation, is_visible);
+        for path in paths {
+            findings.add(ProblemKind::ServiceStarting, Warning, &path, &message, fix.clone());
+        }
+    }
+}
+
+/// Reports the targets that have backups of the caller's volumes.
+fn check_targets(state: &State, is_visible: &dyn Fn(&str) -> bool, now_ms: u64, findings: &mut Findings) {
+    for (name, target) in &state.volume_targets {
+        let is_used =
+            || state.volumes.values().any(|volume| volume.backup.target == *name && is_visible(&volume.stack));
+        let fault = evidence::target_fault(state, name).or_else(|| evidence::overdue_check(state, target, now_ms));
+        if let Some(fault) = fault.filter(|_| is_used()) {
+            findings.add(ProblemKind::TargetUnhealthy, Warning, name, &fault.message, fault.fix);
+        }
     }
 }
 
@@ -171,9 +219,13 @@ fn holder<'a>(state: &'a State, service: &Service, container: &Container) -> Opt
     state.running_operations().all.iter().map(|operation| &**operation).find(holds)
 }
 
-/// Whether a step that cannot be rolled back has lost its host or passed its deadline, so that it may never end.
+/// Whether the containers will not start again by themselves: their host is down, or a step that cannot be rolled back
+/// has passed its deadline.
 fn is_stuck(state: &State, operation: &Operation) -> bool {
-    operation.is_irrevocable() && (state.is_down(operation.to) || operation.limit_ms.is_none())
+    match operation.is_replacing() {
+        true => operation.is_irrevocable() && (state.is_down(operation.to) || operation.limit_ms.is_none()),
+        false => state.is_down(operation.from),
+    }
 }
 
 /// The reason and the next step for a service that an operation has interrupted.
@@ -186,6 +238,7 @@ pub(super) fn explain(operation: &Operation, is_visible: &dyn Fn(&str) -> bool) 
         OperationKind::Import => "an import",
         OperationKind::Standby => "a standby update",
         OperationKind::Failover => "a failover",
+        OperationKind::Verify | OperationKind::Check | OperationKind::Forget => "an operation",
     };
     if operation.volumes.iter().any(|volume| !is_visible(&volume.stack)) {
         return (format!("interrupted by {kind} that includes another stack"), "it starts again by itself".into());

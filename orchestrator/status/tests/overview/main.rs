@@ -1,6 +1,7 @@
 //! The overview and a host's impact, for states that are hard to reach in a small fleet.
 
 mod causes;
+mod data;
 mod families;
 mod inspections;
 mod restarts;

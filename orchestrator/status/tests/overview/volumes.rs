@@ -8,7 +8,8 @@ use remuda_api::resource::{Availability, HostState};
 use remuda_api::spec::VolumeSpec;
 use remuda_api::volume::operation::OperationKind;
 use remuda_decide::state::{
-    Attempts, BackupTarget, Evacuation, Operation, OperationVolume, StandbyCopy, State, Volume,
+    Attempts, BackupTarget, Evacuation, FailedRestore, Operation, OperationVolume, StandbyCopy, State, TargetChecks,
+    Volume,
 };
 use remuda_status::overview::{self, Scope};
 use remuda_status::{impact, metrics};
@@ -84,6 +85,36 @@ fn a_volume_without_copies_is_counted_but_is_no_problem() {
 }
 
 #[test]
+fn a_backup_in_a_damaged_target_or_with_a_failed_restore_is_a_problem_and_does_not_count() {
+    let summary =
+        |state: &State| status(state, healthy()).checks.into_iter().find(|it| it.area == "volumes").unwrap().summary;
+    let (mut state, mut checks) = (protected(), TargetChecks::default());
+    state.stacks.values_mut().for_each(|stack| Arc::make_mut(stack).volumes.clear());
+    checks.damage = "it is damaged: a pack is missing".into();
+    state.volume_target_checks.insert("nas".into(), Arc::new(checks));
+    assert_eq!(kinds(&problems(&state)), ["target-unhealthy"]);
+    assert!(!summary(&state).contains("each has"), "{}", summary(&state));
+    assert_eq!(overview::status(&state, &Scope::Stacks(["other".to_owned()].into()), NOW_MS).problems, []);
+
+    state.volume_target_checks.clear();
+    let mut failure = FailedRestore::default();
+    (failure.target, failure.error) = ("nas".into(), "the restore of snapshot 5eed failed".into());
+    volume(&mut state).verification.failure = Some(failure);
+    assert_eq!(kinds(&problems(&state)), ["volume-backup-unusable"]);
+    assert!(!summary(&state).contains("each has"), "{}", summary(&state));
+}
+
+#[test]
+fn a_service_whose_host_dies_during_a_standby_update_is_down() {
+    let mut state = protected();
+    add_operation(&mut state, OperationKind::Standby, |one| (one.is_holding, one.from, one.to) = (true, 1, 2));
+    let live = state.live.get_mut(&1).unwrap();
+    (live.state, live.is_lost) = (HostState::Dead, true);
+    let found = problems(&state);
+    assert!(kinds(&found).contains(&"service-down") && !format!("{found:?}").contains("interrupted by"), "{found:#?}");
+}
+
+#[test]
 fn late_copies_and_failed_moves_are_shown_only_to_keys_of_their_stack() {
     let mut state = protected();
     volume(&mut state).backup.late_ms = Some(NOW_MS);
@@ -143,6 +174,17 @@ fn a_service_that_an_operation_holds_is_a_warning_that_names_the_operation() {
     let status = status(&state, healthy());
     assert_eq!((status.severity, status.services.healthy), (Severity::Warning, 0));
     assert!(status.problems[0].message.ends_with("interrupted by a move of volume stack0_data"), "{status:#?}");
+}
+
+#[test]
+fn a_service_that_its_agent_has_stopped_for_a_backup_is_a_warning() {
+    let mut state = protected();
+    let containers = state.containers.keys().cloned().collect();
+    add_operation(&mut state, OperationKind::Backup, |one| {
+        (one.agent_stops, one.is_assigned, one.containers) = (true, true, containers);
+        one.step = remuda_api::volume::operation::OperationStep::LastPass;
+    });
+    assert_eq!(kinds(&problems(&state)), ["service-starting"]);
 }
 
 #[test]

@@ -37,9 +37,9 @@ impl Disk {
             tasks: tasks.collect(),
             copies: Some(self.copies.clone()),
             sizes_bytes: self.volumes.keys().map(|name| (name.clone(), SIZE_BYTES)).collect(),
-            available_bytes: None,
             has_rsync: true,
             has_restic: true,
+            ..VolumeReport::default()
         };
         let found = |(name, id): (&String, &String)| HostVolume {
             name: name.clone(),
@@ -62,7 +62,9 @@ impl Disk {
                 }
                 return running;
             }
-            Work::Backup { .. } => return TaskStatus::Done(Outcome { snapshot: Some("b".repeat(64)), pause_ms: None }),
+            Work::Backup { .. } => {
+                return TaskStatus::Done(Outcome { snapshot: Some("b".repeat(64)), ..Outcome::default() });
+            }
             Work::Install { volumes, .. } => self.volumes.extend(volumes.into_iter().map(|one| (one.name, one.id))),
             Work::Retire { volume, old } if self.volumes.get(&volume.name) == Some(&volume.id) => {
                 self.volumes.remove(&volume.name);

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex};
 
 use remuda_api::link::{Frame, FrameKind, HostFacts, Order, OrderKind, OrdersRequest, VolumeInventory};
 use remuda_api::resource::VolumeDetails;
-use remuda_api::volume::FEATURE;
 use remuda_api::volume::operation::{OperationState, OperationStep, VolumeOperation};
 use remuda_api::volume::target::Snapshot;
 use remuda_api::volume::task::Request;
+use remuda_api::volume::{CHECKS_FEATURE, FEATURE};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -53,7 +53,16 @@ impl Site {
         Site::on(Fleet::start().await).await
     }
 
+    /// Its agents are those of release 0.2.0.
     async fn on(fleet: Fleet) -> Site {
+        Site::with_features(fleet, &[FEATURE]).await
+    }
+
+    async fn current() -> Site {
+        Site::with_features(Fleet::start().await, &[FEATURE, CHECKS_FEATURE]).await
+    }
+
+    async fn with_features(fleet: Fleet, features: &[&str]) -> Site {
         let (mut hosts, script) = (Vec::new(), Arc::<Mutex<Script>>::default());
         for n in 1..=2 {
             let facts = HostFacts {
@@ -61,7 +70,7 @@ impl Site {
                 underlay_ip: format!("192.0.2.{n}"),
                 runtimes: vec!["docker".into()],
                 engine: "docker 20.10.24".into(),
-                features: vec![FEATURE.into()],
+                features: features.iter().map(|feature| (*feature).into()).collect(),
                 volumes: Some(VolumeInventory::default()),
                 ..facts()
             };
@@ -148,6 +157,7 @@ async fn answer(mut client: Grpc<Channel>, order: Order, script: Arc<Mutex<Scrip
             locked().requests.push(request.clone());
             match request {
                 Request::OpenRepository { .. } => {}
+                Request::HasRepository { .. } => send(FrameKind::Stdout(b"false".into())).await.ok()?,
                 Request::Snapshots { .. } => {
                     let lines: Vec<String> = locked().snapshots.iter().map(|one| json!(one).to_string()).collect();
                     send(FrameKind::Stdout(lines.join("\n").into())).await.ok()?;

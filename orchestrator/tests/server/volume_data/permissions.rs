@@ -59,7 +59,7 @@ async fn a_limited_key_cannot_touch_a_volume_that_another_stack_owns_or_mounts()
     site.deploy("audit", json!({}), json!({"name": "shop_data", "external": true})).await;
     for api in [&blog, &shop] {
         assert_eq!(post(api, "shop_data", "move", json!({"host": "h2"})).await, 403);
-        for action in ["backup", "export", "import", "restore"] {
+        for action in ["backup", "export", "import", "restore", "verify", "revert"] {
             assert_eq!(post(api, "shop_data", action, json!({})).await, 403, "{action}");
         }
         assert_eq!(api.send("DELETE", "/v1/volumes/shop_data/copies", None).await.0, 403);
@@ -84,12 +84,17 @@ async fn data_needs_host_access_where_exec_does() {
         ("root_data", "import", json!({})),
         ("root_data", "restore", json!({})),
         ("root_data", "restore", json!({"name": "mine"})),
+        ("root_data", "verify", json!({"command": ["id"]})),
+        ("root_data", "revert", json!({})),
         ("path_data", "export", json!({})),
         ("path_data", "backup", json!({})),
     ] {
         assert_eq!(post(&plain, volume, action, body.clone()).await, 403, "{action} {volume} {body}");
     }
     assert_eq!(plain.send("DELETE", "/v1/volumes/root_data/copies", None).await.0, 403);
+    for (action, body) in [("check", json!({})), ("forget", json!({"snapshots": ["1"]}))] {
+        assert_eq!(plain.send("POST", &format!("/v1/volume-targets/offsite/{action}"), Some(body)).await.0, 403);
+    }
     // It leaves out the privileged service, so the deployment itself needs no host access.
     let settings = |snapshot: Value| {
         let volumes = json!({"data": {"snapshot": snapshot}});
@@ -97,6 +102,9 @@ async fn data_needs_host_access_where_exec_does() {
     };
     assert_eq!(plain.send("PUT", "/v1/stacks/root", settings(json!({"before": ["id"]}))).await.0, 403);
     assert_eq!(plain.send("PUT", "/v1/stacks/root", settings(json!({"max_pause_ms": 500}))).await.0, 200);
+    let volumes = json!({"data": {"backup": {"target": "offsite", "verify": {"command": ["id"]}}}});
+    let drilled = json!({"spec": {"name": "root", "services": {"web": app(0)}, "volumes": volumes}});
+    assert_eq!(plain.send("PUT", "/v1/stacks/root", Some(drilled)).await.0, 403);
     complete(&plain, "root_data", "backup", json!({})).await;
     let member = key(&site.api, json!({"name": "member", "role": "member"})).await;
     assert_eq!(member.send("PUT", "/v1/stacks/root", settings(json!({"before": ["id"]}))).await.0, 200);
@@ -185,4 +193,17 @@ async fn a_limited_key_mounts_a_restored_volume_without_a_stack_only_if_the_name
         let (status, body) = shop.send("PUT", "/v1/stacks/shop", Some(mounting)).await;
         assert_eq!(status, expected, "{name}: {body}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_snapshot_of_another_fleet_replaces_data_only_if_it_is_named() {
+    let site = Site::start().await;
+    site.add_target().await;
+    site.deploy("shop", json!({}), json!({})).await;
+    let staging = Snapshot { fleet: Some("staging".into()), ..snapshot(1, "default", "shop", &["shop_data"]) };
+    site.script(|script| script.snapshots = vec![staging]);
+    assert_eq!(site.api.get::<Value>("/v1/volumes/shop_data/snapshots").await[0]["origin"], "other-fleet");
+    assert_eq!(post(&site.api, "shop_data", "restore", json!({})).await, 409);
+    complete(&site.api, "shop_data", "restore", json!({"name": "shop_new"})).await;
+    complete(&site.api, "shop_data", "restore", json!({"snapshot": "1"})).await;
 }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{PASSWORD, Site, reach, start};
 use crate::access_control::{entries, key, ok};
+use crate::common::Api;
 
 const PATH: &str = "/v1/volume-targets";
 const SSH_KEY: &str = "-----BEGIN OPENSSH PRIVATE KEY-----\nhunter2";
@@ -23,6 +24,22 @@ async fn an_invalid_target_is_rejected_before_a_host_sees_it() {
     let mut cases: Vec<_> = locations.split(' ').map(|one| (request(one, json!({})), "repository.location")).collect();
     let locations = "sftp:nas:/b sftp:u:hunter2@nas:/b sftp:-u@nas:/b sftp:u@-nas:/b sftp:u@nas";
     cases.extend(locations.split(' ').map(|one| (request(one, sftp.clone()), "repository.location")));
+    let locations = "rest:host/b rest:ftp://host/b rest:https://u:hunter2@host/b rest:https:///b";
+    cases.extend(locations.split(' ').map(|one| (request(one, json!({})), "repository.location")));
+    let pruned = |location: &str, prune: Value| {
+        let mut body = request(location, json!({}));
+        body["prune"] = prune;
+        body
+    };
+    cases.extend([
+        (pruned("/b", json!({"location": "/c"})), "prune"),
+        (pruned("rest:https://a/b", json!({})), "prune"),
+        (pruned("rest:https://a/b", json!({"variables": {"PATH": "hunter2"}})), "prune.variables.PATH"),
+        (
+            request("rest:https://a/b", json!({"variables": {"RESTIC_REST_PASSWORD": "hunter2"}})),
+            "repository.variables",
+        ),
+    ]);
     let with = |field: &str, value: &str| {
         let mut body = request("/b", json!({}));
         body[field] = value.into();
@@ -84,4 +101,23 @@ async fn a_target_is_stored_only_if_it_opens_and_its_secrets_are_never_returned(
     assert!(audited.iter().any(|entry| entry.action == "target.add" && entry.object == "offsite"));
     let everything = json!([added, listed, backup, audited, site.api.get::<Value>("/v1/events").await]);
     assert!(!everything.to_string().contains("hunter2"), "{everything}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_a_second_host_lacks_protects_nothing_and_only_new_clients_see_checks() {
+    let site = Site::current().await;
+    assert_eq!(ok(&site.api, "POST", PATH, request("/b", json!({}))).await["only_on"], "h1");
+    assert!(!site.script(|script| json!(script.requests[1])).to_string().contains(PASSWORD));
+    site.deploy("shop", json!({}), json!({})).await;
+    reach(&site.api, &start(&site.api, "shop_data", "backup", json!({})).await, None).await;
+    let status = site.api.get::<Value>("/v1/status").await.to_string();
+    assert!(status.contains("only h1 has the directory") && status.contains("1 has neither a backup"), "{status}");
+
+    let kinds = async |api: &Api, query: &str| {
+        let all = api.get::<Vec<Value>>(&format!("/v1/volume-operations{query}")).await;
+        all.iter().map(|one| one["kind"].as_str().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
+    };
+    let shop = key(&site.api, json!({"name": "shop", "stacks": ["shop"]})).await;
+    assert_eq!(kinds(&site.api, "?all_kinds=true").await, "check backup");
+    assert_eq!([kinds(&site.api, "").await, kinds(&shop, "?all_kinds=true").await], ["backup", "backup"]);
 }

@@ -2,6 +2,10 @@
 
 mod archives;
 mod backups;
+mod disks;
+mod drills;
+mod rest;
 mod rig;
 mod snapshots;
+mod stops;
 mod transfers;

@@ -33,7 +33,7 @@ const FINGERPRINT: &str = r#"
     find . -printf '%p %y %U:%G %m %T@ %l\n' | sort; find . ! -type d -printf '%p %s\n' | sort
     find . -type f -printf '%20i %p\0' | sort -z | uniq -zD -w 20 | cut -zc 22- | sort -z
     find . -type f -exec sha256sum {} + | sort; find . -type c -exec stat -c '%n %t:%T' {} +
-    find . -type f -size +8M -printf '%p %k\n' | awk '{ print $1, $2 < 1024 }'
+    find . -type f -size +8M -printf '%p %k\n' | awk '{ print $1, $2 < 1024 }' | sort
     find . -print0 | sort -z | xargs -0 getfattr -h -d -m - -e hex"#;
 
 pub struct Rig {
@@ -42,7 +42,7 @@ pub struct Rig {
     assigned: watch::Sender<Assigned>,
     pub runtimes: Arc<Runtimes>,
     pub address: Ipv4Addr,
-    _host: Host,
+    pub host: Host,
     pub engine: Engine,
 }
 
@@ -90,7 +90,7 @@ impl Rig {
         let address = Ipv4Addr::new(127, 84, 50, NEXT.fetch_add(1, Ordering::Relaxed));
         let assigned = watch::Sender::new(Assigned { tasks: Vec::new(), address: Some(address), is_stored: true });
         let volumes = Volumes::spawn(&mut tasks, runtimes.clone(), assigned.subscribe()).context("no engine")?;
-        Ok(Rig { tasks, volumes, assigned, runtimes, address, _host: host, engine })
+        Ok(Rig { tasks, volumes, assigned, runtimes, address, host, engine })
     }
 
     /// Loses everything that is only in memory.
@@ -212,7 +212,11 @@ impl Rig {
     }
 
     pub async fn import(&self, copy: &str, volume: &str, archive: &[u8]) -> Result<()> {
-        let request = Request::Import { copy: copy.into(), volume: volume.into() };
+        self.import_directory(copy, volume, None, archive).await
+    }
+
+    pub async fn import_directory(&self, copy: &str, volume: &str, path: Option<&str>, archive: &[u8]) -> Result<()> {
+        let request = Request::Import { copy: copy.into(), volume: volume.into(), directory: path.map(String::from) };
         self.request(request, vec![Input::Bytes(archive.to_vec()), Input::End]).await.map(drop)
     }
 }

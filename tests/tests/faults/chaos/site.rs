@@ -7,6 +7,7 @@ use std::process::{Command, Output, Stdio};
 use anyhow::{Context, Result, ensure};
 use remuda_lab::image::{self, ARCHITECTURE};
 use remuda_lab::{Lab, Options, debian};
+use remuda_tests::share::Share;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::json;
 
@@ -50,6 +51,8 @@ pub struct Site {
     pub bad_releases: usize,
     /// Whether the database's volume asks for a standby copy.
     pub has_standby: bool,
+    /// The directory of the backup target.
+    pub share: Share,
 }
 
 /// The command-line client, with the addresses of all servers.
@@ -97,6 +100,7 @@ impl Site {
             api_version: 1,
             bad_releases: 0,
             has_standby: false,
+            share: Share::default(),
         };
         site.load_images()?;
         site.cli.run(&["env", "set", "encryption=wireguard"])?;

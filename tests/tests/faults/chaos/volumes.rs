@@ -20,7 +20,7 @@ const LIST_ROWS: &str = "rm -f $PGDATA/postmaster.pid && pg_ctl --wait -t 170 -o
 
 pub fn add_target(site: &Site) -> Result<()> {
     let password = site.fleet.file("password", "correct horse")?.display().to_string();
-    let repository = site.fleet.lab.dir().join("repository").display().to_string();
+    let repository = site.share.0.display().to_string();
     site.cli.run(&["volume", "target", "add", "disk", &repository, "--password-file", &password]).map(drop)
 }
 
@@ -79,7 +79,7 @@ pub fn fail_over(site: &Site, recorder: &Recorder) -> Result<()> {
 fn await_operations(site: &Site) -> Result<Option<VolumeOperation>> {
     wait_for("the volume operations end", LIMIT, || {
         let mut all: Vec<VolumeOperation> = json(site, &["volume", "operations", "-o", "json"])?;
-        all.retain(|one| one.kind != OperationKind::Standby);
+        all.retain(|one| !matches!(one.kind, OperationKind::Standby | OperationKind::Check));
         ensure!(all.iter().all(|one| one.state != OperationState::Running), "{all:?}");
         Ok(Some(all.into_iter().max_by(|one, other| one.started.cmp(&other.started))))
     })

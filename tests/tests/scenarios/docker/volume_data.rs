@@ -4,6 +4,8 @@ mod archives;
 mod backups;
 mod database;
 mod disaster;
+mod drills;
 mod moves;
+mod protection;
 mod site;
 mod standby;

@@ -43,9 +43,11 @@ once the archive is complete. An archive on standard output is complete only if 
     #[command(after_help = "Examples:
   remuda volume import shop_data shop.tar
   zstd -dc shop.tar.zst | remuda volume import shop_data --yes
+  remuda volume import shop_data other.tar --directory backup/data
 
 The archive is written to a new copy while the containers run. Then they restart on that copy. The replaced data is
-kept as an old copy. A damaged archive changes nothing. Without a terminal, replacing data needs --yes.")]
+kept as an old copy. A truncated archive changes nothing, nor does an export that was altered. Without a terminal,
+replacing data needs --yes.")]
     Import(ImportArgs),
 }
 
@@ -74,6 +76,9 @@ pub struct ImportArgs {
     /// The host for a volume that has no data yet [default: the server chooses one]
     #[arg(long)]
     host: Option<String>,
+    /// Take only this directory of the archive, which becomes the top of the volume
+    #[arg(long, value_name = "PATH")]
+    directory: Option<String>,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
@@ -177,7 +182,7 @@ async fn import(args: ImportArgs, client: &Client) -> Outcome {
     }
     let impact = replacement(name, args.host.as_deref(), client).await?;
     args.confirm.require(&impact, &format!("Replace the data of {name}?"))?;
-    let started = start(name, "import", &VolumeImport { host: args.host }, client).await?;
+    let started = start(name, "import", &VolumeImport { host: args.host, directory: args.directory }, client).await?;
     let id = started.id.clone();
     let transfer = async {
         let bar = progress("Uploading", metadata.is_file().then_some(metadata.len()))?;

@@ -86,8 +86,12 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
 }
 
 async fn list(volume: Option<&str>, format: Format, client: &Client) -> Outcome {
-    let query = Vec::from_iter(volume.map(|volume| ("volume", volume)));
-    let found = client.look_up_query::<Vec<VolumeOperation>>(&["volume-operations"], &query).await;
+    let query: Vec<_> = [("all_kinds", "true")].into_iter().chain(volume.map(|volume| ("volume", volume))).collect();
+    let found = match client.look_up_query::<Vec<VolumeOperation>>(&["volume-operations"], &query).await {
+        // A server of release 0.2.0 rejects the parameter.
+        Err(Refusal::Invalid(_)) => client.look_up_query(&["volume-operations"], &query[1..]).await,
+        found => found,
+    };
     print(&found.map_err(Refusal::into_failure)?, format)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use remuda_api::resource::{Host, HostState, VolumeDetails};
 use remuda_api::volume::operation::{VolumeBackup, VolumeRestore};
-use remuda_api::volume::target::{Snapshot, Target};
+use remuda_api::volume::target::{Snapshot, SnapshotOrigin, Target};
 
 use super::operations::{FollowArgs, start};
 use crate::client::{Client, Refusal};
@@ -14,7 +14,7 @@ use crate::common::quantity;
 use crate::follow::operation::short_id;
 use crate::output::confirm::{Confirm, Impact, listed};
 use crate::output::listing::{OutputArgs, print};
-use crate::output::volume_rows::time_and_age;
+use crate::output::volume_rows::{origin, time_and_age};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -44,7 +44,7 @@ For regular backups, set `x-remuda.backup` on the volume. Its host needs restic 
     Snapshots(ListArgs),
     /// Replace the data of a volume with a backup
     #[command(after_help = "Examples:
-  remuda volume restore shop_data                          the latest snapshot
+  remuda volume restore shop_data                          this fleet's latest snapshot
   remuda volume restore shop_data 4f2cb8f7
   remuda volume restore shop_data --host h2                after its host was lost
   remuda volume restore shop_data --name shop_check        into a new volume
@@ -75,7 +75,7 @@ pub struct ListArgs {
 pub struct RestoreArgs {
     /// Full name of the volume in the snapshot
     volume: String,
-    /// The ID of the snapshot, or its start [default: the latest]
+    /// The ID of the snapshot, or its start [default: this fleet's latest]
     snapshot: Option<String>,
     /// Backup target [default: the one in the volume's settings, or the only one]
     #[arg(long)]
@@ -98,6 +98,13 @@ pub struct RestoreArgs {
     follow: FollowArgs,
 }
 
+impl RestoreArgs {
+    /// The start of the ID that the user has given.
+    fn named(&self) -> Option<&str> {
+        self.snapshot.as_deref().filter(|id| *id != "latest")
+    }
+}
+
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Backup { volume, target, limit, follow } => {
@@ -109,7 +116,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     }
 }
 
-async fn fetch(path: &[&str], query: &[(&str, Option<&str>)], client: &Client) -> Result<Vec<Snapshot>, Failure> {
+pub async fn fetch(path: &[&str], query: &[(&str, Option<&str>)], client: &Client) -> Result<Vec<Snapshot>, Failure> {
     let query: Vec<(&str, &str)> = query.iter().filter_map(|(key, value)| Some((*key, (*value)?))).collect();
     client.get_patiently(path, &query).await.map_err(Refusal::into_failure)
 }
@@ -144,7 +151,16 @@ async fn list(args: ListArgs, client: &Client) -> Outcome {
 
 async fn restore(args: RestoreArgs, client: &Client) -> Outcome {
     let snapshot = choose(&args, client).await?;
-    args.confirm.require(&impact(&args, &snapshot, client).await?, "Restore it?")?;
+    let impact = impact(&args, &snapshot, client).await?;
+    if snapshot.origin == SnapshotOrigin::OtherFleet && impact.is_destructive && args.named().is_none() {
+        let (volume, id) = (&args.volume, short_id(&snapshot.id));
+        return Err(Failure::new(format!("only another fleet has snapshots of volume {volume}, so name one"))
+            .advice(format!("to replace the data with its latest one, run `remuda volume restore {volume} {id}`")));
+    }
+    if matches!(snapshot.origin, SnapshotOrigin::OtherFleet | SnapshotOrigin::Unordered) {
+        errln!("warning: this server did not order snapshot {}", short_id(&snapshot.id));
+    }
+    args.confirm.require(&impact, "Restore it?")?;
     let RestoreArgs { volume, host, name, only, leave_other_data, follow, .. } = args;
     let (target, snapshot) = (Some(snapshot.target), Some(snapshot.id));
     let request = VolumeRestore { snapshot, target, host, name, only, leave_other_data };
@@ -152,25 +168,35 @@ async fn restore(args: RestoreArgs, client: &Client) -> Outcome {
     follow.follow(started.map_err(Refusal::into_failure)?, client).await
 }
 
-/// The server lists the oldest snapshot first.
 async fn choose(args: &RestoreArgs, client: &Client) -> Result<Snapshot, Failure> {
-    let (volume, id) = (&args.volume, args.snapshot.as_deref().filter(|id| *id != "latest"));
+    let (volume, id) = (&args.volume, args.named());
     let path = ["volumes", volume.as_str(), "snapshots"];
     let query = [("host", args.host.as_deref()), ("target", args.target.as_deref()), ("id", id)];
-    let mut found = match fetch(&path, &query, client).await {
+    let found = match fetch(&path, &query, client).await {
         // Only an administrator may list snapshots on a host that has none of the caller's volumes yet.
         Err(failure) if args.host.is_some() => fetch(&path, &query[1..], client).await.map_err(|_| failure)?,
         result => result?,
     };
     let advice = "list the snapshots with `remuda volume snapshots -o wide`";
-    match (found.pop(), id) {
-        (None, None) => Err(Failure::new(format!("there is no snapshot of volume {volume}")).advice(advice)),
-        (None, Some(id)) => Err(Failure::new(format!("there is no snapshot `{id}` of volume {volume}")).advice(advice)),
-        (Some(_), Some(id)) if !found.is_empty() => {
-            Err(Failure::new(format!("`{id}` is the start of {} snapshot IDs", found.len() + 1)).advice(advice))
+    match (&found[..], id) {
+        ([], None) => Err(Failure::new(format!("there is no snapshot of volume {volume}")).advice(advice)),
+        ([], Some(id)) => Err(Failure::new(format!("there is no snapshot `{id}` of volume {volume}")).advice(advice)),
+        ([only], Some(_)) => Ok(only.clone()),
+        (_, Some(id)) => {
+            Err(Failure::new(format!("`{id}` is the start of {} snapshot IDs", found.len())).advice(advice))
         }
-        (Some(snapshot), _) => Ok(snapshot),
+        (_, None) => Snapshot::preferred(&found).cloned().ok_or_else(|| {
+            Failure::new(format!("this server has ordered no snapshot of volume {volume}, so name one")).advice(advice)
+        }),
     }
+}
+
+/// `snapshot ID in TARGET (ORIGIN, environment NAME, stack NAME) of TIME`.
+pub fn describe(snapshot: &Snapshot) -> String {
+    let Snapshot { target, environment, .. } = snapshot;
+    let (id, time, origin) = (short_id(&snapshot.id), time_and_age(&snapshot.time), origin(snapshot));
+    let stack = snapshot.stack.as_ref().map(|stack| format!(", stack {stack}")).unwrap_or_default();
+    format!("snapshot {id} in {target} (origin: {origin}; environment {environment}{stack}) of {time}")
 }
 
 async fn impact(args: &RestoreArgs, snapshot: &Snapshot, client: &Client) -> Result<Impact, Failure> {
@@ -179,11 +205,7 @@ async fn impact(args: &RestoreArgs, snapshot: &Snapshot, client: &Client) -> Res
         None if args.only => std::slice::from_ref(&args.volume),
         None => &snapshot.volumes,
     };
-    let (id, time, target) = (short_id(&snapshot.id), time_and_age(&snapshot.time), &snapshot.target);
-    let stack = snapshot.stack.as_ref().map(|stack| format!(", stack {stack}")).unwrap_or_default();
-    let first =
-        format!("snapshot {id} in {target} (environment {}{stack}) has the data of {time}", snapshot.environment);
-    let mut impact = Impact { lines: vec![first], is_destructive: false };
+    let mut impact = Impact { lines: vec![format!("will restore {}", describe(snapshot))], is_destructive: false };
     for name in names {
         impact.extend(replacement(name, args.host.as_deref(), client).await?);
     }

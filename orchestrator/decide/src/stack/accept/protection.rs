@@ -3,7 +3,9 @@
 use std::ops::RangeInclusive;
 
 use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec, VolumeSpec};
-use remuda_api::volume::spec::{BackupSpec, COMMAND_TIMEOUT_MS, MAX_PAUSE_MS, STANDBY_EVERY_MS, SnapshotSpec};
+use remuda_api::volume::spec::{
+    BackupSpec, COMMAND_TIMEOUT_MS, MAX_PAUSE_MS, STANDBY_EVERY_MS, SnapshotSpec, check_command,
+};
 use remuda_api::{names, template, units};
 
 use super::Faults;
@@ -13,9 +15,6 @@ use crate::text::shown;
 use crate::volumes;
 use crate::volumes::operations::settings;
 use crate::volumes::options::{self, Place};
-
-/// A command is stored with each operation and sent in an assignment.
-const COMMAND_MAX_BYTES: usize = 16 << 10;
 
 /// A service by name.
 type Named<'a> = (&'a str, &'a ServiceSpec);
@@ -35,16 +34,14 @@ pub(super) fn check(state: &State, spec: &StackSpec, prune: bool, faults: &mut F
         if let Some(wanted) = &volume.backup {
             let stored = state.stacks.get(&spec.name).and_then(|stack| stack.volumes.get(key)?.backup.as_ref());
             backup(state, wanted, stored, &format!("{field}.backup"), faults);
+            verify(wanted, &users, &format!("{field}.backup.verify"), faults);
         }
         if let Some(standby) = &volume.standby {
             range(standby.every_ms, &STANDBY_EVERY_MS, format!("{field}.standby.every_ms"), faults);
             if options::place(volume) == Place::Host {
                 faults.add(format!("{field}.standby"), "a volume at a host path cannot fail over: use `backup`");
             }
-            // The host need not exist yet, so that a stack can be deployed to a fleet that is being rebuilt.
-            if standby.host.as_ref().is_some_and(|host| host.is_empty() || host.len() > 4 * names::LABEL_MAX_BYTES) {
-                faults.add(format!("{field}.standby.host"), "is not a host name: omit it to let the server choose");
-            }
+            host(standby.host.as_ref(), &format!("{field}.standby"), faults);
         }
         if let Some(wanted) = &volume.snapshot {
             snapshot(wanted, &users, &format!("{field}.snapshot"), faults);
@@ -116,25 +113,61 @@ fn snapshot(wanted: &SnapshotSpec, users: &[Named], field: &str, faults: &mut Fa
     range(wanted.max_pause_ms, &MAX_PAUSE_MS, format!("{field}.max_pause_ms"), faults);
     range(wanted.command_timeout_ms, &COMMAND_TIMEOUT_MS, format!("{field}.command_timeout_ms"), faults);
     for (part, argv) in [("before", &wanted.before), ("after", &wanted.after)] {
-        let is_long = argv.iter().map(|word| word.len() + 1).sum::<usize>() > COMMAND_MAX_BYTES;
-        if is_long || argv.first().is_some_and(String::is_empty) || argv.iter().any(|word| word.contains('\0')) {
-            let why = format!("must start with a program, contain no NUL and have at most {COMMAND_MAX_BYTES} bytes");
+        if let Err(why) = check_command(argv) {
             faults.add(format!("{field}.{part}"), why);
         }
     }
     let has_commands = !wanted.before.is_empty() || !wanted.after.is_empty();
-    let listed = users.iter().map(|(name, _)| shown(name)).collect::<Vec<_>>().join(", ");
     let why = match &wanted.service {
-        Some(_) if !has_commands => "has no effect without `before` or `after`: remove it".to_owned(),
-        _ if !has_commands => return,
-        _ if users.is_empty() => "no service of this stack mounts the volume, so the commands cannot run".to_owned(),
+        Some(_) if !has_commands => Some("has no effect without `before` or `after`: remove it".to_owned()),
+        service => service_error(service.as_ref(), users, "the commands").filter(|_| has_commands),
+    };
+    why.into_iter().for_each(|why| faults.add(format!("{field}.service"), why));
+}
+
+fn verify(backup: &BackupSpec, users: &[Named], field: &str, faults: &mut Faults) {
+    let Some(wanted) = &backup.verify else { return };
+    match settings::drill_calendar(backup) {
+        Some(Err(("cron", why))) => faults.add(format!("{field}.schedule"), why),
+        // With a schedule, the backup has reported it.
+        Some(Err((part, why))) if backup.schedule.is_none() => {
+            faults.add(field.replace(".verify", &format!(".{part}")), why)
+        }
+        Some(Ok(calendar)) if calendar.next_ms(0).is_none() => {
+            faults.add(format!("{field}.schedule"), "is never due: check its day and month");
+        }
+        _ => {}
+    }
+    if let Err(why) = check_command(&wanted.command) {
+        faults.add(format!("{field}.command"), why);
+    }
+    if let Some(timeout_ms) = wanted.timeout_ms {
+        range(timeout_ms, &COMMAND_TIMEOUT_MS, format!("{field}.timeout_ms"), faults);
+    }
+    host(wanted.host.as_ref(), field, faults);
+    if let Some(why) = service_error(wanted.service.as_ref(), users, "a drill") {
+        faults.add(format!("{field}.service"), why);
+    }
+}
+
+/// Why `service` does not select one of the services that mount a volume, in which `what` is to run.
+fn service_error(service: Option<&String>, users: &[Named], what: &str) -> Option<String> {
+    let listed = users.iter().map(|(name, _)| shown(name)).collect::<Vec<_>>().join(", ");
+    Some(match service {
+        _ if users.is_empty() => format!("no service of this stack mounts the volume, so {what} cannot run"),
         Some(service) if users.iter().all(|(name, _)| name != service) => {
             format!("`{}` does not mount the volume: choose one of {listed}", shown(service))
         }
         None if users.len() > 1 => format!("is required, because several services mount the volume: {listed}"),
-        _ => return,
-    };
-    faults.add(format!("{field}.service"), why);
+        _ => return None,
+    })
+}
+
+/// The host need not exist yet, so that a stack can be deployed to a fleet that is being rebuilt.
+fn host(host: Option<&String>, field: &str, faults: &mut Faults) {
+    if host.is_some_and(|host| host.is_empty() || host.len() > 4 * names::LABEL_MAX_BYTES) {
+        faults.add(format!("{field}.host"), "is not a host name: omit it to let the server choose");
+    }
 }
 
 fn range(value_ms: u64, allowed: &RangeInclusive<u64>, field: String, faults: &mut Faults) {

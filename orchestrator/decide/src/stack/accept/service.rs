@@ -32,6 +32,7 @@ pub(super) fn check(name: &str, service: &ServiceSpec, stack: &StackSpec, faults
     dns::check(service, &at, faults);
     placement::check(service, &at, faults);
     partition::check(service, &at, faults);
+    super::volumes::check_disposable(service, &at, faults);
     for (field, message) in crate::scaling::accept::check(name, service, stack) {
         faults.add(at(&field), message);
     }

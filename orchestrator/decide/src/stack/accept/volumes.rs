@@ -6,6 +6,7 @@ use remuda_api::template;
 
 use super::{Faults, shown};
 pub use crate::volumes::name::check_name;
+use crate::volumes::unnamed::{DISPOSABLE_LABEL, disposable_paths};
 
 /// Mounts of one service: more than anybody has, and a bound on what one request can make a host do.
 const MOUNTS_MAX: usize = 200;
@@ -78,5 +79,13 @@ fn fault(mount: &Mount, spec: &StackSpec) -> Option<(&'static str, String)> {
         "bind" | "volume" | "tmpfs" if !mount.subpath.is_empty() => Some(("subpath", "applies only to images".into())),
         "bind" | "volume" | "tmpfs" | "image" => None,
         other => Some(("kind", format!("`{}` is not a mount type: use bind, volume, tmpfs or image", shown(other)))),
+    }
+}
+
+pub(super) fn check_disposable(service: &ServiceSpec, at: &super::service::At, faults: &mut Faults) {
+    if let Some(path) = disposable_paths(service).find(|path| !path.starts_with('/')) {
+        let field = if service.service_labels.contains_key(DISPOSABLE_LABEL) { "service_labels" } else { "labels" };
+        let why = "list the container paths of disposable data, such as `/cache,/var/log/app`";
+        faults.add(at(field), format!("{DISPOSABLE_LABEL}: `{}` is not an absolute path: {why}", shown(path)));
     }
 }

@@ -12,7 +12,8 @@ use crate::placement::runtime;
 use crate::placement::whole::Whole;
 use crate::replicas::{sidekicks, single};
 use crate::rollouts::rollout;
-use crate::state::{Node, Phase, Service, State};
+use crate::state::{Claim, Container, Node, Phase, Service, State, replica_name};
+use crate::volumes::unnamed::hosts::Needs;
 use crate::volumes::{self, anonymous, copies, writers};
 
 /// `state` is `before` with `spec` declared.
@@ -27,6 +28,7 @@ pub(super) fn warnings(before: &State, state: &State, spec: &StackSpec) -> Vec<S
             let seats = if volumes::has_seats(state, service) { sidekicks::primary(state, service).scale } else { 0 };
             lines.extend((0..=seats).flat_map(|seat| copies::warnings(state, service, seat)));
             lines.extend(of_start_first(state, service));
+            lines.extend(of_bind_sources(state, service));
         }
         if is_named && !before.services.contains_key(&service.id) {
             lines.extend(of_rename(state, service, spec));
@@ -65,6 +67,25 @@ fn of_anonymous_volumes(before: &State, state: &State, service: &Service) -> Vec
     let has_same_image = before.services.get(&service.id).is_some_and(|old| old.spec.image == service.spec.image);
     targets.retain(|_| !service.removing && has_same_image);
     lost.chain(AnonymousVolume::image_warnings(&service.name, &service.spec.engine, &targets)).collect()
+}
+
+/// Names the replicas whose constraints exclude the only host with the files of their bind sources.
+fn of_bind_sources(state: &State, service: &Service) -> Vec<String> {
+    let claim = Claim::default();
+    let excluded = |container: &Container| {
+        let needs = Needs::of(state, service, container)?;
+        let home = place::host(state.nodes.get(&needs.sole_host()?)?, HostState::Ready);
+        place::lack_of_label(&place::wish(state, service, container.runtime, &claim, 0), &home)?;
+        Some(format!(
+            "{} has to change hosts, but {}: it moves only to a host with a copy at the same path, or after `remuda \
+             volume abandon {} {}`",
+            replica_name(&container.name),
+            needs.location(),
+            service.path(),
+            home.name
+        ))
+    };
+    state.containers_of(service.id).filter_map(|container| excluded(container)).collect()
 }
 
 fn was_declared(before: &State, service: &Service, volume: &AnonymousVolume) -> bool {

@@ -84,10 +84,23 @@ fn the_copy_on_a_cloned_machine_is_not_used_when_the_original_dies() {
 }
 
 #[test]
+fn a_clone_that_joins_while_the_original_is_dead_waits_for_the_operator() {
+    let mut state = reported("a");
+    lose(&mut state, 1);
+    report(&mut state, 2, Some(("a", 1)));
+    assert_eq!(home(&state), (1, VolumeState::HostDown));
+    assert_eq!(unconfirmed_copy(&state, &state.volumes[NAME]).map(|node| node.id), Some(2));
+    state.nodes.remove(&1);
+    follow(&mut state, 0);
+    assert_eq!(home(&state), (2, VolumeState::Present));
+}
+
+#[test]
 fn a_volume_does_not_return_to_the_older_data_of_its_previous_host() {
     let mut state = reported("a");
     lose(&mut state, 1);
     report(&mut state, 2, Some(("a", 1)));
+    assert_eq!(adopt::adopt(&mut state, NAME, Some("h2"), "admin", 0), Ok(()));
     assert_eq!(home(&state), (2, VolumeState::Present));
     lose(&mut state, 2);
     report(&mut state, 1, Some(("a", 1)));

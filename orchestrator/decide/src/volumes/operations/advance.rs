@@ -7,7 +7,9 @@ use remuda_api::units::duration_ms;
 use remuda_api::volume::operation::{OperationKind, OperationState, OperationStep};
 use remuda_api::volume::report::{Outcome, TaskStatus};
 
-use super::{capture, end, group, hold, hosts, queue, reports, store, switch, tasks, view};
+use super::{
+    capture, checks, drills, end, group, hold, hosts, ids, preflight, pruning, queue, reports, store, switch, view,
+};
 use crate::state::{Operation, State};
 
 const MINUTE_MS: u64 = 60_000;
@@ -47,6 +49,7 @@ pub(super) fn advance(state: &mut State, id: &str, now_ms: u64) {
     let mut operation = Arc::unwrap_or_clone(stored.clone());
     for _ in 0..STEPS_MAX {
         let serial = operation.serial;
+        operation.wake_ms = None;
         if operation.is_holding {
             hold::stop(state, &mut operation, now_ms);
         }
@@ -71,19 +74,25 @@ pub(super) fn advance(state: &mut State, id: &str, now_ms: u64) {
 }
 
 fn step(state: &mut State, operation: &mut Operation, now_ms: u64) -> Step {
-    let has_receiver = tasks::receiver(operation).map(|(id, _)| reports::status(state, operation.to, &id));
+    let has_receiver = ids::receiver(operation).map(|(id, _)| reports::status(state, operation.to, &id));
     if let Some(Some(TaskStatus::Failed(why))) = has_receiver {
         return Err(Flow::Failed(format!("{} failed to receive the data: {why}", operation.to_host)));
     }
     match operation.step {
         OperationStep::Queued => {
             queue::obstacle(state, operation).map_or(Ok(()), |what| Err(Flow::Wait(what)))?;
-            match operation.is_replacing() {
-                true => switch::begin(state, operation, now_ms),
-                false => capture::begin(operation, now_ms),
+            match operation.kind {
+                OperationKind::Verify => operation.enter(OperationStep::Receiving, Some(TRANSFER_MAX_MS), now_ms),
+                OperationKind::Check => operation.enter(OperationStep::Checking, Some(TRANSFER_MAX_MS), now_ms),
+                OperationKind::Forget => pruning::enter(state, operation, now_ms),
+                _ => preflight::begin(state, operation, now_ms),
             }
             Ok(())
         }
+        OperationStep::Pruning => pruning::step(state, operation, now_ms),
+        _ if operation.kind == OperationKind::Verify => drills::step(state, operation, now_ms),
+        _ if operation.kind == OperationKind::Check => checks::step(state, operation, now_ms),
+        OperationStep::Checking => preflight::step(state, operation, now_ms),
         _ if is_stream(operation) && operation.is_assigned => Err(Flow::Wait(String::new())),
         _ if is_stream(operation) => Err(Flow::Wait("waiting for a client to transfer the archive".into())),
         _ if operation.is_replacing() => switch::step(state, operation, now_ms),
@@ -129,7 +138,8 @@ fn with_deadlines(operation: &mut Operation, flow: Flow, now_ms: u64) -> Flow {
 pub(super) fn deadline_ms(operation: &Operation) -> Option<u64> {
     let is_new = operation.step == OperationStep::Starting && !operation.is_assigned && operation.give_up_ms.is_none();
     let limit_ms = if is_new { Some(1) } else { operation.limit_ms };
-    limit_ms.map(|limit_ms| operation.step_ms.saturating_add(limit_ms)).into_iter().chain(operation.give_up_ms).min()
+    let step_ms = limit_ms.map(|limit_ms| operation.step_ms.saturating_add(limit_ms));
+    [step_ms, operation.give_up_ms, operation.wake_ms].into_iter().flatten().min()
 }
 
 /// Whether the REST API carries out the current step.
@@ -144,13 +154,17 @@ pub(super) fn needed_hosts(state: &State, operation: &Operation) -> Vec<u32> {
     let (from, to) = (operation.from, operation.to);
     match (operation.kind, operation.step) {
         (Standby, Uploading) if capture::has_arrived(state, operation) => Vec::new(),
-        (Standby, Queued | Uploading) | (Move, Queued | Copying | Stopping | LastPass) => vec![from, to],
+        (Forget, _) if from == 0 => Vec::new(),
+        (_, Pruning) if operation.prunes_on_server => Vec::new(),
+        (Standby, Queued | Checking | Uploading) | (Move, Queued | Checking | Copying | Stopping | LastPass) => {
+            vec![from, to]
+        }
         (Restore | Import, Stopping) => {
             let sources = operation.volumes.iter().map(|volume| volume.node_id).filter(|id| *id != 0);
             sources.filter(|id| !operation.is_forced || !hosts::is_gone(state, *id)).chain([to]).collect()
         }
-        (Move | Restore | Import | Failover, _) => vec![to],
-        (Backup | Export | Standby, _) => vec![from],
+        (Move | Restore | Import | Failover | Verify, _) => vec![to],
+        (Backup | Export | Standby | Check | Forget, _) => vec![from],
     }
 }
 
@@ -190,13 +204,11 @@ fn require_volumes(state: &State, operation: &Operation) -> Step {
 
 /// Assigns the task of the current step, and returns its outcome once it is done.
 pub(super) fn run_task(state: &State, operation: &mut Operation) -> Step<Outcome> {
-    if queue::waits_for_repository(operation) {
-        queue::repository_obstacle(state, operation).map_or(Ok(()), |what| Err(Flow::Wait(what)))?;
-    }
+    queue::await_repository(state, operation)?;
     operation.is_assigned = true;
-    let node_id = tasks::host(operation);
+    let node_id = ids::host(operation);
     let host = hosts::name(state, node_id);
-    match reports::status(state, node_id, &tasks::id(operation)) {
+    match reports::status(state, node_id, &ids::id(operation)) {
         Some(TaskStatus::Done(outcome)) => Ok(outcome.clone()),
         Some(TaskStatus::Failed(why)) => Err(Flow::Failed(format!("{host}: {why}"))),
         // The host's text can change with every attempt, so only the first one is stored.

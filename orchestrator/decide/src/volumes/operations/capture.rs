@@ -1,63 +1,86 @@
 //! The steps of the operations that read data: make a point-in-time copy, then upload, send or offer it.
 
+use std::sync::Arc;
+
 use remuda_api::resource::Health;
+use remuda_api::volume::CHECKS_FEATURE;
 use remuda_api::volume::operation::{OperationKind, OperationStep};
+use remuda_api::volume::report::Outcome;
 
 use super::advance::{Flow, STEP_MAX_MS, STREAM_START_MS, Step, TRANSFER_MAX_MS, run_task};
 use super::group::{self, Names};
-use super::{hold, reports, schedule, switch, tasks};
+use super::{hold, ids, images, ledger, pruning, queue, reports, schedule, start, switch};
 use crate::state::{CaptureCommand, Container, Operation, Pause, State};
 use crate::volumes::mounts::written_by;
 
 /// How long a command waits for its container to run.
 const CONTAINER_WAIT_MS: u64 = 2 * 60_000;
-/// How long retention may wait for the repository and then run. The next backup applies it again.
-const PRUNE_MAX_MS: u64 = 6 * 60 * 60_000;
+/// How long a complete standby copy waits for its host's pull. Until then, a failover would use the previous copy.
+const STANDBY_PULL_MS: u64 = 2 * 60_000;
+/// How long a backup without a copy may keep the containers stopped.
+const DIRECT_MAX_MS: u64 = 6 * 60 * 60_000;
 
-pub(super) fn begin(operation: &mut Operation, now_ms: u64) {
-    match operation.capture {
-        Some(_) => enter_command(operation, OperationStep::BeforeCommand, now_ms),
-        None => operation.enter(OperationStep::Ready, Some(STREAM_START_MS), now_ms),
+pub(super) fn begin(state: &mut State, operation: &mut Operation, now_ms: u64) {
+    let Some(capture) = &operation.capture else {
+        return operation.enter(OperationStep::Ready, Some(STREAM_START_MS), now_ms);
+    };
+    let can_stop = capture.stops && state.has_feature(operation.from, CHECKS_FEATURE);
+    operation.agent_stops = can_stop && !has_other_replicas(state, operation);
+    if operation.kind == OperationKind::Backup {
+        ledger::assign_generations(state, operation);
     }
+    enter_command(operation, OperationStep::BeforeCommand, now_ms);
+}
+
+/// Whether the services go on without these containers. Then a hold drains them, so that no request fails. Otherwise
+/// they keep their traffic and their agent stops them, so that they serve again without a server.
+fn has_other_replicas(state: &State, operation: &Operation) -> bool {
+    let users = hold::users(state, operation);
+    let is_other = |one: &Arc<Container>| one.is_serving() && users.iter().all(|user| user.name != one.name);
+    !users.is_empty() && users.iter().all(|user| state.containers_of(user.service_id).any(is_other))
 }
 
 pub(super) fn step(state: &mut State, operation: &mut Operation, now_ms: u64) -> Step {
-    let stops = operation.capture.as_ref().is_some_and(|capture| capture.stops);
     match operation.step {
         OperationStep::BeforeCommand | OperationStep::AfterCommand => run_command(state, operation, now_ms)?,
         OperationStep::Copying => {
             run_task(state, operation)?;
             operation.pass_ms = now_ms.saturating_sub(operation.step_ms);
-            if stops {
-                switch::enter_stopping(state, operation, now_ms)
-            } else {
-                enter_last_pass(state, operation, now_ms)
-            }
+            interrupt(state, operation, now_ms);
         }
         OperationStep::Stopping => {
+            queue::await_repository(state, operation)?;
             switch::stop(state, operation, now_ms)?;
             enter_last_pass(state, operation, now_ms);
         }
-        OperationStep::LastPass if stops => {
-            run_task(state, operation)?;
-            switch::enter_starting(operation, now_ms);
-        }
         OperationStep::LastPass => {
-            operation.interruption_ms = run_task(state, operation)?.pause_ms;
+            let outcome = run_task(state, operation)?;
+            if operation.is_direct {
+                note_snapshot(state, operation, &outcome)?;
+            }
             end_pause(state, operation, now_ms);
-            enter_command(operation, OperationStep::AfterCommand, now_ms);
+            if operation.agent_stops {
+                operation.stopped_ms = outcome.pause_ms.map(|stopped_ms| now_ms.saturating_sub(stopped_ms));
+            }
+            if stops(operation) {
+                start::enter(operation, now_ms);
+            } else {
+                operation.interruption_ms = outcome.pause_ms;
+                enter_command(operation, OperationStep::AfterCommand, now_ms);
+            }
         }
         OperationStep::Starting => {
-            switch::await_containers(state, operation, now_ms)?;
+            start::await_containers(state, operation, now_ms)?;
             enter_command(operation, OperationStep::AfterCommand, now_ms);
         }
-        OperationStep::Uploading => upload(state, operation, now_ms)?,
-        _ => {
-            run_task(state, operation)?;
-            return Err(Flow::Succeeded);
-        }
+        _ => upload(state, operation, now_ms)?,
     }
     Ok(())
+}
+
+/// Whether an operation stops its containers for the last pass.
+pub(super) fn stops(operation: &Operation) -> bool {
+    operation.capture.as_ref().is_some_and(|capture| capture.stops)
 }
 
 /// The next command of the current step.
@@ -81,7 +104,7 @@ pub(super) fn finish_command(operation: &mut Operation, now_ms: u64) {
     enter_command(operation, operation.step, now_ms);
 }
 
-fn run_command(state: &State, operation: &mut Operation, now_ms: u64) -> Step {
+fn run_command(state: &mut State, operation: &mut Operation, now_ms: u64) -> Step {
     while let Some(command) = command(operation).cloned() {
         if !operation.is_assigned {
             let Some(container) = container_for(state, operation, &command)? else {
@@ -100,8 +123,10 @@ fn run_command(state: &State, operation: &mut Operation, now_ms: u64) -> Step {
         finish_command(operation, now_ms);
     }
     match (operation.step, operation.kind) {
+        (OperationStep::BeforeCommand, _) if operation.is_direct => interrupt(state, operation, now_ms),
         (OperationStep::BeforeCommand, _) => operation.enter(OperationStep::Copying, Some(TRANSFER_MAX_MS), now_ms),
         _ if operation.ending.is_some() => return Err(Flow::Failed(String::new())),
+        _ if operation.is_direct => pruning::after_backup(state, operation, now_ms)?,
         (_, OperationKind::Export) => operation.enter(OperationStep::Ready, Some(STREAM_START_MS), now_ms),
         _ => operation.enter(OperationStep::Uploading, Some(TRANSFER_MAX_MS), now_ms),
     }
@@ -113,7 +138,12 @@ fn container_for(state: &State, operation: &Operation, command: &CaptureCommand)
     let mounts = |c: &Container| group::of_container(state, c).contains(&command.volume);
     let all = state.containers_of(command.service_id).filter(|c| c.is_wanted() && !c.is_done && mounts(c));
     let all: Vec<_> = all.collect();
-    let is_up = |c: &Container| c.node_id == operation.from && c.is_running() && c.health() != Health::Initializing;
+    // An agent reports a container that it has stopped for a copy as running, with a reason and without a process.
+    let is_suspended =
+        |c: &Container| c.status.as_ref().is_some_and(|status| status.pid == 0 && !status.reason.is_empty());
+    let is_up = |c: &Container| {
+        c.node_id == operation.from && c.is_running() && c.health() != Health::Initializing && !is_suspended(c)
+    };
     match (all.iter().find(|container| is_up(container)), all.first()) {
         (Some(container), _) => Ok(Some(container.name.clone())),
         (None, None) => Ok(None),
@@ -124,15 +154,37 @@ fn container_for(state: &State, operation: &Operation, command: &CaptureCommand)
     }
 }
 
+/// Goes on to the last pass, after a hold if the server has to stop the containers.
+fn interrupt(state: &mut State, operation: &mut Operation, now_ms: u64) {
+    match stops(operation) && !operation.agent_stops {
+        true => switch::enter_stopping(state, operation, now_ms),
+        false => enter_last_pass(state, operation, now_ms),
+    }
+}
+
+/// How long the last pass may keep the containers stopped.
+pub(super) fn stop_limit_ms(operation: &Operation) -> u64 {
+    match operation.is_direct {
+        // Without running containers, nothing waits for it but a start.
+        true if !stops(operation) => TRANSFER_MAX_MS,
+        true => DIRECT_MAX_MS,
+        false => STEP_MAX_MS + operation.pass_ms.saturating_mul(2).min(TRANSFER_MAX_MS),
+    }
+}
+
 fn enter_last_pass(state: &mut State, operation: &mut Operation, now_ms: u64) {
     let max_pause_ms = operation.capture.as_ref().map_or(0, |capture| capture.max_pause_ms);
-    let limit_ms = STEP_MAX_MS + max_pause_ms + operation.pass_ms.saturating_mul(2).min(TRANSFER_MAX_MS);
+    // The agent's own deadline comes first, and it still has to start the containers.
+    let limit_ms = stop_limit_ms(operation) + if operation.agent_stops { STEP_MAX_MS } else { max_pause_ms };
     operation.enter(OperationStep::LastPass, Some(limit_ms), now_ms);
     let names: Names = hold::names(operation);
-    let writes =
-        |user: &Container| !operation.is_holding && !user.is_done && !written_by(state, user).is_disjoint(&names);
-    let writers = hold::users(state, operation).into_iter().filter(|user| writes(user));
-    operation.containers = writers.map(|user| user.name.clone()).collect::<Vec<_>>();
+    let is_interrupted = |user: &Container| match () {
+        () if operation.agent_stops => !user.is_done,
+        () if operation.is_holding || operation.is_direct => false,
+        () => !user.is_done && !written_by(state, user).is_disjoint(&names),
+    };
+    let interrupted = hold::users(state, operation).into_iter().filter(|user| is_interrupted(user));
+    operation.containers = interrupted.map(|user| user.name.clone()).collect::<Vec<_>>();
     operation.point_ms = now_ms;
     for name in &operation.containers {
         state.edit_container(name, |c| c.pause = Some(Pause { since_ms: now_ms, until_ms: now_ms + limit_ms }));
@@ -148,24 +200,43 @@ pub(super) fn end_pause(state: &mut State, operation: &Operation, now_ms: u64) {
 
 /// Whether the standby host reports the new copy as complete.
 pub(super) fn has_arrived(state: &State, operation: &Operation) -> bool {
-    reports::has_copy(state, operation.to, &tasks::standby_copy(&operation.id), &operation.names()) == Some(true)
+    reports::has_copy(state, operation.to, &ids::standby_copy(&operation.id), &operation.names()) == Some(true)
 }
 
 fn upload(state: &mut State, operation: &mut Operation, now_ms: u64) -> Step {
     if operation.kind == OperationKind::Standby {
         if has_arrived(state, operation) {
-            return Err(Flow::Succeeded);
+            return Err(await_images(state, operation, now_ms));
         }
         run_task(state, operation)?;
         return Err(Flow::Stalled(format!("waiting for {} to list the copy", operation.to_host), STEP_MAX_MS));
     }
-    let snapshot = run_task(state, operation)?.snapshot;
+    let outcome = run_task(state, operation)?;
+    note_snapshot(state, operation, &outcome)?;
+    pruning::after_backup(state, operation, now_ms)
+}
+
+fn note_snapshot(state: &mut State, operation: &mut Operation, outcome: &Outcome) -> Step {
+    let snapshot = outcome.snapshot.clone();
     operation.snapshot =
         snapshot.ok_or_else(|| Flow::Failed(format!("{} returned no snapshot ID", operation.from_host)))?;
+    ledger::add(state, operation, outcome);
     schedule::note_backup(state, operation);
-    if operation.keep.counts().next().is_none() {
-        return Err(Flow::Succeeded);
-    }
-    operation.enter(OperationStep::Pruning, Some(PRUNE_MAX_MS), now_ms);
     Ok(())
+}
+
+/// Ends a standby update whose copy is complete, once its host has the images or has failed to get them.
+fn await_images(state: &State, operation: &mut Operation, now_ms: u64) -> Flow {
+    let (host, until_ms) = (&operation.to_host, operation.step_ms.saturating_add(STANDBY_PULL_MS));
+    let why = match images::is_pulling(state, operation) {
+        Ok(false) => return Flow::Succeeded,
+        Ok(true) if now_ms < until_ms => {
+            operation.wake_ms = Some(until_ms);
+            return Flow::Wait(format!("waiting for {host} to pull the images"));
+        }
+        Ok(true) => format!("{host} has not pulled the images yet"),
+        Err(why) => why,
+    };
+    images::warn_of_failover(operation, &why);
+    Flow::Succeeded
 }

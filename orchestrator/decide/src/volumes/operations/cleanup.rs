@@ -10,7 +10,7 @@ use remuda_api::link::HostVolume;
 use remuda_api::volume::FEATURE;
 use remuda_api::volume::report::{HostCopy, TaskStatus};
 
-use super::{hosts, reports, settings, tasks};
+use super::{hosts, ids, reports, settings};
 use crate::state::{Discard, Operation, Retirement, State, Volume};
 use crate::volumes::identity;
 
@@ -43,7 +43,7 @@ pub(super) fn issue_retirements(state: &mut State, operation: &Operation, now_ms
 }
 
 fn retirement_status<'a>(state: &'a State, volume: &Volume, retirement: &Retirement) -> Option<&'a TaskStatus> {
-    reports::status(state, retirement.node_id, &tasks::retire_id(&volume.name, retirement)?)
+    reports::status(state, retirement.node_id, &ids::retire_id(&volume.name, retirement)?)
 }
 
 pub(super) fn follow_retirements(state: &mut State, now_ms: u64) {
@@ -94,14 +94,14 @@ pub(super) fn discard(state: &mut State, node_id: u32, copy: &str, now_ms: u64) 
 
 /// Whether a running operation reads or fills a copy.
 pub(super) fn is_in_use(state: &State, copy: &str) -> bool {
-    let uses = |one: &Operation| [&one.copy, &one.base, &tasks::standby_copy(&one.id)].iter().any(|own| *own == copy);
+    let uses = |one: &Operation| [&one.copy, &one.base, &ids::standby_copy(&one.id)].iter().any(|own| *own == copy);
     state.running_operations().all.iter().any(|operation| uses(operation))
 }
 
 /// Whether a copy only serves operations, so that it can be deleted once none refers to it.
 pub(super) fn is_working_copy(copy: &HostCopy) -> bool {
-    let is_unfinished = copy.id.ends_with(tasks::STANDBY_SUFFIX) && (!copy.is_complete || copy.volumes.is_empty());
-    !copy.is_old && (is_unfinished || copy.id.ends_with(tasks::DATA_SUFFIX) || copy.id.ends_with(tasks::STAGING_SUFFIX))
+    let is_unfinished = copy.id.ends_with(ids::STANDBY_SUFFIX) && (!copy.is_complete || copy.volumes.is_empty());
+    !copy.is_old && (is_unfinished || copy.id.ends_with(ids::DATA_SUFFIX) || copy.id.ends_with(ids::STAGING_SUFFIX))
 }
 
 /// The copies that volumes refer to, each with the node ID of its host.
@@ -117,7 +117,7 @@ fn referenced(state: &State) -> BTreeSet<(u32, &str)> {
 }
 
 fn has_ended(state: &State, discard: &Discard) -> bool {
-    let status = reports::status(state, discard.node_id, &tasks::discard_id(discard));
+    let status = reports::status(state, discard.node_id, &ids::discard_id(discard));
     matches!(status, Some(TaskStatus::Done(_) | TaskStatus::Failed(_)))
 }
 

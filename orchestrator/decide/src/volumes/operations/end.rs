@@ -1,5 +1,6 @@
 //! Commits, rolls back and finishes operations.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::event::EventKind;
@@ -8,24 +9,24 @@ use remuda_api::moment::rfc3339_seconds;
 use remuda_api::units::duration_ms;
 use remuda_api::volume::operation::{OperationKind, OperationState, OperationStep};
 
-use super::{capture, cleanup, evacuate, hold, request, schedule, store, view};
+use super::{backups, capture, cleanup, evacuate, group, hold, ledger, request, schedule, start, store, view};
 use crate::state::{Ending, Operation, OperationVolume, Origin, Retirement, State, Volume};
-use crate::volumes::identity;
 use crate::volumes::options::LOCAL;
+use crate::volumes::{identity, unnamed};
 
 /// Finished operations that are kept, of the requested ones and of the scheduled ones each. Events outlast them.
 const HISTORY_MAX: usize = 100;
-/// restic prints this many digits of a snapshot ID.
-const SHORT_ID_DIGITS: usize = 8;
 
 /// Makes the installed data the volumes' data.
 pub(super) fn commit(state: &mut State, operation: &Operation, now_ms: u64) {
     for other in request::overlapping(state, operation).iter().filter(|other| other.is_irrevocable()) {
         give_up(state, other, &format!("replaced by the {}", view::title(operation)), now_ms);
     }
+    leave_other_data(state, operation, now_ms);
     hold::clear_sources(state, operation, now_ms);
     for volume in &operation.volumes {
         let record = record_of(state, volume);
+        ledger::commit(record, operation, volume);
         if !volume.is_exchanged {
             record.clones.clear();
         }
@@ -54,6 +55,23 @@ pub(super) fn commit(state: &mut State, operation: &Operation, now_ms: u64) {
     announce(state, operation, now_ms);
 }
 
+/// Lets the replicas start on the destination although their bind directories and anonymous volumes stay behind,
+/// if the user has agreed to that.
+pub(super) fn leave_other_data(state: &mut State, operation: &Operation, now_ms: u64) {
+    if !operation.leave_other_data {
+        return;
+    }
+    let (units, mut left) = (group::units(state), BTreeSet::new());
+    for volume in operation.volumes.iter().filter(|volume| ![0, operation.to].contains(&volume.node_id)) {
+        for unit in units.iter().filter(|unit| unit.volumes.contains(&volume.name)) {
+            left.extend(unit.services(state).map(|service| (service.id, unit.ordinal, volume.node_id)));
+        }
+    }
+    for (service_id, ordinal, node_id) in left {
+        unnamed::leave_behind(state, service_id, ordinal, node_id, now_ms);
+    }
+}
+
 fn record_of<'a>(state: &'a mut State, volume: &OperationVolume) -> &'a mut Volume {
     let (name, stack) = (volume.name.clone(), volume.stack.clone());
     let new = || Arc::new(Volume { name: name.clone(), stack, driver: LOCAL.into(), ..Volume::default() });
@@ -64,26 +82,42 @@ pub(super) fn succeed(state: &mut State, operation: &mut Operation, now_ms: u64)
     if !operation.is_replacing() {
         announce(state, operation, now_ms);
     }
+    // A schedule would repeat a failed backup, and stop the containers again. The volume's status has the error.
+    if operation.origin == Origin::User
+        && capture::stops(operation)
+        && !operation.has_started
+        && !operation.warning.is_empty()
+    {
+        let reason = std::mem::take(&mut operation.warning);
+        operation.ending = Some(Ending { state: OperationState::Failed, step: OperationStep::Starting, reason });
+        return fail(state, operation, now_ms);
+    }
     (operation.state, operation.step) = (OperationState::Succeeded, OperationStep::Done);
     operation.message.clone_from(&operation.warning);
     finish(state, operation, now_ms);
 }
 
-/// Handles a failure or a cancellation. After the step that matters, it is only a warning.
+/// Handles a failure or a cancellation. After the steps that matter, it is only a warning.
 pub(super) fn abort(state: &mut State, operation: &mut Operation, result: OperationState, why: String, now_ms: u64) {
     let (is_failure, has_host) = (result == OperationState::Failed, state.nodes.contains_key(&operation.from));
     match operation.step {
+        _ if operation.is_committed() && !operation.has_started => {
+            let reason =
+                format!("the new data is in place on {}; {why}{}", operation.to_host, start::way_back(operation));
+            operation.ending = Some(Ending { state: OperationState::Failed, step: operation.step, reason });
+            return fail(state, operation, now_ms);
+        }
         _ if operation.is_committed() => {
             operation.warning = format!("the new data is in place; {why}");
             return succeed(state, operation, now_ms);
         }
-        OperationStep::Pruning => {
+        OperationStep::Pruning if operation.kind == OperationKind::Backup => {
             operation.warning = format!("the backup is complete, but old snapshots were not removed: {why}");
             operation.has_problem = is_failure;
             return succeed(state, operation, now_ms);
         }
         OperationStep::Starting if is_failure && has_host => {
-            operation.warning = format!("the copy is complete; {why}");
+            (operation.warning, operation.has_problem) = (format!("the copy is complete; {why}"), true);
             return capture::enter_command(operation, OperationStep::AfterCommand, now_ms);
         }
         OperationStep::AfterCommand if is_failure && has_host && capture::command(operation).is_some() => {
@@ -96,7 +130,7 @@ pub(super) fn abort(state: &mut State, operation: &mut Operation, result: Operat
     let has_after = operation.capture.as_ref().is_some_and(|capture| !capture.after.is_empty());
     match operation.step {
         _ if !has_after || !has_host => fail(state, operation, now_ms),
-        OperationStep::Queued => fail(state, operation, now_ms),
+        OperationStep::Queued | OperationStep::Checking => fail(state, operation, now_ms),
         OperationStep::AfterCommand => {}
         _ => capture::enter_command(operation, OperationStep::AfterCommand, now_ms),
     }
@@ -139,7 +173,8 @@ fn fail(state: &mut State, operation: &mut Operation, now_ms: u64) {
     if operation.origin != Origin::Schedule || schedule::is_new_failure(state, operation) {
         let verb = if result == OperationState::Failed { " failed:" } else { " was" };
         let message = format!("the {}{verb} {}", view::title(operation), operation.message);
-        state.record(now_ms, EventKind::VolumeOperationFailed, operation.volume(), message);
+        let object = if operation.volumes.is_empty() { &operation.target } else { operation.volume() };
+        state.record(now_ms, EventKind::VolumeOperationFailed, object, message);
     }
     finish(state, operation, now_ms);
 }
@@ -147,15 +182,23 @@ fn fail(state: &mut State, operation: &mut Operation, now_ms: u64) {
 fn finish(state: &mut State, operation: &mut Operation, now_ms: u64) {
     (operation.finished_ms, operation.give_up_ms, operation.limit_ms) = (Some(now_ms), None, None);
     (operation.capture, operation.containers, operation.prefetch) = (None, Vec::new(), Vec::new());
+    (operation.bind_sources, operation.wake_ms) = (Vec::new(), None);
+    operation.snapshots = Vec::new();
     cleanup::issue_retirements(state, operation, now_ms);
     schedule::note_result(state, operation, now_ms);
+    backups::note_result(state, operation, now_ms);
     evacuate::note_result(state, operation, now_ms);
-    // Frequent standby updates must not displace the other operations.
-    let is_standby = |other: &Operation| other.kind == OperationKind::Standby;
-    let is_replaced =
-        |other: &Operation| is_standby(operation) && is_standby(other) && other.volume() == operation.volume();
+    // Frequent standby updates and checks must not displace the other operations.
+    let is_frequent = |one: &Operation| {
+        one.origin == Origin::Schedule && matches!(one.kind, OperationKind::Standby | OperationKind::Check)
+    };
+    let is_replaced = |other: &Operation| {
+        is_frequent(operation)
+            && is_frequent(other)
+            && (other.volume(), &other.target) == (operation.volume(), &operation.target)
+    };
     state.volume_operations.retain(|_, other| other.is_running() || !is_replaced(other));
-    let class = |one: &Operation| (one.origin == Origin::Schedule, is_standby(one));
+    let class = |one: &Operation| (one.origin == Origin::Schedule, is_frequent(one));
     let finished =
         state.volume_operations.values().filter(|other| !other.is_running() && class(other) == class(operation));
     let mut finished: Vec<_> = finished.map(|other| (other.finished_ms, other.id.clone())).collect();
@@ -167,13 +210,16 @@ fn finish(state: &mut State, operation: &mut Operation, now_ms: u64) {
 
 fn announce(state: &mut State, operation: &Operation, now_ms: u64) {
     let Operation { from_host, to_host, target, by, .. } = operation;
-    let snapshot: String = operation.snapshot.chars().take(SHORT_ID_DIGITS).collect();
+    let snapshot = backups::short_id(&operation.snapshot);
     let (kind, what) = match operation.kind {
-        OperationKind::Standby => return,
+        OperationKind::Standby | OperationKind::Verify | OperationKind::Check | OperationKind::Forget => return,
         OperationKind::Move => (EventKind::VolumeMoved, format!("moved from {from_host} to {to_host}")),
         OperationKind::Backup => (EventKind::VolumeBackedUp, format!("snapshot {snapshot} in target {target}")),
         OperationKind::Export => (EventKind::VolumeExported, format!("exported from {from_host}")),
         OperationKind::Import => (EventKind::VolumeRestored, format!("imported from an archive on {to_host}")),
+        OperationKind::Restore if operation.is_revert() => {
+            (EventKind::VolumeRestored, format!("reverted to old copy {} on {to_host}", operation.copy))
+        }
         OperationKind::Restore => {
             (EventKind::VolumeRestored, format!("restored from snapshot {snapshot} in target {target} on {to_host}"))
         }

@@ -179,6 +179,7 @@ fn plan_group(state: &State, volume: &OperationVolume, options: MoveVolumes) -> 
 
 /// Gives volumes another host without copying data, and replaces their containers.
 fn reassign(state: &mut State, operation: Operation, now_ms: u64) {
+    end::leave_other_data(state, &operation, now_ms);
     for name in hold::names(&operation) {
         identity::evict(state, &name, |node_id| node_id == operation.from, now_ms);
         identity::edit(state, &name, |volume| {

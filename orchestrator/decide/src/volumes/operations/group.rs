@@ -10,7 +10,7 @@ use crate::replicas::sidekicks;
 use crate::state::{Container, OperationVolume, Service, State};
 use crate::volumes::mounts::{is_written, running_revision};
 use crate::volumes::options::{self, LOCAL, Place};
-use crate::volumes::{self, anonymous, copies};
+use crate::volumes::{self, anonymous, copies, unnamed};
 
 pub(super) type Names = BTreeSet<String>;
 
@@ -157,14 +157,19 @@ pub(super) fn users(state: &State, names: &Names, is_chosen: impl Fn(u32) -> boo
 /// Describes data of a unit that stays on `node_id` when its volumes leave: an anonymous volume or a writable bind mount.
 pub(super) fn other_data(state: &State, unit: &Unit, node_id: u32) -> Option<String> {
     unit.services(state).find_map(|service| {
-        let declared = service.spec.engine.mounts.iter().find_map(|mount| match mount.kind.as_str() {
-            "bind" if is_written(mount) => Some(("a writable bind mount", &mount.target)),
-            _ if mount.is_anonymous() => Some(("an anonymous volume", &mount.target)),
-            _ => None,
+        let is_needed = |target: &str| !unnamed::is_disposable(&service.spec, target);
+        let declared = service.spec.engine.mounts.iter().filter(|mount| is_needed(&mount.target)).find_map(|mount| {
+            match mount.kind.as_str() {
+                "bind" if is_written(mount) => Some(("a writable bind mount", &mount.target)),
+                _ if mount.is_anonymous() => Some(("an anonymous volume", &mount.target)),
+                _ => None,
+            }
         });
         let own = state.containers_of(service.id).filter(|container| container.seat == unit.ordinal);
         let mut reported = own.flat_map(|container| anonymous::of_replica(state, node_id, &container.name));
-        let reported = reported.find(|volume| !volume.is_unused).map(|volume| ("an anonymous volume", &volume.target));
+        let reported = reported
+            .find(|volume| !volume.is_unused && is_needed(&volume.target))
+            .map(|volume| ("an anonymous volume", &volume.target));
         declared.or(reported).map(|(what, target)| format!("service {} has {what} at {target}", service.path()))
     })
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use remuda_api::resource::{Availability, HostState};
 use remuda_api::units::bytes;
-use remuda_api::volume::FEATURE;
+use remuda_api::volume::{CHECKS_FEATURE, FEATURE};
 
 use super::group::{self, Names, Unit};
 use super::{Error, is_retiring};
@@ -15,11 +15,13 @@ use crate::state::{Claim, Node, Operation, OperationVolume, State};
 use crate::text::shown;
 use crate::volumes::identity::inventory;
 
-/// A program that a task needs on its host.
+/// What a task needs on its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tool {
     Rsync,
     Restic,
+    /// An agent with [`CHECKS_FEATURE`].
+    Checks,
 }
 
 pub(super) fn name(state: &State, node_id: u32) -> String {
@@ -40,6 +42,16 @@ pub(super) fn is_gone(state: &State, node_id: u32) -> bool {
     !state.nodes.contains_key(&node_id) || state.is_down(node_id) || state.host_state(node_id) == HostState::ControlLost
 }
 
+/// Whether a server may still be of release 0.2.0, as the agent on its host is. It could not load an operation with a
+/// kind or a step that it does not know.
+pub(super) fn has_older_server(state: &State) -> bool {
+    let is_older =
+        |node: &&Arc<Node>| state.has_feature(node.id, FEATURE) && !state.has_feature(node.id, CHECKS_FEATURE);
+    let servers = &state.fleet.servers;
+    servers.len() > 1
+        && state.nodes.values().filter(is_older).any(|node| servers.iter().any(|one| one.is_on(&node.facts)))
+}
+
 /// Fails unless a host can run tasks with these tools now.
 pub(super) fn require(state: &State, node_id: u32, tools: &[Tool]) -> Result<(), Error> {
     let host = name(state, node_id);
@@ -55,10 +67,11 @@ pub(super) fn require(state: &State, node_id: u32, tools: &[Tool]) -> Result<(),
         return Err(Error::Unavailable(format!("host {host} has not reported its volumes yet: try again in a moment")));
     };
     let missing = tools.iter().find_map(|tool| match tool {
-        Tool::Rsync => (!report.has_rsync).then_some("rsync"),
-        Tool::Restic => (!report.has_restic).then_some("restic"),
+        Tool::Rsync => (!report.has_rsync).then_some("has no rsync: install it there"),
+        Tool::Restic => (!report.has_restic).then_some("has no restic: install it there"),
+        Tool::Checks => (!state.has_feature(node_id, CHECKS_FEATURE)).then_some("has an older agent: upgrade it"),
     });
-    missing.map_or(Ok(()), |tool| Err(Error::Conflict(format!("host {host} has no {tool}: install it there"))))
+    missing.map_or(Ok(()), |what| Err(Error::Conflict(format!("host {host} {what}"))))
 }
 
 /// Fails if a host has another volume with one of these names. One that it is about to set aside does not count.
@@ -85,7 +98,12 @@ pub(super) fn size_bytes(state: &State, volumes: &[OperationVolume]) -> Option<u
 /// Fails if a host is known to lack the space for these volumes.
 pub(super) fn require_space(state: &State, volumes: &[OperationVolume], node_id: u32) -> Result<(), Error> {
     let measured = volumes.chunks(1).filter_map(|one| size_bytes(state, one));
-    let needed = measured.fold(0, u64::saturating_add);
+    require_bytes(state, measured.reduce(u64::saturating_add), node_id)
+}
+
+/// Fails if a host is known to have less free space than a known size.
+pub(super) fn require_bytes(state: &State, needed: Option<u64>, node_id: u32) -> Result<(), Error> {
+    let needed = needed.unwrap_or(0);
     match state.volume_reports.get(&node_id).and_then(|report| report.available_bytes) {
         Some(available) if available < needed => Err(Error::Conflict(format!(
             "host {} has {} of free space, and the data needs {}: free some space, or choose another host",

@@ -2,15 +2,24 @@
 
 use remuda_api::image::FEATURE;
 use remuda_api::spec::RuntimeKind;
+use remuda_api::volume::operation::OperationKind;
 
 use super::group::{Names, Unit};
 use crate::placement::runtime;
 use crate::rollouts::prefetch::unanswered;
 use crate::state::{Operation, Pull, Service, State};
 
-/// The IDs of the services that run from an image with these volumes, if `node_id` can pull in advance.
-pub(super) fn services(state: &State, units: &[Unit], names: &Names, node_id: u32) -> Vec<u32> {
-    let running = units.iter().filter(|unit| unit.uses(names) && unit.containers(state).any(|c| c.is_running()));
+/// The IDs of the services that run from an image with these volumes, if the destination can pull in advance.
+///
+/// A standby host needs the images also of services that do not run now.
+pub(super) fn services(state: &State, units: &[Unit], operation: &Operation) -> Vec<u32> {
+    let (names, node_id): (Names, u32) = (operation.all_names().cloned().collect(), operation.to);
+    let is_needed = |unit: &Unit| match operation.kind {
+        OperationKind::Standby => true,
+        OperationKind::Failover => unit.containers(state).next().is_some(),
+        _ => unit.containers(state).any(|container| container.is_running()),
+    };
+    let running = units.iter().filter(|unit| unit.uses(&names) && is_needed(unit));
     let has_image = |one: &&Service| one.spec.image.is_some() && runtime::of(state, one) == RuntimeKind::Docker;
     let all =
         running.flat_map(|unit| unit.services(state)).filter(has_image).filter(|_| state.has_feature(node_id, FEATURE));
@@ -40,4 +49,16 @@ pub(super) fn is_pulling(state: &State, operation: &Operation) -> Result<bool, S
         }
     }
     Ok(is_pulling)
+}
+
+/// The pull policy of [`pull`]. Frequent standby updates must not ask the registry for an image that the host has.
+pub(crate) fn policy<'a>(state: &State, service: &'a Service) -> &'a str {
+    let mut pulling = state.running_operations().all.iter().filter(|one| one.prefetch.contains(&service.id));
+    let is_for_standby = !service.rollout.is_under_way() && pulling.all(|one| one.kind == OperationKind::Standby);
+    if is_for_standby && service.spec.engine.pull == "always" { "" } else { &service.spec.engine.pull }
+}
+
+/// Lets a standby update go on although its host could not run the service. The volume's status shows that.
+pub(super) fn warn_of_failover(operation: &mut Operation, why: &str) {
+    (operation.warning, operation.has_problem) = (format!("a failover could not start the service: {why}"), true);
 }

@@ -7,8 +7,8 @@ use remuda_api::volume::spec::{SnapshotMode, SnapshotSpec, StandbySpec};
 use super::group::{self, Names};
 use super::hosts::{self, Room, Tool};
 use super::settings::{self, Entry};
-use super::{Error, copies, hold, replace, targets};
-use crate::state::{Capture, CaptureCommand, Operation, OperationVolume, Origin, State, Volume};
+use super::{Error, copies, hold, images, replace, targets};
+use crate::state::{BackupTarget, Capture, CaptureCommand, Operation, OperationVolume, Origin, State, Volume};
 use crate::text::shown;
 use crate::volumes::options::Place;
 use crate::volumes::{self, identity};
@@ -21,6 +21,12 @@ pub(super) fn operation(state: &State, kind: OperationKind, volumes: Vec<Operati
     let from_host = name(from).or(recorded.map(|volume| volume.host.clone())).unwrap_or_default();
     let to_host = name(to).unwrap_or_default();
     Operation { kind, volumes, stack, from, to, from_host, to_host, ..Operation::default() }
+}
+
+/// An operation on a backup target, which the host `from` runs.
+pub(super) fn on_target(state: &State, kind: OperationKind, target: &BackupTarget, from: u32) -> Operation {
+    let from_host = state.nodes.get(&from).map(|node| node.name.clone()).unwrap_or_default();
+    Operation { kind, target: target.name.clone(), from, from_host, ..Operation::default() }
 }
 
 /// Fails for a volume whose data is not a directory on one host.
@@ -139,9 +145,12 @@ pub(super) fn scheduled_backup(state: &State, name: &str, entry: Entry) -> Resul
 
 fn backup(state: &State, volumes: Vec<OperationVolume>, target: Option<&str>) -> Result<Operation, Error> {
     let target = targets::resolve(state, &volumes[0].name, target)?.name.clone();
-    hosts::require(state, volumes[0].node_id, &[Tool::Rsync, Tool::Restic])?;
+    let modes =
+        volumes.iter().filter_map(|one| settings::of(state, state.volumes.get(&one.name)?)?.spec.snapshot.as_ref());
+    let is_direct = modes.map(|snapshot| snapshot.mode).max() == Some(SnapshotMode::Direct);
+    hosts::require(state, volumes[0].node_id, &[if is_direct { Tool::Checks } else { Tool::Rsync }, Tool::Restic])?;
     let capture = Some(capture(state, &volumes)?);
-    Ok(Operation { target, capture, ..operation(state, OperationKind::Backup, volumes, 0) })
+    Ok(Operation { target, capture, is_direct, ..operation(state, OperationKind::Backup, volumes, 0) })
 }
 
 /// Describes the export of one volume, or of one of its copies.
@@ -192,11 +201,8 @@ pub(super) fn standby(state: &State, name: &str, spec: &StandbySpec) -> Result<O
         // An update shares its unchanged files with the previous copy.
         if previous.is_some_and(|copy| copy.node_id == to) { Ok(()) } else { hosts::require_space(state, &volumes, to) }
     };
-    let to = match required_host(state, &names, spec)? {
-        Some(to) if to == from => {
-            let host = hosts::name(state, from);
-            return Err(Error::Conflict(format!("`standby.host` is {host}, which has the volume: name another host")));
-        }
+    // After a failover or a move to the named host, another one keeps the copy.
+    let to = match required_host(state, &names, spec)?.filter(|to| *to != from) {
         Some(to) => check(to).map(|()| to)?,
         None => {
             match previous.map(|copy| copy.node_id).filter(|id| may_keep(state, from, *id)).map(|id| (id, check(id))) {
@@ -209,7 +215,8 @@ pub(super) fn standby(state: &State, name: &str, spec: &StandbySpec) -> Result<O
     };
     let base = previous.filter(|copy| copy.node_id == to).map(|copy| copy.id.clone()).unwrap_or_default();
     let capture = Some(capture(state, &volumes)?);
-    Ok(Operation { origin: Origin::Schedule, base, capture, ..operation(state, OperationKind::Standby, volumes, to) })
+    let planned = Operation { base, capture, ..operation(state, OperationKind::Standby, volumes, to) };
+    Ok(Operation { origin: Origin::Schedule, prefetch: images::services(state, &room.units, &planned), ..planned })
 }
 
 /// The schedule of one stack must not copy the data of another, or run its commands, unless that one asks for a copy too.
@@ -253,7 +260,7 @@ fn capture(state: &State, volumes: &[OperationVolume]) -> Result<Capture, Error>
             continue;
         };
         let Some(spec) = &entry.spec.snapshot else { continue };
-        capture.stops |= spec.mode == SnapshotMode::Stop;
+        capture.stops |= spec.mode != SnapshotMode::Pause;
         limits_ms.push(spec.max_pause_ms);
         for (argv, commands) in [(&spec.before, &mut capture.before), (&spec.after, &mut capture.after)] {
             let Some(command) = command(state, entry, spec, &volume.name, argv)? else { continue };

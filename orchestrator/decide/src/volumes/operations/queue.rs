@@ -2,11 +2,14 @@
 
 use remuda_api::volume::operation::{OperationKind, OperationStep};
 
+use super::advance::{Flow, Step};
 use super::{hosts, is_retiring, request, view};
 use crate::state::{Operation, Origin, State};
 
 /// Scheduled backups that one host makes at a time. Each has a staging copy and a restic process.
 const BACKUPS_PER_HOST: usize = 2;
+/// The same for drills, each of which has a whole copy and a container that the scheduler has reserved nothing for.
+const DRILLS_PER_HOST: usize = 1;
 /// The same for each other class.
 const OTHERS_PER_HOST: usize = 4;
 
@@ -17,6 +20,9 @@ enum Class {
     Standby,
     /// An import or an export, which lasts for as long as its client likes.
     Archive,
+    Drill,
+    /// A check or a deletion.
+    Target,
     Other,
 }
 
@@ -25,6 +31,8 @@ fn class(operation: &Operation) -> Class {
         OperationKind::Backup if operation.origin == Origin::Schedule => Class::ScheduledBackup,
         OperationKind::Standby => Class::Standby,
         OperationKind::Import | OperationKind::Export => Class::Archive,
+        OperationKind::Verify => Class::Drill,
+        OperationKind::Check | OperationKind::Forget => Class::Target,
         _ => Class::Other,
     }
 }
@@ -42,7 +50,11 @@ pub(super) fn obstacle(state: &State, operation: &Operation) -> Option<String> {
     if let Some(name) = operation.all_names().find(is_in_the_way) {
         return Some(format!("waiting for {} to set aside its earlier data of volume {name}", operation.to_host));
     }
-    let limit = if class(operation) == Class::ScheduledBackup { BACKUPS_PER_HOST } else { OTHERS_PER_HOST };
+    let limit = match class(operation) {
+        Class::ScheduledBackup => BACKUPS_PER_HOST,
+        Class::Drill => DRILLS_PER_HOST,
+        _ => OTHERS_PER_HOST,
+    };
     let is_working = |other: &Operation| {
         !matches!(other.step, OperationStep::Queued | OperationStep::Pruning | OperationStep::Starting)
     };
@@ -56,20 +68,30 @@ pub(super) fn obstacle(state: &State, operation: &Operation) -> Option<String> {
 }
 
 fn needs_repository(operation: &Operation) -> bool {
-    let steps = [OperationStep::Uploading, OperationStep::Receiving, OperationStep::Pruning];
-    !operation.target.is_empty() && steps.contains(&operation.step)
+    match operation.step {
+        OperationStep::Uploading | OperationStep::Receiving | OperationStep::Pruning => !operation.target.is_empty(),
+        OperationStep::Stopping | OperationStep::LastPass => operation.is_direct,
+        OperationStep::Checking => operation.kind == OperationKind::Check,
+        _ => false,
+    }
 }
 
 pub(super) fn waits_for_repository(operation: &Operation) -> bool {
     needs_repository(operation) && !operation.is_assigned
 }
 
-/// What keeps an operation from using its repository. Pruning needs it alone, and lets all others go first.
-pub(super) fn repository_obstacle(state: &State, operation: &Operation) -> Option<String> {
+/// Waits until a step may use its repository. Pruning needs it alone, and lets all others go first.
+pub(super) fn await_repository(state: &State, operation: &Operation) -> Step {
+    if !waits_for_repository(operation) {
+        return Ok(());
+    }
     let location = |one: &Operation| state.volume_targets.get(&one.target).map(|target| &target.location);
     let is_pruning = |one: &Operation| one.step == OperationStep::Pruning;
     let excludes = |other: &Operation| if is_pruning(other) { other.is_assigned } else { is_pruning(operation) };
     let others = state.running_operations().all.iter().filter(|other| other.id != operation.id);
     let mut users = others.filter(|other| needs_repository(other) && location(other) == location(operation));
-    users.any(|other| excludes(other)).then(|| format!("waiting for other operations on target {}", operation.target))
+    match users.any(|other| excludes(other)) {
+        true => Err(Flow::Wait(format!("waiting for other operations on target {}", operation.target))),
+        false => Ok(()),
+    }
 }

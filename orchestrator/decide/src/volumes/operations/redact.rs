@@ -1,9 +1,9 @@
 //! Removes from a host's errors what not every reader may see: a target's credentials and location, and other stacks' volumes.
 
-use remuda_api::volume::report::{TaskStatus, VolumeReport};
+use remuda_api::volume::report::{Outcome, TaskStatus, VolumeReport};
 use remuda_api::volume::target::HIDDEN_MIN_BYTES;
 
-use super::{targets, tasks};
+use super::{ids, targets};
 use crate::state::{BackupTarget, State};
 use crate::table::Cipher;
 
@@ -31,10 +31,13 @@ pub fn without_other_volumes(state: &State, is_visible: &dyn Fn(&str) -> bool, e
 
 /// Redacts the errors of the tasks in a host's report.
 pub fn report(state: &State, cipher: &dyn Cipher, node_id: u32, report: &mut VolumeReport) {
-    for operation in state.running_operations().all.iter().filter(|one| tasks::host(one) == node_id) {
+    for operation in state.running_operations().all.iter().filter(|one| ids::host(one) == node_id) {
         if let Some(target) = state.volume_targets.get(&operation.target)
-            && let Some(TaskStatus::Failed(text) | TaskStatus::Running { waiting_for: Some(text), .. }) =
-                report.tasks.get_mut(&tasks::id(operation))
+            && let Some(
+                TaskStatus::Failed(text)
+                | TaskStatus::Running { waiting_for: Some(text), .. }
+                | TaskStatus::Done(Outcome { damage: Some(text), .. }),
+            ) = report.tasks.get_mut(&ids::id(operation))
         {
             let repository = targets::repository(target, cipher).unwrap_or_default();
             *text = without_location(&repository.hide_secrets(std::mem::take(text)), target);

@@ -1,12 +1,13 @@
 //! Validates the requests that give volumes other data, and the conditions under which volumes can change hosts.
 
 use remuda_api::resource::VolumeState;
-use remuda_api::volume::operation::{OperationKind, VolumeFailover, VolumeImport, VolumeRestore};
+use remuda_api::volume::operation::{OperationKind, VolumeFailover, VolumeImport, VolumeRestore, VolumeRevert};
+use remuda_api::volume::report::CopyKind;
 use remuda_api::volume::target::Snapshot;
 
 use super::group::{self, Names};
 use super::hosts::{self, Room, Tool};
-use super::{Error, hold, images, plan, reports, targets};
+use super::{Error, cleanup, copies, hold, images, ledger, plan, reports, targets};
 use crate::state::{Operation, OperationVolume, State};
 use crate::text::shown;
 use crate::volumes::identity;
@@ -15,6 +16,7 @@ use crate::volumes::options::Place;
 
 /// A snapshot's tags come from a repository that any host can write to.
 const VOLUMES_MAX: usize = 1_000;
+const PATH_MAX_BYTES: usize = 4_096;
 
 /// Describes a restore. `owner` is the stack of the volumes that have no record yet.
 ///
@@ -28,13 +30,7 @@ pub fn plan_restore(
     snapshot: &Snapshot,
     owner: Option<&str>,
 ) -> Result<Operation, Error> {
-    let is_valid = reports::is_snapshot_id(&snapshot.id) && snapshot.volumes.len() <= VOLUMES_MAX;
-    if !is_valid || snapshot.volumes.iter().all(|other| other != name) {
-        let (id, name) = (shown(&snapshot.id), shown(name));
-        return Err(Error::Invalid(format!(
-            "snapshot {id} has no volume {name}: see `remuda volume snapshots {name}`"
-        )));
-    }
+    require_in_snapshot(name, snapshot)?;
     let is_alone = request.only || request.name.is_some();
     let others: Names = snapshot.volumes.iter().filter(|other| !is_alone && *other != name).cloned().collect();
     let first = (name, request.name.as_deref().unwrap_or(name));
@@ -44,9 +40,53 @@ pub fn plan_restore(
         volumes.push(OperationVolume { source: source.to_owned(), ..destination_volume(state, name, owner)? });
     }
     let host = request.host.as_deref();
-    let planned = replacement(state, OperationKind::Restore, volumes, host, request.leave_other_data)?;
+    let planned = replacement(state, OperationKind::Restore, volumes, host, request.leave_other_data, &[Tool::Restic])?;
     let target = targets::resolve(state, name, Some(&snapshot.target))?.name.clone();
-    Ok(Operation { target, snapshot: snapshot.id.clone(), ..planned })
+    Ok(Operation { target, snapshot: snapshot.id.clone(), point_ms: ledger::time_ms(snapshot), ..planned })
+}
+
+pub(super) fn require_in_snapshot(name: &str, snapshot: &Snapshot) -> Result<(), Error> {
+    let is_valid = reports::is_snapshot_id(&snapshot.id) && snapshot.volumes.len() <= VOLUMES_MAX;
+    if is_valid && snapshot.volumes.iter().any(|other| other == name) {
+        return Ok(());
+    }
+    let (id, name) = (shown(&snapshot.id), shown(name));
+    Err(Error::Invalid(format!("snapshot {id} has no volume {name}: see `remuda volume snapshots {name}`")))
+}
+
+/// Describes the return of a volume to one of its old copies, together with the other volumes in that copy.
+///
+/// # Errors
+///
+/// If the copy was another stack's data or is in use, or the containers cannot run on its host.
+pub fn plan_revert(
+    state: &State,
+    name: &str,
+    found: &copies::Found,
+    request: &VolumeRevert,
+) -> Result<Operation, Error> {
+    let (id, host) = (&found.copy.id, &found.copy.host);
+    let listed = reports::copies(state, found.node_id).into_iter().flatten().find(|copy| copy.id == *id);
+    let listed =
+        listed.filter(|_| found.copy.kind == CopyKind::Old).ok_or_else(|| Error::NotFound("old copy", shown(id)))?;
+    if cleanup::is_in_use(state, id) {
+        return Err(Error::Conflict(format!("an operation is using copy {id}: wait for it to end")));
+    }
+    let others = listed.volumes.keys().filter(|other| *other != name && state.volumes.contains_key(*other));
+    let mut volumes = Vec::new();
+    for name in [name].into_iter().chain(others.map(String::as_str)) {
+        let volume = destination_volume(state, name, Some(found.stack.as_str()))?;
+        let owner = listed.other_stacks.get(name).unwrap_or(&listed.stack);
+        if !owner.is_empty() && *owner != volume.stack {
+            return Err(Error::Conflict(format!(
+                "copy {id} has the data of another stack's volume {name}: export it instead"
+            )));
+        }
+        volumes.push(volume);
+    }
+    let planned =
+        replacement(state, OperationKind::Restore, volumes, Some(host), request.leave_other_data, &[Tool::Checks])?;
+    Ok(Operation { copy: id.clone(), ..planned })
 }
 
 /// Describes an import. `owner` is the volume's stack if it has no record yet.
@@ -64,7 +104,13 @@ pub fn plan_import(state: &State, name: &str, request: &VolumeImport, owner: Opt
             hosts::name(state, volume.node_id)
         )));
     }
-    replacement(state, OperationKind::Import, vec![volume], request.host.as_deref(), false)
+    let is_invalid = |path: &&String| path.is_empty() || path.len() > PATH_MAX_BYTES || path.contains(char::is_control);
+    if request.directory.as_ref().filter(is_invalid).is_some() {
+        return Err(Error::Invalid("`directory` must be a path in the archive".into()));
+    }
+    let tools: &[Tool] = if request.directory.is_some() { &[Tool::Checks] } else { &[] };
+    let planned = replacement(state, OperationKind::Import, vec![volume], request.host.as_deref(), false, tools)?;
+    Ok(Operation { directory: request.directory.clone(), ..planned })
 }
 
 fn destination_volume(state: &State, name: &str, owner: Option<&str>) -> Result<OperationVolume, Error> {
@@ -82,6 +128,7 @@ fn replacement(
     volumes: Vec<OperationVolume>,
     host: Option<&str>,
     leave_other_data: bool,
+    tools: &[Tool],
 ) -> Result<Operation, Error> {
     let room = Room::of(state);
     let is_forced = volumes.iter().any(|volume| volume.node_id != 0 && hosts::is_gone(state, volume.node_id));
@@ -93,7 +140,7 @@ fn replacement(
         Operation { tmpfs, is_forced, leave_other_data, ..plan::operation(state, kind, volumes.clone(), to) }
     };
     let check = |to: u32| {
-        hosts::require(state, to, if kind == OperationKind::Restore { &[Tool::Restic] } else { &[] })?;
+        hosts::require(state, to, tools)?;
         require_possible(state, &room, &toward(to))
     };
     let to = match host.map(|host| hosts::named(state, host)).transpose()? {
@@ -170,7 +217,8 @@ pub fn plan_failover(state: &State, name: &str, request: &VolumeFailover) -> Res
         )));
     }
     require_possible(state, &room, &planned)?;
-    Ok(planned)
+    // The standby copy is used up, so the images are checked although the service is down.
+    Ok(Operation { prefetch: images::services(state, &room.units, &planned), ..planned })
 }
 
 /// Fails while the host of a volume may have newer data than the standby copy and can be reached.
@@ -266,5 +314,5 @@ pub(super) fn with_prefetch(state: &State, room: &Room, operation: Operation) ->
     if operation.is_forced || operation.volumes.iter().all(|volume| [0, operation.to].contains(&volume.node_id)) {
         return operation;
     }
-    Operation { prefetch: images::services(state, &room.units, &hold::names(&operation), operation.to), ..operation }
+    Operation { prefetch: images::services(state, &room.units, &operation), ..operation }
 }

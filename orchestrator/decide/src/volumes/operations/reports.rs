@@ -74,7 +74,10 @@ pub fn parse(json: &str, redact: impl FnOnce(&mut VolumeReport)) -> Option<Volum
         match status {
             TaskStatus::Running { waiting_for, .. } => *waiting_for = waiting_for.as_deref().map(clean),
             TaskStatus::Failed(why) => *why = clean(why),
-            TaskStatus::Done(Outcome { snapshot, .. }) => drop(snapshot.take_if(|id| !is_snapshot_id(id))),
+            TaskStatus::Done(Outcome { snapshot, damage, .. }) => {
+                snapshot.take_if(|id| !is_snapshot_id(id));
+                *damage = damage.as_deref().map(clean);
+            }
         }
     }
     report.copies.iter_mut().for_each(|copies| copies.retain(|copy| is_copy_id(&copy.id)));

@@ -8,11 +8,14 @@ use remuda_api::volume::operation::{OperationKind, OperationState, OperationStep
 use remuda_api::volume::task::{Request, Source};
 use sha2::{Digest, Sha256};
 
+pub use super::checks::plan_check;
+pub use super::drills::plan_verify;
 pub use super::plan::{plan_backup, plan_export, plan_move};
-pub use super::replace::{plan_failover, plan_import, plan_restore};
+pub use super::pruning::plan_forget;
+pub use super::replace::{plan_failover, plan_import, plan_restore, plan_revert};
 
 use super::advance::{self, STREAM_MAX_MS};
-use super::{Error, end, group, hold, hosts, reports, store, switch, tasks, view};
+use super::{Error, end, group, hold, hosts, ids, reports, start, store, switch, view};
 use crate::state::{Operation, Origin, State};
 use crate::text::shown;
 use crate::volumes::identity;
@@ -46,11 +49,15 @@ pub fn scope(state: &State, operation: &Operation) -> Scope {
 ///
 /// # Errors
 ///
-/// If another requested operation uses one of its volumes, unless that one is stuck on a host that this one gives up.
+/// If another requested operation uses one of its volumes, unless that one is stuck on a host that this one gives up, or
+/// has only containers left that fail to start.
 pub fn start(state: &mut State, mut operation: Operation, by: &str, now_ms: u64) -> Result<String, Error> {
-    let others = overlapping(state, &operation);
+    let others = if operation.kind == OperationKind::Verify { Vec::new() } else { overlapping(state, &operation) };
     let is_stuck = |other: &Operation| {
-        operation.is_forced && advance::needed_hosts(state, other).into_iter().any(|id| hosts::is_gone(state, id))
+        // The way back is open while the containers of an operation fail to start.
+        let is_failing = other.is_committed() && !other.has_started && other.give_up_ms.is_some();
+        let is_cut_off = || advance::needed_hosts(state, other).into_iter().any(|id| hosts::is_gone(state, id));
+        (is_failing && operation.is_replacing()) || (operation.is_forced && is_cut_off())
     };
     let (stuck, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|other| is_stuck(other));
     if operation.origin != Origin::Schedule
@@ -73,12 +80,14 @@ pub fn start(state: &mut State, mut operation: Operation, by: &str, now_ms: u64)
         end::cancel(state, other, &reason, now_ms);
     }
     if operation.kind == OperationKind::Standby {
-        operation.copy = tasks::staging_copy(&operation);
+        operation.copy = ids::staging_copy(&operation);
         for name in operation.names() {
             identity::edit(state, &name, |volume| volume.standby.staging.clone_from(&operation.copy));
         }
-    } else if operation.copy.is_empty() && (operation.is_replacing() || operation.capture.is_some()) {
-        operation.copy = tasks::data_copy(&operation.id);
+    } else if operation.copy.is_empty()
+        && (operation.is_replacing() || operation.capture.is_some() || operation.drill.is_some())
+    {
+        operation.copy = ids::data_copy(&operation.id);
     }
     let id = operation.id.clone();
     store(state, operation);
@@ -104,8 +113,11 @@ pub(super) fn overlapping(state: &State, operation: &Operation) -> Vec<Arc<Opera
 
 fn busy(other: &Operation) -> Error {
     let (title, volume, id) = (view::title(other), other.volume(), &other.id);
-    let why = format!("the {title} of volume {volume} is in progress: wait for it, or run `remuda volume cancel {id}`");
-    Error::Conflict(why)
+    let next = match other.is_committed() || other.is_irrevocable() {
+        true => format!(" with `remuda volume wait {id}`"),
+        false => format!(", or run `remuda volume cancel {id}`"),
+    };
+    Error::Conflict(format!("the {title} of volume {volume} is in progress: wait for it{next}"))
 }
 
 /// The time is part of an ID, so a restored store does not repeat the IDs of the operations that it has lost.
@@ -132,9 +144,9 @@ fn running(state: &State, id: &str) -> Result<Arc<Operation>, Error> {
 pub fn cancel(state: &mut State, id: &str, by: &str, now_ms: u64) -> Result<(), Error> {
     let operation = running(state, id)?;
     if operation.is_committed() || operation.is_irrevocable() {
-        let title = view::title(&operation);
+        let (title, way_back) = (view::title(&operation), start::way_back(&operation));
         return Err(Error::Conflict(format!(
-            "the {title} is switching to the new data and can no longer be cancelled"
+            "the {title} is switching to the new data and can no longer be cancelled{way_back}"
         )));
     }
     end::cancel(state, &operation, &format!("cancelled by {by}"), now_ms);
@@ -174,8 +186,10 @@ pub fn begin_stream(state: &mut State, id: &str, now_ms: u64) -> Result<(u32, Re
     }
     let (copy, volume) = (operation.copy.clone(), operation.volume().to_owned());
     let stream = match operation.kind {
-        OperationKind::Import => (operation.to, Request::Import { copy, volume }),
-        _ if copy.is_empty() => (operation.from, Request::Export { source: Source::Live(tasks::refs(&operation)) }),
+        OperationKind::Import => {
+            (operation.to, Request::Import { copy, volume, directory: operation.directory.clone() })
+        }
+        _ if copy.is_empty() => (operation.from, Request::Export { source: Source::Live(ids::refs(&operation)) }),
         _ => (operation.from, Request::Export { source: Source::Copy { copy, volumes: vec![volume] } }),
     };
     hosts::require(state, stream.0, &[])?;

@@ -7,7 +7,7 @@ use remuda_api::volume::FEATURE;
 use remuda_api::volume::operation::{OperationKind, OperationState};
 use remuda_api::volume::spec::{BackupSpec, StandbySpec};
 
-use super::{Error, cleanup, group, hosts, plan, reports, request, settings, tasks};
+use super::{Error, cleanup, group, hosts, ids, plan, reports, request, settings};
 use crate::state::{Attempts, BackupRecord, Operation, Origin, StandbyCopy, State, Volume};
 use crate::volumes::identity;
 
@@ -113,10 +113,11 @@ pub(super) fn is_available(state: &State, volume: &Volume, copy: &StandbyCopy) -
 }
 
 fn standby_due_ms(state: &State, volume: &Volume, spec: &StandbySpec) -> u64 {
-    let is_placed_well = |copy: &StandbyCopy| match &spec.host {
-        Some(host) => host.eq_ignore_ascii_case(&copy.host),
-        None => plan::may_keep(state, volume.node_id, copy.node_id),
-    };
+    let is_placed_well =
+        |copy: &StandbyCopy| match spec.host.as_ref().filter(|host| !host.eq_ignore_ascii_case(&volume.host)) {
+            Some(host) => host.eq_ignore_ascii_case(&copy.host),
+            None => plan::may_keep(state, volume.node_id, copy.node_id),
+        };
     let current = volume.standby.copy.as_ref().filter(|_| !volume.standby.is_outdated);
     let current = current.filter(|copy| is_available(state, volume, copy) && is_placed_well(copy));
     current.map_or(0, |copy| copy.time_ms.saturating_add(spec.every_ms)).max(volume.standby.attempts.retry_ms)
@@ -184,8 +185,15 @@ fn note_rejection(state: &mut State, name: &str, kind: OperationKind, error: &Er
 
 /// Whether a scheduled operation is the first of a series to fail. The others cause no events.
 pub(super) fn is_new_failure(state: &State, operation: &Operation) -> bool {
-    let before = recorded(state, operation.volume(), operation.kind);
-    operation.state == OperationState::Failed && before.is_none_or(|attempts| attempts.error.is_empty())
+    let is_first = match operation.kind {
+        // A check has events of its own.
+        OperationKind::Check => false,
+        OperationKind::Verify => {
+            state.volumes.get(operation.volume()).is_some_and(|it| it.verification.failure.is_none())
+        }
+        kind => recorded(state, operation.volume(), kind).is_none_or(|attempts| attempts.error.is_empty()),
+    };
+    operation.state == OperationState::Failed && is_first
 }
 
 /// The volumes of an operation that still have the data that it read.
@@ -199,6 +207,7 @@ pub(super) fn note_backup(state: &mut State, operation: &Operation) {
     for name in operation.names() {
         let has_other_target = settings::backup(state, &name).is_some_and(|spec| spec.target != operation.target);
         identity::edit(state, &name, |volume| {
+            volume.verification.missing.remove(&operation.target);
             let record = &mut volume.backup;
             record.failed_request = None;
             if has_other_target {
@@ -252,7 +261,7 @@ pub(super) fn note_result(state: &mut State, operation: &Operation, now_ms: u64)
 
 /// Records the new standby copy, and only then lets the previous one be deleted.
 fn note_standby(state: &mut State, operation: &Operation, names: &[String], now_ms: u64) {
-    let (id, host) = (tasks::standby_copy(&operation.id), operation.to_host.clone());
+    let (id, host) = (ids::standby_copy(&operation.id), operation.to_host.clone());
     let copy = StandbyCopy { id, node_id: operation.to, host, time_ms: operation.point_ms, volumes: operation.names() };
     let recorded = |name: &String| state.volumes.get(name)?.standby.copy.as_ref();
     // A copy that has a volume outside this group, or one that was abandoned, may be the last one of that volume.

@@ -79,8 +79,16 @@ pub(super) fn has_standby(state: &State, name: &str) -> bool {
 
 /// The times of a backup's schedule, if it has one. The error is that of [`Calendar::of`].
 pub(crate) fn calendar(backup: &BackupSpec) -> Option<Result<Calendar, (&'static str, String)>> {
-    let (cron, time_zone) = (backup.schedule.clone()?, backup.time_zone.clone());
-    Some(Calendar::of(&Schedule { cron, time_zone, ..Schedule::default() }))
+    Some(calendar_of(backup.schedule.as_ref()?, backup))
+}
+
+/// The same for its drills.
+pub(crate) fn drill_calendar(backup: &BackupSpec) -> Option<Result<Calendar, (&'static str, String)>> {
+    Some(calendar_of(backup.verify.as_ref()?.schedule.as_ref()?, backup))
+}
+
+fn calendar_of(cron: &str, backup: &BackupSpec) -> Result<Calendar, (&'static str, String)> {
+    Calendar::of(&Schedule { cron: cron.to_owned(), time_zone: backup.time_zone.clone(), ..Schedule::default() })
 }
 
 /// Removes the settings of the entries that a deployment omits and no service mounts. A stack keeps such entries.

@@ -1,29 +1,25 @@
 //! The steps of the operations that replace data: fill a copy, stop the containers, install the copy, start them.
 
-use remuda_api::resource::{ContainerState, Health};
 use remuda_api::volume::operation::{OperationKind, OperationStep};
 
 use super::advance::{Flow, RETRYING_MS, STEP_MAX_MS, STREAM_START_MS, Step, TRANSFER_MAX_MS, run_task};
 use super::hosts::Room;
-use super::{cleanup, end, group, hold, images, replace};
-use crate::replicas::select::waits_for_another;
-use crate::state::{Container, Operation, State};
+use super::start::{self, START_MAX_MS};
+use super::{cleanup, drills, end, hold, images, replace};
+use crate::state::{Operation, State};
 use crate::volumes::identity::inventory;
 
 /// The most live passes of a move. Each further one gains less.
 const PASSES_MAX: u32 = 3;
 /// After a pass that is shorter than this, another one cannot shorten the last pass much.
 const SHORT_PASS_MS: u64 = 1_000;
-/// How long an operation waits for its containers to become healthy. They keep trying afterwards.
-const START_MAX_MS: u64 = 5 * 60_000;
-/// How long it waits for a container that has failed or has no host.
-const FAILING_MS: u64 = 15_000;
-/// How long it then waits for the former host to make its old copy.
+/// How long an operation whose containers run again waits for the former host to make its old copy.
 const RETIRING_MS: u64 = 10_000;
 
 pub(super) fn begin(state: &State, operation: &mut Operation, now_ms: u64) {
     match operation.kind {
         OperationKind::Move => operation.enter(OperationStep::Copying, Some(TRANSFER_MAX_MS), now_ms),
+        OperationKind::Restore if operation.is_revert() => enter_stopping(state, operation, now_ms),
         OperationKind::Restore => operation.enter(OperationStep::Receiving, Some(TRANSFER_MAX_MS), now_ms),
         OperationKind::Import => operation.enter(OperationStep::Receiving, Some(STREAM_START_MS), now_ms),
         _ => enter_stopping(state, operation, now_ms),
@@ -35,6 +31,7 @@ pub(super) fn step(state: &mut State, operation: &mut Operation, now_ms: u64) ->
         OperationStep::Copying => live_pass(state, operation, now_ms)?,
         OperationStep::Receiving => {
             run_task(state, operation)?;
+            drills::note_restored(state, operation);
             enter_stopping(state, operation, now_ms);
         }
         OperationStep::Stopping => {
@@ -60,10 +57,10 @@ pub(super) fn step(state: &mut State, operation: &mut Operation, now_ms: u64) ->
             // The host that a failover gives up may have returned.
             require_stopped(state, operation)?;
             end::commit(state, operation, now_ms);
-            enter_starting(operation, now_ms);
+            start::enter(operation, now_ms);
         }
         _ => {
-            await_containers(state, operation, now_ms)?;
+            start::await_containers(state, operation, now_ms)?;
             let Some(host) = cleanup::issue_retirements(state, operation, now_ms) else { return Err(Flow::Succeeded) };
             return Err(Flow::Stalled(format!("waiting for {host} to set aside the old data"), RETIRING_MS));
         }
@@ -142,36 +139,4 @@ fn enter_switching(state: &State, operation: &mut Operation, now_ms: u64) -> Ste
         operation.limit_ms = Some(RETRYING_MS);
     }
     Ok(())
-}
-
-/// Ends the hold.
-pub(super) fn enter_starting(operation: &mut Operation, now_ms: u64) {
-    operation.is_holding = false;
-    operation.enter(OperationStep::Starting, Some(START_MAX_MS), now_ms);
-}
-
-/// Waits until the containers serve again, and notes how long they did not.
-pub(super) fn await_containers(state: &State, operation: &mut Operation, now_ms: u64) -> Step {
-    operation.is_assigned = true;
-    if operation.interruption_ms.is_some() {
-        return Ok(());
-    }
-    let node_id = if operation.is_replacing() { operation.to } else { operation.from };
-    let users = group::users(state, &hold::names(operation), |id| [0, node_id].contains(&id));
-    let is_awaited = |user: &Container| user.is_staying() && !user.is_done && !user.is_serving();
-    let Some(user) = users.iter().find(|user| is_awaited(user)) else {
-        operation.interruption_ms = operation.stopped_ms.map(|stopped_ms| now_ms.saturating_sub(stopped_ms));
-        return Ok(());
-    };
-    let what = format!("waiting for {} to start", state.public_name(user));
-    Err(match user.state() {
-        ContainerState::Pending if user.pending_reason.is_empty() || hold::is_reason(&user.pending_reason) => {
-            Flow::Wait(what)
-        }
-        ContainerState::Pending if waits_for_another(user) => Flow::Wait(format!("{what}: {}", user.pending_reason)),
-        ContainerState::Pending => Flow::Stalled(format!("{what}: {}", user.pending_reason), FAILING_MS),
-        ContainerState::Failed | ContainerState::Stopped | ContainerState::Complete => Flow::Stalled(what, FAILING_MS),
-        _ if user.health() == Health::Unhealthy => Flow::Stalled(what, FAILING_MS),
-        _ => Flow::Wait(what),
-    })
 }

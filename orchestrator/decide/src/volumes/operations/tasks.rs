@@ -1,26 +1,16 @@
-//! Derives the hosts' tasks from the stored records, and names their copies.
+//! Derives the hosts' tasks from the stored records.
 
 use std::collections::BTreeMap;
 
 use remuda_api::volume::operation::{OperationKind, OperationStep};
-use remuda_api::volume::target::{Repository, tag};
+use remuda_api::volume::target::Repository;
 use remuda_api::volume::task::{Grant, Source, VolumeRef, VolumeTask, Work};
-use sha2::{Digest, Sha256};
 
-use super::{capture, cleanup, targets};
+use super::ids::{discard_id, host, id, old_copy, receiver, refs, retire_id, series_tags, snapshot_tags, standby_copy};
+use super::{capture, cleanup, drill_container, preflight, targets};
 use crate::network::alloc::host_address;
-use crate::state::{Discard, Operation, Origin, Retirement, State};
+use crate::state::{Operation, State};
 use crate::table::Cipher;
-
-/// The end of a copy's ID shows its purpose, even after the server has lost the record that referred to it.
-pub(super) const DATA_SUFFIX: &str = "-data";
-pub(super) const STAGING_SUFFIX: &str = "-staging";
-pub(super) const STANDBY_SUFFIX: &str = "-standby";
-/// Keeps the retention of one fleet away from the snapshots of another that uses the same repository and names.
-const FLEET_TAG: &str = "fleet:";
-/// Replaces the stack's tag, because a filter without one would match the snapshots of every stack.
-const UNOWNED_TAG: &str = "unowned";
-const DIGEST_HEX_DIGITS: usize = 12;
 
 /// A task without its grant and its repository.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,15 +25,25 @@ impl Task {
     /// The task as its host receives it. `grant` derives the secret of a transfer from the ID of the receiving copy.
     pub fn with_secrets(&self, state: &State, cipher: &dyn Cipher, grant: impl Fn(&str) -> String) -> VolumeTask {
         let mut work = self.work.clone();
-        match &mut work {
+        let inner = match &mut work {
+            Work::WhileStopped { work, .. } => work.as_mut(),
+            work => work,
+        };
+        match inner {
             Work::Receive { copy, grant: secret, .. } | Work::Send { into: copy, grant: secret, .. } => {
                 *secret = Grant(grant(copy));
             }
             // Without a readable target the task fails, and with it the operation.
-            Work::Backup { repository, .. } | Work::Prune { repository, .. } | Work::Restore { repository, .. } => {
+            Work::Backup { repository, .. }
+            | Work::DirectBackup { repository, .. }
+            | Work::Restore { repository, .. }
+            | Work::Preflight { repository: Some(repository), .. }
+            | Work::Check { repository, .. }
+            | Work::Forget { repository, .. } => {
                 let target = state.volume_targets.get(&self.target);
                 *repository = target.and_then(|target| targets::repository(target, cipher).ok()).unwrap_or_default();
             }
+            Work::Drill { drill, .. } => drill_container::add_secrets(state, cipher, drill),
             _ => {}
         }
         VolumeTask::new(self.id.clone(), &work)
@@ -60,7 +60,10 @@ pub fn by_host(state: &State) -> BTreeMap<u32, Vec<Task>> {
         if let Some((id, work)) = receiver(operation) {
             add(operation.to, id, work, "");
         }
-        if let Some(work) = work(state, operation).filter(|_| operation.is_assigned) {
+        if operation.is_assigned
+            && !operation.prunes_on_server
+            && let Some(work) = work(state, operation)
+        {
             add(host(operation), id(operation), work, &operation.target);
         }
     }
@@ -79,30 +82,7 @@ pub fn by_host(state: &State) -> BTreeMap<u32, Vec<Task>> {
     hosts
 }
 
-/// The ID of the task of an operation's current step.
-pub(super) fn id(operation: &Operation) -> String {
-    format!("{}-{}", operation.id, operation.serial)
-}
-
-/// The node ID of the host that runs that task.
-pub(super) fn host(operation: &Operation) -> u32 {
-    let is_destination = matches!(operation.step, OperationStep::Receiving | OperationStep::Switching);
-    if is_destination { operation.to } else { operation.from }
-}
-
-/// The task with which the destination accepts the passes of an operation, and its ID.
-pub(super) fn receiver(operation: &Operation) -> Option<(String, Work)> {
-    use {OperationKind::*, OperationStep::*};
-    let copy = match (operation.kind, operation.step) {
-        (Move, Copying | Stopping | LastPass) => operation.copy.clone(),
-        (Standby, Uploading) => standby_copy(&operation.id),
-        _ => return None,
-    };
-    let base = Some(operation.base.clone()).filter(|base| !base.is_empty());
-    let work = Work::Receive { copy, volumes: operation.names(), grant: Grant::default(), base };
-    Some((format!("{}-receive", operation.id), work))
-}
-
+/// The task of an operation's current step.
 fn work(state: &State, operation: &Operation) -> Option<Work> {
     use {OperationKind as Kind, OperationStep as Step};
     let (copy, volumes, limit_bytes_per_s) = (operation.copy.clone(), refs(operation), operation.limit_bytes_per_s);
@@ -122,19 +102,20 @@ fn work(state: &State, operation: &Operation) -> Option<Work> {
             Work::Command { container, argv: command.argv.clone(), timeout_ms: command.timeout_ms }
         }
         (_, Step::Copying) => Work::Prepare { copy, volumes },
-        (_, Step::LastPass) => {
-            let capture = operation.capture.as_ref()?;
-            // The limit concerns frozen containers. Stopped ones wait until the step's deadline.
-            let max_pause_ms = if capture.stops { operation.limit_ms? } else { capture.max_pause_ms };
-            Work::Snapshot { copy, volumes, pause: operation.containers.clone(), max_pause_ms }
-        }
+        (_, Step::LastPass) => last_pass(state, operation)?,
         (_, Step::Uploading) => {
-            let mut tags = owner_tags(state, operation);
-            tags.extend(operation.volumes.iter().map(|volume| format!("{}{}", tag::VOLUME, volume.name)));
+            let tags = snapshot_tags(state, operation);
             Work::Backup { copy, volumes: operation.names(), repository, tags, limit_bytes_per_s }
         }
-        (_, Step::Pruning) => Work::Prune { repository, tags: owner_tags(state, operation), keep: operation.keep },
-        (Kind::Restore, Step::Receiving) => {
+        (_, Step::Pruning) => {
+            Work::Forget { repository, snapshots: operation.snapshots.clone(), tags: series_tags(state, operation) }
+        }
+        (Kind::Check, Step::Checking) => {
+            Work::Check { repository, snapshots: operation.snapshots.clone(), read_bytes: operation.read_bytes }
+        }
+        (Kind::Verify, Step::Checking) => Work::Drill { copy, drill: drill_container::of(state, operation)?.into() },
+        (_, Step::Checking) => preflight::work(operation),
+        (Kind::Restore | Kind::Verify, Step::Receiving) => {
             let volumes = operation.volumes.iter().map(|one| (one.source.clone(), one.name.clone())).collect();
             Work::Restore { copy, repository, snapshot: operation.snapshot.clone(), volumes }
         }
@@ -149,51 +130,17 @@ fn work(state: &State, operation: &Operation) -> Option<Work> {
     })
 }
 
-/// The tags that select the snapshots to which one retention setting applies.
-fn owner_tags(state: &State, operation: &Operation) -> Vec<String> {
-    let is_own = |stack: &String| stack.is_empty() || *stack == operation.stack;
-    let has_owner = !operation.stack.is_empty() && operation.volumes.iter().all(|volume| is_own(&volume.stack));
-    let tags = [
-        // The seed is random, never changes, and is part of the server's backups.
-        Some(format!("{FLEET_TAG}{}", digest(&format!("{FLEET_TAG}{}", state.fleet.hash_seed)))),
-        Some(format!("{}{}", tag::ENVIRONMENT, state.fleet.environment)),
-        Some(if has_owner { format!("{}{}", tag::STACK, operation.stack) } else { UNOWNED_TAG.to_owned() }),
-        (operation.origin == Origin::Schedule).then(|| format!("{}{}", tag::SCHEDULE, operation.volume())),
-    ];
-    tags.into_iter().flatten().collect()
-}
-
-pub(super) fn refs(operation: &Operation) -> Vec<VolumeRef> {
-    operation.volumes.iter().map(|volume| VolumeRef { name: volume.name.clone(), id: volume.id.clone() }).collect()
-}
-
-pub(super) fn retire_id(volume: &str, retirement: &Retirement) -> Option<String> {
-    Some(format!("{}-retire-{}-{}", retirement.operation, digest(volume), retirement.issued_ms?))
-}
-
-pub(super) fn discard_id(discard: &Discard) -> String {
-    format!("{}-discard-{}", digest(&discard.copy), discard.issued_ms)
-}
-
-pub(super) fn data_copy(operation: &str) -> String {
-    format!("{operation}{DATA_SUFFIX}")
-}
-
-pub(super) fn standby_copy(operation: &str) -> String {
-    format!("{operation}{STANDBY_SUFFIX}")
-}
-
-fn old_copy(operation: &str) -> String {
-    format!("{operation}-old")
-}
-
-/// The same for every standby update of the same volumes, so that each copies only the changes.
-pub(super) fn staging_copy(operation: &Operation) -> String {
-    let mut volumes: Vec<String> = operation.volumes.iter().map(|one| format!("{}/{}", one.name, one.id)).collect();
-    volumes.sort();
-    format!("{}{STAGING_SUFFIX}", digest(&volumes.join(" ")))
-}
-
-fn digest(text: &str) -> String {
-    format!("{:x}", Sha256::digest(text))[..DIGEST_HEX_DIGITS].to_owned()
+fn last_pass(state: &State, operation: &Operation) -> Option<Work> {
+    let (capture, volumes, containers) = (operation.capture.as_ref()?, refs(operation), operation.containers.clone());
+    let limit_ms = capture::stop_limit_ms(operation);
+    let work = if operation.is_direct {
+        let (tags, limit_bytes_per_s) = (snapshot_tags(state, operation), operation.limit_bytes_per_s);
+        Work::DirectBackup { volumes, repository: Repository::default(), tags, limit_bytes_per_s }
+    } else if capture.stops {
+        Work::Snapshot { copy: operation.copy.clone(), volumes, pause: Vec::new(), max_pause_ms: limit_ms }
+    } else {
+        let (copy, max_pause_ms) = (operation.copy.clone(), capture.max_pause_ms);
+        Work::Snapshot { copy, volumes, pause: containers.clone(), max_pause_ms }
+    };
+    Some(if operation.agent_stops { Work::WhileStopped { containers, limit_ms, work: work.into() } } else { work })
 }

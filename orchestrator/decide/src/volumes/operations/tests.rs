@@ -1,8 +1,13 @@
 //! A fleet of three hosts whose agents finish their tasks on request, for the tests in this folder.
 
+mod checks;
 mod drain;
+mod drill_container;
+mod drills;
 mod isolation;
+mod preflight;
 mod rejections;
+mod retention;
 mod schedules;
 mod steps;
 
@@ -14,14 +19,16 @@ use remuda_api::engine::Mount;
 use remuda_api::link::{ContainerStatus, HostVolume, Report, VolumeInventory};
 use remuda_api::resource::HostState;
 use remuda_api::spec::{RuntimeKind, ServiceSpec, StackSpec, VolumeSpec};
-use remuda_api::volume::FEATURE;
-use remuda_api::volume::operation::{OperationState, OperationStep, VolumeBackup, VolumeMove, VolumeRestore};
+use remuda_api::volume::operation::{
+    BackupStatus, OperationState, OperationStep, VolumeBackup, VolumeMove, VolumeRestore,
+};
 use remuda_api::volume::report::{HostCopy, Outcome, TaskStatus, VolumeReport};
 use remuda_api::volume::spec::{BackupSpec, SnapshotSpec, StandbySpec};
 use remuda_api::volume::target::{Repository, Snapshot, TargetAdd};
 use remuda_api::volume::task::{Source, Work};
+use remuda_api::volume::{CHECKS_FEATURE, FEATURE};
 
-use super::{Error, request, targets, tasks};
+use super::{Error, ledger, request, targets, tasks};
 use crate::reconcile::tests::{add_host, fleet, lose, service};
 use crate::state::{Live, Node, Operation, Stage, State};
 use crate::table::Cipher;
@@ -47,6 +54,15 @@ struct Fleet {
     now_ms: u64,
     /// The kinds of the tasks that have finished, in order.
     done: Vec<String>,
+    /// The snapshots in the target, each with its tags.
+    repository: BTreeMap<String, Vec<String>>,
+    uploads: u32,
+    /// What the next tasks report, apart from snapshots.
+    outcome: Outcome,
+    /// Counts the times that an agent has stopped and started the containers.
+    starts: u32,
+    /// Every container exits with this error.
+    crash: Option<&'static str>,
 }
 
 fn mounting(keys: &[&str]) -> ServiceSpec {
@@ -74,6 +90,12 @@ fn stack(data: VolumeSpec) -> StackSpec {
 fn scheduled() -> VolumeSpec {
     let backup = BackupSpec { target: "t".into(), schedule: Some("@every 600s".into()), ..BackupSpec::default() };
     VolumeSpec { backup: Some(backup), ..VolumeSpec::default() }
+}
+
+fn keeping(last: u32) -> VolumeSpec {
+    let mut data = scheduled();
+    data.backup.as_mut().unwrap().keep.last = last;
+    data
 }
 
 fn with_standby() -> VolumeSpec {
@@ -105,9 +127,10 @@ fn kind(work: &Work) -> String {
 }
 
 impl Fleet {
-    /// The hosts h1 to h3 have the node IDs 1 to 3.
+    /// The hosts h1 to h3 have the node IDs 1 to 3, and the agents of release 0.2.0.
     fn empty() -> Fleet {
-        let mut fleet = Fleet { state: fleet(), now_ms: 1_200_000, done: Vec::new() };
+        let (done, repository, uploads, outcome, starts, crash) = Default::default();
+        let mut fleet = Fleet { state: fleet(), now_ms: 1_200_000, done, repository, uploads, outcome, starts, crash };
         for id in 1..=3 {
             add_host(&mut fleet.state, id);
             let facts = &mut fleet.node(id).facts;
@@ -126,6 +149,18 @@ impl Fleet {
         fleet.deploy(&stack(data));
         assert_eq!(fleet.running(), [1]);
         fleet
+    }
+
+    /// Like [`Fleet::with`], with current agents.
+    fn current(data: VolumeSpec) -> Fleet {
+        let mut fleet = Fleet::empty();
+        fleet.upgrade();
+        fleet.deploy(&stack(data));
+        fleet
+    }
+
+    fn upgrade(&mut self) {
+        (1..=3).for_each(|id| self.node(id).facts.features.push(CHECKS_FEATURE.into()));
     }
 
     fn new() -> Fleet {
@@ -186,7 +221,17 @@ impl Fleet {
                     }
                     let state = if container.stage == Stage::Stopping { "stopped" } else { "running" };
                     let (name, spec_revision) = (container.name.clone(), container.spec_revision);
-                    containers.push(ContainerStatus { name, state: state.into(), spec_revision, ..Default::default() });
+                    let crash = self.crash.filter(|_| state == "running");
+                    let (state, reason) = crash.map_or((state, ""), |reason| ("failed", reason));
+                    let (state, reason, started) = (state.into(), reason.into(), self.starts.to_string());
+                    containers.push(ContainerStatus {
+                        name,
+                        state,
+                        reason,
+                        started,
+                        spec_revision,
+                        ..Default::default()
+                    });
                 }
                 let said = Report { generation: u64::MAX, containers, complete: true, ..Report::default() };
                 report::apply(&mut self.state, id, &said, self.now_ms);
@@ -243,8 +288,29 @@ impl Fleet {
     /// Returns false if there is no task.
     fn finish_task(&mut self) -> bool {
         let Some((id, task)) = self.tasks().into_iter().next() else { return false };
-        self.done.push(kind(&task.work));
-        match task.work {
+        let mut outcome = Outcome { pause_ms: Some(40), ..self.outcome.clone() };
+        let work = match task.work {
+            Work::WhileStopped { work, .. } => {
+                self.done.push("Stop".into());
+                self.starts += 1;
+                *work
+            }
+            work => work,
+        };
+        self.done.push(kind(&work));
+        match work {
+            Work::Backup { tags, .. } | Work::DirectBackup { tags, .. } => {
+                let snapshot = if self.uploads == 0 { SNAPSHOT.into() } else { format!("{:08}", self.uploads) };
+                self.uploads += 1;
+                self.repository.insert(snapshot.clone(), tags);
+                outcome.snapshot = Some(snapshot);
+            }
+            Work::Forget { snapshots, tags, .. } => {
+                self.repository.retain(|id, own| !snapshots.contains(id) || !tags.iter().all(|tag| own.contains(tag)));
+            }
+            Work::Check { snapshots, .. } => {
+                outcome.missing = snapshots.into_iter().filter(|id| !self.repository.contains_key(id)).collect();
+            }
             Work::Send { source: Source::Copy { volumes, .. }, into, .. } => {
                 self.add_copy(self.operation(&into[..12]).to, &into, volumes, false);
             }
@@ -256,7 +322,6 @@ impl Fleet {
             Work::Discard { copy } => self.report(id).copies.as_mut().unwrap().retain(|other| other.id != copy),
             _ => {}
         }
-        let outcome = Outcome { snapshot: Some(SNAPSHOT.into()), pause_ms: Some(40) };
         self.report(id).tasks.insert(task.id, TaskStatus::Done(outcome));
         self.wait(100);
         true
@@ -270,8 +335,39 @@ impl Fleet {
 
     /// Finishes all tasks, and returns their kinds.
     fn run(&mut self) -> String {
-        while self.finish_task() {}
-        std::mem::take(&mut self.done).join(" ")
+        loop {
+            while self.finish_task() {}
+            let wake_ms = self.state.running_operations().all.iter().filter_map(|one| one.wake_ms).min();
+            let Some(wake_ms) = wake_ms else { return std::mem::take(&mut self.done).join(" ") };
+            self.wait(wake_ms - self.now_ms);
+        }
+    }
+
+    /// Lets the next scheduled backup run.
+    fn next_backup(&mut self) -> String {
+        self.wait(600_000);
+        self.run()
+    }
+
+    /// A snapshot in the target as the API lists it.
+    fn listed(&self, id: &str) -> Snapshot {
+        let all = |prefix: &str| -> Vec<String> {
+            self.repository[id].iter().filter_map(|tag| tag.strip_prefix(prefix)).map(str::to_owned).collect()
+        };
+        let record = ledger::find(&self.state, "t", id);
+        let time = remuda_api::moment::rfc3339(record.map_or(self.now_ms, |record| record.time_ms));
+        let (volumes, fleet) = (all("volume:"), all("fleet:").pop());
+        let mut snapshot = Snapshot { id: id.into(), target: "t".into(), time, volumes, fleet, ..Snapshot::default() };
+        ledger::annotate(&self.state, &mut snapshot);
+        snapshot
+    }
+
+    fn backup_status(&self) -> BackupStatus {
+        super::view::backup(&self.state, &self.state.volumes[DATA], self.now_ms).unwrap()
+    }
+
+    fn events(&self, kind: &str) -> Vec<&str> {
+        self.state.events.iter().filter(|event| event.kind == kind).map(|event| event.message.as_str()).collect()
     }
 
     fn copies(&self, id: u32) -> Vec<&str> {

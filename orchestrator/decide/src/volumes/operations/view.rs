@@ -1,10 +1,12 @@
 //! Operations, backups and standby copies as the API shows them. The rules for lateness are here.
 
 use remuda_api::moment::rfc3339;
-use remuda_api::volume::operation::{BackupStatus, OperationKind, StandbyStatus, VolumeOperation};
+use remuda_api::volume::operation::{
+    BackupStatus, OperationKind, OperationState, OperationStep, StandbyStatus, VolumeOperation,
+};
 use remuda_api::volume::report::TaskStatus;
 
-use super::{group, hosts, reports, schedule, settings, tasks};
+use super::{evidence, group, hosts, ids, ledger, reports, schedule, settings};
 use crate::state::{Operation, State, Volume};
 
 /// A standby copy is late when it is older than two intervals, and at least this much older than one.
@@ -15,11 +17,15 @@ pub(super) fn title(operation: &Operation) -> String {
     let kind = match operation.kind {
         OperationKind::Move => "move",
         OperationKind::Backup => "backup",
+        OperationKind::Restore if operation.is_revert() => "revert",
         OperationKind::Restore => "restore",
         OperationKind::Export => "export",
         OperationKind::Import => "import",
         OperationKind::Standby => "standby update",
         OperationKind::Failover => "failover",
+        OperationKind::Verify => "drill",
+        OperationKind::Check => "check",
+        OperationKind::Forget => "deletion",
     };
     format!("{kind} {}", operation.id)
 }
@@ -38,26 +44,36 @@ pub fn operations<'a>(state: &'a State, volume: Option<&str>) -> Vec<&'a Operati
 }
 
 pub fn operation(state: &State, operation: &Operation) -> VolumeOperation {
-    let status = reports::status(state, tasks::host(operation), &tasks::id(operation));
+    let status = reports::status(state, ids::host(operation), &ids::id(operation));
     let (done_bytes, total_bytes) = match status.filter(|_| operation.is_running()) {
         Some(TaskStatus::Running { done_bytes, total_bytes, .. }) => (*done_bytes, *total_bytes),
         _ => (0, 0),
     };
+    // Released clients reject a step that they do not know.
+    let (step, checked) = match (operation.step, operation.kind) {
+        (OperationStep::Checking, OperationKind::Verify | OperationKind::Check) => (operation.step, None),
+        (OperationStep::Checking, OperationKind::Backup) => (OperationStep::Queued, Some("the target")),
+        (OperationStep::Checking, _) => (OperationStep::Queued, Some("the destination")),
+        (OperationStep::LastPass, _) if operation.is_direct => (OperationStep::Uploading, None),
+        (step, _) => (step, None),
+    };
+    let message = text(&operation.message).or_else(|| Some(operation.ending.as_ref()?.reason.clone()));
     VolumeOperation {
         id: operation.id.clone(),
         kind: operation.kind,
         volumes: operation.names(),
         stack: text(&operation.stack),
         state: operation.state,
-        step: operation.step,
+        step,
         from: text(&operation.from_host),
         to: text(&operation.to_host),
         done_bytes,
         total_bytes,
-        message: text(&operation.message).or_else(|| Some(operation.ending.as_ref()?.reason.clone())),
+        message: message.or(checked.map(|what| format!("checking {what}"))),
         target: text(&operation.target),
         snapshot: text(&operation.snapshot),
         interruption_ms: operation.interruption_ms,
+        recovery_ms: operation.recovery_ms.filter(|_| operation.state == OperationState::Succeeded),
         by: operation.by.clone(),
         started: rfc3339(operation.started_ms),
         finished: operation.finished_ms.map(rfc3339),
@@ -81,7 +97,12 @@ pub fn backup(state: &State, volume: &Volume, now_ms: u64) -> Option<BackupStatu
     let has_snapshot = record.target == target && !record.snapshot.is_empty();
     let is_missing = spec.is_some() && !state.volume_targets.contains_key(&target);
     let missing = || format!("there is no backup target {target}: add it with `remuda volume target add`");
+    let verified = evidence::verified(state, volume);
     Some(BackupStatus {
+        size_bytes: ledger::find(state, &target, &record.snapshot).and_then(|found| found.size_bytes),
+        verified: verified.map(|passed| rfc3339(passed.at_ms)),
+        recovery_ms: verified.map(|passed| passed.recovery_ms),
+        fault: evidence::doubt(state, volume),
         last: has_snapshot.then(|| rfc3339(record.last_ms)),
         snapshot: has_snapshot.then(|| record.snapshot.clone()),
         next: record.next_ms.map(rfc3339),

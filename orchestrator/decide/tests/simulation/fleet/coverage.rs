@@ -11,7 +11,7 @@ use super::audit::Audit;
 use super::judge::events;
 
 /// Decisions that are reached only if the generated settings, programs and clients work together.
-const EVENTS: [EventKind; 21] = [
+const EVENTS: [EventKind; 24] = [
     EventKind::CertStored,
     EventKind::ContainerEjected,
     EventKind::ContainerReadmitted,
@@ -28,11 +28,14 @@ const EVENTS: [EventKind; 21] = [
     EventKind::ServiceUpdatePaused,
     EventKind::ServiceWoken,
     EventKind::StoreResynced,
+    EventKind::TargetProblem,
     EventKind::VolumeBackedUp,
     EventKind::VolumeFailedOver,
     EventKind::VolumeMoved,
     EventKind::VolumeOperationFailed,
     EventKind::VolumeRestored,
+    EventKind::VolumeSnapshotsRemoved,
+    EventKind::VolumeVerified,
 ];
 
 /// Lists each field of [`ServiceSpec`] as generated or as ignored. A field that is in neither list does not compile.

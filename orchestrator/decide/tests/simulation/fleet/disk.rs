@@ -1,8 +1,10 @@
 //! The volumes of one host. It creates and hands them over as the agent's Docker runtime does.
 
+use std::collections::BTreeSet;
+
 use remuda_api::assignment::Container;
 use remuda_api::engine::Mount;
-use remuda_api::link::{AnonymousVolume, HostVolume, KeptVolumes};
+use remuda_api::link::{AnonymousVolume, DataSource, HostVolume, KeptVolumes};
 use remuda_api::names::replica_name;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -12,6 +14,8 @@ pub struct Disk {
     pub anonymous: Vec<AnonymousVolume>,
     /// Anonymous volumes that a replacement did not get, because its predecessor was still running.
     pub displaced: Vec<AnonymousVolume>,
+    /// The bind sources that containers have created and written to.
+    pub binds: BTreeSet<String>,
     created: u32,
 }
 
@@ -27,7 +31,9 @@ pub enum Data {
 impl Disk {
     /// Creates the volumes that a new container lacks. `running` names the host's running containers.
     pub fn mount(&mut self, node_id: u32, container: &Container, running: &[String]) -> Vec<Data> {
-        let mounts = container.engine.iter().flat_map(|engine| &engine.mounts).filter(|mount| mount.kind == "volume");
+        let all = container.engine.iter().flat_map(|engine| &engine.mounts);
+        self.binds.extend(all.clone().filter(|mount| DataSource::is_tracked(mount)).map(|mount| mount.source.clone()));
+        let mounts = all.filter(|mount| mount.kind == "volume");
         let one = |mount: &Mount| match () {
             () if mount.is_anonymous() => Data::Anonymous(self.inherit(node_id, container, mount, running)),
             () if !mount.driver.is_empty() => Data::Network(mount.source.clone()),
@@ -58,6 +64,12 @@ impl Disk {
     fn next_id(&mut self, node_id: u32) -> String {
         self.created += 1;
         format!("v{node_id}-{}.", self.created)
+    }
+
+    /// Every source has data, and no other host shares it.
+    pub fn data_sources(&self, host: &str) -> Vec<DataSource> {
+        let names = self.binds.iter().chain(self.anonymous.iter().map(|volume| &volume.name));
+        names.map(|name| DataSource::new(name, host, true)).collect()
     }
 
     pub fn retire(&mut self, kept: &KeptVolumes) {

@@ -121,7 +121,8 @@ impl Host {
 
     pub fn facts(&self) -> HostFacts {
         let volumes = Some(VolumeInventory { volumes: self.disk.named.clone(), is_partial: false });
-        HostFacts { volumes, anonymous_volumes: self.disk.anonymous.clone(), ..self.facts.clone() }
+        let data_sources = self.disk.data_sources(&self.name);
+        HostFacts { volumes, anonymous_volumes: self.disk.anonymous.clone(), data_sources, ..self.facts.clone() }
     }
 
     /// The step of encryption that it has applied.

@@ -8,6 +8,7 @@
 //! - [`link`]: deltas lead to what a full assignment says, rings to containers that serve
 //! - [`data`]: a volume has one writer, and no container starts without its data
 //! - [`operations`]: moves, restores and failovers lose no data, and end
+//! - [`backups`]: only a user deletes the last snapshot of a generation, and a verified volume has one that restores
 //! - [`canary`]: a container that only fails never passes
 //! - [`rollback`]: a rollback takes the sidekick along and avoids failed revisions; [`sidekicks`]: they stay with their primary
 //! - [`scaling`]: jobs, `autoscale` and `idle` keep their limits
@@ -15,6 +16,8 @@
 //! - [`network`]: encryption cuts no host off, and floating addresses have hosts
 //! - [`rest`]: in the end everything is as declared
 
+mod backups;
+mod binds;
 mod canary;
 mod data;
 mod leave;
@@ -50,6 +53,7 @@ pub struct Judge {
     specs: specs::Specs,
     single: single::Single,
     volumes: data::Volumes,
+    binds: binds::Binds,
     pub operations: operations::Operations,
     canaries: canary::Canaries,
     rollbacks: rollback::Rollbacks,
@@ -78,6 +82,7 @@ impl Judge {
         pace::check(before, after, now_ms)?;
         network::changed(before, after, hosts)?;
         self.volumes.changed(before, after)?;
+        self.binds.changed(before, after, hosts)?;
         self.operations.changed(before, after, hosts)?;
         self.canaries.changed(before, after)?;
         self.rollbacks.changed(before, after)?;
@@ -88,7 +93,7 @@ impl Judge {
     /// A restored server has resumed. Changes that no host had received are lost.
     fn resumed<'a>(&mut self, state: &'a State) -> Result<&'a State, String> {
         self.volumes.resumed(state);
-        (self.specs, self.rollbacks) = Default::default();
+        (self.specs, self.rollbacks, self.binds) = Default::default();
         self.restores.resumed(state).map(|()| state)
     }
 

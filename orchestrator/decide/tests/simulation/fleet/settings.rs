@@ -134,6 +134,9 @@ fn volume(file: &mut StackSpec, (name, spec): (&str, &mut ServiceSpec), is_globa
     }
     if !key.is_empty() {
         file.volumes.insert(key.clone(), declared);
+    } else if one_in(random, 2) {
+        let source = format!("/srv/{name}");
+        spec.engine.mounts.push(Mount { kind: "bind".into(), source, target: "/srv".into(), ..Mount::default() });
     }
     use_image(spec);
     spec.engine.mounts.push(Mount { kind: "volume".into(), source: key, target: "/data".into(), ..Mount::default() });

@@ -151,7 +151,7 @@ impl Host {
 
     pub fn install(&mut self, id: &str, volumes: &[VolumeRef], old: &str) -> Result<(), Problem> {
         let copy = self.store.copies.get(id).ok_or(Problem::Failed("there is no such copy"))?.clone();
-        if copy.is_installed {
+        if copy.is_installed && volumes.iter().all(|volume| !copy.contents.contains_key(&volume.name)) {
             return Ok(());
         }
         if volumes.iter().any(|volume| self.volume_id(&volume.name).is_some_and(|id| *id != volume.id)) {

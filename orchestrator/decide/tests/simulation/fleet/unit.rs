@@ -171,6 +171,13 @@ impl Unit {
         );
     }
 
+    /// Its agent has stopped it and started it again.
+    pub fn restart_for_copy(&mut self, now_ms: u64) {
+        if self.phase == Phase::Running {
+            self.turn(Phase::Starting, now_ms + 20);
+        }
+    }
+
     /// Whatever ended it again and again is over.
     pub fn mend(&mut self, now_ms: u64) {
         if self.phase == Phase::Ended && self.ends > 0 && !self.has_given_up() {

@@ -3,6 +3,7 @@
 mod ending;
 mod happen;
 mod restore;
+mod snapshots;
 mod unplaced;
 mod volumes;
 
@@ -346,8 +347,13 @@ impl World {
         let volumes = self.focus.has_operations().then_some(remuda_api::volume::FEATURE);
         // Every fourth host has an older agent.
         let trials = (!n.is_multiple_of(4)).then_some(remuda_api::assignment::TRIAL_FEATURE);
+        let checks = volumes.and(trials).map(|_| remuda_api::volume::CHECKS_FEATURE);
         let facts = HostFacts {
-            features: FEATURES.into_iter().chain(cni).chain(volumes).chain(trials).map(str::to_owned).collect(),
+            features: FEATURES
+                .into_iter()
+                .chain([cni, volumes, trials, checks].into_iter().flatten())
+                .map(str::to_owned)
+                .collect(),
             runtimes: vec!["process".into(), "docker".into()],
             arch: if n.is_multiple_of(3) { "aarch64".into() } else { "x86_64".into() },
             name: format!("h{n}"),

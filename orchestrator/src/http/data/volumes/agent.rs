@@ -56,9 +56,12 @@ pub(crate) async fn next(session: &mut Session) -> Result<Option<Vec<u8>>, Strin
 pub(super) async fn ask(fleet: &Fleet, node_id: u32, request: &Request) -> Result<Vec<u8>, String> {
     let repository = match request {
         Request::OpenRepository { repository } | Request::Snapshots { repository, .. } => Some(repository),
-        Request::Export { .. } | Request::Import { .. } | Request::RemoveCopies { .. } => None,
+        Request::Export { .. }
+        | Request::Import { .. }
+        | Request::RemoveCopies { .. }
+        | Request::HasRepository { .. } => None,
     };
-    let limit = if repository.is_some() { REPOSITORY_TIMEOUT } else { REMOVAL_TIMEOUT };
+    let limit = if matches!(request, Request::RemoveCopies { .. }) { REMOVAL_TIMEOUT } else { REPOSITORY_TIMEOUT };
     let collect = async {
         let (mut session, mut output) = (open(fleet, node_id, request).await?, Vec::new());
         while let Some(bytes) = next(&mut session).await? {

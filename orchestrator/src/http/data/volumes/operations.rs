@@ -8,8 +8,11 @@ use http::StatusCode;
 use remuda_access::{trail, volumes as access};
 use remuda_api::resource::Problem;
 use remuda_api::volume::operation::{
-    VolumeBackup, VolumeExport, VolumeFailover, VolumeImport, VolumeMove, VolumeOperation, VolumeRestore,
+    OperationKind, VolumeBackup, VolumeCopy, VolumeExport, VolumeFailover, VolumeImport, VolumeMove, VolumeOperation,
+    VolumeRestore, VolumeRevert, VolumeVerify,
 };
+use remuda_api::volume::report::CopyKind;
+use remuda_api::volume::target::SnapshotOrigin;
 use remuda_decide::state::{Operation, State};
 use remuda_decide::volumes::operations::{request, view};
 
@@ -20,10 +23,10 @@ use crate::http::request::once::{Answer, Once};
 use crate::http::request::problem::{Body, Refusal};
 use crate::http::request::query::Query;
 
-type Started = Result<(StatusCode, Answer<VolumeOperation>), Refusal>;
+pub(super) type Started = Result<(StatusCode, Answer<VolumeOperation>), Refusal>;
 
 /// Plans an operation, checks the caller's rights on everything that it includes, and starts it, all in one change.
-async fn start(
+pub(super) async fn start(
     fleet: &Arc<Fleet>,
     caller: Caller,
     once: Once,
@@ -45,7 +48,8 @@ pub(super) fn describe(operation: &VolumeOperation) -> String {
     let VolumeOperation { id, volumes, from, to, target, snapshot, .. } = operation;
     let parts = [("from", from), ("to", to), ("target", target), ("snapshot", snapshot)];
     let parts = parts.into_iter().filter_map(|(label, value)| Some(format!("; {label} {}", value.as_ref()?)));
-    format!("operation {id} on {}{}", volumes.join(", "), parts.collect::<String>())
+    let on = if volumes.is_empty() { String::new() } else { format!(" on {}", volumes.join(", ")) };
+    format!("operation {id}{on}{}", parts.collect::<String>())
 }
 
 /// An operation of another stack looks like one that does not exist.
@@ -111,12 +115,72 @@ pub async fn restore(
     }
     let destination = body.name.clone().unwrap_or_else(|| name.clone());
     access::require_name(&caller, &fleet.state(), &destination)?;
-    let snapshot = snapshots::choose(&fleet, &caller, &name, &body).await?;
+    let snapshot = snapshots::choose(&fleet, &caller, &name, [&body.target, &body.host, &body.snapshot]).await?;
     let plan = move |state: &State, caller: &Caller| {
         access::require_snapshot(caller, state, &snapshot)?;
+        let has_data = state.volumes.get(&destination).is_some_and(|volume| volume.node_id != 0);
+        if has_data && body.snapshot.is_none() && snapshot.origin == SnapshotOrigin::OtherFleet {
+            let why =
+                format!("only another fleet has snapshots of volume {name}: name one to replace the data with it");
+            return Err(Refusal::new(StatusCode::CONFLICT, why));
+        }
         let stack = snapshot.stack.as_deref().filter(|_| destination == name || caller.is_limited());
         let owner = access::owner_of_new(caller, state, &destination, stack)?;
         Ok(request::plan_restore(state, &name, &body, &snapshot, owner.as_deref())?)
+    };
+    start(&fleet, caller, once, plan).await
+}
+
+/// Run a restore drill
+///
+/// A host restores a snapshot to scratch space, and starts the service's image on it without a network. The operation
+/// succeeds if the command or the health check does. Needs the rights of `exec`.
+#[utoipa::path(post, path = "/v1/volumes/{name}/verify", tag = "volumes", operation_id = "verify_volume",
+    params(("name" = String, Path,)), request_body = VolumeVerify,
+    responses((status = 202, body = VolumeOperation), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn verify(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    once: Once,
+    Body(body): Body<VolumeVerify>,
+) -> Started {
+    if let Some(answer) = once.before(&fleet)? {
+        return Ok((StatusCode::ACCEPTED, answer));
+    }
+    access::require_name(&caller, &fleet.state(), &name)?;
+    let snapshot = snapshots::choose(&fleet, &caller, &name, [&body.target, &body.host, &body.snapshot]).await?;
+    let plan = move |state: &State, caller: &Caller| {
+        access::require_snapshot(caller, state, &snapshot)?;
+        Ok(request::plan_verify(state, &name, &body, &snapshot)?)
+    };
+    start(&fleet, caller, once, plan).await
+}
+
+/// Return a volume to an old copy
+///
+/// The operation is a restore without a snapshot. The data that it replaces becomes an old copy. Needs the rights of `exec`.
+#[utoipa::path(post, path = "/v1/volumes/{name}/revert", tag = "volumes", operation_id = "revert_volume",
+    params(("name" = String, Path,)), request_body = VolumeRevert,
+    responses((status = 202, body = VolumeOperation), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn revert(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    once: Once,
+    Body(body): Body<VolumeRevert>,
+) -> Started {
+    let plan = move |state: &State, caller: &Caller| {
+        access::require_name(caller, state, &name)?;
+        let is_chosen =
+            |copy: &VolumeCopy| copy.kind == CopyKind::Old && body.copy.as_ref().is_none_or(|id| *id == copy.id);
+        let found = access::visible_copies(caller, state, &name).into_iter().find(|found| is_chosen(&found.copy));
+        let found = found.ok_or_else(|| match &body.copy {
+            Some(id) => Refusal::not_found(&format!("old copy `{id}` of volume"), &name),
+            None => Refusal::not_found("old copy of volume", &name),
+        })?;
+        access::require_copies(caller, state, &name, std::slice::from_ref(&found))?;
+        Ok(request::plan_revert(state, &name, &found, &body)?)
     };
     start(&fleet, caller, once, plan).await
 }
@@ -189,15 +253,20 @@ pub async fn failover(
 ///
 /// The newest comes first.
 #[utoipa::path(get, path = "/v1/volume-operations", tag = "volumes", operation_id = "list_volume_operations",
-    params(("volume" = Option<String>, Query, description = "Only the operations that include this volume.")),
+    params(("volume" = Option<String>, Query, description = "Only the operations that include this volume."),
+        ("all_kinds" = Option<bool>, Query, description = "Include the kinds `verify`, `check` and `forget`.")),
     responses((status = 200, body = [VolumeOperation])))]
 pub async fn list(
     Extension(fleet): Extension<Arc<Fleet>>,
     Extension(caller): Extension<Caller>,
     query: Query,
 ) -> Result<Json<Vec<VolumeOperation>>, Refusal> {
-    let (state, query) = (fleet.observed_state(), query.only(&["volume"])?);
-    let all = view::operations(&state, query.text("volume")).into_iter();
+    let (state, query) = (fleet.observed_state(), query.only(&["volume", "all_kinds"])?);
+    // Released clients reject a list with a kind that they do not know.
+    let has_all_kinds = query.flag("all_kinds")?;
+    let is_new = |kind| matches!(kind, OperationKind::Verify | OperationKind::Check | OperationKind::Forget);
+    let all =
+        view::operations(&state, query.text("volume")).into_iter().filter(|one| has_all_kinds || !is_new(one.kind));
     let visible = all.filter(|operation| access::may_see_operation(&caller, operation));
     Ok(Json(visible.map(|operation| view::operation(&state, operation)).collect()))
 }

@@ -8,10 +8,10 @@ use http::StatusCode;
 use remuda_access::volumes as access;
 use remuda_api::moment;
 use remuda_api::resource::Problem;
-use remuda_api::volume::operation::VolumeRestore;
 use remuda_api::volume::target::{Snapshot, tag};
 use remuda_api::volume::task::Request;
 use remuda_decide::accept;
+use remuda_decide::volumes::operations::ledger;
 use remuda_decide::volumes::operations::{redact, targets};
 
 use super::agent;
@@ -69,31 +69,65 @@ impl<'a> Search<'a> {
                 && self.volume.is_none_or(|name| snapshot.volumes.iter().any(|volume| volume == name))
                 && self.id.is_none_or(|id| snapshot.id.starts_with(id))
         });
-        found.iter_mut().for_each(|snapshot| snapshot.target.clone_from(&target.name));
+        // A backup may have ended during the listing.
+        let latest = fleet.state();
+        for snapshot in &mut found {
+            snapshot.target.clone_from(&target.name);
+            ledger::annotate(&latest, snapshot);
+        }
         found.sort_by_cached_key(|snapshot| moment::unix_ns(&snapshot.time));
         Ok(found)
     }
 }
 
-/// The snapshot that a restore means.
+/// The snapshot that a restore or a drill means.
 pub(super) async fn choose(
     fleet: &Fleet,
     caller: &Caller,
     volume: &str,
-    request: &VolumeRestore,
+    [target, host, id]: [&Option<String>; 3],
 ) -> Result<Snapshot, Refusal> {
-    let (target, host, id) = (request.target.as_deref(), request.host.as_deref(), request.snapshot.as_deref());
+    let (target, id) = (target.as_deref(), id.as_deref());
     // The destination gets the credentials only with a restore that the caller may start.
-    let host = host.filter(|host| access::require_reading_host(caller, &fleet.state(), host).is_ok());
-    let mut found =
-        Search { volume: Some(volume), target, host, id, all_environments: false }.run(fleet, caller).await?;
-    match (found.pop(), id) {
-        (Some(_), Some(id)) if !found.is_empty() => {
-            Err(wrong("snapshot", &format!("`{id}` is the start of {} IDs: give more of it", found.len() + 1)))
+    let host = host.as_deref().filter(|host| access::require_reading_host(caller, &fleet.state(), host).is_ok());
+    let found = Search { volume: Some(volume), target, host, id, all_environments: false }.run(fleet, caller).await?;
+    match (&found[..], id) {
+        ([], Some(id)) => Err(Refusal::not_found(&format!("snapshot `{id}` of volume"), volume)),
+        ([], None) => Err(Refusal::not_found("snapshot of volume", volume)),
+        (_, Some(id)) => only(&found, id).cloned(),
+        (_, None) => Snapshot::preferred(&found).cloned().ok_or_else(|| {
+            let why = format!(
+                "this server has ordered no snapshot of volume {volume}: name one from `remuda volume snapshots`"
+            );
+            Refusal::new(StatusCode::CONFLICT, why)
+        }),
+    }
+}
+
+/// The snapshots in a target whose IDs start with these texts, one for each.
+pub(super) async fn named(
+    fleet: &Fleet,
+    caller: &Caller,
+    target: &str,
+    ids: &[String],
+) -> Result<Vec<Snapshot>, Refusal> {
+    if ids.iter().any(String::is_empty) {
+        return Err(wrong("snapshots", "has an empty ID"));
+    }
+    let all = Search { target: Some(target), all_environments: true, ..Search::default() }.run(fleet, caller).await?;
+    let mut chosen = ids.iter().map(|id| only(&all, id).cloned()).collect::<Result<Vec<_>, _>>()?;
+    chosen.sort_by(|one, other| one.id.cmp(&other.id));
+    chosen.dedup_by(|one, other| one.id == other.id);
+    Ok(chosen)
+}
+
+fn only<'a>(all: &'a [Snapshot], id: &str) -> Result<&'a Snapshot, Refusal> {
+    match all.iter().filter(|snapshot| snapshot.id.starts_with(id)).collect::<Vec<_>>()[..] {
+        [] => Err(Refusal::not_found("snapshot", id)),
+        [one] => Ok(one),
+        ref several => {
+            Err(wrong("snapshot", &format!("`{id}` is the start of {} IDs: give more of it", several.len())))
         }
-        (Some(snapshot), _) => Ok(snapshot),
-        (None, Some(id)) => Err(Refusal::not_found(&format!("snapshot `{id}` of volume"), volume)),
-        (None, None) => Err(Refusal::not_found("snapshot of volume", volume)),
     }
 }
 

@@ -7,11 +7,16 @@ use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_access::{trail, volumes as access};
 use remuda_api::resource::Problem;
-use remuda_api::volume::target::{Target, TargetAdd};
+use remuda_api::volume::operation::VolumeOperation;
+use remuda_api::volume::target::{Target, TargetAdd, TargetCheck, TargetForget};
 use remuda_api::volume::task::Request;
-use remuda_decide::volumes::operations::targets;
+use remuda_decide::state::State;
+use remuda_decide::volumes::operations::checks;
+use remuda_decide::volumes::operations::{request, targets};
 
-use super::agent;
+use super::operations::{Started, start};
+use super::{agent, snapshots};
+use crate::backup::pruning;
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::once::{Answer, Once};
@@ -60,9 +65,67 @@ pub async fn add(
     agent::ask(&fleet, node_id, &open).await.map_err(|why| {
         Refusal::new(StatusCode::CONFLICT, format!("cannot open the repository of target {}: {why}", request.name))
     })?;
+    if let Some(servers) = targets::requested_pruning(&request) {
+        pruning::check_access(request.repository.clone(), servers).await.map_err(|why| {
+            Refusal::new(StatusCode::CONFLICT, format!("the server cannot prune target {}: {why:#}", request.name))
+        })?;
+    }
+    let is_shared = is_shared(&fleet, &state, &request.repository.location, node_id).await;
     let owner = fleet.clone();
-    once.change(&fleet, |_, added| added, move |state, now_ms| Ok(targets::add(state, &request, &owner.vault, now_ms)?))
-        .await
+    let edit = move |state: &mut State, now_ms| {
+        targets::add(state, &request, &owner.vault, now_ms)?;
+        if let Some(is_shared) = is_shared {
+            checks::note_only_host(state, &request.name, if is_shared { 0 } else { node_id });
+        }
+        Ok(targets::view(state, &state.volume_targets[&request.name]))
+    };
+    once.change(&fleet, |_, added| added, edit).await
+}
+
+/// Whether a second host has the directory in which `first` has opened a repository. None if none can tell.
+async fn is_shared(fleet: &Fleet, state: &State, location: &str, first: u32) -> Option<bool> {
+    let second = targets::second_host(state, first).filter(|_| location.starts_with('/'))?;
+    let response = agent::ask(fleet, second, &Request::HasRepository { directory: location.to_owned() }).await;
+    serde_json::from_slice(&response.ok()?).ok()
+}
+
+/// Check a backup target
+///
+/// A host looks for the snapshots that the server has ordered, checks the repository's structure and reads a part of its
+/// data. The operation fails if something is missing or damaged.
+#[utoipa::path(post, path = "/v1/volume-targets/{name}/check", tag = "volumes", operation_id = "check_volume_target",
+    params(("name" = String, Path,)), request_body = TargetCheck,
+    responses((status = 202, body = VolumeOperation), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn check(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    once: Once,
+    Body(body): Body<TargetCheck>,
+) -> Started {
+    trail::set_environment(&fleet.state().fleet.environment);
+    start(&fleet, caller, once, move |state, _| Ok(request::plan_check(state, &name, &body)?)).await
+}
+
+/// Delete snapshots
+///
+/// They can be of any fleet and environment. Their data is removed from the repository, unless other snapshots use it.
+#[utoipa::path(post, path = "/v1/volume-targets/{name}/forget", tag = "volumes", operation_id = "forget_snapshots",
+    params(("name" = String, Path,)), request_body = TargetForget,
+    responses((status = 202, body = VolumeOperation), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn forget(
+    Extension(fleet): Extension<Arc<Fleet>>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    once: Once,
+    Body(body): Body<TargetForget>,
+) -> Started {
+    trail::set_environment(&fleet.state().fleet.environment);
+    if let Some(answer) = once.before(&fleet)? {
+        return Ok((StatusCode::ACCEPTED, answer));
+    }
+    let chosen = snapshots::named(&fleet, &caller, &name, &body.snapshots).await?;
+    start(&fleet, caller, once, move |state, _| Ok(request::plan_forget(state, &name, &chosen)?)).await
 }
 
 /// Remove a backup target

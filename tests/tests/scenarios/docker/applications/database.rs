@@ -49,6 +49,7 @@ fn run(name: &str, database: &Database, layer: &[u8]) -> Result<()> {
     ["h1", "h2"].iter().try_for_each(|host| fleet.lab.engine(host)?.load(&archive))?;
     let site = Site { fleet, database };
     an_anonymous_volume_outlives_its_containers(&site)?;
+    a_bind_source_keeps_its_replica_until_it_is_abandoned(&site)?;
     a_renamed_service_is_the_only_writer(&site)?;
     existing_data_is_found_and_an_old_copy_is_not_used(&site)
 }
@@ -77,6 +78,11 @@ impl Site<'_> {
     fn remuda(&self, args: &[&str]) -> Result<(bool, String)> {
         let output = self.fleet.lab.remuda(args)?;
         Ok((output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned()))
+    }
+
+    /// The output of a command, whatever its exit code.
+    fn stdout(&self, args: &[&str]) -> Result<String> {
+        Ok(String::from_utf8_lossy(&self.fleet.lab.remuda(args)?.stdout).into_owned())
     }
 
     /// Returns the warnings.
@@ -146,7 +152,39 @@ fn an_anonymous_volume_outlives_its_containers(site: &Site) -> Result<()> {
     assert_eq!(site.rows("own-db-1")?, "", "as in Compose, `down` ends the use of an anonymous volume");
     site.docker("h2", &["volume", "prune", "--force"])?;
     site.docker("h2", &["volume", "inspect", &volume])?;
+    let is_reported = || Ok::<_, anyhow::Error>(site.stdout(&["status", "-o", "json"])?.contains(&volume));
+    wait_for("the status names the volume that stayed behind", LIMIT, || Ok(is_reported()?.then_some(())))?;
+    site.fleet.remuda(&["volume", "abandon", "own/db", "h2"])?;
+    assert!(!is_reported()?);
     site.fleet.remuda(&["down", "--detach", "own"]).map(drop)
+}
+
+fn a_bind_source_keeps_its_replica_until_it_is_abandoned(site: &Site) -> Result<()> {
+    let fleet = &site.fleet;
+    // The lab's hosts share all directories except /run.
+    let disk = fleet.file("disk", "")?.with_file_name("own-disk");
+    std::os::unix::fs::symlink("/run", &disk)?;
+    let volumes = [format!("{}/db:/data", disk.display())];
+    site.up("dir", "db", json!({"volumes": volumes, "deploy": on("h2")}))?;
+    site.insert("dir-db-1", "a")?;
+    site.up("dir", "db", json!({"volumes": volumes}))?;
+    let advice = "remuda volume abandon dir/db h2";
+    wait_for("the plan of a drain names the data", LIMIT, || {
+        Ok(site.stdout(&["host", "drain", "h2", "--plan", "-o", "json"])?.contains(advice).then_some(()))
+    })?;
+    fleet.remuda(&["down", "dir"])?;
+    site.up("dir", "db", json!({"volumes": volumes}))?;
+    assert_eq!(site.rows("dir-db-1")?, "a");
+
+    let moved = site.file("db", json!({"volumes": volumes, "deploy": on("h1")}))?;
+    fleet.remuda(&["up", "--detach", "--resolve-image", "never", "-f", &moved, "-s", "dir"])?;
+    fleet.wait("the replacement waits", |all| {
+        all.iter().any(|one| text(one, "reason").contains(advice)).then_some(())
+    })?;
+    fleet.remuda(&["volume", "abandon", "dir/db", "h2"])?;
+    let has_moved = |one: &Value| one["stack"] == "dir" && one["host"] == "h1" && one["state"] == "running";
+    fleet.wait("the replacement runs on h1", |all| all.iter().any(has_moved).then_some(()))?;
+    fleet.remuda(&["down", "--detach", "dir"]).map(drop)
 }
 
 fn a_renamed_service_is_the_only_writer(site: &Site) -> Result<()> {

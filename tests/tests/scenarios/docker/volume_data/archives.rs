@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::site::{Site, VOLUME, describe_sample};
 
@@ -25,7 +25,9 @@ pub fn export_and_import(site: &Site, sample: &str) -> Result<()> {
     let whole = fs::read(&archive)?;
     // Most of a small archive is padding.
     let middle = whole.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
-    for damaged in [&whole[..0], &whole[..1536], &whole[..middle], b"not an archive"] {
+    let mut altered = whole.clone();
+    altered[whole.windows(5).position(|bytes| bytes == b"text\n").context("the sample is missing")?] = b'n';
+    for damaged in [&whole[..0], &whole[..1536], &whole[..middle], &altered, b"not an archive"] {
         fs::write(&cut, damaged)?;
         let error = site.rejected(&["volume", "import", VOLUME, &cut, "--yes"])?;
         assert!(error.contains("archive"), "{error}");

@@ -6,14 +6,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, unshare};
-use remuda_lab::wait_for;
 use remuda_tests::figure;
 use remuda_tests::stack::text;
 use serde_json::json;
 
 use super::archives;
 use super::database::{FILES, POSTGRES};
-use super::site::{LIMIT, SAMPLE, Site, VOLUME, describe_sample};
+use super::site::{SAMPLE, Site, VOLUME, describe_sample};
 
 const BACKUPS: usize = 20;
 
@@ -44,24 +43,11 @@ fn a_volume_is_backed_up_restored_exported_and_imported() -> Result<()> {
     site.require_rows(&saved)?;
     assert_eq!(describe_sample(&site.path(to, VOLUME)?)?, sample);
     assert_eq!(site.shell("test ! -e /data/newer && cat /log/dump")?, "dumped");
-    archives::export_and_import(&site, &sample)?;
-
-    site.deploy(&json!({"backup": {"target": "disk", "schedule": "@every 10s", "keep": {"last": 1}}}))?;
-    wait_for("the schedule makes a snapshot", LIMIT, || {
-        Ok(site
-            .fleet
-            .list(&["volume", "snapshots", VOLUME])?
-            .iter()
-            .any(|one| one["is_scheduled"] == true)
-            .then_some(()))
-    })
+    archives::export_and_import(&site, &sample)
 }
 
 fn a_failed_backup_is_a_problem(site: &Site, repository: &Path) -> Result<()> {
-    let has_problem = || -> Result<bool> {
-        let status = site.fleet.lab.remuda(&["status", "-o", "json"])?;
-        Ok(String::from_utf8_lossy(&status.stdout).contains("volume-backup-failed"))
-    };
+    let has_problem = || site.problem("volume-backup-failed").map(|problem| problem.is_some());
     let unmounted = repository.with_extension("away");
     fs::rename(repository, &unmounted)?;
     for command in [&["volume", "backup", VOLUME][..], &["volume", "restore", VOLUME, "--yes"]] {

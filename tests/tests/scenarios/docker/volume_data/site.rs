@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use remuda_lab::image::{self, ARCHITECTURE};
 use remuda_lab::{Engine, Options, wait_for};
+use remuda_tests::share::Share;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::{Value, json};
 
@@ -22,6 +23,7 @@ pub const DATA_HOSTS: [&str; 2] = ["h2", "h3"];
 pub struct Site {
     pub fleet: Fleet,
     database: &'static Database,
+    share: Share,
 }
 
 impl Site {
@@ -33,15 +35,16 @@ impl Site {
         let config = json!({"Env": [path, "PGDATA=/data/pg", "PGHOST=/tmp", "PGUSER=postgres"]});
         let archive = image::single_layer(&["localhost/db:1"], ARCHITECTURE, &config, &database.layer()?)?;
         fleet.lab.host_names().iter().try_for_each(|host| fleet.lab.engine(host)?.load(&archive))?;
-        Ok(Some(Site { fleet, database }))
+        Ok(Some(Site { fleet, database, share: Share::default() }))
     }
 
     /// `settings` is the volume's `x-remuda`. If `/data/linger` exists, it runs as a script at each start and stop.
+    /// If `/data/fatal` exists, the database exits with 7.
     pub fn deploy(&self, settings: &Value) -> Result<()> {
         let Database { start, stop, insert, .. } = self.database;
         let linger = "test ! -e /data/linger || sh /data/linger";
         let server = format!(
-            "finish() {{ {stop}; {linger}; exit 0; }}; trap finish TERM; {linger}; {start} && touch /tmp/ready; sleep 9999 & wait"
+            "finish() {{ {stop}; {linger}; exit 0; }}; trap finish TERM; test ! -e /data/fatal || exit 7; {linger}; {start} && touch /tmp/ready; sleep 9999 & wait"
         );
         let client =
             format!("row=0; while sleep 0.05; do row=$((row + 1)); {insert} && echo $row >>/tmp/acknowledged; done");
@@ -85,9 +88,16 @@ impl Site {
     /// Adds a directory as the target `disk`. Returns the repository and the password file.
     pub fn add_target(&self) -> Result<(String, String)> {
         let password = self.fleet.file("password", "correct horse\n")?.display().to_string();
-        let repository = self.fleet.lab.dir().join("repository").display().to_string();
+        let repository = self.share.0.display().to_string();
         self.remuda(&["volume", "target", "add", "disk", &repository, "--password-file", &password])?;
         Ok((repository, password))
+    }
+
+    /// The message of the problem of this kind in the status.
+    pub fn problem(&self, kind: &str) -> Result<Option<String>> {
+        let status: Value = serde_json::from_slice(&self.fleet.lab.remuda(&["status", "-o", "json"])?.stdout)?;
+        let found = status["problems"].as_array().context("no status")?.iter().find(|problem| problem["kind"] == kind);
+        Ok(found.map(|problem| text(problem, "message").to_owned()))
     }
 
     pub fn volume(&self) -> Result<Value> {

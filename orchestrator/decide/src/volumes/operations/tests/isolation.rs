@@ -81,7 +81,7 @@ fn a_standby_update_includes_the_volume_of_another_stack_only_if_that_has_the_se
 #[test]
 fn idle_imports_delay_other_archives_but_no_backup_and_no_move() {
     let mut fleet = Fleet::new();
-    let on_h1 = VolumeImport { host: Some("h1".into()) };
+    let on_h1 = VolumeImport { host: Some("h1".into()), directory: None };
     let imports =
         [0, 1, 2, 3, 4].map(|n| fleet.start(request::plan_import(&fleet.state, &format!("v{n}"), &on_h1, None)));
     assert_eq!(fleet.operation(&imports[4]).message, "waiting for other operations on h1");

@@ -6,10 +6,6 @@ use super::*;
 use crate::volumes::adopt;
 use crate::volumes::operations::{copies, view};
 
-fn backup_status(fleet: &Fleet) -> remuda_api::volume::operation::BackupStatus {
-    view::backup(&fleet.state, &fleet.state.volumes[DATA], fleet.now_ms).unwrap()
-}
-
 #[test]
 fn new_settings_show_in_the_plan_and_restart_nothing() {
     let mut fleet = Fleet::new();
@@ -25,32 +21,32 @@ fn an_outage_leads_to_one_backup_and_a_failure_to_a_later_attempt() {
     let mut fleet = Fleet::with(scheduled());
     assert_eq!(reconcile::next_deadline_ms(&fleet.state), Some(1_800_000));
     fleet.wait(6_000_000);
-    assert!(backup_status(&fleet).is_late);
+    assert!(fleet.backup_status().is_late);
     fleet.fail_task();
-    assert_eq!((fleet.run().as_str(), backup_status(&fleet).error.as_deref()), ("", Some("h1: disk full")));
+    assert_eq!((fleet.run().as_str(), fleet.backup_status().error.as_deref()), ("", Some("h1: disk full")));
     fleet.wait(60_000);
     assert_eq!(fleet.run(), "Prepare Snapshot Backup Discard");
-    let status = backup_status(&fleet);
+    let status = fleet.backup_status();
     assert_eq!((status.is_late, status.error, status.snapshot.as_deref()), (false, None, Some(SNAPSHOT)));
 }
 
 #[test]
 fn each_replica_is_backed_up_two_at_a_time_and_retention_has_the_repository_alone() {
     let mut fleet = Fleet::empty();
+    fleet.upgrade();
     (2..=3).for_each(|id| fleet.set_state(id, HostState::Joining));
-    let mut data = VolumeSpec { per_container: true, ..scheduled() };
-    data.backup.as_mut().unwrap().keep.daily = 7;
-    let mut spec = stack(data);
+    let mut spec = stack(VolumeSpec { per_container: true, ..keeping(1) });
     spec.services.insert("db".into(), ServiceSpec { mode: service(3, 0, None).mode, ..mounting(&["data"]) });
     fleet.deploy(&spec);
+    fleet.next_backup();
     fleet.wait(600_000);
     assert_eq!(fleet.tasks().len(), 2);
     while fleet.finish_task() {
         let kinds: Vec<String> = fleet.tasks().iter().map(|(_, task)| kind(&task.work)).collect();
-        let users = kinds.iter().filter(|kind| ["Backup", "Prune"].contains(&kind.as_str())).count();
-        assert!(users == 1 || !kinds.contains(&"Prune".to_owned()), "{kinds:?}");
+        let users = kinds.iter().filter(|kind| ["Backup", "Check", "Forget"].contains(&kind.as_str())).count();
+        assert!(users == 1 || !kinds.contains(&"Forget".to_owned()), "{kinds:?}");
     }
-    assert_eq!(fleet.run().matches("Prune").count(), 3);
+    assert_eq!(fleet.run().matches("Forget").count(), 3);
 }
 
 #[test]

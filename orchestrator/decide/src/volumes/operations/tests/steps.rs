@@ -233,6 +233,7 @@ fn a_failover_does_not_wait_for_the_old_host_and_retires_its_data_when_it_return
         fleet.set_state(1, state);
         let id = fleet.start(request::plan_failover(&fleet.state, "s_log", &VolumeFailover::default()));
         fleet.finish_task();
+        fleet.wait(2_000);
         fleet.assert_ended(&id, Succeeded, "");
         assert_eq!((fleet.running(), fleet.state.containers.len()), (vec![2], 1));
         assert_eq!(fleet.state.nodes[&1].leftovers.len(), 1);

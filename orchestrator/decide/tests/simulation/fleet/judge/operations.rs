@@ -7,6 +7,7 @@ use remuda_api::volume::operation::OperationKind;
 use remuda_decide::state::{Operation, State};
 use remuda_decide::volumes;
 
+use super::backups::Backups;
 use crate::fleet::disk::Data;
 use crate::fleet::host::Host;
 use crate::fleet::settings::PER_HOST;
@@ -21,8 +22,9 @@ pub struct Operations {
     pub given_up: BTreeSet<(u32, String)>,
     /// The ID of each volume's last recorded standby copy, and its data at that time.
     standby: BTreeMap<String, (String, u64)>,
-    /// The uploaded snapshots, whose IDs are their positions.
-    pub snapshots: Vec<Contents>,
+    pub backups: Backups,
+    /// The data in the old copy that each revert was asked to install, by the copy's ID.
+    pub reverted: BTreeMap<String, Contents>,
 }
 
 /// The operations that were committed in one change.
@@ -42,13 +44,14 @@ impl Operations {
                 self.standby.insert(name.clone(), (copy.id.clone(), *data));
             }
         }
+        self.backups.check(after)?;
         for operation in committed(before, after) {
+            self.backups.committed(operation);
             for name in operation.names() {
                 let expected = match operation.kind {
                     OperationKind::Failover => self.standby[&name].1,
-                    OperationKind::Restore => {
-                        self.snapshots[operation.snapshot.parse::<usize>().expect("an ID")][&name]
-                    }
+                    OperationKind::Restore if operation.is_revert() => self.reverted[&operation.copy][&name],
+                    OperationKind::Restore => self.backups.contents(&operation.snapshot)[&name],
                     _ => self.latest.get(&name).copied().unwrap_or(0),
                 };
                 if host(operation.to).map(|host| host.data_of(&name)) != Some(expected) {

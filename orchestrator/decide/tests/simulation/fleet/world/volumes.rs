@@ -3,22 +3,21 @@
 use std::sync::Arc;
 
 use remuda_api::resource::{Availability, HostPatch, MoveVolumes};
-use remuda_api::volume::operation::{VolumeBackup, VolumeFailover, VolumeMove, VolumeRestore};
-use remuda_api::volume::report::Outcome;
-use remuda_api::volume::spec::{BackupSpec, Retention, SnapshotMode, SnapshotSpec, StandbySpec};
-use remuda_api::volume::target::Snapshot;
-use remuda_api::volume::task::{Source, Work};
+use remuda_api::volume::operation::{VolumeBackup, VolumeFailover, VolumeMove, VolumeRestore, VolumeRevert};
+use remuda_api::volume::report::{CopyKind, Outcome};
+use remuda_api::volume::spec::{BackupSpec, Retention, SnapshotMode, SnapshotSpec, StandbySpec, VerifySpec};
+use remuda_api::volume::task::{Source, VolumeRef, Work};
 use remuda_decide::state::{BackupTarget, Operation, State};
-use remuda_decide::volumes::operations::{Error, evacuate, request};
+use remuda_decide::volumes::operations::{Error, copies, evacuate, request};
 
 use super::World;
-use crate::fleet::host::Trouble;
+use crate::fleet::host::{Host, Trouble};
 use crate::fleet::settings::PER_HOST;
 use crate::fleet::step::{CLOCK_MAX_MS, Step};
 use crate::fleet::store::Problem;
 use crate::fleet::wish::{STACK, one_in};
 
-const TARGET: &str = "target";
+pub(super) const TARGET: &str = "target";
 /// One task in so many fails, as on a full disk.
 const FAILS_ONE_IN: u64 = 25;
 
@@ -29,19 +28,22 @@ impl World {
         for (_, volume) in
             self.file.volumes.iter_mut().filter(|(key, one)| !key.starts_with(PER_HOST) && one.driver.is_none())
         {
-            let (schedule, keep) = (Some("@every 60s".into()), Retention { last: 2, ..Retention::default() });
-            volume.backup =
-                one_in(random, 3).then(|| BackupSpec { target: TARGET.into(), schedule, keep, ..Default::default() });
+            let (schedule, last) = (Some("@every 30s".into()), random.range(1, 2) as u32);
+            let (keep, mut drills) = (Retention { last, ..Retention::default() }, VerifySpec::default());
+            (drills.schedule, drills.command) = (Some("@every 70s".into()), vec!["check".into()]);
+            let verify = one_in(random, 2).then_some(drills);
+            let backup = BackupSpec { target: TARGET.into(), schedule, keep, verify, ..Default::default() };
+            volume.backup = one_in(random, 2).then_some(backup);
             volume.standby = one_in(random, 2).then_some(StandbySpec { every_ms: 60_000, host: None });
-            let mode = random.pick(&[SnapshotMode::Pause, SnapshotMode::Pause, SnapshotMode::Stop]);
+            let mode =
+                random.pick(&[SnapshotMode::Pause, SnapshotMode::Pause, SnapshotMode::Stop, SnapshotMode::Direct]);
             let command = if one_in(random, 4) { vec!["dump".to_owned()] } else { Vec::new() };
             volume.snapshot =
                 Some(SnapshotSpec { mode, before: command.clone(), after: command, ..Default::default() });
         }
         self.change(|state, _| {
-            state
-                .volume_targets
-                .insert(TARGET.into(), Arc::new(BackupTarget { name: TARGET.into(), ..Default::default() }));
+            let target = BackupTarget { name: TARGET.into(), check_every_ms: Some(90_000), ..Default::default() };
+            state.volume_targets.insert(TARGET.into(), Arc::new(target));
             Ok(())
         })?
     }
@@ -57,6 +59,7 @@ impl World {
                 .into_iter()
                 .flat_map(|stack| Arc::make_mut(stack).volumes.values_mut())
                 .for_each(clear);
+            state.volume_targets.values_mut().for_each(|target| Arc::make_mut(target).check_every_ms = Some(0));
             Ok(())
         })?
     }
@@ -70,12 +73,10 @@ impl World {
         let (volume, other) = (self.random.pick(&all), self.random.range(0, self.hosts.len() as u64 - 1) as usize);
         let own = self.hosts.iter().position(|host| host.node_id == volume.node_id);
         let (name, host) = (volume.name.as_str(), self.hosts[other].name.clone());
-        let snapshots = &self.judge.operations.snapshots;
-        let snapshot = snapshots.iter().rposition(|contents| contents.contains_key(name)).map(|at| {
-            let volumes = snapshots[at].keys().cloned().collect();
-            Snapshot { id: at.to_string(), target: TARGET.into(), volumes, ..Snapshot::default() }
-        });
-        match (self.random.range(0, 9), snapshot) {
+        let snapshot = self.listed(name);
+        match (self.random.range(0, 14), snapshot) {
+            (10..=13, Some(snapshot)) => self.use_snapshot(name, snapshot)?,
+            (14, _) => self.revert(name)?,
             (0, _) => self.edit_host(volume.node_id, |node| {
                 node.availability = Availability::Drain;
                 let move_volumes = Some(MoveVolumes { leave_other_data: true, limit_bytes_per_s: 0 });
@@ -121,13 +122,31 @@ impl World {
         }
     }
 
+    fn revert(&mut self, name: &str) -> Result<(), String> {
+        let Some(found) = copies::of(&self.server.state, name).into_iter().find(|one| one.copy.kind == CopyKind::Old)
+        else {
+            return Ok(());
+        };
+        let host = self.hosts.iter().find(|host| host.node_id == found.node_id);
+        let stored = host.and_then(|host| host.store.copies.get(&found.copy.id));
+        let known = self.judge.operations.reverted.entry(found.copy.id.clone()).or_default();
+        known.extend(stored.map(|copy| copy.contents.clone()).unwrap_or_default());
+        let mut asked = VolumeRevert::default();
+        asked.leave_other_data = true;
+        self.request(format!("revert {name}"), |state| request::plan_revert(state, name, &found, &asked))
+    }
+
     fn disturb(&mut self, host: Option<usize>, for_ms: u64) -> Result<(), String> {
         let troubles = [Trouble::Off, Trouble::CutOff { is_heard: true }, Trouble::CutOff { is_heard: false }];
         let trouble = self.random.pick(&troubles);
         host.map_or(Ok(()), |host| self.take(Step::Host { host, trouble, for_ms }))
     }
 
-    fn request(&mut self, words: String, plan: impl FnOnce(&State) -> Result<Operation, Error>) -> Result<(), String> {
+    pub(super) fn request(
+        &mut self,
+        words: String,
+        plan: impl FnOnce(&State) -> Result<Operation, Error>,
+    ) -> Result<(), String> {
         let start =
             |state: &mut State, now_ms| plan(state).and_then(|planned| request::start(state, planned, "admin", now_ms));
         self.order(words, |world| world.change(|state, now_ms| start(state, now_ms).map_err(|error| error.to_string())))
@@ -142,15 +161,28 @@ impl World {
             let may_fail = !matches!(work, Work::Install { .. } | Work::Retire { .. } | Work::Discard { .. });
             let result = match may_fail && one_in(&mut self.random, FAILS_ONE_IN) {
                 true => Err(Problem::Failed("the disk is full")),
-                false => self.run_task(at, work),
+                false => match work {
+                    Work::Forget { snapshots, tags, .. } => {
+                        Ok(self.judge.operations.backups.forget(&snapshots, &tags).map(|()| Outcome::default())?)
+                    }
+                    work => self.run_task(at, &id, work, &[]),
+                },
             };
             self.hosts[at].store.finish(&id, result, self.now_ms);
         }
         Ok(())
     }
 
-    fn run_task(&mut self, at: usize, work: Work) -> Result<Outcome, Problem> {
-        let (host, snapshots) = (&mut self.hosts[at], &mut self.judge.operations.snapshots);
+    /// `stopped` are the containers that the agent has stopped for it.
+    fn run_task(&mut self, at: usize, id: &str, work: Work, stopped: &[String]) -> Result<Outcome, Problem> {
+        let (host, backups) = (&mut self.hosts[at], &mut self.judge.operations.backups);
+        let read = |host: &Host, volumes: Vec<VolumeRef>, pause: &[String]| {
+            let is_writing = |(user, runs): (&String, bool)| runs && !pause.contains(user) && !stopped.contains(user);
+            match volumes.iter().any(|volume| host.users(&volume.name).any(is_writing)) {
+                true => Err(Problem::Failed("a writer is not paused")),
+                false => host.read(&Source::Stopped(volumes)),
+            }
+        };
         let mut outcome = Outcome::default();
         match work {
             Work::Send { source, into, .. } => {
@@ -166,24 +198,34 @@ impl World {
                 host.store.put(&copy, contents);
             }
             Work::Snapshot { copy, volumes, pause, .. } => {
-                let is_writing = |(user, runs): (&String, bool)| runs && !pause.contains(user);
-                if volumes.iter().any(|volume| host.users(&volume.name).any(is_writing)) {
-                    return Err(Problem::Failed("a writer is not paused"));
-                }
-                let contents = host.read(&Source::Stopped(volumes))?;
+                let contents = read(host, volumes, &pause)?;
+                backups.copied(&copy, &contents);
                 host.store.put(&copy, contents);
             }
-            Work::Backup { copy, volumes, .. } => {
-                snapshots.push(host.read(&Source::Copy { copy, volumes })?);
-                outcome.snapshot = Some((snapshots.len() - 1).to_string());
+            Work::Backup { copy, volumes, tags, .. } => {
+                let contents = host.read(&Source::Copy { copy: copy.clone(), volumes })?;
+                outcome.snapshot = Some(backups.upload(&copy, contents, tags));
             }
-            Work::Restore { copy, snapshot, .. } => {
-                host.store.put(&copy, snapshots[snapshot.parse::<usize>().expect("an ID")].clone());
+            Work::DirectBackup { volumes, tags, .. } => {
+                let contents = read(host, volumes, &[])?;
+                backups.copied(id, &contents);
+                outcome.snapshot = Some(backups.upload(id, contents, tags));
             }
+            Work::WhileStopped { containers, work, .. } => {
+                let units = host.units.iter_mut().filter(|(name, _)| containers.contains(name));
+                units.for_each(|(_, unit)| unit.restart_for_copy(self.now_ms));
+                return self.run_task(at, id, *work, &containers);
+            }
+            Work::Restore { copy, snapshot, .. } => host.store.put(&copy, backups.restore(&snapshot)?),
+            Work::Check { snapshots, read_bytes, .. } => {
+                outcome = backups.run_check(id, snapshots, read_bytes.is_some())
+            }
+            Work::Drill { copy, .. } => drop(host.read(&Source::Copy { copy, volumes: Vec::new() })?),
             Work::Install { copy, volumes, old, .. } => host.install(&copy, &volumes, &old)?,
             Work::Retire { volume, old } => host.retire(&volume, &old)?,
             Work::Discard { copy } => drop(host.store.copies.remove(&copy)),
-            Work::Receive { .. } | Work::Command { .. } | Work::Prune { .. } => {}
+            Work::Receive { .. } | Work::Command { .. } | Work::Preflight { .. } => {}
+            Work::Prune { .. } | Work::Forget { .. } => unreachable!("only `run_tasks` deletes snapshots"),
         }
         Ok(outcome)
     }
