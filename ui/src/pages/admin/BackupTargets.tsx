@@ -3,8 +3,10 @@ import { api } from "../../api/client";
 import { useCan } from "../../api/session";
 import type { Target } from "../../api/types";
 import type { Fields } from "../../components/Action";
+import { Badge } from "../../components/Badge";
 import { Checkbox, Input, TextArea } from "../../components/Field";
 import { textColumn } from "../../components/Table";
+import { Time } from "../../components/Values";
 import { path } from "../../util/url";
 import { AddButton, nameColumn, RemoveButton, ResourceList, usedByColumn } from "../../widgets/ResourceList";
 
@@ -15,17 +17,27 @@ const S3_FIELDS = [
   { name: "AWS_DEFAULT_REGION", label: "Region", hint: "Optional." },
 ];
 
+const REST_FIELDS = [
+  { name: "RESTIC_REST_USERNAME", label: "User", hint: "Optional." },
+  { name: "RESTIC_REST_PASSWORD", label: "Password of the user", hint: "Optional.", type: "password" },
+];
+
 function add(fields: Fields) {
   // OpenSSH rejects a key without a final newline.
   const file = (name: string) => (fields(name) ? `${fields(name).trim()}\n` : undefined);
+  const variables = (all: { name: string }[], prefix = "") =>
+    Object.fromEntries(all.map(({ name }) => [name, fields(prefix + name).trim() || undefined]));
+  const isPruned = fields("prune_location") !== "" || REST_FIELDS.some(({ name }) => fields(`prune_${name}`));
+  const prune = { location: fields("prune_location") || undefined, variables: variables(REST_FIELDS, "prune_") };
   return api.post("/v1/volume-targets", {
+    prune: isPruned ? prune : undefined,
     name: fields("name"),
     replace: fields("replace") !== "",
     server_password: fields("server_password") || undefined,
     repository: {
       location: fields("location"),
       password: fields("password"),
-      variables: Object.fromEntries(S3_FIELDS.map(({ name }) => [name, fields(name).trim() || undefined])),
+      variables: variables([...S3_FIELDS, ...REST_FIELDS]),
       ca_certificate: file("ca"),
       ssh_key: file("ssh_key"),
       known_hosts: file("known_hosts"),
@@ -48,6 +60,14 @@ export function BackupTargets() {
           cell: (target) => <code>{target.repository || "hidden"}</code>,
         }),
         usedByColumn(true),
+        textColumn("Last check", (target) => target.checked, {
+          cell: ({ checked, error, only_on: onlyOn }) => (
+            <>
+              {error ? <Badge tone="bad">failed</Badge> : checked ? <Time time={checked} /> : "none yet"}
+              <small>{error ?? (onlyOn && `only ${onlyOn} has the directory`)}</small>
+            </>
+          ),
+        }),
         textColumn("Server backups", (target) => (target.has_server_backups ? "yes" : "no"), { secondary: true }),
       ]}
       rowActions={({ name }) =>
@@ -79,7 +99,7 @@ function TargetFields() {
         name="location"
         required
         onChange={(event) => setLocation(event.target.value)}
-        hint="s3:https://HOST/BUCKET, sftp:USER@HOST:PATH, or a directory that all hosts share."
+        hint="s3:https://HOST/BUCKET, rest:https://HOST/PATH, sftp:USER@HOST:PATH, or a directory that all hosts share."
       />
       {location.startsWith("s3:") && (
         <>
@@ -89,6 +109,7 @@ function TargetFields() {
           <TextArea label="CA certificate" name="ca" rows={2} hint="Optional. In PEM format, for a private CA." />
         </>
       )}
+      {location.startsWith("rest:") && <RestFields />}
       {location.startsWith("sftp:") && (
         <>
           <TextArea
@@ -121,6 +142,32 @@ function TargetFields() {
         hint="Optional. If set, the server uploads its own backups too."
       />
       <Checkbox label="Replace a target of the same name" name="replace" />
+    </>
+  );
+}
+
+function RestFields() {
+  const autoComplete = (type?: string) => (type ? "new-password" : "off");
+  return (
+    <>
+      {REST_FIELDS.map((field) => (
+        <Input key={field.name} {...field} autoComplete={autoComplete(field.type)} />
+      ))}
+      <TextArea label="CA certificate" name="ca" rows={2} hint="Optional. In PEM format, for a private CA." />
+      <Input
+        label="Repository for pruning"
+        name="prune_location"
+        hint="If the address above is append-only: where the servers delete snapshots. No host receives it."
+      />
+      {REST_FIELDS.map(({ name, label, type }) => (
+        <Input
+          key={name}
+          name={`prune_${name}`}
+          label={`${label} for pruning`}
+          type={type}
+          autoComplete={autoComplete(type)}
+        />
+      ))}
     </>
   );
 }

@@ -18,12 +18,19 @@ import { BackupTargets } from "./BackupTargets";
 import { Snapshots } from "./Snapshots";
 import { Progress, PROGRESS_INTERVAL_MS } from "./VolumeCells";
 
+/** The kinds of operations after which the list of snapshots is different. */
+const CHANGES_LIST = ["backup", "verify", "forget"];
+
+const subject = ({ volumes, target }: VolumeOperation) => volumes.join(", ") || `target ${target ?? ""}`;
+
 export function Backups() {
   const can = useCan();
   const canDeploy = can("deploy", "*");
   const targets = useApi<Target[]>("/v1/volume-targets", { enabled: canDeploy }).data ?? [];
-  const operations = useApi<VolumeOperation[]>("/v1/volume-operations", { everyMs: PROGRESS_INTERVAL_MS });
-  const backupEnds = operations.data?.flatMap(({ kind, finished }) => (kind === "backup" && finished) || []);
+  const operations = useApi<VolumeOperation[]>("/v1/volume-operations?all_kinds=true", {
+    everyMs: PROGRESS_INTERVAL_MS,
+  });
+  const backupEnds = operations.data?.flatMap(({ kind, finished }) => (CHANGES_LIST.includes(kind) && finished) || []);
   return (
     <>
       {can("read") && <ServerBackup />}
@@ -48,7 +55,7 @@ function Operations({ read }: { read: Read<VolumeOperation[]> }) {
       pageSize={5}
       about="Backups, restores and moves are listed here."
       columns={[
-        nameColumn("Volumes", (row) => row.volumes.join(", ")),
+        nameColumn("Volumes", subject),
         textColumn("Operation", (row) => row.kind),
         textColumn("State", (row) => row.state, {
           cell: (row) => (
@@ -72,17 +79,17 @@ function Operations({ read }: { read: Read<VolumeOperation[]> }) {
         textColumn("By", (row) => row.by, { secondary: true }),
         timeColumn("Started", (row) => row.started),
       ]}
-      rowActions={({ id, kind, state, stack, volumes }) =>
-        state === "running" &&
-        can("deploy", stack ?? undefined) && (
+      rowActions={(row) =>
+        row.state === "running" &&
+        (row.volumes.length > 0 ? can("deploy", row.stack ?? undefined) : can("admin")) && (
           <DialogButton
             small
             variant="ghost"
             icon={X}
-            title={`Stop the ${kind} of ${volumes.join(", ")}`}
+            title={`Stop the ${row.kind} of ${subject(row)}`}
             submit="Stop"
             danger
-            run={() => api.delete(path`/v1/volume-operations/${id}`)}
+            run={() => api.delete(path`/v1/volume-operations/${row.id}`)}
           >
             <p>The operation is cancelled and rolled back.</p>
           </DialogButton>

@@ -5,15 +5,26 @@ import { api } from "../../api/client";
 import { useApi } from "../../api/query";
 import type { Host, Snapshot, Volume } from "../../api/types";
 import { DialogButton, FormDialog, type Fields } from "../../components/Action";
+import { Badge } from "../../components/Badge";
 import { Button } from "../../components/Button";
 import { Input, Picker, Select } from "../../components/Field";
 import { Notice } from "../../components/States";
 import { textColumn } from "../../components/Table";
+import { bytes } from "../../util/format";
 import { path, useParam } from "../../util/url";
 import { ListCard, nameColumn } from "../../widgets/ResourceList";
 
 const shortId = ({ id }: Snapshot) => id.slice(0, 8);
 const localTime = ({ time }: Snapshot) => new Date(time).toLocaleString();
+
+const ORIGINS = {
+  current: "this fleet",
+  earlier: "this fleet, earlier data",
+  unordered: "not ordered by this server",
+  "other-fleet": "other fleet",
+  unknown: "unknown",
+};
+const origin = (row: Snapshot) => ORIGINS[row.origin ?? "unknown"];
 
 /** A host reads the repository for each listing, so the list reloads only when `lastBackup` changes. */
 export function Snapshots({ targets, lastBackup }: { targets: string[]; lastBackup?: string }) {
@@ -45,7 +56,15 @@ export function Snapshots({ targets, lastBackup }: { targets: string[]; lastBack
           textColumn("Time", (row) => row.time, { cell: localTime }),
           textColumn("ID", shortId, { secondary: true }),
           textColumn("Host", (row) => row.host, { secondary: true }),
-          textColumn("Origin", (row) => (row.is_scheduled ? "scheduled" : "manual"), { secondary: true }),
+          textColumn("Size", (row) => (row.size_bytes == null ? "–" : bytes(row.size_bytes)), { secondary: true }),
+          textColumn("Origin", origin, {
+            cell: (row) => (
+              <>
+                {origin(row)} {row.verified && <Badge tone="ok">verified</Badge>}
+                <small>{row.is_scheduled ? "scheduled" : "manual"}</small>
+              </>
+            ),
+          }),
         ]}
         rowActions={(row) => (
           <Button small aria-label={`Restore snapshot ${shortId(row)}`} onClick={() => setRestored(row)}>
@@ -126,7 +145,8 @@ function Restore({ snapshot, onClose }: { snapshot: Snapshot; onClose: () => voi
       )}
       <Notice tone="warn">
         The data of <strong>{only ? name || only : volumes.join(", ")}</strong> is replaced with that of{" "}
-        {localTime(snapshot)}. Containers that mount it restart. The current data is kept as an old copy.
+        {localTime(snapshot)} (origin: {origin(snapshot)}). Containers that mount it restart. The current data is kept
+        as an old copy.
       </Notice>
     </FormDialog>
   );

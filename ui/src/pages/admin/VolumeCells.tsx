@@ -12,7 +12,8 @@ export const PROGRESS_INTERVAL_MS = 2000;
 
 interface CopyProps {
   /** Absent if the volume has no such setting or copy. */
-  status: { error?: string | null; is_late: boolean } | null | undefined;
+  status:
+    { error?: string | null; is_late: boolean; fault?: string | null; verified?: string | null } | null | undefined;
   time: string | null | undefined;
   /** The backup target or the standby host. */
   place: string | null | undefined;
@@ -24,7 +25,8 @@ export function CopyAge({ status, time, place }: CopyProps) {
     <>
       {time ? <Time time={time} /> : "none yet"}{" "}
       {status.error ? <Badge tone="bad">failed</Badge> : status.is_late && <Badge tone="warn">late</Badge>}
-      <small>{status.error ?? place}</small>
+      {status.fault ? <Badge tone="warn">in doubt</Badge> : status.verified && <Badge tone="ok">verified</Badge>}
+      <small>{status.error ?? status.fault ?? place}</small>
     </>
   );
 }
