@@ -1,6 +1,6 @@
 //! Programs that Debian does not package: from `PATH`, or else installed from conda-forge if micromamba exists.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -30,6 +30,14 @@ pub const S3_SERVER: Prefix = Prefix {
     needed_for: "backups to S3",
 };
 
+/// The newest restic, with which `--full` repeats the backup tests.
+pub const NEWEST_RESTIC: Prefix = Prefix {
+    dir: "/var/cache/remuda/restic",
+    packages: &["restic"],
+    programs: &["restic"],
+    needed_for: "backups with the newest restic",
+};
+
 impl Prefix {
     /// `PATH`, followed by the directory that [`Prefix::install`] fills.
     pub fn path(&self) -> OsString {
@@ -49,8 +57,22 @@ impl Prefix {
 
     /// Installs the packages if a program is missing, micromamba exists and this process runs as root.
     pub fn install(&self) -> Result<()> {
-        let is_needed = nix::unistd::geteuid().is_root() && !self.missing().is_empty();
-        let Some(micromamba) = self.find("micromamba").filter(|_| is_needed) else { return Ok(()) };
+        if self.missing().is_empty() { Ok(()) } else { self.create() }
+    }
+
+    /// A `PATH` in which these packages take precedence over the installed programs. None if they cannot be installed.
+    pub fn overriding_path(&self) -> Result<Option<OsString>> {
+        let bin = Path::new(self.dir).join("bin");
+        let is_installed = || self.programs.iter().all(|program| bin.join(program).is_file());
+        if !is_installed() {
+            self.create()?;
+        }
+        Ok(is_installed().then(|| [bin.as_os_str(), &self.path()].join(OsStr::new(":"))))
+    }
+
+    fn create(&self) -> Result<()> {
+        let is_root = nix::unistd::geteuid().is_root();
+        let Some(micromamba) = self.find("micromamba").filter(|_| is_root) else { return Ok(()) };
         let Prefix { dir, packages, needed_for, .. } = self;
         println!("installing {} from conda-forge in {dir}: needed for {needed_for}", packages.join(", "));
         let verb = if Path::new(dir).join("conda-meta").exists() { "install" } else { "create" };

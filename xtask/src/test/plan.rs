@@ -38,6 +38,8 @@ const LARGE_FLEET_TEST: &str = "web_ui::pages_stay_small_in_a_large_fleet";
 const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
 /// The scenarios that need IPVS.
 const IPVS_TESTS: &str = "docker::swarm_import::mesh::";
+/// The engine tests that run restic.
+const RESTIC_TESTS: [&str; 3] = ["copies::backups::", "copies::disks::", "copies::rest::"];
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
 const QUIET: [(Group, &str); 11] = [
     (Group::Faults, "agent::e12_"),
@@ -86,6 +88,7 @@ pub fn jobs(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>>
     }
     if selection.is_full {
         jobs.extend(on_engine_26(selection, programs)?);
+        jobs.extend(with_newest_restic(selection, programs)?);
         jobs.extend(with_ipvs(selection, programs)?);
     }
     if selection.groups.contains(&Unit) && selection.filter.is_empty() {
@@ -146,6 +149,25 @@ fn on_engine_26(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<J
         }
     }
     Ok(jobs)
+}
+
+/// The selected backup tests once more, with the newest restic of conda-forge in place of the installed one.
+fn with_newest_restic(selection: &Selection, programs: &[TestProgram]) -> Result<Option<Job>> {
+    if !selection.groups.contains(&Group::Engine) {
+        return Ok(None);
+    }
+    let program = suite(programs, Group::Engine)?;
+    let mut names = list(program, selection)?;
+    names.retain(|name| RESTIC_TESTS.iter().any(|module| name.starts_with(module)));
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let Some(path) = conda::NEWEST_RESTIC.overriding_path()? else {
+        println!("not testing the newest restic: micromamba is not installed");
+        return Ok(None);
+    };
+    let env = [environment(selection, Group::Engine)?, vec![("PATH", path.into())]].concat();
+    Ok(Some(sandboxed(selection, Group::Engine, "newest restic", program, names, env)))
 }
 
 /// The selected tests of Swarm's routing mesh once more, in a guest, because this kernel may lack IPVS.
