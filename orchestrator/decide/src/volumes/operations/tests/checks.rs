@@ -174,6 +174,11 @@ fn nothing_that_a_server_of_the_last_release_cannot_load_is_stored_while_one_rem
     Arc::make_mut(&mut fleet.state.fleet).servers = servers;
     fleet.node(3).facts.features = vec![FEATURE.into()];
     assert_eq!(fleet.next_backup(), "Prepare Snapshot Backup Discard");
+    let forget = request::plan_forget(&fleet.state, "t", &[fleet.listed(SNAPSHOT)]);
+    for planned in [request::plan_check(&fleet.state, "t", &TargetCheck::default()), forget] {
+        let error = request::start(&mut fleet.state, planned.unwrap(), "ann", fleet.now_ms).unwrap_err();
+        assert!(error.to_string().contains("upgrade it first"), "{error}");
+    }
     fleet.upgrade();
     fleet.settle();
     assert_eq!(fleet.run(), "Check");
