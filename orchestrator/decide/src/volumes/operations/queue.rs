@@ -70,8 +70,9 @@ pub(super) fn obstacle(state: &State, operation: &Operation) -> Option<String> {
 fn needs_repository(operation: &Operation) -> bool {
     match operation.step {
         OperationStep::Uploading | OperationStep::Receiving | OperationStep::Pruning => !operation.target.is_empty(),
-        OperationStep::Stopping | OperationStep::LastPass => operation.is_direct,
-        OperationStep::Checking => operation.kind == OperationKind::Check,
+        // A direct backup claims it from the start, so that it never waits while it holds up a service.
+        OperationStep::BeforeCommand | OperationStep::Stopping | OperationStep::LastPass => operation.is_direct,
+        OperationStep::Checking => operation.kind == OperationKind::Check || operation.is_direct,
         _ => false,
     }
 }

@@ -69,6 +69,20 @@ fn the_agent_stops_the_containers_with_a_deadline_and_they_keep_their_places() {
 }
 
 #[test]
+fn a_direct_backup_waits_for_a_prune_before_it_runs_a_command() {
+    let mut fleet = Fleet::current(in_mode(SnapshotMode::Direct));
+    fleet.start_backup();
+    fleet.run();
+    fleet.start(request::plan_forget(&fleet.state, "t", &[fleet.listed(SNAPSHOT)]));
+    let id = fleet.start_backup();
+    let kinds: Vec<_> = fleet.tasks().iter().map(|(_, task)| kind(&task.work).to_owned()).collect();
+    assert_eq!(kinds, ["Forget"]);
+    assert_eq!(fleet.operation(&id).step, OperationStep::Checking);
+    fleet.run();
+    fleet.assert_ended(&id, Succeeded, "");
+}
+
+#[test]
 fn a_volume_whose_copy_does_not_fit_is_read_directly_only_if_nothing_runs() {
     let mut fleet = Fleet::current(VolumeSpec::default());
     fleet.outcome.lacks_bytes = Some(1 << 20);
