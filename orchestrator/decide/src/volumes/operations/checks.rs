@@ -239,10 +239,17 @@ fn note_missing(state: &mut State, target: &str, missing: &[String]) -> Vec<Stri
 /// Records a check that could not run, and delays the next one.
 pub(super) fn note_failure(state: &mut State, operation: &Operation, now_ms: u64) {
     let is_unfinished = operation.state != OperationState::Succeeded && !operation.has_problem;
-    if operation.kind != OperationKind::Check || !is_unfinished || operation.origin != Origin::Schedule {
+    if operation.kind != OperationKind::Check || !is_unfinished {
         return;
     }
     let (target, has_failed) = (&operation.target, operation.state == OperationState::Failed);
+    if operation.origin != Origin::Schedule {
+        // The user may have chosen a host that cannot reach the target, so a listing has to confirm the failure.
+        if has_failed {
+            edit(state, target, |checks| checks.listed_ms = 0);
+        }
+        return;
+    }
     if has_failed && state.volume_target_checks.get(target).is_some_and(|checks| checks.attempts.error.is_empty()) {
         state.record(now_ms, EventKind::TargetProblem, target, format!("its check failed: {}", operation.message));
     }

@@ -42,6 +42,7 @@ pub fn overdue_check(state: &State, target: &BackupTarget, now_ms: u64) -> Optio
     let backups = state.volumes.values().filter(|one| one.backup.target == *name && !one.backup.snapshot.is_empty());
     let first_ms = ledger::of_target(state, name).map(|one| one.time_ms).chain(backups.map(|one| one.backup.last_ms));
     let due_ms = checks::read_due_ms(target, checks)?.max(checks.recorded_since_ms).max(first_ms.min()?);
+    let due_ms = due_ms.max(checks.passed_ms.unwrap_or(0));
     let is_used = state.volumes.values().any(|volume| ledger::relied_on(volume).any(|(own, _)| own == name));
     (is_used && due_ms.saturating_add(OVERDUE_MS) <= now_ms).then(|| Fault {
         message: format!("its check is overdue by more than {}", duration_ms(OVERDUE_MS)),

@@ -113,6 +113,25 @@ fn a_check_that_cannot_run_is_retried_and_one_without_a_host_becomes_overdue() {
 }
 
 #[test]
+fn a_requested_check_that_fails_counts_once_a_listing_confirms_it() {
+    let mut fleet = backed_up();
+    fleet.start(request::plan_check(&fleet.state, "t", &TargetCheck::default()));
+    fleet.fail_task();
+    assert_eq!(fleet.backup_status().fault, None);
+    fleet.fail_task();
+    assert_fault(&fleet, "its check failed: h1: disk full");
+}
+
+#[test]
+fn a_check_that_is_brought_forward_is_not_overdue() {
+    let mut fleet = backed_up();
+    fleet.wait(48 * HOUR_MS);
+    fleet.run();
+    checks::hasten(&mut fleet.state, "t");
+    assert_eq!(evidence::overdue_check(&fleet.state, &fleet.state.volume_targets["t"], fleet.now_ms), None);
+}
+
+#[test]
 fn a_repository_that_would_be_lost_with_the_volume_does_not_count() {
     let mut fleet = backed_up();
     checks::note_only_host(&mut fleet.state, "t", 1);
