@@ -160,12 +160,8 @@ pub(super) fn step(state: &mut State, operation: &mut Operation, now_ms: u64) ->
 fn note_passed(state: &mut State, operation: &mut Operation, now_ms: u64) {
     note_restored(state, operation);
     let (name, Operation { target, snapshot, .. }) = (operation.volume().to_owned(), &*operation);
-    let is_current = match ledger::find(state, target, snapshot) {
-        Some(record) => !record.is_doubtful && ledger::has_present_data(state, record, &name),
-        None => {
-            state.volumes.get(&name).is_some_and(|one| (&one.backup.target, &one.backup.snapshot) == (target, snapshot))
-        }
-    };
+    let is_current = ledger::find(state, target, snapshot)
+        .is_some_and(|record| !record.is_doubtful && ledger::has_present_data(state, record, &name));
     let mut passed = PassedDrill::default();
     (passed.target, passed.snapshot, passed.at_ms) = (target.clone(), snapshot.clone(), now_ms);
     passed.recovery_ms = operation.recovery_ms.unwrap_or(0);
@@ -176,7 +172,8 @@ fn note_passed(state: &mut State, operation: &mut Operation, now_ms: u64) {
         true => identity::edit(state, &name, |volume| volume.verification.passed = Some(passed)),
         false => {
             operation.warning =
-                "the volume does not count as verified, because this is no backup of its present data".into()
+                "the volume does not count as verified, because this is not known to be a backup of its present data"
+                    .into()
         }
     }
 }
@@ -257,11 +254,13 @@ fn plan_times(state: &mut State, now_ms: u64) {
         let (record, backup) = (&volume.verification, entry.and_then(|entry| entry.spec.backup.as_ref()));
         let key = planned_for(backup).unwrap_or_default();
         let is_due = record.planned_for == key && record.next_ms.is_some_and(|next_ms| next_ms <= now_ms);
-        if record.planned_for == key && !is_due {
+        // An earlier leader may have lacked the time zone.
+        if record.planned_for == key && !is_due && (key.is_empty() || record.next_ms.is_some()) {
             return None;
         }
         let next_ms = backup.and_then(settings::drill_calendar).and_then(|calendar| calendar.ok()?.next_ms(now_ms));
-        Some((volume.name.clone(), key, next_ms, is_due.then_some(now_ms)))
+        let has_changed = record.planned_for != key || record.next_ms != next_ms;
+        has_changed.then(|| (volume.name.clone(), key, next_ms, is_due.then_some(now_ms)))
     });
     for (name, key, next_ms, due_ms) in changed.collect::<Vec<_>>() {
         identity::edit(state, &name, |Volume { verification, .. }| {

@@ -61,7 +61,7 @@ fn a_failed_drill_stands_until_one_passes() {
 
     let id = start_drill(&mut fleet, SNAPSHOT);
     fleet.run();
-    fleet.assert_ended(&id, Succeeded, "no backup of its present data");
+    fleet.assert_ended(&id, Succeeded, "not known to be a backup of its present data");
     assert_eq!((fleet.backup_status().verified, fleet.backup_status().fault), (None, None));
 }
 
@@ -171,4 +171,23 @@ fn other_snapshots_settle_no_failure_and_replaced_data_is_not_verified() {
     start_drill(&mut fleet, "00000001");
     fleet.run();
     assert_eq!(fleet.backup_status().verified, None);
+}
+
+#[test]
+fn a_snapshot_without_a_record_verifies_nothing() {
+    let mut fleet = Fleet::current(scheduled());
+    fleet.next_backup();
+    fleet.state.volume_snapshots.retain(|_, _| false);
+    let id = start_drill(&mut fleet, SNAPSHOT);
+    fleet.run();
+    fleet.assert_ended(&id, Succeeded, "does not count as verified");
+    assert_eq!(fleet.backup_status().verified, None);
+}
+
+#[test]
+fn a_leader_plans_the_drill_that_an_earlier_one_could_not() {
+    let mut fleet = Fleet::current(verified_daily(scheduled()));
+    crate::volumes::identity::edit(&mut fleet.state, DATA, |volume| volume.verification.next_ms = None);
+    fleet.settle();
+    assert!(fleet.state.volumes[DATA].verification.next_ms > Some(fleet.now_ms));
 }
