@@ -14,6 +14,7 @@ use remuda_api::resource::status::FleetStatus;
 use remuda_decide::state::State;
 use remuda_ingress::Table;
 use remuda_ingress::owners::Claims;
+use remuda_ingress::service::with_targets;
 use remuda_ingress::view::View;
 use remuda_status::inspections::Inspections;
 use remuda_status::overview::{self, Backups, Facts, Observations, Rejected, Scope};
@@ -41,7 +42,7 @@ fn assess_state(
     let (ingress, inspections) = (state.ingress.is_enabled.then(|| ingress.status()), inspections(fleet).clone());
     let notifiers = fleet.deliveries.list(state);
     let observations = Observations { notifiers, rejected: &rejected(state, &table), ingress, inspections };
-    let mut status = overview::assess(state, &scope, &observations, now_ms);
+    let mut status = overview::assess(&with_targets(state, &table), &scope, &observations, now_ms);
     tracker(fleet).stamp(&mut status.problems, now_ms);
     status
 }

@@ -3,6 +3,7 @@
 //! The proxy is an ordinary global service. It therefore gets its endpoint, published ports, health checks and rolling
 //! updates from the same code as any other service.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -72,6 +73,15 @@ pub fn disable(state: &mut State, now_ms: u64) {
 /// Whether [`follow`] would change nothing.
 pub fn is_current(state: &State, table: &Table) -> bool {
     !state.ingress.is_enabled || (has_spec(state, &spec(state, table)) && state.ingress.targets == table.targets())
+}
+
+/// The state with the targets of `table`. The stored ones follow a rollback only in the next change.
+pub fn with_targets<'a>(state: &'a State, table: &Table) -> Cow<'a, State> {
+    let (mut current, targets) = (Cow::Borrowed(state), table.targets());
+    if state.ingress.is_enabled && state.ingress.targets != targets {
+        Arc::make_mut(&mut current.to_mut().ingress).targets = targets;
+    }
+    current
 }
 
 /// Updates the proxy's service and the list of its targets. Fails if one of its ports is in use.

@@ -35,6 +35,16 @@ fn a_typical_swarm_stack_is_routed_unedited() {
 }
 
 #[test]
+fn status_reads_the_targets_of_the_routes_before_they_are_stored() {
+    let mut fleet = Fleet::on();
+    fleet.deploy("stats", &dashboard()).unwrap();
+    let id = fleet.state.service("stats", "app").unwrap().id;
+    std::sync::Arc::make_mut(&mut fleet.state.ingress).targets = [(id, [8].into())].into();
+    let shown = remuda_ingress::service::with_targets(&fleet.state, &fleet.table());
+    assert_eq!(shown.ingress.targets, [(id, [3000].into())].into());
+}
+
+#[test]
 fn only_enabled_services_are_routed() {
     let mut fleet = Fleet::on();
     fleet.deploy("a", &dashboard().replace("traefik.enable=true", "traefik.enable=false")).unwrap();
