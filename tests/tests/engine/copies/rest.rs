@@ -71,7 +71,7 @@ async fn an_append_only_server_takes_backups_and_only_another_one_deletes_them()
     for _ in 0..2 {
         rig.run(forget(&pruning, &[&first, &manual], &TAGS)).await?;
     }
-    assert_eq!(list(&rig, &hosts).await?.into_iter().map(|found| found.id).collect::<Vec<_>>(), [manual.clone()]);
+    assert_eq!(list(&rig, &hosts).await?.into_iter().map(|found| found.id).collect::<Vec<_>>(), [manual.as_str()]);
 
     shell(&rig.data("db"), "head -c 2M /dev/urandom >table")?;
     let slow = rig.assign(&direct_backup(&hosts, &volume("db", "1"), 256 << 10));
