@@ -236,6 +236,8 @@ fn a_port_of_a_published_range_is_tested_only_if_a_route_uses_it() {
         json!({"ports": ports, "http": [{"hosts": ["web.test"], "port": 80}, {"hosts": [host], "port": routed}]})
     };
     let mut world = World::new(1);
+    // Nothing listens on the ports of the range.
+    world.checks_clients = false;
     assert_eq!(world.deploy(&edit([900, 901, 902], "a.test", 81)), Applied);
     assert_eq!(world.deploy(&edit([901, 902, 903], "a.test", 81)), Applied);
     assert_eq!(world.deploy(&edit([901, 902, 903], "b.test", 902)), RolledBack);
