@@ -25,18 +25,19 @@ const CHECKED: [(&str, &str); 13] = [
 ];
 
 /// These name something in the same stack, or the server sets them.
-const WITHIN_THE_STACK: [(&str, &str); 6] = [
+const WITHIN_THE_STACK: [(&str, &str); 7] = [
     ("BlobFile", "blob source"),
     ("Link", "name"),
     ("Mount", "driver driver_options source volume_id"),
     ("ServiceSpec", "depends_on image_digest image_platforms sidekicks"),
     ("SnapshotSpec", "service"),
     ("StackSpec", "services"),
+    ("VerifySpec", "service"),
 ];
 
 /// These name what all stacks share: hosts, images, certificates, addresses, and names on a network that the service may
 /// join. A policy or affinity rule that matches other stacks restricts only the service that has it.
-const SHARED: [(&str, &str); 13] = [
+const SHARED: [(&str, &str); 14] = [
     ("AttachmentSpec", "aliases"),
     ("BackupSpec", "target"),
     ("Beside", "label name value"),
@@ -49,11 +50,12 @@ const SHARED: [(&str, &str); 13] = [
     ("ServiceRule", "cidr dns except selector stack"),
     ("ServiceSpec", "hostname image"),
     ("StandbySpec", "host"),
+    ("VerifySpec", "host"),
     ("VolumeSpec", "driver driver_options"),
 ];
 
 /// These name no object of the fleet. Those that name something on a host need host access.
-const PLAIN: [(&str, &str); 19] = [
+const PLAIN: [(&str, &str); 20] = [
     ("BackupSpec", "schedule time_zone"),
     ("BlobFile", "target"),
     ("BlobSpec", "content labels"),
@@ -79,6 +81,8 @@ const PLAIN: [(&str, &str); 19] = [
     ("SnapshotSpec", "after before"),
     ("TrafficSpec", "source_ranges"),
     ("Ulimit", "name"),
+    // `require_settings` treats a drill like `exec` too.
+    ("VerifySpec", "command schedule"),
 ];
 
 /// Adds the fields below `schema` that hold free text or a map, as `Type.field`.
