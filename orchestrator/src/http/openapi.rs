@@ -1,5 +1,5 @@
 //! The API described for machines: from the handlers themselves, what holds for all of them, and an example of
-//! everything that is sent and answered (`examples.json`, by the name of its type; what is no JSON by its operation).
+//! everything that is sent and answered (`examples.json`, by the name of its type; or else by its operation).
 //! Tests hold it to the routes there are, and the examples to their types.
 
 use std::sync::LazyLock;
@@ -307,10 +307,8 @@ fn illustrate(operation: &mut Value, examples: &Map<String, Value>) {
     let contents =
         body.get_mut("content").into_iter().chain(responses.values_mut().filter_map(|r| r.get_mut("content")));
     for (kind, content) in contents.filter_map(Value::as_object_mut).flatten() {
-        let example = match kind.ends_with("json") {
-            true => example_of(&content["schema"], examples),
-            false => examples.get(&id).cloned(),
-        };
+        let by_type = example_of(&content["schema"], examples).filter(|_| kind.ends_with("json"));
+        let example = by_type.or_else(|| examples.get(&id).cloned());
         example.into_iter().for_each(|example| content["example"] = example);
     }
     operation["responses"] = Value::Object(responses);

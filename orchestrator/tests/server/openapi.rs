@@ -16,7 +16,7 @@ use remuda_api::see::{Answers, AskedName, Drop, Flow, Trace, Traffic};
 use remuda_api::spec::{ServiceSpec, StackSpec};
 use remuda_api::update::{Revision, RolloutOrder};
 use remuda_api::volume::operation::*;
-use remuda_api::volume::target::{Snapshot, Target, TargetAdd};
+use remuda_api::volume::target::{Snapshot, Target, TargetAdd, TargetCheck, TargetForget};
 use remuda_orchestrator::http::{document, paths};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -191,6 +191,10 @@ const TYPES: &[(&str, Check)] = &[
     ("Snapshot", check::<Snapshot>),
     ("Target", check::<Target>),
     ("TargetAdd", check::<TargetAdd>),
+    ("TargetCheck", check::<TargetCheck>),
+    ("TargetForget", check::<TargetForget>),
+    ("VolumeRevert", check::<VolumeRevert>),
+    ("VolumeVerify", check::<VolumeVerify>),
     ("Why", check::<Why>),
 ];
 
@@ -258,6 +262,9 @@ fn every_operation_has_a_name_of_its_own_words_and_examples_that_are_what_they_s
 }
 
 fn fits(schema: &Value, example: &Value) -> Result<(), String> {
+    if schema["type"] == "string" {
+        return check::<String>(example);
+    }
     let Some(name) = schema["$ref"].as_str().and_then(|path| path.rsplit('/').next()) else {
         return fits(&schema["items"], &example[0]);
     };
