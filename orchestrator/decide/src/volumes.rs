@@ -77,6 +77,11 @@ fn mounted_by_key<'a>(state: &State, service: &'a Service, seat: u32) -> Vec<(&'
     keys(&service.spec).into_iter().filter_map(tracked).collect()
 }
 
+/// Whether the volume `name` is among those of [`mounted`].
+fn is_mounted_by(state: &State, service: &Service, ordinal: u32, name: &str) -> bool {
+    mounted_by_key(state, service, ordinal).iter().any(|(_, other, _)| other == name)
+}
+
 /// Whether a container would leave data behind if it moved to another host: a local or external volume, an anonymous
 /// volume or a writable bind mount.
 pub fn has_local_data(state: &State, service: &Service, seat: u32) -> bool {

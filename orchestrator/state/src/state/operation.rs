@@ -218,6 +218,11 @@ impl Operation {
         self.is_replacing() && matches!(self.step, OperationStep::Starting | OperationStep::Done)
     }
 
+    /// Whether servers and clients of release 0.2.0 reject its kind.
+    pub fn has_new_kind(&self) -> bool {
+        matches!(self.kind, OperationKind::Verify | OperationKind::Check | OperationKind::Forget)
+    }
+
     /// Whether it is a restore from an old copy instead of a snapshot.
     pub fn is_revert(&self) -> bool {
         self.kind == OperationKind::Restore && self.target.is_empty()

@@ -75,6 +75,14 @@ pub struct Attempts {
     pub error: String,
 }
 
+impl Attempts {
+    /// Counts a failure. The delay of the next attempt doubles with each one, from `first_ms` up to `max_ms`.
+    pub fn back_off(&mut self, first_ms: u64, max_ms: u64, now_ms: u64) {
+        let delay_ms = (first_ms << self.failures.min(16)).min(max_ms);
+        (self.failures, self.retry_ms) = (self.failures.saturating_add(1), now_ms + delay_ms.max(1));
+    }
+}
+
 /// The backups of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -94,7 +94,7 @@ pub(super) fn follow(state: &mut State, now_ms: u64) {
         let Ok(planned) = plan_check(state, &name, &TargetCheck::default()) else { continue };
         let read_ms = read_due_ms(&state.volume_targets[&name], &state.volume_target_checks[&name]);
         let read_bytes = planned.read_bytes.filter(|_| read_ms.is_some_and(|due_ms| due_ms <= now_ms));
-        // Only requested operations can be rejected.
+        // `due` has excluded the only reason to reject a scheduled check.
         let _ =
             request::start(state, Operation { origin: Origin::Schedule, read_bytes, ..planned }, "schedule", now_ms);
     }
@@ -254,8 +254,7 @@ pub(super) fn note_failure(state: &mut State, operation: &Operation, now_ms: u64
         state.record(now_ms, EventKind::TargetProblem, target, format!("its check failed: {}", operation.message));
     }
     edit(state, target, |TargetChecks { attempts, .. }| {
-        let delay_ms = (RETRY_MS.start() << attempts.failures.min(16)).min(*RETRY_MS.end());
-        (attempts.failures, attempts.retry_ms) = (attempts.failures.saturating_add(1), now_ms + delay_ms);
+        attempts.back_off(*RETRY_MS.start(), *RETRY_MS.end(), now_ms);
         if has_failed {
             attempts.error.clone_from(&operation.message);
         }

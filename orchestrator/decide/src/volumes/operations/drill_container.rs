@@ -1,6 +1,7 @@
 //! Describes the container of a restore drill.
 
 use remuda_api::assignment::Blob;
+use remuda_api::names::container_name;
 use remuda_api::spec::RuntimeKind;
 use remuda_api::volume::drill::Drill;
 
@@ -22,7 +23,7 @@ pub(super) fn describe(state: &State, service: &Service, ordinal: u32, node_id: 
     let existing = state.containers_of(service.id).find(|container| ordinal != 0 && container.seat == ordinal);
     let replica = existing.map_or(ordinal.max(1), |container| container.replica());
     let record = Container {
-        name: format!("{}-{}-{replica}", service.stack, service.name),
+        name: container_name(&service.stack, &service.name, replica),
         service_id: service.id,
         spec_revision: service.spec_revision,
         runtime: RuntimeKind::Docker,

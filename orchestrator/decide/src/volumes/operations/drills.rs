@@ -17,7 +17,7 @@ use super::{Error, checks, ledger, plan, replace, request, settings, targets};
 use crate::placement::runtime;
 use crate::state::{DrillPlan, FailedRestore, Operation, OperationVolume, Origin, PassedDrill, Service, State, Volume};
 use crate::text::shown;
-use crate::volumes::{self, identity};
+use crate::volumes::{self, identity, is_mounted_by};
 
 /// The default limit for the start of the container and the command.
 const TIMEOUT_MS: u64 = 10 * 60_000;
@@ -85,7 +85,7 @@ fn user<'a>(
     let is_wanted =
         |(service, _): &(&Service, u32)| wanted.is_none_or(|own| *own == service.name || *own == service.path());
     let mut all: Vec<(&Service, u32)> =
-        all.filter(|(service, ordinal)| mounts(state, service, *ordinal, name)).filter(is_wanted).collect();
+        all.filter(|(service, ordinal)| is_mounted_by(state, service, *ordinal, name)).filter(is_wanted).collect();
     all.sort_by_key(|(service, ordinal)| (service.id, *ordinal));
     all.dedup_by_key(|(service, _)| service.id);
     match (&all[..], wanted) {
@@ -126,14 +126,10 @@ fn require_container(state: &State, service: &Service, ordinal: u32, name: &str)
         () if service.spec.image.is_none() || runtime::of(state, service) != RuntimeKind::Docker => {
             "does not run from an image, which a drill needs".to_owned()
         }
-        () if !mounts(state, service, ordinal, name) => format!("does not mount volume {name}"),
+        () if !is_mounted_by(state, service, ordinal, name) => format!("does not mount volume {name}"),
         () => return Ok(()),
     };
     Err(format!("service {} {why}", service.path()))
-}
-
-fn mounts(state: &State, service: &Service, ordinal: u32, name: &str) -> bool {
-    volumes::mounted(state, service, ordinal).iter().any(|(other, _)| other == name)
 }
 
 pub(super) fn step(state: &mut State, operation: &mut Operation, now_ms: u64) -> Step {

@@ -104,7 +104,7 @@ pub fn left_out(state: &State, volume: &Volume) -> Option<Fault> {
     let users = volumes::used_by(state, &volume.name).into_iter();
     let running = users.filter_map(|user| Some((state.services.get(&user.service_id)?.as_ref(), user.seat)));
     // A service that is stopped, asleep or between two runs has no container.
-    let mounts = |service: &Service| volumes::mounted(state, service, 0).iter().any(|(name, _)| *name == volume.name);
+    let mounts = |service: &Service| volumes::is_mounted_by(state, service, 0, &volume.name);
     let idle = state.services_of(&volume.stack).filter(|service| mounts(service)).map(|service| (service.as_ref(), 0));
     let mut own = running.chain(idle).filter(|(service, _)| volume.stack.is_empty() || service.stack == volume.stack);
     let node_id = group::locate(state, &volume.name).node_id;

@@ -52,8 +52,7 @@ pub fn scope(state: &State, operation: &Operation) -> Scope {
 /// If another requested operation uses one of its volumes, unless that one is stuck on a host that this one gives up, or
 /// has only containers left that fail to start. Also if a server could not load an operation of its kind.
 pub fn start(state: &mut State, mut operation: Operation, by: &str, now_ms: u64) -> Result<String, Error> {
-    let is_new_kind = matches!(operation.kind, OperationKind::Verify | OperationKind::Check | OperationKind::Forget);
-    if is_new_kind && hosts::has_older_server(state) {
+    if operation.has_new_kind() && hosts::has_older_server(state) {
         return Err(Error::Unavailable("a server's host still runs release 0.2.0: upgrade it first".into()));
     }
     let others = if operation.kind == OperationKind::Verify { Vec::new() } else { overlapping(state, &operation) };

@@ -161,8 +161,7 @@ fn note_failure(state: &mut State, name: &str, kind: OperationKind, first_ms: u6
     let every_ms = spec.filter(|_| kind == OperationKind::Standby).map_or(u64::MAX, |spec| spec.every_ms);
     identity::edit(state, name, |volume| {
         let attempts = attempts(volume, kind);
-        let delay_ms = (first_ms << attempts.failures.min(16)).min(every_ms).min(*BACKUP_RETRY_MS.end());
-        (attempts.failures, attempts.retry_ms) = (attempts.failures.saturating_add(1), now_ms + delay_ms.max(1));
+        attempts.back_off(first_ms, every_ms.min(*BACKUP_RETRY_MS.end()), now_ms);
         attempts.error = error.map_or_else(|| attempts.error.clone(), str::to_owned);
     });
 }

@@ -8,8 +8,8 @@ use http::StatusCode;
 use remuda_access::{trail, volumes as access};
 use remuda_api::resource::Problem;
 use remuda_api::volume::operation::{
-    OperationKind, VolumeBackup, VolumeCopy, VolumeExport, VolumeFailover, VolumeImport, VolumeMove, VolumeOperation,
-    VolumeRestore, VolumeRevert, VolumeVerify,
+    VolumeBackup, VolumeCopy, VolumeExport, VolumeFailover, VolumeImport, VolumeMove, VolumeOperation, VolumeRestore,
+    VolumeRevert, VolumeVerify,
 };
 use remuda_api::volume::report::CopyKind;
 use remuda_api::volume::target::SnapshotOrigin;
@@ -264,9 +264,8 @@ pub async fn list(
     let (state, query) = (fleet.observed_state(), query.only(&["volume", "all_kinds"])?);
     // Released clients reject a list with a kind that they do not know.
     let has_all_kinds = query.flag("all_kinds")?;
-    let is_new = |kind| matches!(kind, OperationKind::Verify | OperationKind::Check | OperationKind::Forget);
     let all =
-        view::operations(&state, query.text("volume")).into_iter().filter(|one| has_all_kinds || !is_new(one.kind));
+        view::operations(&state, query.text("volume")).into_iter().filter(|one| has_all_kinds || !one.has_new_kind());
     let visible = all.filter(|operation| access::may_see_operation(&caller, operation));
     Ok(Json(visible.map(|operation| view::operation(&state, operation)).collect()))
 }
