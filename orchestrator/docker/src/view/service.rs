@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use remuda_api::moment::rfc3339;
 use remuda_decide::state::{Phase, Service};
+use remuda_decide::view::{current_port_error, failed_ports};
 use serde_json::{Value, json};
 
 use super::{View, spec, spelling};
@@ -90,14 +91,13 @@ fn status(view: View, service: &Service) -> Value {
 
 fn update_status(view: View, service: &Service) -> Option<Object> {
     let rollout = &service.rollout;
-    let port_error = remuda_decide::view::current_port_error(view.state, service).filter(|_| !rollout.is_under_way());
+    let has_failed_port = !rollout.is_under_way() && !failed_ports(view.state, service).is_empty();
+    let port_error = has_failed_port.then(|| current_port_error(view.state, service)).flatten();
     let (state, summary) = match (rollout.phase, rollout.goes_back) {
         // This is the only state in which the CLI stops waiting and fails.
         (Phase::Settled | Phase::Upgraded, _) if port_error.is_some() => ("paused", "a published port is not open"),
         // A host has yet to retry the port.
-        (Phase::Settled | Phase::Upgraded, _) if remuda_decide::view::port_error(view.state, service).is_some() => {
-            return None;
-        }
+        (Phase::Settled | Phase::Upgraded, _) if has_failed_port => return None,
         // The CLI stops waiting when it sees a completed update, so a later change, such as scaling, must clear it.
         (Phase::Settled | Phase::Upgraded, _) if rollout.generation != service.generation => return None,
         (Phase::Settled | Phase::Upgraded, false) => ("completed", "update completed"),
