@@ -1,5 +1,6 @@
 //! The environment of restic, and the configuration of the ssh that it runs.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use remuda_api::volume::target::Repository;
 
 use crate::location::rest_login;
@@ -30,11 +31,8 @@ pub fn hide_secrets(repository: &Repository, mut text: String) -> String {
 
 /// `USER:PASSWORD@`, percent-encoded as RFC 3986 requires.
 fn url_login(repository: &Repository) -> Option<String> {
-    let encode_byte = |byte: u8| {
-        let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-        if is_unreserved { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    let encode = |text: &str| text.bytes().map(encode_byte).collect::<String>();
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    let encode = |text| utf8_percent_encode(text, RESERVED);
     rest_login(repository).map(|(user, password)| format!("{}:{}@", encode(user), encode(password)))
 }
 

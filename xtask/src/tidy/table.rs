@@ -27,7 +27,10 @@ pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf/object", rule: Rule::Only(&["miniz_oxide"]) },
     Crate { directory: "ebpf/build", rule: Rule::Own(&[], &["aya", "tokio"]) },
     Crate { directory: "lib/backup", rule: Rule::Own(&[], &["tokio", "aya", "redb"]) },
-    Crate { directory: "lib/restic", rule: Rule::Only(&["remuda-api", "anyhow", "serde", "serde_json", "thiserror"]) },
+    Crate {
+        directory: "lib/restic",
+        rule: Rule::Only(&["remuda-api", "anyhow", "percent-encoding", "serde", "serde_json", "thiserror"]),
+    },
     Crate { directory: "lib/throttle", rule: Rule::Only(&["backon"]) },
     Crate { directory: "lib/tls", rule: Rule::Only(&["rustls", "sha2"]) },
     Crate { directory: "lib/sys", rule: Rule::Own(&[], &["aya", "tonic", "hyper", "rtnetlink"]) },
