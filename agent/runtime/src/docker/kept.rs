@@ -76,7 +76,7 @@ impl Content {
             for unit in unit.iter_mut().filter(|unit| unit.is_waiting) {
                 unit.is_waiting = super::gate::process::is_waiting(unit.pid);
             }
-            let suspended = suspended_run_ms.map(|run_ms| Suspended { run_ms, is_held: false });
+            let suspended = suspended_run_ms.map(|run_ms| Suspended { run_ms, is_copying: false });
             Some(Record { holder, unit, restarts, suspended, ..Record::new(Arc::new(labels::spec_of(spec)?)) })
         };
         self.units.into_iter().filter_map(record).collect()

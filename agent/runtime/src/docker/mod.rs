@@ -198,7 +198,7 @@ impl DockerRuntime {
     }
 
     pub(super) fn watch_sources(&self, sources: remuda_api::link::WatchedSources) {
-        self.shared.watched_sources.send_if_modified(|held| std::mem::replace(held, sources) != *held);
+        self.shared.watched_sources.send_if_modified(|stored| std::mem::replace(stored, sources) != *stored);
     }
 
     pub(super) async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {

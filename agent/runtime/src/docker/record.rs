@@ -36,7 +36,7 @@ pub(super) struct Suspended {
     /// The start of that run, in Unix milliseconds.
     pub(super) run_ms: u64,
     /// The copy has not ended.
-    pub(super) is_held: bool,
+    pub(super) is_copying: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,7 +181,7 @@ impl Record {
                 UnitState::Working { what: self.work.as_ref().map_or_else(String::new, |work| work.what.clone()) }
             }
             (_, Some(unit)) if self.suspended.is_some() && self.failure.is_none() && unit.stays() => {
-                let is_due = !unit.is_running() && self.suspended.is_some_and(|mark| !mark.is_held);
+                let is_due = !unit.is_running() && self.suspended.is_some_and(|mark| !mark.is_copying);
                 if is_due { UnitState::Created } else { UnitState::Working { what: SUSPENDED.into() } }
             }
             (Some(WorkKind::Stopping), Some(unit)) if unit.is_running() => UnitState::Stopping { pid },

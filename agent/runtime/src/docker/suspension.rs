@@ -54,7 +54,9 @@ impl Suspension {
     fn mark(&mut self, group: &[Record]) -> Result<(), String> {
         let table = &self.shared.table;
         for (name, unit) in group.iter().filter_map(|record| Some((&record.spec.name, record.unit.as_ref()?))) {
-            table.update(name, |record| record.suspended = Some(Suspended { run_ms: unit.started_ms, is_held: true }));
+            table.update(name, |record| {
+                record.suspended = Some(Suspended { run_ms: unit.started_ms, is_copying: true })
+            });
             self.containers.push((name.clone(), unit.id.clone()));
         }
         kept::store_now(&self.shared).map_err(|error| {
@@ -78,7 +80,9 @@ impl Suspension {
 impl Drop for Suspension {
     fn drop(&mut self) {
         for (name, _) in &self.containers {
-            self.shared.table.update(name, |record| record.suspended.iter_mut().for_each(|mark| mark.is_held = false));
+            self.shared
+                .table
+                .update(name, |record| record.suspended.iter_mut().for_each(|mark| mark.is_copying = false));
         }
     }
 }

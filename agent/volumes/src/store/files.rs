@@ -171,7 +171,7 @@ impl Store {
         let new = Record { is_old: true, is_complete: true, stack: stack.into(), ..Record::at(now_ms(), [].into()) };
         let mut record = self.read(copy)?.unwrap_or(new);
         ensure!(record.is_old, "copy {copy} exists, and is not an old copy");
-        // An earlier installation from this copy says nothing about the data that arrives now.
+        // An earlier installation from this copy does not apply to the data that arrives now.
         record.installing.remove(volume);
         if record.stack != stack {
             record.other_stacks.insert(volume.to_owned(), stack.to_owned());

@@ -75,8 +75,8 @@ async fn stopped_containers_are_released_whatever_happens_to_the_task() -> Resul
 
     let id = rig.assign(&while_stopped(60_000, endless()));
     wait_for_stops(&rig)?;
-    let held = rig.runtimes.observe().await.remove("db-1").context("gone")?;
-    assert_eq!(held.state, UnitState::Working { what: SUSPENDED.into() });
+    let unit = rig.runtimes.observe().await.remove("db-1").context("gone")?;
+    assert_eq!(unit.state, UnitState::Working { what: SUSPENDED.into() });
     remove(&rig.runtimes, "log-1").await?;
     released(&rig.host.runtimes().await?, "db-1").await.context("after a restart of the agent")?;
     rig.cancel(&id);

@@ -54,8 +54,8 @@ impl<'a> Needs<'a> {
     }
 
     /// Whether a named volume already keeps the container on the host of all its bind sources.
-    pub(crate) fn is_met_by_volume(&self, wish: &Wish) -> bool {
-        wish.data.as_ref().is_some_and(|pin| self.is_all_on(pin.node_id)) && self.gone().is_none()
+    pub(crate) fn is_met_by_volume(&self, requirements: &Wish) -> bool {
+        requirements.data.as_ref().is_some_and(|pin| self.is_all_on(pin.node_id)) && self.gone().is_none()
     }
 
     /// Whether a container may be recreated on this host without being scheduled again.
@@ -101,13 +101,13 @@ impl<'a> Needs<'a> {
     /// # Errors
     ///
     /// If there is none. The text is the reason why the container is pending.
-    pub(crate) fn candidates(&self, wish: &Wish, hosts: &[Candidate]) -> Result<Vec<Candidate>, String> {
+    pub(crate) fn candidates(&self, requirements: &Wish, hosts: &[Candidate]) -> Result<Vec<Candidate>, String> {
         let usable = |is_chosen: &dyn Fn(u32) -> bool| {
             let chosen: Vec<Candidate> = hosts.iter().filter(|host| is_chosen(host.node_id)).cloned().collect();
-            chosen.iter().any(|host| place::lack(wish, host).is_none()).then_some(chosen)
+            chosen.iter().any(|host| place::lack(requirements, host).is_none()).then_some(chosen)
         };
         let home = hosts.iter().find(|host| host.node_id == self.home());
-        let home = home.and_then(|home| anonymous::as_candidate(self.state, wish, home));
+        let home = home.and_then(|home| anonymous::as_candidate(self.state, requirements, home));
         if let Some(sharing) = usable(&|id| self.has_same_files(id)) {
             return Ok(sharing);
         }

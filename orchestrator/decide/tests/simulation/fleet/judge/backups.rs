@@ -21,7 +21,7 @@ pub struct Backups {
     copies: BTreeMap<String, BTreeMap<String, u32>>,
     /// The snapshots that users have asked to delete.
     pub forgotten: BTreeSet<String>,
-    /// The snapshots that were deleted or damaged behind the server's back, until it has been told.
+    /// The snapshots that were deleted or damaged outside Remuda, until a check has reported them.
     unnoticed: BTreeSet<String>,
     /// What each check has found of them, by the ID of its task.
     findings: BTreeMap<String, Vec<String>>,
@@ -77,7 +77,7 @@ impl Backups {
         let snapshot = &mut self.snapshots[id.parse::<usize>().expect("an ID")];
         (snapshot.is_deleted, snapshot.is_damaged) = (deletes, !deletes);
         self.unnoticed.insert(id.to_owned());
-        // Retention may rely on it until the server has noticed.
+        // Retention may rely on it until a check has reported it.
         self.forgotten.insert(id.to_owned());
     }
 
