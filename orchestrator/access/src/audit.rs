@@ -4,12 +4,16 @@
 //! anonymous requests never displace authenticated ones. Unsuccessful requests also have a budget of new entries per
 //! minute. Repetitions, and requests beyond the budget, only increase a counter.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod entries;
+
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use remuda_api::access::{AuditEntry, AuditResult, AuditRetention};
 use remuda_api::moment::rfc3339;
 use remuda_api::resource::FieldError;
+
+use entries::Entries;
 
 /// The actor of a request without valid credentials.
 pub const ANONYMOUS: &str = "anonymous";
@@ -73,7 +77,7 @@ fn signature(entry: &AuditEntry) -> String {
 
 #[derive(Debug, Default)]
 pub struct Log {
-    classes: [BTreeMap<u64, Arc<AuditEntry>>; 3],
+    classes: [Entries; 3],
     last_id: u64,
     window: Window,
     /// The entries that were added, changed or removed since [`Log::take_unsaved`].
@@ -86,14 +90,14 @@ impl Log {
         let mut log = Log::default();
         for entry in entries {
             log.last_id = log.last_id.max(entry.id);
-            log.classes[Class::of(&entry) as usize].insert(entry.id, Arc::new(entry));
+            log.classes[Class::of(&entry) as usize].insert(entry);
         }
         log
     }
 
     /// Oldest first.
     pub fn entries(&self) -> Vec<Arc<AuditEntry>> {
-        let mut all: Vec<_> = self.classes.iter().flat_map(BTreeMap::values).cloned().collect();
+        let mut all: Vec<_> = self.classes.iter().flat_map(Entries::all).cloned().collect();
         all.sort_by_key(|entry| entry.id);
         all
     }
@@ -118,15 +122,15 @@ impl Log {
         self.last_id += 1;
         entry.id = self.last_id;
         self.unsaved.insert(entry.id);
-        self.classes[class as usize].insert(entry.id, Arc::new(entry));
+        self.classes[class as usize].insert(entry);
         if self.classes[class as usize].len() > class.capacity(retention) {
-            self.evict(class);
+            self.unsaved.extend(self.classes[class as usize].evict());
         }
     }
 
     fn count_again(&mut self, class: Class, entry: &AuditEntry) -> bool {
         let id = self.window.open.get(&signature(entry));
-        let Some(first) = id.and_then(|id| self.classes[class as usize].get_mut(id)) else { return false };
+        let Some(first) = id.and_then(|id| self.classes[class as usize].get_mut(*id)) else { return false };
         Arc::make_mut(first).count = first.count.saturating_add(entry.count);
         self.unsaved.insert(first.id);
         true
@@ -152,33 +156,17 @@ impl Log {
         AuditEntry { action: VARIOUS.into(), object: VARIOUS.into(), status: 0, detail: SUMMARY.into(), ..entry }
     }
 
-    /// Removes the oldest entry. Among unsuccessful requests, that is the oldest of the client that has the most.
-    fn evict(&mut self, class: Class) {
-        let entries = &self.classes[class as usize];
-        let mut oldest = entries.keys().next().copied();
-        if class != Class::Successful {
-            let mut by_client: HashMap<&str, (usize, std::cmp::Reverse<u64>)> = HashMap::new();
-            for entry in entries.values() {
-                by_client.entry(client(entry)).or_insert((0, std::cmp::Reverse(entry.id))).0 += 1;
-            }
-            oldest = by_client.into_values().max().map(|(_, id)| id.0);
-        }
-        if let Some(id) = oldest {
-            self.classes[class as usize].remove(&id);
-            self.unsaved.insert(id);
-        }
-    }
-
     /// Removes the entries that `retention` does not keep. The newest one stays, so that no ID is used twice.
     pub fn expire(&mut self, now_ms: u64, retention: AuditRetention) {
         let limit = rfc3339(now_ms.saturating_sub(retention.max_age_s.saturating_mul(1000)));
         for class in Class::ALL {
             let entries = &mut self.classes[class as usize];
-            while let Some((&id, oldest)) = entries.first_key_value()
-                && id != self.last_id
+            while let Some(oldest) = entries.oldest()
+                && oldest.id != self.last_id
                 && (oldest.time < limit || entries.len() > class.capacity(retention))
             {
-                entries.remove(&id);
+                let id = oldest.id;
+                entries.remove(id);
                 self.unsaved.insert(id);
             }
         }
@@ -187,7 +175,7 @@ impl Log {
     /// The entries to write, and with `None` those to delete.
     pub fn take_unsaved(&mut self) -> Vec<(u64, Option<Arc<AuditEntry>>)> {
         let ids = std::mem::take(&mut self.unsaved);
-        ids.into_iter().map(|id| (id, self.classes.iter().find_map(|entries| entries.get(&id)).cloned())).collect()
+        ids.into_iter().map(|id| (id, self.classes.iter().find_map(|entries| entries.get(id)).cloned())).collect()
     }
 
     /// For the IDs of a write that failed.

@@ -53,6 +53,21 @@ mod access_control {
     }
 
     #[test]
+    fn successful_requests_do_not_displace_those_of_other_users() {
+        let mut log = Log::default();
+        for _ in 0..100 {
+            record(&mut log, ("user:ann", "a"), "kept", AuditResult::Ok, 0);
+        }
+        for number in 0..3_000 {
+            record(&mut log, ("user:bob", "b"), "", AuditResult::Ok, 0);
+            record(&mut log, (&format!("hook:{number}"), "b"), "", AuditResult::Ok, 0);
+        }
+        let entries = Log::of(log.entries().into_iter().map(Arc::unwrap_or_clone)).entries();
+        assert_eq!((entries.len(), entries.iter().filter(|entry| entry.object == "kept").count()), (1000, 100));
+        assert_eq!(entries.last().map(|entry| entry.actor.as_str()), Some("hook:2999"));
+    }
+
+    #[test]
     fn old_entries_expire_and_their_ids_are_not_used_again() {
         let mut log = Log::default();
         for now_ms in [0, 1000, 2000] {

@@ -86,9 +86,10 @@ async fn retention_bounds_the_stored_log() {
         fleet.api.scale("shop/web", 0).await;
     }
     fleet.restart().await;
+    // The second entry belongs to no environment, so the scaling does not displace it.
     assert_eq!(
         entries(&fleet.api, "").await.iter().map(|entry| entry.id).collect::<Vec<_>>(),
-        Vec::from_iter([1].into_iter().chain(6..=15))
+        Vec::from_iter([1, 2].into_iter().chain(7..=15))
     );
     assert_eq!(Some(fleet.api.get("/v1/audit/retention").await), retention(10));
 }
