@@ -11,7 +11,7 @@ mod tasks;
 mod user_checks;
 
 use std::fs;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -132,7 +132,7 @@ pub async fn run(mut options: ServerOptions) -> anyhow::Result<()> {
     let Server { ready: started, environments, process } = start(options).await?;
     // They would stay in memory after a change of role.
     drop(environments);
-    println!("{}", start_message(&started));
+    println!("{}", start_message(&started, io::stdout().is_terminal()));
     Watchdog::of_environment().ready();
     if let Some(ready) = ready {
         // The caller may not care.
@@ -344,9 +344,10 @@ async fn prepare(fleet: &Arc<Fleet>, key_path: &Path) -> anyhow::Result<String> 
     }
 }
 
-fn start_message(ready: &Ready) -> String {
+/// Any output other than a terminal is a log, which must not contain the join token.
+fn start_message(ready: &Ready, is_terminal: bool) -> String {
     let until = remuda_api::moment::rfc3339_seconds(now_ms() + START_TOKEN_TTL.as_millis() as u64);
-    let join = if ready.token.is_empty() {
+    let join = if ready.token.is_empty() || !is_terminal {
         "To add a host, run `remuda token create`. `remuda servers` shows the servers and their leader.".to_owned()
     } else {
         let command = join_command(&ready.token, &ready.address);

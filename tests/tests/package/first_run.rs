@@ -34,7 +34,9 @@ fn a_rejected_init_or_join_changes_nothing_and_an_interrupted_one_can_be_repeate
 
     // Killed as soon as it has written its configuration.
     h1.sh("remuda init & until [ -e /etc/remuda/server.env ]; do kill -0 $!; done; kill -9 $!").unwrap();
-    h1.sh("remuda init").unwrap();
+    assert!(h1.sh("remuda init").unwrap().contains("echo remuda1."));
+    let journal = h1.sh("journalctl -q -u remuda-server").unwrap();
+    assert!(journal.contains("remuda token create") && !journal.contains("remuda1."), "{journal}");
     assert_rejected(h1, "remuda init", "already");
 
     let join = |token: &str, address: &str| format!("echo {token} | remuda join {address} --token-file -");
