@@ -204,6 +204,7 @@ fn set_forwarding_headers(
     if !headers.contains_key(header::HOST) {
         headers.insert(header::HOST, authority.clone());
     }
+    headers::remove_own_cookies(headers);
     // HTTP/2 clients may split cookies (RFC 9113, section 8.2.3).
     if request.version == Version::HTTP_2 && headers.get_all(header::COOKIE).iter().count() > 1 {
         headers::join(headers, &header::COOKIE, b"; ", None);

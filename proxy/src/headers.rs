@@ -14,6 +14,9 @@ pub(crate) static FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forw
 pub(crate) static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(crate) static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
+/// How the names of the cookies of Remuda's own web UI start.
+const OWN_COOKIE_PREFIX: &[u8] = b"__Host-remuda_";
+
 /// A larger map is freed instead of reused.
 const SPARE_MAX_HEADERS: usize = 48;
 
@@ -130,6 +133,23 @@ pub(crate) fn sanitize(headers: &mut HeaderMap, is_trusted: bool) -> Hop {
         }
     }
     hop
+}
+
+/// Removes the cookies of the web UI. A browser sends them to every HTTPS port of a server's name.
+pub(crate) fn remove_own_cookies(headers: &mut HeaderMap) {
+    fn pairs(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+        let lines = headers.get_all(header::COOKIE).into_iter();
+        lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii)
+    }
+    let is_own = |pair: &[u8]| pair.starts_with(OWN_COOKIE_PREFIX);
+    if !pairs(headers).any(is_own) {
+        return;
+    }
+    let kept = pairs(headers).filter(|pair| !is_own(pair)).collect::<Vec<_>>().join(&b"; "[..]);
+    match HeaderValue::from_bytes(&kept) {
+        Ok(value) if !value.is_empty() => headers.insert(header::COOKIE, value),
+        _ => headers.remove(header::COOKIE),
+    };
 }
 
 impl Hop {

@@ -48,6 +48,19 @@ async fn requests_reach_their_route_and_are_counted_and_logged() {
 }
 
 #[tokio::test]
+async fn no_backend_receives_the_cookies_of_the_web_ui() {
+    let mut ingress = Ingress::start().await;
+    ingress.route("site", "Host(`a.test`)", &[backend("site").await]);
+    ingress.apply().await;
+    let mixed = "Cookie: a=1; __Host-remuda_session=secret\r\nCookie: __Host-remuda_login=secret;b=2\r\n";
+    let response = ingress.send("GET /", mixed).await;
+    assert_has(&response, &["<cookie: a=1; b=2>"]);
+    assert!(!response.contains("secret"), "{response}");
+    let response = ingress.send("GET /", "Cookie: __Host-remuda_session=secret\r\n").await;
+    assert!(response.contains("200 OK") && !response.contains("<cookie"), "{response}");
+}
+
+#[tokio::test]
 async fn forwarding_headers_are_kept_only_from_trusted_proxies() {
     let mut ingress = Ingress::start().await;
     ingress.route("site", "Host(`a.test`)", &[backend("site").await]);

@@ -115,6 +115,10 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             if stored.state == "pending" {
                 errln!("the server is ordering the certificate; `remuda cert ls` shows the result");
             }
+            errln!(
+                "warning: browsers also send the session cookie to published ports at {name} that serve HTTPS themselves; \
+                 use an address without such ports unless you trust everyone who deploys"
+            );
             print(&[stored], output.output)?;
         }
         Command::Import { file, resolver, plan, output } => {
