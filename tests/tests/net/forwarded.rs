@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, socket};
-use remuda_agent::action::{FrontendKey, in_prefix};
+use remuda_agent::action::{Action, FrontendKey, in_prefix};
 use remuda_lab::netns;
 use remuda_tests::talk::{Mirror, ask_tcp};
 
@@ -85,6 +85,46 @@ fn masquerading_gives_the_hosts_overlay_address_only_to_its_own_processes() -> R
             let answer = remuda_lab::wait_for("an answer", Duration::from_secs(60), || ask_tcp(from, &to).map(Some))?;
             assert_eq!(answer.client.ip().to_canonical(), in_family(&pair, is_v6, source), "from {from}");
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_guest_cannot_send_from_an_address_of_its_host() -> Result<()> {
+    const PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+    const GUEST: Ipv4Addr = Ipv4Addr::new(172, 29, 0, 2);
+    let pair = Pair::new(143)?;
+    pair.up()?;
+    let mut config = pair.config(1);
+    config.frontend_ips.push(PUBLIC);
+    pair.apply(1, &[Action::SetHost(config)])?;
+    let (host, guest) = (pair.host(1), format!("{}guest", pair.host(1)));
+    netns::add(&guest)?;
+    let on_host = format!(
+        "ip link add virbr0 up type veth peer name eth0 netns {guest}; ip addr add 172.29.0.1/24 dev virbr0
+         ip route add {PUBLIC} via {GUEST}
+         nft 'table ip theirs {{ chain out {{ type nat hook postrouting priority 100; udp sport 7 snat to {}; }}; }}'",
+        underlay(1)
+    );
+    netns::output(&host, &["sh", "-ec", &on_host])?;
+    let on_guest = format!(
+        "ip link set eth0 up; ip addr add {GUEST}/24 dev eth0; ip addr add {PUBLIC} dev eth0
+         ip route add default via 172.29.0.1"
+    );
+    netns::output(&guest, &["sh", "-ec", &on_guest])?;
+    let to = (address(1, 1), 80);
+    let server = netns::inside(&pair.container(1, 1), || UdpSocket::bind(to))??;
+    server.set_read_timeout(Some(Duration::from_secs(60)))?;
+    // The guest's own address shows that the path works, before and after each attempt.
+    let honest = netns::inside(&guest, || UdpSocket::bind((GUEST, 9)))??;
+    for from in [(GUEST, 8), (PUBLIC, 8), (GUEST, 7)] {
+        let client = netns::inside(&guest, || UdpSocket::bind(from))??;
+        client.send_to(b"?", to)?;
+        honest.send_to(b"!", to)?;
+        if from == (GUEST, 8) {
+            assert_eq!(server.recv_from(&mut [0])?.1, from.into());
+        }
+        assert_eq!(server.recv_from(&mut [0])?.1, (GUEST, 9).into(), "from {from:?}");
     }
     Ok(())
 }

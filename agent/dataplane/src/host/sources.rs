@@ -64,12 +64,29 @@ fn chains(family: &str, own: &[IpAddr], blocks: &[String], overlay_ip: IpAddr, r
         let hook = format!("nat hook postrouting priority {priority}");
         chain(name, &hook, &format!("  oifname != {HOST_DEVICE:?} accept\n{rules}"))
     };
-    let own = own_rules(family, own, blocks, overlay_ip);
+    let rules = own_rules(family, own, blocks, overlay_ip);
     let mut deferred = String::new();
     if !blocks.is_empty() {
         deferred = format!("  meta l4proto tcp {family} daddr {} fib saddr type local accept\n", set(blocks));
     }
-    nat("sources", -150, &format!("{deferred}{own}{routed}")) + &nat("sources_last", 1000, &own)
+    nat("sources", -150, &format!("{deferred}{rules}{routed}"))
+        + &nat("sources_last", 1000, &rules)
+        + &guards(family, own)
+}
+
+/// Drops forwarded connections that have an address of the host as their source, because no ingress rule applies to it.
+///
+/// The kernel does that only for local addresses, which the public address behind 1:1 NAT is not, and only before an
+/// administrator's rule has translated the source.
+fn guards(family: &str, own: &[IpAddr]) -> String {
+    if own.is_empty() {
+        return String::new();
+    }
+    let as_host = format!("  oifname {HOST_DEVICE:?} {family} saddr {}", set(own));
+    let forged = format!("{as_host} ct direction reply accept\n{as_host} drop\n");
+    let translated = format!("{as_host} meta iif != 0 ct status snat ct direction original drop\n");
+    chain("sources_forged", "filter hook forward priority filter", &forged)
+        + &chain("sources_translated", "filter hook postrouting priority 110", &translated)
 }
 
 /// The rules for the host's own processes. One that is bound to an address in `own` keeps it towards this host's

@@ -27,6 +27,14 @@ pub(super) struct CheckedNode {
     pub(super) frontend_ips6: Vec<Ipv6Addr>,
 }
 
+impl CheckedNode {
+    /// The addresses at which its published ports answer. Behind 1:1 NAT, the public one is on no interface.
+    pub(super) fn published_ips(&self) -> Vec<Ipv4Addr> {
+        let public = Some(self.advertised_ip).filter(|ip| self.private_ip.is_some() && !self.frontend_ips.contains(ip));
+        self.frontend_ips.iter().copied().chain(public).collect()
+    }
+}
+
 /// The tunnel address that is on one of the host's interfaces.
 pub fn local_address(node: &assignment::Node) -> &str {
     if node.private_ip.is_empty() { &node.underlay_ip } else { &node.private_ip }
@@ -173,6 +181,12 @@ mod tests {
         let desired = desired(assignment, &[]).unwrap();
         let route = desired.routes[&ip.parse::<Ipv4Network>().unwrap()];
         (desired.host.underlay_ip.to_string(), desired.nodes[&2].underlay_ip.to_string(), route)
+    }
+
+    #[test]
+    fn the_public_address_behind_nat_is_among_the_hosts_own() {
+        let host = desired(&behind_nat(["172.31.0.2", "172.31.0.3"]), &[]).unwrap().host;
+        assert_eq!(host.frontend_ips, [Ipv4Addr::new(172, 31, 0, 2), Ipv4Addr::new(203, 0, 113, 1)]);
     }
 
     #[test]

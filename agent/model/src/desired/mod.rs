@@ -312,7 +312,7 @@ fn host(
         hash_seed: environment.hash_seed,
         overlay_pools: Vec::new(),
         vip_pools: Vec::new(),
-        frontend_ips: own.map_or_else(Vec::new, |own| own.frontend_ips.clone()),
+        frontend_ips: own.map_or_else(Vec::new, CheckedNode::published_ips),
         uplinks: uplinks.to_vec(),
         no_egress: environment.no_egress,
         routed_clients: Vec::new(),
