@@ -169,7 +169,17 @@ impl Client {
         path: &[&str],
         body: &impl Serialize,
     ) -> Result<T, Refusal> {
-        let request = self.http.request(method.clone(), self.url(path)?).json(body);
+        self.send_query(method, path, &[], body).await
+    }
+
+    pub async fn send_query<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &[(&str, &str)],
+        body: &impl Serialize,
+    ) -> Result<T, Refusal> {
+        let request = self.http.request(method.clone(), self.url(path)?).query(query).json(body);
         let json = if method == Method::POST { self.once(request).await } else { self.json(request).await };
         Ok(json?.decode()?)
     }

@@ -86,7 +86,8 @@ async fn login(args: LoginArgs, client: &Client) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Stores this machine's credentials for the registries of the stack's images. Those of another user are not replaced.
+/// Stores this machine's credentials for the registries of the stack's images. Those of another user, and those that
+/// another stack uses, are not replaced.
 pub async fn send_local_credentials(client: &Client, spec: &StackSpec) -> Result<(), Failure> {
     let images = spec.services.values().filter_map(|service| service.image.as_deref());
     let addresses: BTreeSet<&str> = images.map(|image| Reference::of(image).registry()).collect();
@@ -99,7 +100,12 @@ pub async fn send_local_credentials(client: &Client, spec: &StackSpec) -> Result
             eprintln!("warning: the fleet stays logged in to {address} as {user}; see `remuda registry login`");
             continue;
         }
-        client.send::<Registry>(Method::PUT, &["registries", address], &login).await.map_err(Refusal::into_failure)?;
+        let query = [("stack", spec.name.as_str())];
+        match client.send_query::<Registry>(Method::PUT, &["registries", address], &query, &login).await {
+            Ok(_) => {}
+            Err(Refusal::Changed(problem)) => eprintln!("warning: {}", escape::line(&problem.detail)),
+            Err(other) => return Err(other.into_failure()),
+        }
     }
     Ok(())
 }

@@ -3,10 +3,12 @@
 use http::{HeaderMap, Method};
 use remuda_api::blob::Content;
 use remuda_api::image::Reference;
+use remuda_api::names::check_label;
 use serde_json::{Value, json};
 
 use crate::backend::{Backend, Call};
 use crate::error::{Error, Result};
+use crate::names::{NAMESPACE_LABEL, STANDALONE_STACK};
 
 /// Credentials belong to the environment, not to a service. Returns a warning if they are not stored.
 pub(crate) async fn store(backend: &dyn Backend, headers: &HeaderMap, docker: &Value) -> Result<Option<String>> {
@@ -17,7 +19,10 @@ pub(crate) async fn store(backend: &dyn Backend, headers: &HeaderMap, docker: &V
     let image = Reference::of(docker["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap_or_default());
     let why = match (text("username"), text("password")) {
         (Some(username), Some(password)) if image.is_valid() => {
-            let call = Call::new(Method::PUT, format!("/v1/registries/{}", image.registry()));
+            let stack = docker["Labels"][NAMESPACE_LABEL].as_str().unwrap_or(STANDALONE_STACK);
+            // The deployment rejects an invalid name.
+            let stack = Some(stack).filter(|stack| check_label(stack).is_ok()).unwrap_or_default();
+            let call = Call::new(Method::PUT, format!("/v1/registries/{}?stack={stack}", image.registry()));
             let stored = call.body(&json!({"username": username, "password": password})).send(backend).await;
             stored.err().map(|error| error.message)
         }

@@ -8,8 +8,9 @@ use axum::{Extension, Json};
 use http::StatusCode;
 use remuda_api::assignment;
 use remuda_api::event::EventKind;
-use remuda_api::image::{LoginCheck, RegistryLoggedIn};
+use remuda_api::image::{LoginCheck, Reference, RegistryLoggedIn};
 use remuda_api::resource::{FieldError, Problem, Registry, RegistryLogin};
+use remuda_api::spec::ServiceSpec;
 use remuda_decide::accept::registry;
 use remuda_decide::state;
 
@@ -54,11 +55,14 @@ pub async fn show(
 /// A host first checks them with the registry, and nothing is stored if it rejects them. They are sent to hosts with a
 /// container engine. The password is stored encrypted and is never returned.
 #[utoipa::path(put, path = "/v1/registries/{address}", tag = "registries", operation_id = "log_in",
-    params(("address" = String, Path,)),
-    request_body = RegistryLogin, responses((status = 200, body = RegistryLoggedIn), (status = 422, body = Problem)))]
+    params(("address" = String, Path,), ("stack" = Option<String>, Query,
+        description = "The credentials come with a deployment of this stack. They replace no others that another stack uses.")),
+    request_body = RegistryLogin,
+    responses((status = 200, body = RegistryLoggedIn), (status = 412, body = Problem), (status = 422, body = Problem)))]
 pub async fn login(
     Extension(fleet): Extension<Arc<Fleet>>,
     Path(address): Path<String>,
+    uri: http::Uri,
     Body(login): Body<RegistryLogin>,
 ) -> Result<Json<RegistryLoggedIn>, Refusal> {
     let address = known_as(&address)?;
@@ -66,6 +70,7 @@ pub async fn login(
     if !faults.is_empty() {
         return Err(Refusal::invalid(faults));
     }
+    let deployment = Query::lenient(&uri).text("stack").map(|stack| (stack.to_owned(), login.clone()));
     let RegistryLogin { username, password } = login;
     let given =
         assignment::Registry { address: address.clone(), username: username.clone(), password: password.clone() };
@@ -80,7 +85,11 @@ pub async fn login(
     let answer = RegistryLoggedIn { address: address.clone(), username: username.clone(), warning };
     let plain = state::Registry { address: address.clone(), username, password, encrypted_password: None };
     let held = passwords::encrypted(&fleet.vault, plain);
+    let owner = fleet.clone();
     let outcome = fleet.change(move |state, now_ms| {
+        if let Some((stack, login)) = &deployment {
+            require_unshared(&passwords::revealed(&owner.vault, Arc::new(state.clone())), &address, login, stack)?;
+        }
         if !state.registries.contains_key(&address) && state.registries.len() >= REGISTRIES_MAX {
             let why = format!("the limit of {REGISTRIES_MAX} registries is reached: log out of one first");
             return Err(Refusal::new(StatusCode::CONFLICT, why));
@@ -91,6 +100,29 @@ pub async fn login(
     });
     outcome.await?;
     Ok(Json(answer))
+}
+
+/// Rejects `login` if it would replace the one with which another stack pulls its images. The same user name is not
+/// enough, because CI systems have one name for tokens with different rights and lifetimes.
+fn require_unshared(state: &state::State, address: &str, login: &RegistryLogin, stack: &str) -> Result<(), Refusal> {
+    let stored = state.registries.get(address);
+    if stored.is_none_or(|stored| stored.username == login.username && stored.password == login.password) {
+        return Ok(());
+    }
+    let is_from_it = |image: &String| Reference::is_same_registry(address, Reference::of(image).registry());
+    let mut others = state.services.values().filter(|service| service.stack != stack && !service.removing);
+    let uses_it = |spec: &ServiceSpec| {
+        spec.image
+            .iter()
+            .chain(spec.engine.pre_start.iter().map(|hook| &hook.image).filter(|image| !image.is_empty()))
+            .any(is_from_it)
+    };
+    let Some(other) = others.find(|service| uses_it(&service.spec)) else { return Ok(()) };
+    let why = format!(
+        "the login for {address} stays, because stack {} uses it too: replace it with `remuda registry login {address}`",
+        other.stack
+    );
+    Err(Refusal::new(StatusCode::PRECONDITION_FAILED, why))
 }
 
 /// Remove a registry's credentials from the server and all hosts
