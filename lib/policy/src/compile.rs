@@ -36,6 +36,32 @@ pub struct Proxy<'a> {
     pub targets: &'a BTreeMap<u32, BTreeSet<u16>>,
 }
 
+/// Restricts what labels achieve for the services of authors who are limited to some stacks. The arguments are service IDs.
+pub trait Limits {
+    /// Whether [`Limits::may_match`] can be false for this service.
+    fn is_limited(&self, id: u32) -> bool;
+    /// Whether the labels of a limited service may open a path between it and `other`.
+    fn may_match(&self, limited: u32, other: u32) -> bool;
+    /// Whether the selector of a load balancer or alias may choose `target`.
+    fn may_target(&self, user: u32, target: u32) -> bool;
+}
+
+struct Unlimited;
+
+impl Limits for Unlimited {
+    fn is_limited(&self, _: u32) -> bool {
+        false
+    }
+
+    fn may_match(&self, _: u32, _: u32) -> bool {
+        true
+    }
+
+    fn may_target(&self, _: u32, _: u32) -> bool {
+        true
+    }
+}
+
 /// The policy part of an assignment, sorted by key. Both lists are empty if nothing is restricted.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Compiled {
@@ -67,10 +93,15 @@ impl Model<'_> {
 }
 
 pub fn compile(model: &Model<'_>) -> Compiled {
+    compile_within(model, &Unlimited)
+}
+
+/// As [`compile`], but selectors skip what `limits` excludes.
+pub fn compile_within(model: &Model<'_>, limits: &dyn Limits) -> Compiled {
     if !model.is_restricted() {
         return Compiled::default();
     }
-    let catalog = Catalog::new(&model.workloads);
+    let catalog = Catalog::new(&model.workloads, limits);
     let mut sets = Sets::default();
     let mut policies = networks::policies(model, &catalog, &mut sets);
     policies.extend(model.environment.iter().flat_map(|policy| environment::policies(policy, &catalog, &mut sets)));

@@ -10,7 +10,7 @@ mod list;
 pub mod record;
 mod suggest;
 
-pub use compile::{Compiled, Membership, Model, Proxy, Workload, compile};
+pub use compile::{Compiled, Limits, Membership, Model, Proxy, Workload, compile, compile_within};
 pub use index::{Index, Peer, Verdict, dns_name_matches};
 pub use list::list;
 pub use suggest::suggest;

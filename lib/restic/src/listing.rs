@@ -53,6 +53,7 @@ impl Listed {
             origin: Default::default(),
             size_bytes: self.summary.and_then(|summary| summary.total_bytes_processed),
             verified: None,
+            needs_host_access: tags.iter().any(|one| one == tag::HOST_ACCESS),
         }
     }
 }
@@ -60,11 +61,13 @@ impl Listed {
 #[test]
 fn a_snapshot_has_the_fleet_generations_and_size_that_were_recorded() {
     let output = br#"[{"id": "a", "time": "t", "tags": null},
-        {"id": "b", "time": "t", "tags": ["fleet:f", "generation:db:1:2"], "summary": {"total_bytes_processed": 7}}]"#;
+        {"id": "b", "time": "t", "tags": ["fleet:f", "generation:db:1:2", "host-access"],
+            "summary": {"total_bytes_processed": 7}}]"#;
     let [old, new] = &parse(output).unwrap().into_iter().map(Listed::into_snapshot).collect::<Vec<_>>()[..] else {
         panic!("there are two snapshots")
     };
     assert_eq!((&old.fleet, old.generations.len(), old.size_bytes), (&None, 0, None));
     assert_eq!((new.fleet.as_deref(), new.generations["db"].as_str(), new.size_bytes), (Some("f"), "1:2", Some(7)));
+    assert!(new.needs_host_access && !old.needs_host_access);
     assert!(parse(b"null").unwrap().is_empty());
 }

@@ -3,18 +3,21 @@
 //!
 //! [`check`] compares the state before and after a request, so it covers every route and adapter that changes a spec.
 
+mod names;
 mod references;
+mod warnings;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_api::access::{HookAction, Role};
-use remuda_api::spec::StackSpec;
-use remuda_decide::ownership::{self, Reference, SHARE_LABEL, Target};
+use remuda_api::spec::{ServiceSpec, StackSpec};
+use remuda_decide::ownership::{self, Kind, Reference, SHARE_LABEL, Target};
 use remuda_decide::state::{Service, State};
 
-use crate::caller::Denied;
+use crate::caller::{Caller, Denied};
 use references::Finder;
+pub use warnings::warnings;
 
 /// Rejected references in one error message.
 const SHOWN_MAX: usize = 5;
@@ -36,6 +39,9 @@ fn shown(name: &str) -> String {
 impl Rejection {
     pub fn reason(&self) -> String {
         match &self.reference.target {
+            Target::Owned { kind: Kind::Alias, name, owner } => {
+                format!("the name `{}` on a shared network would take traffic of stack `{}`", shown(name), shown(owner))
+            }
             Target::Owned { kind, name, owner } => {
                 format!("{} `{}` belongs to stack `{}`", kind.name(), shown(name), shown(owner))
             }
@@ -86,6 +92,25 @@ pub(crate) fn check_spec(state: &State, stacks: &BTreeSet<String>, spec: &StackS
     deny(&rejected(state, stacks, &spec.name, Finder::new(state).of_spec(spec)))
 }
 
+/// Checks that the caller could deploy `spec`, which is a revision of `service`. `routes` returns the references of the
+/// HTTP routes of its stack.
+pub(crate) fn require_deployable(
+    caller: &Caller,
+    state: &State,
+    (service, spec): (&Service, &ServiceSpec),
+    routes: &dyn Fn() -> Vec<Reference>,
+    what: &str,
+) -> Result<(), Denied> {
+    let Some(stacks) = &caller.grant.stacks else { return Ok(()) };
+    let mut references = Finder::new(state).of_services(state, &service.stack, [(&service.name, spec)]);
+    references.extend(routes().into_iter().filter(|reference| reference.service == service.name));
+    // Selectors skip a confined service, so these give it nothing.
+    let is_selector = |one: &Reference| matches!(one.target, Target::Owned { kind: Kind::Selector, .. });
+    references.retain(|one| service.confined_to.is_none() || !is_selector(one));
+    deny(&rejected(state, stacks, &service.stack, references))
+        .map_err(|why| Denied(format!("{what} needs the rights to deploy {}, but {why}", service.path())))
+}
+
 /// Whether the change gave the service a new spec, or deployed the same one again.
 fn is_deployed(before: &State, service: &Arc<Service>) -> bool {
     let differs = |old: &Arc<Service>| {
@@ -132,7 +157,8 @@ pub fn check(
 /// An unlimited caller lifts the limit only by changing labels or targets, and not by updating an image.
 pub fn confine(stacks: Option<&BTreeSet<String>>, before: &State, after: &mut State) {
     for service in after.services.values_mut() {
-        if service.confined_to.as_ref() == stacks || !is_deployed(before, service) {
+        let is_recorded = service.confined_to.as_ref() == stacks && service.is_fully_confined == stacks.is_some();
+        if is_recorded || !is_deployed(before, service) {
             continue;
         }
         let has_same_links = before.services.get(&service.id).is_some_and(|old| {
@@ -141,7 +167,8 @@ pub fn confine(stacks: Option<&BTreeSet<String>>, before: &State, after: &mut St
                 && (&a.balancer, &a.proxy, &a.external) == (&b.balancer, &b.proxy, &b.external)
         });
         if stacks.is_some() || !has_same_links {
-            Arc::make_mut(service).confined_to = stacks.cloned();
+            let service = Arc::make_mut(service);
+            (service.confined_to, service.is_fully_confined) = (stacks.cloned(), stacks.is_some());
         }
     }
 }

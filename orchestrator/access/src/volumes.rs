@@ -2,21 +2,21 @@
 //!
 //! The data of a volume is as sensitive as a shell in the containers that mount it, so it needs the rights of `exec`.
 
-use std::collections::BTreeSet;
-
 use remuda_api::resource::{self, VolumeDetails};
-use remuda_api::spec::{StackSpec, VolumeSpec};
+use remuda_api::spec::VolumeSpec;
 use remuda_api::volume::operation::{BackupStatus, OperationKind, StandbyStatus};
 use remuda_api::volume::report::CopyKind;
 use remuda_api::volume::target::Snapshot;
-use remuda_decide::accept::privileges;
-use remuda_decide::ownership::{Kind, Owners, overlaps, volume_pattern};
+use remuda_decide::access::host_access;
+use remuda_decide::ownership::{Kind, Owners, volume_pattern};
 use remuda_decide::state::{Operation, Service, State, Volume};
 use remuda_decide::volumes;
 use remuda_decide::volumes::operations::copies::Found;
 use remuda_decide::volumes::operations::{copies, redact, request};
 
+use crate::admission;
 use crate::caller::{Caller, Denied};
+use crate::exec::require_host;
 use crate::scope::require_manager;
 
 /// The rights that an action on a volume needs in every stack that owns or mounts it.
@@ -54,37 +54,16 @@ pub fn owner_of_new(
     }
 }
 
-/// The services that mount a volume, whether or not they have containers now.
-fn users<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Service> {
-    let owner = state.volumes.get(name).map(|volume| &volume.stack);
-    let running: BTreeSet<u32> = volumes::used_by(state, name).iter().map(|container| container.service_id).collect();
-    let mounts = move |service: &&Service| {
-        let declared = |key: &str| state.stacks.get(&service.stack).and_then(|stack| stack.volumes.get(key));
-        let pattern = |key| volume_pattern(&service.stack, key, declared(key).unwrap_or(&VolumeSpec::default()));
-        let matches = |pattern: String| pattern == name || (owner == Some(&service.stack) && overlaps(&pattern, name));
-        running.contains(&service.id) || volumes::keys(&service.spec).into_iter().map(pattern).any(matches)
-    };
-    state.services.values().map(|service| &**service).filter(mounts)
-}
-
-fn require_host(caller: &Caller, state: &State, what: &str) -> Result<(), Denied> {
-    caller.require_host_access(what)?;
-    if state.fleet.settings.host_access {
-        Ok(())
-    } else {
-        caller.require_admin(&format!("with host_access=false, {what}"))
-    }
-}
-
 /// The rights that `exec` needs in any container of the service.
 fn require_exec(caller: &Caller, state: &State, service: &Service, what: &str) -> Result<(), Denied> {
     caller.require_identity_of(state, service.id)?;
-    let volumes = state.stacks.get(&service.stack).map(|stack| stack.volumes.clone()).unwrap_or_default();
-    let stack = StackSpec { name: service.stack.clone(), volumes, ..StackSpec::default() };
-    if privileges::of(state, &service.name, &service.spec, &stack).is_empty() {
-        return Ok(());
+    for spec in host_access::specs_in_use(state, service) {
+        admission::require_deployable(caller, state, (service, spec), &Vec::new, what)?;
+        if host_access::is_needed_by(state, service, spec) {
+            require_host(caller, state, &format!("{what}, which {} mounts with access to its host,", service.path()))?;
+        }
     }
-    require_host(caller, state, &format!("{what}, which {} mounts with access to its host,", service.path()))
+    Ok(())
 }
 
 /// Checks the rights on one volume, which need not exist.
@@ -97,7 +76,7 @@ pub fn require(caller: &Caller, state: &State, name: &str, need: Need) -> Result
             require_host(caller, state, &format!("{what}, which is a host path,"))?;
         }
     }
-    for service in users(state, name) {
+    for service in host_access::volume_users(state, name) {
         if !caller.may_see(&service.stack) {
             return Err(caller.outside(&format!("volume `{name}`, which another stack mounts too,")));
         }
@@ -161,6 +140,9 @@ pub fn require_snapshot(caller: &Caller, state: &State, snapshot: &Snapshot) -> 
     }
     let stack = snapshot.stack.as_deref().unwrap_or_default();
     require_manager(caller, stack, "restoring a snapshot")?;
+    if snapshot.needs_host_access {
+        require_host(caller, state, "restoring a snapshot of data that needed host access")?;
+    }
     let is_reassigned = |name: &String| {
         !stack.is_empty()
             && (state.volumes.get(name).is_some_and(|it| it.stack != stack)

@@ -1,6 +1,7 @@
 //! What a stack may refer to, and what its containers may see of the fleet.
 
 pub mod docker_socket;
+pub mod host_access;
 pub mod identity;
 pub mod ownership;
 

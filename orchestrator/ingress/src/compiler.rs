@@ -78,7 +78,9 @@ fn have_same_routes(a: &Service, b: &Service) -> bool {
     let facts = |service: &Service| {
         (service.removing, service.rest, service.scale == 0, service.allows_net_raw, service.image_port)
     };
-    facts(a) == facts(b) && (&a.stack, &a.name, &a.spec, &a.confined_to) == (&b.stack, &b.name, &b.spec, &b.confined_to)
+    facts(a) == facts(b)
+        && a.is_fully_confined == b.is_fully_confined
+        && (&a.stack, &a.name, &a.spec, &a.confined_to) == (&b.stack, &b.name, &b.spec, &b.confined_to)
 }
 
 impl Compiler {

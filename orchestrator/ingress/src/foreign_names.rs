@@ -14,14 +14,22 @@ use crate::owners::{self, Hosts};
 
 /// Whether the route of a confined service orders or presents certificates that its HTTP host names do not imply.
 pub(crate) fn is_affected(entry: &Entry) -> bool {
-    terminates_stream(entry) || (!entry.own_domains.is_empty() && matches!(entry.ordering, Ordering::Domains(_)))
+    terminates_stream(entry)
+        || serves_any_name(entry)
+        || (!entry.own_domains.is_empty() && matches!(entry.ordering, Ordering::Domains(_)))
 }
 
 fn terminates_stream(entry: &Entry) -> bool {
     entry.route.entry_points.iter().any(|point| point.protocol == Protocol::Tls)
 }
 
-/// Withdraws the confined TLS stream routes that could present another stack's certificate, and leaves that stack's names
+/// Whether it is an HTTPS route that is not limited to host names or wildcards.
+fn serves_any_name(entry: &Entry) -> bool {
+    entry.route.entry_points.iter().any(|point| point.protocol == Protocol::Https)
+        && owners::hosts(&entry.route.rule).iter().any(|hosts| !matches!(hosts, Hosts::Name(_)))
+}
+
+/// Withdraws the confined routes that could present another stack's certificate, and leaves that stack's names
 /// out of their `tls.domains`. `entries` must have all affected routes, and `others` the routes of the remaining services.
 /// Returns warnings, by service ID.
 pub(crate) fn confine<'a>(
@@ -41,7 +49,8 @@ pub(crate) fn confine<'a>(
         let Some(service) = confined(entry) else { continue };
         let routed = entry.route.rule.hosts();
         let owner = |wanted: &Hosts| owner(state, service, &routed, wanted, &names);
-        let hosts = if terminates_stream(entry) { owners::hosts(&entry.route.rule) } else { Vec::new() };
+        let presents_any = terminates_stream(entry) || (service.is_fully_confined && serves_any_name(entry));
+        let hosts = if presents_any { owners::hosts(&entry.route.rule) } else { Vec::new() };
         if let Some(stack) = hosts.iter().filter_map(owner).min() {
             entry.withdraw(format!(
                 "a limited key's route cannot use the certificates of stack {stack}: give it a host name of its own, or \

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use remuda_api::ingress::{IngressSettings, STACK};
 use remuda_decide::ownership::{Kind, Reference, Target, overlaps};
-use remuda_routes::{CompiledRoute, EntryPoint, Matcher, Request, Route, Rule};
+use remuda_routes::{CompiledRoute, EntryPoint, Matcher, Protocol, Request, Route, Rule};
 
 use crate::entry::{Entry, Standing};
 use crate::table::{Borrowed, SETTINGS_ID, Table};
@@ -29,6 +29,7 @@ struct Claim {
     stack: String,
     hosts: Hosts,
     ports: Vec<u16>,
+    is_https: bool,
     /// If stored routes overlap, the lowest one is the owner: an exact name, then the shortest path, then the oldest.
     rank: (bool, usize, u32),
 }
@@ -79,6 +80,7 @@ fn claims(entry: &Entry) -> Vec<Claim> {
         rank: (!matches!(&hosts, Hosts::Name(name) if !name.contains('*')), path_len_bytes, entry.service_id),
         stack: entry.stack.clone(),
         ports: entry_points.iter().map(|point| point.port).collect(),
+        is_https: entry_points.iter().any(|point| point.protocol == Protocol::Https),
         hosts,
     };
     hosts(rule).into_iter().map(claim).collect()
@@ -90,6 +92,7 @@ fn domains(entry: &Entry) -> Vec<Claim> {
         stack: entry.stack.clone(),
         hosts: Hosts::Name(domain.clone()),
         ports: Vec::new(),
+        is_https: false,
         rank: Default::default(),
     };
     entry.own_domains.iter().map(claim).collect()
@@ -154,6 +157,10 @@ impl Claims {
             }
             (Hosts::Name(own), Hosts::Expression(matcher)) => {
                 matches(matcher, &own.replace('*', "a")).then(|| Target::owned(Kind::Host, own, &other.stack))
+            }
+            // On any port, the proxy presents the certificate of the name that the client asks for.
+            (Hosts::Any | Hosts::Expression(_), Hosts::Name(name)) if wanted.is_https => {
+                Some(Target::owned(Kind::Host, name, &other.stack))
             }
             _ => {
                 let port = wanted.ports.iter().find(|port| !is_shared(port) && other.ports.contains(port))?;

@@ -129,6 +129,9 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             if change.routed_clients.as_ref().is_some_and(|ranges| !ranges.is_empty()) {
                 errln!("Clients need a route to the pools that `remuda env ls` shows, with any host as the gateway.");
             }
+            if change.published_policy == Some(PublishedPolicy::Identity) {
+                errln!("warning: this does not cover ports with `mode: host`; restrict those with a `cidr` rule");
+            }
             if let Some(setting) = change.encryption {
                 super::encryption::wait(client, setting).await?;
             }

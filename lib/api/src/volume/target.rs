@@ -36,6 +36,8 @@ pub mod tag {
     pub const VOLUME: &str = "volume:";
     /// The volume whose schedule made the snapshot, and whose retention applies to it.
     pub const SCHEDULE: &str = "schedule:";
+    /// A whole tag. Reading the data needed host access when the snapshot was made.
+    pub const HOST_ACCESS: &str = "host-access";
 }
 
 /// Everything that restic needs to open a repository.
@@ -181,6 +183,9 @@ pub struct Snapshot {
     /// When it last passed a restore drill.
     #[serde(default)]
     pub verified: Option<String>,
+    /// Its data needed host access when it was made, so a restore does too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_host_access: bool,
 }
 
 /// Where a snapshot comes from. Retention deletes only `current` ones.

@@ -8,6 +8,7 @@ use remuda_api::dns::Link;
 use remuda_api::selector::Selector;
 use remuda_api::spec::{BalancerRule, NetworkMode, ServiceSpec};
 
+use super::Limits;
 use super::labels::LabelIndex;
 
 /// A service.
@@ -50,6 +51,10 @@ impl Workload<'_> {
         self.has_endpoints() && (self.spec.policy.ingress.is_some() || self.spec.policy.egress.is_some())
     }
 
+    pub(super) fn matches(&self, selector: &Selector) -> bool {
+        selector.matches(&self.spec.labels) || selector.matches(&self.spec.service_labels)
+    }
+
     pub(crate) fn path(&self) -> String {
         format!("{}/{}", self.stack, self.name)
     }
@@ -58,6 +63,9 @@ impl Workload<'_> {
 /// Finds services by ID, name and label.
 pub(super) struct Catalog<'a> {
     pub all: &'a [Workload<'a>],
+    pub limits: &'a dyn Limits,
+    /// Those for which [`Limits::is_limited`] holds.
+    pub limited: Vec<&'a Workload<'a>>,
     by_id: HashMap<u32, &'a Workload<'a>>,
     by_path: HashMap<String, &'a Workload<'a>>,
     by_stack: HashMap<String, Vec<&'a Workload<'a>>>,
@@ -65,12 +73,13 @@ pub(super) struct Catalog<'a> {
 }
 
 impl<'a> Catalog<'a> {
-    pub fn new(all: &'a [Workload<'a>]) -> Self {
+    pub fn new(all: &'a [Workload<'a>], limits: &'a dyn Limits) -> Self {
         let by_id = all.iter().map(|workload| (workload.id, workload)).collect();
         let by_path = all.iter().map(|workload| (workload.path().to_ascii_lowercase(), workload)).collect();
         let mut by_stack: HashMap<String, Vec<_>> = HashMap::new();
         all.iter().for_each(|workload| by_stack.entry(workload.stack.to_ascii_lowercase()).or_default().push(workload));
-        Self { all, by_id, by_path, by_stack, labels: OnceCell::new() }
+        let limited = all.iter().filter(|workload| limits.is_limited(workload.id)).collect();
+        Self { all, limits, limited, by_id, by_path, by_stack, labels: OnceCell::new() }
     }
 
     pub fn get(&self, id: u32) -> Option<&'a Workload<'a>> {
@@ -89,7 +98,7 @@ impl<'a> Catalog<'a> {
     /// The backends of one rule of a load balancer.
     pub fn backends(&self, balancer: &Workload<'_>, rule: &BalancerRule) -> Vec<&'a Workload<'a>> {
         match &rule.selector {
-            Some(selector) => self.labelled(selector),
+            Some(selector) => self.labelled(balancer, selector),
             None => self.named(rule.stack.as_deref().unwrap_or(balancer.stack), &rule.service).into_iter().collect(),
         }
     }
@@ -104,7 +113,7 @@ impl<'a> Catalog<'a> {
             match workload.spec.external.as_ref().filter(|external| external.is_alias()) {
                 Some(alias) => {
                     pending.extend(alias.services.iter().filter_map(|link| self.linked(workload, link)));
-                    pending.extend(alias.selector.iter().flat_map(|selector| self.labelled(selector)));
+                    pending.extend(alias.selector.iter().flat_map(|selector| self.labelled(workload, selector)));
                 }
                 None => found.push(workload),
             }
@@ -116,9 +125,7 @@ impl<'a> Catalog<'a> {
     pub fn selected(&self, selector: &Selector) -> Vec<&'a Workload<'a>> {
         let (all, index) = (self.all, self.labels.get_or_init(|| LabelIndex::new(self.all)));
         let candidates = index.candidates(selector).into_iter().map(|position| &all[position]);
-        candidates
-            .filter(|one| selector.matches(&one.spec.labels) || selector.matches(&one.spec.service_labels))
-            .collect()
+        candidates.filter(|one| one.matches(selector)).collect()
     }
 
     pub fn of_stack(&self, stack: &str) -> Vec<&'a Workload<'a>> {
@@ -126,8 +133,8 @@ impl<'a> Catalog<'a> {
     }
 
     /// What the selector of a load balancer or an alias selects. Those consider container labels only.
-    fn labelled(&self, selector: &Selector) -> Vec<&'a Workload<'a>> {
-        let selected = self.selected(selector).into_iter();
+    fn labelled(&self, user: &Workload<'_>, selector: &Selector) -> Vec<&'a Workload<'a>> {
+        let selected = self.selected(selector).into_iter().filter(|one| self.limits.may_target(user.id, one.id));
         selected.filter(|workload| workload.has_endpoints() && selector.matches(&workload.spec.labels)).collect()
     }
 }

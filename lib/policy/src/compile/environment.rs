@@ -1,5 +1,7 @@
 //! The environment's policy. Its deny rules precede the rules of a service, and its default follows them.
 
+use std::collections::BTreeMap;
+
 use remuda_api::assignment::{Policy, PolicyAction, PolicyRule};
 use remuda_api::policy::{Action, Between, EnvironmentPolicy, EnvironmentRule, Within};
 use remuda_api::selector::Selector;
@@ -48,34 +50,80 @@ pub(super) fn policies(source: &EnvironmentPolicy, catalog: &Catalog<'_>, sets: 
     policies
 }
 
+/// The services on one side of a rule. The rule matches a client and a server that have the same value.
+type Side<'a> = Vec<(&'a Workload<'a>, String)>;
+
+fn selected<'a>(catalog: &Catalog<'a>, selector: &Selector) -> Side<'a> {
+    let all: Vec<_> = match selected_service(&selector.to_string()) {
+        Some((stack, name)) => catalog.named(stack, name).into_iter().collect(),
+        None => catalog.selected(selector),
+    };
+    all.into_iter().filter(|one| one.spec.has_containers()).map(|one| (one, String::new())).collect()
+}
+
+fn grouped<'a>(catalog: &Catalog<'a>, key: &str) -> Side<'a> {
+    let with_value = |workload: &'a Workload<'a>| {
+        let mut labels = workload.spec.labels.iter().chain(&workload.spec.service_labels);
+        let (_, value) = labels.find(|(other, _)| other.eq_ignore_ascii_case(key))?;
+        Some((workload, value.to_ascii_lowercase()))
+    };
+    catalog.all.iter().filter(|workload| workload.spec.has_containers()).filter_map(with_value).collect()
+}
+
 /// Fills the sets of a rule, and returns its entry of [`PolicyRule::shared_kinds`].
 fn kinds(position: usize, written: &EnvironmentRule, catalog: &Catalog<'_>, sets: &mut Sets) -> Option<String> {
-    let mut selected = |kind: &str, selector: &Selector| {
-        sets.fill(format!("{kind}{position}:"), || match selected_service(&selector.to_string()) {
-            Some((stack, name)) => catalog.named(stack, name).into_iter().collect(),
-            None => catalog.selected(selector),
-        });
-        format!("{kind}{position}")
-    };
-    match written {
-        EnvironmentRule { within: Some(within), .. } => Some(group_within(*within, catalog, sets).into()),
+    let (kind, selector, clients, servers) = match written {
+        EnvironmentRule { within: Some(within), .. } => return Some(group_within(*within, catalog, sets).into()),
         EnvironmentRule { between: Some(Between { group_by: Some(key), .. }), .. } => {
-            for workload in catalog.all.iter().filter(|workload| workload.spec.has_containers()) {
-                let mut labels = workload.spec.labels.iter().chain(&workload.spec.service_labels);
-                if let Some((_, value)) = labels.find(|(other, _)| other.eq_ignore_ascii_case(key)) {
-                    sets.add(workload, format!("group{position}:{}", value.to_ascii_lowercase()));
-                }
-            }
-            Some(format!("group{position}"))
+            ("group", None, grouped(catalog, key), None)
         }
         EnvironmentRule { between: Some(Between { selector: Some(selector), .. }), .. } => {
-            Some(selected("between", selector))
+            ("between", Some(selector), selected(catalog, selector), None)
         }
         EnvironmentRule { from: Some(from), to: Some(to), .. } => {
-            Some(format!("{}/{}", selected("from", &from.selector), selected("to", &to.selector)))
+            ("from", Some(&from.selector), selected(catalog, &from.selector), Some(selected(catalog, &to.selector)))
         }
-        _ => None,
+        _ => return None,
+    };
+    let is_by_label = selector.is_none_or(|selector| selected_service(&selector.to_string()).is_none());
+    let has_limited = clients.iter().any(|(client, _)| catalog.limits.is_limited(client.id));
+    if written.action == Action::Allow && is_by_label && has_limited {
+        return Some(connect_within_limits(position, &clients, servers.as_ref().unwrap_or(&clients), catalog, sets));
     }
+    let mut add = |kind: &str, side: &Side<'_>| {
+        side.iter().for_each(|(one, value)| sets.add(one, format!("{kind}{position}:{value}")));
+        format!("{kind}{position}")
+    };
+    let of_clients = add(kind, &clients);
+    Some(match servers {
+        Some(servers) => format!("{of_clients}/{}", add("to", &servers)),
+        None => of_clients,
+    })
+}
+
+/// The limited clients of each stack get a value of their own, which only the servers that admit them have.
+fn connect_within_limits(
+    position: usize,
+    clients: &Side<'_>,
+    servers: &Side<'_>,
+    catalog: &Catalog<'_>,
+    sets: &mut Sets,
+) -> String {
+    let mut limited: BTreeMap<&str, BTreeMap<&str, u32>> = BTreeMap::new();
+    for (client, value) in clients {
+        let mut stack = "";
+        if catalog.limits.is_limited(client.id) {
+            stack = client.stack;
+            limited.entry(value).or_default().insert(stack, client.id);
+        }
+        sets.add(client, format!("from{position}:{value}@{stack}"));
+    }
+    for (server, value) in servers {
+        let stacks = limited.get(value.as_str()).into_iter().flatten();
+        let admitted = stacks.filter(|(_, id)| catalog.limits.may_match(**id, server.id)).map(|(stack, _)| *stack);
+        admitted.chain([""]).for_each(|stack| sets.add(server, format!("to{position}:{value}@{stack}")));
+    }
+    format!("from{position}/to{position}")
 }
 
 fn group_within(within: Within, catalog: &Catalog<'_>, sets: &mut Sets) -> &'static str {

@@ -25,7 +25,7 @@ pub(super) fn policies(workload: &Workload<'_>, catalog: &Catalog<'_>, sets: &mu
                     let peers = catalog.named(stack, service).into_iter().flat_map(|peer| catalog.behind(peer));
                     rules.extend(peers.flat_map(|peer| for_service(peer, is_egress, &base, catalog)));
                 }
-                None => rules.push(with_peer(one, base, catalog, sets)),
+                None => rules.push(with_peer(workload, one, base, catalog, sets)),
             }
         }
         if !is_egress {
@@ -43,15 +43,24 @@ pub(super) fn policies(workload: &Workload<'_>, catalog: &Catalog<'_>, sets: &mu
 }
 
 /// Adds a peer other than a service to `base`.
-fn with_peer(written: &ServiceRule, base: PolicyRule, catalog: &Catalog<'_>, sets: &mut Sets) -> PolicyRule {
+fn with_peer(
+    subject: &Workload<'_>,
+    written: &ServiceRule,
+    base: PolicyRule,
+    catalog: &Catalog<'_>,
+    sets: &mut Sets,
+) -> PolicyRule {
     match written {
         ServiceRule { stack: Some(stack), .. } => {
             let set = format!("stack:{}", stack.to_ascii_lowercase());
             PolicyRule { sets: vec![sets.fill(set, || catalog.of_stack(stack))], ..base }
         }
         ServiceRule { selector: Some(selector), .. } => {
-            let set = sets.fill(format!("selector:{selector}"), || catalog.selected(selector));
-            PolicyRule { sets: vec![set], ..base }
+            let matching = catalog.limited.iter().filter(|one| one.matches(selector)).map(|one| one.id);
+            let skipped: BTreeSet<u32> = matching.filter(|id| !catalog.limits.may_match(*id, subject.id)).collect();
+            let kind = if skipped.is_empty() { "selector".to_owned() } else { format!("selector{}", subject.id) };
+            let members = || catalog.selected(selector).into_iter().filter(|one| !skipped.contains(&one.id)).collect();
+            PolicyRule { sets: vec![sets.fill(format!("{kind}:{selector}"), members)], ..base }
         }
         ServiceRule { cidr: Some(cidr), except, .. } => {
             let except = except.iter().filter_map(|range| canonical(range)).collect();

@@ -10,6 +10,8 @@ use remuda_decide::ownership::{Kind, Owners, Reference, Target, volume_pattern};
 use remuda_decide::state::{Service, State};
 use remuda_decide::{blobs, volumes};
 
+use super::names::{self, Networks};
+
 const SOCKET: Target = Target::Environment("the read-only Docker socket, which lists every stack,");
 const VOLUME_PATTERN: Target =
     Target::Environment("a templated or per-container volume whose name does not start with `STACK_`");
@@ -19,6 +21,7 @@ const DEFAULT_CERTIFICATE: Target = Target::Environment("replacing the default c
 pub(super) struct Finder<'a> {
     state: &'a State,
     owners: Owners<'a>,
+    networks: Networks<'a>,
     /// The load balancers and aliases that select services of any stack by their labels.
     selectors: Vec<(&'a Service, &'a Selector)>,
 }
@@ -46,18 +49,29 @@ impl<'a> Finder<'a> {
     pub(super) fn new(state: &'a State) -> Finder<'a> {
         let open = state.services.values().filter(|service| !service.removing && service.confined_to.is_none());
         let selectors = open.flat_map(|service| selectors(&service.spec).map(move |one| (&**service, one))).collect();
-        Finder { state, owners: Owners::of(state), selectors }
+        Finder { state, owners: Owners::of(state), networks: Networks::of(state), selectors }
     }
 
     /// The references of a stack as `state` stores it.
     pub(super) fn of_stored(&self, state: &State, name: &str) -> Vec<Reference> {
+        let services = state.services_of(name).filter(|service| !service.removing);
+        self.of_services(state, name, services.map(|service| (&service.name, &service.spec)))
+    }
+
+    /// The references of these services, with the networks and volumes that `state` stores for the stack `name`.
+    pub(super) fn of_services<'s>(
+        &self,
+        state: &State,
+        name: &str,
+        services: impl IntoIterator<Item = (&'s String, &'s ServiceSpec)>,
+    ) -> Vec<Reference> {
         let Some(stack) = state.stacks.get(name) else { return Vec::new() };
         let mut spec = StackSpec { name: name.to_owned(), networks: stack.networks.clone(), ..StackSpec::default() };
-        for service in state.services_of(name).filter(|service| !service.removing) {
+        for (service_name, service) in services {
             // A stack keeps the entries of volumes that it no longer mounts.
             let entry = |key: &str| (key.to_owned(), stack.volumes.get(key).cloned().unwrap_or_default());
-            spec.volumes.extend(volumes::keys(&service.spec).into_iter().map(entry));
-            spec.services.insert(service.name.clone(), service.spec.clone());
+            spec.volumes.extend(volumes::keys(service).into_iter().map(entry));
+            spec.services.insert(service_name.clone(), service.clone());
         }
         blobs::name_again(&mut spec);
         self.of_spec(&spec)
@@ -128,9 +142,9 @@ impl<'a> Finder<'a> {
 
     fn of_service(&self, stack: &StackSpec, name: &str, spec: &ServiceSpec) -> Vec<Target> {
         let mut targets = Vec::from_iter(spec.has_read_only_socket().then_some(SOCKET));
-        for key in spec.networks.keys().map(String::as_str).chain(spec.networks.is_empty().then_some("default")) {
-            let named = stack.networks.get(key).and_then(|network| network.external.clone());
-            targets.extend(self.owned(Kind::Network, &named.unwrap_or_else(|| format!("{}_{key}", stack.name))));
+        for (network, aliases) in names::attachments(&stack.name, Some(&stack.networks), spec) {
+            targets.extend(self.owned(Kind::Network, &network));
+            targets.extend(self.networks.taken(&network, &stack.name, name, spec, aliases));
         }
         for (owner, service) in named_services(spec).filter(|(owner, _)| !owner.is_empty()) {
             // Links and policies ignore case.

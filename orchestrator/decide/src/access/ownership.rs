@@ -20,7 +20,7 @@ pub enum Kind {
     Volume,
     Network,
     Service,
-    /// The place among the targets of a load balancer or alias that selects by labels. It has that service's name.
+    /// The place among the targets or policy peers that a service selects by labels. It has that service's name.
     Selector,
     /// A host name of HTTP routes, with all its paths.
     Host,
@@ -28,9 +28,11 @@ pub enum Kind {
     Port,
     Middleware,
     TraefikService,
+    /// A DNS name on a network that several stacks share.
+    Alias,
 }
 
-const KINDS: [(Kind, &str); 10] = [
+const KINDS: [(Kind, &str); 11] = [
     (Kind::Secret, "secret"),
     (Kind::Config, "config"),
     (Kind::Volume, "volume"),
@@ -41,6 +43,7 @@ const KINDS: [(Kind, &str); 10] = [
     (Kind::Port, "port"),
     (Kind::Middleware, "middleware"),
     (Kind::TraefikService, "traefik-service"),
+    (Kind::Alias, "alias"),
 ];
 
 impl Kind {
@@ -52,7 +55,7 @@ impl Kind {
     /// `name` as it is compared. DNS and network policy ignore case.
     fn canonical(self, name: &str) -> String {
         match self {
-            Kind::Network | Kind::Service | Kind::Selector | Kind::Host => name.to_ascii_lowercase(),
+            Kind::Network | Kind::Service | Kind::Selector | Kind::Host | Kind::Alias => name.to_ascii_lowercase(),
             _ => name.to_owned(),
         }
     }

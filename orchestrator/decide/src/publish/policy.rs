@@ -1,14 +1,16 @@
 //! The network policy part of assignments.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::assignment::{Identity, Policy};
 use remuda_api::ingress;
-use remuda_policy::{Compiled, Membership, Model, Proxy, Workload};
+use remuda_policy::{Compiled, Limits, Membership, Model, Proxy, Workload};
 
 use super::records::Records;
 use super::{DEFAULT_NETWORK, attachments, full_network};
+use crate::access::ownership::{Kind, may_reach};
 use crate::network::targets::{self, Targets};
 use crate::rollouts::rollout;
 use crate::state::{Service, State};
@@ -44,7 +46,46 @@ pub(crate) fn workload<'a>(state: &State, service: &'a Service) -> Workload<'a> 
 pub fn compile(state: &State) -> Compiled {
     let (targets, mut model) = (proxy_targets(state), model(state));
     model.proxy.iter_mut().for_each(|proxy| proxy.targets = &targets);
-    remuda_policy::compile(&model)
+    remuda_policy::compile_within(&model, &Confinement { state, skipped: None })
+}
+
+/// The IDs of each limited key's service and of another service that its labels would connect it to, if that were shared.
+pub fn skipped_matches(state: &State) -> BTreeSet<(u32, u32)> {
+    let skipped = RefCell::default();
+    if state.services.values().any(|service| service.is_fully_confined) {
+        remuda_policy::compile_within(&model(state), &Confinement { state, skipped: Some(&skipped) });
+    }
+    skipped.into_inner()
+}
+
+struct Confinement<'a> {
+    state: &'a State,
+    skipped: Option<&'a RefCell<BTreeSet<(u32, u32)>>>,
+}
+
+impl Confinement<'_> {
+    fn may_reach(&self, user: u32, other: u32, kind: Kind) -> bool {
+        let both = self.state.services.get(&user).zip(self.state.services.get(&other));
+        both.is_some_and(|(user, other)| may_reach(self.state, user, &other.stack, kind, &other.name))
+    }
+}
+
+impl Limits for Confinement<'_> {
+    fn is_limited(&self, id: u32) -> bool {
+        self.state.services.get(&id).is_some_and(|service| service.is_fully_confined)
+    }
+
+    fn may_match(&self, limited: u32, other: u32) -> bool {
+        let is_allowed = self.may_reach(limited, other, Kind::Selector);
+        if let Some(skipped) = self.skipped.filter(|_| !is_allowed) {
+            skipped.borrow_mut().insert((limited, other));
+        }
+        is_allowed
+    }
+
+    fn may_target(&self, user: u32, target: u32) -> bool {
+        self.may_reach(user, target, Kind::Service) && self.may_reach(target, user, Kind::Selector)
+    }
 }
 
 /// The ports that routes lead to, by service ID. During an update, those of the old containers count too.
@@ -81,6 +122,8 @@ impl Published {
         });
         is_current &= update(&mut held.services, &state.services, |old, new| {
             (&old.stack, &old.name, old.sidekick_of, &old.spec) == (&new.stack, &new.name, new.sidekick_of, &new.spec)
+                && (&old.confined_to, old.is_fully_confined) == (&new.confined_to, new.is_fully_confined)
+                && old.removing == new.removing
                 && (!state.ingress.targets.contains_key(&new.id) || rollout::is_open(old) == rollout::is_open(new))
         });
         if !is_current {

@@ -84,6 +84,23 @@ fn a_confined_tls_stream_on_its_own_port_gets_no_certificate_of_another_stack() 
 }
 
 #[test]
+fn a_confined_https_route_without_a_name_gets_no_certificate_of_another_stack() {
+    for (rule, share, is_kept) in
+        [("PathPrefix(`/`)", None, false), ("PathPrefix(`/`)", Some("shop"), true), ("Host(`shop.test`)", None, true)]
+    {
+        let mut fleet = Fleet::off();
+        let entry_points = [("admin".into(), "https:9443".into())].into();
+        fleet.enable(IngressSettings { entry_points, ..Default::default() });
+        fleet.deploy("shop", &site(rule, "admin")).unwrap();
+        fleet.confine("shop");
+        fleet.deploy("bank", &sharing("bank.test", share)).unwrap();
+        assert!(fleet.has_installed("shop"), "an upgrade keeps the route");
+        fleet.edit("shop", |service| service.is_fully_confined = true);
+        assert_eq!((fleet.has_installed("shop"), fleet.has_installed("bank")), (is_kept, true), "{rule}");
+    }
+}
+
+#[test]
 fn the_domains_of_a_confined_router_order_no_name_of_another_stack() {
     for (share, expected) in [(None, "shop.x.test y.test"), (Some("shop"), "*.x.test bank.x.test shop.x.test y.test")] {
         let mut fleet = Fleet::off();

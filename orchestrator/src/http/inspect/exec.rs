@@ -9,10 +9,8 @@ use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::response::Response;
 use http::StatusCode;
 use remuda_api::link::{ExecOrder, Frame, FrameKind, OrderKind, Resize};
-use remuda_api::spec::{RuntimeKind, StackSpec};
-use remuda_decide::accept::privileges;
-use remuda_decide::state;
 use remuda_docker_api::{ExecCall, ExecPipes};
+use remuda_ingress::owners::Claims;
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -57,7 +55,7 @@ pub async fn open(
     let argv = query.all("argv").map(str::to_owned).collect();
     let (rows, columns) = (query.number::<u16>("rows")?.into(), query.number::<u16>("columns")?.into());
     let upgrade = upgrade.map_err(|why| Refusal::new(StatusCode::UPGRADE_REQUIRED, why.body_text()))?;
-    authorize(&fleet.state(), &caller, &name)?;
+    authorize(&fleet, &caller, &name)?;
     let order = |container| OrderKind::Exec(ExecOrder { container, argv, rows, columns });
     let session = ask(&fleet, &name, order).await?;
     Ok(upgrade.max_message_size(MESSAGE_MAX_BYTES).on_upgrade(|socket| pump(socket, session, lease)))
@@ -70,17 +68,14 @@ fn audit_program(program: &str) {
     }
 }
 
-fn authorize(state: &state::State, caller: &Caller, name: &str) -> Result<(), Refusal> {
-    if let Some(container) = state.container_named(name) {
-        caller.require_identity_of(state, container.service_id)?;
-    }
-    if has_power(state, name) {
-        caller.require_host_access(&format!("running a command in {name}"))?;
-        if !state.fleet.settings.host_access {
-            caller.require_admin(&format!("with host_access=false, running a command in {name}"))?;
-        }
-    }
-    Ok(())
+fn authorize(fleet: &Fleet, caller: &Caller, name: &str) -> Result<(), Refusal> {
+    let state = fleet.state();
+    let Some(container) = state.container_named(name) else { return Ok(()) };
+    let routes = || {
+        let table = fleet.memory.routes.table(&state);
+        Claims::new(table.clone(), &state.ingress.settings).references(&table, &container.stack)
+    };
+    Ok(remuda_access::exec::require(caller, &state, container, &routes, &format!("running a command in {name}"))?)
 }
 
 /// The Docker API passes the command and a pair of channels with its request.
@@ -92,7 +87,7 @@ async fn open_for_docker(
     ExecCall { mut order, pipes }: ExecCall,
 ) -> Result<Response, Refusal> {
     order.exec.argv.iter().take(1).for_each(|program| audit_program(program));
-    authorize(&fleet.state(), caller, name)?;
+    authorize(fleet, caller, name)?;
     let Some(pipes) = pipes else {
         remuda_access::trail::skip();
         return Ok(Response::default());
@@ -137,17 +132,6 @@ async fn pump_pipes(ExecPipes { input, output }: ExecPipes, mut session: Session
 
 fn lost() -> FrameKind {
     FrameKind::Error("the connection to the container's host was lost".into())
-}
-
-/// A container from where its host can be reached.
-pub(super) fn has_power(state: &state::State, name: &str) -> bool {
-    let Some(container) = state.container_named(name) else { return false };
-    let service = state.services.get(&container.service_id);
-    let volumes = state.stacks.get(&container.stack).map(|stack| stack.volumes.clone()).unwrap_or_default();
-    let stack = StackSpec { name: container.stack.clone(), volumes, ..StackSpec::default() };
-    let is_free =
-        |service: &Arc<state::Service>| privileges::of(state, &service.name, &service.spec, &stack).is_empty();
-    container.runtime == RuntimeKind::Process || !service.is_some_and(is_free)
 }
 
 /// Copies both ways until the command or the user ends it, or the user's rights end.

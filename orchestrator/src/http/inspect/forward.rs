@@ -10,7 +10,7 @@ use axum::response::Response;
 use http::StatusCode;
 use remuda_api::link::{ForwardOrder, OrderKind};
 
-use super::exec::{has_power, pump};
+use super::exec::pump;
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
 use crate::http::request::lease::Lease;
@@ -39,7 +39,8 @@ pub async fn open(
     let upgrade = upgrade.map_err(|why| Refusal::new(StatusCode::UPGRADE_REQUIRED, why.body_text()))?;
     remuda_access::trail::set_detail(&format!("port {port}"));
     // The loopback address of such a container can be that of its host.
-    if has_power(&fleet.state(), &name) {
+    let state = fleet.state();
+    if state.container_named(&name).is_some_and(|container| remuda_access::exec::has_host_access(&state, container)) {
         caller.require(remuda_access::Permission::Manage, &format!("forwarding a port of {name}"))?;
     }
     let order = |container| OrderKind::Forward(ForwardOrder { container, port });

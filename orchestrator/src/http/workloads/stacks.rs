@@ -213,6 +213,7 @@ fn admit(
 ) -> Result<declare::Declared, Refusal> {
     let mut declared = declare_stack(state, name, request, inputs, caller)?;
     remuda_access::volumes::require_settings(caller, before, state, name)?;
+    declared.warnings.extend(remuda_access::admission::warnings(caller.grant.stacks.as_ref(), before, state, name));
     declared.warnings.extend(ingress::admit(fleet, before, state, name, caller, false)?);
     if !inputs.is_edit {
         declared.warnings.splice(..0, edits::reverted(before, state, name, inputs.is_from_source));

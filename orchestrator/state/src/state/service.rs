@@ -64,6 +64,10 @@ pub struct Service {
     /// that stack shares the object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confined_to: Option<BTreeSet<String>>,
+    /// `confined_to` also applies to policy selectors and to HTTPS routes without a host name. False for a service that
+    /// release 0.2.0 deployed, so that an upgrade interrupts no traffic.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_fully_confined: bool,
     #[serde(skip_serializing_if = "super::ScalingRecord::is_empty")]
     pub scaling: super::ScalingRecord,
     /// Set while it shares its published ports with another program. It is not in the spec, so no rollback restores it.

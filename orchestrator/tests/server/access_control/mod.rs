@@ -1,6 +1,7 @@
 //! Roles, limited keys, the audit log, quotas and deploy hooks.
 
 mod audit;
+mod borrowing;
 mod hooks;
 mod keys;
 mod matrix;

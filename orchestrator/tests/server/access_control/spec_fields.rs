@@ -6,8 +6,9 @@ use remuda_orchestrator::http::document;
 use serde_json::Value;
 
 /// Admission checks what these name, in `remuda_access::admission` or `remuda_ingress::owners`. Each has a case in
-/// `ownership.rs`.
-const CHECKED: [(&str, &str); 13] = [
+/// `ownership.rs` or `borrowing.rs`.
+const CHECKED: [(&str, &str); 14] = [
+    ("AttachmentSpec", "aliases"),
     ("BalancerRule", "selector service stack"),
     ("BlobSpec", "name"),
     ("ExternalSpec", "selector"),
@@ -19,7 +20,7 @@ const CHECKED: [(&str, &str); 13] = [
     // By `remuda_login::identity::exceeding`, with a case in `login_tests`.
     ("ServiceIdentity", "stacks"),
     ("ServiceRule", "service"),
-    ("ServiceSpec", "labels networks service_labels"),
+    ("ServiceSpec", "hostname labels networks service_labels"),
     ("StackSpec", "configs name networks secrets volumes"),
     ("VolumeSpec", "name"),
 ];
@@ -35,10 +36,9 @@ const WITHIN_THE_STACK: [(&str, &str); 7] = [
     ("VerifySpec", "service"),
 ];
 
-/// These name what all stacks share: hosts, images, certificates, addresses, and names on a network that the service may
-/// join. A policy or affinity rule that matches other stacks restricts only the service that has it.
-const SHARED: [(&str, &str); 14] = [
-    ("AttachmentSpec", "aliases"),
+/// These name what all stacks share: hosts, images, certificates and addresses.
+/// A policy or affinity rule that matches other stacks restricts only the service that has it.
+const SHARED: [(&str, &str); 13] = [
     ("BackupSpec", "target"),
     ("Beside", "label name value"),
     ("Constraint", "key value"),
@@ -48,7 +48,7 @@ const SHARED: [(&str, &str); 14] = [
     ("PreStartHook", "image"),
     ("ProxySpec", "certificates"),
     ("ServiceRule", "cidr dns except selector stack"),
-    ("ServiceSpec", "hostname image"),
+    ("ServiceSpec", "image"),
     ("StandbySpec", "host"),
     ("VerifySpec", "host"),
     ("VolumeSpec", "driver driver_options"),

@@ -150,6 +150,17 @@ async fn snapshots_belong_to_their_environment_and_stack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_needs_host_access_after_its_volume_is_gone() {
+    let site = Site::start().await;
+    site.add_target().await;
+    let marked = Snapshot { needs_host_access: true, ..snapshot(1, "default", "root", &["root_data"]) };
+    site.script(|script| script.snapshots = vec![marked]);
+    let plain = key(&site.api, json!({"name": "plain", "role": "restricted"})).await;
+    assert_eq!(post(&plain, "root_data", "restore", json!({"name": "mine"})).await, 403);
+    complete(&site.api, "root_data", "restore", json!({"name": "mine"})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stack_that_takes_the_name_of_a_volume_gets_none_of_its_past() {
     let site = Site::start().await;
     site.add_target().await;

@@ -1,8 +1,8 @@
 //! Validation of a service's network policy against the other services and the fleet's address pools.
 
 use ipnetwork::IpNetwork;
-use remuda_api::policy::ServiceRule;
-use remuda_api::spec::{NetworkMode, ServiceSpec, StackSpec};
+use remuda_api::policy::{PortRange, PublishedPolicy, ServiceRule};
+use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, ServiceSpec, StackSpec};
 use remuda_policy::check::{self, RULES_MAX};
 
 use super::{Faults, shown};
@@ -40,11 +40,18 @@ pub(super) fn check(state: &State, spec: &StackSpec, faults: &mut Faults) {
     }
 }
 
-/// One line for each rule whose peer does not exist at present.
+/// One line for each rule whose peer does not exist at present, and for each port that escapes the rules.
 pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let has_stack = |name: &str| state.stacks.keys().chain([&spec.name]).any(|one| one.eq_ignore_ascii_case(name));
     let mut lines = Vec::new();
     for (name, service) in &spec.services {
+        lines.extend(open_host_ports(state, service).map(|port| {
+            format!(
+                "service {}: published_policy=identity does not cover port {port}, which has `mode: host`: containers on \
+                 other hosts reach it as outside clients; restrict it with a `cidr` rule, or remove `mode: host`",
+                shown(name)
+            )
+        }));
         for (direction, position, rule) in rules(service) {
             let missing = match (&rule.service, &rule.stack) {
                 (Some(path), _) if find(state, spec, path).is_none() => format!("service `{}`", shown(path)),
@@ -56,6 +63,29 @@ pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
         }
     }
     lines
+}
+
+/// The container ports with `mode: host` that any container of another host can reach despite `published_policy=identity`.
+fn open_host_ports<'a>(state: &State, service: &'a ServiceSpec) -> impl Iterator<Item = u16> + use<'a> {
+    let is_by_identity = state.fleet.settings.published_policy == PublishedPolicy::Identity;
+    let is_loopback = |ip: &String| ip.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let is_restricted = |port: &PortSpec| {
+        let has_port = |range: &PortRange| {
+            range.0.protocol == u32::from(port.protocol.number())
+                && (range.0.first..=range.0.last).contains(&u32::from(port.target))
+        };
+        let mut by_address = service.policy.ingress.iter().flatten().filter(|rule| rule.cidr.is_some());
+        by_address.any(|rule| rule.ports.is_empty() || rule.ports.iter().any(has_port))
+    };
+    let is_open = move |port: &&PortSpec| {
+        is_by_identity
+            && port.mode == PublishMode::Host
+            && (port.published.is_some() || port.auto_publish)
+            && !port.host_ip.as_ref().is_some_and(is_loopback)
+            && service.traffic.source_ranges.is_empty()
+            && !is_restricted(port)
+    };
+    service.ports.iter().filter(is_open).map(|port| port.target)
 }
 
 fn rules(service: &ServiceSpec) -> impl Iterator<Item = (&'static str, usize, &ServiceRule)> {

@@ -6,6 +6,7 @@ use remuda_api::volume::task::{Grant, VolumeRef, Work};
 use sha2::{Digest, Sha256};
 
 use super::preflight;
+use crate::access::host_access;
 use crate::state::{Discard, Operation, OperationVolume, Origin, Retirement, State};
 
 /// The end of a copy's ID shows its purpose, even after the server has lost the record that referred to it.
@@ -59,7 +60,9 @@ pub(super) fn snapshot_tags(state: &State, operation: &Operation) -> Vec<String>
     ];
     let volumes = operation.volumes.iter().map(|volume| format!("{}{}", tag::VOLUME, volume.name));
     let generations = operation.volumes.iter().filter(|volume| !volume.generation.is_empty()).map(generation_tag);
-    tags.into_iter().flatten().chain(volumes).chain(generations).collect()
+    let is_privileged = operation.volumes.iter().any(|volume| host_access::is_needed_for_volume(state, &volume.name));
+    let access = is_privileged.then(|| tag::HOST_ACCESS.to_owned());
+    tags.into_iter().flatten().chain(volumes).chain(generations).chain(access).collect()
 }
 
 /// The tags that a snapshot must have for retention to delete it, whatever ID a host has reported. None for a user.

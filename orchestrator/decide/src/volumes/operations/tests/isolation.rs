@@ -33,6 +33,17 @@ fn a_snapshot_names_its_fleet_and_has_a_stack_only_if_no_other_owns_a_volume() {
 }
 
 #[test]
+fn a_snapshot_records_that_its_data_needs_host_access() {
+    let mut fleet = Fleet::new();
+    for is_privileged in [false, true] {
+        let id = fleet.state.service("s", "db").unwrap().id;
+        let spec = &mut Arc::make_mut(fleet.state.services.get_mut(&id).unwrap()).spec;
+        (spec.runtime, spec.engine.privileged) = (Some(remuda_api::spec::RuntimeKind::Docker), is_privileged);
+        assert_eq!(backup_tags(&mut fleet).iter().any(|tag| tag == "host-access"), is_privileged);
+    }
+}
+
+#[test]
 fn one_caller_cannot_fill_the_table_and_a_recovery_ignores_the_limit() {
     let mut fleet = Fleet::new();
     let mut import = |n: u32, by: &str| {
