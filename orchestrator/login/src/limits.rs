@@ -68,7 +68,7 @@ impl Source {
     /// Replaces the source of a request that another server has forwarded.
     pub fn receive(request: &mut Request, vault: &Vault) {
         let decrypt = |value: HeaderValue| {
-            let bytes = vault.open_bytes(SOURCE_HEADER, &Content(STANDARD.decode(value.as_bytes()).ok()?))?;
+            let bytes = vault.open_current(SOURCE_HEADER, &Content(STANDARD.decode(value.as_bytes()).ok()?))?;
             String::from_utf8(bytes).ok()?.parse().ok()
         };
         if let Some(ip) = request.headers_mut().remove(SOURCE_HEADER).and_then(decrypt) {

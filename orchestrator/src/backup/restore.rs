@@ -110,7 +110,7 @@ impl Verified {
         for (state, catalog) in &self.environments {
             let (id, mut state) = (state.fleet.environment_id, state.clone());
             let folder = self.folder(root, id);
-            write(&folder.join(KEY_FILE), self.text(&Entry::SecretsKey(id)), 0o600)?;
+            self.install_secrets_key(id, &self.folder(data_dir, id), &folder)?;
             let missing = install_images(catalog, &self.folder(data_dir, id), &folder)?;
             let label = |name| format!("{name} (environment {})", state.fleet.environment);
             restored.missing_images.extend(missing.into_iter().map(label));
@@ -141,10 +141,17 @@ impl Verified {
         Ok((state, catalog))
     }
 
+    /// If `previous` has a successor of the backup's key, that one stays current, because hosts' copies of the state need it.
+    fn install_secrets_key(&self, id: u32, previous: &Path, folder: &Path) -> anyhow::Result<()> {
+        let text = self.text(&Entry::SecretsKey(id));
+        let merged = Vault::parse(text).and_then(|vault| vault.merged_with(&Vault::load(previous).ok()?));
+        write(&folder.join(KEY_FILE), merged.map(|vault| vault.key_file_text()).as_deref().unwrap_or(text), 0o600)
+    }
+
     /// If `data_dir` belongs to the same fleet, its own log stays, because that also has the entries since the backup.
     fn install_audit_log(&self, data_dir: &Path, root: &Path) -> anyhow::Result<()> {
-        let (key, path) = (|folder: &Path| fs::read(folder.join(KEY_FILE)).ok(), root.join(AUDIT_FILE));
-        let is_kept = key(data_dir) == key(root)
+        let (restored, path) = (Vault::load(root)?, root.join(AUDIT_FILE));
+        let is_kept = Vault::load(data_dir).is_ok_and(|previous| previous.is_related(&restored))
             && fs::copy(data_dir.join(AUDIT_FILE), &path).is_ok_and(|bytes| bytes > 0)
             && store::redb::RedbStore::open(&path).is_ok();
         if !is_kept {

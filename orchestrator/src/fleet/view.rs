@@ -33,6 +33,11 @@ impl Fleet {
     }
 
     fn show(&self, mut state: State) {
+        // The key is read after the state, so it is at least as new.
+        let stored = self.store().shared_key().and_then(|text| Vault::parse(&text));
+        if let Some(stored) = stored.filter(|stored| stored.is_related(&self.vault)) {
+            self.vault.adopt(&stored);
+        }
         state.is_stale = true;
         state.live.values_mut().for_each(|live| live.reason = UNKNOWN_TO_FOLLOWER.into());
         self.current.send_replace(Arc::new(state));

@@ -40,6 +40,14 @@ pub trait Store: Send + Sync + 'static {
     fn confirm(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async { Ok(()) })
     }
+    /// The text of the environment's secrets key, if the store keeps it.
+    fn shared_key(&self) -> Option<String> {
+        None
+    }
+    /// Removes the traces of overwritten values, unless the store does that by itself. No commit may run meanwhile.
+    fn scrub(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async { Ok(()) })
+    }
     /// Every commit from now on, in order; a receiver that lags loads again.
     fn watch(&self) -> broadcast::Receiver<Committed>;
     /// Lets go of the store, whoever still holds a reference: what comes later is refused, another may open it.

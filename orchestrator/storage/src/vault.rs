@@ -5,8 +5,11 @@
 
 pub mod check;
 pub mod items;
+mod keys;
+pub mod rotation;
 
 use std::path::Path;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use remuda_api::assignment;
 use remuda_api::blob::{BlobKind, Content};
@@ -14,10 +17,12 @@ use remuda_api::resource::FieldError;
 use remuda_api::spec::StackSpec;
 use remuda_records::state::blob_checks::{self as blobs, Offered};
 use remuda_records::state::{Blob, State};
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::{hkdf, hmac};
+use ring::aead::{Aad, NONCE_LEN, Nonce};
+use ring::hmac;
 
 use remuda_pki::{self as pki, PkiError};
+
+use keys::Keys;
 
 /// In the data directory.
 pub const KEY_FILE: &str = "secrets.key";
@@ -27,9 +32,7 @@ const VERSION_BYTES: usize = 8;
 
 /// Seals and opens contents.
 pub struct Vault {
-    sealing: LessSafeKey,
-    naming: hmac::Key,
-    key: [u8; KEY_BYTES],
+    keys: RwLock<Arc<Keys>>,
 }
 
 impl Vault {
@@ -52,33 +55,33 @@ impl Vault {
 
     /// With the key in the text of a key file.
     pub fn parse(text: &str) -> Option<Vault> {
-        Some(Vault::of(&hex::decode(text.trim()).ok()?.try_into().ok()?))
+        Keys::parse(text).map(Vault::with)
     }
 
     pub fn key_file_text(&self) -> String {
-        format!("{}\n", pki::hex(&self.key))
+        self.keys().text()
     }
 
     /// Identifies the key without revealing it.
     pub fn fingerprint(&self) -> String {
-        pki::hex(&hmac::sign(&self.naming, b"fingerprint").as_ref()[..VERSION_BYTES])
+        self.keys().current.fingerprint()
     }
 
     /// The secret of the transfer into one copy of volumes: 32 bytes in hex, which only a server can compute.
     pub fn grant(&self, copy: &str) -> String {
-        pki::hex(hmac::sign(&self.naming, format!("volume-grant/{copy}").as_bytes()).as_ref())
+        pki::hex(hmac::sign(&self.keys().current.signing, format!("volume-grant/{copy}").as_bytes()).as_ref())
     }
 
     pub fn of(key: &[u8; KEY_BYTES]) -> Vault {
-        let fresh = hkdf::Salt::new(hkdf::HKDF_SHA256, b"remuda secrets").extract(key);
-        let expect = "a key's length is within HKDF's limit of 255 hashes";
-        Vault {
-            sealing: LessSafeKey::new(UnboundKey::from(
-                fresh.expand(&[b"seal".as_slice()], &CHACHA20_POLY1305).expect(expect),
-            )),
-            naming: hmac::Key::from(fresh.expand(&[b"name".as_slice()], hmac::HMAC_SHA256).expect(expect)),
-            key: *key,
-        }
+        Vault::with(Keys::first(key))
+    }
+
+    fn with(keys: Keys) -> Vault {
+        Vault { keys: RwLock::new(Arc::new(keys)) }
+    }
+
+    fn keys(&self) -> Arc<Keys> {
+        self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// A secret or config of `wished` with its content sealed.
@@ -94,7 +97,7 @@ impl Vault {
         let mut nonce = [0; NONCE_LEN];
         rand::RngCore::fill_bytes(&mut rand::rng(), &mut nonce);
         let mut sealed = bytes.to_vec();
-        let tag = self.sealing.seal_in_place_separate_tag(
+        let tag = self.keys().current.sealing.seal_in_place_separate_tag(
             Nonce::assume_unique_for_key(nonce),
             Aad::from(name.as_bytes()),
             &mut sealed,
@@ -110,18 +113,18 @@ impl Vault {
 
     /// None if they were sealed with another key or for another name.
     pub fn open_bytes(&self, name: &str, sealed: &Content) -> Option<Vec<u8>> {
-        let (nonce, sealed) = sealed.0.split_first_chunk::<{ NONCE_LEN }>()?;
-        let mut bytes = sealed.to_vec();
-        let nonce = Nonce::assume_unique_for_key(*nonce);
-        let content = self.sealing.open_in_place(nonce, Aad::from(name.as_bytes()), &mut bytes).ok()?;
-        let len = content.len();
-        bytes.truncate(len);
-        Some(bytes)
+        self.keys().all().find_map(|key| key.open(name, sealed))
+    }
+
+    /// Like [`Vault::open_bytes`], but not with a key that was replaced. Use it for everything that does not come from
+    /// the store, because the owner of such a key can forge cipher texts.
+    pub fn open_current(&self, name: &str, sealed: &Content) -> Option<Vec<u8>> {
+        self.keys().current.open(name, sealed)
     }
 
     /// The same for the same content under the same name. Without the key nobody can try what was guessed against it.
     fn version(&self, kind: BlobKind, name: &str, content: &Content) -> String {
-        let mut tag = hmac::Context::with_key(&self.naming);
+        let mut tag = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, &self.keys().versions));
         tag.update(format!("{}/{name}\0", kind.name()).as_bytes());
         tag.update(&content.0);
         pki::hex(&tag.sign().as_ref()[..VERSION_BYTES])

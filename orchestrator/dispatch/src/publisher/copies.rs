@@ -33,6 +33,8 @@ pub struct Copies {
     rings: BTreeMap<u32, (Arc<Ring>, [u8; 32])>,
     hosts: BTreeMap<u32, HostCopies>,
     inventory: restore::inventory::Cache,
+    /// The fingerprint of the secrets key that `entries` are encrypted with.
+    secrets_key: Option<String>,
 }
 
 struct Entry {
@@ -51,6 +53,10 @@ impl Copies {
         }
         let head = (Record::Head(self.head(state)), hosts.keys().copied().collect());
         let mut earlier = std::mem::take(&mut self.entries);
+        if self.secrets_key != state.fleet.accepted_secrets_key {
+            self.secrets_key.clone_from(&state.fleet.accepted_secrets_key);
+            earlier.clear();
+        }
         // The head proves a host's generation, so it is renewed even if its contents are the same.
         earlier.remove(&Key::Head);
         let mut entries = Vec::with_capacity(earlier.len() + 1);
@@ -105,7 +111,7 @@ impl Entry {
 
 /// The generation and record in a copy, or `None` if it was not made with this vault's key or was altered.
 pub fn open(vault: &Vault, copy: &StateCopy) -> Option<(u64, Record)> {
-    let bytes = vault.open_bytes(&label(&copy.key), &Content(copy.data.to_vec()))?;
+    let bytes = vault.open_current(&label(&copy.key), &Content(copy.data.to_vec()))?;
     let (generation, compressed) = bytes.split_first_chunk::<8>()?;
     let json = lz4_flex::block::decompress_size_prepended(compressed).ok()?;
     Some((u64::from_be_bytes(*generation), Record::decode(&json).ok()?))

@@ -60,7 +60,8 @@ pub struct Ticket {
 
 impl Ticket {
     pub fn decrypt(text: &str, flow: Flow, vault: &Vault, now_ms: u64) -> Result<Ticket, Error> {
-        let json = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| vault.open_bytes(flow.label(), &Content(bytes)));
+        let json =
+            URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| vault.open_current(flow.label(), &Content(bytes)));
         let ticket: Option<Ticket> = json.and_then(|json| serde_json::from_slice(&json).ok());
         let ticket = ticket.filter(|ticket| ticket.expires_ms > now_ms);
         ticket.ok_or_else(|| Error::rejected("the login has expired or was not started by this client: start it again"))

@@ -41,13 +41,16 @@ impl Stored for Stack {
     const SCHEMA: Schema<Self> = Schema {
         prefix: "stack",
         encrypted: Some(|name, stack| {
-            // The operator cannot replace the answers of earlier versions.
             let answers = stack.origins.last().and_then(|origin| origin.encrypted_answers.as_ref());
             let mut fields = Encrypted::field(
                 CatalogOrigin::answers_label(name),
                 answers,
                 Some(format!("the catalog answers of stack {name}")),
             );
+            // The operator cannot replace the answers of earlier versions, so they have no name.
+            for earlier in stack.origins.iter().rev().skip(1).map(|origin| origin.encrypted_answers.as_ref()) {
+                fields.extend(Encrypted::field(CatalogOrigin::answers_label(name), earlier, None));
+            }
             let source = Some(format!("the Compose file of stack {name}"));
             fields.extend(Encrypted::field(Stack::source_label(name), stack.encrypted_source.as_ref(), source));
             fields

@@ -171,6 +171,10 @@ impl Store for EtcdStore {
         Box::pin(async move { self.source.term()?.confirm().await.map_err(unconfirmed) })
     }
 
+    fn shared_key(&self) -> Option<String> {
+        self.secrets_key()
+    }
+
     fn watch(&self) -> broadcast::Receiver<Committed> {
         self.commits.subscribe()
     }

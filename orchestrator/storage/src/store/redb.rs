@@ -87,6 +87,10 @@ impl Store for RedbStore {
         })
     }
 
+    fn scrub(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.rewrite(Vec::new()))
+    }
+
     fn watch(&self) -> broadcast::Receiver<Committed> {
         self.commits.subscribe()
     }

@@ -34,7 +34,8 @@ fn is_readable(vault: &Vault, field: &Encrypted) -> bool {
 pub fn is_wrong_key(vault: &Vault, state: &State) -> bool {
     let fields = fields(state);
     let is_foreign = match &state.fleet.accepted_secrets_key {
-        Some(fingerprint) => *fingerprint != vault.fingerprint(),
+        // A rotation writes the key before the store.
+        Some(fingerprint) => vault.keys().all().all(|key| key.fingerprint() != *fingerprint),
         None => !fields.is_empty(),
     };
     is_foreign && !fields.iter().any(|field| is_readable(vault, field))

@@ -31,7 +31,20 @@ fn read_whole(loaded: Loaded, vault: &Vault) -> State {
     assert!(losses.is_empty(), "{losses:#?}");
     assert!(!state.blobs.is_empty() && !check::is_wrong_key(vault, &state));
     assert_eq!(check::unreadable(vault, &state), None);
+    assert_rotates(state.clone(), vault);
     state
+}
+
+/// Asserts that a rotation moves every field to the new key, and keeps the versions of secrets.
+fn assert_rotates(mut state: State, released: &Vault) {
+    let rotated = Vault::parse(&released.successor().key_file_text()).unwrap();
+    rotated.encrypt_again(&mut state).unwrap();
+    for field in state.tables().into_iter().filter_map(|table| table.encrypted()).flatten() {
+        assert!(rotated.open_current(&field.label, field.content).is_some(), "{}", field.label);
+    }
+    for blob in state.blobs.values() {
+        assert_eq!(rotated.seal((**blob).clone(), &rotated.open_blob(blob).unwrap()).id(), blob.id());
+    }
 }
 
 /// Asserts that a server on `dir` returns what the release returned.
