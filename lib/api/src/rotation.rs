@@ -1,4 +1,6 @@
-//! The rotation of the fleet's CA and of an environment's gossip key, as the REST API shows it.
+//! The rotation of the servers' keys and of an environment's gossip key, as the REST API shows it.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -31,6 +33,67 @@ pub struct CaStatus {
     pub outdated_hosts: Vec<String>,
     /// The gossip key of the request's environment.
     pub gossip: GossipStatus,
+    /// The servers' other keys. Only an administrator key gets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<KeysStatus>,
+}
+
+/// A key that every server has. They are rotated in this order, because each one protects the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ServerKey {
+    /// The key that encrypts the data in etcd, etcd's CA, and the secrets with which servers authenticate to each other.
+    Etcd,
+    /// The `secrets.key` of every environment.
+    Secrets,
+    /// The fleet's CA.
+    Ca,
+}
+
+impl ServerKey {
+    pub const ALL: [ServerKey; 3] = [ServerKey::Etcd, ServerKey::Secrets, ServerKey::Ca];
+
+    /// Its name in messages.
+    pub fn title(self) -> &'static str {
+        match self {
+            ServerKey::Etcd => "etcd's keys",
+            ServerKey::Secrets => "secrets.key",
+            ServerKey::Ca => "the CA",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct KeysStatus {
+    /// The keys that are still to be rotated. The first one is in progress.
+    pub pending: BTreeSet<ServerKey>,
+    pub etcd_phase: EtcdPhase,
+    /// The servers or environments that the first pending key waits for.
+    pub waiting: Vec<Waiting>,
+    /// When the secrets keys were last rotated, in RFC 3339 format.
+    pub secrets_rotated: Option<String>,
+    /// When etcd's keys were last rotated, in RFC 3339 format.
+    pub etcd_rotated: Option<String>,
+    /// By the name of a removed server, the keys that it knows and that are still in use.
+    pub exposed: BTreeMap<String, BTreeSet<ServerKey>>,
+}
+
+/// The phases of a rotation of etcd's keys, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum EtcdPhase {
+    /// No rotation is in progress.
+    #[default]
+    Idle,
+    /// The servers accept the new keys and still use the old ones.
+    Trust,
+    /// The servers use the new keys and still accept the old ones.
+    Switch,
+    /// The servers drop the old keys.
+    Retire,
 }
 
 /// The phases of a CA rotation, in order.

@@ -46,10 +46,28 @@ impl Term {
         Ok(())
     }
 
+    /// Replaces everything that etcd has of the map with records under the current cluster key.
+    pub async fn encrypt_again(&self) -> Result<(), Error> {
+        // A commit in progress may use the previous key.
+        let last = {
+            let _writing = self.replica.writing.lock().await;
+            self.replica.position().sequence
+        };
+        // The second snapshot deletes the log up to the first.
+        self.snapshot().await?;
+        self.snapshot().await?;
+        let meta = self.replica.layout.read(&self.replica.etcd, GetOptions::new(), Timing::SMALL).await?;
+        match meta.snapshot {
+            Some(snapshot) if snapshot.trimmed >= last => Ok(()),
+            _ => Err(Error::Unavailable("the snapshot was not stored".into())),
+        }
+    }
+
     /// Stores the whole map, and deletes the log up to the previous snapshot. Commits continue meanwhile.
     ///
     /// The newer part of the log stays, so that a follower which is slightly behind need not read the snapshot.
     pub async fn snapshot(&self) -> Result<(), Error> {
+        let _snapshotting = self.snapshotting.lock().await;
         let (replica, keys) = (self.replica.clone(), &self.replica.layout);
         let meta = keys.read(&replica.etcd, GetOptions::new(), Timing::SMALL).await?;
         let previous = meta.snapshot.unwrap_or_default();

@@ -31,6 +31,8 @@ pub struct Term {
     pub replica: Arc<Replica>,
     /// The size of this term's commits.
     pub(crate) logged_bytes: AtomicU64,
+    /// Held while a snapshot is written.
+    pub(crate) snapshotting: tokio::sync::Mutex<()>,
     /// The value of `meta/leader`.
     value: Vec<u8>,
     /// When the last successful renewal was sent.
@@ -60,6 +62,7 @@ impl Term {
             predecessor: Some(previous.address.clone()).filter(|previous| !previous.is_empty()),
             replica: replica.clone(),
             logged_bytes: AtomicU64::new(0),
+            snapshotting: tokio::sync::Mutex::new(()),
             value,
             renewed: Mutex::new(sent),
             has_ended: watch::Sender::new(false),

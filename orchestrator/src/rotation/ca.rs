@@ -195,5 +195,6 @@ pub(crate) async fn status(environments: &Environments, fleet: &Fleet, is_admin:
         waiting,
         outdated_hosts: each_host(environments, outdated),
         gossip: gossip::status(&own, fleet.now_ms()),
+        keys: None,
     }
 }

@@ -12,7 +12,9 @@ use super::config::Managed;
 
 /// Returns the certificate and the key of a new CA.
 pub(super) fn new_authority() -> Result<(String, String)> {
-    let (key, mut params) = (KeyPair::generate()?, named("Remuda etcd CA"));
+    // During a rotation, two CAs are trusted.
+    let name = format!("Remuda etcd CA {:08x}", rand::random::<u32>());
+    let (key, mut params) = (KeyPair::generate()?, named(&name));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))

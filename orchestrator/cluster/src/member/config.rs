@@ -39,7 +39,8 @@ pub enum Backend {
 /// An etcd member that the server runs.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Managed {
-    /// The CA of etcd. It is not the fleet's CA, so etcd rejects the certificates of hosts.
+    /// The CA of etcd. It is not the fleet's CA, so etcd rejects the certificates of hosts. During a rotation, a
+    /// second certificate follows, which is only trusted.
     pub ca_pem: String,
     pub ca_key_pem: String,
     pub peer_port: u16,

@@ -157,6 +157,7 @@ impl<'a> Joining<'a> {
             address: self.identity.address(),
             peer_port: self.identity.peer_port,
             has_external_etcd: self.external.is_some(),
+            can_rotate_keys: true,
             ..JoinRequest::default()
         }
     }

@@ -1,5 +1,7 @@
 //! The membership of a running server: its etcd, and what it knows about the other servers.
 
+mod keys;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -15,7 +17,7 @@ use tokio::sync::watch;
 use super::config::{self, Backend, Config, Managed};
 use super::peers::{Peers, Probe};
 use super::process::Member;
-use super::protocol::Status;
+use super::protocol::{KeyStatus, Status};
 use super::space::{self, Step};
 use super::start::{self, CA_FILE};
 use super::{Identity, Options, removed, roster};
@@ -41,6 +43,8 @@ pub struct Members {
     /// See [`Status::missing_layers`].
     pub missing_layers: AtomicUsize,
     is_defragmenting: AtomicBool,
+    /// Held while the member is restarted with new keys. True once the server has stopped it for good.
+    is_stopped: tokio::sync::Mutex<bool>,
 }
 
 #[derive(Default)]
@@ -52,6 +56,7 @@ struct Inner {
     addresses: Vec<String>,
     /// By address, including this server's.
     probes: BTreeMap<String, Probe>,
+    keys: KeyStatus,
 }
 
 impl Members {
@@ -74,6 +79,7 @@ impl Members {
             changing: tokio::sync::Mutex::new(()),
             missing_layers: AtomicUsize::new(0),
             is_defragmenting: AtomicBool::new(false),
+            is_stopped: tokio::sync::Mutex::new(false),
         });
         if let Some((config, member)) = started {
             let settings = match (&config.backend, &member) {
@@ -122,7 +128,9 @@ impl Members {
         if member.is_some() {
             tokio::spawn(maintain_periodically(Arc::downgrade(self)));
         }
+        let keys = self.read_key_status();
         let mut inner = self.inner();
+        inner.keys = keys;
         (inner.cluster, inner.member) = (Some((config, etcd)), member);
         self.is_clustered.send_replace(true);
         tokio::spawn(probe_periodically(Arc::downgrade(self)));
@@ -140,6 +148,7 @@ impl Members {
 
     /// Stops the local etcd member.
     pub async fn stop(&self) {
+        *self.is_stopped.lock().await = true;
         let member = self.inner().member.take();
         if let Some(member) = member {
             member.stop().await;
@@ -171,11 +180,13 @@ impl Members {
 
     /// This server's current status.
     pub async fn status(&self) -> Status {
+        let keys = Some(Box::new(self.inner().keys.clone()));
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             missing_layers: self.missing_layers.load(Ordering::Relaxed),
             disk: Some(Box::new(self.disk())),
             is_defragmenting: self.is_defragmenting.load(Ordering::SeqCst),
+            keys,
             ..Status::default()
         };
         if let Some(etcd) = self.etcd() {

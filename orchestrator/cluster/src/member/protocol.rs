@@ -37,6 +37,8 @@ pub struct JoinRequest {
     pub has_external_etcd: bool,
     /// It has stored the admission and runs etcd as the member with this ID, or has reached the external etcd (0).
     pub running_as: Option<u64>,
+    /// It can read keys that were rotated.
+    pub can_rotate_keys: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -67,4 +69,19 @@ pub struct Status {
     pub is_defragmenting: bool,
     /// It is the leader, or sees one. Only set in a response to another server.
     pub has_leader: bool,
+    /// None if it is too old to rotate keys.
+    pub keys: Option<Box<KeyStatus>>,
+}
+
+/// A server's part in the rotation of etcd's keys.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct KeyStatus {
+    /// New keys are encrypted for this one. Empty if the server cannot read or create its private key.
+    pub public_key: String,
+    /// The last step that it has applied.
+    pub step: u64,
+    /// Why it has not applied the next one.
+    pub error: Option<String>,
 }
