@@ -1,9 +1,12 @@
-//! Rotates the fleet's CA, one stored phase at a time.
+//! Rotates the fleet's CA and the servers' other keys, one stored phase at a time.
 //!
 //! Each phase is committed before it is applied and waits until everyone has applied it. A new leader, or a server that
 //! was killed, therefore continues where the last one stopped.
 
 pub(crate) mod ca;
+mod etcd;
+pub(crate) mod keys;
+mod secrets;
 mod servers;
 
 use std::sync::Arc;
@@ -20,15 +23,31 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Advances rotations until the future is dropped. Only the leader runs it.
 pub async fn lead(environments: Arc<Environments>, discovery: Arc<Discovery>) {
     let mut states = environments.default.watch();
-    let is_due = |state: &Arc<remuda_decide::state::State>| ca::has_work(state, &environments.common().ca);
+    let is_due = |state: &Arc<remuda_decide::state::State>| {
+        ca::has_work(state, &environments.common().ca) || !state.authority.keys.pending.is_empty()
+    };
     while states.wait_for(is_due).await.is_ok() {
-        pause_after(ca::advance(&environments, &discovery).await).await;
+        let outcome = ca::advance(&environments, &discovery).await;
+        pause_after(outcome.and(keys::advance(&environments).await)).await;
     }
 }
 
-/// Applies the stored CA and list of servers until the future is dropped. Every server runs it.
+/// Applies the stored keys and list of servers until the future is dropped. Every server runs it.
 pub async fn follow(environments: Arc<Environments>, discovery: Arc<Discovery>) {
-    discovery.set_environments(&environments);
+    tokio::join!(follow_ca(&environments, &discovery), follow_etcd(&environments));
+}
+
+async fn follow_etcd(environments: &Environments) {
+    let (mut states, common) = (environments.default.watch(), environments.common());
+    while states.wait_for(|state| etcd::is_own_turn(state, common)).await.is_ok() {
+        // The restart of the member can change this server's role, which drops this future.
+        let applied = tokio::spawn(etcd::apply(common.clone(), environments.default.state())).await;
+        pause_after(applied.unwrap_or_else(|fault| Err(fault.into()))).await;
+    }
+}
+
+async fn follow_ca(environments: &Arc<Environments>, discovery: &Discovery) {
+    discovery.set_environments(environments);
     let fleet = &environments.default;
     let mut states = fleet.watch();
     loop {
@@ -48,7 +67,7 @@ pub async fn follow(environments: Arc<Environments>, discovery: Arc<Discovery>) 
 
 async fn pause_after(outcome: anyhow::Result<()>) {
     if let Err(error) = &outcome {
-        tracing::error!("cannot rotate the CA; retrying: {error:#}");
+        tracing::error!("cannot continue the rotation; retrying: {error:#}");
     }
     tokio::time::sleep(if outcome.is_ok() { TICK } else { RETRY_DELAY }).await;
 }

@@ -221,6 +221,8 @@ kinds! {
         CaRotated = "ca-rotated";
         /// The key that encrypts gossip between hosts was replaced.
         GossipKeyRotated = "gossip-key-rotated";
+        /// The secrets keys of all environments, or etcd's keys, were replaced.
+        ServerKeyRotated = "server-key-rotated";
         /// An API key was created.
         KeyCreated = "key-created";
         /// An API key was revoked.

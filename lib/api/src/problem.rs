@@ -121,6 +121,8 @@ kinds! {
         CertificateFailed = "certificate-failed";
         /// Warning: the fleet's CA expires within 90 days. Critical once it has expired.
         CaExpiring = "ca-expiring";
+        /// Warning: a removed server knows keys that have not been rotated since.
+        KeysExposed = "keys-exposed";
         /// Warning: the last three attempts to send to a notifier have failed.
         NotifierFailing = "notifier-failing";
         /// Warning: users could not be checked at their login provider, so a disabled one keeps access.

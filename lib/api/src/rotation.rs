@@ -152,4 +152,8 @@ pub struct Waiting {
 pub struct Rotate {
     /// Rotate the gossip key of the request's environment instead of the CA.
     pub gossip_key: bool,
+    /// Rotate these keys instead of the CA alone. With all three, the gossip keys of all environments are rotated too,
+    /// and a fleet without etcd skips `etcd`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub keys: BTreeSet<ServerKey>,
 }

@@ -12,6 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, ensure};
 use remuda_api::event::EventKind;
 use remuda_api::units;
+use remuda_decide::state::State;
 
 use super::capture::{self, Images};
 use crate::clock::now_ms;
@@ -67,10 +68,11 @@ pub(crate) async fn run(environments: Arc<Environments>, schedule: Schedule) {
     }
     let (mut delay, mut is_failing) = (schedule.first_delay(newest_ms.unwrap_or(0), now_ms()), false);
     loop {
-        // Hosts do not trust a server that is restored from before a rotation of the CA.
-        let (mut states, rotated_ms) =
-            (environments.default.watch(), environments.default.state().authority.rotated_ms);
-        let _ = tokio::time::timeout(delay, states.wait_for(|state| state.authority.rotated_ms != rotated_ms)).await;
+        // Hosts do not trust a server that is restored from before a rotation of the CA, and it cannot read their
+        // copies of the state after a rotation of the secrets key.
+        let rotated_ms = |state: &State| (state.authority.rotated_ms, state.authority.keys.secrets_rotated_ms);
+        let (mut states, before) = (environments.default.watch(), rotated_ms(&environments.default.state()));
+        let _ = tokio::time::timeout(delay, states.wait_for(|state| rotated_ms(state) != before)).await;
         let taken = take(&environments, schedule.keep).await;
         status.is_snapshot_failing.store(taken.is_err(), Ordering::Relaxed);
         match taken {

@@ -17,7 +17,7 @@ use crate::fleet::Fleet;
 use crate::images::store::ImageStore;
 use crate::prefix6::Ipv6Prefix;
 use crate::store::etcd::{EtcdStore, Source};
-use crate::vault::Vault;
+use crate::vault::{KEY_FILE, Vault};
 
 /// The name of the default environment's store. The others are named by their IDs.
 const DEFAULT_STORE: &str = "default";
@@ -63,8 +63,8 @@ impl Environments {
         self.remove_unnamed().await?;
         for named in self.default.state().environments.values() {
             let store = EtcdStore::open(source.clone(), &named.id.to_string());
-            // An environment with another key is a new one that has reused the ID.
-            let is_same = |fleet: &Arc<Fleet>| Some(fleet.vault.key_file_text()) == store.secrets_key();
+            // An environment with an unrelated key is a new one that has reused the ID.
+            let is_same = |fleet: &Arc<Fleet>| vault(&store).is_ok_and(|stored| stored.is_related(&fleet.vault));
             let known = self.others().get(&named.id).cloned().filter(is_same);
             match known {
                 Some(fleet) if fleet.state().revision == store.revision() => {}
@@ -76,6 +76,24 @@ impl Environments {
             }
         }
         Ok(())
+    }
+
+    /// Durably replaces an environment's secrets key. It must run [alone](Environments::alone), as a migration does.
+    pub(crate) async fn store_secrets_key(&self, fleet: &Fleet, text: &str) -> anyhow::Result<()> {
+        let state = fleet.state();
+        if let Some(source) = self.source.get() {
+            return Ok(EtcdStore::open(source.clone(), &store_name(&state)).set_secrets_key(text).await?);
+        }
+        let folder = match state.fleet.is_default() {
+            true => self.common.data_dir.clone(),
+            false => self.folder(state.fleet.environment_id),
+        };
+        let (path, text) = (folder.join(KEY_FILE), text.to_owned());
+        let write = move || {
+            let written = remuda_sys::durable::write(&path, text.as_bytes(), 0o600);
+            written.with_context(|| format!("cannot write {}", path.display()))
+        };
+        tokio::task::spawn_blocking(write).await?
     }
 
     /// False on a follower, where every change fails.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use remuda_api::event::EventKind;
 use remuda_api::resource::HostState;
-use remuda_api::rotation::{CaPhase, CaStatus, FEATURE, Waiting};
+use remuda_api::rotation::{CaPhase, CaStatus, FEATURE, ServerKey, Waiting};
 use remuda_decide::hosts::gossip;
 use remuda_decide::state::{Node, State};
 
@@ -20,7 +20,7 @@ use crate::pki::Ca;
 use crate::pki::keys::Keys;
 use crate::vault::items::CA_LABEL;
 
-const OLD_AGENT: &str = "its agent is too old to change its CA; upgrade the agent, or remove the host";
+pub(super) const OLD_AGENT: &str = "its agent is too old to change its CA; upgrade the agent, or remove the host";
 
 pub(super) fn has_work(state: &State, ca: &Ca) -> bool {
     let authority = &state.authority;
@@ -44,6 +44,11 @@ pub(crate) fn store(fleet: &Fleet, state: &mut State, keys: &Keys, hosts: BTreeS
     let has_switched = |phase| !matches!(phase, CaPhase::Idle | CaPhase::Trust);
     if has_switched(keys.phase()) && !has_switched(authority.phase) {
         authority.outdated_hosts = hosts;
+    }
+    match (authority.phase, keys.phase()) {
+        (CaPhase::Idle, CaPhase::Trust) => authority.keys.begin(ServerKey::Ca),
+        (_, CaPhase::Idle) => authority.keys.finish(ServerKey::Ca),
+        _ => {}
     }
     (authority.step, authority.phase) = (keys.step(), keys.phase());
     authority.encrypted_keys = fleet.vault.seal_bytes(CA_LABEL, keys.file_text().as_bytes());
@@ -90,6 +95,11 @@ async fn enter(environments: Arc<Environments>, from_step: u64, next: Keys) -> a
                 Ok::<(), Infallible>(())
             });
             revoked.await?;
+        }
+    }
+    if next.phase() == CaPhase::Idle && environments.default.state().authority.keys.includes_gossip_keys() {
+        for fleet in environments.all() {
+            fleet.tick(|state, _| state.request_gossip_rotation()).await?;
         }
     }
     let states: Vec<Arc<State>> = environments.all().iter().map(|fleet| fleet.state()).collect();

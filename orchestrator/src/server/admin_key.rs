@@ -93,7 +93,7 @@ pub(super) fn router(environments: Arc<Environments>) -> Router {
     let handler = move |headers: HeaderMap, body: Body| async move {
         let secret = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         let (digest, state) = (secret.map(token::digest_of), environments.default.state());
-        if state.fleet.servers.iter().all(|server| Some(&server.secret_digest) != digest.as_ref()) {
+        if !digest.is_some_and(|digest| state.is_server_secret(&digest)) {
             return (StatusCode::FORBIDDEN, "only a server of this fleet may use this path".to_owned());
         }
         let body = axum::body::to_bytes(body, 1 << 10).await.unwrap_or_default();

@@ -70,7 +70,12 @@ fn check(environments: &Environments, request: &JoinRequest, is_external: bool) 
     if state.fleet.servers.iter().all(|server| server.secret_digest != secret_digest) {
         check_token(&state, &request.token_secret, now_ms)?;
     }
+    check_not_rotating(&state)?;
     let conflict = |message: String| Err(Error::Conflict(message));
+    let is_rotated = state.authority.keys.etcd.step > 0 || environments.all().iter().any(|one| one.vault.is_rotated());
+    if is_rotated && !request.can_rotate_keys {
+        return conflict("this server is too old to read the fleet's rotated keys: upgrade it first".into());
+    }
     let Ok(address) = request.address.parse::<SocketAddr>() else {
         return conflict("the server's address is not an IP address and port".into());
     };
@@ -114,6 +119,14 @@ fn check(environments: &Environments, request: &JoinRequest, is_external: bool) 
     record.etcd_ports = vec![request.peer_port, request.peer_port.saturating_add(1)];
     check_ports(environments, &[record.etcd_ports.clone(), first.etcd_ports()].concat())?;
     Ok(record)
+}
+
+/// A server that joined meanwhile would miss the new keys.
+fn check_not_rotating(state: &State) -> Result<(), Error> {
+    match state.authority.keys.pending.is_empty() {
+        true => Ok(()),
+        false => Err(anyhow::anyhow!("the servers are rotating their keys: see `remuda ca status`").into()),
+    }
 }
 
 fn check_token(state: &State, secret: &str, now_ms: u64) -> Result<(), Error> {
@@ -189,6 +202,7 @@ async fn register(
 }
 
 fn store(state: &mut State, record: ServerRecord, token_secret: &str, now_ms: u64) -> Result<(), Error> {
+    check_not_rotating(state)?;
     let mut servers = state.fleet.servers.clone();
     if let Some(earlier) = servers.iter_mut().find(|server| server.secret_digest == record.secret_digest) {
         *earlier = ServerRecord { key_digest: earlier.key_digest.clone(), ..record };

@@ -99,13 +99,17 @@ pub(super) async fn forget(environments: &Arc<Environments>, record: ServerRecor
         state.set_servers(others.cloned().collect());
         if !record.is_joining {
             let removed = &mut Arc::make_mut(&mut state.fleet).removed_servers;
-            removed.push(record.secret_digest);
+            removed.push(record.secret_digest.clone());
+            // During a rotation, it may already use its next secret.
+            let envelope = state.authority.keys.etcd.envelopes.get(&record.address);
+            removed.extend(envelope.map(|envelope| envelope.secret_digest.clone()));
             removed.drain(..removed.len().saturating_sub(REMOVED_KEPT));
         }
         let has_other_key = keys::has_other_permanent_admin(state, &record.key_digest);
         if has_other_key && let Some(key) = state.keys.remove(&record.key_digest) {
             state.record(now_ms, EventKind::KeyRevoked, key.name.clone(), "its server was removed");
         }
+        state.expose_keys(&record);
         state.record(now_ms, EventKind::ServerRemoved, record.name, why);
         Ok::<_, Error>(())
     });

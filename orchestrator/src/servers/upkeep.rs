@@ -8,6 +8,7 @@ use remuda_api::event::EventKind;
 use remuda_api::servers::ServerState;
 use remuda_cluster::etcd::Etcd;
 use remuda_cluster::member::config::Backend;
+use remuda_cluster::member::peers::Probe;
 use remuda_cluster::member::protocol::peer_secret;
 use remuda_cluster::member::roster;
 use remuda_decide::state::ServerRecord;
@@ -32,6 +33,7 @@ pub async fn lead(environments: Arc<Environments>) {
             let Some(etcd) = environments.common().replication.etcd() else { return Ok(()) };
             if let Ok(_changing) = members.changing.try_lock() {
                 check_list(&environments, &etcd).await?;
+                record_public_keys(&environments).await?;
             }
             for fleet in environments.all() {
                 images::publish(&fleet).await?;
@@ -86,6 +88,28 @@ async fn check_list(environments: &Arc<Environments>, etcd: &Etcd) -> Result<(),
         }
     }
     mirror(environments).await
+}
+
+/// Records each server's public key long before a rotation, when a removed server could pose as that server.
+async fn record_public_keys(environments: &Environments) -> Result<(), Error> {
+    let (members, state) = (&environments.common().members, environments.default.state());
+    let public_key = |probe: &Probe| match probe {
+        Probe::Responded(status) => Some(status.keys.as_ref()?.public_key.clone()).filter(|key| !key.is_empty()),
+        _ => None,
+    };
+    let (mut addresses, last) = (state.fleet.server_addresses(), members.last_probes());
+    addresses.retain(|address| !state.authority.keys.etcd.public_keys.contains_key(address));
+    addresses.retain(|address| last.get(address).and_then(public_key).is_some());
+    // The last probe may be of an earlier server at the same address.
+    for (address, probe) in members.probe(addresses).await {
+        let Some(key) = public_key(&probe) else { continue };
+        let recorded = environments.default.change(move |state, _| {
+            Arc::make_mut(&mut state.authority).keys.etcd.public_keys.entry(address).or_insert(key);
+            Ok::<_, Error>(())
+        });
+        recorded.await?;
+    }
+    Ok(())
 }
 
 /// Adds the server that created the cluster to the list.

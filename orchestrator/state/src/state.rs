@@ -39,6 +39,7 @@ mod rollout;
 mod rotation;
 mod scaling;
 mod server;
+mod server_keys;
 mod service;
 mod stack;
 mod tunnel;
@@ -92,6 +93,7 @@ pub use rollout::{About, Ejection, Phase, Pull, REVISIONS_MAX, Revision, Rollout
 pub use rotation::{Authority, CA_LABEL, GossipRotation};
 pub use scaling::{ActiveRun, CONCURRENT_RUNS_MAX, CronRecord, ScalingRecord, Sleep};
 pub use server::ServerRecord;
+pub use server_keys::{Envelope, EtcdRotation, Exposure, ServerKeys};
 pub use service::{Rest, Service};
 pub use stack::Stack;
 pub use tunnel::{TUNNEL_MTU_MIN_IPV6_BYTES, TUNNEL_PORT};

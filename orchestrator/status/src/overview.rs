@@ -126,6 +126,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     volumes::check(state, &is_visible, now_ms, &mut findings);
     data::check(state, &is_visible, &mut findings);
     if let Scope::Environment(facts) = scope {
+        security::check_exposed_keys(state, &mut findings);
         security::check_certificates(&facts.certificates, facts.ca_expires_ms, now_ms, &mut findings);
         servers::check_backups(&facts.backups, now_ms, &mut findings);
         servers::check_logins(state, &facts.user_check_errors, &mut findings);

@@ -3,6 +3,7 @@
 mod external;
 mod joins;
 mod promotion;
+mod rotation;
 
 use std::fs;
 use std::process::{Command, Output, Stdio};

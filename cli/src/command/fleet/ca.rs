@@ -1,9 +1,10 @@
-//! `remuda ca`: shows the fleet's CA, and rotates it or the gossip key.
+//! `remuda ca`: shows the fleet's CA, and rotates it, the servers' other keys or the gossip key.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use remuda_api::rotation::{CaPhase, CaStatus, GossipPhase, Rotate, Waiting};
+use remuda_api::rotation::{CaPhase, CaStatus, EtcdPhase, GossipPhase, Rotate, ServerKey, Waiting};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
@@ -15,6 +16,7 @@ use crate::output::listing::{Format, OutputArgs, json, out, outln};
 pub const EXAMPLES: &str = "Examples:
   remuda ca status
   remuda ca rotate
+  remuda ca rotate --all
   remuda ca rotate --gossip-key
   remuda ca cert > new-ca.pem";
 
@@ -24,18 +26,20 @@ const NAMES_MAX: usize = 5;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Show the CA, the gossip key and the progress of a rotation
+    /// Show the CA, the other keys and the progress of a rotation
     #[command(after_help = "Examples:
   remuda ca status
   remuda ca status -o json | jq -r .phase")]
     Status(OutputArgs),
-    /// Replace the CA and all certificates, or the gossip key, without downtime
+    /// Replace the CA and all certificates, or other keys, without downtime
     #[command(after_help = "Examples:
   remuda ca rotate
   remuda ca rotate --detach && remuda ca status
+  remuda ca rotate --all           after removing a server
+  remuda ca rotate --secrets-key
   remuda ca rotate --gossip-key
 
-Rotating the CA revokes all join tokens. Offline hosts get the new CA when they return. If a rotation of the CA is in
+Rotating the CA revokes all join tokens. Offline hosts get the new CA when they return. If the same rotation is in
 progress, the command follows it.")]
     Rotate(RotateArgs),
     /// Print the CA certificates that clients should trust, in PEM format
@@ -47,12 +51,29 @@ progress, the command follows it.")]
 #[derive(clap::Args)]
 pub struct RotateArgs {
     /// Rotate the environment's gossip key instead of the CA
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["secrets_key", "etcd_keys", "all"])]
     gossip_key: bool,
+    /// Rotate the secrets.key of every environment instead of the CA
+    #[arg(long)]
+    secrets_key: bool,
+    /// Rotate etcd's CA, the key of the data in etcd and the servers' secrets instead of the CA
+    #[arg(long)]
+    etcd_keys: bool,
+    /// Rotate every key that a server knows: etcd's keys, the secrets keys, the gossip keys and the CA
+    #[arg(long)]
+    all: bool,
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+impl RotateArgs {
+    fn request(&self) -> Rotate {
+        let flags = [(ServerKey::Etcd, self.etcd_keys), (ServerKey::Secrets, self.secrets_key), (ServerKey::Ca, false)];
+        let keys = flags.into_iter().filter(|(_, is_set)| *is_set || self.all).map(|(key, _)| key).collect();
+        Rotate { gossip_key: self.gossip_key, keys }
+    }
 }
 
 #[derive(clap::Args)]
@@ -83,7 +104,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Status(args) => show(&get(client).await?, args.output)?,
         Command::Cert => out(&get(client).await?.trusted_pem)?,
-        Command::Rotate(args) => show(&rotate(args.gossip_key, &args.wait, client).await?, args.output.output)?,
+        Command::Rotate(args) => show(&rotate(args.request(), &args.wait, client).await?, args.output.output)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -93,7 +114,7 @@ pub async fn swarm(args: SwarmArgs, client: &Client) -> Outcome {
     if args.wait.detach && !args.rotate {
         return Err(Failure::usage("--detach requires --rotate"));
     }
-    let status = if args.rotate { rotate(false, &args.wait, client).await? } else { get(client).await? };
+    let status = if args.rotate { rotate(Rotate::default(), &args.wait, client).await? } else { get(client).await? };
     out(&status.trusted_pem)?;
     Ok(ExitCode::SUCCESS)
 }
@@ -102,12 +123,17 @@ async fn get(client: &Client) -> Result<CaStatus, Failure> {
     client.get(&["ca"]).await
 }
 
-async fn rotate(gossip_key: bool, wait: &WaitArgs, client: &Client) -> Result<CaStatus, Failure> {
-    let request = Rotate { gossip_key };
+async fn rotate(request: Rotate, wait: &WaitArgs, client: &Client) -> Result<CaStatus, Failure> {
+    let has_ca = !request.gossip_key && (request.keys.is_empty() || request.keys.contains(&ServerKey::Ca));
     let started = client.send(Method::POST, &["ca", "rotate"], &request).await;
     let mut status: CaStatus = started.map_err(Refusal::into_failure)?;
     let (began, mut shown) = (Instant::now(), String::new());
-    while let Some(line) = if gossip_key { gossip_progress(&status) } else { ca_progress(&status) } {
+    let progress = |status: &CaStatus| match request.gossip_key {
+        true => gossip_progress(status),
+        false => (keys_progress(status).filter(|_| !request.keys.is_empty()))
+            .or_else(|| ca_progress(status).filter(|_| has_ca)),
+    };
+    while let Some(line) = progress(&status) {
         if wait.detach {
             return Ok(status);
         }
@@ -129,13 +155,35 @@ async fn rotate(gossip_key: bool, wait: &WaitArgs, client: &Client) -> Result<Ca
             }
         }
     }
-    if !gossip_key && !wait.quiet {
+    if has_ca && !wait.quiet {
         errln!(
             "The CA was rotated, and all join tokens were revoked. Take a new backup with `remuda backup FILE`, and \
              replace copies of ca.pem with the output of `remuda ca cert`. Contexts update themselves."
         );
+    } else if request.keys.contains(&ServerKey::Secrets) && !wait.quiet {
+        errln!(
+            "The secrets keys were rotated. Take a new backup with `remuda backup FILE`, and replace copies of secrets.key."
+        );
     }
     Ok(status)
+}
+
+/// None if neither etcd's keys nor the secrets keys are being rotated.
+fn keys_progress(status: &CaStatus) -> Option<String> {
+    let keys = status.keys.as_ref()?;
+    let key = *keys.pending.first()?;
+    let phase = match (key, keys.etcd_phase) {
+        (ServerKey::Etcd, EtcdPhase::Trust) => "step 1 of 3: servers accept the new keys",
+        (ServerKey::Etcd, EtcdPhase::Switch) => "step 2 of 3: servers switch to the new keys",
+        (ServerKey::Etcd, _) => "step 3 of 3: servers drop the old keys",
+        (ServerKey::Secrets, _) => "encrypting the stored secrets again",
+        _ => "starting",
+    };
+    Some(with_waiting(&format!("{}: {phase}", key.title()), &keys.waiting))
+}
+
+fn titles(keys: &BTreeSet<ServerKey>) -> String {
+    keys.iter().map(|key| key.title()).collect::<Vec<_>>().join(", ")
 }
 
 /// None if no rotation is in progress.
@@ -189,5 +237,16 @@ fn show(status: &CaStatus, format: Format) -> Result<(), Failure> {
     if status.phase == CaPhase::Idle && !status.outdated_hosts.is_empty() {
         outln!("Outdated:    {} (renewed when they reconnect)", abbreviated(&status.outdated_hosts))?;
     }
-    outln!("Gossip key:  {}", gossip_progress(status).unwrap_or_else(|| last(&status.gossip.rotated)))
+    outln!("Gossip key:  {}", gossip_progress(status).unwrap_or_else(|| last(&status.gossip.rotated)))?;
+    let Some(keys) = &status.keys else { return Ok(()) };
+    outln!("Secrets key: {}", last(&keys.secrets_rotated))?;
+    outln!("etcd's keys: {}", last(&keys.etcd_rotated))?;
+    if let Some(line) = keys_progress(status) {
+        outln!("In progress: {line}")?;
+    }
+    for (server, known) in &keys.exposed {
+        let (server, known) = (escape::line(server), titles(known));
+        outln!("Exposed:     the removed server {server} knows {known}; run `remuda ca rotate --all`")?;
+    }
+    Ok(())
 }

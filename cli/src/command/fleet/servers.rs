@@ -21,8 +21,9 @@ pub const EXAMPLES: &str = "Examples:
 
 To add a server, use `remuda node promote HOST` or `remuda token create --server`.";
 
-const KEYS_REMAIN: &str =
-    "Its disk still holds the fleet's keys. If you do not trust that machine, run `remuda ca rotate`.";
+const KEYS_REMAIN: &str = "It knew the fleet's CA, etcd's keys, and the secrets.key and gossip key of every environment. \
+    `remuda status` warns until you replace them with `remuda ca rotate --all`. It could also read every stored secret \
+    and password: change those if you do not trust that machine.";
 /// For a new server to copy the state and the pushed images.
 const PROMOTE_LIMIT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

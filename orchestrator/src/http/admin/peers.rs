@@ -47,7 +47,7 @@ fn authenticate(environments: &Environments, headers: &HeaderMap) -> Result<(), 
     if state.fleet.removed_servers.contains(&digest) {
         return Err(Refusal::new(StatusCode::GONE, "this server has been removed from the fleet"));
     }
-    if secret.is_none() || state.fleet.servers.iter().all(|server| server.secret_digest != digest) {
+    if secret.is_none() || !state.is_server_secret(&digest) {
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, "only the servers of the fleet can use this path"));
     }
     Ok(())

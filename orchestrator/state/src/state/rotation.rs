@@ -6,12 +6,15 @@ use remuda_api::blob::Content;
 use remuda_api::rotation::{CaPhase, GossipPhase};
 use serde::{Deserialize, Serialize};
 
+use super::ServerKeys;
 use crate::table::{Encrypted, RestoreRule, Schema, Stored, Summary};
 
 /// The label of [`Authority::encrypted_keys`].
 pub const CA_LABEL: &str = "fleet ca";
 
-/// The fleet's CA after its first rotation has begun. Only the default environment has this record.
+/// The fleet's CA after its first rotation has begun, and the rotation of the servers' other keys.
+///
+/// Only the default environment has this record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Authority {
@@ -24,6 +27,8 @@ pub struct Authority {
     pub outdated_hosts: BTreeSet<u32>,
     /// When the last rotation finished, in Unix milliseconds. 0 if none has.
     pub rotated_ms: u64,
+    #[serde(skip_serializing_if = "ServerKeys::is_unused")]
+    pub keys: ServerKeys,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -68,6 +68,9 @@ impl State {
     /// Prepares a backup for its restore onto one server. Earlier servers that reach that one will stop.
     pub fn forget_servers(&mut self) {
         self.image_catalog = None;
+        if !self.authority.keys.is_unused() {
+            Arc::make_mut(&mut self.authority).keys.forget_etcd();
+        }
         if !self.fleet.servers.is_empty() {
             let fleet = Arc::make_mut(&mut self.fleet);
             fleet.removed_servers.extend(fleet.servers.drain(..).map(|server| server.secret_digest));

@@ -49,6 +49,17 @@ pub(super) fn check_encryption(state: &State, findings: &mut Findings) {
     findings.conclude("encryption", summary);
 }
 
+/// Only the default environment has these records.
+pub(super) fn check_exposed_keys(state: &State, findings: &mut Findings) {
+    for exposure in &state.authority.keys.exposures {
+        let keys: Vec<&str> = exposure.keys.iter().map(|key| key.title()).collect();
+        let message = format!("this removed server knows keys that are still in use: {}", keys.join(", "));
+        let revoke = state.exposed_api_key(exposure).map(|name| format!("replace its API key `{name}`, and "));
+        let fix = format!("{}run `remuda ca rotate --all`", revoke.unwrap_or_default());
+        findings.add(ProblemKind::KeysExposed, Warning, &exposure.server, &message, fix);
+    }
+}
+
 pub(super) fn check_certificates(all: &[Certificate], ca_expires_ms: u64, now_ms: u64, findings: &mut Findings) {
     let ca_expires = rfc3339_seconds(ca_expires_ms);
     if ca_expires_ms < now_ms + CA_WARNING_MS {

@@ -4,5 +4,6 @@ mod access_control;
 pub mod etcd;
 mod log;
 mod login_tests;
+mod rotation;
 pub mod servers;
 pub mod space;

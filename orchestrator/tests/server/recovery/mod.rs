@@ -3,6 +3,7 @@
 mod backup;
 mod damage;
 mod keys;
+mod rotation;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
