@@ -165,6 +165,9 @@ pub struct EncryptionStatus {
     /// Hosts whose probes through WireGuard fail, each with the likely cause. A session outlasts its path by minutes.
     #[serde(default)]
     pub failed_paths: Vec<String>,
+    /// Traffic that bypasses the tunnel, one sentence each. Empty while encryption is off.
+    #[serde(default)]
+    pub clear_text_paths: Vec<String>,
 }
 
 /// Two hosts that cannot exchange encrypted traffic.

@@ -9,6 +9,7 @@
 //! | Off | Accept clear text; send clear text; delete the devices |
 
 mod checks;
+mod clear_text;
 mod pairs;
 #[cfg(test)]
 mod tests;

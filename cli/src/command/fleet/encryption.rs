@@ -25,7 +25,7 @@ const STALL_TIME: Duration = Duration::from_secs(30);
 
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Show whether traffic between hosts is encrypted, and which hosts cannot reach each other
+    /// Show whether traffic between hosts is encrypted, what is not, and which hosts cannot reach each other
     #[command(after_help = "Examples:
   remuda encryption status
   remuda encryption status -o json | jq -r .phase
@@ -91,7 +91,7 @@ pub async fn wait(client: &Client, setting: Encryption) -> Result<(), Failure> {
             Some(summary(&status)).filter(|line| shown.insert(line.clone())).iter().for_each(|line| errln!("{line}"));
         }
         if matches!(status.phase, Phase::On | Phase::Off) {
-            faults(&status).for_each(|line| errln!("warning: {line}"));
+            faults(&status).chain(clear_text(&status)).for_each(|line| errln!("warning: {line}"));
             return Ok(());
         }
         if since.elapsed() >= STALL_TIME {
@@ -129,5 +129,10 @@ fn faults(status: &EncryptionStatus) -> impl Iterator<Item = String> {
 
 fn lines(status: &EncryptionStatus) -> Vec<String> {
     let waiting = status.waiting_for.iter().map(|line| format!("  waiting: {line}"));
-    [summary(status)].into_iter().chain(waiting).chain(faults(status).map(|line| format!("  {line}"))).collect()
+    let details = faults(status).chain(clear_text(status)).map(|line| format!("  {line}"));
+    [summary(status)].into_iter().chain(waiting).chain(details).collect()
+}
+
+fn clear_text(status: &EncryptionStatus) -> impl Iterator<Item = String> {
+    status.clear_text_paths.iter().map(|path| format!("not encrypted: {path}"))
 }

@@ -6,7 +6,7 @@ use remuda_api::spec::{PortSpec, Protocol, StackSpec};
 use remuda_api::tunnel::OVERHEAD_BYTES;
 use remuda_api::tunnel::family::Family;
 
-use super::phase;
+use super::{clear_text, phase};
 use crate::state::State;
 use crate::text::shown;
 
@@ -64,8 +64,12 @@ fn wireguard_port(port: &PortSpec) -> Option<u16> {
     port.published.filter(|number| port.protocol == Protocol::Udp && PORTS.contains(number))
 }
 
-/// One line for each network that asks for encryption and does not get it.
+/// One line for each network that asks for encryption and does not get it, and for each service that bypasses it.
 pub fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
+    [unencrypted_networks(state, spec), clear_text::warnings(state, spec)].concat()
+}
+
+fn unencrypted_networks(state: &State, spec: &StackSpec) -> Vec<String> {
     let fix = match phase(state) {
         Phase::On | Phase::Rotating => return Vec::new(),
         Phase::Off | Phase::Disabling => format!("enable encryption with `{ENABLE_COMMAND}`"),

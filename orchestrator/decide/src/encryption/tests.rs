@@ -168,3 +168,29 @@ fn a_network_that_asks_for_encryption_gets_a_warning_until_it_has_it() {
     assert!(warnings(&fleet(1), &spec)[0].contains("remuda env set encryption=wireguard"));
     assert_eq!(warnings(&encrypted(1), &spec), [""; 0]);
 }
+
+#[test]
+fn an_encrypted_environment_names_the_traffic_that_bypasses_the_tunnel() {
+    let services = serde_json::json!({
+        "exporter": {"network_mode": "host"},
+        "game": {"ports": [{"target": 7000, "published": 7000, "mode": "host"}]},
+        "legacy": {"external": {"addresses": ["192.0.2.9"]}},
+        "web": {"ports": [{"target": 80, "published": 80}]},
+    });
+    let spec = StackSpec { services: serde_json::from_value(services).unwrap(), ..StackSpec::default() };
+    let [plain, on] = [fleet(1), encrypted(1)].map(|mut state| {
+        for (id, (name, spec)) in (1..).zip(spec.services.clone()) {
+            let service = crate::state::Service { id, stack: "s".into(), name, spec, ..Default::default() };
+            state.services.insert(id, Arc::new(service));
+        }
+        Arc::make_mut(&mut state.fleet).settings.routed_clients = vec!["198.51.100.0/24".into()];
+        (status(&state).clear_text_paths, warnings(&state, &spec))
+    });
+    assert_eq!(plain, (Vec::new(), Vec::new()));
+    for (lines, names) in
+        [(on.0, &["198.51.100.0/24", "s/exporter", "s/game", "s/legacy"][..]), (on.1, &["exporter", "game"])]
+    {
+        assert_eq!(lines.len(), names.len(), "{lines:?}");
+        assert!(lines.iter().zip(names).all(|(line, name)| line.contains(name)), "{lines:?}");
+    }
+}

@@ -7,7 +7,7 @@ use remuda_api::moment::rfc3339;
 use remuda_api::resource::{Condition, HostState};
 
 use super::pairs::{self, Pair, is_behind_nat};
-use super::{failing, lacks_only_next_key, lagging, obstacles, phase, report};
+use super::{clear_text, failing, lacks_only_next_key, lagging, obstacles, phase, report};
 use crate::state::{Node, State};
 
 /// Each list shows enough to find the cause. A large fleet has a million pairs.
@@ -22,6 +22,9 @@ pub fn status(state: &State) -> EncryptionStatus {
         epoch: plan.send_epoch,
         ..EncryptionStatus::default()
     };
+    let mut paths = clear_text::paths(state);
+    status.clear_text_paths.extend(paths.by_ref().take(LISTED_MAX));
+    status.clear_text_paths.extend(Some(paths.count()).filter(|more| *more > 0).map(|more| format!("{more} more")));
     if state.fleet.encryption.active().is_none() {
         status.waiting_for = if status.phase == Phase::Off { Vec::new() } else { obstacles(state) };
         return status;

@@ -44,7 +44,8 @@ pub(super) fn check_encryption(state: &State, findings: &mut Findings) {
     }
     let summary = match status.phase {
         Phase::Off => "off".to_owned(),
-        phase => format!("{} (WireGuard)", phase.name()),
+        phase if status.clear_text_paths.is_empty() => format!("{} (WireGuard)", phase.name()),
+        phase => format!("{} (WireGuard); `remuda encryption status` lists the traffic in clear text", phase.name()),
     };
     findings.conclude("encryption", summary);
 }

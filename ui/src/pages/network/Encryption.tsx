@@ -55,6 +55,7 @@ function Status({ status }: { status: EncryptionStatus }) {
         }}
       />
       <Notices tone="bad" texts={faults} />
+      <Notices tone="warn" texts={(status.clear_text_paths ?? []).map((path) => `Not encrypted: ${path}`)} />
       <Notices tone="info" texts={status.waiting_for.map((reason) => `Waiting: ${reason}`)} />
     </>
   );
