@@ -45,12 +45,27 @@ const REPLACED: [(&str, &str); 6] = [
 
 /// Replaces the entry points and definitions in `settings`, and those other settings that the files have. Returns what
 /// could not be imported, one line each.
-pub fn apply(paths: &[PathBuf], settings: &mut IngressSettings) -> Result<Vec<String>, Failure> {
-    let mut notes = Vec::new();
-    let (installation, mut options, dynamic) = Installation::read(paths, &mut notes)?;
+///
+/// Any file of Traefik can require client certificates of all routers. So the import fails if one may be missing, unless
+/// `allows_missing` is set.
+pub fn apply(paths: &[PathBuf], allows_missing: bool, settings: &mut IngressSettings) -> Result<Vec<String>, Failure> {
+    let (mut notes, mut missing, protected) = (Vec::new(), Vec::new(), client_authentication(settings));
+    let (installation, mut options, dynamic) = Installation::read(paths, &mut notes, &mut missing)?;
     convert(&installation, &mut options, dynamic, settings, &mut notes).map_err(|error| {
         Failure::new(format!("cannot import Traefik's configuration: {error}")).advice("nothing was changed")
     })?;
+    let kept = client_authentication(settings);
+    let dropped = protected.difference(&kept);
+    missing.extend(dropped.map(|name| format!("{name} required client certificates until now, and no longer does")));
+    if !missing.is_empty() && !allows_missing {
+        return Err(Failure::new("files of Traefik may be missing, so routers could lose their client authentication")
+            .details(missing)
+            .advice(
+                "pass each file with another --from-traefik, and add --allow-missing-files if no other file has \
+                 `clientAuth` or an entry point's middlewares; nothing was changed",
+            ));
+    }
+    notes.append(&mut missing);
     for (section, reason) in REPLACED {
         if options.discard(section) {
             notes.push(format!("{section}: {reason}"));
@@ -62,6 +77,12 @@ pub fn apply(paths: &[PathBuf], settings: &mut IngressSettings) -> Result<Vec<St
     let keys: BTreeSet<&str> = options.keys().map(|key| key.split('[').next().unwrap_or(key)).collect();
     notes.extend(keys.into_iter().map(|key| format!("{key}: the ingress has no such setting")));
     Ok(notes)
+}
+
+/// The TLS options that have `clientAuth`.
+fn client_authentication(settings: &IngressSettings) -> BTreeSet<String> {
+    let name = |key: &String| Some(key[..key.to_ascii_lowercase().find(".clientauth")?].to_owned());
+    settings.definitions.keys().filter(|key| key.starts_with("tls.options.")).filter_map(name).collect()
 }
 
 fn convert(

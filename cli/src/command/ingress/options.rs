@@ -13,6 +13,12 @@ pub struct TraefikArgs {
     /// Take entry points, resolvers and file definitions from Traefik's configuration or stack file; can be repeated
     #[arg(long, value_name = "FILE")]
     pub from_traefik: Vec<PathBuf>,
+    /// Import although files of Traefik may be missing; use it only if none of them requires client certificates
+    #[arg(long, requires = "from_traefik")]
+    pub allow_missing_files: bool,
+    /// Make a route public that has stayed disabled since an upgrade; can be repeated, and `all` selects all of them
+    #[arg(long, value_name = "ROUTE")]
+    pub activate: Vec<String>,
     /// Serve routers without `entrypoints` over HTTPS, and redirect their HTTP requests
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     default_tls: Option<bool>,

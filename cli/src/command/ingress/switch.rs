@@ -134,7 +134,7 @@ fn settings(args: &EnableArgs, current: IngressSettings) -> Result<IngressSettin
     let mut settings = if args.reset { IngressSettings::default() } else { current };
     let had_acme = settings.acme.is_some();
     if !args.traefik.from_traefik.is_empty() {
-        for note in import::apply(&args.traefik.from_traefik, &mut settings)? {
+        for note in import::apply(&args.traefik.from_traefik, args.traefik.allow_missing_files, &mut settings)? {
             errln!("warning: not imported: {note}");
         }
     }

@@ -129,7 +129,10 @@ impl Import<'_> {
 
     fn add(&mut self, kind: &'static str, name: String, mut object: Tree) {
         if self.objects.contains_key(&(kind, name.clone())) {
-            return self.notes.push(format!("{kind}.{name}: only its first definition is used"));
+            if kind != "tls.options" || !object.has_section("clientAuth") {
+                return self.notes.push(format!("{kind}.{name}: only its first definition is used"));
+            }
+            self.notes.push(format!("{kind}.{name}: only its definition with `clientAuth` is used"));
         }
         match kind {
             "http.routers" if is_internal(&object) => return self.skip_router(&name, object),

@@ -1,6 +1,6 @@
 //! Finds the static and dynamic configuration of a Traefik installation, and the files that it refers to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,6 @@ const DYNAMIC_SECTIONS: [&str; 4] = ["http", "tcp", "udp", "tls"];
 /// Ends a cycle of links in the file provider's directory.
 const DEPTH_MAX: usize = 8;
 const ADVICE: &str = "pass that file with another --from-traefik";
-const LOSS: &str = "If Traefik has a file there with `tls.options.default.clientAuth`, routers lose that protection";
 
 #[derive(Default)]
 pub struct Installation {
@@ -29,6 +28,8 @@ pub struct Installation {
     stack: StackSpec,
     /// That of the first file. A file that is not where Traefik has it is looked for here.
     directory: PathBuf,
+    /// The files of the dynamic configuration that the user passed.
+    given: Vec<PathBuf>,
 }
 
 /// Where a file of Traefik's container is on this machine.
@@ -54,8 +55,13 @@ fn is_stack(text: &str) -> bool {
 }
 
 impl Installation {
-    /// Returns it with its static configuration and each file of its dynamic configuration.
-    pub fn read(paths: &[PathBuf], notes: &mut Vec<String>) -> Result<(Installation, Tree, Vec<Tree>), Failure> {
+    /// Returns it with its static configuration and each file of its dynamic configuration. Adds a line to `missing`
+    /// for each place where Traefik may have more files.
+    pub fn read(
+        paths: &[PathBuf],
+        notes: &mut Vec<String>,
+        missing: &mut Vec<String>,
+    ) -> Result<(Installation, Tree, Vec<Tree>), Failure> {
         let directory = paths.first().and_then(|path| path.parent()).unwrap_or(Path::new("")).to_owned();
         let (mut found, mut others) = (Installation { directory, ..Installation::default() }, Vec::new());
         for path in paths {
@@ -71,11 +77,12 @@ impl Installation {
             let tree = found.parse(&name, &text)?;
             if tree.is_empty() || DYNAMIC_SECTIONS.iter().any(|section| tree.has_section(section)) {
                 dynamic.push(tree);
+                found.given.push(name.into());
             } else if options.replace(tree).is_some() {
                 return Err(Failure::usage("--from-traefik takes one static configuration"));
             }
         }
-        let mut options = options.map_or_else(|| found.static_options(notes), Ok)?;
+        let mut options = options.map_or_else(|| found.static_options(notes, missing), Ok)?;
         if !["entryPoints", "providers", "certificatesResolvers"].iter().any(|section| options.has_section(section)) {
             let message = "found no static configuration of Traefik 2 or 3, with entry points, providers or resolvers";
             return Err(Failure::new(message).advice(ADVICE));
@@ -85,24 +92,12 @@ impl Installation {
         }
         let named = ["filename", "directory"].map(|key| options.take(&format!("providers.file.{key}")));
         options.discard("providers.file");
-        if dynamic.is_empty() {
-            for path in named.iter().flatten() {
-                match found.dynamic_files(path)? {
-                    Some(trees) if trees.iter().all(Tree::is_empty) => {
-                        notes.push(format!("the file provider's {path} is empty on this machine. {LOSS}: {ADVICE}"));
-                    }
-                    Some(trees) => dynamic.extend(trees),
-                    None => notes.push(format!(
-                        "the file provider's {path} is not on this machine, so its routers, middlewares and TLS options \
-                         are missing: {ADVICE}"
-                    )),
+        for path in named.iter().flatten() {
+            for tree in found.dynamic_files(path, missing)? {
+                if !dynamic.contains(&tree) {
+                    dynamic.push(tree);
                 }
             }
-        } else {
-            let note = |path: &String| {
-                format!("the file provider's {path}, apart from the files that you passed. {LOSS}: {ADVICE}")
-            };
-            notes.extend(named.iter().flatten().map(note));
         }
         Ok((found, options, dynamic))
     }
@@ -131,7 +126,7 @@ impl Installation {
     }
 
     /// Traefik uses only the first of these that exists: a file, flags, variables.
-    fn static_options(&self, notes: &mut Vec<String>) -> Result<Tree, Failure> {
+    fn static_options(&self, notes: &mut Vec<String>, missing: &mut Vec<String>) -> Result<Tree, Failure> {
         let Some(service) = &self.service else { return Ok(Tree::default()) };
         let arguments: Vec<String> = service.entrypoint.iter().chain(&service.command).flatten().cloned().collect();
         let mut flags = Tree::of_flags(&arguments);
@@ -155,6 +150,11 @@ impl Installation {
                 _ => {}
             }
         }
+        let has_static_file = |target: &&String| STATIC_FILES.iter().any(|stem| Path::new(stem).starts_with(target));
+        let absent = self.targets().filter(has_static_file).filter(|target| self.mounted(target).is_none());
+        missing.extend(
+            absent.map(|target| format!("{target} is not on this machine, and can have the static configuration")),
+        );
         Ok(if flags.is_empty() { Tree::of_variables(&service.environment) } else { flags })
     }
 
@@ -213,18 +213,24 @@ impl Installation {
         self.text(path, self.locate(path)?).ok()
     }
 
-    /// The file at `path`, or all files below it. None if nothing of it is on this machine.
-    fn dynamic_files(&self, path: &str) -> Result<Option<Vec<Tree>>, Failure> {
-        let below =
-            self.targets().filter(|target| Path::new(target).starts_with(path) && Path::new(target) != Path::new(path));
-        let mut open: Vec<(String, Location, usize)> = Vec::new();
-        for target in below {
-            let missing = || Failure::new(format!("Traefik's {target} is not on this machine")).advice(ADVICE);
-            open.push((target.clone(), self.locate(target).ok_or_else(missing)?, 0));
+    /// The file at `path`, or all files below it. A file that the user passed stands for one of the same name.
+    fn dynamic_files(&self, path: &str, missing: &mut Vec<String>) -> Result<Vec<Tree>, Failure> {
+        let mut places: BTreeSet<&Path> = self.targets().map(Path::new).filter(|one| one.starts_with(path)).collect();
+        // A directory in which only single files are mounted has no others.
+        let is_mounted = self.targets().any(|target| Path::new(path).starts_with(target));
+        if places.is_empty() || is_mounted || self.locate(path).is_some() {
+            places.insert(Path::new(path));
         }
-        open.extend(self.locate(path).map(|location| (path.to_owned(), location, 0)));
-        if open.is_empty() {
-            return Ok(None);
+        let (mut open, count) = (Vec::new(), missing.len());
+        let is_given = |place: &Path| self.given.iter().any(|given| given.file_name() == place.file_name());
+        let is_complete = places.iter().all(|place| is_given(place));
+        for place in places {
+            let name = place.display().to_string();
+            match self.locate(&name) {
+                Some(location) => open.push((name, location, 0)),
+                None if is_given(place) => {}
+                None => missing.push(format!("the file provider's {name} is not on this machine")),
+            }
         }
         let mut files = BTreeMap::new();
         while let Some((path, location, depth)) = open.pop() {
@@ -244,7 +250,10 @@ impl Installation {
                 _ => {}
             }
         }
-        Ok(Some(files.into_values().collect()))
+        if files.values().all(Tree::is_empty) && !is_complete && missing.len() == count {
+            missing.push(format!("the file provider's {path} is empty on this machine"));
+        }
+        Ok(files.into_values().collect())
     }
 
     /// Of Go's templates, only `{{ env "NAME" }}` is expanded. Any other fails, unless it is in a comment or in

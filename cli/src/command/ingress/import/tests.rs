@@ -5,14 +5,22 @@ use remuda_api::ingress::IngressSettings;
 
 /// Writes the files, and imports the first `given` of them. Returns None for an error.
 fn import(files: &[(&str, &str)], given: usize) -> Option<(IngressSettings, String)> {
+    import_over(IngressSettings::default(), files, given, false)
+}
+
+fn import_over(
+    mut settings: IngressSettings,
+    files: &[(&str, &str)],
+    given: usize,
+    allows_missing: bool,
+) -> Option<(IngressSettings, String)> {
     let directory = tempfile::tempdir().unwrap();
     let paths: Vec<_> = files.iter().map(|(name, _)| directory.path().join(name)).collect();
     for (path, (_, text)) in paths.iter().zip(files) {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     }
-    let mut settings = IngressSettings::default();
-    let notes = super::apply(&paths[..given], &mut settings).ok()?;
+    let notes = super::apply(&paths[..given], allows_missing, &mut settings).ok()?;
     Some((settings, notes.join("\n")))
 }
 
@@ -166,9 +174,11 @@ tls:
 fn a_missing_file_is_reported_and_can_be_given_separately() {
     let text = stack("    volumes: ['/nowhere/static.yml:/traefik.yml', '/nowhere/rules.yml:/rules.yml']");
     let options = format!("{YAML}providers: {{file: {{filename: /rules.yml}}}}");
-    let files = [("a.yml", &*text), ("b.yml", &options), ("c.yml", "http: {middlewares: {zip: {compress: {}}}}")];
-    assert!(import(&files, 1).is_none());
-    assert!(import(&files, 2).unwrap().1.contains("/rules.yml is not on this machine"));
+    let files =
+        [("a.yml", &*text), ("b.yml", &options), ("copy/rules.yml", "http: {middlewares: {zip: {compress: {}}}}")];
+    assert!(import(&files, 1).is_none() && import(&files, 2).is_none());
+    let (_, notes) = import_over(IngressSettings::default(), &files, 2, true).unwrap();
+    assert!(notes.contains("/rules.yml is not on this machine"), "{notes}");
     assert_eq!(import(&files, 3).unwrap().0.definitions.len(), 1);
 }
 
@@ -201,17 +211,36 @@ fn a_resolver_that_nothing_names_is_imported_but_replaces_no_acme_settings() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("traefik.yml");
     std::fs::write(&path, text("new@a.test")).unwrap();
-    let notes = super::apply(&[path], &mut settings).ok().unwrap();
+    let notes = super::apply(&[path], false, &mut settings).ok().unwrap();
     assert_eq!(settings.acme.unwrap().email.as_deref(), Some("old@a.test"));
     assert!(notes.len() == 1 && notes[0].contains("keeps its ACME and DNS settings"), "{notes:?}");
 }
 
 #[test]
-fn provider_files_that_may_be_missing_are_reported_with_the_loss_of_client_certificates() {
-    let text = stack("    command: [--providers.file.directory=/dynamic]\n    volumes: ['./rules:/dynamic']");
-    let rules = "http: {middlewares: {zip: {compress: {}}}}";
-    for (file, given, is_reported) in [("rules/README", 1, true), ("rules/a.yml", 2, true), ("rules/a.yml", 1, false)] {
-        let (_, notes) = import(&[("compose.yml", &text), (file, rules)], given).unwrap();
-        assert_eq!(notes.contains("tls.options.default.clientAuth"), is_reported, "{file} {given}: {notes}");
+fn client_authentication_is_never_dropped_by_omitting_a_file() {
+    const KEY: &str = "tls.options.default.clientAuth.caFiles[0]";
+    let mutual = "tls: {options: {default: {clientAuth: {caFiles: [/ca]}}}}";
+    let (zip, modern) = ("http: {middlewares: {zip: {compress: {}}}}", "tls: {options: {default: {sniStrict: true}}}");
+    let with =
+        |mounts: &str| stack(&format!("    command: [--providers.file.directory=/dynamic]\n    volumes: [{mounts}]"));
+    let text = with("'./rules:/dynamic'");
+    for other in [zip, modern] {
+        let files = [("compose.yml", &*text), ("rules/a.yml", other), ("rules/b.yml", mutual)];
+        assert!(import(&files, 2).unwrap().0.definitions.contains_key(KEY), "{other}");
     }
+    for mounts in [
+        "'./empty:/dynamic'",
+        "'/nowhere:/dynamic'",
+        "'/nowhere:/dynamic', './a.yml:/dynamic/a.yml'",
+        "'/nowhere/b.yml:/dynamic/b.yml', './a.yml:/dynamic/a.yml'",
+        "'/nowhere:/etc/traefik', './a.yml:/dynamic/a.yml'",
+    ] {
+        let files = [("compose.yml", &*with(mounts)), ("a.yml", zip), ("empty/README", "")];
+        assert!(import(&files, 1).is_none() && import(&files, 2).is_none(), "{mounts}");
+        assert!(import_over(IngressSettings::default(), &files, 2, true).is_some(), "{mounts}");
+    }
+    let (imported, _) = import(&[("compose.yml", &text), ("rules/b.yml", mutual)], 1).unwrap();
+    let later = [("compose.yml", &*text), ("rules/a.yml", zip)];
+    assert!(import_over(imported.clone(), &later, 1, false).is_none());
+    assert!(!import_over(imported, &later, 1, true).unwrap().0.definitions.contains_key(KEY));
 }

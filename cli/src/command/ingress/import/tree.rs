@@ -8,7 +8,7 @@ use toml::de::{DeTable, DeValue};
 
 /// Keys are written as in labels, such as `tls.domains[0].main`, and compared without regard to case. Reading a key
 /// removes it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tree(Vec<(String, String)>);
 
 /// The rest of `key` after `prefix`.
